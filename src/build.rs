@@ -10,8 +10,8 @@ fn main() {
     let commit = std::env::var("DTA_COMMIT")
         .ok()
         .filter(|commit| !commit.is_empty())
-        .or_else(checked_out)
-        .or_else(archived);
+        .or_else(commit_from_git)
+        .or_else(commit_from_archive);
     println!(
         "cargo::rustc-env=DTA_COMMIT={}",
         commit.as_deref().unwrap_or("unknown commit")
@@ -24,7 +24,7 @@ fn main() {
     }
 }
 
-fn checked_out() -> Option<String> {
+fn commit_from_git() -> Option<String> {
     // Otherwise git would report the commit of a repository in a parent directory.
     Path::new(".git").exists().then_some(())?;
 
@@ -38,7 +38,7 @@ fn checked_out() -> Option<String> {
 }
 
 /// The commit that `git archive` has written into a source archive. Elsewhere the file holds a placeholder.
-fn archived() -> Option<String> {
+fn commit_from_archive() -> Option<String> {
     let text = std::fs::read_to_string("packaging/COMMIT").ok()?;
     println!("cargo::rerun-if-changed=packaging/COMMIT");
     let commit = text.get(..12)?;

@@ -1,21 +1,21 @@
 //! CSV (RFC 4180) for spreadsheets. A spreadsheet must never read logged text as a formula.
 
-/// One line, ending in CR LF. Only the fields that need it go through [`quoted`].
+/// One line, ending in CR LF. Only the fields that need it go through [`quote`].
 pub(crate) fn line<'a>(fields: impl IntoIterator<Item = &'a str>) -> String {
-    let field = |text: &str| match is_a_formula(text) || text.contains([',', '"', '\r', '\n']) {
-        true => quoted(text),
+    let field = |text: &str| match is_formula(text) || text.contains([',', '"', '\r', '\n']) {
+        true => quote(text),
         false => text.to_owned(),
     };
     Vec::from_iter(fields.into_iter().map(field)).join(",") + "\r\n"
 }
 
 /// A field in quotation marks. One that a spreadsheet would treat as a formula is prefixed with an apostrophe.
-pub(crate) fn quoted(text: &str) -> String {
-    let guard = if is_a_formula(text) { "'" } else { "" };
+pub(crate) fn quote(text: &str) -> String {
+    let guard = if is_formula(text) { "'" } else { "" };
     format!("\"{guard}{}\"", text.replace('"', "\"\""))
 }
 
-fn is_a_formula(text: &str) -> bool {
+fn is_formula(text: &str) -> bool {
     text.starts_with(['=', '+', '-', '@', '\t', '\r', '\n', '＝', '＋', '－', '＠'])
 }
 

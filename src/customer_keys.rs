@@ -3,28 +3,28 @@
 use std::path::{Path, PathBuf};
 
 use base::time::unix_seconds;
-use base::{Error, Exit, Result, text};
+use base::{Error, ExitKind, Result, text};
 use quorum::Timestamp;
-use wire::api::{AuthorityIdHex, Role};
-use wire::import::{ImportError, import_public_key};
-use wire::key_order::KeyOrder;
+use wire::api::{AuthorityIdHex, KeyRole};
+use wire::import::{KeyImportError, import_public_key};
+use wire::key_request::KeyRequest;
 use wire::keys::VerifyingKey;
 
 /// The contents of an order for an additional key.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Wanted {
+pub(crate) struct KeyRequestArgs {
     /// The new public key, Ed25519 or P-256: PEM, JWK or raw.
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
     /// What the key may be used for (repeatable): enrol, permit, server-share, revoke, lift, ticket.
     #[arg(long = "role", value_name = "ROLE",
-          default_values_t = [Role::Enrol, Role::Permit, Role::ServerShare])]
-    roles: Vec<Role>,
+          default_values_t = [KeyRole::Enrol, KeyRole::Permit, KeyRole::ServerShare])]
+    roles: Vec<KeyRole>,
     /// When the key becomes valid, in UTC. By default, immediately.
-    #[arg(long, value_name = "YYYY-MM-DD[THH:MM:SSZ]", value_parser = day_or_time)]
+    #[arg(long, value_name = "YYYY-MM-DD[THH:MM:SSZ]", value_parser = parse_day_or_time)]
     not_before: Option<Timestamp>,
     /// When the key expires, in UTC. By default, never.
-    #[arg(long, value_name = "YYYY-MM-DD[THH:MM:SSZ]", value_parser = day_or_time)]
+    #[arg(long, value_name = "YYYY-MM-DD[THH:MM:SSZ]", value_parser = parse_day_or_time)]
     not_after: Option<Timestamp>,
     /// How many hours from now the operators have to carry out the order, at most 168.
     #[arg(long, value_name = "NUMBER", default_value_t = 24,
@@ -32,24 +32,24 @@ pub(crate) struct Wanted {
     hours: u64,
 }
 
-impl Wanted {
+impl KeyRequestArgs {
     /// The new key.
-    pub(crate) fn key(&self) -> Result<VerifyingKey> {
+    pub(crate) fn read_key(&self) -> Result<VerifyingKey> {
         read_public_key(&self.key)
     }
 
     /// Builds the key request for one D-TA.
-    pub(crate) fn order(
+    pub(crate) fn to_request(
         &self,
         key: &VerifyingKey,
         authority: AuthorityIdHex,
         customer: &str,
-    ) -> Result<KeyOrder> {
+    ) -> Result<KeyRequest> {
         let created = unix_seconds();
         if let Some(end) = self.not_after {
             let never = |why| {
                 Error::new(
-                    Exit::Usage,
+                    ExitKind::Usage,
                     format!("--not-after {end} {why}: the key would never be valid"),
                 )
                 .remedy_is("pass a later date, or omit --not-after")
@@ -62,7 +62,7 @@ impl Wanted {
             }
         }
 
-        Ok(KeyOrder {
+        Ok(KeyRequest {
             authority,
             customer: customer.to_owned(),
             key: key.clone(),
@@ -75,7 +75,7 @@ impl Wanted {
     }
 }
 
-fn day_or_time(text: &str) -> Result<Timestamp, quorum::TimestampError> {
+fn parse_day_or_time(text: &str) -> Result<Timestamp, quorum::TimestampError> {
     text.parse()
         .or_else(|_| format!("{text}T00:00:00Z").parse())
 }
@@ -83,13 +83,13 @@ fn day_or_time(text: &str) -> Result<Timestamp, quorum::TimestampError> {
 /// Reads a public key in whatever form the customer sent it. A private key is refused here, so it is never sent on.
 pub(crate) fn read_public_key(path: &Path) -> Result<VerifyingKey> {
     let bytes =
-        text::read_bytes(path, text::LONGEST_FILE).map_err(|source| KeyFileError::Read {
+        text::read_bytes(path, text::MAX_FILE_LEN).map_err(|source| PublicKeyFileError::Read {
             path: path.to_owned(),
             source,
         })?;
 
     import_public_key(&bytes).map_err(|source| {
-        KeyFileError::NoKey {
+        PublicKeyFileError::NoKey {
             path: path.to_owned(),
             source,
         }
@@ -98,28 +98,31 @@ pub(crate) fn read_public_key(path: &Path) -> Result<VerifyingKey> {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum KeyFileError {
+enum PublicKeyFileError {
     #[error("cannot read the public key {}", path.display())]
     Read {
         path: PathBuf,
         source: std::io::Error,
     },
     #[error("{} is not a public key", path.display())]
-    NoKey { path: PathBuf, source: ImportError },
+    NoKey {
+        path: PathBuf,
+        source: KeyImportError,
+    },
 }
 
-impl From<KeyFileError> for Error {
-    fn from(error: KeyFileError) -> Self {
+impl From<PublicKeyFileError> for Error {
+    fn from(error: PublicKeyFileError) -> Self {
         let (exit, remedy) = match &error {
-            KeyFileError::Read { .. } => (
-                Exit::Failed,
+            PublicKeyFileError::Read { .. } => (
+                ExitKind::Failed,
                 "pass the customer's key file with --key".to_owned(),
             ),
-            KeyFileError::NoKey { source, path } => (
-                Exit::Refused,
+            PublicKeyFileError::NoKey { source, path } => (
+                ExitKind::Refused,
                 source
                     .remedy()
-                    .replace("FILE", &base::paths::shell_word(path)),
+                    .replace("FILE", &base::paths::shell_quote(path)),
             ),
         };
         Self::new(exit, error).remedy_is(remedy)
@@ -127,6 +130,6 @@ impl From<KeyFileError> for Error {
 }
 
 /// The line about revocations that a D-TA rebuilt from its log, which has no names.
-pub(crate) fn without_names(count: u64) -> String {
+pub(crate) fn unnamed_revocations_note(count: u64) -> String {
     format!("{count} more without a name, from before a restore; revoke again to name them")
 }

@@ -2,13 +2,13 @@
 //!
 //! Write each example on one line, after `Example: ` or indented under a heading. This module adds the line breaks.
 
-use cli_support::console;
+use cli_support::terminal_io;
 
 /// The maximum width of a help line.
 const COLUMNS: usize = 80;
 
 /// What `dta --help` lists: a heading for each kind of reader, and one line for each command.
-const GROUPS: &[(&str, &[(&str, &str)])] = &[
+const COMMAND_GROUPS: &[(&str, &[(&str, &str)])] = &[
     (
         "If you are new here",
         &[(
@@ -150,7 +150,7 @@ pub(crate) fn has_json(name: &str) -> bool {
 }
 
 /// The program's commands, each with those of the global flags that it takes.
-pub(crate) fn built(mut program: clap::Command) -> clap::Command {
+pub(crate) fn build(mut program: clap::Command) -> clap::Command {
     program.build();
     program.mut_subcommands(hide_refused_json)
 }
@@ -169,10 +169,10 @@ fn hide_refused_json(command: clap::Command) -> clap::Command {
 }
 
 /// Lays out the help of the program and all its commands.
-pub(crate) fn laid_out(program: clap::Command) -> clap::Command {
+pub(crate) fn with_formatted_help(program: clap::Command) -> clap::Command {
     let bold = *program.get_styles().get_header();
     let mut page = String::from("{about}\n\n{usage-heading} {usage}\n");
-    for (heading, commands) in GROUPS {
+    for (heading, commands) in COMMAND_GROUPS {
         page += &format!("\n{bold}{heading}:{bold:#}\n");
         for (name, task) in *commands {
             page += &format!("  {name:<13}{task}\n");
@@ -180,39 +180,39 @@ pub(crate) fn laid_out(program: clap::Command) -> clap::Command {
     }
     page += &format!("\n{bold}Options:{bold:#}\n{{options}}{{after-help}}");
 
-    lay_out(built(program.help_template(page)))
+    format_subcommands(build(program.help_template(page)))
 }
 
-fn lay_out(command: clap::Command) -> clap::Command {
+fn format_subcommands(command: clap::Command) -> clap::Command {
     command.mut_subcommands(|mut command| {
-        if let Some(usage) = short_usage(&mut command) {
+        if let Some(usage) = wrap_usage(&mut command) {
             command = command.override_usage(usage);
         }
         if let Some(text) = command.get_after_help().map(ToString::to_string) {
-            command = command.after_help(with_examples(&text));
+            command = command.after_help(wrap_examples(&text));
         }
         if let Some(text) = command.get_long_about().map(ToString::to_string) {
-            command = command.long_about(with_examples(&text));
+            command = command.long_about(wrap_examples(&text));
         }
-        lay_out(command)
+        format_subcommands(command)
     })
 }
 
 /// `clap` wraps every help line except the usage line.
-fn short_usage(command: &mut clap::Command) -> Option<String> {
+fn wrap_usage(command: &mut clap::Command) -> Option<String> {
     let usage = command.render_usage().to_string();
     let label = "Usage: ";
-    let lines = console::wrapped(label, usage.trim_start_matches(label));
+    let lines = terminal_io::wrap_lines(label, usage.trim_start_matches(label));
     let broken = || lines.join("\n").trim_start_matches(label).to_owned();
     (lines.len() > 1).then(broken)
 }
 
 /// Puts each example on its own lines, which a shell reads as one command.
-fn with_examples(text: &str) -> String {
+fn wrap_examples(text: &str) -> String {
     let line = |line: &str| match line.split_once("dta ") {
-        Some((before, _)) if !before.is_empty() && before.trim().is_empty() => broken(line),
+        Some((before, _)) if !before.is_empty() && before.trim().is_empty() => wrap_command(line),
         Some(("Example: ", arguments)) => {
-            format!("Example:\n{}", broken(&format!("dta {arguments}")))
+            format!("Example:\n{}", wrap_command(&format!("dta {arguments}")))
         }
         _ => line.to_owned(),
     };
@@ -221,7 +221,7 @@ fn with_examples(text: &str) -> String {
 
 /// Wraps a command onto as few lines as possible. A flag stays with its value, unless the value is a hash, which fills
 /// a line.
-fn broken(command: &str) -> String {
+fn wrap_command(command: &str) -> String {
     let mut parts: Vec<String> = Vec::new();
     for word in command.split_whitespace() {
         match parts.last_mut() {

@@ -6,11 +6,11 @@
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 
-use self::Mode::{Always, With, Without};
+use self::RuleCondition::{Always, With, Without};
 
 /// When a rule applies. The text lists flags, with spaces between them.
 #[derive(Clone, Copy)]
-enum Mode {
+enum RuleCondition {
     /// The command line has one of these flags.
     With(&'static str),
     /// The command line has none of these flags.
@@ -19,10 +19,10 @@ enum Mode {
 }
 
 /// A mode, and the arguments that it ignores.
-type Rule = (Mode, &'static str);
+type IgnoreRule = (RuleCondition, &'static str);
 
 /// Commands, and their rules. An argument that an earlier rule ignores selects no mode in a later one.
-const RULES: &[(&[&str], &[Rule])] = &[
+const RULES: &[(&[&str], &[IgnoreRule])] = &[
     (
         &["dta ceremony reshare", "dta hsm add", "dta hsm remove"],
         &[
@@ -219,11 +219,11 @@ pub(crate) fn find(program: &Command, matches: &ArgMatches) -> Vec<(String, Stri
 
     let mut found = Vec::new();
     for (mode, ignored) in rules {
-        let Some(words) = mode.describe(&name, &given) else {
+        let Some(description) = mode.describe(&name, &given) else {
             continue;
         };
         for argument in given.iter().filter(|it| is_listed(it, ignored)) {
-            found.push((as_shown(argument, matches), words.clone()));
+            found.push((display_argument(argument, matches), description.clone()));
         }
         given.retain(|it| !is_listed(it, ignored));
     }
@@ -240,7 +240,7 @@ fn innermost<'a>(command: &'a Command, matches: &'a ArgMatches) -> (&'a Command,
     (command, matches)
 }
 
-impl Mode {
+impl RuleCondition {
     /// Describes this mode for a warning. `None` if the `given` arguments do not select it.
     fn describe(self, command: &str, given: &[&Arg]) -> Option<String> {
         let first_of = |flags: &str| {
@@ -270,7 +270,7 @@ fn name_of(argument: &Arg) -> String {
 }
 
 /// A positional argument is shown with its value, because the user may have meant that word for something else.
-fn as_shown(argument: &Arg, matches: &ArgMatches) -> String {
+fn display_argument(argument: &Arg, matches: &ArgMatches) -> String {
     let name = name_of(argument);
     let values = matches.get_raw(argument.get_id().as_str());
     match values.and_then(|mut all| all.next()) {
@@ -289,7 +289,7 @@ mod tests {
 
     #[test]
     fn every_rule_names_only_commands_and_arguments_that_exist() {
-        let program = crate::help::built(Cli::command());
+        let program = crate::help::build(Cli::command());
         for (commands, rules) in RULES {
             let mut known = Vec::new();
             for name in *commands {
@@ -342,8 +342,8 @@ mod tests {
             ("customer join acme --submit a.txt b.txt", ""),
         ] {
             let mut program = Cli::command();
-            let words = std::iter::once("dta").chain(line.split(' '));
-            let matches = program.try_get_matches_from_mut(words).unwrap();
+            let description = std::iter::once("dta").chain(line.split(' '));
+            let matches = program.try_get_matches_from_mut(description).unwrap();
 
             let found = find(&program, &matches).into_iter();
             let found = Vec::from_iter(found.map(|(name, mode)| format!("{name} {mode}")));

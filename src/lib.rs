@@ -14,18 +14,18 @@ extern crate cli_support;
 pub mod commands;
 mod csv;
 mod customer_keys;
+mod error_output;
 mod help;
 mod ignored_arguments;
-mod term;
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use base::{Error, Exit, Result};
+use base::{Error, ExitKind, Result};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-pub use self::commands::audit::ForkFile;
+pub use self::commands::audit::ForkProofFile;
 
 /// Version and commit, as `--version` shows them.
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("DTA_COMMIT"), ")");
@@ -44,14 +44,14 @@ struct Cli {
     #[arg(long, global = true, display_order = 900)]
     json: bool,
     #[command(subcommand)]
-    command: Command,
+    command: TopLevelCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum TopLevelCommand {
     Demo(commands::demo::DemoArgs),
     Dev(install::DevArgs),
-    Found(install::FoundArgs),
+    Found(install::GuidedInitArgs),
     /// Set up a login, change its D-TAs, and look after it.
     #[command(
         subcommand,
@@ -113,8 +113,8 @@ enum Command {
         )]
         config: PathBuf,
     },
-    User(commands::user::UserCommand),
-    App(commands::app::AppCommand),
+    User(commands::user::UserArgs),
+    App(commands::app::AppArgs),
     /// Plan, check and run ceremonies.
     #[command(subcommand)]
     Ceremony(ceremony::command::CeremonyCommand),
@@ -144,7 +144,7 @@ enum Command {
     /// Log in by hand with a test device and a test M-Pin server.
     #[command(subcommand)]
     Device(commands::device::DeviceCommand),
-    Machine(commands::request::machine::MachineCommand),
+    Machine(commands::request::machine_passes::MachinePassArgs),
     /// Run one end of a TLS tunnel between machines.
     #[command(after_help = "Example: dta tunnel --config /etc/dta/tunnels/mqtt.toml")]
     Tunnel {
@@ -173,14 +173,14 @@ struct HsmArgs {
     #[arg(long)]
     spend_last_try: bool,
     #[command(subcommand)]
-    command: Option<HsmCommand>,
+    command: Option<HsmSubcommand>,
 }
 
 #[derive(Debug, Subcommand)]
-enum HsmCommand {
+enum HsmSubcommand {
     #[command(flatten)]
     Ceremony(Box<ceremony::change::hsms::HsmCommand>),
-    Reclaim(install::ReclaimArgs),
+    Reclaim(install::HsmReclaimArgs),
 }
 
 /// Runs the command that the command line names.
@@ -188,40 +188,40 @@ pub fn main() -> ExitCode {
     server_support::process::allow_huge_pages(false);
     let cli = read_command_line();
 
-    server_support::monitor::COMMIT.get_or_init(|| env!("DTA_COMMIT"));
-    server_support::monitor::VERSION.get_or_init(|| env!("CARGO_PKG_VERSION"));
+    server_support::monitoring::COMMIT.get_or_init(|| env!("DTA_COMMIT"));
+    server_support::monitoring::VERSION.get_or_init(|| env!("CARGO_PKG_VERSION"));
     ceremony::terminal::prompts::PLUGIN_DIALOGUE.install();
 
     if cli.non_interactive {
-        cli_support::console::never_ask();
+        cli_support::terminal_io::disable_prompts();
     }
     if cli.json {
-        cli_support::output::choose_json();
+        cli_support::output::enable_json();
     }
 
-    if let Command::Dev(args) = &cli.command {
+    if let TopLevelCommand::Dev(args) = &cli.command {
         // The user's command decides the exit code, and must not inherit the ban on core dumps.
-        install::dev(args).map_or_else(|error| term::finish(Err(error)), ExitCode::from)
-    } else if cli.command.serves() {
-        let has_vendor_code = matches!(cli.command, Command::Hsm(_));
+        install::dev(args).map_or_else(|error| error_output::finish(Err(error)), ExitCode::from)
+    } else if cli.command.is_server() {
+        let has_vendor_code = matches!(cli.command, TopLevelCommand::Hsm(_));
         let error = run(cli.command).err();
         let code = error.as_ref().map_or(0, |error| error.exit() as u8);
 
-        server_support::logs::finish(move || error.iter().for_each(term::print));
+        server_support::logging::finish(move || error.iter().for_each(error_output::print));
         if has_vendor_code {
             server_support::process::exit_without_handlers(code);
         }
         code.into()
     } else {
-        let code = term::finish(run(cli.command));
-        install::backup::after_a_command();
+        let code = error_output::finish(run(cli.command));
+        install::backup::after_command();
         code
     }
 }
 
-impl Command {
+impl TopLevelCommand {
     /// Whether the command is a server that runs until stopped, rather than a tool.
-    fn serves(&self) -> bool {
+    fn is_server(&self) -> bool {
         match self {
             Self::Hsm(args) => args.command.is_none(),
             Self::Authority { .. }
@@ -242,7 +242,7 @@ fn read_command_line() -> Cli {
     let matches = program
         .try_get_matches_from_mut(std::env::args_os())
         .inspect_err(commands::request::print_usage_error)
-        .unwrap_or_else(|_| command_for_a_reader().get_matches());
+        .unwrap_or_else(|_| command_with_help().get_matches());
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
 
     let name = full_name(&matches);
@@ -252,16 +252,16 @@ fn read_command_line() -> Cli {
     }
 
     for (argument, mode) in ignored_arguments::find(&program, &matches) {
-        cli_support::ignored::warn(&argument, &mode);
+        cli_support::ignored_args::warn(&argument, &mode);
     }
     cli
 }
 
 /// The command with its formatted help. Help and usage errors use colour only where allowed, and never exceed 80
 /// columns, even in a file.
-fn command_for_a_reader() -> clap::Command {
-    let mut command = help::laid_out(Cli::command());
-    if !term::is_coloured() {
+fn command_with_help() -> clap::Command {
+    let mut command = help::with_formatted_help(Cli::command());
+    if !error_output::is_coloured() {
         command = command.color(clap::ColorChoice::Never);
     }
     if !std::io::stdout().is_terminal() {
@@ -276,55 +276,60 @@ fn full_name(matches: &clap::ArgMatches) -> String {
     Vec::from_iter(path.map(|(name, _)| name)).join(" ")
 }
 
-fn run(command: Command) -> Result {
+fn run(command: TopLevelCommand) -> Result {
     // Nearly every command sees a key, a share or a PIN.
     server_support::process::forbid_core_dumps()
-        .map_err(|error| Error::new(Exit::Failed, error))?;
+        .map_err(|error| Error::new(ExitKind::Failed, error))?;
 
     match command {
-        Command::Hsm(args) => match args.command {
-            None => run_hsm(&args.config, ceremony::cli::last_try(args.spend_last_try)),
-            Some(HsmCommand::Ceremony(command)) => ceremony::change::hsms::run_hsm(*command),
-            Some(HsmCommand::Reclaim(args)) => install::reclaim(&args),
+        TopLevelCommand::Hsm(args) => match args.command {
+            None => run_hsm(
+                &args.config,
+                ceremony::cli::last_attempt_policy(args.spend_last_try),
+            ),
+            Some(HsmSubcommand::Ceremony(command)) => ceremony::change::hsms::run_hsm(*command),
+            Some(HsmSubcommand::Reclaim(args)) => install::reclaim(&args),
         },
-        Command::Demo(args) => commands::demo::demo(&args),
-        Command::Dev(_) => unreachable!("`main` runs `dta dev`"),
-        Command::Found(args) => install::found(args),
-        Command::Login(command) => commands::login::run_login(command),
-        Command::Setup(args) => install::setup(args),
-        Command::Doctor(args) => install::doctor(&args),
-        Command::Restore(args) => install::restore(&args),
-        Command::Certificate(command) => install::run_certificate(command),
-        Command::Ping(args) => install::ping(&args),
-        Command::Manual(args) => commands::manual::manual(&args, help::built(Cli::command())),
-        Command::Clock(command) => commands::clock::run_clock(command),
-        Command::Authority { config } => authority::run(config),
-        Command::Proxy { config } => proxy::run(config),
-        Command::Verifier { config } => login_server::verifier::run(config),
-        Command::Portal { config } => login_server::portal::run(config),
-        Command::Console { config } => login_console::run(&config),
-        Command::User(command) => commands::user::run_user(command),
-        Command::App(command) => commands::app::run_app(command),
-        Command::Ceremony(command) => ceremony::command::run_ceremony(command),
-        Command::Holder(command) => ceremony::command::run_holder(command),
-        Command::Unlock(args) => ceremony::unlock::run_unlock(args),
-        Command::Answer(args) => ceremony::command::run_answer(args),
-        Command::Session(command) => ceremony::unlock::run_session(command),
-        Command::Lock(args) => commands::status::run_lock(args),
-        Command::Status(args) => commands::status::status(&args),
-        Command::Customer(command) => commands::customer::run_customer(command),
-        Command::Backup(args) => commands::backup::backup(&args),
-        Command::Request(args) => commands::request::run(args),
-        Command::Device(command) => commands::device::run(command),
-        Command::Machine(command) => commands::request::machine::run(&command),
-        Command::Tunnel { config } => tunnel::run(config),
-        Command::Audit(command) => commands::audit::run(command),
+        TopLevelCommand::Demo(args) => commands::demo::demo(&args),
+        TopLevelCommand::Dev(_) => unreachable!("`main` runs `dta dev`"),
+        TopLevelCommand::Found(args) => install::initialise(args),
+        TopLevelCommand::Login(command) => commands::login::run_login(command),
+        TopLevelCommand::Setup(args) => install::setup(args),
+        TopLevelCommand::Doctor(args) => install::doctor(&args),
+        TopLevelCommand::Restore(args) => install::restore(&args),
+        TopLevelCommand::Certificate(command) => install::run_certificate(command),
+        TopLevelCommand::Ping(args) => install::ping(&args),
+        TopLevelCommand::Manual(args) => {
+            commands::manual::manual(&args, help::build(Cli::command()))
+        }
+        TopLevelCommand::Clock(command) => commands::clock::run_clock(command),
+        TopLevelCommand::Authority { config } => authority::run(config),
+        TopLevelCommand::Proxy { config } => proxy::run(config),
+        TopLevelCommand::Verifier { config } => login_server::verifier::run(config),
+        TopLevelCommand::Portal { config } => login_server::portal::run(config),
+        TopLevelCommand::Console { config } => login_console::run(&config),
+        TopLevelCommand::User(command) => commands::user::run_user(command),
+        TopLevelCommand::App(command) => commands::app::run_app(command),
+        TopLevelCommand::Ceremony(command) => ceremony::command::run_ceremony(command),
+        TopLevelCommand::Holder(command) => ceremony::command::run_holder(command),
+        TopLevelCommand::Unlock(args) => ceremony::unlock::run_unlock(args),
+        TopLevelCommand::Answer(args) => ceremony::command::run_answer(args),
+        TopLevelCommand::Session(command) => ceremony::unlock::run_session(command),
+        TopLevelCommand::Lock(args) => commands::status::run_lock(args),
+        TopLevelCommand::Status(args) => commands::status::status(&args),
+        TopLevelCommand::Customer(command) => commands::customer::run_customer(command),
+        TopLevelCommand::Backup(args) => commands::backup::backup(&args),
+        TopLevelCommand::Request(args) => commands::request::run(args),
+        TopLevelCommand::Device(command) => commands::device::run(command),
+        TopLevelCommand::Machine(command) => commands::request::machine_passes::run(&command),
+        TopLevelCommand::Tunnel { config } => tunnel::run(config),
+        TopLevelCommand::Audit(command) => commands::audit::run(command),
     }
 }
 
-fn run_hsm(config: &Path, last_try: hsm::LastTry) -> Result {
+fn run_hsm(config: &Path, last_try: hsm::LastPinAttemptPolicy) -> Result {
     hsm::adopt_environment(config)?;
-    server_support::process::begin(server_support::reload::name_changes(config))?;
+    server_support::process::init_server(server_support::config_reload::log_changed_keys(config))?;
     Ok(hsm::run_process(config, last_try)?)
 }
 

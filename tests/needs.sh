@@ -8,25 +8,25 @@
 # test.sh also leaves the slow tests out of `make test`, by the names of their modules.
 
 needs "a browser or Node.js" everything \
-  logins::outside:: logins::apis:: building::pages::{the_scripts_,a_browser_} \
-  holder_page::chromium:: holder_page::earlier:: holder_page::forged::the_browsers_ holder_page::story:: \
+  logins::third_party:: logins::apis:: developers::browser_example::{the_scripts_,a_browser_} \
+  holder_page::chromium:: holder_page::earlier_releases:: holder_page::forged_requests::the_browsers_ holder_page::end_to_end:: \
   'test(/^packages::/)' compat::logins::the_login_ compat::logins::the_group_ compat::what_the_packages_
 
 needs "PostgreSQL" everything \
-  '(package(sql) - test(only_parameters_) - test(an_address_is_whole) - test(trust::))' \
-  '(package(login) & test(/postgres|a_new_disk|nine_round_trips|a_plan_for_empty_tables/))' \
-  tests::sharing::{a_database_that_cannot,a_new_era,of_the_verifiers,older_files,a_list_from_before} \
+  '(package(sql) - test(only_parameters_) - test(an_address_is_whole) - test(tls::))' \
+  '(package(login) & test(/postgres|a_new_disk|nine_round_trips|a_plan_for_empty_tables/) - test(store::postgres::))' \
+  tests::concurrency::{a_database_that_cannot,a_new_era,of_the_verifiers,older_files,a_list_from_before} \
   '(test(logins::machines::) - test(a_password_in_the_configuration))' \
-  logins::database:: logins::wrong_machine:: a_verifier_on_postgres _and_a_new_postgresql \
+  logins::database:: logins::misconfigured_verifier:: a_verifier_on_postgres _and_a_new_postgresql \
   after_an_ordinary_life_a_thief_is_found packages::stores::
 
 needs "nginx, slapd, Prometheus or a client from PyPI" everything \
   behind_nginx_ the_nightly_import_follows_slapd \
-  '(test(sites::monitoring::) - test(without_checkpoints_))' \
-  api::independent:: a_live_d_ta_does_what_the_openapi_document_says
+  '(test(instances::monitoring::) - test(without_checkpoints_))' \
+  api::rfc9421_interop:: a_live_d_ta_does_what_the_openapi_document_says
 
 needs "git" 'git --version' \
-  repository::check:: repository::source_archive::
+  repository::test_selection:: repository::source_archive::
 
 needs "systemd-analyze" 'systemd-analyze --version' \
   every_service_has_an_exposure_
@@ -39,23 +39,23 @@ needs "Valgrind, and Rust 1.95" 'valgrind --version && [[ $(rustc --version) == 
   _more_instructions_than_recorded
 
 needs "SoftHSM2 at Debian's path, which the fixtures name" 'test -e /usr/lib/softhsm/libsofthsm2.so' \
-  '(test(/^compat::/) - test(every_))' holder_page::earlier::
+  '(test(/^compat::/) - test(every_))' holder_page::earlier_releases::
 
 needs "root, to become another user" '[ $EUID = 0 ] && setpriv --reuid 47110 --bounding-set=-dac_override true' \
   a_foreign_user_is_turned_away a_monitoring_user_may_only_look root_leaves_no_file_of_its_own a_command_with_sudo_ \
   a_listed_operator_adds_only_ an_operator_without_root_leads_ roots_private_environment_ dev_needs_no_root
 
 needs "the right to look into other processes (CAP_SYS_PTRACE)" 'setpriv --inh-caps +sys_ptrace true' \
-  _is_gone_when_the_next_ no_share_proof_or_hash_of_one_is_in_any_log_or_file storage::start_reads::
+  _is_gone_when_the_next_ no_share_proof_or_hash_of_one_is_in_any_log_or_file storage::startup_reads::
 
 needs "the right to trace a child process" 'strace true' \
-  storage::start_reads:: repository::randomness::
+  storage::startup_reads:: repository::randomness::
 
 needs "the right to mount a file system (CAP_SYS_ADMIN)" 'unshare --mount mount -t tmpfs none /tmp' \
   '(package(audit) & test(/^disk::/))'
 
 needs "user namespaces" 'unshare --map-root-user --mount mount -t tmpfs none /tmp' \
-  'test(/^checked_log::customers::.*(a_full_disk|a_read_only_directory)/)' \
+  'test(/^log_verification::customers::.*(a_full_disk|a_read_only_directory)/)' \
   without_softhsm2_dev_ trusts_the_systems_cas_ _package_works_from_an_empty_folder
 
 needs "iproute2, and a namespace with its own /proc and IPv6" \

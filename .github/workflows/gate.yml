@@ -97,4 +97,4 @@ jobs:
         run: |
           ulimit -n 4096
           cargo test --locked --package client
-          cargo test --locked --package base --lib -- files::raw clock
+          cargo test --locked --package base --lib -- files::low_level clock

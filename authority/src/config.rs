@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use audit::{Period, ShardPolicy};
+use audit::{RotationPeriod, ShardPolicy};
 use serde::Deserialize;
-use server_support::config::{Loopback, PublicAuthority};
+use server_support::config::{LoopbackAddr, PublicUrlAuthority};
 
 /// The contents of `authority.toml`. `docs/samples/authority.toml` explains each key.
 #[derive(Clone, Debug, Deserialize)]
@@ -32,18 +32,18 @@ pub struct Config {
     /// A directory on another disk that keeps a copy of the last checkpoint.
     pub anchor_dir: PathBuf,
     /// `host[:port]` as customers sign it in `@authority`.
-    pub public_authority: PublicAuthority,
+    pub public_authority: PublicUrlAuthority,
     /// Users that may use the operator socket, besides root and this process's user.
     #[serde(default)]
-    pub operator_users: Vec<base::User>,
+    pub operator_users: Vec<base::UnixUser>,
     /// Users that may only ask for the status.
     #[serde(default)]
-    pub monitor_users: Vec<base::User>,
+    pub monitor_users: Vec<base::UnixUser>,
     /// Where `/health` and `/metrics` are served, unless systemd passes in a listener.
-    pub monitor_listen: Option<Loopback>,
+    pub monitor_listen: Option<LoopbackAddr>,
     /// Users that may act as the proxy, besides root and this process's user.
     #[serde(default)]
-    pub proxy_users: Vec<base::User>,
+    pub proxy_users: Vec<base::UnixUser>,
     /// How long an unlock session stays open.
     #[serde(default)]
     pub session_minutes: SessionMinutes,
@@ -63,17 +63,17 @@ pub struct Config {
 
 impl Config {
     /// How long an unlock session stays open.
-    pub fn session_time(&self) -> Duration {
+    pub fn session_lifetime(&self) -> Duration {
         self.session_minutes.duration()
     }
 
     /// When the audit log starts a new shard.
-    pub fn shards(&self) -> ShardPolicy {
+    pub fn shard_policy(&self) -> ShardPolicy {
         let period = match self.audit_shard {
-            ShardPeriod::Day => Period::Day,
-            ShardPeriod::Month => Period::Month,
-            ShardPeriod::Year => Period::Year,
-            ShardPeriod::Never => Period::Never,
+            ShardPeriod::Day => RotationPeriod::Day,
+            ShardPeriod::Month => RotationPeriod::Month,
+            ShardPeriod::Year => RotationPeriod::Year,
+            ShardPeriod::Never => RotationPeriod::Never,
         };
         ShardPolicy {
             period,
@@ -82,7 +82,7 @@ impl Config {
     }
 
     /// How long issuing continues while the HSM signs no checkpoint.
-    pub fn unsigned_time(&self) -> Duration {
+    pub fn max_unsigned_time(&self) -> Duration {
         Duration::from_secs(self.max_unsigned_seconds.into())
     }
 }

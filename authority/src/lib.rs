@@ -2,36 +2,40 @@
 //!
 //! | module | what |
 //! |---|---|
-//! | `start` | checks the disk before any socket is opened |
+//! | `startup` | checks the disk before any socket is opened |
 //! | `serve` | the sockets for proxies and operators, metrics, and periodic tasks |
 //! | `issue` | one customer's request, from admission to the signed reply |
 //! | `controller` | runs the operations below one at a time; the only writer of the state directory |
 //! | `unlock` | sessions, shares, drills, and the secrets while unlocked |
 //! | `registry` | customers, their keys, policies and revocations; backups |
 //! | `change` | a reshare, or a change of HSMs |
+//! | `splits` | this D-TA as a member of a customer's split |
 //! | `hsm` | the tokens, who owns them, and the checkpoints that they sign |
 //! | `reclaim` | takes the tokens back from another machine |
 //! | `reload` | the settings that a SIGHUP reads again |
 //! | `status` | whether the authority issues, and why not |
+//! | `config` | the file `authority.toml` |
+//! | `log_start` | why this log replaced an earlier one |
+//! | `problems` | turns errors into problems for operators and customers |
 //!
 //! The authority talks only to local operators, to proxies and to `dta hsm`, and loads no vendor code. It writes
 //! secrets only to the state directory, and only encrypted. It may use only libraries in `crates/`, and none that
 //! reaches a terminal, a holder's key file or the login service.
 #![forbid(unsafe_code)]
 
-mod beginning;
 mod change;
 mod config;
 mod controller;
 mod hsm;
 mod issue;
+mod log_start;
 mod problems;
 mod reclaim;
 mod registry;
 mod reload;
 mod serve;
 mod splits;
-mod start;
+mod startup;
 mod status;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -43,83 +47,86 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::time::unix_seconds;
-use base::{Error, Exit, Result};
-use operator_protocol::logbook::AUDIT_DIR;
-use server_support::certificates::Certificate;
-use server_support::config::Loopback;
-use server_support::link::Snapshot;
-use server_support::listen::Inherited;
-use server_support::monitor;
-use server_support::owner::refuse_root_in;
-use server_support::process::{self, Shutdown};
-use server_support::reload::ConfigFile;
-use server_support::unix::{AllowedUsers, BoundSocket};
+use base::{Error, ExitKind, Result};
+use operator_protocol::log_names::AUDIT_DIR;
+use server_support::certificates::ConfiguredCertificate;
+use server_support::config::LoopbackAddr;
+use server_support::config_reload::ServerConfigFile;
+use server_support::file_ownership::refuse_root_in;
+use server_support::monitoring;
+use server_support::process::{self, ShutdownSignal};
+use server_support::proxy_link::RegistrySnapshot;
+use server_support::tcp_listeners::InheritedListeners;
+use server_support::unix_socket::{AllowedUsers, BoundSocket};
 use tokio::sync::watch;
 use wire::api::AuthorityIdHex;
 
-use self::controller::{Controller, Shared};
+use self::controller::{Controller, ControllerComponents};
 use self::hsm::checkpointer::Checkpointer;
 use self::hsm::other_hsms::OtherHsms;
-use self::hsm::owner::Owner;
-use self::hsm::probe::SealedState;
-use self::hsm::token::Token;
-use self::issue::decide::Names;
-use self::issue::issuer::{Identification, Issuer, Setup};
+use self::hsm::ownership::HsmOwner;
+use self::hsm::probe::ExpectedHsmState;
+use self::hsm::token::NodeHsm;
+use self::issue::decide::AuthorityNames;
+use self::issue::issuer::{AuthorityDetails, IssuerComponents, ShareIssuer};
 use self::registry::proxy_acks::ProxyAcks;
-use self::reload::Reloader;
-use self::serve::link::Proxies;
-use self::serve::metrics::Metrics;
-use self::serve::operator::OperatorSocket;
-use self::serve::tasks::Tasks;
-use self::start::Found;
-use self::status::StatusSource;
-use self::unlock::vault::Vault;
+use self::reload::AuthorityReloader;
+use self::serve::metrics::AuthorityMetrics;
+use self::serve::operator_socket::OperatorServer;
+use self::serve::periodic_tasks::PeriodicTasks;
+use self::serve::proxy_link::ProxyLinkServer;
+use self::startup::StartupState;
+use self::status::StatusTracker;
+use self::unlock::vault::KeyringVault;
 
 pub use self::config::Config;
 pub use self::reclaim::reclaim_stopped;
 pub use self::serve::metrics::NEEDED_FILES;
-pub use self::start::sha256_of;
+pub use self::startup::sha256_of;
 
 /// Runs the process until it is asked to stop.
 pub fn run(file: PathBuf) -> Result {
-    let inherited = Inherited::take();
+    let inherited = InheritedListeners::take();
     let (hangup, hangups) = watch::channel(());
-    process::begin(move || hangup.send_replace(()))?;
+    process::init_server(move || hangup.send_replace(()))?;
 
-    let (file, config) = ConfigFile::<Config>::open(file)?;
+    let (file, config) = ServerConfigFile::<Config>::open(file)?;
     refuse_root_in(&config.state_dir)?;
     process::check_file_limit(NEEDED_FILES);
-    state::try_locking(1).map_err(|error| {
+    state::check_memory_locking(1).map_err(|error| {
         let remedy = error.remedy();
-        Error::new(Exit::Failed, error).remedy_is(remedy)
+        Error::new(ExitKind::Failed, error).remedy_is(remedy)
     })?;
 
-    let remote = serve::remote::Setup::configured(&config)?;
-    let found = start::open(&config, start::digests(file.hash_at_start())?)?;
-    let reloader = Reloader::new(file, hangups);
+    let remote = serve::remote_proxies::RemoteProxySettings::from_config(&config)?;
+    let startup = startup::open(&config, startup::digests(file.hash_at_start())?)?;
+    let reloader = AuthorityReloader::new(file, hangups);
 
-    let runtime = process::lean_runtime().map_err(|error| Error::new(Exit::Failed, error))?;
-    let served = runtime.block_on(serve(config, remote, found, inherited, reloader));
+    let runtime = process::lean_runtime().map_err(|error| Error::new(ExitKind::Failed, error))?;
+    let served = runtime.block_on(serve(config, remote, startup, inherited, reloader));
     // A thread may still be waiting for a hanging disk.
     runtime.shutdown_timeout(Duration::from_secs(5));
     served
 }
 
 /// Reads the TLS files of the link to remote proxies, as at startup.
-pub fn certificates(config: &Config) -> Result<Vec<Certificate>> {
-    Ok(serve::remote::Setup::configured(config)?
-        .map(|setup| setup.tls.certificates())
-        .unwrap_or_default())
+pub fn certificates(config: &Config) -> Result<Vec<ConfiguredCertificate>> {
+    Ok(
+        serve::remote_proxies::RemoteProxySettings::from_config(config)?
+            .map(|setup| setup.tls.certificates())
+            .unwrap_or_default(),
+    )
 }
 
 async fn serve(
     config: Config,
-    remote: Option<serve::remote::Setup>,
-    found: Found,
-    inherited: Inherited,
-    reloader: Reloader,
+    remote: Option<serve::remote_proxies::RemoteProxySettings>,
+    startup: StartupState,
+    inherited: InheritedListeners,
+    reloader: AuthorityReloader,
 ) -> Result {
-    let shutdown = Shutdown::on_signals().map_err(|error| Error::new(Exit::Failed, error))?;
+    let shutdown =
+        ShutdownSignal::on_signals().map_err(|error| Error::new(ExitKind::Failed, error))?;
 
     // A monitoring user is not in the authority's group. The kernel identifies the caller in either case.
     let mode = if config.monitor_users.is_empty() {
@@ -135,35 +142,37 @@ async fn serve(
         None => None,
     };
 
-    let parts = assemble(&config, found);
-    let metrics = Metrics::new(
+    let components = assemble(&config, startup);
+    let metrics = AuthorityMetrics::new(
         &config,
-        Arc::clone(&parts.issuer),
+        Arc::clone(&components.issuer),
         link,
         Arc::clone(&reloader.file),
     );
-    tokio::spawn(reloader.run(Arc::clone(&parts.controller)));
-    tokio::spawn(monitor::serve(
+    tokio::spawn(reloader.run(Arc::clone(&components.controller)));
+    tokio::spawn(monitoring::serve(
         inherited,
-        config.monitor_listen.map(Loopback::get),
+        config.monitor_listen.map(LoopbackAddr::get),
         Arc::new(metrics),
     ));
 
-    let operators = OperatorSocket {
-        controller: Arc::clone(&parts.controller),
-        issuer: Arc::clone(&parts.issuer),
-        users: AllowedUsers::own_and(&[&config.operator_users[..], &config.monitor_users].concat()),
-        operators: AllowedUsers::own_and(&config.operator_users),
+    let operators = OperatorServer {
+        controller: Arc::clone(&components.controller),
+        issuer: Arc::clone(&components.issuer),
+        users: AllowedUsers::with_own_user(
+            &[&config.operator_users[..], &config.monitor_users].concat(),
+        ),
+        operators: AllowedUsers::with_own_user(&config.operator_users),
     };
-    let proxies = Proxies {
-        issuer: Arc::clone(&parts.issuer),
-        snapshots: parts.snapshots,
-        acks: parts.acks,
+    let proxies = ProxyLinkServer {
+        issuer: Arc::clone(&components.issuer),
+        snapshots: components.snapshots,
+        acks: components.acks,
         shutdown: shutdown.clone(),
     };
-    let proxy_users = AllowedUsers::own_and(&config.proxy_users);
+    let proxy_users = AllowedUsers::with_own_user(&config.proxy_users);
 
-    let tasks = tokio::spawn(parts.tasks.clone().run(shutdown.clone()));
+    let tasks = tokio::spawn(components.tasks.clone().run(shutdown.clone()));
     let operators = tokio::spawn(operators.serve(operator_socket, shutdown));
     tracing::info!(
         operator_socket = %config.operator_socket.display(),
@@ -180,7 +189,7 @@ async fn serve(
         }
     }
 
-    let tasks = parts.tasks;
+    let tasks = components.tasks;
     if let Err(error) = tokio::task::spawn_blocking(move || tasks.finish()).await {
         tracing::error!(%error, "the cleanup at the end of the run failed with an internal error");
     }
@@ -190,16 +199,16 @@ async fn serve(
 }
 
 /// The components of a running authority.
-struct Parts {
+struct AuthorityComponents {
     controller: Arc<Controller>,
-    issuer: Arc<Issuer>,
-    snapshots: watch::Receiver<Arc<Snapshot>>,
+    issuer: Arc<ShareIssuer>,
+    snapshots: watch::Receiver<Arc<RegistrySnapshot>>,
     acks: Arc<ProxyAcks>,
-    tasks: Tasks,
+    tasks: PeriodicTasks,
 }
 
-fn assemble(config: &Config, found: Found) -> Parts {
-    let Found {
+fn assemble(config: &Config, startup: StartupState) -> AuthorityComponents {
+    let StartupState {
         state,
         log,
         recovered,
@@ -208,7 +217,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
         restore,
         node,
         digests,
-        ledger,
+        usage,
         drills,
         keys,
         plans,
@@ -216,27 +225,28 @@ fn assemble(config: &Config, found: Found) -> Parts {
         last_backup,
         backups,
         orders,
-    } = found;
+    } = startup;
 
     let chain = state.chain().clone();
     let authority_id = chain.authority_id().to_string();
-    let token = || Token::new(&config.hsm_socket, &node);
-    let impatient = || Token::impatient(&config.hsm_socket, &node);
-    let vault = Arc::new(Vault::default());
-    let owner = Arc::new(Owner::new(&config.hsm_socket, &node, &log));
+    let token = || NodeHsm::new(&config.hsm_socket, &node);
+    let short_timeout_token = || NodeHsm::with_short_timeouts(&config.hsm_socket, &node);
+    let vault = Arc::new(KeyringVault::default());
+    let owner = Arc::new(HsmOwner::new(&config.hsm_socket, &node, &log));
 
     let hsm_sockets = std::iter::once(&config.hsm_socket).chain(&config.other_hsm_sockets);
-    let status = StatusSource::new(
-        SealedState::of(&state),
+    let status = StatusTracker::new(
+        ExpectedHsmState::from_state(&state),
         &Vec::from_iter(hsm_sockets.map(PathBuf::as_path)),
         &owner,
         Arc::clone(&log),
-        config.unsigned_time(),
+        config.max_unsigned_time(),
     );
-    let status = Arc::new(status.with_start(drills, keys, restore, base::Hex(digests.binary)));
-    status.note_backup(last_backup);
+    let status =
+        Arc::new(status.with_startup_state(drills, keys, restore, base::Hex(digests.binary)));
+    status.record_backup(last_backup);
 
-    let sealed = Snapshot {
+    let sealed = RegistrySnapshot {
         authority_id: authority_id.clone(),
         public_authority: config.public_authority.as_str().to_owned(),
         keys: None,
@@ -245,28 +255,28 @@ fn assemble(config: &Config, found: Found) -> Parts {
     let (sender, snapshots) = watch::channel(Arc::new(sealed));
     let acks = Arc::new(ProxyAcks::default());
 
-    let names = Names {
+    let names = AuthorityNames {
         public_authority: config.public_authority.as_str().to_owned(),
         authority_id: AuthorityIdHex::from_bytes(*chain.authority_id().as_bytes()),
         authority_id_hex: authority_id,
     };
-    let identification = Identification {
+    let details = AuthorityDetails {
         name: chain.current().authority.to_string(),
         node: node.clone(),
-        log_began: beginning::of_log(&config.state_dir.join(AUDIT_DIR)),
+        log_began: log_start::read_beginning(&config.state_dir.join(AUDIT_DIR)),
     };
 
     let checkpointer = Checkpointer::new(
         Arc::clone(&log),
         Arc::clone(&status),
         token(),
-        impatient(),
+        short_timeout_token(),
         compared,
     );
     let checkpointer = Arc::new(checkpointer);
 
     let controller = Controller::new(
-        Shared {
+        ControllerComponents {
             token: token(),
             owner,
             checkpointer: Arc::clone(&checkpointer),
@@ -274,41 +284,44 @@ fn assemble(config: &Config, found: Found) -> Parts {
             node: node.clone(),
             log: Arc::clone(&log),
             vault: Arc::clone(&vault),
-            ledger: Arc::clone(&ledger),
+            usage: Arc::clone(&usage),
             plans,
             backups,
-            orders,
+            split_orders: orders,
             status: Arc::clone(&status),
             snapshots: sender,
             acks: Arc::clone(&acks),
             public_authority: config.public_authority.as_str().to_owned(),
-            session_time: config.session_time().into(),
+            session_lifetime: config.session_lifetime().into(),
             digests: digests.into(),
         },
         state,
         unlogged,
     );
-    let controller = Arc::new(controller.with_revocation_book(revocations));
+    let controller = Arc::new(controller.with_revocation_tracker(revocations));
 
-    let setup = Setup {
+    let setup = IssuerComponents {
         names,
-        identification,
+        details,
         vault,
         log: Arc::clone(&log),
-        ledger,
+        usage,
         status,
         controller: Arc::clone(&controller),
     };
     let still_valid = unix_seconds().saturating_sub(wire::signature::SKEW_SECONDS);
-    let issuer = Arc::new(Issuer::new(setup, recovered.recent_nonces(still_valid)));
+    let issuer = Arc::new(ShareIssuer::new(
+        setup,
+        recovered.recent_nonces(still_valid),
+    ));
 
-    let tasks = Tasks {
+    let tasks = PeriodicTasks {
         log,
         checkpointer,
         controller: Arc::clone(&controller),
         issuer: Arc::clone(&issuer),
     };
-    Parts {
+    AuthorityComponents {
         controller,
         issuer,
         snapshots,

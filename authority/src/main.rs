@@ -10,9 +10,9 @@ use std::process::ExitCode;
 
 use base::error::{failed, usage};
 use base::{Error, Result};
-use server_support::{logs, process};
+use server_support::{logging, process};
 
-const USUAL_CONFIG: &str = "/etc/dta/authority.toml";
+const DEFAULT_CONFIG: &str = "/etc/dta/authority.toml";
 const USAGE: &str = "dta-authority [--config FILE | --version | --help]";
 
 fn main() -> ExitCode {
@@ -21,28 +21,28 @@ fn main() -> ExitCode {
     let code = error
         .as_ref()
         .map_or(ExitCode::SUCCESS, |error| error.exit().into());
-    logs::finish(move || error.iter().for_each(print));
+    logging::finish(move || error.iter().for_each(print_error));
     code
 }
 
 fn run(arguments: &[OsString]) -> Result {
     match arguments {
-        [] => serve(USUAL_CONFIG.as_ref()),
+        [] => serve(DEFAULT_CONFIG.as_ref()),
         [flag, file] if flag == "--config" => serve(file),
         [flag] if let Some(file) = flag.as_bytes().strip_prefix(b"--config=") => {
             serve(OsStr::from_bytes(file))
         }
         [flag] if flag == "--version" || flag == "-V" => {
-            say(concat!("dta-authority ", env!("CARGO_PKG_VERSION")))
+            print_line(concat!("dta-authority ", env!("CARGO_PKG_VERSION")))
         }
-        [flag] if flag == "--help" || flag == "-h" => say(&format!(
-            "Runs the private process of a D-TA. All its tools are in `dta`.\n\nUsage: {USAGE}\n\nFILE is {USUAL_CONFIG} by default."
+        [flag] if flag == "--help" || flag == "-h" => print_line(&format!(
+            "Runs the private process of a D-TA. All its tools are in `dta`.\n\nUsage: {USAGE}\n\nFILE is {DEFAULT_CONFIG} by default."
         )),
         _ => Err(usage(format!("cannot use the arguments {arguments:?}")).remedy_is(USAGE)),
     }
 }
 
-fn say(text: &str) -> Result {
+fn print_line(text: &str) -> Result {
     writeln!(io::stdout(), "{text}").map_err(failed)
 }
 
@@ -51,7 +51,7 @@ fn serve(config: &OsStr) -> Result {
     authority::run(PathBuf::from(config))
 }
 
-fn print(error: &Error) {
+fn print_error(error: &Error) {
     for (label, text) in error.lines() {
         let _ = writeln!(io::stderr(), "{label}{text}");
     }

@@ -1,9 +1,9 @@
 //! Turns errors from the log and the state directory into problems for operators and customers.
 
 use audit::AppendError;
-use operator_protocol::operator::Hindrance;
-use server_support::fair::NoPlace;
-use state::{ChangeError, StateError};
+use operator_protocol::operator::NotIssuingReason;
+use server_support::fair_queue::NoCapacity;
+use state::{RegistryChangeError, StateError};
 use wire::{Problem, ProblemType};
 
 use crate::hsm::token::with_remedy;
@@ -19,7 +19,7 @@ pub(crate) fn audit_unavailable(error: AppendError) -> Problem {
     }
 
     match error {
-        AppendError::QueueFull { .. } => overloaded(NoPlace),
+        AppendError::QueueFull { .. } => overloaded(NoCapacity),
         error => {
             let detail = "the entry could not be written to the audit log, so nothing was issued";
             let problem = Problem::new(ProblemType::AuditUnavailable, detail);
@@ -32,42 +32,44 @@ pub(crate) fn audit_unavailable(error: AppendError) -> Problem {
     }
 }
 
-pub(crate) fn overloaded(error: NoPlace) -> Problem {
+pub(crate) fn overloaded(error: NoCapacity) -> Problem {
     Problem::new(ProblemType::Overloaded, error.to_string()).with_retry_after(1)
 }
 
-pub(crate) fn problem(error: ChangeError) -> Problem {
+pub(crate) fn change_problem(error: RegistryChangeError) -> Problem {
     let kind = match &error {
-        ChangeError::UnknownCustomer { .. }
-        | ChangeError::UnknownKey { .. }
-        | ChangeError::UnknownMasterKey { .. } => ProblemType::NotFound,
-        ChangeError::CustomerExists { .. }
-        | ChangeError::StatusAlready { .. }
-        | ChangeError::KeyExists { .. }
-        | ChangeError::AlreadyRevoked { .. }
-        | ChangeError::AlreadyRetired { .. }
-        | ChangeError::LastKey { .. }
-        | ChangeError::OfAGroup { .. }
-        | ChangeError::TooManyRevocations
-        | ChangeError::TooManyOfCustomer { .. }
-        | ChangeError::NoMoreVersions { .. } => ProblemType::Conflict,
-        ChangeError::NoRole { .. }
-        | ChangeError::NeverValid { .. }
-        | ChangeError::PublicKey(_)
-        | ChangeError::SuiteNotAllowed { .. } => ProblemType::Malformed,
-        ChangeError::State(_) => ProblemType::Internal,
+        RegistryChangeError::UnknownCustomer { .. }
+        | RegistryChangeError::UnknownKey { .. }
+        | RegistryChangeError::UnknownMasterKey { .. } => ProblemType::NotFound,
+        RegistryChangeError::CustomerExists { .. }
+        | RegistryChangeError::StatusAlready { .. }
+        | RegistryChangeError::KeyExists { .. }
+        | RegistryChangeError::AlreadyRevoked { .. }
+        | RegistryChangeError::AlreadyRetired { .. }
+        | RegistryChangeError::LastKey { .. }
+        | RegistryChangeError::NeededByGroup { .. }
+        | RegistryChangeError::TooManyRevocations
+        | RegistryChangeError::TooManyOfCustomer { .. }
+        | RegistryChangeError::NoMoreVersions { .. } => ProblemType::Conflict,
+        RegistryChangeError::NoRole { .. }
+        | RegistryChangeError::NeverValid { .. }
+        | RegistryChangeError::PublicKey(_)
+        | RegistryChangeError::SuiteNotAllowed { .. } => ProblemType::Malformed,
+        RegistryChangeError::State(_) => ProblemType::Internal,
     };
     with_remedy(Problem::new(kind, error.to_string()), error.remedy())
 }
 
 pub(crate) fn state_problem(error: StateError) -> Problem {
-    problem(error.into())
+    change_problem(error.into())
 }
 
 /// The problem that callers get while issuing is blocked.
-pub(crate) fn hindered(hindrance: Hindrance) -> Problem {
-    match hindrance {
-        Hindrance::Sealed => crate::unlock::vault::sealed(),
-        blocked => Problem::new(ProblemType::AuditUnavailable, blocked.what()).with_retry_after(5),
+pub(crate) fn not_issuing_problem(reason: NotIssuingReason) -> Problem {
+    match reason {
+        NotIssuingReason::Sealed => crate::unlock::vault::sealed_problem(),
+        blocked => {
+            Problem::new(ProblemType::AuditUnavailable, blocked.description()).with_retry_after(5)
+        }
     }
 }

@@ -6,12 +6,12 @@
 
 use std::sync::Arc;
 
-use audit::{Event, Log, Operator};
+use audit::{AuditEvent, AuditLog, OperatorIdentity};
 use base::error::conflict;
-use base::{Error, Exit};
-use hsm_client::Timeouts;
-use operator_protocol::logbook::{AUDIT_DIR, verifier_of_all};
-use operator_protocol::operator::HsmReclaimed;
+use base::{Error, ExitKind};
+use hsm_client::HsmTimeouts;
+use operator_protocol::log_names::{AUDIT_DIR, verifier_for_all_nodes};
+use operator_protocol::operator::HsmOwnershipReclaimReply;
 use quorum::ManifestChain;
 use state::{StateDir, checkpoint_label};
 use wire::{Problem, ProblemType};
@@ -19,23 +19,25 @@ use wire::{Problem, ProblemType};
 use crate::config::Config;
 use crate::controller::{Controller, ControllerState, is_root};
 use crate::hsm::node::ThisNode;
-use crate::hsm::other_hsms::{Member, OtherHsms};
-use crate::hsm::owner::Owner;
-use crate::hsm::proven::{Identified, open_wrap};
-use crate::hsm::token::{Token, TokenError, read_object, with_remedy};
-use crate::start::{StartError, compare_registry, log_options, refuse_older_manifest};
+use crate::hsm::other_hsms::{ManifestHsm, OtherHsms};
+use crate::hsm::ownership::HsmOwner;
+use crate::hsm::token::{HsmTokenError, NodeHsm, read_object, with_remedy};
+use crate::hsm::verified_token::{IdentifiedToken, decrypt_stored_wrap};
+use crate::startup::{
+    AuthorityStartError, compare_registry, ensure_manifest_not_rolled_back, log_options,
+};
 
 impl Controller {
     pub(crate) fn reclaim(
         &self,
         controller: &mut ControllerState,
-        operator: Operator,
-    ) -> Result<HsmReclaimed, Problem> {
+        operator: OperatorIdentity,
+    ) -> Result<HsmOwnershipReclaimReply, Problem> {
         if !is_root(operator) {
             let problem = Problem::new(ProblemType::NotPermitted, "only root may reclaim the HSMs");
             return Err(with_remedy(problem, Some("run it as root")));
         }
-        controller.phase.unlocked().map_err(|problem| {
+        controller.phase.ensure_unlocked().map_err(|problem| {
             with_remedy(
                 problem,
                 Some("stop the sealed authority, and run the same command again"),
@@ -43,21 +45,21 @@ impl Controller {
         })?;
 
         // The other machine may have destroyed the keys that were made for an open change.
-        controller.refuse_open_change()?;
-        controller.settle_manifest()?;
+        controller.ensure_no_open_change()?;
+        controller.ensure_manifest_settled()?;
 
         let shared = &self.shared;
         let chain = controller.state.chain();
-        let tokens = Tokens::identify(&shared.owner, &shared.other_hsms, chain)?;
+        let tokens = ReclaimableTokens::identify(&shared.owner, &shared.other_hsms, chain)?;
         self.log(tokens.event(operator))?;
-        shared.checkpointer.cover()?;
+        shared.checkpointer.ensure_log_signed()?;
 
-        let alone = shared.checkpointer.pause_keeping();
-        let reclaimed = tokens.take(&shared.owner, chain)?;
-        drop(alone);
+        let pause = shared.checkpointer.pause_storing();
+        let reclaimed = tokens.take_ownership(&shared.owner, chain)?;
+        drop(pause);
 
         // The status may still report a write that was refused while the token was taken.
-        shared.checkpointer.keep_at_once();
+        shared.checkpointer.store_now();
         Ok(reclaimed)
     }
 }
@@ -66,23 +68,26 @@ impl Controller {
 ///
 /// # Errors
 /// If the state is older than its own log, or does not open on the HSM in use.
-pub fn reclaim_stopped(config: &Config, operator: Operator) -> base::Result<HsmReclaimed> {
-    let state = StateDir::open(&config.state_dir).map_err(StartError::from)?;
+pub fn reclaim_stopped(
+    config: &Config,
+    operator: OperatorIdentity,
+) -> base::Result<HsmOwnershipReclaimReply> {
+    let state = StateDir::open(&config.state_dir).map_err(AuthorityStartError::from)?;
     let chain = state.chain();
-    let node = ThisNode::of(chain);
-    let signer = Token::new(&config.hsm_socket, &node);
-    node.find_out(signer.client())?;
+    let node = ThisNode::from_chain(chain);
+    let signer = NodeHsm::new(&config.hsm_socket, &node);
+    node.identify(signer.client())?;
 
     let directory = config.state_dir.join(AUDIT_DIR);
-    let opened = Log::open(
+    let opened = AuditLog::open(
         &directory,
-        &verifier_of_all(chain, &node),
+        &verifier_for_all_nodes(chain, &node),
         log_options(config),
     );
-    let (log, recovered) = opened.map_err(StartError::from)?;
+    let (log, recovered) = opened.map_err(AuthorityStartError::from)?;
 
     compare_registry(&state, &recovered)?;
-    refuse_older_manifest(chain, &recovered)?;
+    ensure_manifest_not_rolled_back(chain, &recovered)?;
     if log.pending_restore(&recovered)?.is_some() {
         let what = "this machine was restored, and takes no HSM before its first unlock";
         return Err(conflict(what).remedy_is(
@@ -91,91 +96,101 @@ pub fn reclaim_stopped(config: &Config, operator: Operator) -> base::Result<HsmR
     }
 
     let log = Arc::new(log);
-    let owner = Owner::new(&config.hsm_socket, &node, &log);
+    let owner = HsmOwner::new(&config.hsm_socket, &node, &log);
     owner.allow_writes();
     let others = OtherHsms::new(&config.other_hsm_sockets);
-    let tokens = Tokens::identify(&owner, &others, chain).map_err(StartError::from)?;
-    let in_use = &tokens.found[0];
-    open_wrap(in_use.client(), in_use.serial(), &state).map_err(does_not_open)?;
+    let tokens =
+        ReclaimableTokens::identify(&owner, &others, chain).map_err(AuthorityStartError::from)?;
+    let in_use = &tokens.identified[0];
+    decrypt_stored_wrap(in_use.client(), in_use.serial(), &state).map_err(decryption_failure)?;
 
-    log.name_unsigned()?;
+    log.report_unsigned()?;
     log.append_blocking(tokens.event(operator))?;
     log.checkpoint(|head| signer.sign(head))?;
-    Ok(tokens.take(&owner, chain).map_err(StartError::from)?)
+    Ok(tokens
+        .take_ownership(&owner, chain)
+        .map_err(AuthorityStartError::from)?)
 }
 
-fn does_not_open(error: TokenError) -> Error {
-    if !matches!(error, TokenError::SealKeyLost(_)) {
-        return StartError::from(error).into();
+fn decryption_failure(error: HsmTokenError) -> Error {
+    if !matches!(error, HsmTokenError::SealKeyLost(_)) {
+        return AuthorityStartError::from(error).into();
     }
-    Error::new(Exit::Hsm, "this machine's state does not open on the HSM, so nothing was changed")
+    Error::new(ExitKind::Hsm, "this machine's state does not open on the HSM, so nothing was changed")
         .because(error)
         .remedy_is("keep the other machine and its new shares: its state may be the only one that opens (docs/guide/site/practice.md)")
 }
 
 /// The HSMs of the current manifest.
-struct Tokens {
+struct ReclaimableTokens {
     /// The HSMs that have proved who they are. The one in use is the first.
-    found: Vec<Identified>,
+    identified: Vec<IdentifiedToken>,
     /// Why each of the others cannot be used.
-    left: Vec<String>,
+    failures: Vec<String>,
 }
 
-impl Tokens {
+impl ReclaimableTokens {
     fn identify(
-        owner: &Owner,
+        owner: &HsmOwner,
         others: &OtherHsms,
         chain: &ManifestChain,
-    ) -> Result<Self, TokenError> {
-        let mut found = vec![owner.identify_in_use(chain, Timeouts::default())?];
-        let mut left = Vec::new();
+    ) -> Result<Self, HsmTokenError> {
+        let mut identified = vec![owner.identify_in_use(chain, HsmTimeouts::default())?];
+        let mut failures = Vec::new();
 
-        for member in Member::all(chain) {
-            if member.key.hsm == *found[0].serial() {
+        for member in ManifestHsm::all(chain) {
+            if member.key.hsm == *identified[0].serial() {
                 continue;
             }
             match others.find(&member) {
-                Ok(token) => found.push(token),
-                Err(error) => left.push(error.to_string()),
+                Ok(token) => identified.push(token),
+                Err(error) => failures.push(error.to_string()),
             }
         }
 
-        for token in &found {
+        for token in &identified {
             token.client().refresh()?;
         }
-        Ok(Self { found, left })
+        Ok(Self {
+            identified,
+            failures,
+        })
     }
 
     fn serials(&self) -> Vec<String> {
-        self.found
+        self.identified
             .iter()
             .map(|token| token.serial().to_string())
             .collect()
     }
 
-    fn event(&self, operator: Operator) -> Event {
-        Event::HsmReclaimed {
+    fn event(&self, operator: OperatorIdentity) -> AuditEvent {
+        AuditEvent::HsmReclaimed {
             hsms: self.serials(),
             operator,
         }
     }
 
-    fn take(self, owner: &Owner, chain: &ManifestChain) -> Result<HsmReclaimed, TokenError> {
+    fn take_ownership(
+        self,
+        owner: &HsmOwner,
+        chain: &ManifestChain,
+    ) -> Result<HsmOwnershipReclaimReply, HsmTokenError> {
         let hsms = self.serials();
-        let mut keepsakes = Vec::new();
-        for token in &self.found {
-            keepsakes.extend(read_object(
+        let mut hsm_checkpoints = Vec::new();
+        for token in &self.identified {
+            hsm_checkpoints.extend(read_object(
                 token.client(),
                 &checkpoint_label(&chain.authority_id()),
             )?);
         }
 
-        for token in self.found {
-            token.take(owner, chain, &keepsakes)?;
+        for token in self.identified {
+            token.take_ownership(owner, chain, &hsm_checkpoints)?;
         }
-        Ok(HsmReclaimed {
+        Ok(HsmOwnershipReclaimReply {
             hsms,
-            left: self.left,
+            left: self.failures,
         })
     }
 }

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use audit::Event;
+use audit::AuditEvent;
 use base::error::failed;
 use base::sync::lock;
 use base::{Hex, Result};
-use server_support::reload::{ConfigFile, Reloadable, Reread};
+use server_support::config_reload::{ReloadableConfig, ReloadedConfig, ServerConfigFile};
 use tokio::sync::watch;
 
 use crate::config::Config;
 use crate::controller::Controller;
-use crate::unlock::phase::Phase;
+use crate::unlock::phase::AuthorityPhase;
 
-impl Reloadable for Config {
-    const RELOADED: &[&str] = &[
+impl ReloadableConfig for Config {
+    const RELOADABLE_KEYS: &[&str] = &[
         "session_minutes",
         "max_unsigned_seconds",
         "drill_days",
@@ -23,15 +23,15 @@ impl Reloadable for Config {
     ];
 }
 
-pub(crate) struct Reloader {
-    pub(crate) file: Arc<ConfigFile<Config>>,
+pub(crate) struct AuthorityReloader {
+    pub(crate) file: Arc<ServerConfigFile<Config>>,
     /// The last hash in the log.
     logged: [u8; 32],
     hangups: watch::Receiver<()>,
 }
 
-impl Reloader {
-    pub(crate) fn new(file: ConfigFile<Config>, hangups: watch::Receiver<()>) -> Self {
+impl AuthorityReloader {
+    pub(crate) fn new(file: ServerConfigFile<Config>, hangups: watch::Receiver<()>) -> Self {
         Self {
             logged: file.hash_at_start(),
             file: Arc::new(file),
@@ -48,15 +48,15 @@ impl Reloader {
 
     /// Returns the keys that wait for a restart. Nothing takes effect before its log entry is durable.
     fn reload(&mut self, controller: &Controller) -> Result<Vec<String>> {
-        let Reread {
+        let ReloadedConfig {
             config,
-            waiting,
+            needs_restart: waiting,
             hash,
-        } = self.file.read_again()?;
+        } = self.file.reload()?;
 
         // Holding the controller keeps the entry before `stop`.
-        let state = controller.occupy();
-        if matches!(state.phase, Phase::Stopping) {
+        let state = controller.acquire();
+        if matches!(state.phase, AuthorityPhase::Stopping) {
             return Err(failed("the authority is stopping"));
         }
         if hash == self.logged {
@@ -68,7 +68,7 @@ impl Reloader {
             true => hash,
             false => base::sha256(&[self.file.hash_at_start(), hash].concat()).0,
         };
-        let event = Event::ConfigReloaded {
+        let event = AuditEvent::ConfigReloaded {
             config: Hex(hash),
             waiting: waiting.clone(),
         };
@@ -77,11 +77,11 @@ impl Reloader {
 
         let shared = &controller.shared;
         lock(&shared.digests).config = shown;
-        *lock(&shared.session_time) = config.session_time();
+        *lock(&shared.session_lifetime) = config.session_lifetime();
         shared
             .status
-            .set_limits(config.unsigned_time(), config.drill_days);
-        shared.log.set_shard_policy(config.shards());
+            .set_limits(config.max_unsigned_time(), config.drill_days);
+        shared.log.set_shard_policy(config.shard_policy());
         Ok(waiting)
     }
 }

@@ -4,10 +4,10 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
-use audit::OpenError;
+use audit::OpenLogError;
 use base::Error;
 use base::files::{self, FileError};
-use hsm::{HsmClient, TokenId};
+use hsm::{HsmClient, HsmTokenId};
 use quorum::ManifestChain;
 
 /// The files that a half-created state directory may contain. Cleanup removes them in reverse order: once `state.db` is
@@ -24,15 +24,15 @@ const STATE_FILES: [&str; 7] = [
 
 /// Why a ceremony stopped, and what it left behind.
 #[derive(Debug)]
-pub struct Failure {
+pub struct CeremonyFailure {
     pub error: Error,
     /// What was removed and what is left, one line each: `removed: ...`, `left: ...`.
-    pub aftermath: Vec<String>,
+    pub cleanup_report: Vec<String>,
     /// Whether files remain that a second run would refuse to overwrite.
     pub leaves_files: bool,
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for CeremonyFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.error.fmt(f)
     }
@@ -41,17 +41,17 @@ impl fmt::Display for Failure {
 /// A file is in the way, so the ceremony can go on only in other directories.
 #[derive(Debug, thiserror::Error)]
 #[error("{} already exists, and a ceremony never overwrites anything", .0.display())]
-pub(crate) struct InTheWay(pub(crate) PathBuf);
+pub(crate) struct FileExistsError(pub(crate) PathBuf);
 
 /// Everything that a ceremony has created so far, oldest first, to be removed if it fails.
 #[derive(Debug, Default)]
-pub(crate) struct Leftovers {
-    made: Vec<Made>,
-    token: Option<TokenId>,
+pub(crate) struct CleanupList {
+    created: Vec<CreatedResource>,
+    token: Option<HsmTokenId>,
 }
 
 #[derive(Debug)]
-enum Made {
+enum CreatedResource {
     Key(String),
     Anchor { label: String, names: String },
     File(PathBuf),
@@ -59,30 +59,30 @@ enum Made {
     Tree(PathBuf),
 }
 
-impl Leftovers {
+impl CleanupList {
     /// Records which token holds the keys and data objects.
-    pub(crate) fn on(&mut self, token: TokenId) {
+    pub(crate) fn set_token(&mut self, token: HsmTokenId) {
         self.token = Some(token);
     }
 
     /// Records a seal key or node key on the token.
-    pub(crate) fn key(&mut self, label: &str) {
-        self.made.push(Made::Key(label.to_owned()));
+    pub(crate) fn add_key(&mut self, label: &str) {
+        self.created.push(CreatedResource::Key(label.to_owned()));
     }
 
     /// Forgets a key that has since been destroyed.
     pub(crate) fn forget_key(&mut self, label: &str) {
-        self.made
-            .retain(|made| !matches!(made, Made::Key(key) if key == label));
+        self.created
+            .retain(|resource| !matches!(resource, CreatedResource::Key(key) if key == label));
     }
 
     /// Keeps everything, because a D-TA now depends on it.
     pub(crate) fn keep_all(&mut self) {
-        self.made.clear();
+        self.created.clear();
     }
 
     /// Records the anchor: the data object on the token that names this chain's last manifest.
-    pub(crate) fn anchor(&mut self, label: &str, chain: &ManifestChain) {
+    pub(crate) fn add_anchor(&mut self, label: &str, chain: &ManifestChain) {
         let names = match chain.manifests() {
             [_] => "a D-TA that does not exist".to_owned(),
             _ => format!(
@@ -90,14 +90,14 @@ impl Leftovers {
                 chain.current().unlock.epoch()
             ),
         };
-        self.made.push(Made::Anchor {
+        self.created.push(CreatedResource::Anchor {
             label: label.to_owned(),
             names,
         });
     }
 
-    pub(crate) fn file(&mut self, path: &Path) {
-        self.made.push(Made::File(path.to_owned()));
+    pub(crate) fn add_file(&mut self, path: &Path) {
+        self.created.push(CreatedResource::File(path.to_owned()));
     }
 
     /// Removes the share copies of a holder who is starting again.
@@ -113,30 +113,32 @@ impl Leftovers {
             })?;
         }
 
-        self.made
-            .retain(|made| !matches!(made, Made::File(path) if paths.contains(path)));
+        self.created.retain(
+            |resource| !matches!(resource, CreatedResource::File(path) if paths.contains(path)),
+        );
         Ok(())
     }
 
     /// Records the directory of an audit log after an attempt to create it, unless somebody else's log is there.
-    pub(crate) fn log<T>(&mut self, path: &Path, attempt: &Result<T, OpenError>) {
-        if !matches!(attempt, Err(OpenError::Exists { .. })) {
-            self.made.push(Made::Tree(path.to_owned()));
+    pub(crate) fn add_log<T>(&mut self, path: &Path, attempt: &Result<T, OpenLogError>) {
+        if !matches!(attempt, Err(OpenLogError::Exists { .. })) {
+            self.created.push(CreatedResource::Tree(path.to_owned()));
         }
     }
 
     /// Records what a failed attempt to create `state.db` may have left.
-    pub(crate) fn state(&mut self, directory: &Path) {
+    pub(crate) fn add_state_files(&mut self, directory: &Path) {
         for name in STATE_FILES {
-            self.file(&directory.join(name));
+            self.add_file(&directory.join(name));
         }
     }
 
     /// Durably creates a directory that only its owner can access, unless it exists.
-    pub(crate) fn make_directory(&mut self, path: &Path) -> Result<(), FileError> {
+    pub(crate) fn create_directory(&mut self, path: &Path) -> Result<(), FileError> {
         match fs::DirBuilder::new().mode(0o700).create(path) {
             Ok(()) => {
-                self.made.push(Made::Directory(path.to_owned()));
+                self.created
+                    .push(CreatedResource::Directory(path.to_owned()));
                 // Otherwise a power cut could lose the directory, and the shares in it.
                 files::sync_directory(path)?;
             }
@@ -153,35 +155,35 @@ impl Leftovers {
     }
 
     /// Removes everything after `error`, newest first.
-    pub(crate) fn remove(self, hsm: &HsmClient, error: Error) -> Failure {
+    pub(crate) fn roll_back(self, hsm: &HsmClient, error: Error) -> CeremonyFailure {
         let token = match &self.token {
             Some(token) => format!("token {token}"),
             None => "the token".to_owned(),
         };
 
-        let mut aftermath = Vec::new();
+        let mut cleanup_report = Vec::new();
         let mut leaves_files = false;
-        for made in self.made.iter().rev() {
-            let line = match made.remove(hsm) {
-                Ok(()) => format!("removed: {}", made.what(&token)),
+        for resource in self.created.iter().rev() {
+            let line = match resource.remove(hsm) {
+                Ok(()) => format!("removed: {}", resource.describe(&token)),
                 Err(why) => {
-                    leaves_files |= made.is_file();
-                    format!("left: {}{why}", made.what(&token))
+                    leaves_files |= resource.is_file();
+                    format!("left: {}{why}", resource.describe(&token))
                 }
             };
-            aftermath.push(line);
+            cleanup_report.push(line);
         }
 
-        Failure {
+        CeremonyFailure {
             error,
-            aftermath,
+            cleanup_report,
             leaves_files,
         }
     }
 }
 
-impl Made {
-    fn what(&self, token: &str) -> String {
+impl CreatedResource {
+    fn describe(&self, token: &str) -> String {
         match self {
             Self::Key(label) => format!("key {label} on {token}"),
             Self::Anchor { label, .. } => format!("data object {label} on {token}"),
@@ -208,15 +210,15 @@ impl Made {
                 )
             }),
             Self::Anchor { names, .. } => Err(format!("; it opens nothing and refers to {names}")),
-            Self::File(path) => gone(fs::remove_file(path)).map_err(by_hand),
-            Self::Directory(path) => gone(fs::remove_dir(path)).map_err(by_hand),
-            Self::Tree(path) => gone(fs::remove_dir_all(path)).map_err(by_hand),
+            Self::File(path) => ignore_not_found(fs::remove_file(path)).map_err(by_hand),
+            Self::Directory(path) => ignore_not_found(fs::remove_dir(path)).map_err(by_hand),
+            Self::Tree(path) => ignore_not_found(fs::remove_dir_all(path)).map_err(by_hand),
         }
     }
 }
 
 /// Treats a file that is already gone as removed.
-fn gone(outcome: std::io::Result<()>) -> Result<(), String> {
+fn ignore_not_found(outcome: std::io::Result<()>) -> Result<(), String> {
     match outcome {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.to_string()),
         _ => Ok(()),

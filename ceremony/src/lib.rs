@@ -4,10 +4,10 @@
 //!
 //! | module | what |
 //! |---|---|
-//! | [`found`] | initialises a D-TA |
+//! | [`init`] | initialises a D-TA |
 //! | [`unlock`] | holders give their shares to a sealed authority |
 //! | [`change`] | new holders, or another HSM, for a running D-TA |
-//! | [`join`] | a D-TA joins a customer's split, and its holders agree |
+//! | [`join_split`] | a D-TA joins a customer's split, and its holders agree |
 //! | [`admin`] | uses and renews the HSM's SO PIN |
 //! | [`recover`] | moves a D-TA that has lost its HSM to another |
 //! | [`restore`] | rebuilds a lost state directory from a backup |
@@ -42,9 +42,9 @@ pub mod cli;
 pub mod command;
 pub mod drill;
 pub mod failure;
-pub mod found;
 mod holder;
-pub mod join;
+pub mod init;
+pub mod join_split;
 pub mod keys;
 pub mod recover;
 pub mod rehearse;

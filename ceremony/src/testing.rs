@@ -3,29 +3,29 @@
 
 use std::path::{Path, PathBuf};
 
-use audit::Log;
+use audit::AuditLog;
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
-use operator_protocol::logbook::verifier_key;
-use operator_protocol::plan::{PlannedHolder, SetPlan};
+use operator_protocol::log_names::verifier_key;
+use operator_protocol::plan::{HolderSetPlan, PlannedHolder};
 use quorum::{
-    CheckValue, HolderSigningKey, HsmKey, ManifestChain, Name, NodeAlgorithm, NodeKey,
-    NodeSignature, Purpose, SetKind, Share, ShareIndex, Threshold,
+    CheckValue, HolderShare, HolderSigningKey, HsmKey, ManifestChain, Name, NodeKey,
+    NodeKeyAlgorithm, NodeSignature, SetKind, ShareIndex, SignaturePurpose, Threshold,
 };
 use zeroize::Zeroizing;
 
-use crate::found::{Dealing, DraftFacts, ManifestDraft};
+use crate::init::{GenesisDealing, GenesisParameters, ManifestDraft};
 use crate::keys::{HolderSecrets, sharefile};
-use crate::terminal::Agreed;
+use crate::terminal::HolderAgreement;
 
-/// A founded D-TA with everything that its holders have.
-pub(crate) struct Dealt {
+/// An initialised D-TA with everything that its holders have.
+pub(crate) struct DtaWithHolders {
     pub(crate) chain: ManifestChain,
     pub(crate) holders: Vec<HolderSecrets>,
-    pub(crate) shares: Vec<Share>,
+    pub(crate) shares: Vec<HolderShare>,
 }
 
-impl Dealt {
+impl DtaWithHolders {
     pub(crate) fn new(m: u8, n: u8) -> Self {
         let (mut genesis, holders, node) = genesis(m, n);
         let dir = tempfile::tempdir().unwrap();
@@ -36,7 +36,7 @@ impl Dealt {
             let (share, _) = genesis
                 .share(SetKind::Unlock, ShareIndex::new(number).unwrap())
                 .unwrap();
-            Share::decode(&share.encode()).unwrap()
+            HolderShare::decode(&share.encode()).unwrap()
         };
         let shares = (1..=n).map(copy).collect();
         let chain = genesis.finish(node).unwrap().chain;
@@ -124,14 +124,14 @@ pub(crate) fn genesis(m: u8, n: u8) -> (ManifestDraft, Vec<HolderSecrets>, NodeS
         sign_key: holder.public().sign_key,
         recipient: holder.public().recipient.clone(),
     });
-    let plan = SetPlan {
+    let plan = HolderSetPlan {
         threshold: Threshold::new(m, n).unwrap(),
         holders: planned.collect(),
         copies: 1,
     };
     let node: Name = "node-1".parse().unwrap();
     let public = node_key().public().as_bytes().to_vec();
-    let facts = DraftFacts {
+    let facts = GenesisParameters {
         authority: "Test D-TA".parse().unwrap(),
         hsm_key: HsmKey {
             hsm: "7f3a".parse().unwrap(),
@@ -139,15 +139,18 @@ pub(crate) fn genesis(m: u8, n: u8) -> (ManifestDraft, Vec<HolderSecrets>, NodeS
             key_label: "seal-1".parse().unwrap(),
             seal: Default::default(),
         },
-        node_key: NodeKey::new(node.clone(), NodeAlgorithm::Ed25519, public).unwrap(),
+        node_key: NodeKey::new(node.clone(), NodeKeyAlgorithm::Ed25519, public).unwrap(),
         check_value: CheckValue::from_bytes([7; 32]),
         suites: vec!["RO".parse().unwrap(), "NU".parse().unwrap()],
         created: "2026-11-20T18:48:00Z".parse().unwrap(),
     };
-    let genesis = Dealing::deal(&plan, [], &mut UnwrapErr(SysRng))
+    let genesis = GenesisDealing::deal(&plan, [], &mut UnwrapErr(SysRng))
         .into_genesis(facts)
         .unwrap();
-    let signature = node_key().sign(Purpose::MANIFEST, genesis.manifest().hash().as_bytes());
+    let signature = node_key().sign(
+        SignaturePurpose::MANIFEST,
+        genesis.manifest().hash().as_bytes(),
+    );
     (genesis, holders, NodeSignature { node, signature })
 }
 
@@ -174,11 +177,11 @@ pub(crate) fn confirm(
 pub(crate) fn confirm_with(
     genesis: &mut ManifestDraft,
     slot: (SetKind, ShareIndex),
-    read_back: sharefile::OpenedShare,
+    read_back: sharefile::DecryptedShare,
     holder: &HolderSecrets,
 ) -> base::Result {
     let offer = genesis.offer()?;
-    genesis.confirm(slot, read_back, &Agreed::assumed(holder, &offer))
+    genesis.confirm(slot, read_back, &HolderAgreement::assumed(holder, &offer))
 }
 
 /// The recipient of a hardware key.
@@ -188,12 +191,12 @@ pub(crate) fn hardware_recipient() -> operator_protocol::holder::ShareRecipient 
 }
 
 /// A new audit log of this D-TA, under the key of [`node_key`].
-pub(crate) fn new_log(chain: &ManifestChain, directory: &Path) -> Log {
+pub(crate) fn new_log(chain: &ManifestChain, directory: &Path) -> AuditLog {
     let verifier = verifier_key(chain.authority_id(), &chain.current().node_keys[0]);
-    Log::create(
+    AuditLog::create(
         directory,
         &verifier,
-        audit::Options::default(),
+        audit::LogOptions::default(),
         sign_as_node,
     )
     .unwrap()

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use client::mpin_id::MpinId;
-use client::{Client, ClientError, Config, DayRange, PermitDate, Source, Which};
+use client::{Client, ClientError, Config, DayRange, DtaSelection, KeySelection, PermitDate};
 
 /// Creates a device for this user. Fetches its client share and its permits for today and tomorrow from all D-TAs,
 /// verifies them and adds them. They are only for the device: never log or keep them.
@@ -19,7 +19,7 @@ pub async fn enrol(customer_toml: &Path, user: &str) -> Result<Enrolled, Box<dyn
 
     // All D-TAs are asked at once. One that does not answer is asked again.
     let share = client
-        .client_share(&identity, Which::Only, Source::All)
+        .client_share(&identity, KeySelection::Only, DtaSelection::All)
         .await
         .inspect_err(explain)?;
 
@@ -30,7 +30,7 @@ pub async fn enrol(customer_toml: &Path, user: &str) -> Result<Enrolled, Box<dyn
         days: 2,
     };
     let permits = client
-        .time_permits(&[identity], days, Which::Only, Source::All)
+        .time_permits(&[identity], days, KeySelection::Only, DtaSelection::All)
         .await
         .inspect_err(explain)?;
 

@@ -6,13 +6,13 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use base::User;
-use base::config::Mistake;
+use base::UnixUser;
+use base::config::ConfigParseError;
 use serde::Deserialize;
 
-use crate::pin::PinSource;
+use crate::pin::HsmPinSource;
 use hsm_client::HsmError;
-use hsm_client::types::{LastTry, plain_name};
+use hsm_client::types::{LastPinAttemptPolicy, normalise_token_name};
 
 const LABEL_BYTES: usize = 32;
 
@@ -28,18 +28,18 @@ pub struct Config {
     /// The serial number of the device whose vendor's backup this token holds. `dta hsm` reports it instead of the token's.
     pub replaces_serial: Option<String>,
     /// Where the user PIN is.
-    pub pin_file: PinSource,
+    pub pin_file: HsmPinSource,
     /// The Unix socket to listen on.
     pub socket: PathBuf,
     /// Users who may connect, besides root and the process's own user.
-    pub allow_users: Vec<User>,
+    pub allow_users: Vec<UnixUser>,
     /// Not read from the file: only `--spend-last-try` sets it.
-    pub last_try: LastTry,
+    pub last_attempt: LastPinAttemptPolicy,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Raw {
+struct RawHsmConfig {
     module: PathBuf,
     token_label: String,
     token_serial: Option<String>,
@@ -63,20 +63,20 @@ impl Config {
 
         let text = base::text::read(path).map_err(|e| refuse(e.to_string()))?;
         let directory = absolute_parent(path).map_err(|e| refuse(e.to_string()))?;
-        base::text::parse(&text, |text| Self::parse(text, &directory))
+        base::text::parse_or_tidy(&text, |text| Self::parse(text, &directory))
             .map_err(|e| refuse(e.to_string()))
     }
 
     /// Parses a configuration, resolving relative paths against `directory`.
-    fn parse(text: &str, directory: &Path) -> Result<Self, Problem> {
-        let raw: Raw = base::config::parse(text)?;
+    fn parse(text: &str, directory: &Path) -> Result<Self, HsmConfigProblem> {
+        let raw: RawHsmConfig = base::config::parse(text)?;
 
         // Tools truncate a label at 32 bytes, even in the middle of a character.
         let label = raw.token_label.trim_end();
         let fits = label.char_indices().all(|(at, _)| at < LABEL_BYTES);
-        let token_label = plain_name(&label[..label.floor_char_boundary(LABEL_BYTES)]);
+        let token_label = normalise_token_name(&label[..label.floor_char_boundary(LABEL_BYTES)]);
         if token_label.is_empty() || !fits {
-            return Err(Problem(
+            return Err(HsmConfigProblem(
                 "`token_label` must be 1 to 32 bytes long".to_owned(),
             ));
         }
@@ -84,7 +84,7 @@ impl Config {
         let token_serial = serial_number("token_serial", raw.token_serial.as_deref())?;
         let replaces_serial = serial_number("replaces_serial", raw.replaces_serial.as_deref())?;
         if replaces_serial.is_some() && replaces_serial == token_serial {
-            return Err(Problem(
+            return Err(HsmConfigProblem(
                 "`token_serial` must be the new device's serial number, and `replaces_serial` the old one's".to_owned(),
             ));
         }
@@ -101,14 +101,15 @@ impl Config {
             token_label,
             token_serial,
             replaces_serial,
-            last_try: LastTry::Spare,
-            pin_file: PinSource::parse(&raw.pin_file, directory),
+            last_attempt: LastPinAttemptPolicy::Spare,
+            pin_file: HsmPinSource::parse(&raw.pin_file, directory),
             socket: directory.join(raw.socket),
             allow_users: raw
                 .allow_users
                 .into_iter()
                 .map(|name| {
-                    User::try_from(name).map_err(|e| Problem(format!("`allow_users`: {e}")))
+                    UnixUser::try_from(name)
+                        .map_err(|e| HsmConfigProblem(format!("`allow_users`: {e}")))
                 })
                 .collect::<Result<_, _>>()?,
         })
@@ -139,41 +140,43 @@ impl Config {
     }
 
     /// The file beside the socket that exists while a PIN is being offered.
-    pub(crate) fn login_note(&self) -> PathBuf {
+    pub(crate) fn login_marker_path(&self) -> PathBuf {
         let mut name = self.socket.clone().into_os_string();
         name.push(".login");
         name.into()
     }
 }
 
-fn serial_number(key: &str, text: Option<&str>) -> Result<Option<String>, Problem> {
+fn serial_number(key: &str, text: Option<&str>) -> Result<Option<String>, HsmConfigProblem> {
     if text.is_some_and(|text| text.trim().is_empty() || text.len() > 16) {
-        return Err(Problem(format!("`{key}` must be 1 to 16 bytes long")));
+        return Err(HsmConfigProblem(format!(
+            "`{key}` must be 1 to 16 bytes long"
+        )));
     }
-    Ok(text.map(plain_name))
+    Ok(text.map(normalise_token_name))
 }
 
-struct Problem(String);
+struct HsmConfigProblem(String);
 
-impl From<Mistake> for Problem {
-    fn from(mistake: Mistake) -> Self {
+impl From<ConfigParseError> for HsmConfigProblem {
+    fn from(mistake: ConfigParseError) -> Self {
         Self(match mistake {
-            Mistake::UnknownKey {
+            ConfigParseError::UnknownKey {
                 key,
-                meant: Some(meant),
+                suggestion: Some(meant),
                 ..
             } => {
                 format!("unknown key `{key}`; the nearest known key is `{meant}`")
             }
-            Mistake::UnknownKey { key, known, .. } => {
+            ConfigParseError::UnknownKey { key, known, .. } => {
                 format!("unknown key `{key}`; the known keys are {known}")
             }
-            Mistake::Invalid(message) => message.replace('\n', "\n  "),
+            ConfigParseError::Invalid(message) => message.replace('\n', "\n  "),
         })
     }
 }
 
-impl fmt::Display for Problem {
+impl fmt::Display for HsmConfigProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }

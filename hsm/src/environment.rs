@@ -12,7 +12,7 @@ use hsm_client::HsmError;
 const FILE: &str = "hsm.env";
 
 /// Sets the variables of the `hsm.env` beside `config`.
-pub(crate) fn set_for(command: &mut Command, config: &Path) {
+pub(crate) fn apply_to(command: &mut Command, config: &Path) {
     let file = EnvFile::read(&config.with_file_name(FILE));
     warn(&file);
     for (name, value) in &file.variables {

@@ -22,13 +22,13 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-use crate::child;
+use crate::child_process;
 use crate::config::Config;
-use crate::officer::Officer;
-use crate::pin::{Pin, PinSource};
+use crate::pin::{HsmPin, HsmPinSource};
+use crate::security_officer::SecurityOfficer;
 use hsm_client::HsmClient;
 use hsm_client::HsmError;
-use hsm_client::types::{LastTry, TokenId, random};
+use hsm_client::types::{HsmTokenId, LastPinAttemptPolicy, random};
 
 /// The test that [`crate::enable_test_server!`] declares.
 const SERVER_TEST: &str = "dta_hsm_test_server";
@@ -54,12 +54,12 @@ macro_rules! enable_test_server {
 
 /// A `dta hsm` process, run from this test binary or the real executable. Stopped on drop.
 #[derive(Debug)]
-pub struct TestServer {
+pub struct HsmTestServer {
     process: Child,
     client: HsmClient,
 }
 
-impl TestServer {
+impl HsmTestServer {
     /// Serves the token of any `hsm.toml` from this test binary, with `environment` added.
     pub fn start(config: &Path, environment: &[(OsString, OsString)]) -> Result<Self, HsmError> {
         let this =
@@ -107,14 +107,14 @@ impl TestServer {
     ) -> Result<Self, HsmError> {
         let socket = Config::read(config)?.socket;
         command.envs(environment.iter().map(|(name, value)| (name, value)));
-        let (process, client) = child::start(command, &socket)?;
+        let (process, client) = child_process::start(command, &socket)?;
         Ok(Self { process, client })
     }
 }
 
-impl Drop for TestServer {
+impl Drop for HsmTestServer {
     fn drop(&mut self) {
-        child::stop(&mut self.process);
+        child_process::stop(&mut self.process);
     }
 }
 
@@ -122,7 +122,7 @@ impl Drop for TestServer {
 #[derive(Debug)]
 pub struct SoftHsm {
     // Declared before the directory, so the process stops before its files are removed.
-    server: Option<TestServer>,
+    server: Option<HsmTestServer>,
     label: String,
     directory: tempfile::TempDir,
 }
@@ -150,7 +150,7 @@ impl SoftHsm {
             .tempdir()
             .map_err(|e| io_error(&std::env::temp_dir(), &e))?;
         let label = format!("test-{}", &random_hex()?[..12]);
-        make_token(directory.path(), &label)?;
+        create_token(directory.path(), &label)?;
 
         Ok(Self {
             server: None,
@@ -164,7 +164,7 @@ impl SoftHsm {
     /// # Errors
     /// As [`SoftHsm::new`]; a directory that already holds a token is refused.
     pub fn provision(directory: &Path, label: &str) -> Result<(), HsmError> {
-        make_token(directory, label)
+        create_token(directory, label)
     }
 
     /// A client of the running process.
@@ -179,7 +179,7 @@ impl SoftHsm {
     ///
     /// # Panics
     /// If no process was started.
-    pub fn server(&self) -> &TestServer {
+    pub fn server(&self) -> &HsmTestServer {
         self.server
             .as_ref()
             .expect("start(), restart() or start_with() was called")
@@ -229,7 +229,7 @@ impl SoftHsm {
     pub fn start_with(&mut self, exe: &Path) -> Result<(), HsmError> {
         self.stop();
         let environment = [self.environment()];
-        self.server = Some(TestServer::start_with(
+        self.server = Some(HsmTestServer::start_with(
             exe,
             &self.config_path(),
             &environment,
@@ -243,7 +243,7 @@ impl SoftHsm {
     /// As [`SoftHsm::start`].
     pub fn restart(&mut self) {
         self.stop();
-        let server = TestServer::start(&self.config_path(), &[self.environment()]);
+        let server = HsmTestServer::start(&self.config_path(), &[self.environment()]);
         self.server = Some(server.unwrap_or_else(|e| panic!("{}", explain(&e))));
     }
 
@@ -251,7 +251,7 @@ impl SoftHsm {
     ///
     /// # Panics
     /// As [`SoftHsm::start`].
-    pub fn officer(&self) -> Officer {
+    pub fn officer(&self) -> SecurityOfficer {
         let token = self.client().token_info().map(|info| info.id());
         let officer =
             token.and_then(|token| officer(&self.config_path(), &token, &[self.environment()]));
@@ -262,8 +262,8 @@ impl SoftHsm {
     ///
     /// # Panics
     /// If the SO PIN file is missing.
-    pub fn so_pin(&self) -> Pin {
-        let file = PinSource::File(self.so_pin_path());
+    pub fn so_pin(&self) -> HsmPin {
+        let file = HsmPinSource::File(self.so_pin_path());
         file.read().unwrap_or_else(|e| panic!("{}", explain(&e)))
     }
 
@@ -287,15 +287,15 @@ impl SoftHsm {
 /// Starts the security officer for any `hsm.toml` from the test binary, with `environment` added.
 pub fn officer(
     config: &Path,
-    token: &TokenId,
+    token: &HsmTokenId,
     environment: &[(OsString, OsString)],
-) -> Result<Officer, HsmError> {
+) -> Result<SecurityOfficer, HsmError> {
     let this = std::env::current_exe().map_err(|e| io_error(Path::new("/proc/self/exe"), &e))?;
     let mut command = Command::new(this);
     command.args([SERVER_TEST, "--nocapture", "--test-threads=1"]);
     command.env(CONFIG_VARIABLE, config);
     command.envs(environment.iter().map(|(name, value)| (name, value)));
-    Officer::launch(command, token)
+    SecurityOfficer::launch(command, token)
 }
 
 /// Runs as `dta hsm` if the harness started this test binary for that purpose. Otherwise does nothing.
@@ -304,7 +304,7 @@ pub fn serve_if_asked() {
         return;
     };
 
-    let code = match crate::server::run_process(Path::new(&config), LastTry::Spare) {
+    let code = match crate::server::run_process(Path::new(&config), LastPinAttemptPolicy::Spare) {
         Ok(()) => 0,
         Err(e) => {
             // This process has no other way to report to the test that started it.
@@ -330,7 +330,7 @@ pub fn softhsm_module() -> Result<PathBuf, HsmError> {
         })
 }
 
-fn make_token(directory: &Path, label: &str) -> Result<(), HsmError> {
+fn create_token(directory: &Path, label: &str) -> Result<(), HsmError> {
     let module = softhsm_module()?;
     let path = |name: &str| directory.join(name);
     fs::create_dir(path("tokens")).map_err(|e| io_error(&path("tokens"), &e))?;
@@ -390,7 +390,7 @@ fn initialise(conf: &Path, label: &str, (pin, so_pin): (&str, &str)) -> Result<(
 }
 
 fn write_private(path: &Path, text: &str) -> Result<(), HsmError> {
-    base::files::raw::create_private(path)
+    base::files::low_level::create_private(path)
         .and_then(|mut file| file.write_all(text.as_bytes()))
         .map_err(|e| io_error(path, &e))
 }

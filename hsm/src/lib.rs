@@ -6,10 +6,10 @@
 //!
 //! | who | uses |
 //! |---|---|
-//! | authority, ceremonies | [`HsmClient`], [`HsmError`], [`Sealed`], [`NodeKey`], [`TokenInfo`] |
-//! | offline ceremonies | [`HsmChild`]: a private `dta hsm` child on a socket of its own |
-//! | ceremonies with the admin set | [`Officer`]: a private process for the security officer |
-//! | `dta hsm check`, and ceremonies before they begin | [`fitness`] |
+//! | authority, ceremonies | [`HsmClient`], [`HsmError`], [`HsmCiphertext`], [`HsmNodeKey`], [`HsmTokenInfo`] |
+//! | offline ceremonies | [`HsmChildProcess`]: a private `dta hsm` child on a socket of its own |
+//! | ceremonies with the admin set | [`SecurityOfficer`]: a private process for the security officer |
+//! | `dta hsm check`, and ceremonies before they begin | [`capability_check`] |
 //! | the binary | [`run_process`] for `dta hsm --config FILE` |
 //! | tests, the demo, rehearsals | [`harness`] (cargo feature `harness`): private SoftHSM2 tokens |
 //!
@@ -21,27 +21,28 @@
 #![deny(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod child;
+mod child_process;
 mod config;
 mod environment;
 #[cfg(feature = "harness")]
 pub mod harness;
 mod new_token;
-mod officer;
 mod pin;
+mod security_officer;
 pub mod server;
 mod token;
 
-pub use child::{HsmChild, LIFETIME_VARIABLE};
+pub use child_process::{HsmChildProcess, LIFETIME_VARIABLE};
 pub use config::Config;
 pub use environment::adopt_environment;
 pub use hsm_client::{
-    HsmClient, HsmError, KeyLabel, LastTry, NodeKey, NodeKeyAlg, OfficerInfo, PinState, SealKey,
-    Sealed, Timeouts, TokenId, TokenInfo, fitness, plain_name, protocol,
+    HsmCiphertext, HsmClient, HsmError, HsmNodeKey, HsmNodeKeyAlgorithm, HsmPinState, HsmTimeouts,
+    HsmTokenId, HsmTokenInfo, KeyLabel, LastPinAttemptPolicy, SealKey, SecurityOfficerInfo,
+    capability_check, normalise_token_name, protocol,
 };
-pub use new_token::make_software_token;
-pub use officer::{Officer, OfficerSession};
-pub use pin::{Pin, PinSource};
+pub use new_token::create_software_token;
+pub use pin::{HsmPin, HsmPinSource};
+pub use security_officer::{SecurityOfficer, SecurityOfficerSession};
 pub use server::run_process;
 
 /// With exactly this prefix, [`HsmClient::list_keys`] lists the data objects in which D-TAs keep their checkpoints.

@@ -8,9 +8,9 @@ use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::session::UserType;
 use zeroize::Zeroizing;
 
-use crate::child::{errors_of, like_the_service};
-use crate::officer::ROLE_VARIABLE;
-use crate::{Config, HsmError, Pin};
+use crate::child_process::{read_stderr, service_command};
+use crate::security_officer::ROLE_VARIABLE;
+use crate::{Config, HsmError, HsmPin};
 
 pub(crate) const ROLE: &str = "new-token";
 
@@ -19,13 +19,13 @@ pub(crate) const ROLE: &str = "new-token";
 ///
 /// # Errors
 /// [`HsmError::Config`]; [`HsmError::CannotStart`] with the child's error output.
-pub fn make_software_token(exe: &Path, config: &Path, so_pin: &Pin) -> Result<(), HsmError> {
+pub fn create_software_token(exe: &Path, config: &Path, so_pin: &HsmPin) -> Result<(), HsmError> {
     let cannot = |problem: String| HsmError::CannotStart {
         program: exe.to_owned(),
         problem,
     };
 
-    let (mut command, _directory) = like_the_service(&std::env::temp_dir(), exe, config)?;
+    let (mut command, _directory) = service_command(&std::env::temp_dir(), exe, config)?;
     command
         .env(ROLE_VARIABLE, ROLE)
         .stdin(Stdio::piped())
@@ -37,10 +37,10 @@ pub fn make_software_token(exe: &Path, config: &Path, so_pin: &Pin) -> Result<()
         let _ = input.write_all(so_pin.as_bytes());
     }
 
-    let said = errors_of(&mut process);
+    let stderr = read_stderr(&mut process);
     match process.wait() {
         Ok(status) if status.success() => Ok(()),
-        _ => Err(cannot(said)),
+        _ => Err(cannot(stderr)),
     }
 }
 
@@ -52,10 +52,10 @@ pub(crate) fn serve(config: &Config) -> Result<(), HsmError> {
     })
 }
 
-fn initialise(config: &Config, pin: &Pin) -> Result<(), Box<dyn std::error::Error>> {
+fn initialise(config: &Config, pin: &HsmPin) -> Result<(), Box<dyn std::error::Error>> {
     let mut text = Zeroizing::new(String::with_capacity(512));
     std::io::stdin().take(256).read_to_string(&mut text)?;
-    let so_pin = Pin::from(text).to_auth();
+    let so_pin = HsmPin::from(text).to_auth();
 
     let module = Pkcs11::new(&config.module)?;
     module.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))?;

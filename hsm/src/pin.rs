@@ -20,7 +20,7 @@ const MAX_PIN_BYTES: u64 = 1_024;
 
 /// Where the PIN is.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PinSource {
+pub enum HsmPinSource {
     /// A file of mode 0600 or 0400.
     File(PathBuf),
     /// `$CREDENTIALS_DIRECTORY/NAME`: a credential that systemd passes to this service (`LoadCredential=`), in a
@@ -28,7 +28,7 @@ pub enum PinSource {
     Credential(String),
 }
 
-impl PinSource {
+impl HsmPinSource {
     /// Parses the value of `pin_file`, resolving a relative path against `directory`.
     pub(crate) fn parse(text: &str, directory: &Path) -> Self {
         match text.strip_prefix("$CREDENTIALS_DIRECTORY/") {
@@ -51,9 +51,9 @@ impl PinSource {
     ///
     /// # Errors
     /// [`HsmError::PinFile`] when the file is missing, empty, not UTF-8 or accessible to other users.
-    pub fn read(&self) -> Result<Pin, HsmError> {
+    pub fn read(&self) -> Result<HsmPin, HsmError> {
         match self {
-            Self::File(path) => read_pin(path, Readers::OwnerOnly),
+            Self::File(path) => read_pin(path, PinFileAccess::OwnerOnly),
             Self::Credential(name) => {
                 let refuse = |problem: &str| HsmError::PinFile {
                     path: PathBuf::from(self.to_string()),
@@ -66,13 +66,13 @@ impl PinSource {
                 let directory = std::env::var_os(CREDENTIALS).ok_or_else(|| {
                     refuse("cannot be read: systemd passed no credentials to this process")
                 })?;
-                read_pin(&PathBuf::from(directory).join(name), Readers::Service)
+                read_pin(&PathBuf::from(directory).join(name), PinFileAccess::Service)
             }
         }
     }
 }
 
-impl fmt::Display for PinSource {
+impl fmt::Display for HsmPinSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File(path) => path.display().fmt(f),
@@ -82,9 +82,9 @@ impl fmt::Display for PinSource {
 }
 
 /// A PIN in memory: zeroised on drop, not printable.
-pub struct Pin(Zeroizing<String>);
+pub struct HsmPin(Zeroizing<String>);
 
-impl Pin {
+impl HsmPin {
     /// The PIN's bytes, for the body of a frame or for the PIN file.
     pub fn as_bytes(&self) -> &[u8] {
         self.0.as_bytes()
@@ -100,36 +100,36 @@ impl Pin {
         AuthPin::from(self.0.as_str())
     }
 
-    pub(crate) fn mark(&self) -> PinMark {
-        PinMark(Zeroizing::new(Sha256::digest(self.as_bytes()).into()))
+    pub(crate) fn digest(&self) -> HsmPinDigest {
+        HsmPinDigest(Zeroizing::new(Sha256::digest(self.as_bytes()).into()))
     }
 }
 
 /// Recognises a PIN without keeping it. Both sides of a comparison are our own input, so timing leaks nothing.
 #[derive(PartialEq)]
-pub(crate) struct PinMark(Zeroizing<[u8; 32]>);
+pub(crate) struct HsmPinDigest(Zeroizing<[u8; 32]>);
 
-impl From<Zeroizing<String>> for Pin {
+impl From<Zeroizing<String>> for HsmPin {
     fn from(text: Zeroizing<String>) -> Self {
         Self(text)
     }
 }
 
-impl fmt::Debug for Pin {
+impl fmt::Debug for HsmPin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Pin(..)")
+        f.write_str("HsmPin(..)")
     }
 }
 
 #[derive(Clone, Copy)]
-enum Readers {
+enum PinFileAccess {
     /// The usual case: no permissions for group or others.
     OwnerOnly,
     /// systemd may grant its service access by ACL, which shows as a group read bit.
     Service,
 }
 
-fn read_pin(path: &Path, readers: Readers) -> Result<Pin, HsmError> {
+fn read_pin(path: &Path, access: PinFileAccess) -> Result<HsmPin, HsmError> {
     let refuse = |problem: String| HsmError::PinFile {
         path: path.to_path_buf(),
         problem,
@@ -138,37 +138,37 @@ fn read_pin(path: &Path, readers: Readers) -> Result<Pin, HsmError> {
 
     let mut file = File::open(path).map_err(failed)?;
     // Check the open file, so that nobody can swap it between the check and the read.
-    let facts = file.metadata().map_err(failed)?;
-    if !facts.is_file() {
+    let metadata = file.metadata().map_err(failed)?;
+    if !metadata.is_file() {
         return Err(refuse("is not a regular file".to_owned()));
     }
 
     let own = rustix::process::geteuid().as_raw();
-    if facts.uid() != own && facts.uid() != 0 {
+    if metadata.uid() != own && metadata.uid() != 0 {
         return Err(refuse(format!(
             "belongs to user id {}, expected {own} or root",
-            facts.uid()
+            metadata.uid()
         )));
     }
 
-    let forbidden = match readers {
-        Readers::OwnerOnly => 0o077,
-        Readers::Service => 0o037,
+    let forbidden = match access {
+        PinFileAccess::OwnerOnly => 0o077,
+        PinFileAccess::Service => 0o037,
     };
-    let mode = facts.mode() & 0o777;
+    let mode = metadata.mode() & 0o777;
     if mode & forbidden != 0 {
         return Err(refuse(format!(
             "has mode {mode:04o}, expected 0600 or 0400"
         )));
     }
-    if let Err(error) = base::files::check_secret(path) {
+    if let Err(error) = base::files::check_secret_permissions(path) {
         tracing::warn!(remedy = error.remedy(), "{error}");
     }
 
-    if facts.len() > MAX_PIN_BYTES {
+    if metadata.len() > MAX_PIN_BYTES {
         return Err(refuse(format!(
             "is {} bytes long; a PIN may have at most {MAX_PIN_BYTES}",
-            facts.len()
+            metadata.len()
         )));
     }
 
@@ -183,18 +183,18 @@ fn read_pin(path: &Path, readers: Readers) -> Result<Pin, HsmError> {
     if text.is_empty() {
         return Err(refuse("is empty".to_owned()));
     }
-    if let Some(stray) = stray_part(text) {
+    if let Some(stray) = find_stray_characters(text) {
         return Err(refuse(format!(
             "contains {stray}, so the PIN was not tried"
         )));
     }
 
-    Ok(Pin(Zeroizing::new(text.to_owned())))
+    Ok(HsmPin(Zeroizing::new(text.to_owned())))
 }
 
 /// Finds characters that an editor may have added. We clean up other texts, but never a PIN, because a wrong guess
 /// costs one of the token's few attempts.
-fn stray_part(pin: &str) -> Option<&'static str> {
+fn find_stray_characters(pin: &str) -> Option<&'static str> {
     if pin.starts_with('\u{feff}') {
         Some("a byte-order mark")
     } else if pin.contains('\0') {
@@ -216,12 +216,12 @@ mod tests {
 
     use super::*;
 
-    fn pin_file(content: &str, mode: u32) -> (tempfile::TempDir, PinSource) {
+    fn pin_file(content: &str, mode: u32) -> (tempfile::TempDir, HsmPinSource) {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("pin");
         fs::write(&path, content).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
-        (directory, PinSource::File(path))
+        (directory, HsmPinSource::File(path))
     }
 
     fn refusal(content: &str, mode: u32) -> String {
@@ -247,7 +247,7 @@ mod tests {
     fn an_empty_a_huge_and_a_missing_pin_file_are_refused() {
         assert!(refusal("\n", 0o600).ends_with("is empty"));
         assert!(refusal(&"1".repeat(1025), 0o600).ends_with("a PIN may have at most 1024"));
-        let missing = PinSource::File("/nonexistent/pin".into())
+        let missing = HsmPinSource::File("/nonexistent/pin".into())
             .read()
             .unwrap_err();
         assert!(missing.to_string().contains("No such file"), "{missing}");
@@ -256,7 +256,7 @@ mod tests {
 
     #[test]
     fn a_credential_name_may_not_leave_its_directory() {
-        let source = PinSource::parse("$CREDENTIALS_DIRECTORY/../pin", Path::new("/etc/dta"));
+        let source = HsmPinSource::parse("$CREDENTIALS_DIRECTORY/../pin", Path::new("/etc/dta"));
         let problem = source.read().unwrap_err().to_string();
         assert!(
             problem.ends_with("must name a credential without any directory"),
@@ -267,7 +267,7 @@ mod tests {
     #[test]
     fn a_pin_is_never_printed() {
         let (_directory, source) = pin_file("1234", 0o600);
-        assert_eq!(format!("{:?}", source.read().unwrap()), "Pin(..)");
+        assert_eq!(format!("{:?}", source.read().unwrap()), "HsmPin(..)");
     }
 
     #[test]
@@ -287,7 +287,7 @@ mod tests {
     fn a_credential_is_a_regular_file_that_at_most_its_group_can_read() {
         let read = |mode, name| {
             let (directory, _) = pin_file("1234", mode);
-            read_pin(&directory.path().join(name), Readers::Service)
+            read_pin(&directory.path().join(name), PinFileAccess::Service)
                 .map_err(|error| error.to_string())
         };
 

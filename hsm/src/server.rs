@@ -9,8 +9,8 @@
 //! It never takes over the socket of a live process, and never logs a PIN, a plaintext or a signature.
 
 mod connection;
-mod peer;
-mod supervisor;
+mod peer_credentials;
+mod systemd;
 
 use std::fs;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -19,50 +19,50 @@ use std::path::Path;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use base::socket::{BindError, Listener};
+use base::unix_listener::{LockedUnixListener, SocketBindError};
 use rustix::event::{PollFd, PollFlags, Timespec};
 
-use self::connection::Connections;
-use crate::child::LIFETIME_VARIABLE;
+use self::connection::HsmConnectionSet;
+use crate::child_process::LIFETIME_VARIABLE;
 use crate::config::Config;
 use crate::new_token;
-use crate::officer::{self, ROLE, ROLE_VARIABLE};
-use crate::token::Token;
+use crate::security_officer::{self, ROLE, ROLE_VARIABLE};
+use crate::token::Pkcs11Token;
 use hsm_client::HsmError;
-use hsm_client::types::LastTry;
+use hsm_client::types::LastPinAttemptPolicy;
 
 /// The limit on concurrent connections. Each costs a thread.
 pub const MAX_CONNECTIONS: usize = 64;
 /// How often the process checks that its socket still exists.
-const LOOK_AGAIN: Timespec = Timespec {
+const SOCKET_CHECK_INTERVAL: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 500_000_000,
 };
 
-const FIRST_LOGIN_WITHIN: Duration = Duration::from_secs(1);
+const FIRST_LOGIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the token may be unavailable before the process exits. Some libraries recover only in a new process, and
 /// only exiting ends a hung call.
-const START_ANEW_AFTER: Duration = Duration::from_secs(300);
+const RESTART_AFTER: Duration = Duration::from_secs(300);
 /// How long requests in progress may take to finish at shutdown.
-const DRAIN_WITHIN: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs `dta hsm --config FILE` until SIGTERM or SIGINT. With `DTA_HSM_LIFETIME=stdin` in its environment, it also
-/// exits when its standard input is closed; [`crate::HsmChild`] uses that. With `DTA_HSM_ROLE=security-officer`, it
-/// serves a [`crate::Officer`] instead.
+/// exits when its standard input is closed; [`crate::HsmChildProcess`] uses that. With `DTA_HSM_ROLE=security-officer`, it
+/// serves a [`crate::SecurityOfficer`] instead.
 ///
 /// # Errors
 /// [`HsmError::Config`], [`HsmError::AlreadyRunning`], [`HsmError::Io`]. It starts even if the token is unavailable.
-pub fn run_process(config_path: &Path, last_try: LastTry) -> Result<(), HsmError> {
+pub fn run_process(config_path: &Path, last_attempt: LastPinAttemptPolicy) -> Result<(), HsmError> {
     let config = Config {
-        last_try,
+        last_attempt,
         ..Config::read(config_path)?
     };
     forbid_core_dumps()?;
-    let mut shutdown = Shutdown::on_signals()?;
+    let mut shutdown = HsmShutdownSignal::on_signals()?;
 
     if std::env::var_os(ROLE_VARIABLE).is_some_and(|role| role == ROLE) {
         // Signals are caught and ignored, so that they cannot interrupt a PIN change. The process ends with its parent.
-        return officer::serve(&config);
+        return security_officer::serve(&config);
     }
     if std::env::var_os(ROLE_VARIABLE).is_some_and(|role| role == new_token::ROLE) {
         return new_token::serve(&config);
@@ -75,24 +75,24 @@ pub fn run_process(config_path: &Path, last_try: LastTry) -> Result<(), HsmError
 }
 
 /// Serves `config.socket` until `shutdown` fires, then removes the socket.
-pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
+pub fn run(config: &Config, shutdown: &HsmShutdownSignal) -> Result<(), HsmError> {
     let mut listener = bind(config)?;
-    let token = Token::new(config.clone());
-    let first_login = log_in_beside(token.clone())?;
+    let token = Pkcs11Token::new(config.clone());
+    let first_login = log_in_in_background(token.clone())?;
     // Returns when the thread ends, or after the timeout: a hung login must not stop the process from becoming ready.
-    let _ = first_login.recv_timeout(FIRST_LOGIN_WITHIN);
+    let _ = first_login.recv_timeout(FIRST_LOGIN_TIMEOUT);
 
-    let connections = Arc::new(Connections::new(token.clone(), config));
+    let connections = Arc::new(HsmConnectionSet::new(token.clone(), config));
     let mut outcome = Ok(());
     tracing::info!(socket = %config.socket.display(), "dta hsm is ready");
-    supervisor::tell("READY=1");
+    systemd::notify("READY=1");
 
     while shutdown.wait_for(listener.as_fd()) {
-        if supervisor::is_there() && token.away_for(Instant::now()) >= START_ANEW_AFTER {
+        if systemd::is_supervised() && token.unavailable_for(Instant::now()) >= RESTART_AFTER {
             tracing::error!(
                 "the token is still unavailable; exiting so that systemd restarts dta hsm and reloads the library"
             );
-            outcome = Err(HsmError::timeout("looking for its token", START_ANEW_AFTER));
+            outcome = Err(HsmError::timeout("looking for its token", RESTART_AFTER));
             break;
         }
 
@@ -102,18 +102,18 @@ pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
         }
     }
 
-    supervisor::tell("STOPPING=1");
+    systemd::notify("STOPPING=1");
     tracing::info!("dta hsm is stopping");
     drop(listener);
-    if !connections.drain(DRAIN_WITHIN) {
+    if !connections.drain(DRAIN_TIMEOUT) {
         tracing::warn!("requests were still in progress when dta hsm stopped");
     }
 
     // A login that is cut off may count as a wrong attempt.
-    let _ = first_login.recv_timeout(FIRST_LOGIN_WITHIN);
+    let _ = first_login.recv_timeout(FIRST_LOGIN_TIMEOUT);
     // Somebody asked for this stop, so the next start may offer the PIN.
     if outcome.is_ok() {
-        let _ = fs::remove_file(config.login_note());
+        let _ = fs::remove_file(config.login_marker_path());
     }
     outcome
 }
@@ -123,38 +123,40 @@ pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
 ///
 /// # Errors
 /// [`HsmError::AlreadyRunning`] when a live process listens there, [`HsmError::Io`].
-fn bind(config: &Config) -> Result<Listener, HsmError> {
+fn bind(config: &Config) -> Result<LockedUnixListener, HsmError> {
     let mode = if config.allow_users.is_empty() {
         0o600
     } else {
         0o660
     };
-    Listener::bind(&config.socket, mode, Ok).map_err(not_bound)
+    LockedUnixListener::bind(&config.socket, mode, Ok).map_err(bind_error)
 }
 
 /// Recreates the socket if somebody removed it.
-fn renew(listener: &mut Listener) -> Result<(), HsmError> {
-    if listener.renew().map_err(not_bound)? {
+fn renew(listener: &mut LockedUnixListener) -> Result<(), HsmError> {
+    if listener.rebind_if_removed().map_err(bind_error)? {
         tracing::info!(socket = %listener.path().display(), "the socket was removed; recreating it");
     }
     Ok(())
 }
 
-fn not_bound(error: BindError) -> HsmError {
+fn bind_error(error: SocketBindError) -> HsmError {
     let (path, problem) = match error {
-        BindError::Taken(socket) => return HsmError::AlreadyRunning { socket },
-        BindError::NotASocket(path) | BindError::OtherUser(path) => (
+        SocketBindError::InUse(socket) => return HsmError::AlreadyRunning { socket },
+        SocketBindError::NotASocket(path) | SocketBindError::OtherUser(path) => (
             path,
             "exists and is not a socket owned by this user, so it was not removed".to_owned(),
         ),
-        BindError::Lock { path, source } => (path, format!("cannot be locked: {source}")),
-        BindError::Io { path, source } => (path, format!("cannot listen on the socket: {source}")),
+        SocketBindError::Lock { path, source } => (path, format!("cannot be locked: {source}")),
+        SocketBindError::Io { path, source } => {
+            (path, format!("cannot listen on the socket: {source}"))
+        }
     };
     HsmError::Io { path, problem }
 }
 
 /// Logs in on a separate thread. The channel closes when the attempt ends.
-fn log_in_beside(token: Token<'static>) -> Result<mpsc::Receiver<()>, HsmError> {
+fn log_in_in_background(token: Pkcs11Token<'static>) -> Result<mpsc::Receiver<()>, HsmError> {
     let (running, ended) = mpsc::channel();
     let log_in = move || {
         if let Err(error) = token.ping() {
@@ -189,9 +191,9 @@ fn forbid_core_dumps() -> Result<(), HsmError> {
     })
 }
 
-fn accept(listener: &UnixListener, connections: &Arc<Connections>) {
+fn accept(listener: &UnixListener, connections: &Arc<HsmConnectionSet>) {
     match listener.accept() {
-        Ok((stream, _)) => Connections::serve(connections, stream),
+        Ok((stream, _)) => HsmConnectionSet::serve(connections, stream),
         Err(e) if e.kind() == std::io::ErrorKind::WouldBlock => {}
         Err(e) => {
             tracing::error!(error = %e, "cannot accept a connection");
@@ -203,7 +205,7 @@ fn accept(listener: &UnixListener, connections: &Arc<Connections>) {
 
 /// The shutdown signal. It fires when one of its descriptors becomes readable or is closed at the other end.
 #[derive(Debug)]
-pub struct Shutdown {
+pub struct HsmShutdownSignal {
     sources: Vec<OwnedFd>,
 }
 
@@ -213,7 +215,7 @@ pub struct ShutdownHandle {
     _other_end: UnixStream,
 }
 
-impl Shutdown {
+impl HsmShutdownSignal {
     /// Shuts down when the handle is dropped.
     ///
     /// # Errors
@@ -236,7 +238,7 @@ impl Shutdown {
         let mut sources = Vec::new();
         for signal in [signal_hook::consts::SIGTERM, signal_hook::consts::SIGINT] {
             let (ours, theirs) = pair()?;
-            signal_hook::low_level::pipe::register(signal, theirs).map_err(|e| setup(&e))?;
+            signal_hook::low_level::pipe::register(signal, theirs).map_err(|e| setup_error(&e))?;
             sources.push(ours.into());
         }
         Ok(Self { sources })
@@ -247,7 +249,7 @@ impl Shutdown {
             std::io::stdin()
                 .as_fd()
                 .try_clone_to_owned()
-                .map_err(|e| setup(&e))?,
+                .map_err(|e| setup_error(&e))?,
         );
         Ok(())
     }
@@ -262,7 +264,7 @@ impl Shutdown {
         all.push(PollFd::from_borrowed_fd(listener, PollFlags::IN));
 
         loop {
-            match rustix::event::poll(&mut all, Some(&LOOK_AGAIN)) {
+            match rustix::event::poll(&mut all, Some(&SOCKET_CHECK_INTERVAL)) {
                 Ok(_) => {
                     return all[..self.sources.len()]
                         .iter()
@@ -279,10 +281,10 @@ impl Shutdown {
 }
 
 fn pair() -> Result<(UnixStream, UnixStream), HsmError> {
-    UnixStream::pair().map_err(|e| setup(&e))
+    UnixStream::pair().map_err(|e| setup_error(&e))
 }
 
-fn setup(error: &std::io::Error) -> HsmError {
+fn setup_error(error: &std::io::Error) -> HsmError {
     HsmError::Io {
         path: "dta hsm".into(),
         problem: format!("cannot set up shutdown handling: {error}"),

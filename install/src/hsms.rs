@@ -6,8 +6,8 @@
 
 use std::path::{Path, PathBuf};
 
-use cli_support::Site;
-use cli_support::files::entries;
+use cli_support::Instance;
+use cli_support::instance_files::entries;
 use cli_support::settings::is_same_socket;
 use operator_protocol::operator::{HsmStatus, StatusReport};
 use quorum::{HsmKey, Manifest};
@@ -21,14 +21,14 @@ const YUBIHSM_LABEL: &str = "YubiHSM";
 pub(crate) struct CurrentHsm {
     pub(crate) key: HsmKey,
     /// `None` if no configuration on this machine leads to it.
-    pub(crate) service: Option<HsmService>,
+    pub(crate) service: Option<HsmServiceConfig>,
 }
 
 /// The configuration of one `dta hsm` process.
 #[derive(Clone)]
-pub(crate) struct HsmService {
+pub(crate) struct HsmServiceConfig {
     /// The instance whose directory has the file. That of a second HSM usually has nothing else.
-    pub(crate) instance: Site,
+    pub(crate) instance: Instance,
     pub(crate) file: PathBuf,
     config: hsm::Config,
 }
@@ -36,14 +36,15 @@ pub(crate) struct HsmService {
 impl CurrentHsm {
     /// The HSMs of `manifest`, the active one first. `status` is that of the running authority.
     pub(crate) fn all(
-        site: &Site,
+        instance: &Instance,
         manifest: &Manifest,
         status: Option<&StatusReport>,
     ) -> Vec<Self> {
-        let services = HsmService::on_this_machine(site);
+        let services = HsmServiceConfig::discover(instance);
         let behind = |socket: &Path| services.iter().find(|service| service.listens_on(socket));
-        let configured = Vec::from_iter(sockets(site).iter().filter_map(|socket| behind(socket)));
-        let active = active_socket(site).and_then(|socket| behind(&socket));
+        let configured =
+            Vec::from_iter(sockets(instance).iter().filter_map(|socket| behind(socket)));
+        let active = active_socket(instance).and_then(|socket| behind(&socket));
 
         let answered_on = |key: &HsmKey| {
             let mut reported = status.iter().flat_map(|status| &status.hsms);
@@ -51,7 +52,7 @@ impl CurrentHsm {
                 Some(HsmStatus {
                     socket: Some(socket),
                     ..
-                }) => Some(behind(&site.etc(socket))),
+                }) => Some(behind(&instance.etc(socket))),
                 Some(HsmStatus { in_use: true, .. }) => Some(active),
                 _ => (manifest.hsm_keys.len() == 1).then_some(active),
             }
@@ -68,12 +69,13 @@ impl CurrentHsm {
         let mut all = Vec::new();
         for key in &manifest.hsm_keys {
             let service = answered_on(key).unwrap_or_else(|| {
-                let is_free =
-                    |service: &&HsmService| taken.iter().all(|other| other.file != service.file);
+                let is_free = |service: &&HsmServiceConfig| {
+                    taken.iter().all(|other| other.file != service.file)
+                };
                 let candidates = configured.iter().copied().chain(unattached.clone());
                 candidates
                     .filter(is_free)
-                    .find(|service| service.names(key))
+                    .find(|service| service.selects_token(key))
             });
             taken.extend(service);
             all.push(Self {
@@ -89,7 +91,7 @@ impl CurrentHsm {
 
     /// Whether the HSM's vendor offers any backup of the keys that a D-TA generates.
     pub(crate) fn can_be_backed_up(&self) -> bool {
-        let has_no_backups = |service: &HsmService| {
+        let has_no_backups = |service: &HsmServiceConfig| {
             let module = service.config.module.to_string_lossy();
             MODULES_WITHOUT_BACKUPS
                 .iter()
@@ -100,7 +102,9 @@ impl CurrentHsm {
     }
 
     pub(crate) fn is_softhsm(&self) -> bool {
-        self.service.as_ref().is_some_and(HsmService::is_softhsm)
+        self.service
+            .as_ref()
+            .is_some_and(HsmServiceConfig::is_softhsm)
     }
 }
 
@@ -110,26 +114,26 @@ impl std::fmt::Display for CurrentHsm {
     }
 }
 
-impl HsmService {
+impl HsmServiceConfig {
     /// The process behind `hsm_socket`.
-    pub(crate) fn active(site: &Site) -> Option<Self> {
-        let socket = active_socket(site)?;
-        let mut services = Self::on_this_machine(site).into_iter();
+    pub(crate) fn active(instance: &Instance) -> Option<Self> {
+        let socket = active_socket(instance)?;
+        let mut services = Self::discover(instance).into_iter();
         services.find(|service| service.listens_on(&socket))
     }
 
     /// Every instance's `hsm.toml`, and any other such file in the given instance's directory. That instance's files
     /// come first.
-    fn on_this_machine(site: &Site) -> Vec<Self> {
-        let own = entries(&site.directory()).into_iter();
+    fn discover(site: &Instance) -> Vec<Self> {
+        let own = entries(&site.config_dir()).into_iter();
         let own = own.filter(|file| file.extension().is_some_and(|ending| ending == "toml"));
-        let others = Site::all(&site.root).into_iter();
+        let others = Instance::all(&site.root).into_iter();
         let others = others.filter(|other| other.is_named() && other.name != site.name);
 
-        std::iter::once(site.config("hsm"))
-            .chain(own.filter(|file| *file != site.config("hsm")))
+        std::iter::once(site.config_file("hsm"))
+            .chain(own.filter(|file| *file != site.config_file("hsm")))
             .map(|file| (site.clone(), file))
-            .chain(others.map(|other| (other.clone(), other.config("hsm"))))
+            .chain(others.map(|other| (other.clone(), other.config_file("hsm"))))
             .filter_map(|(instance, file)| {
                 let config = hsm::Config::read(&file).ok()?;
                 Some(Self {
@@ -146,7 +150,7 @@ impl HsmService {
     }
 
     /// Whether the file selects this HSM's token.
-    fn names(&self, key: &HsmKey) -> bool {
+    fn selects_token(&self, key: &HsmKey) -> bool {
         let config = &self.config;
         match config
             .replaces_serial
@@ -160,7 +164,7 @@ impl HsmService {
 
     /// Whether this is the instance's `hsm.toml`, which the unit `dta-hsm@NAME` reads.
     pub(crate) fn has_unit(&self) -> bool {
-        self.file == self.instance.config("hsm")
+        self.file == self.instance.config_file("hsm")
     }
 
     /// `None` for a PIN that only systemd can hand out.
@@ -175,18 +179,18 @@ impl HsmService {
     /// The directory of a SoftHSM2 token that `dta setup` has made.
     pub(crate) fn token_directory(&self) -> Option<PathBuf> {
         let has_own_token = self.is_softhsm() && self.instance.etc("softhsm2.conf").exists();
-        Some(self.instance.tokens()).filter(|tokens| has_own_token && tokens.exists())
+        Some(self.instance.softhsm_dir()).filter(|tokens| has_own_token && tokens.exists())
     }
 }
 
-fn active_socket(site: &Site) -> Option<PathBuf> {
-    let socket = site.setting("authority", "hsm_socket").pop()?;
-    Some(site.etc(&socket))
+fn active_socket(instance: &Instance) -> Option<PathBuf> {
+    let socket = instance.setting("authority", "hsm_socket").pop()?;
+    Some(instance.etc(&socket))
 }
 
 /// `hsm_socket`, and then `other_hsm_sockets`.
-fn sockets(site: &Site) -> Vec<PathBuf> {
-    let others = site.setting("authority", "other_hsm_sockets");
-    let others = others.iter().map(|socket| site.etc(socket));
-    active_socket(site).into_iter().chain(others).collect()
+fn sockets(instance: &Instance) -> Vec<PathBuf> {
+    let others = instance.setting("authority", "other_hsm_sockets");
+    let others = others.iter().map(|socket| instance.etc(socket));
+    active_socket(instance).into_iter().chain(others).collect()
 }

@@ -9,34 +9,34 @@
 #[macro_use]
 extern crate cli_support;
 
+mod accept_log;
 pub mod backup;
 mod certificate;
 mod dev;
 mod doctor;
 mod guided;
 mod hsms;
-mod new_log;
+mod login_selector;
 mod ping;
-mod questions;
 mod reclaim;
 pub mod registration;
 mod restore;
 mod setup;
+mod setup_args;
 mod steps;
-mod units;
+mod systemd_units;
 mod unlock;
-mod which_login;
 
-pub use certificate::{CertificateCommand, ca_of_proxy, run_certificate};
+pub use accept_log::{CustomerAcceptLogArgs, accept_log};
+pub use certificate::{CertificateCommand, proxy_ca, run_certificate};
 pub use dev::{DevArgs, dev};
 pub use doctor::{DoctorArgs, doctor};
 pub use guided::{
-    AcceptArgs, FoundArgs, LoginCommand, WaitingJoinArgs, accept, forgotten_customers, found, join,
-    run_login,
+    CustomerAcceptArgs, GuidedInitArgs, GuidedLoginCommand, JoinAndWaitArgs, accept, initialise,
+    join, run_login, untracked_old_customers,
 };
-pub use new_log::{CustomerLogArgs, accept_log};
 pub use ping::{PingArgs, ping};
-pub use questions::SetupArgs;
-pub use reclaim::{ReclaimArgs, reclaim};
+pub use reclaim::{HsmReclaimArgs, reclaim};
 pub use restore::{RestoreArgs, restore, restore_database};
 pub use setup::setup;
+pub use setup_args::SetupArgs;

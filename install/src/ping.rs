@@ -9,18 +9,18 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base::Result;
+use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
-use cli_support::socket::SocketArgs;
-use cli_support::{BY_PATH, Site, SiteArgs};
+use cli_support::{BY_PATH_HEADING, Instance, InstanceArgs};
 use login_server::{portal, verifier};
 use server_support::config::load;
 
 use base::error::failed;
-use server_support::process::wait;
+use server_support::process::run_blocking;
 
-use crate::steps::START_WITH;
+use crate::steps::START_WITH_VARIABLE;
 
-const PATIENCE: Duration = Duration::from_secs(3);
+const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Check that a process on this machine answers, sealed or not.
 #[derive(Debug, clap::Args)]
@@ -30,51 +30,58 @@ pub struct PingArgs {
     #[arg(value_parser = ["hsm", "authority", "proxy", "verifier", "portal", "console"])]
     role: String,
     #[command(flatten)]
-    site: SiteArgs,
+    site: InstanceArgs,
     /// The process's configuration file.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["SiteArgs", "root"], help_heading = BY_PATH)]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["SiteArgs", "root"], help_heading = BY_PATH_HEADING)]
     config: Option<PathBuf>,
 }
 
 impl PingArgs {
     /// Unless a flag says otherwise, the file that the process itself reads by default comes first.
-    fn file(&self) -> Result<PathBuf> {
-        let Self { role, site, config } = self;
+    fn config_file(&self) -> Result<PathBuf> {
+        let Self {
+            role,
+            site: instance,
+            config,
+        } = self;
         if let Some(file) = config {
             return Ok(file.clone());
         }
 
         let usual = match role.as_str() {
-            "verifier" | "portal" | "console" => Site::at("login", &site.root),
-            _ => Site::at("", &site.root),
+            "verifier" | "portal" | "console" => Instance::at("login", &instance.root),
+            _ => Instance::at("", &instance.root),
         };
-        let is_fit = |site: &Site| site.has(role);
-        let is_anywhere = Site::directories(&site.root).iter().any(is_fit);
-        if site.name.is_none() && (is_fit(&usual) || !is_anywhere) {
-            return Ok(usual.config(role));
+        let is_candidate = |instance: &Instance| instance.has_role(role);
+        let is_anywhere = Instance::candidates(&instance.root)
+            .iter()
+            .any(is_candidate);
+        if instance.name.is_none() && (is_candidate(&usual) || !is_anywhere) {
+            return Ok(usual.config_file(role));
         }
-        Ok(site.among("site", is_fit)?.config(role))
+        Ok(instance.find_among("site", is_candidate)?.config_file(role))
     }
 }
 
 pub fn ping(args: &PingArgs) -> Result {
     let role = &args.role;
-    let path = args.file()?;
+    let path = args.config_file()?;
 
     match role.as_str() {
         "hsm" => drop(
             hsm::Config::read(&path).and_then(|config| hsm::HsmClient::connect(&config.socket))?,
         ),
-        "authority" => {
-            drop(SocketArgs::at(load::<authority::Config>(&path)?.operator_socket).status()?)
-        }
+        "authority" => drop(
+            OperatorSocketArgs::from_path(load::<authority::Config>(&path)?.operator_socket)
+                .status()?,
+        ),
         "verifier" => {
             let socket = verifier::Config::read(&path)?.operator_socket;
-            knock(role, socket.display(), wait(connect_unix(&socket))?)?;
+            probe(role, socket.display(), run_blocking(connect_unix(&socket))?)?;
         }
-        "portal" => knock_at(role, portal::Config::read(&path)?.listen)?,
-        "console" => knock_at(role, login_console::Config::read(&path)?.listen)?,
-        _ => knock_at(role, load::<proxy::Config>(&path)?.listen)?,
+        "portal" => probe_tcp(role, portal::Config::read(&path)?.listen)?,
+        "console" => probe_tcp(role, login_console::Config::read(&path)?.listen)?,
+        _ => probe_tcp(role, load::<proxy::Config>(&path)?.listen)?,
     }
 
     if is_json() {
@@ -86,7 +93,7 @@ pub fn ping(args: &PingArgs) -> Result {
 
 /// Where a command reaches the `role` that has bound `listen`. Under Compose, the two are in different networks, and a
 /// variable has the address. `None` if this command has no way there.
-pub(crate) fn address_of(
+pub(crate) fn listener_address(
     role: &str,
     listen: SocketAddr,
     public_port: Option<u16>,
@@ -101,7 +108,7 @@ pub(crate) fn address_of(
             ))
         }));
     }
-    if std::env::var_os(START_WITH).is_none() {
+    if std::env::var_os(START_WITH_VARIABLE).is_none() {
         return Some(Ok(listen));
     }
 
@@ -110,12 +117,12 @@ pub(crate) fn address_of(
     Some(Ok(connect_tcp(published).map_or(listen, |_| published)))
 }
 
-pub(crate) fn knock_at(role: &str, address: SocketAddr) -> Result {
-    knock(role, address, connect_tcp(address))
+pub(crate) fn probe_tcp(role: &str, address: SocketAddr) -> Result {
+    probe(role, address, connect_tcp(address))
 }
 
 /// The kernel accepts connections even for a frozen process. Only a live one rejects input that is neither TLS nor HTTP.
-fn knock(role: &str, place: impl Display, stream: io::Result<impl Read + Write>) -> Result {
+fn probe(role: &str, address: impl Display, stream: io::Result<impl Read + Write>) -> Result {
     let answer = stream.and_then(|mut stream| {
         stream.write_all(b"ping\n")?;
         stream.read(&mut [0])
@@ -127,16 +134,16 @@ fn knock(role: &str, place: impl Display, stream: io::Result<impl Read + Write>)
             _ => format!("check the log of `dta {role}`"),
         };
         let cause = match error.kind() {
-            io::ErrorKind::WouldBlock => format!("it was silent for {} s", PATIENCE.as_secs()),
+            io::ErrorKind::WouldBlock => format!("it was silent for {} s", PING_TIMEOUT.as_secs()),
             _ => error.to_string(),
         };
-        failed(format!("no {role} answers on {place}: {cause}")).remedy_is(remedy)
+        failed(format!("no {role} answers on {address}: {cause}")).remedy_is(remedy)
     })
 }
 
 /// Connects to the listener that has bound `address`.
 pub(crate) fn connect_tcp(address: SocketAddr) -> io::Result<TcpStream> {
-    let connect = |address| TcpStream::connect_timeout(&address, PATIENCE);
+    let connect = |address| TcpStream::connect_timeout(&address, PING_TIMEOUT);
     let stream = match connect(address) {
         // This machine may have no IPv6.
         Err(_) if address.ip() == Ipv6Addr::UNSPECIFIED => {
@@ -144,7 +151,7 @@ pub(crate) fn connect_tcp(address: SocketAddr) -> io::Result<TcpStream> {
         }
         stream => stream,
     }?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(PING_TIMEOUT))?;
     Ok(stream)
 }
 
@@ -152,6 +159,6 @@ pub(crate) fn connect_tcp(address: SocketAddr) -> io::Result<TcpStream> {
 async fn connect_unix(path: &Path) -> io::Result<UnixStream> {
     let stream = tokio::net::UnixStream::connect(path).await?.into_std()?;
     stream.set_nonblocking(false)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(PING_TIMEOUT))?;
     Ok(stream)
 }

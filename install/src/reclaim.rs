@@ -3,17 +3,17 @@
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-use audit::Operator;
-use base::{Error, Exit, Result};
+use audit::OperatorIdentity;
+use base::{Error, ExitKind, Result};
 use ceremony::cli::{STATE_ENTRIES, spawn_hsm};
-use cli_support::Kind;
-use cli_support::consent::confirm;
-use cli_support::console::{self, print_complaint, print_wrapped};
+use cli_support::InstanceKind;
+use cli_support::confirmation::confirm;
+use cli_support::operator_client::{OperatorSocketArgs, login_uid};
 use cli_support::output::{is_json, print_json};
-use cli_support::socket::{SocketArgs, login_uid};
+use cli_support::terminal_io::{self, print_diagnostic, print_wrapped};
 use hsm::{HsmClient, HsmError};
-use operator_protocol::operator::{HsmReclaimed, Op};
-use server_support::owner::GiveBack;
+use operator_protocol::operator::{HsmOwnershipReclaimReply, OperatorOp};
+use server_support::file_ownership::ChownOnDrop;
 
 /// Take the HSMs back after another machine has taken them.
 ///
@@ -24,35 +24,40 @@ use server_support::owner::GiveBack;
 /// The authority must be unlocked, or else stopped. No key is destroyed, and the audit log records the command.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta hsm reclaim --site east")]
-pub struct ReclaimArgs {
+pub struct HsmReclaimArgs {
     /// Do not ask.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
     /// The authority's configuration file.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["SiteArgs", "root", "socket"], help_heading = cli_support::BY_PATH)]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["SiteArgs", "root", "socket"], help_heading = cli_support::BY_PATH_HEADING)]
     config: Option<PathBuf>,
 }
 
-pub fn reclaim(args: &ReclaimArgs) -> Result {
+pub fn reclaim(args: &HsmReclaimArgs) -> Result {
     let socket = match &args.config {
         Some(file) => server_support::config::load::<authority::Config>(file)?.operator_socket,
         None => args.socket.path()?,
     };
     let is_running = UnixStream::connect(&socket).is_ok();
-    let socket = SocketArgs::at(socket);
+    let socket = OperatorSocketArgs::from_path(socket);
     let stopped = match &args.config {
         _ if is_running => None,
         Some(file) => Some(file.clone()),
-        None if args.socket.by_path().is_none() => {
-            Some(args.socket.site.find(Kind::Dta)?.config("authority"))
-        }
-        None => socket.laid_out()?.map(|site| site.config("authority")),
+        None if args.socket.direct_path().is_none() => Some(
+            args.socket
+                .site
+                .find(InstanceKind::Dta)?
+                .config_file("authority"),
+        ),
+        None => socket
+            .instance()?
+            .map(|instance| instance.config_file("authority")),
     };
 
-    console::before_a_question(!args.yes);
-    print_complaint(
+    terminal_io::mirror_until_prompt(!args.yes);
+    print_diagnostic(
         "",
         "The HSMs will refuse every other machine of this D-TA. Customers and keys that exist only there go out of \
          service. Stop that machine first, and keep its files.",
@@ -65,13 +70,13 @@ pub fn reclaim(args: &ReclaimArgs) -> Result {
 
     let reclaimed = match &stopped {
         Some(file) => reclaim_stopped(file)?,
-        None => socket.call(Op::HsmReclaim {})?,
+        None => socket.call(OperatorOp::HsmReclaim {})?,
     };
     if is_json() {
         print_json(&reclaimed)?;
     } else {
         for hsm in &reclaimed.hsms {
-            console::say(&format!("HSM {hsm} belongs to this machine."));
+            terminal_io::print_line(&format!("HSM {hsm} belongs to this machine."));
         }
         print_wrapped("Next: ", &next_step(&socket, stopped.is_some()));
     }
@@ -79,17 +84,17 @@ pub fn reclaim(args: &ReclaimArgs) -> Result {
     if reclaimed.left.is_empty() {
         return Ok(());
     }
-    Err(Error::new(Exit::Hsm, reclaimed.left.join("; "))
+    Err(Error::new(ExitKind::Hsm, reclaimed.left.join("; "))
         .remedy_is("start that HSM's `dta hsm`, and run the same command again"))
 }
 
-fn reclaim_stopped(file: &Path) -> Result<HsmReclaimed> {
+fn reclaim_stopped(file: &Path) -> Result<HsmOwnershipReclaimReply> {
     let mut config: authority::Config = server_support::config::load(file)?;
-    let _state = GiveBack::of(&config.state_dir, &STATE_ENTRIES);
+    let _state = ChownOnDrop::for_entries(&config.state_dir, &STATE_ENTRIES);
 
     // The HSM's process has often stopped with the authority.
-    let hsm_config = match cli_support::Site::configured_by(file) {
-        Some(site) => site.active_hsm_instance().config("hsm"),
+    let hsm_config = match cli_support::Instance::from_config_file(file) {
+        Some(instance) => instance.active_hsm_instance().config_file("hsm"),
         None => file.with_file_name("hsm.toml"),
     };
     let child = match HsmClient::connect(&config.hsm_socket) {
@@ -102,14 +107,14 @@ fn reclaim_stopped(file: &Path) -> Result<HsmReclaimed> {
         config.other_hsm_sockets.push(configured);
     }
 
-    let operator = Operator {
+    let operator = OperatorIdentity {
         uid: rustix::process::geteuid().as_raw(),
         claimed_login_uid: login_uid(),
     };
     authority::reclaim_stopped(&config, operator)
 }
 
-fn next_step(socket: &SocketArgs, is_stopped: bool) -> String {
+fn next_step(socket: &OperatorSocketArgs, is_stopped: bool) -> String {
     if is_stopped {
         return "start the authority, have the holders unlock it, and run `dta backup`.".to_owned();
     }

@@ -5,13 +5,13 @@
 
 use std::path::Path;
 
-use base::error::{Context, refused};
-use base::files::{self, Privacy};
+use base::error::{ErrorContext, refused};
+use base::files::{self, FileVisibility};
 use base::{Error, Hash, Result, json, sha256};
 use client::config::DtaPins;
 use login::settings::Origin;
-use operator_protocol::armour::{ArmourError, Armoured, LONGEST_ARMOUR};
-use quorum::Version1;
+use operator_protocol::armour::{ArmourError, ArmourKind, MAX_ARMOUR_LEN};
+use quorum::FormatVersion1;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use state::{CustomerId, PermitWindow};
@@ -20,8 +20,8 @@ use wire::keys::VerifyingKey;
 /// What a login asks of each D-TA.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Request {
-    pub(crate) v: Version1,
+pub struct CustomerRegistrationRequest {
+    pub(crate) v: FormatVersion1,
     pub(crate) customer: CustomerId,
     pub(crate) issuer: Origin,
     /// The public half of the login's signing key, in PEM.
@@ -32,8 +32,8 @@ pub struct Request {
 /// What a login needs in order to call one D-TA.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Answer {
-    pub(crate) v: Version1,
+pub struct RegistrationAnswer {
+    pub(crate) v: FormatVersion1,
     /// The hash of the request.
     pub(crate) request: Hash,
     /// One `[[dta]]` table of `customer.toml`.
@@ -44,16 +44,16 @@ pub struct Answer {
     pub(crate) trial: bool,
 }
 
-impl Request {
+impl CustomerRegistrationRequest {
     pub fn from_armour(text: &[u8]) -> Result<Self> {
         let remedy = "pass the text that `dta login request` has printed";
-        let request: Self = read(Armoured::LoginRequest, text, remedy)?;
+        let request: Self = read(ArmourKind::LoginRequest, text, remedy)?;
         request.signing_key()?;
         Ok(request)
     }
 
     pub fn to_armour(&self) -> String {
-        Armoured::LoginRequest.write(&json::canonical(self))
+        ArmourKind::LoginRequest.write(&json::canonical(self))
     }
 
     pub(crate) fn hash(&self) -> Hash {
@@ -65,16 +65,16 @@ impl Request {
     }
 }
 
-impl Answer {
+impl RegistrationAnswer {
     pub fn from_armour(text: &[u8]) -> Result<Self> {
         let remedy = "pass the text that `dta customer accept` has printed at the D-TA";
-        let answer: Self = read(Armoured::LoginAnswer, text, remedy)?;
-        answer.dta()?;
+        let answer: Self = read(ArmourKind::LoginAnswer, text, remedy)?;
+        answer.dta_pins()?;
         Ok(answer)
     }
 
     pub fn to_armour(&self) -> String {
-        Armoured::LoginAnswer.write(&json::canonical(self))
+        ArmourKind::LoginAnswer.write(&json::canonical(self))
     }
 
     pub(crate) fn hash(&self) -> Hash {
@@ -96,9 +96,9 @@ impl Answer {
     }
 
     /// `None` if the file holds no answer at all.
-    pub fn in_file(file: &Path) -> Result<Option<Self>> {
-        let text = files::read(file, LONGEST_ARMOUR as u64)?;
-        match Armoured::LoginAnswer.read(&text) {
+    pub fn from_file(file: &Path) -> Result<Option<Self>> {
+        let text = files::read(file, MAX_ARMOUR_LEN as u64)?;
+        match ArmourKind::LoginAnswer.read(&text) {
             Err(ArmourError::NoBegin(_)) => Ok(None),
             _ => Self::from_armour(&text)
                 .map(Some)
@@ -108,12 +108,12 @@ impl Answer {
 
     /// The `[[dta]]` table for a `customer.toml` in `directory`, with a name that is not `taken`. Writes the CA's file there,
     /// named after its content, so that it replaces nothing.
-    pub fn section(&self, directory: &Path, taken: &[String]) -> Result<toml::Table> {
-        let mut table = self.table_among(taken)?;
+    pub fn install_section(&self, directory: &Path, taken: &[String]) -> Result<toml::Table> {
+        let mut table = self.table_with_unique_name(taken)?;
         if let Some(ca) = &self.ca {
             let file = format!("ca-{}.pem", hex::encode(&sha256(ca.as_bytes()).0[..8]));
             let content = ca.as_bytes();
-            files::replace(&directory.join(&file), content, Privacy::Public)?;
+            files::replace(&directory.join(&file), content, FileVisibility::Public)?;
             table.insert("ca_file".into(), file.into());
         }
         Ok(table)
@@ -121,9 +121,9 @@ impl Answer {
 
     /// The `[[dta]]` table with a name that is not `taken`. Operators choose their D-TAs' names without asking each
     /// other.
-    pub(crate) fn table_among(&self, taken: &[String]) -> Result<toml::Table> {
+    pub(crate) fn table_with_unique_name(&self, taken: &[String]) -> Result<toml::Table> {
         let mut table = self.table()?;
-        let own = self.dta()?.name;
+        let own = self.dta_pins()?.name;
         let numbered = (taken.len() + 1..).map(|number| format!("{own}-{number}"));
         let free = [own.clone()]
             .into_iter()
@@ -134,14 +134,14 @@ impl Answer {
         Ok(table)
     }
 
-    pub(crate) fn dta(&self) -> Result<DtaPins> {
+    pub(crate) fn dta_pins(&self) -> Result<DtaPins> {
         self.table()?;
         let mut config = client::Config::parse(&self.pins, Path::new("")).map_err(refused)?;
         Ok(config.dtas.remove(0))
     }
 }
 
-fn read<T: DeserializeOwned>(kind: Armoured, text: &[u8], other_kind: &'static str) -> Result<T> {
+fn read<T: DeserializeOwned>(kind: ArmourKind, text: &[u8], other_kind: &'static str) -> Result<T> {
     let explained = |error: ArmourError| -> Error {
         let remedy = match error {
             ArmourError::OtherKind { .. } | ArmourError::NoBegin(_) => Some(other_kind),
@@ -160,14 +160,18 @@ fn read<T: DeserializeOwned>(kind: Armoured, text: &[u8], other_kind: &'static s
 #[allow(clippy::unwrap_used)]
 mod tests {
     use serde_json::{Value, json};
-    use wire::keys::{Algorithm, SigningKey};
+    use wire::keys::{SignatureAlgorithm, SigningKey};
 
     use super::*;
 
     const REQUEST: &str = r#"{"customer":"login-example","issuer":"https://login.example","key":"-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEA11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=\n-----END PUBLIC KEY-----\n","permit_window_days":3,"v":1}"#;
 
-    fn request(document: &str) -> Result<Request> {
-        Request::from_armour(Armoured::LoginRequest.write(document.as_bytes()).as_bytes())
+    fn request(document: &str) -> Result<CustomerRegistrationRequest> {
+        CustomerRegistrationRequest::from_armour(
+            ArmourKind::LoginRequest
+                .write(document.as_bytes())
+                .as_bytes(),
+        )
     }
 
     #[test]
@@ -176,7 +180,7 @@ mod tests {
         assert_eq!(read.hash(), sha256(REQUEST.as_bytes()));
         assert_eq!(
             read.to_armour(),
-            Armoured::LoginRequest.write(REQUEST.as_bytes())
+            ArmourKind::LoginRequest.write(REQUEST.as_bytes())
         );
     }
 
@@ -199,7 +203,7 @@ mod tests {
     #[test]
     fn a_change_of_any_member_of_a_request_or_an_answer_changes_its_words() {
         let true_hash = request(REQUEST).unwrap().hash();
-        let other_key = SigningKey::generate(Algorithm::Ed25519).unwrap();
+        let other_key = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
         for (member, value) in [
             ("customer", json!("other")),
             ("issuer", json!("https://other.example")),
@@ -217,7 +221,7 @@ mod tests {
 
         let answer =
             json!({ "v": 1, "request": true_hash, "pins": "ours", "ca": null, "trial": true });
-        let hash = |document: &Value| Answer::deserialize(document).unwrap().hash();
+        let hash = |document: &Value| RegistrationAnswer::deserialize(document).unwrap().hash();
         for (member, value) in [
             ("request", json!(sha256(b"another login"))),
             ("pins", json!("theirs")),
@@ -239,14 +243,15 @@ mod tests {
             "[[dta]]\nca_file = '/etc/shadow'",
             "[[dta]]\n[group]",
         ] {
-            let answer = Answer {
-                v: Version1,
+            let answer = RegistrationAnswer {
+                v: FormatVersion1,
                 request: sha256(b""),
                 pins: pins.to_owned(),
                 ca: None,
                 trial: false,
             };
-            let refusal = Answer::from_armour(answer.to_armour().as_bytes()).unwrap_err();
+            let refusal =
+                RegistrationAnswer::from_armour(answer.to_armour().as_bytes()).unwrap_err();
             assert!(
                 refusal.to_string().contains("one `[[dta]]` table"),
                 "{pins}"

@@ -3,46 +3,50 @@
 use std::path::{Path, PathBuf};
 
 use base::error::usage;
-use base::words::counted;
-use base::{Error, Exit, Result};
+use base::plural::pluralise;
+use base::{Error, ExitKind, Result};
 use ceremony::keys::sharefile::ShareFileName;
-use cli_support::consent::confirm;
-use cli_support::console::{self, Needed, print_wrapped};
-use cli_support::socket::SocketArgs;
+use cli_support::confirmation::confirm;
+use cli_support::operator_client::OperatorSocketArgs;
+use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
 use operator_protocol::operator::{AuthorityState, StatusReport};
 use quorum::AuthorityId;
 
-use crate::questions::{ask, existing};
-use crate::steps::Dta;
+use crate::setup_args::{existing_file, flag_or_prompt};
+use crate::steps::DtaSubprocess;
 
 /// A holder's key file, with the file of its passphrase.
-pub(crate) type Scripted = (PathBuf, PathBuf);
+pub(crate) type ScriptedHolderKey = (PathBuf, PathBuf);
 
 /// Pairs each key with its passphrase file. `remedy` tells the operator in which order to pass them.
-pub(crate) fn pair_up(keys: Vec<PathBuf>, files: &[PathBuf], order: &str) -> Result<Vec<Scripted>> {
+pub(crate) fn pair_with_passphrases(
+    keys: Vec<PathBuf>,
+    files: &[PathBuf],
+    remedy: &str,
+) -> Result<Vec<ScriptedHolderKey>> {
     if keys.len() != files.len() {
         let keys = keys.len();
         let files = files.len();
         let what = format!(
             "{} and {files} --passphrase-file do not pair up",
-            counted(keys, "key")
+            pluralise(keys, "key")
         );
-        return Err(usage(what).remedy_is(order));
+        return Err(usage(what).remedy_is(remedy));
     }
     Ok(keys.into_iter().zip(files.iter().cloned()).collect())
 }
 
-pub(crate) struct Unlock<'a> {
-    pub(crate) socket: &'a SocketArgs,
+pub(crate) struct GuidedUnlock<'a> {
+    pub(crate) socket: &'a OperatorSocketArgs,
     /// Empty if the holders come to the keyboard.
-    pub(crate) keys: &'a [Scripted],
+    pub(crate) keys: &'a [ScriptedHolderKey],
     /// The files among which those holders' shares are.
     pub(crate) shares: Vec<PathBuf>,
     /// Set if this authority's log has begun anew, so that each holder's tool must forget the old one.
     pub(crate) new_log: Option<AuthorityId>,
 }
 
-impl Unlock<'_> {
+impl GuidedUnlock<'_> {
     /// Calls one holder after another, until there are enough.
     pub(crate) fn run(&self) -> Result {
         loop {
@@ -57,12 +61,12 @@ impl Unlock<'_> {
             } else {
                 ""
             };
-            let unlock = Dta::new(&format!("unlock --no-wait{confirmed}"))?
+            let unlock = DtaSubprocess::new(&format!("unlock --no-wait{confirmed}"))?
                 .with("--socket", [self.socket.path()?]);
 
-            let at_hand =
-                |one: &Scripted| Some((one.clone(), self.awaited_share(&status, &one.0)?));
-            match self.keys.iter().find_map(at_hand) {
+            let with_share =
+                |one: &ScriptedHolderKey| Some((one.clone(), self.awaited_share(&status, &one.0)?));
+            match self.keys.iter().find_map(with_share) {
                 Some(((key, passphrase), share)) => {
                     self.forget_log(&key)?;
                     unlock
@@ -70,27 +74,29 @@ impl Unlock<'_> {
                         .with("--passphrase-file", [passphrase])
                         .with("--share", [share])
                 }
-                None if console::can_ask() => unlock.with("--holder-key", self.call_for_new_log()?),
-                None => return Err(self.sealed(&status)),
+                None if terminal_io::can_ask() => {
+                    unlock.with("--holder-key", self.confirm_new_log()?)
+                }
+                None => return Err(self.sealed_error(&status)),
             }
             .run()?;
         }
     }
 
     /// Lets the next holder decide about a new log. Returns that holder's key file.
-    fn call_for_new_log(&self) -> Result<Option<PathBuf>> {
+    fn confirm_new_log(&self) -> Result<Option<PathBuf>> {
         if self.new_log.is_none() {
             return Ok(None);
         }
 
-        let key = ask(
+        let key = flag_or_prompt(
             None,
             "\nKey file of the next holder: ",
-            Needed::KEY_FILE,
-            existing,
+            RequiredInput::KEY_FILE,
+            existing_file,
         )?;
 
-        console::before_a_question(true);
+        terminal_io::mirror_until_prompt(true);
         print_wrapped(
             "",
             "This D-TA has lost its audit log, and has begun a new one. Your tool remembers the old log, and would refuse \
@@ -105,15 +111,15 @@ impl Unlock<'_> {
     fn forget_log(&self, key: &Path) -> Result {
         if let Some(authority) = self.new_log {
             // It fails for a holder who has seen no log. After any other failure, the unlock names the cause.
-            Dta::new("holder forget-log")?
+            DtaSubprocess::new("holder forget-log")?
                 .with("--holder-key", [key])
                 .with("--authority", [authority.to_string()])
-                .quietly()?;
+                .run_quietly()?;
         }
         Ok(())
     }
 
-    fn sealed(&self, status: &StatusReport) -> Error {
+    fn sealed_error(&self, status: &StatusReport) -> Error {
         let have = status.accepted.len();
         let m = status.set.m;
         let first = self.new_log.map(|authority| {
@@ -121,7 +127,7 @@ impl Unlock<'_> {
         });
 
         Error::new(
-            Exit::Sealed,
+            ExitKind::Sealed,
             format!("the D-TA is sealed: it has {have} of {m} shares"),
         )
         .remedy_is(format!(
@@ -137,12 +143,12 @@ impl Unlock<'_> {
         if status.accepted.iter().any(|share| share.holder == holder) {
             return None;
         }
-        share_among(&self.shares, &status.set.id, index)
+        find_share_file(&self.shares, &status.set.id, index)
     }
 }
 
 /// The file whose name says that it has the share with this number, from 1, of that set.
-pub(crate) fn share_among<'a>(
+pub(crate) fn find_share_file<'a>(
     files: &'a [PathBuf],
     set_id: &str,
     index: usize,

@@ -21,39 +21,51 @@ from pathlib import Path
 # written `NAME` for the first, and `ceremony/NAME` for the second.
 SUITES = {"": ("tests/system/", "dta::system"), "ceremony/": ("ceremony/tests/all/", "ceremony::all")}
 # These folders of the system tests only gather modules. A module in one of them is written without its folder.
-SUBJECTS = ["api", "auditing", "building", "ceremonies", "groups", "hsms", "repository", "reshares", "sites", "storage"]
+SUBJECTS = [
+    "api",
+    "auditing",
+    "developers",
+    "ceremonies",
+    "groups",
+    "hsms",
+    "repository",
+    "reshares",
+    "instances",
+    "storage",
+]
 GOLDEN = "tests/golden/"
 
-LOGIN = "logins checked_log guided second_day odd_member memory brought::operators install"
+LOGIN = """logins log_verification guided_setup maintenance misconfigured_member memory real_world_input::operators
+    install"""
 LOGIN_COMMANDS = "src/commands/app/* src/commands/login/* src/commands/user.rs"
 # The code that decides what a login stores, and how.
 STORAGE = """login/sql/* login/core/src/store/* login/core/src/records.rs login/core/src/ids.rs
-    login/core/src/secrets.rs login/core/src/registry* login/server/src/verifier/database.rs
-    login/server/src/verifier/standing.rs"""
-EVERY_CEREMONY = """terminal never_asks scripts hardware_keys any_hsm::whole_path brought::holders ceremony/exits
-    ceremony/verify"""
-FOUNDING = "ceremony_flow dry_pass three_sets share_objects guided ceremony/found ceremony/sets"
-UNLOCKING = """unlock remote_unlock answer dismissed seen_log checked_log::customers share_objects secrets moments
-    brought::night threats"""
-CHANGES = """reshare reshare_screens reshare_two_hsms remote_reshare paper_names hsm_screens hsm_gone several_hsms
-    answer dismissed holder_page threats"""
+    login/core/src/secrets.rs login/core/src/app_registry* login/server/src/verifier/database.rs
+    login/server/src/verifier/cluster_sync.rs"""
+EVERY_CEREMONY = """terminal non_interactive scripts hardware_keys any_hsm::end_to_end real_world_input::holders
+    ceremony/exit_codes ceremony/verify"""
+FOUNDING = "init_ceremony dry_pass three_sets share_media guided_setup ceremony/init ceremony/sets"
+UNLOCKING = """unlock remote_unlock answer dismissed_holders rollback_detection log_verification::customers share_media
+    secret_leaks unlock_crash_points real_world_input::unprepared_unlock threats"""
+CHANGES = """reshare reshare_screens reshare_two_hsms remote_reshare document_names hsm_screens hsm_gone several_hsms
+    answer dismissed_holders holder_page threats"""
 JOINING = "splits availability answer holder_page"
 ADMIN = "admin admin_terminal three_sets ceremony/admin ceremony/sets"
-RECOVERY = "recover recover_terminal dismissed ceremony/recover ceremony/recover_log"
+RECOVERY = "recover recover_terminal dismissed_holders ceremony/recover ceremony/recover_log"
 DRILLS = "drill backup_hsms answer holder_page ceremony/drill"
 REHEARSALS = "rehearsals rehearsed_changes"
 HOLDER_PAGE = """ceremony/holder-page/* packaging/scripts/holder_page.py login/page/tests/holder*
     login/page/tests/stage.js login/page/tests/webdriver.js login/page/tests/browsers.js login/page/package*.json
     tests/compat/d784589.tar.gz"""
 # The harness gives the holder's page each request that `dta` refuses in these.
-REFUSALS = "answer dismissed drill remote_reshare remote_unlock seen_log several_hsms"
+REFUSALS = "answer dismissed_holders drill remote_reshare remote_unlock rollback_detection several_hsms"
 # These run for every change. They take the manual at its word, and hold it to the code.
-ALWAYS = "guides formats boundaries audit_scope threat_map"
+ALWAYS = "guides formats crate_boundaries audit_scope threat_map"
 # These are about a D-TA's servers and libraries, or have only helpers. No area below reaches them.
-ELSEWHERE = """bounds bulk cheap_keys clocks documents evil_proxy hsm_faults http2 independent key_orders lane
-    limits milagro monitoring negative openapi pages remote_proxy requests rotate rotate_faults sdk sharing state_faults
-    start_reads stays_up tickets two_servers whole_path reshare_room ceremony/admin_room ceremony/lost
-    ceremony/machine source_archive modules shared_build"""
+ELSEWHERE = """proxy_limits bulk cheap_keys clocks documents evil_proxy hsm_faults http2 rfc9421_interop key_requests
+    fast_path policy_limits milagro monitoring negative openapi browser_example remote_proxy bad_requests rotate
+    rotate_faults sdk memory_quotas state_faults startup_reads resilience tickets two_servers end_to_end reshare_driver
+    ceremony/admin_fixture ceremony/lost_hsm_fixture ceremony/machine source_archive wasm_modules shared_build"""
 
 
 @dataclass(frozen=True)
@@ -73,35 +85,50 @@ def ceremony(folder: str, *modules: str) -> Area:
 AREAS = [
     Area("*.md docs/images/* packaging/book.toml packaging/scripts/book.py"),
     Area("docs/*/ceremonies/*", "hardware_keys"),
-    Area("docs/reference/applications/signing.md", "logins::outside"),
-    Area("docs/samples/*", "brought::operators tunnel", "rdeps(dta)"),
+    Area("docs/reference/applications/signing.md", "logins::third_party"),
+    Area("docs/samples/*", "real_world_input::operators tunnel", "rdeps(dta)"),
     Area("login/core/*", LOGIN, "rdeps(login)"),
     Area("login/server/*", LOGIN, "rdeps(login-server)"),
-    Area("login/console/*", "logins::outside guided compat::logins", "rdeps(login-console)"),
+    Area("login/console/*", "logins::third_party guided_setup compat::logins", "rdeps(login-console)"),
     Area("login/page/*", LOGIN, "rdeps(page)"),
     Area("login/sql/*", LOGIN, "rdeps(sql)"),
     Area(STORAGE, "compat::logins"),
     Area("login/*/config.rs login/page/web/device.js login/page/web/wrapping.js", "compat"),
     Area(f"{LOGIN_COMMANDS} install/*", LOGIN + " compat tunnel", "rdeps(install)"),
     # A ceremony reaches its own tests, those with its faults, and those of the ceremonies that call it.
-    ceremony("found", FOUNDING, "ceremony/found_faults ceremony/found_moments any_hsm tokens", RECOVERY, REHEARSALS),
-    ceremony("unlock", UNLOCKING, CHANGES, JOINING, DRILLS, "guided"),
-    ceremony("change", CHANGES, "reshare_faults hsm_change_faults tokens any_hsm::largest", JOINING, REHEARSALS),
-    ceremony("join", JOINING, "odd_member logins::group compat::logins second_day"),
+    ceremony(
+        "init", FOUNDING, "ceremony/init_faults ceremony/init_crash_points any_hsm shared_tokens", RECOVERY, REHEARSALS
+    ),
+    ceremony("unlock", UNLOCKING, CHANGES, JOINING, DRILLS, "guided_setup"),
+    ceremony(
+        "change",
+        CHANGES,
+        "reshare_faults hsm_change_faults shared_tokens any_hsm::largest_transcript",
+        JOINING,
+        REHEARSALS,
+    ),
+    ceremony("join_split", JOINING, "misconfigured_member logins::group compat::logins maintenance"),
     ceremony("admin", ADMIN, "admin_faults ceremony/admin_kills", FOUNDING, REHEARSALS),
     ceremony("recover", RECOVERY, "ceremony/recover_kills", REHEARSALS),
-    ceremony("restore", "backup backup_hsms restore_faults forged revocations splits compat second_day", RECOVERY),
+    ceremony(
+        "restore", "backup backup_hsms restore_faults forged_state revocations splits compat maintenance", RECOVERY
+    ),
     ceremony("drill", DRILLS),
     ceremony("rehearse", REHEARSALS, "admin"),
-    ceremony("holder", "share_objects seen_log", FOUNDING),
+    ceremony("holder", "share_media rollback_detection", FOUNDING),
     Area(
         "src/commands/audit/*",
-        "audit_files audit_log audit_older audit_reading audit_report audit_witness checked_log seen_log compat",
+        "bad_input_files audit_log older_checkpoint audit_reading audit_report audit_witness "
+        "log_verification rollback_detection compat",
         "rdeps(dta)",
     ),
     Area(HOLDER_PAGE, "holder_page"),
     Area("ceremony/holder-page/src/*", REFUSALS, "rdeps(holder-page)"),
-    Area("clients/tunnel/*", "tunnel odd_member logins::group brought::customers compat::logins", "rdeps(tunnel)"),
+    Area(
+        "clients/tunnel/*",
+        "tunnel misconfigured_member logins::group real_world_input::customers compat::logins",
+        "rdeps(tunnel)",
+    ),
     Area("clients/python/* clients/javascript/* docs/examples/login/*", "packages"),
     # Only `make test-long` runs these programs.
     Area("tests/outside/*"),
@@ -112,7 +139,7 @@ AREAS = [
     Area("tests/compat/*", "compat"),
     # This module computes the names of its golden files. `golden_readers` finds the modules that spell a name out.
     Area("tests/golden/script/*", "scripts"),
-    Area("packaging/scripts/check.py", "check"),
+    Area("packaging/scripts/check.py", "test_selection"),
     # These only list the test modules.
     Area("tests/system/main.rs ceremony/tests/all/main.rs"),
     *(Area(f"tests/system/{subject}/mod.rs") for subject in SUBJECTS),

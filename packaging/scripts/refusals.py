@@ -16,7 +16,7 @@ from pathlib import Path
 REFUSAL = re.compile(r"\bErr\((?!.*\) =>)|\breturn (false|None)\b|=> false\b|\brefuse")
 # Most question marks pass on a failure of the disk or the network. After these words, one passes on a refusal.
 CHECK = re.compile(r"verify|check|ensure|require|decrypt|unseal|ok_or|then_some|\.filter\(")
-TEST_CODE = re.compile(r"(^|[/_])(tests?|testing|testroom|harness|benches)[/.]")
+TEST_CODE = re.compile(r"(^|[/_])(tests?|testing|harness|benches)[/.]")
 
 
 def unreached(lines: list[str], segments: list[list[int]]) -> Iterator[int]:

@@ -9,12 +9,12 @@ scripts=packaging/scripts
 PATH=$PWD/target/tools:$PATH
 
 # Each of these folders of tests/system is a part. So is each filterset below, and `others` has every remaining test.
-subjects=(api auditing ceremonies groups hsms logins reshares second_day storage)
+subjects=(api auditing ceremonies groups hsms logins reshares maintenance storage)
 declare -A tests=(
   [crates]='all() - binary(system) - package(login) - package(ceremony)'
   [ceremony]='package(ceremony)'
-  [login-core]='package(login) - test(combining::)'
-  [login-model]='package(login) & test(combining::)'
+  [login-core]='package(login) - test(random_scenarios::)'
+  [login-model]='package(login) & test(random_scenarios::)'
   [others]='binary(system)'
 )
 for subject in "${subjects[@]}"; do
@@ -65,7 +65,7 @@ part() {
       $scripts/prerequisites.sh repetitions
       make --no-print-directory test-tools program holder-page
       DTA_TEST_LONG=1 $scripts/test.sh filter "${tests[$1]}" 'all()'
-      [ "$1" != second_day ] || $scripts/test.sh --run-ignored only -E "${tests[$1]}" ;;
+      [ "$1" != maintenance ] || $scripts/test.sh --run-ignored only -E "${tests[$1]}" ;;
   esac
 }
 

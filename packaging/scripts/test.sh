@@ -27,7 +27,7 @@ TMPDIR=$(mktemp -d "$memory/dta.XXX") || exit
 trap 'rm -rf "$TMPDIR"' EXIT
 # Some tests start programs as other users.
 chmod 1777 "$TMPDIR"
-# See crates/holder/src/keys/cheap.rs, and `made_once` in login/sql/src/harness.rs.
+# See crates/holder/src/keys/cheap_test_kdf.rs, and `create_from_template` in login/sql/src/harness.rs.
 export TMPDIR DTA_TEST_CHEAP_KEYS=1 DTA_TEST_TEMPLATES=$TMPDIR/templates
 mkdir "$DTA_TEST_TEMPLATES"
 # Most tests wait for a process or a disk part of the time, so each core gets two.
@@ -87,7 +87,7 @@ fi
 mkdir -p target
 rm -f "$summary"
 cargo test "${checked[@]}" "${targets[@]}" --no-run || exit
-# See `known_to_the_tests` in authority/src/start.rs.
+# See `precomputed_test_hash` in authority/src/startup.rs.
 DTA_TEST_HASHES=$(for program in "target/$build"/release/dta{,-authority}; do
   [ ! -e $program ] || echo "$(stat --format %d:%i:%Y $program) $(openssl sha256 -r $program | cut -c -64)"
 done)

@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 
 use serde::Deserialize;
-use server_support::config::{HostPort, Loopback, OTHER_FILES, PublicAuthority, UpTo};
-use server_support::reload::Reloadable;
+use server_support::config::{
+    HostPort, LoopbackAddr, PublicUrlAuthority, RESERVED_FILE_DESCRIPTORS, UpTo,
+};
+use server_support::config_reload::ReloadableConfig;
 
 /// `proxy.toml`. `docs/samples/proxy.toml` explains each key.
 #[derive(Clone, Debug, Deserialize)]
@@ -13,7 +15,7 @@ pub struct Config {
     /// Address and port to listen on. Port 0 picks a free port and logs it.
     pub listen: std::net::SocketAddr,
     /// `host[:port]` as customers sign it in `@authority`.
-    pub public_authority: PublicAuthority,
+    pub public_authority: PublicUrlAuthority,
     /// The certificate chain, in any order.
     pub tls_cert: PathBuf,
     /// The private key of the leaf (PKCS#8, SEC1 or PKCS#1).
@@ -27,7 +29,7 @@ pub struct Config {
     pub authority_cert: Option<PathBuf>,
     pub authority_key: Option<PathBuf>,
     /// Where `/health` and `/metrics` are served.
-    pub monitor_listen: Option<Loopback>,
+    pub monitor_listen: Option<LoopbackAddr>,
     /// The maximum number of open TLS connections.
     #[serde(default = "max_connections")]
     pub max_connections: UpTo<1_000_000>,
@@ -51,8 +53,8 @@ pub struct Config {
     pub idle_seconds: UpTo<3_600>,
 }
 
-impl Reloadable for Config {
-    const RELOADED: &[&str] = &[
+impl ReloadableConfig for Config {
+    const RELOADABLE_KEYS: &[&str] = &[
         "public_authority",
         "tls_cert",
         "tls_key",
@@ -73,7 +75,7 @@ impl Reloadable for Config {
 
 impl Config {
     pub fn needed_files(&self) -> u64 {
-        u64::from(self.max_connections.get()) + OTHER_FILES
+        u64::from(self.max_connections.get()) + RESERVED_FILE_DESCRIPTORS
     }
 }
 

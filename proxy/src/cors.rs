@@ -14,7 +14,7 @@ use hyper::header::{
     ACCESS_CONTROL_REQUEST_METHOD, CACHE_CONTROL, HeaderMap, HeaderValue, ORIGIN, VARY,
 };
 use hyper::{Method, Response, StatusCode};
-use server_support::routes::Call;
+use server_support::routes::ApiCall;
 use wire::{Problem, ProblemType};
 
 /// Headers that a page may send beyond the defaults: the ticket, the content type and the version of a proof.
@@ -31,7 +31,7 @@ pub(crate) fn is_preflight(method: &Method, headers: &HeaderMap) -> bool {
 }
 
 /// The request's origin, if a customer has registered it and pages may use the path.
-pub(crate) fn origin(
+pub(crate) fn allowed_origin(
     path: &str,
     headers: &HeaderMap,
     registered: &HashSet<String>,
@@ -57,7 +57,7 @@ pub(crate) fn preflight(
     registered: &HashSet<String>,
 ) -> Result<Response<Full<Bytes>>, Problem> {
     let denied = |detail| Problem::new(ProblemType::NotPermitted, detail);
-    let origin = origin(path, headers, registered)
+    let origin = allowed_origin(path, headers, registered)
         .ok_or_else(|| denied("no customer has registered this origin for this path"))?;
 
     let call = call_for_pages(path).expect("an origin is found for these paths only");
@@ -66,7 +66,7 @@ pub(crate) fn preflight(
         return Err(denied("a page may not use this method here"));
     }
     let asked = headers.get_all(ACCESS_CONTROL_REQUEST_HEADERS).iter();
-    if !asked.into_iter().all(only_known) {
+    if !asked.into_iter().all(has_only_allowed_headers) {
         return Err(denied(
             "a page may send only the authorization, content-type and prefer headers",
         ));
@@ -99,13 +99,17 @@ pub(crate) fn allow<B>(reply: &mut Response<B>, origin: HeaderValue) {
     fields.insert(VARY, HeaderValue::from_static("origin"));
 }
 
-fn call_for_pages(path: &str) -> Option<Call> {
-    [Call::ClientShare, Call::TimePermits, Call::Authority]
-        .into_iter()
-        .find(|call| call.path() == path)
+fn call_for_pages(path: &str) -> Option<ApiCall> {
+    [
+        ApiCall::ClientShare,
+        ApiCall::TimePermits,
+        ApiCall::Authority,
+    ]
+    .into_iter()
+    .find(|call| call.path() == path)
 }
 
-fn only_known(list: &HeaderValue) -> bool {
+fn has_only_allowed_headers(list: &HeaderValue) -> bool {
     let known: Vec<_> = REQUEST_FIELDS.split(", ").collect();
     list.to_str().is_ok_and(|list| {
         list.split(',').map(str::trim).all(|name| {

@@ -21,27 +21,29 @@ use hyper::header::{
 };
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode, Version};
-use listener::party::Party;
-use listener::{Host, MAX_HEADER_BYTES, Visitor};
-use server_support::fair::{Fair, Limits, NoPlace, Place};
+use listener::fairness_party::FairnessParty;
+use listener::{ConnectedPeer, MAX_HEADER_BYTES, RequestHandler};
+use server_support::fair_queue::{FairQueue, FairQueueLimits, NoCapacity, Reservation};
 use server_support::http::{
     REQUEST_ID, discard_body, is_signed, problem_reply, read_body, request_parts, request_span,
     without_body,
 };
-use server_support::monitor::RequestMeters;
-use server_support::refusals::RefusalCounter;
-use server_support::routes::{Call, Claim};
+use server_support::monitoring::RequestMetrics;
+use server_support::refusal_counter::RefusalCounter;
+use server_support::routes::{ApiCall, ClaimedCredential};
 use tokio::sync::watch;
 use tracing::Instrument;
-use wire::signature::{Content, Expected, VerifiedHead, signers_time, verify_head};
+use wire::signature::{
+    BodyPresence, VerificationContext, VerifiedRequestHead, verify_head, verify_signing_time,
+};
 use wire::ticket::verify_ticket;
 use wire::{Problem, ProblemType};
 
-use crate::access::AccessLog;
-use crate::clocks::Clocks;
-use crate::sent::Sent;
-use crate::upstream::{Link, Registry, View, internal_uri, unavailable};
-use crate::{cors, documents};
+use crate::access_log::AccessLog;
+use crate::clock_skew::ClockSkewEstimator;
+use crate::reply_body::ProxyReplyBody;
+use crate::upstream::{AuthorityLink, AuthorityView, CustomerKeyCache, internal_uri, unavailable};
+use crate::{cors, public_documents};
 
 /// How long to spend reading and discarding a refused request's body.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
@@ -66,14 +68,14 @@ const HOP_BY_HOP: [HeaderName; 9] = [
 const HEAD_KIB: u32 = 2 * MAX_HEADER_BYTES / 1024;
 
 /// Unauthenticated senders share a quarter of the request memory.
-const STRANGERS_PART: u32 = 4;
+const UNAUTHENTICATED_MEMORY_DIVISOR: u32 = 4;
 
 /// Limit on unauthenticated requests in flight to the authority, across all addresses.
-const STRANGERS_FORWARDED: usize = 16;
+const MAX_FORWARDED_UNAUTHENTICATED: usize = 16;
 
 /// Limit on signed requests in flight to the authority, across all customers. It equals one batch of the authority's
 /// log, so further requests wait here, in a queue per customer.
-const FORWARDED: usize = 256;
+const MAX_FORWARDED_SIGNED: usize = 256;
 
 /// Every 401 needs a challenge (RFC 9110, section 15.5.2), and Java's client fails without one.
 const CHALLENGES: HeaderValue =
@@ -81,67 +83,71 @@ const CHALLENGES: HeaderValue =
 
 /// The state shared by all requests.
 #[derive(Debug)]
-pub(crate) struct Proxy {
+pub(crate) struct ProxyHandler {
     pub(crate) public_authority: String,
-    pub(crate) views: watch::Receiver<Arc<View>>,
-    pub(crate) tallies: Arc<Tallies>,
-    pub(crate) memory: Memory,
+    pub(crate) views: watch::Receiver<Arc<AuthorityView>>,
+    pub(crate) counters: Arc<ProxyCounters>,
+    pub(crate) memory: RequestMemoryQuotas,
     /// The time limit for the body of one request.
-    pub(crate) body_time: Duration,
+    pub(crate) body_timeout: Duration,
 }
 
 /// Counters across all connections, for the audit log and the metrics.
 #[derive(Debug, Default)]
-pub(crate) struct Tallies {
+pub(crate) struct ProxyCounters {
     pub(crate) refusals: RefusalCounter,
-    pub(crate) meters: RequestMeters,
-    pub(crate) clocks: Clocks,
+    pub(crate) meters: RequestMetrics,
+    pub(crate) clocks: ClockSkewEstimator,
     access: AccessLog,
 }
 
 /// The memory for requests in progress, in KiB, and the turns for forwarding them.
 #[derive(Clone, Debug)]
-pub(crate) struct Memory {
-    strangers: Arc<Fair<Party>>,
-    customers: Arc<Fair<Party>>,
+pub(crate) struct RequestMemoryQuotas {
+    unauthenticated: Arc<FairQueue<FairnessParty>>,
+    customers: Arc<FairQueue<FairnessParty>>,
 }
 
-impl Memory {
+impl RequestMemoryQuotas {
     /// Splits `mib` between the quotas.
-    pub(crate) fn of_mib(mib: u32) -> Self {
+    pub(crate) fn from_mib(mib: u32) -> Self {
         let kib = mib.saturating_mul(1024);
         let fair = |places, turns| {
-            Fair::new(Limits {
-                places,
-                places_each: u32::MAX,
+            FairQueue::new(FairQueueLimits {
+                capacity: places,
+                capacity_per_party: u32::MAX,
                 turns,
             })
         };
 
-        let strangers = kib / STRANGERS_PART;
+        let unauthenticated = kib / UNAUTHENTICATED_MEMORY_DIVISOR;
         Self {
-            strangers: fair(strangers, STRANGERS_FORWARDED),
-            customers: fair(kib - strangers, FORWARDED),
+            unauthenticated: fair(unauthenticated, MAX_FORWARDED_UNAUTHENTICATED),
+            customers: fair(kib - unauthenticated, MAX_FORWARDED_SIGNED),
         }
     }
 }
 
-impl Host for Proxy {
-    type Body = Sent;
+impl RequestHandler for ProxyHandler {
+    type Body = ProxyReplyBody;
 
     /// Answers one request, whatever happens.
-    async fn handle(&self, mut request: Request<Incoming>, visitor: &Visitor) -> Response<Sent> {
-        let id = self.tallies.access.new_id();
+    async fn handle(
+        &self,
+        mut request: Request<Incoming>,
+        peer: &ConnectedPeer,
+    ) -> Response<ProxyReplyBody> {
+        let id = self.counters.access.new_id();
         let span = request_span(&id);
         request.headers_mut().insert(REQUEST_ID, id.clone());
 
-        let call = Call::find(request.method(), request.uri().path()).ok();
+        let call = ApiCall::find(request.method(), request.uri().path()).ok();
         let is_head = request.method() == Method::HEAD;
         let (head, body) = request.into_parts();
         let mut unread = Some(body);
-        let mut place = None;
+        let mut reservation = None;
         let mut reply = self
-            .route((head, &mut unread), call, visitor, &mut place)
+            .route((head, &mut unread), call, peer, &mut reservation)
             .instrument(span.clone())
             .await;
 
@@ -151,7 +157,7 @@ impl Host for Proxy {
             let _ = tokio::time::timeout(DISCARD_TIMEOUT, discard_body(body)).await;
         }
 
-        span.in_scope(|| self.tallies.access.answered(call, reply.status()));
+        span.in_scope(|| self.counters.access.record_reply(call, reply.status()));
         reply.headers_mut().insert(REQUEST_ID, id);
         if reply.status() == StatusCode::UNAUTHORIZED {
             reply.headers_mut().insert(WWW_AUTHENTICATE, CHALLENGES);
@@ -160,53 +166,56 @@ impl Host for Proxy {
             reply = without_body(reply).map(Either::Left);
         }
 
-        reply.map(|body| Sent::new(body, Arc::clone(&visitor.activity), place))
+        reply.map(|body| ProxyReplyBody::new(body, Arc::clone(&peer.activity), reservation))
     }
 }
 
-impl Proxy {
+impl ProxyHandler {
     /// Dispatches to a document, a preflight or a call. Only a call that is admitted takes the body.
     async fn route(
         &self,
         (head, body): (Parts, &mut Option<Incoming>),
-        call: Option<Call>,
-        visitor: &Visitor,
-        place: &mut Option<Place<Party>>,
+        call: Option<ApiCall>,
+        peer: &ConnectedPeer,
+        reservation: &mut Option<Reservation<FairnessParty>>,
     ) -> Response<Either<Full<Bytes>, Incoming>> {
         if let Err(problem) = check_host(&head) {
             return self.refuse(call, &problem).map(Either::Left);
         }
-        if let Some(document) = documents::find(&head.method, head.uri.path(), &head.headers) {
+        if let Some(document) = public_documents::find(&head.method, head.uri.path(), &head.headers)
+        {
             return document
                 .unwrap_or_else(|problem| self.refuse(None, &problem))
                 .map(Either::Left);
         }
 
         let arrived = Instant::now();
-        *place = self
+        *reservation = self
             .memory
-            .strangers
-            .enter(visitor.place.party().clone(), HEAD_KIB)
+            .unauthenticated
+            .try_reserve(peer.reservation.party().clone(), HEAD_KIB)
             .ok();
 
         let view = Arc::clone(&self.views.borrow());
         let path = head.uri.path();
         let fields = &head.headers;
         let origin = match &*view {
-            View::Unlocked(_, registry) => cors::origin(path, fields, registry.origins()),
-            View::Sealed(_) | View::Unreachable => None,
+            AuthorityView::Unlocked(_, registry) => {
+                cors::allowed_origin(path, fields, registry.origins())
+            }
+            AuthorityView::Sealed(_) | AuthorityView::Unreachable => None,
         };
 
         let answered = if cors::is_preflight(&head.method, fields) {
             preflight(&view, path, fields).map(|reply| reply.map(Either::Left))
         } else {
-            self.answer((head, body), &view, visitor, place).await
+            self.answer((head, body), &view, peer, reservation).await
         };
         let mut reply =
             answered.unwrap_or_else(|problem| self.refuse(call, &problem).map(Either::Left));
 
         if let Some(call) = call {
-            self.tallies.meters.answered(call, arrived);
+            self.counters.meters.record_latency(call, arrived);
         }
         if let Some(origin) = origin {
             cors::allow(&mut reply, origin);
@@ -219,104 +228,119 @@ impl Proxy {
     async fn answer(
         &self,
         (head, unread): (Parts, &mut Option<Incoming>),
-        view: &View,
-        visitor: &Visitor,
-        place: &mut Option<Place<Party>>,
+        view: &AuthorityView,
+        peer: &ConnectedPeer,
+        reservation: &mut Option<Reservation<FairnessParty>>,
     ) -> Result<Response<Either<Full<Bytes>, Incoming>>, Problem> {
-        let call = Call::find(&head.method, head.uri.path())?;
-        let (link, registry) = usable(view)?;
+        let call = ApiCall::find(&head.method, head.uri.path())?;
+        let (link, registry) = ensure_unlocked(view)?;
         let size = unread
             .as_ref()
             .map_or(0, |body| body_kib(body, call.body_limit()));
         let admitted = self
-            .admit(call, &head, size, registry, (visitor, place))
+            .admit(call, &head, size, registry, (peer, reservation))
             .await?;
 
         let body = unread.take().expect("nothing has read it yet");
-        let body = tokio::time::timeout(self.body_time, read_body(body, call.body_limit()))
+        let body = tokio::time::timeout(self.body_timeout, read_body(body, call.body_limit()))
             .await
             .map_err(|_| {
                 Problem::new(ProblemType::Malformed, "the body did not arrive in time")
             })??;
-        if let Admitted::Signature(signed) = admitted {
+        if let AdmittedCredential::Signature(signed) = admitted {
             signed.check_body(&body)?;
         }
 
-        let place = place.as_ref().ok_or_else(|| overloaded(NoPlace))?;
-        let turn = tokio::time::timeout(TURN_TIMEOUT, place.turn());
-        let _turn = turn.await.map_err(|_| overloaded(NoPlace))?;
-        link.clone().send(forwarded(head, body)).await
+        let reservation = reservation.as_ref().ok_or_else(|| overloaded(NoCapacity))?;
+        let turn = tokio::time::timeout(TURN_TIMEOUT, reservation.turn());
+        let _turn = turn.await.map_err(|_| overloaded(NoCapacity))?;
+        link.clone().send(build_forwarded_request(head, body)).await
     }
 
     /// Decides from a request's head and `body_kib` whether it may continue, and who sent it.
     async fn admit(
         &self,
-        call: Call,
+        call: ApiCall,
         head: &Parts,
         body_kib: u32,
-        registry: &Registry,
-        (visitor, place): (&Visitor, &mut Option<Place<Party>>),
-    ) -> Result<Admitted, Problem> {
+        registry: &CustomerKeyCache,
+        (peer, reservation): (&ConnectedPeer, &mut Option<Reservation<FairnessParty>>),
+    ) -> Result<AdmittedCredential, Problem> {
         // Unauthenticated senders who fill their quota must not keep a customer's signature from being checked.
         let mut spare = None;
-        if place.is_none() {
-            let own = visitor.activity.spare_place();
-            spare = Some(own.ok_or_else(|| overloaded(NoPlace))?);
+        if reservation.is_none() {
+            let own = peer.activity.spare_reservation();
+            spare = Some(own.ok_or_else(|| overloaded(NoCapacity))?);
         }
 
-        let ticket = matches!(call.claim(&request_parts(head)), Claim::Ticket(_));
+        let ticket = matches!(
+            call.claimed_credential(&request_parts(head)),
+            ClaimedCredential::Ticket(_)
+        );
         if !ticket && !call.needs_signature() && !is_signed(head) {
             return match spare {
-                None => Ok(Admitted::Stranger),
-                Some(_) => Err(overloaded(NoPlace)),
+                None => Ok(AdmittedCredential::Unauthenticated),
+                Some(_) => Err(overloaded(NoCapacity)),
             };
         }
 
-        let turn = visitor.place.turn().await;
+        let turn = peer.reservation.turn().await;
         let verified = if ticket {
             self.verify_ticket(head, registry)
         } else {
-            self.verify(call, head, registry)
+            self.verify_signature(call, head, registry)
         };
         drop(turn);
 
         // A refusal may quote the head, and only a reservation in the quota lasts until the reply is read.
         if spare.is_some() && verified.is_err() {
-            return Err(overloaded(NoPlace));
+            return Err(overloaded(NoCapacity));
         }
         let verified = verified?;
 
         let party = match &verified {
-            Admitted::Signature(signed) => {
-                admit_from(registry, signed, visitor.from)?;
-                Party::Customer(registry.owner(&signed.keyid()))
+            AdmittedCredential::Signature(signed) => {
+                check_source_address(registry, signed, peer.address)?;
+                FairnessParty::Customer(registry.owner(&signed.keyid()))
             }
             // Any address is allowed, because the caller is a user's device.
-            Admitted::Ticket { keyid } => Party::Tickets(registry.owner(keyid)),
-            Admitted::Stranger => return Ok(verified),
+            AdmittedCredential::Ticket { keyid } => FairnessParty::Tickets(registry.owner(keyid)),
+            AdmittedCredential::Unauthenticated => return Ok(verified),
         };
 
-        visitor.activity.prove();
-        *place = None;
-        let taken = self.memory.customers.enter(party, HEAD_KIB + body_kib);
-        *place = Some(taken.map_err(overloaded)?);
+        peer.activity.mark_authenticated();
+        *reservation = None;
+        let taken = self
+            .memory
+            .customers
+            .try_reserve(party, HEAD_KIB + body_kib);
+        *reservation = Some(taken.map_err(overloaded)?);
         Ok(verified)
     }
 
     /// Verifies a ticket. It is the authority that checks the ticket's customer against the page's origin.
-    fn verify_ticket(&self, head: &Parts, registry: &Registry) -> Result<Admitted, Problem> {
+    fn verify_ticket(
+        &self,
+        head: &Parts,
+        registry: &CustomerKeyCache,
+    ) -> Result<AdmittedCredential, Problem> {
         let ticket = verify_ticket(&request_parts(head), &self.expected(registry), |id, _| {
             registry.key(id).cloned()
         })?;
-        Ok(Admitted::Ticket {
+        Ok(AdmittedCredential::Ticket {
             keyid: ticket.keyid,
         })
     }
 
-    fn verify(&self, call: Call, head: &Parts, registry: &Registry) -> Result<Admitted, Problem> {
+    fn verify_signature(
+        &self,
+        call: ApiCall,
+        head: &Parts,
+        registry: &CustomerKeyCache,
+    ) -> Result<AdmittedCredential, Problem> {
         let content = match call.body_limit() {
-            0 => Content::Absent,
-            _ => Content::Present,
+            0 => BodyPresence::Absent,
+            _ => BodyPresence::Present,
         };
         let parts = request_parts(head);
         let expected = self.expected(registry);
@@ -329,28 +353,30 @@ impl Proxy {
             Err(problem)
                 if matches!(problem.kind(), ProblemType::TooEarly | ProblemType::Expired) =>
             {
-                signers_time(&parts, content, &expected, key)
+                verify_signing_time(&parts, content, &expected, key)
             }
             Err(_) => None,
         };
         if let Some((keyid, created)) = clock {
-            self.tallies.clocks.note(registry.owner(&keyid), created);
+            self.counters
+                .clocks
+                .record_sample(registry.owner(&keyid), created);
         }
 
-        Ok(Admitted::Signature(Box::new(verified?)))
+        Ok(AdmittedCredential::Signature(Box::new(verified?)))
     }
 
-    fn expected<'a>(&'a self, registry: &'a Registry) -> Expected<'a> {
-        Expected {
+    fn expected<'a>(&'a self, registry: &'a CustomerKeyCache) -> VerificationContext<'a> {
+        VerificationContext {
             public_authority: &self.public_authority,
             authority_id_hex: &registry.authority_id,
             now_unix: unix_seconds(),
         }
     }
 
-    fn refuse(&self, call: Option<Call>, problem: &Problem) -> Response<Full<Bytes>> {
-        self.tallies.refusals.count(problem.kind());
-        self.tallies.meters.refused(call, problem);
+    fn refuse(&self, call: Option<ApiCall>, problem: &Problem) -> Response<Full<Bytes>> {
+        self.counters.refusals.count(problem.kind());
+        self.counters.meters.record_refusal(call, problem);
         tracing::debug!(problem = problem.kind().name(), "refused");
 
         let mut reply = problem_reply(problem);
@@ -364,13 +390,13 @@ impl Proxy {
 }
 
 /// The credential that admitted a request.
-enum Admitted {
+enum AdmittedCredential {
     /// A valid signature. The body must still be compared with its digest.
-    Signature(Box<VerifiedHead>),
+    Signature(Box<VerifiedRequestHead>),
     /// A ticket, signed by this key.
     Ticket { keyid: String },
     /// No credential: the request is for public information.
-    Stranger,
+    Unauthenticated,
 }
 
 /// RFC 9112, section 3.2. The host's value does not matter, because signatures cover `public_authority`.
@@ -386,16 +412,20 @@ fn check_host(head: &Parts) -> Result<(), Problem> {
 }
 
 fn preflight(
-    view: &View,
+    view: &AuthorityView,
     path: &str,
     fields: &HeaderMap,
 ) -> Result<Response<Full<Bytes>>, Problem> {
-    let (_, registry) = usable(view)?;
+    let (_, registry) = ensure_unlocked(view)?;
     cors::preflight(path, fields, registry.origins())
 }
 
 /// Applies the customer's address ranges. They do not protect against a compromised proxy.
-fn admit_from(registry: &Registry, signed: &VerifiedHead, from: IpAddr) -> Result<(), Problem> {
+fn check_source_address(
+    registry: &CustomerKeyCache,
+    signed: &VerifiedRequestHead,
+    from: IpAddr,
+) -> Result<(), Problem> {
     if registry.admits(&signed.keyid(), from) {
         return Ok(());
     }
@@ -403,7 +433,7 @@ fn admit_from(registry: &Registry, signed: &VerifiedHead, from: IpAddr) -> Resul
     Err(Problem::new(ProblemType::NotPermitted, detail))
 }
 
-fn overloaded(error: NoPlace) -> Problem {
+fn overloaded(error: NoCapacity) -> Problem {
     Problem::new(ProblemType::Overloaded, error.to_string()).with_retry_after(1)
 }
 
@@ -413,23 +443,23 @@ fn body_kib(body: &Incoming, limit: usize) -> u32 {
     let bytes = body
         .size_hint()
         .upper()
-        .map_or(limit, |said| said.min(limit));
+        .map_or(limit, |declared| declared.min(limit));
     u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX)
 }
 
-fn usable(view: &View) -> Result<(&Link, &Registry), Problem> {
+fn ensure_unlocked(view: &AuthorityView) -> Result<(&AuthorityLink, &CustomerKeyCache), Problem> {
     match view {
-        View::Unlocked(link, registry) => Ok((link, registry)),
-        View::Sealed(_) => {
+        AuthorityView::Unlocked(link, registry) => Ok((link, registry)),
+        AuthorityView::Sealed(_) => {
             let detail = "nothing is issued until the holders unlock it";
             Err(Problem::new(ProblemType::Sealed, detail).with_retry_after(10))
         }
-        View::Unreachable => Err(unavailable("there is no connection to the authority")),
+        AuthorityView::Unreachable => Err(unavailable("there is no connection to the authority")),
     }
 }
 
 /// The request as received: method, path, query, every end-to-end field in order, and body.
-fn forwarded(head: Parts, body: Bytes) -> Request<Bytes> {
+fn build_forwarded_request(head: Parts, body: Bytes) -> Request<Bytes> {
     let target = head
         .uri
         .path_and_query()

@@ -8,18 +8,18 @@
 //! directory nor the HSM.
 #![forbid(unsafe_code)]
 
-mod access;
-mod clocks;
+mod access_log;
+mod clock_skew;
 mod config;
 mod cors;
-mod documents;
+mod fast_path;
 mod handler;
-mod lane;
 mod metrics;
 mod openapi;
 mod problem_page;
-mod remote;
-mod sent;
+mod public_documents;
+mod remote_authority;
+mod reply_body;
 mod settings;
 mod upstream;
 
@@ -28,21 +28,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::time::unix_seconds;
-use base::{Error, Exit, Result};
-use server_support::config::Loopback;
-use server_support::link::{CLOCK_PATH, ClockReport, REFUSALS_PATH, clock_warning};
-use server_support::listen::Inherited;
-use server_support::monitor;
-use server_support::process::{self, Shutdown};
-use server_support::reload::ConfigFile;
+use base::{Error, ExitKind, Result};
+use server_support::config::LoopbackAddr;
+use server_support::config_reload::ServerConfigFile;
+use server_support::monitoring;
+use server_support::process::{self, ShutdownSignal};
+use server_support::proxy_link::{CLOCK_PATH, ClockReport, REFUSALS_PATH, clock_warning};
+use server_support::tcp_listeners::InheritedListeners;
 use thiserror::Error;
 use tokio::sync::watch;
 use wire::signature::SKEW_SECONDS;
 
-use self::handler::{Proxy, Tallies};
-use self::metrics::Metrics;
-use self::settings::Settings;
-use self::upstream::{Target, View};
+use self::handler::{ProxyCounters, ProxyHandler};
+use self::metrics::ProxyMetrics;
+use self::settings::ProxySettings;
+use self::upstream::{AuthorityView, UpstreamTarget};
 
 pub use self::config::Config;
 pub use self::settings::link_certificates;
@@ -53,31 +53,31 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// How often to report the customers' time to the authority.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a new proxy keeps callers waiting for an authority that is reachable but slow.
-const FIRST_VIEW: Duration = Duration::from_secs(10);
+const FIRST_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a shutdown waits for the authority to accept the last counters.
-const LAST_REPORT: Duration = Duration::from_secs(2);
+const LAST_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs the process until it is told to stop.
 pub fn run(file: PathBuf) -> Result {
-    let inherited = Inherited::take();
+    let inherited = InheritedListeners::take();
     let (hangup, hangups) = watch::channel(());
-    process::begin(move || hangup.send_replace(()))?;
+    process::init_server(move || hangup.send_replace(()))?;
 
-    let (file, config) = ConfigFile::<Config>::open(file)?;
-    let settings = Settings::new(file.path(), config)?;
-    let reloader = Reloader {
+    let (file, config) = ServerConfigFile::<Config>::open(file)?;
+    let settings = ProxySettings::new(file.path(), config)?;
+    let reloader = ProxyReloader {
         file: Arc::new(file),
         hangups,
         targets: watch::Sender::new(Arc::clone(&settings.target)),
         settings: watch::Sender::new(Arc::new(settings)),
     };
 
-    let runtime = process::lean_runtime().map_err(|error| Error::new(Exit::Failed, error))?;
+    let runtime = process::lean_runtime().map_err(|error| Error::new(ExitKind::Failed, error))?;
     runtime.block_on(serve(reloader, inherited))
 }
 
 #[derive(Debug, Error)]
-enum ServeError {
+enum ProxyServeError {
     #[error("cannot listen on {address}")]
     Listen {
         address: std::net::SocketAddr,
@@ -87,15 +87,15 @@ enum ServeError {
     Signals(#[source] std::io::Error),
 }
 
-impl From<ServeError> for Error {
-    fn from(error: ServeError) -> Self {
-        Self::new(Exit::Failed, error)
+impl From<ProxyServeError> for Error {
+    fn from(error: ProxyServeError) -> Self {
+        Self::new(ExitKind::Failed, error)
             .remedy_is("check that the `listen` address is free and that this user may bind it")
     }
 }
 
-async fn serve(reloader: Reloader, mut inherited: Inherited) -> Result {
-    let shutdown = Shutdown::on_signals().map_err(ServeError::Signals)?;
+async fn serve(reloader: ProxyReloader, mut inherited: InheritedListeners) -> Result {
+    let shutdown = ShutdownSignal::on_signals().map_err(ProxyServeError::Signals)?;
     let settings = reloader.settings.subscribe();
     let Config {
         listen,
@@ -103,15 +103,16 @@ async fn serve(reloader: Reloader, mut inherited: Inherited) -> Result {
         ..
     } = settings.borrow().config;
 
-    let monitor_listen = monitor_listen.map(Loopback::get);
-    let for_monitor = inherited.at(monitor_listen);
-    let listeners = inherited
-        .or_bind(Some(listen))
-        .await
-        .map_err(|source| ServeError::Listen {
-            address: listen,
-            source,
-        })?;
+    let monitor_listen = monitor_listen.map(LoopbackAddr::get);
+    let for_monitor = inherited.take_for_port(monitor_listen);
+    let listeners =
+        inherited
+            .or_bind(Some(listen))
+            .await
+            .map_err(|source| ProxyServeError::Listen {
+                address: listen,
+                source,
+            })?;
     for address in listeners.addresses() {
         tracing::info!(%address, "listening");
         if ![0, address.port()].contains(&listen.port()) {
@@ -120,62 +121,62 @@ async fn serve(reloader: Reloader, mut inherited: Inherited) -> Result {
     }
 
     let mut views = upstream::connect(reloader.targets.subscribe());
-    let tallies = Arc::<Tallies>::default();
-    let metrics = Metrics {
+    let counters = Arc::<ProxyCounters>::default();
+    let metrics = ProxyMetrics {
         settings: settings.clone(),
         views: views.clone(),
-        tallies: Arc::clone(&tallies),
+        counters: Arc::clone(&counters),
         file: Arc::clone(&reloader.file),
     };
 
-    tokio::spawn(monitor::serve(
+    tokio::spawn(monitoring::serve(
         for_monitor,
         monitor_listen,
         Arc::new(metrics),
     ));
     tokio::spawn(reloader.run());
-    tokio::spawn(report_refusals(Arc::clone(&tallies), views.clone()));
-    tokio::spawn(report_clocks(Arc::clone(&tallies), views.clone()));
+    tokio::spawn(report_refusals(Arc::clone(&counters), views.clone()));
+    tokio::spawn(report_clocks(Arc::clone(&counters), views.clone()));
 
     // Callers wait in the backlog until the registry arrives or the authority proves unreachable.
     tokio::select! {
-        _ = tokio::time::timeout(FIRST_VIEW, views.changed()) => process::notify_ready(),
+        _ = tokio::time::timeout(FIRST_SNAPSHOT_TIMEOUT, views.changed()) => process::notify_ready(),
         () = shutdown.requested() => {}
     }
 
     let current = || {
         let settings = settings.borrow();
-        let proxy = Proxy {
+        let proxy = ProxyHandler {
             public_authority: settings.target.public_authority.clone(),
             views: views.clone(),
-            tallies: Arc::clone(&tallies),
+            counters: Arc::clone(&counters),
             memory: settings.memory.clone(),
-            body_time: settings.config.body_seconds.seconds(),
+            body_timeout: settings.config.body_seconds.seconds(),
         };
-        (settings.terms(), proxy)
+        (settings.connection_settings(), proxy)
     };
     listener::serve(listeners, shutdown, current).await;
 
     process::notify_stopping();
     let last = async {
-        for report in tallies.refusals.take_all() {
-            tell(&views, REFUSALS_PATH, report).await;
+        for report in counters.refusals.take_all() {
+            send_report(&views, REFUSALS_PATH, report).await;
         }
     };
-    let _ = tokio::time::timeout(LAST_REPORT, last).await;
+    let _ = tokio::time::timeout(LAST_REPORT_TIMEOUT, last).await;
     tracing::info!("stopped");
     Ok(())
 }
 
 /// Reloads the configuration on SIGHUP.
-struct Reloader {
-    file: Arc<ConfigFile<Config>>,
+struct ProxyReloader {
+    file: Arc<ServerConfigFile<Config>>,
     hangups: watch::Receiver<()>,
-    settings: watch::Sender<Arc<Settings>>,
-    targets: watch::Sender<Arc<Target>>,
+    settings: watch::Sender<Arc<ProxySettings>>,
+    targets: watch::Sender<Arc<UpstreamTarget>>,
 }
 
-impl Reloader {
+impl ProxyReloader {
     async fn run(mut self) {
         while self.hangups.changed().await.is_ok() {
             let outcome = tokio::task::block_in_place(|| self.reload());
@@ -185,36 +186,36 @@ impl Reloader {
 
     /// Returns the keys that wait for a restart.
     fn reload(&self) -> Result<Vec<String>> {
-        let reread = self.file.read_again()?;
-        let new = Settings::new(self.file.path(), reread.config)?;
+        let reread = self.file.reload()?;
+        let new = ProxySettings::new(self.file.path(), reread.config)?;
         let old = Arc::clone(&self.settings.borrow());
-        new.tls.may_replace(&old.tls)?;
+        new.tls.ensure_may_replace(&old.tls)?;
 
         self.targets.send_replace(Arc::clone(&new.target));
-        self.settings.send_replace(Arc::new(new.after(&old)));
-        Ok(reread.waiting)
+        self.settings.send_replace(Arc::new(new.inherit_from(&old)));
+        Ok(reread.needs_restart)
     }
 }
 
 /// Sends each completed minute of refusal counts to the authority, for its audit log.
-async fn report_refusals(tallies: Arc<Tallies>, views: watch::Receiver<Arc<View>>) {
+async fn report_refusals(counters: Arc<ProxyCounters>, views: watch::Receiver<Arc<AuthorityView>>) {
     loop {
         tokio::time::sleep(REPORT_INTERVAL).await;
-        for report in tallies.refusals.take_finished() {
-            if !tell(&views, REFUSALS_PATH, &report).await {
-                tallies.refusals.put_back(report);
+        for report in counters.refusals.take_finished() {
+            if !send_report(&views, REFUSALS_PATH, &report).await {
+                counters.refusals.put_back(report);
             }
         }
     }
 }
 
 /// Reports the customers' time to the authority. Logs when the local clock drifts from theirs or agrees again.
-async fn report_clocks(tallies: Arc<Tallies>, views: watch::Receiver<Arc<View>>) {
+async fn report_clocks(counters: Arc<ProxyCounters>, views: watch::Receiver<Arc<AuthorityView>>) {
     let mut is_off = false;
     loop {
         tokio::time::sleep(CLOCK_INTERVAL).await;
         let now = unix_seconds();
-        let Some(ahead) = tallies.clocks.difference(now) else {
+        let Some(ahead) = counters.clocks.difference(now) else {
             continue;
         };
 
@@ -228,7 +229,7 @@ async fn report_clocks(tallies: Arc<Tallies>, views: watch::Receiver<Arc<View>>)
         }
 
         let proxy = now.cast_signed();
-        tell(
+        send_report(
             &views,
             CLOCK_PATH,
             ClockReport {
@@ -241,14 +242,14 @@ async fn report_clocks(tallies: Arc<Tallies>, views: watch::Receiver<Arc<View>>)
 }
 
 /// Returns whether the authority accepted the report.
-async fn tell(
-    views: &watch::Receiver<Arc<View>>,
+async fn send_report(
+    views: &watch::Receiver<Arc<AuthorityView>>,
     path: &str,
     report: impl serde::Serialize,
 ) -> bool {
     let link = views.borrow().link();
     match link {
-        Some(link) => link.tell(path, report).await,
+        Some(link) => link.send_report(path, report).await,
         None => false,
     }
 }

@@ -5,53 +5,55 @@ use std::time::Duration;
 
 use base::time::unix_seconds;
 use hyper::{Request, StatusCode};
+use server_support::config_reload::ServerConfigFile;
 use server_support::http::read_body;
-use server_support::link::{HEALTH_PATH, Health};
-use server_support::monitor::{Monitored, Scrape};
-use server_support::reload::ConfigFile;
+use server_support::monitoring::{MetricsScrape, MonitoredProcess};
+use server_support::proxy_link::{HEALTH_PATH, IssuingHealth};
 use tokio::sync::watch;
 use wire::ProblemType;
 
-use crate::handler::Tallies;
-use crate::settings::Settings;
-use crate::upstream::{View, Way, internal_uri};
+use crate::handler::ProxyCounters;
+use crate::settings::ProxySettings;
+use crate::upstream::{AuthorityRoute, AuthorityView, internal_uri};
 
 /// An authority that takes longer counts as unreachable.
-const PATIENCE: Duration = Duration::from_secs(2);
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(crate) struct Metrics {
-    pub(crate) settings: watch::Receiver<Arc<Settings>>,
-    pub(crate) views: watch::Receiver<Arc<View>>,
-    pub(crate) tallies: Arc<Tallies>,
-    pub(crate) file: Arc<ConfigFile<crate::Config>>,
+pub(crate) struct ProxyMetrics {
+    pub(crate) settings: watch::Receiver<Arc<ProxySettings>>,
+    pub(crate) views: watch::Receiver<Arc<AuthorityView>>,
+    pub(crate) counters: Arc<ProxyCounters>,
+    pub(crate) file: Arc<ServerConfigFile<crate::Config>>,
 }
 
-impl Monitored for Metrics {
+impl MonitoredProcess for ProxyMetrics {
     const ROLE: &str = "proxy";
 
-    async fn health(self: &Arc<Self>) -> Health {
+    async fn health(self: &Arc<Self>) -> IssuingHealth {
         let view = Arc::clone(&self.views.borrow());
-        let said = tokio::time::timeout(PATIENCE, ask(&view))
+        let health = tokio::time::timeout(HEALTH_TIMEOUT, fetch_health(&view))
             .await
             .ok()
             .flatten();
-        said.unwrap_or_else(|| Health::unless(Some(ProblemType::AuthorityUnavailable.name())))
+        health.unwrap_or_else(|| {
+            IssuingHealth::from_reason(Some(ProblemType::AuthorityUnavailable.name()))
+        })
     }
 
-    async fn measure(self: &Arc<Self>, scrape: &mut Scrape) {
+    async fn measure(self: &Arc<Self>, scrape: &mut MetricsScrape) {
         let settings = Arc::clone(&self.settings.borrow());
-        self.tallies.meters.measure(scrape);
-        scrape.clock_difference(self.tallies.clocks.difference(unix_seconds()));
+        self.counters.meters.measure(scrape);
+        scrape.clock_difference(self.counters.clocks.difference(unix_seconds()));
         scrape.file_limit(settings.config.needed_files());
         self.file.measure(scrape);
         settings.tls.measure(scrape);
-        if let Way::Remote(remote) = &settings.target.way {
+        if let AuthorityRoute::Remote(remote) = &settings.target.route {
             remote.tls.measure(scrape);
         }
     }
 }
 
-async fn ask(view: &View) -> Option<Health> {
+async fn fetch_health(view: &AuthorityView) -> Option<IssuingHealth> {
     let mut request = Request::new(bytes::Bytes::new());
     *request.uri_mut() = internal_uri(HEALTH_PATH);
     let reply = view.link()?.send(request).await.ok()?;
@@ -60,7 +62,7 @@ async fn ask(view: &View) -> Option<Health> {
     }
 
     // The authority is issuing, or is an older release without this endpoint.
-    Some(Health::unless(
-        matches!(view, View::Sealed(_)).then(|| ProblemType::Sealed.name()),
+    Some(IssuingHealth::from_reason(
+        matches!(view, AuthorityView::Sealed(_)).then(|| ProblemType::Sealed.name()),
     ))
 }

@@ -12,7 +12,7 @@ use wire::problem::ProblemType;
 
 /// The help text for a problem type.
 #[derive(Clone, Copy, Debug)]
-struct Explanation {
+struct ProblemExplanation {
     /// What happened.
     means: &'static str,
     /// What to do, with the most likely fix first.
@@ -27,7 +27,7 @@ const RETRY_AFTER: (&str, &str) = (
 );
 
 /// The content of a type's page.
-const fn explanation(kind: ProblemType) -> Explanation {
+const fn explanation(kind: ProblemType) -> ProblemExplanation {
     let (means, fixes, members): (_, &[&str], &[(&str, &str)]) = match kind {
         ProblemType::Sealed => (
             "The authority cannot issue anything because it is sealed. Either it has not been unlocked since it \
@@ -276,7 +276,7 @@ const fn explanation(kind: ProblemType) -> Explanation {
         ),
     };
 
-    Explanation {
+    ProblemExplanation {
         means,
         fixes,
         members,
@@ -289,7 +289,7 @@ pub(crate) fn text(kind: ProblemType) -> String {
     let mut page = format!(
         "{}\n\n{}\n\n{}\n",
         heading(kind),
-        sentence(kind),
+        status_sentence(kind),
         about.means
     );
 
@@ -315,7 +315,7 @@ pub(crate) fn html(kind: ProblemType) -> String {
          <p>{sentence}</p>\n<p>{means}</p>\n<h2>What to do</h2>\n<ul>\n",
         name = kind.name(),
         heading = escape(&heading(kind)),
-        sentence = escape(&sentence(kind)),
+        sentence = escape(&status_sentence(kind)),
         means = escape(about.means),
     );
 
@@ -369,7 +369,7 @@ fn markdown() -> String {
             guide,
             "\n## {}\n\n{}\n\n{}\n",
             kind.name(),
-            sentence(kind),
+            status_sentence(kind),
             about.means
         );
         for fix in about.fixes {
@@ -387,15 +387,15 @@ fn heading(kind: ProblemType) -> String {
     format!("{}: {}", kind.name(), kind.title())
 }
 
-fn sentence(kind: ProblemType) -> String {
-    let told = if kind.is_failure() {
+fn status_sentence(kind: ProblemType) -> String {
+    let advice = if kind.is_failure() {
         "failed: the same request may succeed later, with a new signature"
     } else if matches!(kind, ProblemType::RateLimited) {
         "denied for now: the same request may succeed later, with a new signature"
     } else {
         "denied: fix the cause before you retry"
     };
-    format!("HTTP status {}, {told}.", kind.status())
+    format!("HTTP status {}, {advice}.", kind.status())
 }
 
 #[cfg(test)]

@@ -5,62 +5,64 @@ use std::path::Path;
 use std::sync::Arc;
 
 use base::Result;
-use listener::Terms;
-use listener::party::Party;
-use server_support::certificates::{Callers, Certificate, Renewed};
-use server_support::fair::Fair;
-use server_support::tls::PublicServer;
+use listener::ConnectionSettings;
+use listener::fairness_party::FairnessParty;
+use server_support::certificates::{
+    CertificateRequirements, ConfiguredCertificate, ReloadingTlsConfig,
+};
+use server_support::fair_queue::FairQueue;
+use server_support::tls::PublicTlsConfig;
 
 use crate::config::Config;
-use crate::handler::Memory;
-use crate::upstream::{Target, Way};
+use crate::handler::RequestMemoryQuotas;
+use crate::upstream::{AuthorityRoute, UpstreamTarget};
 
-pub(crate) struct Settings {
+pub(crate) struct ProxySettings {
     pub(crate) config: Config,
-    pub(crate) tls: Arc<Renewed<Arc<PublicServer>>>,
-    pub(crate) target: Arc<Target>,
-    pub(crate) connections: Arc<Fair<Party>>,
-    pub(crate) memory: Memory,
+    pub(crate) tls: Arc<ReloadingTlsConfig<Arc<PublicTlsConfig>>>,
+    pub(crate) target: Arc<UpstreamTarget>,
+    pub(crate) connections: Arc<FairQueue<FairnessParty>>,
+    pub(crate) memory: RequestMemoryQuotas,
 }
 
-impl Settings {
+impl ProxySettings {
     /// Reads the files that the configuration names.
     pub(crate) fn new(file: &Path, config: Config) -> Result<Self> {
-        let target = Target {
-            way: Way::configured(&config)?,
+        let target = UpstreamTarget {
+            route: AuthorityRoute::from_config(&config)?,
             public_authority: config.public_authority.as_str().to_owned(),
         };
-        let tls = listener::certificate(
+        let tls = listener::load_certificate(
             &config.tls_cert,
             &config.tls_key,
-            Callers::of("proxy", file, Some(config.public_authority.host())),
-            server_support::tls::Oldest::Tls13,
+            CertificateRequirements::for_role("proxy", file, Some(config.public_authority.host())),
+            server_support::tls::MinTlsVersion::Tls13,
         )?;
 
         Ok(Self {
             tls,
             target: Arc::new(target),
-            connections: listener::places(
+            connections: listener::connection_queue(
                 config.max_connections.get(),
                 config.max_connections_per_address.get(),
             ),
-            memory: Memory::of_mib(config.request_memory_mib.get()),
+            memory: RequestMemoryQuotas::from_mib(config.request_memory_mib.get()),
             config,
         })
     }
 
-    pub(crate) fn terms(&self) -> Terms {
-        Terms {
+    pub(crate) fn connection_settings(&self) -> ConnectionSettings {
+        ConnectionSettings {
             connections: Arc::clone(&self.connections),
             tls: Some(self.tls.get()),
-            opening: self.config.handshake_seconds.seconds(),
-            header: self.config.header_seconds.seconds(),
-            idle: self.config.idle_seconds.seconds(),
+            opening_timeout: self.config.handshake_seconds.seconds(),
+            header_timeout: self.config.header_seconds.seconds(),
+            idle_timeout: self.config.idle_seconds.seconds(),
         }
     }
 
     /// Takes over from the old settings. A limit that is unchanged keeps its current count.
-    pub(crate) fn after(mut self, old: &Self) -> Self {
+    pub(crate) fn inherit_from(mut self, old: &Self) -> Self {
         let new = &self.config;
         let before = &old.config;
         if (new.max_connections, new.max_connections_per_address)
@@ -76,9 +78,9 @@ impl Settings {
 }
 
 /// Reads the TLS files of the link to a remote authority, as at start-up.
-pub fn link_certificates(config: &Config) -> Result<Vec<Certificate>> {
-    Ok(match Way::configured(config)? {
-        Way::Remote(remote) => remote.tls.certificates(),
+pub fn link_certificates(config: &Config) -> Result<Vec<ConfiguredCertificate>> {
+    Ok(match AuthorityRoute::from_config(config)? {
+        AuthorityRoute::Remote(remote) => remote.tls.certificates(),
         _ => Vec::new(),
     })
 }

@@ -1,7 +1,7 @@
 //! The HTTP/2 connection to the authority, over a Unix socket or mutual TLS. It carries every request that does not take
-//! the [`Lane`], and reconnects when it breaks.
+//! the [`FastPathClient`], and reconnects when it breaks.
 //!
-//! It also carries the [`Snapshot`]s, so the proxy's view never outlives the connection. Without a connection, every
+//! It also carries the [`RegistrySnapshot`]s, so the proxy's view never outlives the connection. Without a connection, every
 //! request gets `authority-unavailable` at once.
 
 use std::collections::{HashMap, HashSet};
@@ -10,14 +10,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::error::causes;
+use base::error::error_chain;
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt, Either, Full};
 use hyper::body::{Body, Incoming};
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper::{Method, Request, Response, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use server_support::link::{REGISTRY_PATH, SEEN_PATH, SeenReport, Snapshot};
+use server_support::proxy_link::{REGISTRY_PATH, RegistrySnapshot, SNAPSHOT_ACK_PATH, SnapshotAck};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
@@ -27,14 +27,14 @@ use wire::keys::VerifyingKey;
 use wire::{Problem, ProblemType};
 
 use crate::config::Config;
-use crate::lane::Lane;
-use crate::remote::{Remote, RemoteError, WayError};
+use crate::fast_path::FastPathClient;
+use crate::remote_authority::{AuthorityRouteError, RemoteAuthority, RemoteAuthorityError};
 
 /// How long the authority may take to answer one request.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 /// The initial and the maximum pause between connection attempts.
-const RETRY: Duration = Duration::from_millis(50);
-const RETRY_REMOTE: Duration = Duration::from_secs(1);
+const MIN_RETRY_PAUSE: Duration = Duration::from_millis(50);
+const MAX_REMOTE_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Drop the connection when pings go unanswered for this long.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// Flow-control windows in bytes, per reply and in total. The total is large enough that a stalled reader does not
@@ -42,24 +42,24 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 const REPLY_WINDOW: u32 = 64 * 1024;
 const LINK_WINDOW: u32 = 1 << 30;
 /// Replies up to this many bytes are buffered whole. Every request reserves this much.
-const SHORT_REPLY: u64 = 16 * 1024;
+const MAX_BUFFERED_REPLY_LEN: u64 = 16 * 1024;
 /// The longest line of the snapshot stream, in bytes: 100,000 keys.
 const MAX_SNAPSHOT: usize = 32 * 1024 * 1024;
 
 /// The proxy's current view of its authority.
 #[derive(Debug)]
-pub(crate) enum View {
+pub(crate) enum AuthorityView {
     /// No connection, or no snapshot on it yet.
     Unreachable,
     /// Connected; nothing is issued.
-    Sealed(Link),
+    Sealed(AuthorityLink),
     /// Connected; requests signed by a known key are forwarded.
-    Unlocked(Link, Box<Registry>),
+    Unlocked(AuthorityLink, Box<CustomerKeyCache>),
 }
 
 /// The public keys of the customers.
 #[derive(Debug)]
-pub(crate) struct Registry {
+pub(crate) struct CustomerKeyCache {
     /// The id that requests must name in `dta-authority`, 64 hex digits.
     pub(crate) authority_id: String,
     keys: HashMap<String, VerifyingKey>,
@@ -71,7 +71,7 @@ pub(crate) struct Registry {
     origins: HashSet<String>,
 }
 
-impl Registry {
+impl CustomerKeyCache {
     pub(crate) fn key(&self, keyid: &str) -> Option<&VerifyingKey> {
         self.keys.get(keyid)
     }
@@ -96,14 +96,14 @@ impl Registry {
 
 /// A handle on the connection. Requests sent through its clones run concurrently.
 #[derive(Clone, Debug)]
-pub(crate) struct Link {
+pub(crate) struct AuthorityLink {
     streams: SendRequest<Full<Bytes>>,
-    lane: Option<Lane>,
+    fast_path: Option<FastPathClient>,
 }
 
-impl Link {
+impl AuthorityLink {
     /// Sends one of the proxy's own reports. Returns whether the authority accepted it.
-    pub(crate) async fn tell(self, path: &str, report: impl serde::Serialize) -> bool {
+    pub(crate) async fn send_report(self, path: &str, report: impl serde::Serialize) -> bool {
         let body = serde_json::to_vec(&report).expect("a report is plain JSON");
         self.send(post(path, body.into()))
             .await
@@ -121,9 +121,15 @@ impl Link {
         request: Request<Bytes>,
     ) -> Result<Response<Either<Full<Bytes>, Incoming>>, Problem> {
         let replied = async {
-            if let Some(lane) = self.lane.filter(|lane| lane.takes(&request)) {
-                let reply = lane.send(request).await.ok_or(LinkError::LaneEnded)?;
-                return Ok(reply.map(whole));
+            if let Some(fast_path) = self
+                .fast_path
+                .filter(|fast_path| fast_path.can_carry(&request))
+            {
+                let reply = fast_path
+                    .send(request)
+                    .await
+                    .ok_or(AuthorityLinkError::FastPathEnded)?;
+                return Ok(reply.map(buffered_body));
             }
 
             let reply = self.streams.send_request(request.map(Full::new)).await?;
@@ -131,20 +137,20 @@ impl Link {
                 .body()
                 .size_hint()
                 .upper()
-                .is_some_and(|all| all <= SHORT_REPLY);
+                .is_some_and(|all| all <= MAX_BUFFERED_REPLY_LEN);
             if !short {
                 return Ok(reply.map(Either::Right));
             }
 
             let (head, body) = reply.into_parts();
             let body = body.collect().await?.to_bytes();
-            Ok::<_, LinkError>(Response::from_parts(head, whole(body)))
+            Ok::<_, AuthorityLinkError>(Response::from_parts(head, buffered_body(body)))
         };
 
         match tokio::time::timeout(REPLY_TIMEOUT, replied).await {
             Ok(Ok(reply)) => Ok(reply),
             Ok(Err(error)) => {
-                tracing::warn!("{}", causes(&error));
+                tracing::warn!("{}", error_chain(&error));
                 Err(unavailable("the connection to the authority broke"))
             }
             Err(_) => Err(unavailable("the authority did not answer in time")),
@@ -153,18 +159,18 @@ impl Link {
 }
 
 /// Opens the fast path to a local authority. Without it, all requests use HTTP/2.
-async fn open_lane(way: &Way) -> Option<Lane> {
-    let Way::Socket(path) = way else {
+async fn open_fast_path(route: &AuthorityRoute) -> Option<FastPathClient> {
+    let AuthorityRoute::Socket(path) = route else {
         return None;
     };
 
-    let opened = tokio::time::timeout(KEEP_ALIVE, Lane::open(path)).await;
-    let lane = opened.ok().and_then(Result::ok);
-    tracing::debug!(open = lane.is_some(), "asked for a lane");
-    lane
+    let opened = tokio::time::timeout(KEEP_ALIVE, FastPathClient::open(path)).await;
+    let fast_path = opened.ok().and_then(Result::ok);
+    tracing::debug!(open = fast_path.is_some(), "asked for a lane");
+    fast_path
 }
 
-fn whole(body: Bytes) -> Either<Full<Bytes>, Incoming> {
+fn buffered_body(body: Bytes) -> Either<Full<Bytes>, Incoming> {
     Either::Left(Full::new(body))
 }
 
@@ -182,43 +188,45 @@ pub(crate) fn unavailable(detail: &str) -> Problem {
 
 /// Where the authority is, and the name it is expected to have.
 #[derive(Debug)]
-pub(crate) struct Target {
-    pub(crate) way: Way,
+pub(crate) struct UpstreamTarget {
+    pub(crate) route: AuthorityRoute,
     pub(crate) public_authority: String,
 }
 
 /// How to reach the authority.
 #[derive(Debug)]
-pub(crate) enum Way {
+pub(crate) enum AuthorityRoute {
     /// On this host: its Unix socket.
     Socket(PathBuf),
     /// On another host, over mutual TLS.
-    Remote(Remote),
+    Remote(RemoteAuthority),
 }
 
-impl Way {
+impl AuthorityRoute {
     /// The route that the configuration selects.
     ///
     /// # Errors
     /// If it sets both routes or neither, or names files that cannot be used.
-    pub(crate) fn configured(config: &Config) -> Result<Self, WayError> {
+    pub(crate) fn from_config(config: &Config) -> Result<Self, AuthorityRouteError> {
         match (&config.authority_socket, &config.authority_address) {
-            (Some(_), Some(_)) => Err(WayError::Both),
-            (None, None) => Err(WayError::None),
+            (Some(_), Some(_)) => Err(AuthorityRouteError::Both),
+            (None, None) => Err(AuthorityRouteError::None),
             (Some(socket), None) => Ok(Self::Socket(socket.clone())),
-            (None, Some(address)) => Ok(Self::Remote(Remote::configured(config, address)?)),
+            (None, Some(address)) => {
+                Ok(Self::Remote(RemoteAuthority::from_config(config, address)?))
+            }
         }
     }
 
-    fn patience(&self) -> Duration {
+    fn max_retry_pause(&self) -> Duration {
         match self {
-            Self::Socket(_) => RETRY,
-            Self::Remote(_) => RETRY_REMOTE,
+            Self::Socket(_) => MIN_RETRY_PAUSE,
+            Self::Remote(_) => MAX_REMOTE_RETRY_PAUSE,
         }
     }
 }
 
-impl std::fmt::Display for Way {
+impl std::fmt::Display for AuthorityRoute {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Socket(path) => path.display().fmt(f),
@@ -228,44 +236,47 @@ impl std::fmt::Display for Way {
 }
 
 /// Keeps a connection to the authority for as long as the runtime lives. The receiver always holds the current view.
-pub(crate) fn connect(mut targets: watch::Receiver<Arc<Target>>) -> watch::Receiver<Arc<View>> {
-    let (views, receiver) = watch::channel(Arc::new(View::Unreachable));
+pub(crate) fn connect(
+    mut targets: watch::Receiver<Arc<UpstreamTarget>>,
+) -> watch::Receiver<Arc<AuthorityView>> {
+    let (views, receiver) = watch::channel(Arc::new(AuthorityView::Unreachable));
     tokio::spawn(async move {
-        let mut last_said = String::new();
-        let mut pause = RETRY;
+        let mut last_reason = String::new();
+        let mut pause = MIN_RETRY_PAUSE;
         while !views.is_closed() {
             let target = Arc::clone(&targets.borrow());
-            let is_elsewhere = |new: &Arc<Target>| new.way.to_string() != target.way.to_string();
+            let is_elsewhere =
+                |new: &Arc<UpstreamTarget>| new.route.to_string() != target.route.to_string();
             let moved = async { targets.wait_for(is_elsewhere).await.is_ok() };
             let error = tokio::select! {
-                error = follow(&target, &views) => error,
-                true = moved => LinkError::Moved,
+                error = follow_snapshots(&target, &views) => error,
+                true = moved => AuthorityLinkError::Moved,
             };
 
-            let was = views.send_replace(Arc::new(View::Unreachable));
-            if !matches!(*was, View::Unreachable) {
-                (last_said, pause) = (String::new(), RETRY);
+            let was = views.send_replace(Arc::new(AuthorityView::Unreachable));
+            if !matches!(*was, AuthorityView::Unreachable) {
+                (last_reason, pause) = (String::new(), MIN_RETRY_PAUSE);
             }
 
-            let said = causes(&error);
-            if said != last_said {
-                tracing::warn!(authority = %target.way, "no authority: {said}");
-                last_said = said;
+            let reason = error_chain(&error);
+            if reason != last_reason {
+                tracing::warn!(authority = %target.route, "no authority: {reason}");
+                last_reason = reason;
             }
 
             tokio::time::sleep(pause).await;
-            pause = (2 * pause).min(target.way.patience());
+            pause = (2 * pause).min(target.route.max_retry_pause());
         }
     });
     receiver
 }
 
 #[derive(Debug, Error)]
-enum LinkError {
+enum AuthorityLinkError {
     #[error("cannot connect to the authority's socket")]
     Connect(#[source] std::io::Error),
     #[error(transparent)]
-    Remote(#[from] RemoteError),
+    Remote(#[from] RemoteAuthorityError),
     #[error("the connection to the authority broke")]
     Broken(#[from] hyper::Error),
     #[error("the authority refused the snapshot stream with status {0}")]
@@ -273,7 +284,7 @@ enum LinkError {
     #[error("the authority ended the snapshot stream")]
     Ended,
     #[error("the connection to the authority broke: the lane ended")]
-    LaneEnded,
+    FastPathEnded,
     #[error("the configured route to the authority has changed")]
     Moved,
     #[error("the authority sent a snapshot longer than {MAX_SNAPSHOT} bytes")]
@@ -283,28 +294,36 @@ enum LinkError {
 }
 
 /// Connects once and publishes every snapshot. Returns the reason why the connection ended.
-async fn follow(target: &Target, views: &watch::Sender<Arc<View>>) -> LinkError {
-    match try_follow(target, views).await {
-        Ok(()) => LinkError::Ended,
+async fn follow_snapshots(
+    target: &UpstreamTarget,
+    views: &watch::Sender<Arc<AuthorityView>>,
+) -> AuthorityLinkError {
+    match try_follow_snapshots(target, views).await {
+        Ok(()) => AuthorityLinkError::Ended,
         Err(error) => error,
     }
 }
 
-async fn try_follow(target: &Target, views: &watch::Sender<Arc<View>>) -> Result<(), LinkError> {
-    match &target.way {
-        Way::Socket(path) => {
+async fn try_follow_snapshots(
+    target: &UpstreamTarget,
+    views: &watch::Sender<Arc<AuthorityView>>,
+) -> Result<(), AuthorityLinkError> {
+    match &target.route {
+        AuthorityRoute::Socket(path) => {
             let stream = UnixStream::connect(path).await;
-            read_on(stream.map_err(LinkError::Connect)?, target, views).await
+            read_snapshot_stream(stream.map_err(AuthorityLinkError::Connect)?, target, views).await
         }
-        Way::Remote(remote) => read_on(remote.connect().await?, target, views).await,
+        AuthorityRoute::Remote(remote) => {
+            read_snapshot_stream(remote.connect().await?, target, views).await
+        }
     }
 }
 
-async fn read_on(
+async fn read_snapshot_stream(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    target: &Target,
-    views: &watch::Sender<Arc<View>>,
-) -> Result<(), LinkError> {
+    target: &UpstreamTarget,
+    views: &watch::Sender<Arc<AuthorityView>>,
+) -> Result<(), AuthorityLinkError> {
     let (mut sender, connection) = Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .keep_alive_interval(KEEP_ALIVE)
@@ -320,12 +339,12 @@ async fn read_on(
     *request.uri_mut() = internal_uri(REGISTRY_PATH);
     let reply = sender.send_request(request).await?;
     if !reply.status().is_success() {
-        return Err(LinkError::Refused(reply.status().as_u16()));
+        return Err(AuthorityLinkError::Refused(reply.status().as_u16()));
     }
 
-    let link = Link {
+    let link = AuthorityLink {
         streams: sender,
-        lane: open_lane(&target.way).await,
+        fast_path: open_fast_path(&target.route).await,
     };
 
     let mut body = reply.into_body();
@@ -339,25 +358,28 @@ async fn read_on(
             }
 
             let line = std::mem::take(&mut buffer);
-            let snapshot: Snapshot = serde_json::from_slice(&line)
-                .map_err(|error| LinkError::Unreadable(error.to_string()))?;
+            let snapshot: RegistrySnapshot = serde_json::from_slice(&line)
+                .map_err(|error| AuthorityLinkError::Unreadable(error.to_string()))?;
             let number = snapshot.number;
             let view = read_snapshot(snapshot, link.clone(), &target.public_authority)?;
             tracing::info!(state = view.state(), "the authority pushed its registry");
             views.send_replace(Arc::new(view));
             // An operator may be waiting for this.
-            tokio::spawn(link.clone().tell(SEEN_PATH, SeenReport { number }));
+            tokio::spawn(
+                link.clone()
+                    .send_report(SNAPSHOT_ACK_PATH, SnapshotAck { number }),
+            );
         }
 
         if buffer.len() > MAX_SNAPSHOT {
-            return Err(LinkError::TooLong);
+            return Err(AuthorityLinkError::TooLong);
         }
     }
     Ok(())
 }
 
-impl View {
-    pub(crate) fn link(&self) -> Option<Link> {
+impl AuthorityView {
+    pub(crate) fn link(&self) -> Option<AuthorityLink> {
         match self {
             Self::Unreachable => None,
             Self::Sealed(link) | Self::Unlocked(link, _) => Some(link.clone()),
@@ -373,7 +395,11 @@ impl View {
     }
 }
 
-fn read_snapshot(snapshot: Snapshot, link: Link, own: &str) -> Result<View, LinkError> {
+fn read_snapshot(
+    snapshot: RegistrySnapshot,
+    link: AuthorityLink,
+    own: &str,
+) -> Result<AuthorityView, AuthorityLinkError> {
     if snapshot.public_authority != own {
         let theirs = &snapshot.public_authority;
         tracing::error!(
@@ -384,10 +410,10 @@ fn read_snapshot(snapshot: Snapshot, link: Link, own: &str) -> Result<View, Link
     }
 
     let Some(rows) = snapshot.keys else {
-        return Ok(View::Sealed(link));
+        return Ok(AuthorityView::Sealed(link));
     };
 
-    let mut registry = Registry {
+    let mut registry = CustomerKeyCache {
         authority_id: snapshot.authority_id,
         keys: HashMap::with_capacity(rows.len()),
         customers: HashMap::with_capacity(rows.len()),
@@ -397,7 +423,7 @@ fn read_snapshot(snapshot: Snapshot, link: Link, own: &str) -> Result<View, Link
 
     for row in rows {
         let key = VerifyingKey::from_pem(&row.pem)
-            .map_err(|error| LinkError::Unreadable(error.to_string()))?;
+            .map_err(|error| AuthorityLinkError::Unreadable(error.to_string()))?;
         if !row.ranges.is_empty() {
             registry.ranges.insert(key.keyid(), row.ranges);
         }
@@ -409,7 +435,7 @@ fn read_snapshot(snapshot: Snapshot, link: Link, own: &str) -> Result<View, Link
         registry.keys.insert(key.keyid(), key);
     }
 
-    Ok(View::Unlocked(link, Box::new(registry)))
+    Ok(AuthorityView::Unlocked(link, Box::new(registry)))
 }
 
 /// A URI on the link. The host is fixed: the authority compares `@authority` with its own configuration.

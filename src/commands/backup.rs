@@ -3,16 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use base::Result;
-use ceremony::cli::backup::{make, read_backup, refused};
-use cli_support::console::print_wrapped;
+use ceremony::cli::backup::{create, read_backup, unusable_backup};
+use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
-use cli_support::socket::SocketArgs;
-use cli_support::{EITHER, SiteArgs, name_argument, words};
+use cli_support::terminal_io::print_wrapped;
+use cli_support::{ANY_INSTANCE_HELP, InstanceArgs, fingerprint, name_argument};
 use serde_json::{Value, json};
-use state::backup::Backup;
-use state::{CustomerStatus, KeyState, Registry};
+use state::backup::StateBackup;
+use state::{CustomerRegistry, CustomerStatus, MasterKeyLifecycle};
 
-use super::instance_args::{Either, EitherArgs};
+use super::instance_args::{AnyInstanceArgs, SelectedInstance};
 use super::login;
 
 /// Back up a D-TA or a login now, as its timer does each night, and start the copy off this machine.
@@ -32,7 +32,7 @@ pub(crate) struct BackupArgs {
     #[arg(long, value_name = "FILE")]
     recovery_key: Option<PathBuf>,
     #[command(flatten)]
-    which: EitherArgs,
+    which: AnyInstanceArgs,
     #[command(subcommand)]
     command: Option<BackupCommand>,
 }
@@ -45,20 +45,20 @@ enum BackupCommand {
         /// The backup file.
         file: PathBuf,
     },
-    Copied(install::backup::CopiedArgs),
+    Copied(install::backup::BackupCopiedArgs),
     /// For the package's timer: start the backup or the copy if it lacks the last change.
     #[command(hide = true, after_help = "Example: dta backup catch-up --site east")]
     CatchUp {
         #[command(flatten)]
-        site: SiteArgs,
+        site: InstanceArgs,
     },
     /// The earlier spelling of `dta backup`.
-    #[command(hide = true, after_help = "Example: dta backup folder east", arg = name_argument(EITHER))]
+    #[command(hide = true, after_help = "Example: dta backup folder east", arg = name_argument(ANY_INSTANCE_HELP))]
     Folder {
         #[arg(long, value_name = "FILE")]
         recovery_key: Option<PathBuf>,
         #[command(flatten)]
-        site: SiteArgs,
+        site: InstanceArgs,
     },
 }
 
@@ -70,32 +70,36 @@ pub(crate) fn backup(args: &BackupArgs) -> Result {
     } = args;
 
     match (&args.command, &args.out) {
-        (None, None) => install::backup::folder(&which.laid_out()?, recovery_key.as_deref()),
+        (None, None) => {
+            install::backup::run_backup(&which.instance_args()?, recovery_key.as_deref())
+        }
         (None, Some(out)) => match which.find()? {
-            Either::Dta(socket) => back_up(socket, out),
-            Either::Login(login) => login::back_up(&login, out),
+            SelectedInstance::Dta(socket) => back_up(socket, out),
+            SelectedInstance::Login(login) => login::back_up(&login, out),
         },
         (Some(BackupCommand::Inspect { file }), _) => inspect(file),
-        (Some(BackupCommand::Copied(args)), _) => install::backup::copied(args),
+        (Some(BackupCommand::Copied(args)), _) => install::backup::run_copied(args),
         (Some(BackupCommand::CatchUp { site }), _) => install::backup::catch_up(site),
         (Some(BackupCommand::Folder { site, recovery_key }), _) => {
-            install::backup::folder(site, recovery_key.as_deref())
+            install::backup::run_backup(site, recovery_key.as_deref())
         }
     }
 }
 
-fn back_up(socket: &SocketArgs, out: &Path) -> Result {
-    describe(&make(socket, out)?, out)
+fn back_up(socket: &OperatorSocketArgs, out: &Path) -> Result {
+    print_backup(&create(socket, out)?, out)
 }
 
 fn inspect(file: &Path) -> Result {
-    describe(&read_backup(file)?, file)
+    print_backup(&read_backup(file)?, file)
 }
 
-fn describe(backup: &Backup, path: &Path) -> Result {
-    let registry = backup.registry().map_err(|error| refused(path, error))?;
+fn print_backup(backup: &StateBackup, path: &Path) -> Result {
+    let registry = backup
+        .registry()
+        .map_err(|error| unusable_backup(path, error))?;
     if is_json() {
-        return print_json(&as_json(backup, &registry, path));
+        return print_json(&to_json(backup, &registry, path));
     }
 
     let manifest = backup.chain().current();
@@ -103,7 +107,7 @@ fn describe(backup: &Backup, path: &Path) -> Result {
     let set = &manifest.unlock;
     let head = format!("{}: backup of {}", path.display(), manifest.authority);
     print_wrapped("", &head);
-    words::print_hash("authority id", id.as_bytes());
+    fingerprint::print_hash("authority id", id.as_bytes());
     println!("made         {} by {}", backup.created(), backup.tool());
     println!("signed by    {}", backup.node());
     println!(
@@ -127,7 +131,7 @@ fn describe(backup: &Backup, path: &Path) -> Result {
         "master keys  {} served, {} retired; generation {}",
         masters().filter(|key| key.is_served()).count(),
         masters()
-            .filter(|key| key.state == KeyState::Retired)
+            .filter(|key| key.state == MasterKeyLifecycle::Retired)
             .count(),
         backup.generation()
     );
@@ -138,12 +142,12 @@ fn describe(backup: &Backup, path: &Path) -> Result {
     Ok(())
 }
 
-fn as_json(backup: &Backup, registry: &Registry, path: &Path) -> Value {
+fn to_json(backup: &StateBackup, registry: &CustomerRegistry, path: &Path) -> Value {
     let manifest = backup.chain().current();
     let id = backup.chain().authority_id();
     let set = &manifest.unlock;
 
-    let key = |key: &state::MasterKey| {
+    let key = |key: &state::MasterKeyRecord| {
         json!({
             "key": key.version,
             "suite": key.suite.as_str(),
@@ -164,7 +168,7 @@ fn as_json(backup: &Backup, registry: &Registry, path: &Path) -> Value {
         "tool": backup.tool(),
         "authority": manifest.authority,
         "authority_id": id,
-        "authority_words": words::of_hash(id.as_bytes()),
+        "authority_words": fingerprint::from_hash(id.as_bytes()),
         "manifest_hash": manifest.hash(),
         "set": {
             "id": set.set_id(),

@@ -1,9 +1,9 @@
 //! `dta clock confirm`.
 
 use base::Result;
+use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
-use cli_support::socket::SocketArgs;
-use operator_protocol::operator::{ClockReply, Op};
+use operator_protocol::operator::{ClockReply, OperatorOp};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ClockCommand {
@@ -14,12 +14,12 @@ pub(crate) enum ClockCommand {
     #[command(after_help = "Example: dta clock confirm")]
     Confirm {
         #[command(flatten)]
-        socket: SocketArgs,
+        socket: OperatorSocketArgs,
     },
 }
 
 pub(crate) fn run_clock(ClockCommand::Confirm { socket }: ClockCommand) -> Result {
-    let reply: ClockReply = socket.call(Op::ClockConfirm {})?;
+    let reply: ClockReply = socket.call(OperatorOp::ClockConfirm {})?;
     if is_json() {
         return print_json(&reply);
     }

@@ -1,19 +1,19 @@
 //! `dta status` and `dta lock`.
 
-use base::words::counted;
-use base::{Error, Exit, Result};
-use cli_support::consent::{confirm, is_watched};
-use cli_support::console;
+use base::plural::pluralise;
+use base::{Error, ExitKind, Result};
+use cli_support::confirmation::{confirm, is_interactive};
+use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
-use cli_support::socket::SocketArgs;
+use cli_support::terminal_io;
 use operator_protocol::operator::{
-    AuditState, AuthorityState, DrillStatus, Hindrance, HsmCheckpoint, HsmHealth, HsmState, Op,
-    OpenDrill, OwedKey, StatusReport,
+    AuditLogState, AuthorityState, DrillStatus, HsmCheckpointStatus, HsmHealth, HsmState,
+    KeyPendingDestruction, NotIssuingReason, OpenDrillReport, OperatorOp, StatusReport,
 };
 use quorum::Timestamp;
-use server_support::link::{Health, clock_warning};
+use server_support::proxy_link::{IssuingHealth, clock_warning};
 
-use super::instance_args::{Either, EitherArgs};
+use super::instance_args::{AnyInstanceArgs, SelectedInstance};
 use super::login;
 
 /// Show whether a D-TA or a login serves, and the health of its parts.
@@ -24,63 +24,65 @@ use super::login;
 #[command(after_help = "Examples:\n  dta status\n  dta status login --json")]
 pub(crate) struct StatusArgs {
     #[command(flatten)]
-    which: EitherArgs,
+    which: AnyInstanceArgs,
 }
 
 /// Wipe the secrets from memory and seal the authority.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example: dta lock east", arg = cli_support::name_argument(cli_support::ONE_DTA))]
+#[command(after_help = "Example: dta lock east", arg = cli_support::name_argument(cli_support::DTA_NAME_HELP))]
 pub(crate) struct LockArgs {
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
 /// `dta status --json`.
 #[derive(serde::Serialize)]
-struct Shown<'a> {
+struct StatusJson<'a> {
     #[serde(flatten)]
     report: &'a StatusReport,
     #[serde(flatten)]
-    health: Health,
+    health: IssuingHealth,
 }
 
 pub(crate) fn status(args: &StatusArgs) -> Result {
     match args.which.find()? {
-        Either::Dta(socket) => run_status(socket),
-        Either::Login(login) => login::status(&login),
+        SelectedInstance::Dta(socket) => run_status(socket),
+        SelectedInstance::Login(login) => login::status(&login),
     }
 }
 
-fn run_status(socket: &SocketArgs) -> Result {
+fn run_status(socket: &OperatorSocketArgs) -> Result {
     let report = socket.status()?;
     if is_json() {
-        print_json(&Shown {
+        print_json(&StatusJson {
             report: &report,
-            health: Health::unless(report.hindrance().map(Hindrance::word)),
+            health: IssuingHealth::from_reason(
+                report.not_issuing_reason().map(NotIssuingReason::name),
+            ),
         })?;
     } else {
         print!("{}", describe(&report));
     }
 
-    verdict(&report, &socket.site.again())
+    ensure_healthy(&report, &socket.site.command_suffix())
 }
 
 pub(crate) fn run_lock(args: LockArgs) -> Result {
     // A script's lock may be urgent, so it waits for no status.
-    if is_watched()
+    if is_interactive()
         && args
             .socket
             .status()
             .is_ok_and(|status| status.must_keep_running)
     {
-        console::print_complaint(
+        terminal_io::print_diagnostic(
             "warning: ",
             "this authority cannot be unlocked again, and may hold the only live secrets.",
         );
         confirm(false, "Lock it all the same?", "follow `dta status`")?;
     }
 
-    let report: StatusReport = args.socket.call(Op::Lock {})?;
+    let report: StatusReport = args.socket.call(OperatorOp::Lock {})?;
     if is_json() {
         return print_json(&report);
     }
@@ -109,7 +111,7 @@ fn describe(report: &StatusReport) -> String {
     ];
 
     if !set.holders.is_empty() {
-        let names = console::wrapped(&" ".repeat(10), &set.holders.join(", ")).join("\n");
+        let names = terminal_io::wrap_lines(&" ".repeat(10), &set.holders.join(", ")).join("\n");
         lines.push(("holders", names.trim_start().to_owned()));
     }
     if let Some(session) = &report.session {
@@ -139,7 +141,7 @@ fn describe(report: &StatusReport) -> String {
     }
     lines.push(("audit", describe_audit(report)));
 
-    if let Some(OpenDrill { session, accepted }) = &report.drilling {
+    if let Some(OpenDrillReport { session, accepted }) = &report.drilling {
         let have = accepted.len();
         let left = session.left;
         let text = format!("open, {have} of {} shares, {left} s left", set.m);
@@ -149,8 +151,8 @@ fn describe(report: &StatusReport) -> String {
         lines.push(("drill", describe_drill(drill)));
     }
 
-    for owed in &report.owed {
-        lines.push(("owed", describe_owed(owed)));
+    for pending in &report.owed {
+        lines.push(("owed", describe_pending_destruction(pending)));
     }
     if let Some(seconds) = report.clock_difference {
         lines.push(("clock", clock_warning(seconds)));
@@ -166,7 +168,7 @@ fn describe(report: &StatusReport) -> String {
 fn describe_hsm(report: &StatusReport) -> String {
     match (report.hsm, &report.hsm_reason) {
         (HsmState::Ready, _) => match &report.hsm_checkpoint {
-            Some(HsmCheckpoint::Failed { reason }) => {
+            Some(HsmCheckpointStatus::Failed { reason }) => {
                 format!("ready, but did not store the last checkpoint: {reason}")
             }
             _ => "ready".to_owned(),
@@ -178,11 +180,11 @@ fn describe_hsm(report: &StatusReport) -> String {
 
 fn describe_audit(report: &StatusReport) -> String {
     let state = match (report.audit.state, &report.audit.reason) {
-        (AuditState::Ready, _) => "ready".to_owned(),
-        (AuditState::Blocked, None) => "blocked".to_owned(),
-        (AuditState::Blocked, Some(reason)) => format!("blocked: {reason}"),
+        (AuditLogState::Ready, _) => "ready".to_owned(),
+        (AuditLogState::Blocked, None) => "blocked".to_owned(),
+        (AuditLogState::Blocked, Some(reason)) => format!("blocked: {reason}"),
     };
-    format!("{}, {state}", counted(report.audit.size, "entry"))
+    format!("{}, {state}", pluralise(report.audit.size, "entry"))
 }
 
 /// `unlock 2026-11-20T18:48:00Z - next by 2027-05-19T18:48:00Z OVERDUE`
@@ -207,13 +209,13 @@ fn describe_drill(drill: &DrillStatus) -> String {
 }
 
 /// What must still be destroyed, where, and what it opens until then.
-fn describe_owed(owed: &OwedKey) -> String {
-    let OwedKey {
+fn describe_pending_destruction(pending: &KeyPendingDestruction) -> String {
+    let KeyPendingDestruction {
         hsm,
         label,
         key,
         reason,
-    } = owed;
+    } = pending;
     let why = reason
         .as_ref()
         .map_or(String::new(), |why| format!(" ({why})"));
@@ -225,17 +227,20 @@ fn describe_owed(owed: &OwedKey) -> String {
 
 /// Fails with the most urgent problem that affects issuing or the next unlock, if any. `instance` names the D-TA in a
 /// suggested command.
-fn verdict(report: &StatusReport, site: &str) -> Result {
+fn ensure_healthy(report: &StatusReport, instance: &str) -> Result {
     let failed =
         |exit, what: &str, remedy: &str| Err(Error::new(exit, what.to_owned()).remedy_is(remedy));
     let hsm_remedy = report.hsm_remedy.as_deref();
 
-    if let Some(blocked) = report.hindrance().filter(|one| *one != Hindrance::Sealed) {
+    if let Some(blocked) = report
+        .not_issuing_reason()
+        .filter(|one| *one != NotIssuingReason::Sealed)
+    {
         // The HSM signs the checkpoints.
-        let of_hsm = hsm_remedy.filter(|_| blocked == Hindrance::Unsigned);
+        let of_hsm = hsm_remedy.filter(|_| blocked == NotIssuingReason::Unsigned);
         return failed(
-            Exit::AuditBlocked,
-            &format!("{}, so nothing is issued", blocked.what()),
+            ExitKind::AuditBlocked,
+            &format!("{}, so nothing is issued", blocked.description()),
             of_hsm.unwrap_or(blocked.remedy()),
         );
     }
@@ -247,7 +252,7 @@ fn verdict(report: &StatusReport, site: &str) -> Result {
             "the HSM is not responding with the expected key"
         };
         return failed(
-            Exit::Hsm,
+            ExitKind::Hsm,
             what,
             hsm_remedy
                 .unwrap_or("check `dta hsm` and its token; the authority reconnects automatically"),
@@ -260,12 +265,12 @@ fn verdict(report: &StatusReport, site: &str) -> Result {
             let mut spares = report.spares();
             match spares.find(|spare| spare.state == HsmHealth::Unusable) {
                 Some(spare) => failed(
-                    Exit::Hsm,
+                    ExitKind::Hsm,
                     &format!(
                         "the authority is issuing, but its spare HSM {} could not unlock it",
                         spare.serial
                     ),
-                    spare.remedy_for_a_spare(),
+                    spare.spare_remedy(),
                 ),
                 None => Ok(()),
             }
@@ -273,12 +278,12 @@ fn verdict(report: &StatusReport, site: &str) -> Result {
         AuthorityState::Sealed | AuthorityState::Unlocking => {
             let missing = usize::from(report.set.m).saturating_sub(report.accepted.len());
             failed(
-                Exit::Sealed,
+                ExitKind::Sealed,
                 "the authority is sealed",
                 &format!(
-                    "have {missing} more of the {} run `dta unlock{site}`{}",
-                    counted(report.set.n, "holder"),
-                    report.unless_practice()
+                    "have {missing} more of the {} run `dta unlock{instance}`{}",
+                    pluralise(report.set.n, "holder"),
+                    report.practice_restore_caveat()
                 ),
             )
         }
@@ -289,12 +294,14 @@ fn verdict(report: &StatusReport, site: &str) -> Result {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use operator_protocol::operator::{AcceptedShare, AuditReport, SessionReport, SetReport};
+    use operator_protocol::operator::{
+        AcceptedShare, AuditLogReport, QuorumSessionReport, UnlockSetReport,
+    };
 
     fn report(state: AuthorityState) -> StatusReport {
         StatusReport {
             state,
-            set: SetReport {
+            set: UnlockSetReport {
                 id: "5eed".into(),
                 epoch: 1,
                 m: 3,
@@ -310,9 +317,9 @@ mod tests {
             restored_from: None,
             removed_with_keys: Vec::new(),
             hsms: Vec::new(),
-            audit: AuditReport {
+            audit: AuditLogReport {
                 size: 7,
-                state: AuditState::Ready,
+                state: AuditLogState::Ready,
                 reason: None,
             },
             drills: Vec::new(),
@@ -330,7 +337,7 @@ mod tests {
     #[test]
     fn progress_reads_as_sealed_two_of_three() {
         let mut status = report(AuthorityState::Unlocking);
-        status.session = Some(SessionReport {
+        status.session = Some(QuorumSessionReport {
             id: "abcd".into(),
             expires: 1_100,
             left: 100,
@@ -372,8 +379,8 @@ mod tests {
             drill("unlock", Some(1_795_200_479), false),
             drill("domain", None, true),
         ];
-        status.drilling = Some(OpenDrill {
-            session: SessionReport {
+        status.drilling = Some(OpenDrillReport {
+            session: QuorumSessionReport {
                 id: "abcd".into(),
                 expires: 1_100,
                 left: 100,
@@ -389,19 +396,19 @@ mod tests {
             ),
             "{text}"
         );
-        assert!(verdict(&status, "").is_ok());
+        assert!(ensure_healthy(&status, "").is_ok());
     }
 
     #[test]
     fn a_blocked_log_comes_before_an_absent_hsm_and_that_before_the_seal() {
         let mut status = report(AuthorityState::Sealed);
-        let said = |status: &StatusReport| format!("{:?}", verdict(status, "").unwrap_err());
+        let said = |status: &StatusReport| format!("{:?}", ensure_healthy(status, "").unwrap_err());
         assert!(said(&status).contains("Sealed"));
         status.hsm = HsmState::Unavailable;
         assert!(said(&status).contains("Hsm"));
-        status.audit.state = AuditState::Blocked;
+        status.audit.state = AuditLogState::Blocked;
         assert!(said(&status).contains("AuditBlocked"));
-        assert!(verdict(&report(AuthorityState::Unlocked), "").is_ok());
+        assert!(ensure_healthy(&report(AuthorityState::Unlocked), "").is_ok());
     }
 
     #[test]
@@ -409,7 +416,7 @@ mod tests {
         let mut status = report(AuthorityState::Unlocked);
         status.hsm = HsmState::Unavailable;
         status.hsm_reason = Some("the token refused the PIN".into());
-        status.audit.state = AuditState::Blocked;
+        status.audit.state = AuditLogState::Blocked;
         status.audit.reason = Some("disk-full".into());
         let text = describe(&status);
         assert!(

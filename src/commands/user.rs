@@ -4,47 +4,49 @@ use std::path::PathBuf;
 
 use base::error::{failed, refused};
 use base::files;
-use base::{Error, Exit, Result};
+use base::{Error, ExitKind, Result};
 use clap::Subcommand as _;
-use cli_support::consent::is_watched;
-use cli_support::console::{self};
+use cli_support::confirmation::is_interactive;
 use cli_support::output;
-use login::mail::PhoneNumber;
-use login::roster::Roster;
-use login::users::Person;
+use cli_support::terminal_io::{self};
+use login::email::PhoneNumber;
+use login::roster::UserRoster;
+use login::users::UserUpdate;
 use login::{HOUR, Seconds, roster};
-use login_server::verifier::operator::{Delivery, Order, Outcome, Owner, UNKNOWN_ORDER};
+use login_server::verifier::operator::{
+    InvitationDelivery, InvitationOutcome, LoginOperatorRequest, UNKNOWN_REQUEST, UserView,
+};
 
-use crate::commands::login::Upkeep;
+use crate::commands::login::MaintenanceCommand;
 use crate::commands::login::report;
-use crate::commands::login::verifier_client::{Common, ask};
+use crate::commands::login::verifier_client::{VerifierArgs, call_verifier};
 
 /// A directory's export has many columns that are not read.
-const LONGEST_LIST: u64 = 128 << 20;
+const MAX_IMPORT_FILE_LEN: u64 = 128 << 20;
 
 /// Invite users to the login service, and revoke their devices.
 #[derive(Debug, clap::Args)]
-#[command(mut_subcommands = hide_upkeep)]
-pub(crate) struct UserCommand {
+#[command(mut_subcommands = hide_maintenance)]
+pub(crate) struct UserArgs {
     #[command(flatten)]
-    common: Common,
+    common: VerifierArgs,
     #[command(subcommand)]
-    command: Command,
+    command: UserSubcommand,
 }
 
 /// Scripts still call the maintenance commands under `dta user`. The help shows them under `dta login`.
-fn hide_upkeep(command: clap::Command) -> clap::Command {
-    let is_hidden = command.is_hide_set() || Upkeep::has_subcommand(command.get_name());
+fn hide_maintenance(command: clap::Command) -> clap::Command {
+    let is_hidden = command.is_hide_set() || MaintenanceCommand::has_subcommand(command.get_name());
     command.hide(is_hidden)
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum UserSubcommand {
     /// Add a user, and invite their first device.
     #[command(after_help = "Example: dta user add alice --email alice@example.com --group staff")]
     Add {
         #[command(flatten)]
-        person: PersonArgs,
+        person: UserProfileArgs,
         #[command(flatten)]
         how: InviteArgs,
     },
@@ -56,14 +58,14 @@ enum Command {
         #[command(flatten)]
         how: InviteArgs,
         /// Send it as a text message to this number, such as +491701234567.
-        #[arg(long, value_name = "NUMBER", value_parser = number, conflicts_with_all = ["qr", "no_mail"])]
+        #[arg(long, value_name = "NUMBER", value_parser = parse_phone_number, conflicts_with_all = ["qr", "no_mail"])]
         sms: Option<PhoneNumber>,
     },
     /// Import a list of users: invite new users, and disable those who are not listed.
     ///
     /// A line at the top names the columns: name, email, groups, language. The exports of common directories work as they are. Invitations that are not mailed are printed as CSV.
     #[command(after_help = "Example: dta user import users.csv --keep-going > invitations.csv")]
-    Import(ImportArgs),
+    Import(UserImportArgs),
     /// List all users.
     #[command(after_help = "Example: dta user list")]
     List,
@@ -99,7 +101,7 @@ enum Command {
     #[command(after_help = "Example: dta user set alice --add-group admins")]
     Set {
         #[command(flatten)]
-        person: PersonArgs,
+        person: UserProfileArgs,
         /// Put the user into this group too; repeat for several.
         #[arg(long, value_name = "GROUP", conflicts_with = "groups")]
         add_group: Vec<String>,
@@ -185,11 +187,11 @@ enum Command {
         unverified: bool,
     },
     #[command(flatten)]
-    Upkeep(Upkeep),
+    Upkeep(MaintenanceCommand),
 }
 
 #[derive(Debug, clap::Args)]
-struct PersonArgs {
+struct UserProfileArgs {
     /// The name that applications see.
     name: String,
     /// A mail address that you vouch for: applications see it as verified.
@@ -216,11 +218,11 @@ struct PersonArgs {
 }
 
 #[derive(Debug, clap::Args)]
-struct ImportArgs {
+struct UserImportArgs {
     /// The list, as CSV, JSON, SCIM or LDIF.
     file: PathBuf,
     #[command(flatten)]
-    how: DeliveryArgs,
+    how: InvitationDeliveryArgs,
     /// The column with ids that stay when a name changes [default: a directory's own, such as objectId].
     #[arg(long, value_name = "TITLE")]
     id_column: Option<String>,
@@ -239,7 +241,7 @@ struct ImportArgs {
 }
 
 #[derive(Debug, clap::Args)]
-struct DeliveryArgs {
+struct InvitationDeliveryArgs {
     /// How many hours an invitation is valid.
     #[arg(long, default_value_t = 72, value_parser = clap::value_parser!(i64).range(1..=720))]
     hours: i64,
@@ -251,22 +253,22 @@ struct DeliveryArgs {
 #[derive(Debug, clap::Args)]
 struct InviteArgs {
     #[command(flatten)]
-    delivery: DeliveryArgs,
+    delivery: InvitationDeliveryArgs,
     /// Print the invitation URL and its QR code instead of mailing it.
     #[arg(long)]
     qr: bool,
 }
 
 #[derive(serde::Serialize)]
-struct Imported {
+struct ImportResultJson {
     #[serde(flatten)]
-    outcome: Outcome,
+    outcome: InvitationOutcome,
     #[serde(flatten)]
-    list: Roster,
+    list: UserRoster,
 }
 
-impl From<PersonArgs> for Person {
-    fn from(args: PersonArgs) -> Self {
+impl From<UserProfileArgs> for UserUpdate {
+    fn from(args: UserProfileArgs) -> Self {
         let given = |groups: Vec<String>| {
             groups
                 .into_iter()
@@ -286,149 +288,174 @@ impl From<PersonArgs> for Person {
     }
 }
 
-impl DeliveryArgs {
-    fn delivery(&self) -> Delivery {
-        Delivery {
+impl InvitationDeliveryArgs {
+    fn delivery(&self) -> InvitationDelivery {
+        InvitationDelivery {
             life: self.hours * HOUR,
             by_mail: !self.no_mail,
         }
     }
 }
 
-pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> Result {
+pub(crate) fn run_user(
+    UserArgs {
+        common: verifier_args,
+        command,
+    }: UserArgs,
+) -> Result {
     let may_shut_out = matches!(
         command,
-        Command::Import { .. }
-            | Command::Set { .. }
-            | Command::Remove { .. }
-            | Command::Disable { .. }
-            | Command::Revoke { .. }
+        UserSubcommand::Import { .. }
+            | UserSubcommand::Set { .. }
+            | UserSubcommand::Remove { .. }
+            | UserSubcommand::Disable { .. }
+            | UserSubcommand::Revoke { .. }
     );
 
-    let done = carry_out(&common, command);
+    let done = dispatch(&verifier_args, command);
     // An import that skips an entry fails, and has changed the other users.
     if may_shut_out {
-        common.check_administrators();
+        verifier_args.check_administrators();
     }
     done
 }
 
-fn carry_out(common: &Common, command: Command) -> Result {
-    let about_one = |order| common.order(&order, report::owner).map(drop);
+fn dispatch(verifier_args: &VerifierArgs, command: UserSubcommand) -> Result {
+    let call_for_user = |request| {
+        verifier_args
+            .call_and_print(&request, report::print_user)
+            .map(drop)
+    };
     match command {
-        Command::Add { person, how } => {
-            let person = Person::from(person);
-            let doubts = common.doubts(person.groups.as_deref().unwrap_or_default());
-            invite(common, &how, |delivery| Order::Add(person, delivery)).map(|()| doubts.warn())
+        UserSubcommand::Add { person, how } => {
+            let person = UserUpdate::from(person);
+            let warnings =
+                verifier_args.group_warnings(person.groups.as_deref().unwrap_or_default());
+            invite(verifier_args, &how, |delivery| {
+                LoginOperatorRequest::Add(person, delivery)
+            })
+            .map(|()| warnings.warn())
         }
-        Command::Invite { name, how, sms } => invite(common, &how, |delivery| match sms {
-            Some(number) => Order::InviteBySms {
-                name,
-                life: delivery.life,
-                number,
-            },
-            None => Order::Invite(name, delivery),
-        }),
-        Command::Import(args) if args.dry_run => import(common, &args),
-        Command::Import(args) => {
-            let done = import(common, &args);
-            let ended = Order::ImportEnded {
+        UserSubcommand::Invite { name, how, sms } => {
+            invite(verifier_args, &how, |delivery| match sms {
+                Some(number) => LoginOperatorRequest::InviteBySms {
+                    name,
+                    life: delivery.life,
+                    number,
+                },
+                None => LoginOperatorRequest::Invite(name, delivery),
+            })
+        }
+        UserSubcommand::Import(args) if args.dry_run => import(verifier_args, &args),
+        UserSubcommand::Import(args) => {
+            let done = import(verifier_args, &args);
+            let ended = LoginOperatorRequest::ImportEnded {
                 failure: done.as_ref().err().map(ToString::to_string),
                 next_within: args.next_within.map(|hours| Seconds::from(hours) * HOUR),
             };
-            let told = common
+            let recorded = verifier_args
                 .config()
-                .and_then(|config| ask::<()>(&config, &ended));
+                .and_then(|config| call_verifier::<()>(&config, &ended));
             // A verifier of an earlier release keeps no such record, which matters only to whoever relies on it.
-            done.and(told.or_else(|error| args.next_within.map_or(Ok(()), |_| Err(error))))
+            done.and(recorded.or_else(|error| args.next_within.map_or(Ok(()), |_| Err(error))))
         }
-        Command::List => common
-            .order(&Order::List, |all: &Vec<_>| report::list(all))
+        UserSubcommand::List => verifier_args
+            .call_and_print(&LoginOperatorRequest::List, |all: &Vec<_>| {
+                report::print_users(all)
+            })
             .map(drop),
-        Command::Show { name } => about_one(Order::Show(name)),
-        Command::Sessions { name } => sessions(common, &Order::Show(name)),
-        Command::SignOut {
+        UserSubcommand::Show { name } => call_for_user(LoginOperatorRequest::Show(name)),
+        UserSubcommand::Sessions { name } => {
+            sessions(verifier_args, &LoginOperatorRequest::Show(name))
+        }
+        UserSubcommand::SignOut {
             name,
             session,
             all: _,
         } => match session {
-            Some(id) => sessions(common, &Order::EndSession { name, id }),
-            None => sessions(common, &Order::EndAllSessions(name)),
+            Some(id) => sessions(
+                verifier_args,
+                &LoginOperatorRequest::EndSession { name, id },
+            ),
+            None => sessions(verifier_args, &LoginOperatorRequest::EndAllSessions(name)),
         },
-        Command::Set {
+        UserSubcommand::Set {
             person,
             add_group,
             remove_group,
             yes,
-        } => set(common, person.into(), add_group, remove_group, yes),
-        Command::Rename { name, to } => about_one(Order::Rename { name, to }),
-        Command::Remove { name } => common
-            .order(&Order::Remove(name), report::removed)
+        } => set(verifier_args, person.into(), add_group, remove_group, yes),
+        UserSubcommand::Rename { name, to } => {
+            call_for_user(LoginOperatorRequest::Rename { name, to })
+        }
+        UserSubcommand::Remove { name } => verifier_args
+            .call_and_print(&LoginOperatorRequest::Remove(name), report::print_removed)
             .map(drop),
-        Command::Disable { name } => about_one(Order::Disable(name)),
-        Command::Enable { name } => about_one(Order::Enable(name)),
-        Command::Revoke {
+        UserSubcommand::Disable { name } => call_for_user(LoginOperatorRequest::Disable(name)),
+        UserSubcommand::Enable { name } => call_for_user(LoginOperatorRequest::Enable(name)),
+        UserSubcommand::Revoke {
             name,
             devices,
             replaced,
             all: _,
-        } => about_one(Order::Revoke {
+        } => call_for_user(LoginOperatorRequest::Revoke {
             name,
             devices,
             lost: !replaced,
         }),
-        Command::Events { name, last } => common
-            .order(
-                &Order::Events {
+        UserSubcommand::Events { name, last } => verifier_args
+            .call_and_print(
+                &LoginOperatorRequest::Events {
                     name,
                     most: last,
                     filter: None,
                 },
-                |all: &Vec<_>| report::events(all),
+                |all: &Vec<_>| report::print_events(all),
             )
             .map(drop),
-        Command::Status => super::login::status(common),
-        Command::Backup { out } => super::login::back_up(common, &out),
-        Command::Restore { file, unverified } => {
-            install::restore_database(&common.path()?, &file, unverified)
+        UserSubcommand::Status => super::login::status(verifier_args),
+        UserSubcommand::Backup { out } => super::login::back_up(verifier_args, &out),
+        UserSubcommand::Restore { file, unverified } => {
+            install::restore_database(&verifier_args.path()?, &file, unverified)
         }
-        Command::Upkeep(command) => command.run(common),
+        UserSubcommand::Upkeep(command) => command.run(verifier_args),
     }
 }
 
-fn sessions(common: &Common, order: &Order) -> Result {
-    let owner: Owner = ask(&common.config()?, order)?;
-    let sessions = owner.sessions.ok_or_else(|| failed(UNKNOWN_ORDER))?;
-    output::print(&sessions, |all| report::sessions(all))
+fn sessions(verifier_args: &VerifierArgs, request: &LoginOperatorRequest) -> Result {
+    let owner: UserView = call_verifier(&verifier_args.config()?, request)?;
+    let sessions = owner.sessions.ok_or_else(|| failed(UNKNOWN_REQUEST))?;
+    output::print(&sessions, |all| report::print_sessions(all))
 }
 
 fn set(
-    common: &Common,
-    person: Person,
+    verifier_args: &VerifierArgs,
+    person: UserUpdate,
     join: Vec<String>,
     leave: Vec<String>,
     yes: bool,
 ) -> Result {
     if let Some(group) = join.iter().find(|group| leave.contains(group)) {
         let both = format!("{group:?} is given to both --add-group and --remove-group");
-        return Err(Error::new(Exit::Usage, both));
+        return Err(Error::new(ExitKind::Usage, both));
     }
 
-    let config = common.config()?;
-    let before: Owner = ask(&config, &Order::Show(person.name.clone()))?;
+    let config = verifier_args.config()?;
+    let before: UserView =
+        call_verifier(&config, &LoginOperatorRequest::Show(person.name.clone()))?;
     let groups = person.groups.as_ref().unwrap_or(&join);
 
     let desk = config.help_desk.as_ref().map(|desk| desk.settings());
     let seen = match desk.and_then(|desk| desk.promotion(&before.user, groups)) {
-        Some(group) => agree_to_promotion(&before, group, yes)?,
+        Some(group) => confirm_promotion(&before, group, yes)?,
         None => None,
     };
-    let doubts = common.doubts(groups);
+    let warnings = verifier_args.group_warnings(groups);
 
     // A verifier of an earlier release knows only the first of these two requests.
-    let order = match join.is_empty() && leave.is_empty() && seen.is_none() {
-        true => Order::Change(person),
-        false => Order::Regroup {
+    let request = match join.is_empty() && leave.is_empty() && seen.is_none() {
+        true => LoginOperatorRequest::Change(person),
+        false => LoginOperatorRequest::Regroup {
             person,
             join,
             leave,
@@ -436,24 +463,24 @@ fn set(
         },
     };
 
-    let after = common.order(&order, report::owner)?;
-    report::changes(&before, &after);
-    doubts.warn();
+    let after = verifier_args.call_and_print(&request, report::print_user)?;
+    report::print_changes(&before, &after);
+    warnings.warn();
     Ok(())
 }
 
 /// Shows what came to the user through the help desk, and asks at a terminal. Returns the version that it has shown.
-fn agree_to_promotion(owner: &Owner, group: &str, yes: bool) -> Result<Option<String>> {
+fn confirm_promotion(owner: &UserView, group: &str, yes: bool) -> Result<Option<String>> {
     let name = &owner.user.name;
-    let doubts = owner.through_help_desk();
-    if !doubts.is_empty() {
+    let warnings = owner.through_help_desk();
+    if !warnings.is_empty() {
         eprintln!(
             "warning: a member of the help desk may be able to sign in as {name}, and would gain the group {group}:"
         );
-        doubts.iter().for_each(|doubt| eprintln!("  {doubt}"));
+        warnings.iter().for_each(|warning| eprintln!("  {warning}"));
 
         let question = format!("Does all of that belong to {name}, who shall join {group}?");
-        if !yes && is_watched() && !console::ask_yes(&question)? {
+        if !yes && is_interactive() && !terminal_io::ask_yes(&question)? {
             return Err(refused("nothing was changed").remedy_is(
                 "revoke the doubtful devices with `dta user revoke`, give the right address with --email, and invite the user yourself",
             ));
@@ -462,15 +489,21 @@ fn agree_to_promotion(owner: &Owner, group: &str, yes: bool) -> Result<Option<St
     Ok(owner.version().map(str::to_owned))
 }
 
-fn invite(common: &Common, how: &InviteArgs, order: impl FnOnce(Delivery) -> Order) -> Result {
+fn invite(
+    verifier_args: &VerifierArgs,
+    how: &InviteArgs,
+    request: impl FnOnce(InvitationDelivery) -> LoginOperatorRequest,
+) -> Result {
     let mut delivery = how.delivery.delivery();
     delivery.by_mail &= !how.qr;
-    all_mailed(&common.order(&order(delivery), |outcome| {
-        report::invitation(outcome, how.qr)
-    })?)
+    ensure_all_delivered(
+        &verifier_args.call_and_print(&request(delivery), |outcome| {
+            report::print_invitations(outcome, how.qr)
+        })?,
+    )
 }
 
-fn all_mailed(outcome: &Outcome) -> Result {
+fn ensure_all_delivered(outcome: &InvitationOutcome) -> Result {
     match outcome.invitations.iter().any(|one| one.mail_failed) {
         true => Err(failed(
             "`mail_command` or `sms_command` failed, so invitations were printed instead",
@@ -480,43 +513,45 @@ fn all_mailed(outcome: &Outcome) -> Result {
     }
 }
 
-fn import(common: &Common, args: &ImportArgs) -> Result {
+fn import(verifier_args: &VerifierArgs, args: &UserImportArgs) -> Result {
     let mut list = read_list(args)?;
-    report::columns(&list, args.dry_run);
+    report::print_columns(&list, args.dry_run);
 
-    let order = Order::Import {
+    let request = LoginOperatorRequest::Import {
         people: std::mem::take(&mut list.people),
         delivery: args.how.delivery(),
         force: args.force,
         dry_run: args.dry_run,
         spared: args.keep_going.then(|| std::mem::take(&mut list.spared)),
     };
-    let mut outcome: Outcome = ask(&common.config()?, &order)?;
+    let mut outcome: InvitationOutcome = call_verifier(&verifier_args.config()?, &request)?;
     outcome.changes.skipped.splice(..0, list.skipped.drain(..));
 
-    let imported = Imported { outcome, list };
-    output::print(&imported, |imported| report::import(&imported.outcome))?;
+    let imported = ImportResultJson { outcome, list };
+    output::print(&imported, |imported| {
+        report::print_import(&imported.outcome)
+    })?;
     if args.dry_run {
         eprintln!("That was a dry run: nothing was changed.");
     }
 
     match &imported.outcome.changes.skipped[..] {
-        [] => all_mailed(&imported.outcome),
+        [] => ensure_all_delivered(&imported.outcome),
         all @ [first, ..] => Err(Error::new(
-            Exit::Refused,
+            ExitKind::Refused,
             format!("skipped {} of the entries; the first: {first}", all.len()),
         )
         .remedy_is("correct them, and import again; until then their users stay as they were")),
     }
 }
 
-fn read_list(args: &ImportArgs) -> Result<Roster> {
+fn read_list(args: &UserImportArgs) -> Result<UserRoster> {
     let file = &args.file;
     let now = login_server::verifier::now();
-    let bytes = files::read(file, LONGEST_LIST)?;
+    let bytes = files::read(file, MAX_IMPORT_FILE_LEN)?;
     files::decode(file, &bytes)?;
 
-    let options = roster::Options {
+    let options = roster::RosterOptions {
         id_column: args.id_column.as_deref(),
         keep_going: args.keep_going,
         now,
@@ -525,11 +560,11 @@ fn read_list(args: &ImportArgs) -> Result<Roster> {
         for mistake in mistakes {
             eprintln!("{}: {mistake}", file.display());
         }
-        Error::new(Exit::Refused, "nothing was imported")
+        Error::new(ExitKind::Refused, "nothing was imported")
             .remedy_is("correct the list, then run this command again")
     })
 }
 
-fn number(text: &str) -> Result<PhoneNumber, &'static str> {
+fn parse_phone_number(text: &str) -> Result<PhoneNumber, &'static str> {
     text.to_owned().try_into()
 }

@@ -18,7 +18,7 @@ fn commands() -> Vec<(String, Command)> {
             collect(&format!("{name} {}", command.get_name()), command, all);
         }
     }
-    let root = help::laid_out(Cli::command().term_width(80));
+    let root = help::with_formatted_help(Cli::command().term_width(80));
     let mut all = Vec::new();
     collect("dta", &root, &mut all);
     // The hidden twins of `dta login ...` have the help of those commands.
@@ -75,14 +75,14 @@ fn words_of(example: &str) -> Result<Vec<String>, String> {
     let directory = tempfile::tempdir().unwrap();
     let words = directory.path().join("words");
     let script = format!("dta() {{ printf '%s\\n' dta \"$@\" > words; }}\n{example}\n");
-    let ran = std::process::Command::new("sh")
+    let output = std::process::Command::new("sh")
         .args(["-euc", &script])
         .current_dir(directory.path())
         .stdin(Stdio::null())
         .output()
         .unwrap();
-    if !ran.status.success() {
-        return Err(String::from_utf8_lossy(&ran.stderr).into_owned());
+    if !output.status.success() {
+        return Err(String::from_utf8_lossy(&output.stderr).into_owned());
     }
     let words = std::fs::read_to_string(words).unwrap();
     // The parser wants some files to exist.
@@ -111,8 +111,8 @@ fn every_example_of_every_help_can_be_pasted_into_a_shell_and_is_a_command() {
         }
         for example in examples {
             count += 1;
-            let said = match words_of(&example) {
-                Err(said) => said,
+            let message = match words_of(&example) {
+                Err(message) => message,
                 Ok(words) if has_an_ignored_argument(&words) => "an argument is ignored".to_owned(),
                 Ok(words) => match Cli::try_parse_from(words) {
                     // Placeholder hashes are abbreviated.
@@ -125,7 +125,7 @@ fn every_example_of_every_help_can_be_pasted_into_a_shell_and_is_a_command() {
                     _ => continue,
                 },
             };
-            faults.push(format!("{name} --help:\n{example}\n{said}"));
+            faults.push(format!("{name} --help:\n{example}\n{message}"));
         }
     }
     assert!(count > 60, "{count} examples");
@@ -177,18 +177,18 @@ fn a_key_id_that_begins_with_a_hyphen_is_a_key_id_wherever_it_stands() {
 #[test]
 fn a_flag_that_is_mistyped_is_not_taken_for_a_key_id() {
     let line = ["dta", "customer", "key", "revoke", "acme", "--jsn"];
-    let said = Cli::try_parse_from(line).unwrap_err();
-    assert_eq!(said.exit_code(), i32::from(Exit::Usage as u8));
-    let said = said.to_string();
+    let message = Cli::try_parse_from(line).unwrap_err();
+    assert_eq!(message.exit_code(), i32::from(ExitKind::Usage as u8));
+    let message = message.to_string();
     assert!(
-        said.contains("a key id has 22 base64url characters"),
-        "{said}"
+        message.contains("a key id has 22 base64url characters"),
+        "{message}"
     );
 }
 
 #[test]
 fn the_first_help_has_one_line_for_each_visible_command_and_the_servers_last() {
-    let help = help::laid_out(Cli::command().term_width(80))
+    let help = help::with_formatted_help(Cli::command().term_width(80))
         .render_long_help()
         .to_string();
     assert!(help.lines().all(|line| line.len() <= 80), "{help}");

@@ -25,7 +25,7 @@ commands write these files for you. The specification describes [`customer.toml`
 
 #[test]
 fn the_reference_has_every_command_as_its_help_describes_it() {
-    let program = help::laid_out(Cli::command());
+    let program = help::with_formatted_help(Cli::command());
 
     let mut page = format!("{COMMANDS}\n| command | what it does |\n|---|---|\n");
     for command in visible(&program) {

@@ -8,17 +8,17 @@ use std::fs;
 
 use base::config::field_names;
 use login_server::{portal, verifier};
-use server_support::reload::{ConfigFile, Reloadable};
+use server_support::config_reload::{ReloadableConfig, ServerConfigFile};
 use toml::Table;
 
 /// A file that a server starts with, and new values for its keys.
-struct Changes<'a> {
+struct ReloadCase<'a> {
     file: &'a str,
     applied: &'a str,
     waiting: &'a str,
 }
 
-fn change_each_key<T: Reloadable + Debug>(all: &[Changes<'_>]) {
+fn change_each_key<T: ReloadableConfig + Debug>(all: &[ReloadCase<'_>]) {
     let mut covered = BTreeSet::new();
     for changes in all {
         let old: Table = changes.file.parse().unwrap();
@@ -36,7 +36,7 @@ fn change_each_key<T: Reloadable + Debug>(all: &[Changes<'_>]) {
         }
     }
 
-    for key in field_names::<T>().iter().chain(T::RELOADED) {
+    for key in field_names::<T>().iter().chain(T::RELOADABLE_KEYS) {
         assert!(
             covered.contains(*key),
             "decide whether a reload applies `{key}`, and add it to this test"
@@ -44,27 +44,27 @@ fn change_each_key<T: Reloadable + Debug>(all: &[Changes<'_>]) {
     }
 }
 
-fn reload<T: Reloadable + Debug>(old: &Table, new: &Table, waiting: Option<&str>) {
+fn reload<T: ReloadableConfig + Debug>(old: &Table, new: &Table, waiting: Option<&str>) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("server.toml");
     let start = |table: &Table| {
         fs::write(&path, table.to_string()).unwrap();
-        let (file, config) = ConfigFile::<T>::open(path.clone()).unwrap();
+        let (file, config) = ServerConfigFile::<T>::open(path.clone()).unwrap();
         (file, format!("{config:?}"))
     };
     let (file, before) = start(old);
     let (_, restarted) = start(new);
     assert_ne!(before, restarted, "the test changes nothing");
 
-    let reread = file.read_again().unwrap();
+    let reread = file.reload().unwrap();
     let in_force = if waiting.is_some() { before } else { restarted };
-    assert_eq!(reread.waiting, waiting.as_slice(), "{new}");
+    assert_eq!(reread.needs_restart, waiting.as_slice(), "{new}");
     assert_eq!(format!("{:?}", reread.config), in_force);
 }
 
 #[test]
 fn a_reload_applies_or_names_each_key_of_each_configuration() {
-    change_each_key::<authority::Config>(&[Changes {
+    change_each_key::<authority::Config>(&[ReloadCase {
         file: include_str!("../../docs/samples/authority.toml"),
         applied: "
             session_minutes = 7
@@ -90,7 +90,7 @@ fn a_reload_applies_or_names_each_key_of_each_configuration() {
             monitor_listen = '127.0.0.1:7'",
     }]);
 
-    change_each_key::<proxy::Config>(&[Changes {
+    change_each_key::<proxy::Config>(&[ReloadCase {
         file: include_str!("../../docs/samples/proxy.toml"),
         applied: "
             public_authority = 'new.example'
@@ -114,7 +114,7 @@ fn a_reload_applies_or_names_each_key_of_each_configuration() {
     }]);
 
     change_each_key::<portal::Config>(&[
-        Changes {
+        ReloadCase {
             file: include_str!("../../docs/samples/portal.toml"),
             applied: "
                 serves = ['people']
@@ -131,7 +131,7 @@ fn a_reload_applies_or_names_each_key_of_each_configuration() {
                 listen = '127.0.0.1:7'
                 monitor_listen = '127.0.0.1:7'",
         },
-        Changes {
+        ReloadCase {
             file: "
                 listen = '127.0.0.1:1'
                 monitor_listen = '127.0.0.1:2'
@@ -142,7 +142,7 @@ fn a_reload_applies_or_names_each_key_of_each_configuration() {
         },
     ]);
 
-    change_each_key::<verifier::Config>(&[Changes {
+    change_each_key::<verifier::Config>(&[ReloadCase {
         file: concat!(
             "
                 monitor_listen = '127.0.0.1:1'
@@ -194,7 +194,7 @@ fn a_reload_applies_or_names_each_key_of_each_configuration() {
             monitor_callers = ['127.0.0.1']",
     }]);
 
-    change_each_key::<tunnel::Config>(&[Changes {
+    change_each_key::<tunnel::Config>(&[ReloadCase {
         file: include_str!("../../docs/samples/tunnel.toml"),
         applied: "
             allow = ['new']

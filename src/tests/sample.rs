@@ -46,7 +46,7 @@ fn a_mistyped_key_or_name_further_down_is_refused_and_the_nearest_is_offered() {
         ),
         ("max_bach = 7", "max_bach", "max_batch"),
     ] {
-        let error = parse::<state::Policy>(text, Path::new("policy.toml")).unwrap_err();
+        let error = parse::<state::CustomerPolicy>(text, Path::new("policy.toml")).unwrap_err();
         assert_eq!(
             error.to_string(),
             format!("unknown key `{key}` in policy.toml")
@@ -59,7 +59,7 @@ fn a_mistyped_key_or_name_further_down_is_refused_and_the_nearest_is_offered() {
 fn a_wrong_value_is_refused_with_its_line_and_is_not_called_a_key() {
     let path = Path::new("a.toml");
     let sample = include_str!("../../docs/samples/tunnel.toml");
-    let policy = parse::<state::Policy>("\noperations = ['time-permits']", path).err();
+    let policy = parse::<state::CustomerPolicy>("\noperations = ['time-permits']", path).err();
     let [unknown, a_keys_name] = ["server", "allow"].map(|value| {
         let text = sample.replace("tls = \"to\"", &format!("tls = '{value}'"));
         parse::<tunnel::Config>(&text, path).err()
@@ -69,8 +69,8 @@ fn a_wrong_value_is_refused_with_its_line_and_is_not_called_a_key() {
         (unknown, ["tls = 'server'", "expected `listen` or `to`"]),
         (a_keys_name, ["line 8", "unknown value `allow`"]),
     ] {
-        let said = error.unwrap().to_string();
-        assert!(parts.iter().all(|part| said.contains(part)), "{said}");
-        assert!(!said.contains("unknown key"), "{said}");
+        let message = error.unwrap().to_string();
+        assert!(parts.iter().all(|part| message.contains(part)), "{message}");
+        assert!(!message.contains("unknown key"), "{message}");
     }
 }

@@ -1,5 +1,5 @@
-//! Measures how a flood affects another customer's latency. One run alternates between no flood, a customer's flood, a
-//! strangers' flood and a customer's statements, and also reports the disk's latency. It then measures how
+//! Measures how a flood affects another customer's latency. One run alternates between no flood, a customer's flood, an
+//! unauthenticated flood and a customer's statements, and also reports the disk's latency. It then measures how
 //! occasional requests affect the flooding customer's rate. Run it under `taskset -c 0` for one core.
 //!
 //! The measured customer sends a request every few milliseconds, over one TLS connection from its own address. The
@@ -19,11 +19,11 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use common::Dta;
-use common::customer::{Customer, Draft, head, new_identity};
-use common::http::Connection;
+use common::customer::{RequestDraft, TestCustomer, head, new_identity};
+use common::http::HttpsConnection;
 
 /// The number of connections in a flood.
-const FLOOD: usize = 64;
+const FLOOD_CONNECTIONS: usize = 64;
 /// Requests measured in one turn.
 const REQUESTS: usize = 250;
 /// Turns of each kind, unless `DTA_BENCH_ROUNDS` overrides it.
@@ -37,11 +37,11 @@ const STATEMENT: [&str; 3] = ["log", "--since", "2020-01-01"];
 fn main() {
     let mut dta = Dta::unlocked_as_installed("bench", common::process::dta());
     dta.restart_proxy_with("max_connections_per_address = 1000\n");
-    let one = Customer::of(&[&dta], "one");
-    let flood = Customer::of(&[&dta], "flood");
+    let one = TestCustomer::register(&[&dta], "one");
+    let flood = TestCustomer::register(&[&dta], "flood");
     for customer in [&one, &flood] {
         // Lift the rate limit, so that the flood gets shares and not refusals.
-        customer.lift_rate(&dta);
+        customer.lift_rate_limits(&dta);
     }
     let permits = std::env::var("DTA_BENCH_PERMITS").map_or(PERMITS, |text| text.parse().unwrap());
     log_permits(&mut dta, &flood, permits);
@@ -53,21 +53,21 @@ fn main() {
     );
     let rounds = std::env::var("DTA_BENCH_ROUNDS").map_or(ROUNDS, |text| text.parse().unwrap());
     let mut kinds = [
-        Kind::Idle,
-        Kind::Customer,
-        Kind::Strangers,
-        Kind::Statements,
+        FloodKind::Idle,
+        FloodKind::Customer,
+        FloodKind::Unauthenticated,
+        FloodKind::Statements,
     ]
-    .map(|kind| (kind, Times::default()));
-    let mut disk = [Times::default(), Times::default()];
+    .map(|kind| (kind, LatencySamples::default()));
+    let mut disk = [LatencySamples::default(), LatencySamples::default()];
     for _ in 0..rounds {
         for (kind, times) in &mut kinds {
             let answered = kind.during(&dta, &flood, || {
                 measure(&dta, &one, times);
                 match kind {
-                    Kind::Idle => sync_disk(&dta, &mut disk[0]),
-                    Kind::Customer => sync_disk(&dta, &mut disk[1]),
-                    Kind::Strangers | Kind::Statements => {}
+                    FloodKind::Idle => sync_disk(&dta, &mut disk[0]),
+                    FloodKind::Customer => sync_disk(&dta, &mut disk[1]),
+                    FloodKind::Unauthenticated | FloodKind::Statements => {}
                 }
             });
             times.answered += answered;
@@ -95,7 +95,7 @@ fn main() {
 }
 
 /// The rate of a `busy` customer: alone, beside a stranger, and beside an `other` customer.
-fn busy_rates(dta: &Dta, busy: &Customer, other: &Customer, rounds: usize) {
+fn busy_rates(dta: &Dta, busy: &TestCustomer, other: &TestCustomer, rounds: usize) {
     const LASTS: Duration = Duration::from_secs(3);
     let mut rows = [
         ("alone", 0, 0),
@@ -104,14 +104,14 @@ fn busy_rates(dta: &Dta, busy: &Customer, other: &Customer, rounds: usize) {
     ];
     for _ in 0..rounds {
         for (_, rate, answered) in &mut rows {
-            *answered += Kind::Customer.during(dta, busy, || {
+            *answered += FloodKind::Customer.during(dta, busy, || {
                 let began = Instant::now();
-                let mut connection = Connection::open(&dta.ca_pem, dta.port).unwrap();
+                let mut connection = HttpsConnection::open(&dta.ca_pem, dta.port).unwrap();
                 let count = *rate * LASTS.as_secs() as u32;
                 for number in 0..count {
                     std::thread::sleep((LASTS * number / count).saturating_sub(began.elapsed()));
                     let (draft, fields) = match rate {
-                        2 => (Draft::get(dta, "/v1/authority", ""), Vec::new()),
+                        2 => (RequestDraft::get(dta, "/v1/authority", ""), Vec::new()),
                         _ => {
                             let draft = draft(dta, other);
                             let fields = other.sign(&draft);
@@ -136,31 +136,31 @@ fn busy_rates(dta: &Dta, busy: &Customer, other: &Customer, rounds: usize) {
 }
 
 #[derive(Clone, Copy)]
-enum Kind {
+enum FloodKind {
     Idle,
     Customer,
-    Strangers,
+    Unauthenticated,
     Statements,
 }
 
-impl Kind {
+impl FloodKind {
     fn name(self) -> &'static str {
         match self {
             Self::Idle => "while nobody else asks",
             Self::Customer => "while another customer floods",
-            Self::Strangers => "while strangers flood",
+            Self::Unauthenticated => "while strangers flood",
             Self::Statements => "while another customer reads the log",
         }
     }
 
     /// Runs `measured` during this flood, and returns how many replies the flood got.
-    fn during(self, dta: &Dta, customer: &Customer, measured: impl FnOnce()) -> usize {
+    fn during(self, dta: &Dta, customer: &TestCustomer, measured: impl FnOnce()) -> usize {
         let over = Arc::new(AtomicBool::new(false));
         let answered = AtomicUsize::new(0);
         let connections = if matches!(self, Self::Idle | Self::Statements) {
             0
         } else {
-            FLOOD
+            FLOOD_CONNECTIONS
         };
         std::thread::scope(|scope| {
             scope.spawn(|| {
@@ -178,11 +178,11 @@ impl Kind {
                     let _ = rustix::process::nice(19);
                     let source = [127, 0, 1, 1 + (number % 2) as u8];
                     let mut connection =
-                        Connection::open_from(source, &dta.ca_pem, dta.port).unwrap();
+                        HttpsConnection::open_from(source, &dta.ca_pem, dta.port).unwrap();
                     while !over.load(Ordering::Relaxed) {
                         let draft = draft(dta, customer);
                         let mut fields = customer.sign(&draft);
-                        if matches!(self, Self::Strangers) {
+                        if matches!(self, Self::Unauthenticated) {
                             // Use a well-formed but wrong signature, which only a full check can reject.
                             fields.retain(|(name, _)| name != "signature");
                             fields.push(("signature".to_owned(), wrong_signature(customer, dta)));
@@ -207,12 +207,12 @@ impl Kind {
 }
 
 /// Logs them in chunks of 256, as a nightly job would have fetched them.
-fn log_permits(dta: &mut Dta, customer: &Customer, count: usize) {
+fn log_permits(dta: &mut Dta, customer: &TestCustomer, count: usize) {
     customer
         .request(&format!("time-permit --identity {:?}", new_identity()))
         .ok();
     // A change returns only once the log is signed.
-    customer.lift_rate(dta);
+    customer.lift_rate_limits(dta);
     dta.authority = None;
     let mut entry = dta.last_event(&["time-permits"]);
     entry["identities"] = json!([(); 256].map(|()| new_identity()).to_vec());
@@ -223,13 +223,13 @@ fn log_permits(dta: &mut Dta, customer: &Customer, count: usize) {
     dta.start_authority();
     dta.unlock(&[1, 2]);
     // After a start, the authority reads its whole shard again before it writes new tiles.
-    customer.lift_rate(dta);
+    customer.lift_rate_limits(dta);
     common::process::wait_for("the tiles", || {
         dta.ask_unsigned("/v1/log", "from=1").json()["proofs"] != json!([])
     });
 }
 
-fn draft(dta: &Dta, customer: &Customer) -> Draft {
+fn draft(dta: &Dta, customer: &TestCustomer) -> RequestDraft {
     customer.draft(
         dta,
         "/v1/client-shares",
@@ -238,14 +238,14 @@ fn draft(dta: &Dta, customer: &Customer) -> Draft {
 }
 
 /// The signature of another request.
-fn wrong_signature(customer: &Customer, dta: &Dta) -> String {
+fn wrong_signature(customer: &TestCustomer, dta: &Dta) -> String {
     let fields = customer.sign(&draft(dta, customer));
     let signature = fields.into_iter().find(|(name, _)| name == "signature");
     signature.unwrap().1
 }
 
-fn measure(dta: &Dta, customer: &Customer, times: &mut Times) {
-    let mut connection = Connection::open(&dta.ca_pem, dta.port).unwrap();
+fn measure(dta: &Dta, customer: &TestCustomer, times: &mut LatencySamples) {
+    let mut connection = HttpsConnection::open(&dta.ca_pem, dta.port).unwrap();
     for _ in 0..REQUESTS {
         let draft = draft(dta, customer);
         let head = head(&draft, &customer.sign(&draft));
@@ -258,7 +258,7 @@ fn measure(dta: &Dta, customer: &Customer, times: &mut Times) {
 }
 
 /// Times the disk alone on the equivalent of a log entry: a small append and a sync.
-fn sync_disk(dta: &Dta, times: &mut Times) {
+fn sync_disk(dta: &Dta, times: &mut LatencySamples) {
     let mut file = File::create(dta.path("bench-sync")).unwrap();
     for _ in 0..REQUESTS {
         file.write_all(&[7; 400]).unwrap();
@@ -271,12 +271,12 @@ fn sync_disk(dta: &Dta, times: &mut Times) {
 }
 
 #[derive(Default)]
-struct Times {
+struct LatencySamples {
     taken: Vec<Duration>,
     answered: usize,
 }
 
-impl Times {
+impl LatencySamples {
     fn percentile(&mut self, percent: usize) -> Duration {
         self.taken.sort_unstable();
         self.taken[(self.taken.len() * percent / 100).min(self.taken.len() - 1)]

@@ -7,12 +7,12 @@ mod common;
 
 use std::time::{Duration, Instant};
 
-use client::{Client, Config, Source};
+use client::{Client, Config, DtaSelection};
 use common::Dta;
-use common::customer::{Customer, new_identity};
+use common::customer::{TestCustomer, new_identity};
 use rustix::process::Signal;
 
-/// Together they last longer than two timeouts of a call, so the frozen member is tried again and again.
+/// Together the rounds last longer than two timeouts of a call, so the frozen member is tried again and again.
 const ROUNDS: usize = 6;
 const TURN: Duration = Duration::from_secs(3);
 
@@ -24,7 +24,7 @@ async fn measure(client: &Client) -> (f64, usize) {
         let identity = new_identity().parse().unwrap();
         let asked = Instant::now();
         client
-            .client_share(&identity, None, Source::All)
+            .client_share(&identity, None, DtaSelection::All)
             .await
             .unwrap();
         times.push(asked.elapsed());
@@ -45,9 +45,9 @@ fn resident() -> String {
 
 fn main() {
     let dtas = ["east", "north", "west"].map(Dta::unlocked);
-    let customer = Customer::of(&[&dtas[0], &dtas[1]], "acme");
+    let customer = TestCustomer::register(&[&dtas[0], &dtas[1]], "acme");
     let section = customer.section(&dtas[2]);
-    dtas.iter().for_each(|dta| customer.lift_rate(dta));
+    dtas.iter().for_each(|dta| customer.lift_rate_limits(dta));
     customer.split(
         &dtas.each_ref(),
         &format!("--threshold 2 --add {section:?} --new"),

@@ -4,26 +4,26 @@
 //! the transaction, the old manifest stays in force whatever happens. After it, any remaining steps run at the next
 //! unlock, or within a minute.
 
-use audit::{Event, Roots};
+use audit::{AuditEvent, RegistryRoots};
 use base::Hex;
-use operator_protocol::operator::Papers;
-use operator_protocol::transcript::{Account, CeremonyKind, Signed};
+use operator_protocol::operator::ChangeDocuments;
+use operator_protocol::transcript::{CeremonyKind, NodeSignedTranscript, SignableTranscript};
 use quorum::{ManifestChain, SignedManifest};
-use state::{SealingKey, Succession, Wrap};
+use state::{ManifestSuccession, SealingKey, WrappedHsmSecret};
 use wire::{Problem, ProblemType};
 
-use super::hsms::Changing;
-use super::reshare::Resharing;
-use super::{Kind, conflict, internal};
+use super::hsms::OpenHsmChange;
+use super::reshare::OpenReshare;
+use super::{ChangeKind, conflict, internal};
 use crate::controller::{Controller, ControllerState};
 use crate::hsm::token::with_remedy;
-use crate::registry::customers::roots;
-use crate::unlock::phase::{Phase, Unlocked};
+use crate::registry::customers::audit_roots;
+use crate::unlock::phase::{AuthorityPhase, UnlockedPhase};
 
 /// A change with all its signatures.
-pub(super) struct Ready<K: Kind> {
+pub(super) struct SignedChange<K: ChangeKind> {
     pub(super) manifest: SignedManifest,
-    pub(super) wraps: Vec<Wrap>,
+    pub(super) wraps: Vec<WrappedHsmSecret>,
     /// K of the next epoch, if the manifest begins one.
     pub(super) next_key: Option<SealingKey>,
     /// The transcript, which records every step and every participant before the change takes effect.
@@ -33,71 +33,71 @@ pub(super) struct Ready<K: Kind> {
 }
 
 /// A change that is in force.
-pub(super) struct Committed<K: Kind> {
-    pub(super) papers: Papers<K::Transcript>,
+pub(super) struct CommittedChange<K: ChangeKind> {
+    pub(super) documents: ChangeDocuments<K::Transcript>,
     /// Whether the log has the change's entry. No key may be destroyed until it has.
     pub(super) logged: Result<(), Problem>,
 }
 
 impl Controller {
     /// Runs the transaction and closes the open change. A failure before or in the transaction leaves it open.
-    pub(super) fn commit_change<K: Kind>(
+    pub(super) fn commit_change<K: ChangeKind>(
         &self,
         controller: &mut ControllerState,
-        ready: Ready<K>,
-    ) -> Result<Committed<K>, Problem> {
-        let transcript = Signed {
-            signature: Hex(self.sign_as_node(&ready.transcript.signed_bytes())?),
-            transcript: ready.transcript,
+        signed_change: SignedChange<K>,
+    ) -> Result<CommittedChange<K>, Problem> {
+        let transcript = NodeSignedTranscript {
+            signature: Hex(self.sign_as_node(&signed_change.transcript.signed_bytes())?),
+            transcript: signed_change.transcript,
         };
-        let kept = String::from_utf8(transcript.to_bytes()).expect("JSON is UTF-8");
+        let stored = String::from_utf8(transcript.to_bytes()).expect("JSON is UTF-8");
 
-        let succession = Succession {
-            manifest: ready.manifest,
-            wraps: ready.wraps,
-            key: &controller.phase.unlocked()?.key,
-            next_key: ready.next_key.as_ref(),
-            transcript: kept.trim_end(),
+        let succession = ManifestSuccession {
+            manifest: signed_change.manifest,
+            wraps: signed_change.wraps,
+            key: &controller.phase.ensure_unlocked()?.key,
+            next_key: signed_change.next_key.as_ref(),
+            transcript: stored.trim_end(),
         };
 
         tracing::info!("{}: committing", K::NAME);
-        let change = controller.state.succeed(succession);
-        let change = change.map_err(|error| match controller.state.settle() {
-            Ok(()) => conflict(format!("{error}; {}", K::UNCHANGED), error.remedy()),
+        let change = controller.state.advance_manifest(succession);
+        let change = change.map_err(|error| match controller.state.ensure_settled() {
+            Ok(()) => conflict(format!("{error}; {}", K::UNCHANGED_MESSAGE), error.remedy()),
             Err(doubt) => conflict(format!("{error}; {doubt}"), doubt.remedy()),
         })?;
         tracing::info!("{}: committed", K::NAME);
 
         controller.change = None;
         let chain = controller.state.chain().clone();
-        let is_new_epoch = ready.next_key.is_some();
-        if let Some(key) = ready.next_key {
+        let is_new_epoch = signed_change.next_key.is_some();
+        if let Some(key) = signed_change.next_key {
             // The shares that a drill is waiting for no longer open this D-TA.
             self.close_drill(controller, "superseded");
-            controller.phase = Phase::Unlocked(Unlocked { key });
+            controller.phase = AuthorityPhase::Unlocked(UnlockedPhase { key });
         }
-        self.shared.status.go_over(&controller.state);
-        self.note(&controller.phase);
+        self.shared.status.update_manifests(&controller.state);
+        self.record_phase(&controller.phase);
 
         let mut event = K::event(
             &transcript,
             chain.current(),
             change.generation,
-            roots(change.roots),
+            audit_roots(change.roots),
         );
-        if let Event::HsmAdded(hsm) | Event::HsmRemoved(hsm) = &mut event {
-            hsm.operator.claimed_login_uid = ready.claimed_login_uid;
+        if let AuditEvent::HsmAdded(hsm) | AuditEvent::HsmRemoved(hsm) = &mut event {
+            hsm.operator.claimed_login_uid = signed_change.claimed_login_uid;
         }
         controller.unlogged = vec![event].into();
-        let logged = self.log_rest(controller);
+        let logged = self.flush_unlogged(controller);
 
         // The revocations' set hash differs under a new key. With the old hash, every later change to them would be
         // refused.
-        let revocations = match controller.phase.unlocked() {
+        let revocations = match controller.phase.ensure_unlocked() {
             Ok(unlocked) if is_new_epoch => controller.state.revocations(&unlocked.key).ok(),
             _ => None,
         };
-        let replaced = self.shared.vault.change(|keyring| {
+        let replaced = self.shared.vault.with_mut(|keyring| {
             if let Some(revocations) = revocations {
                 keyring.revocations = revocations;
             }
@@ -108,8 +108,8 @@ impl Controller {
             replaced.map_err(internal)?;
         }
 
-        Ok(Committed {
-            papers: papers(&chain, transcript),
+        Ok(CommittedChange {
+            documents: build_documents(&chain, transcript),
             logged,
         })
     }
@@ -117,20 +117,25 @@ impl Controller {
 
 impl ControllerState {
     /// The records of the last change of this kind, in case the process ended before it could answer the operator.
-    pub(super) fn last_papers<K: Kind>(&self) -> Result<Papers<K::Transcript>, Problem> {
+    pub(super) fn last_documents<K: ChangeKind>(
+        &self,
+    ) -> Result<ChangeDocuments<K::Transcript>, Problem> {
         let chain = self.state.chain();
-        let is_of_kind = |kept: &&String| {
-            let kind = CeremonyKind::of_transcript(kept.as_bytes());
+        let is_of_kind = |stored: &&String| {
+            let kind = CeremonyKind::from_transcript(stored.as_bytes());
             kind.is_ok_and(|kind| K::CEREMONIES.contains(&kind))
         };
-        let kept = self.state.transcripts().map_err(internal)?;
-        if let Some(kept) = kept.iter().find(is_of_kind) {
-            return Ok(papers(chain, serde_json::from_str(kept).map_err(internal)?));
+        let stored = self.state.transcripts().map_err(internal)?;
+        if let Some(stored) = stored.iter().find(is_of_kind) {
+            return Ok(build_documents(
+                chain,
+                serde_json::from_str(stored).map_err(internal)?,
+            ));
         }
 
         let mut pairs = chain.manifests().windows(2);
-        if !pairs.any(|pair| K::leads(&pair[0].manifest, &pair[1].manifest)) {
-            return Err(Problem::new(ProblemType::NotFound, K::NEVER));
+        if !pairs.any(|pair| K::is_transition(&pair[0].manifest, &pair[1].manifest)) {
+            return Err(Problem::new(ProblemType::NotFound, K::NO_RECORDS_MESSAGE));
         }
 
         let detail =
@@ -143,8 +148,11 @@ impl ControllerState {
     }
 }
 
-fn papers<T>(chain: &ManifestChain, transcript: Signed<T>) -> Papers<T> {
-    Papers {
+fn build_documents<T>(
+    chain: &ManifestChain,
+    transcript: NodeSignedTranscript<T>,
+) -> ChangeDocuments<T> {
+    ChangeDocuments {
         chain: chain.manifests().to_vec(),
         verifier_key: None,
         transcript,
@@ -153,29 +161,29 @@ fn papers<T>(chain: &ManifestChain, transcript: Signed<T>) -> Papers<T> {
 
 /// Rebuilds the log's entry after a crash, from the stored transcript of the change that made this generation. `None`
 /// unless the transcript matches the last manifest, and a node of the manifest before that signed it.
-pub(crate) fn event_of_transcript(
-    kept: &str,
+pub(crate) fn event_from_transcript(
+    stored: &str,
     chain: &ManifestChain,
     generation: u64,
-    roots: Roots,
-) -> Option<Event> {
-    fn of<K: Kind>(
-        kept: &str,
+    roots: RegistryRoots,
+) -> Option<AuditEvent> {
+    fn event_for_kind<K: ChangeKind>(
+        stored: &str,
         chain: &ManifestChain,
         generation: u64,
-        roots: Roots,
-    ) -> Option<Event> {
-        let signed = Signed::<K::Transcript>::parse(kept.as_bytes()).ok()?;
+        roots: RegistryRoots,
+    ) -> Option<AuditEvent> {
+        let signed = NodeSignedTranscript::<K::Transcript>::parse(stored.as_bytes()).ok()?;
         let [.., before, last] = chain.manifests() else {
             return None;
         };
 
         let mut nodes = before.manifest.node_keys.iter();
-        let is_true = signed.transcript.manifest_hash() == last.manifest.hash()
+        let is_authentic = signed.transcript.manifest_hash() == last.manifest.hash()
             && nodes.any(|node| signed.is_signed_by(node));
-        is_true.then(|| K::event(&signed, &last.manifest, generation, roots))
+        is_authentic.then(|| K::event(&signed, &last.manifest, generation, roots))
     }
 
-    of::<Resharing>(kept, chain, generation, roots)
-        .or_else(|| of::<Changing>(kept, chain, generation, roots))
+    event_for_kind::<OpenReshare>(stored, chain, generation, roots)
+        .or_else(|| event_for_kind::<OpenHsmChange>(stored, chain, generation, roots))
 }

@@ -3,83 +3,86 @@
 //!
 //! Both kinds take the same steps. `approval` checks the plan and its approvals. The kind of change prepares a proposal
 //! and collects the holders' answers. `commit` switches to the signed manifest in one transaction, and logs it.
-//! `retire` destroys the seal keys that are left over.
+//! `retire_seal_keys` destroys the seal keys that are left over.
 
+mod approval;
 mod commit;
 mod hsms;
-mod order;
-pub(crate) mod owed;
-pub(crate) mod plan_book;
+pub(crate) mod pending_destruction;
+pub(crate) mod plan_tracker;
 mod reshare;
-mod retire;
+mod retire_seal_keys;
 pub(crate) mod signatures;
 
 use std::time::Instant;
 
-use audit::{Event, Roots};
-use operator_protocol::apart::ApartError;
+use audit::{AuditEvent, RegistryRoots};
 use operator_protocol::change::ChangePlan;
-use operator_protocol::operator::SessionReport;
+use operator_protocol::operator::QuorumSessionReport;
+use operator_protocol::role_separation::RoleSeparationError;
 use operator_protocol::session::QuorumSession;
-use operator_protocol::transcript::{Account, CeremonyKind, Signed};
+use operator_protocol::transcript::{CeremonyKind, NodeSignedTranscript, SignableTranscript};
 use quorum::Manifest;
 use state::StateDir;
 use wire::{Problem, ProblemType};
 
-use self::hsms::Changing;
-use self::reshare::Resharing;
+use self::hsms::OpenHsmChange;
+use self::reshare::OpenReshare;
 use crate::controller::{Controller, ControllerState};
 use crate::hsm::token::with_remedy;
-use crate::splits::Consenting;
+use crate::splits::SplitConsentSession;
 
-pub(crate) use self::commit::event_of_transcript;
+pub(crate) use self::commit::event_from_transcript;
 
 /// What differs between the two kinds of change in the steps that they share.
-trait Kind {
+trait ChangeKind {
     type Plan: ChangePlan;
-    type Transcript: Account;
+    type Transcript: SignableTranscript;
 
     /// The name of this kind of change in the process log.
     const NAME: &str;
     /// The ceremonies that the transcripts of this kind of change name.
     const CEREMONIES: &[CeremonyKind];
     /// Tells the operator what is still in force after a commit has failed.
-    const UNCHANGED: &str;
+    const UNCHANGED_MESSAGE: &str;
     /// Tells the operator why there are no records of such a change.
-    const NEVER: &str;
+    const NO_RECORDS_MESSAGE: &str;
     /// The problem type for a plan that gives one person two roles.
-    const TWO_ROLES: ProblemType;
+    const ROLE_CONFLICT_PROBLEM: ProblemType;
 
     /// Checks the plan against the admin sets, which the manifests do not list.
-    fn keep_apart(plan: &Self::Plan, state: &StateDir) -> Result<(), ApartError>;
+    fn check_role_separation(
+        plan: &Self::Plan,
+        state: &StateDir,
+    ) -> Result<(), RoleSeparationError>;
 
     /// Whether a change of this kind leads from one manifest to the other.
-    fn leads(before: &Manifest, after: &Manifest) -> bool;
+    fn is_transition(before: &Manifest, after: &Manifest) -> bool;
 
     /// The log's entry for the change that made `manifest`.
     fn event(
-        transcript: &Signed<Self::Transcript>,
+        transcript: &NodeSignedTranscript<Self::Transcript>,
         manifest: &Manifest,
         generation: u64,
-        roots: Roots,
-    ) -> Event;
+        roots: RegistryRoots,
+    ) -> AuditEvent;
 }
 
 /// A change that is waiting for its holders. It exists only while the authority is unlocked.
 pub(crate) enum OpenChange {
-    Reshare(Box<Resharing>),
-    Hsms(Box<Changing>),
+    Reshare(Box<OpenReshare>),
+    Hsms(Box<OpenHsmChange>),
     /// A split changes no manifest, but the holders must stay the same until the key is dealt.
-    Split(Box<Consenting>),
+    Split(Box<SplitConsentSession>),
 }
 
 impl OpenChange {
     /// Whether the change has expired.
     pub(crate) fn expire(&mut self) -> bool {
         match self {
-            Self::Reshare(resharing) => resharing.expire(),
-            Self::Hsms(changing) => changing.expire(),
-            Self::Split(consenting) => consenting.signatures.expire(),
+            Self::Reshare(open_reshare) => open_reshare.expire(),
+            Self::Hsms(hsm_change) => hsm_change.expire(),
+            Self::Split(split_consent) => split_consent.signatures.expire(),
         }
     }
 }
@@ -101,19 +104,19 @@ impl Controller {
 
         match controller.change.take() {
             None => {}
-            Some(OpenChange::Reshare(resharing)) => {
-                let session = resharing.id();
+            Some(OpenChange::Reshare(open_reshare)) => {
+                let session = open_reshare.id();
                 // Wipe the new shares first, so that a hanging log cannot keep them in memory.
-                drop(resharing);
+                drop(open_reshare);
                 tracing::info!(reason, "ended the reshare; the old set is still in force");
-                log(Event::ReshareClosed { session, reason });
+                log(AuditEvent::ReshareClosed { session, reason });
                 self.retire_keys(controller);
             }
-            Some(OpenChange::Split(consenting)) => log(consenting.closed(reason)),
-            Some(OpenChange::Hsms(changing)) => {
-                let session = changing.id();
-                log(Event::HsmChangeClosed { session, reason });
-                return self.take_back(controller, &changing);
+            Some(OpenChange::Split(split_consent)) => log(split_consent.closed_event(reason)),
+            Some(OpenChange::Hsms(hsm_change)) => {
+                let session = hsm_change.id();
+                log(AuditEvent::HsmChangeClosed { session, reason });
+                return self.destroy_unadded_keys(controller, &hsm_change);
             }
         }
         None
@@ -121,7 +124,7 @@ impl Controller {
 }
 
 impl ControllerState {
-    pub(crate) fn refuse_open_change(&self) -> Result<(), Problem> {
+    pub(crate) fn ensure_no_open_change(&self) -> Result<(), Problem> {
         let (detail, remedy) = match self.change {
             None => return Ok(()),
             Some(OpenChange::Reshare(_)) => (
@@ -132,15 +135,17 @@ impl ControllerState {
                 "a change of HSMs is already open",
                 "finish it, or end it with `dta hsm add --abort` or `dta hsm remove --abort`",
             ),
-            Some(OpenChange::Split(ref consenting)) => return Err(consenting.is_in_the_way()),
+            Some(OpenChange::Split(ref split_consent)) => {
+                return Err(split_consent.conflict_problem());
+            }
         };
         Err(conflict(detail, Some(remedy)))
     }
 
     /// Fails unless disk and memory are known to hold the same manifest. Until then, no key may be destroyed: the next
     /// start may find it in force.
-    pub(crate) fn settle_manifest(&mut self) -> Result<(), Problem> {
-        let settled = self.state.settle();
+    pub(crate) fn ensure_manifest_settled(&mut self) -> Result<(), Problem> {
+        let settled = self.state.ensure_settled();
         settled.map_err(|doubt| conflict(&doubt, doubt.remedy()))
     }
 }
@@ -156,10 +161,10 @@ fn internal(error: impl ToString) -> Problem {
     Problem::new(ProblemType::Internal, error.to_string())
 }
 
-fn session_report(session: &QuorumSession) -> SessionReport {
+fn session_report(session: &QuorumSession) -> QuorumSessionReport {
     let document = &session.document().session;
     let left = session.deadline().saturating_duration_since(Instant::now());
-    SessionReport {
+    QuorumSessionReport {
         id: document.session.to_string(),
         expires: document.expires.unix_seconds(),
         left: left.as_secs(),

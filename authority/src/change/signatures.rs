@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use base::Hash;
-use operator_protocol::operator::{AcceptedShare, HsmProgress};
+use operator_protocol::operator::{AcceptedShare, HsmChangeProgress};
 use operator_protocol::session::{QuorumSession, SignedSession};
-use quorum::{ManifestSignature, Purpose, SetDescription, ShareIndex};
+use quorum::{HolderSet, ManifestSignature, ShareIndex, SignaturePurpose};
 use wire::{Problem, ProblemType};
 
 use super::session_report;
 use crate::hsm::token::with_remedy;
 
 /// What the holders sign.
-pub(crate) struct Subject {
-    pub(crate) purpose: Purpose,
+pub(crate) struct SigningSubject {
+    pub(crate) purpose: SignaturePurpose,
     pub(crate) hash: Hash,
     /// What refusals call the occasion, such as `change of HSMs`.
     pub(crate) occasion: &'static str,
@@ -22,16 +22,16 @@ pub(crate) struct Subject {
     pub(crate) document: &'static str,
 }
 
-pub(crate) struct Signatures {
+pub(crate) struct HolderSigningSession {
     session: QuorumSession,
     /// The current holders.
-    set: SetDescription,
-    subject: Subject,
+    set: HolderSet,
+    subject: SigningSubject,
     signed: BTreeMap<ShareIndex, ManifestSignature>,
 }
 
-impl Signatures {
-    pub(crate) fn new(session: QuorumSession, set: SetDescription, subject: Subject) -> Self {
+impl HolderSigningSession {
+    pub(crate) fn new(session: QuorumSession, set: HolderSet, subject: SigningSubject) -> Self {
         Self {
             session,
             set,
@@ -65,12 +65,12 @@ impl Signatures {
         self.signed.values()
     }
 
-    pub(crate) fn progress(&self) -> HsmProgress {
+    pub(crate) fn progress(&self) -> HsmChangeProgress {
         let have = u8::try_from(self.signed.len()).unwrap_or(u8::MAX);
         let signed = self
             .all()
             .map(|signature| AcceptedShare::new(signature.index, &signature.name));
-        HsmProgress {
+        HsmChangeProgress {
             missing: self.set.threshold().m().saturating_sub(have),
             signed: signed.collect(),
             session: session_report(&self.session),
@@ -78,12 +78,12 @@ impl Signatures {
     }
 
     /// Verifies a holder's signature. Returns whether that holder signs for the first time.
-    pub(crate) fn examine(
+    pub(crate) fn verify(
         &self,
         session: &str,
         signature: &ManifestSignature,
     ) -> Result<bool, Problem> {
-        let Subject {
+        let SigningSubject {
             purpose,
             hash,
             occasion,
@@ -97,14 +97,14 @@ impl Signatures {
             return Err(with_remedy(problem, Some(remedy)));
         }
 
-        let is_good = self.set.holder(signature.index).is_some_and(|holder| {
+        let is_valid = self.set.holder(signature.index).is_some_and(|holder| {
             holder.name == signature.name
                 && holder
                     .sign_key
                     .verify(purpose, &hash.0, &signature.signature)
                     .is_ok()
         });
-        if !is_good {
+        if !is_valid {
             let detail = format!("this is not a holder's signature over the {document}");
             return Err(Problem::new(ProblemType::ShareRefused, detail));
         }
@@ -113,7 +113,7 @@ impl Signatures {
     }
 
     /// Accepts a signature that has been verified and logged.
-    pub(crate) fn take(&mut self, signature: ManifestSignature) {
+    pub(crate) fn add(&mut self, signature: ManifestSignature) {
         self.signed.insert(signature.index, signature);
     }
 }

@@ -3,19 +3,19 @@
 #![allow(clippy::unwrap_used)]
 
 use base::Hex;
-use operator_protocol::operator::{HsmPapersReply, Op};
-use operator_protocol::plan::PlannedChange::{Add, Remove};
+use operator_protocol::operator::{HsmDocumentsReply, OperatorOp};
+use operator_protocol::plan::HsmChangeKind::{Add, Remove};
 
 use super::*;
-use crate::testing::Flaw::Missigns;
-use crate::testing::{Rig, assert_refused};
+use crate::testing::TokenFlaw::Missigns;
+use crate::testing::{AuthorityRig, assert_refused};
 
 #[test]
 fn a_change_needs_all_approvals_the_current_manifest_and_no_other_open_change() {
-    let rig = Rig::unlocked();
+    let rig = AuthorityRig::unlocked();
     let orders = [
-        rig.reshare_order(&rig.hsm.choice()),
-        rig.hsm_order(Add, &rig.spare.choice()),
+        rig.open_reshare_op(&rig.hsm.token_choice()),
+        rig.open_hsm_change_op(Add, &rig.spare.token_choice()),
     ];
     let assert_both_refused = |refusal| {
         for order in orders.clone() {
@@ -24,7 +24,9 @@ fn a_change_needs_all_approvals_the_current_manifest_and_no_other_open_change() 
     };
 
     for mut order in orders.clone() {
-        if let Op::ReshareOpen { approvals, .. } | Op::HsmOpen { approvals, .. } = &mut order {
+        if let OperatorOp::ReshareOpen { approvals, .. } | OperatorOp::HsmOpen { approvals, .. } =
+            &mut order
+        {
             approvals[1] = approvals[0].clone();
         }
         assert_refused(rig.perform(order), "approval 2: xena has already approved");
@@ -32,17 +34,17 @@ fn a_change_needs_all_approvals_the_current_manifest_and_no_other_open_change() 
 
     rig.sign_reshare();
     assert_both_refused("a reshare is already open");
-    rig.perform(Op::ReshareAbort {}).unwrap();
+    rig.perform(OperatorOp::ReshareAbort {}).unwrap();
 
     rig.sign_hsm_change(Add);
     assert_both_refused("a change of HSMs is already open");
-    rig.perform(Op::HsmCommit {}).unwrap();
+    rig.perform(OperatorOp::HsmCommit {}).unwrap();
     assert_both_refused("does not succeed the current manifest");
 }
 
 #[test]
 fn a_wrong_signature_of_the_node_key_never_leaves_the_authority() {
-    let rig = Rig::sealed();
+    let rig = AuthorityRig::sealed();
     let sign = || rig.controller().sign_as_node(b"a transcript");
 
     rig.assert_refuses(&rig.hsm, &[Missigns("a transcript")], sign);
@@ -51,12 +53,14 @@ fn a_wrong_signature_of_the_node_key_never_leaves_the_authority() {
 
 #[test]
 fn a_kept_transcript_counts_if_an_earlier_node_signed_it_for_the_last_manifest() {
-    let rig = Rig::with_spare();
+    let rig = AuthorityRig::with_spare();
     let counts = |bytes: Vec<u8>| {
         let kept = String::from_utf8(bytes).unwrap();
-        event_of_transcript(&kept, &rig.chain(), 1, Roots::default()).is_some()
+        event_from_transcript(&kept, &rig.chain(), 1, RegistryRoots::default()).is_some()
     };
-    let kept = rig.ask::<HsmPapersReply>(Op::HsmPapers {}).transcript;
+    let kept = rig
+        .perform_ok::<HsmDocumentsReply>(OperatorOp::HsmPapers {})
+        .transcript;
     assert!(counts(kept.to_bytes()));
 
     let mut edited = kept.clone();

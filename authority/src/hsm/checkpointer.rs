@@ -8,89 +8,91 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use audit::{Checkpoint, CheckpointError, Log, RotateError};
-use base::error::causes;
+use audit::{AuditLog, Checkpoint, CheckpointError, ShardRotationError};
+use base::error::error_chain;
 use base::sync::lock;
-use operator_protocol::operator::HsmCheckpoint;
+use operator_protocol::operator::HsmCheckpointStatus;
 use wire::{Problem, ProblemType};
 
-use super::token::{self, Token, TokenError, compare_log, with_remedy};
-use crate::status::StatusSource;
+use super::token::{self, HsmTokenError, NodeHsm, compare_log, with_remedy};
+use crate::status::StatusTracker;
 
 /// How long a change that grants something waits for a checkpoint in progress.
-const PATIENCE: Duration = Duration::from_secs(20);
+const GRANT_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a restriction waits for a checkpoint in progress.
-const HASTE: Duration = Duration::from_secs(2);
+const RESTRICTION_TIMEOUT: Duration = Duration::from_secs(2);
 /// The log is signed every second, so unsigned entries this old mean trouble with the HSM or the disk.
-const OVERDUE: Duration = Duration::from_secs(4);
+const OVERDUE_AFTER: Duration = Duration::from_secs(4);
 
 const MINUTE: Duration = Duration::from_secs(60);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 
 /// Creates every checkpoint of a running authority, and stores the latest one on the HSM.
 pub(crate) struct Checkpointer {
-    log: Arc<Log>,
-    status: Arc<StatusSource>,
+    log: Arc<AuditLog>,
+    status: Arc<StatusTracker>,
     /// A separate connection, so that a checkpoint never waits for an operation at the controller.
-    patient: Token,
-    hasty: Token,
+    token: NodeHsm,
+    short_timeout_token: NodeHsm,
     /// The HSM signs nothing until it has been compared with the disk, because it may show that the disk is stale.
     compared: AtomicBool,
-    schedule: Mutex<Schedule>,
+    schedule: Mutex<CheckpointStoreSchedule>,
     /// Held while the token is written, so that an older checkpoint never overtakes a newer one.
-    keeping: Mutex<()>,
+    store_lock: Mutex<()>,
 }
 
 impl Checkpointer {
     /// `compared` is true if the HSM and the disk were compared at startup.
     pub(crate) fn new(
-        log: Arc<Log>,
-        status: Arc<StatusSource>,
-        patient: Token,
-        hasty: Token,
+        log: Arc<AuditLog>,
+        status: Arc<StatusTracker>,
+        token: NodeHsm,
+        short_timeout_token: NodeHsm,
         compared: bool,
     ) -> Self {
         Self {
-            schedule: Mutex::new(Schedule::starting_at(log.tree_head().size)),
+            schedule: Mutex::new(CheckpointStoreSchedule::starting_at(log.tree_head().size)),
             log,
             status,
-            patient,
-            hasty,
+            token,
+            short_timeout_token,
             compared: AtomicBool::new(compared),
-            keeping: Mutex::default(),
+            store_lock: Mutex::default(),
         }
     }
 
     /// Signs the log as it is now.
     pub(crate) fn checkpoint(&self) -> Result<Checkpoint, CheckpointError> {
-        self.log.checkpoint(|head| self.sign(&self.patient, head))
+        self.log.checkpoint(|head| self.sign(&self.token, head))
     }
 
     /// Closes the log's shard.
-    pub(crate) fn rotate(&self) -> Result<Checkpoint, RotateError> {
-        self.log.rotate(|head| self.sign(&self.patient, head))
+    pub(crate) fn rotate(&self) -> Result<Checkpoint, ShardRotationError> {
+        self.log.rotate(|head| self.sign(&self.token, head))
     }
 
     /// Refuses a change before it is made if no checkpoint could cover it.
     pub(crate) fn check_ready(&self) -> Result<(), Problem> {
-        let node = self.patient.node().node.as_str();
-        let ready = match self.patient.client().find_node_key(node) {
+        let node = self.token.node().node.as_str();
+        let ready = match self.token.client().find_node_key(node) {
             Err(error) => Err(CheckpointError::Signer(error.into())),
-            Ok(_) if self.log.unsigned_for() >= OVERDUE => self.cover_by(&self.patient, PATIENCE),
+            Ok(_) if self.log.unsigned_for() >= OVERDUE_AFTER => {
+                self.sign_log_with(&self.token, GRANT_TIMEOUT)
+            }
             Ok(_) => Ok(()),
         };
         ready.map_err(|error| problem("nothing was changed", &error))
     }
 
     /// Waits until a checkpoint covers everything that is in the log now.
-    pub(crate) fn cover(&self) -> Result<(), Problem> {
-        self.cover_by(&self.patient, PATIENCE)
+    pub(crate) fn ensure_log_signed(&self) -> Result<(), Problem> {
+        self.sign_log_with(&self.token, GRANT_TIMEOUT)
             .map_err(|error| problem("no checkpoint covers the audit log yet", &error))
     }
 
-    /// Like [`Checkpointer::cover`], for an operation that is already done and must not be repeated.
-    pub(crate) fn cover_done(&self) -> Result<(), Problem> {
-        self.cover().map_err(|problem| {
+    /// Like [`Checkpointer::ensure_log_signed`], for an operation that is already done and must not be repeated.
+    pub(crate) fn ensure_log_signed_after_success(&self) -> Result<(), Problem> {
+        self.ensure_log_signed().map_err(|problem| {
             let detail = format!("the operation succeeded, but {}", problem.detail());
             let remedy = "do not repeat it; `dta status` shows why the log cannot be signed, and signing resumes \
              automatically once that is fixed";
@@ -102,18 +104,18 @@ impl Checkpointer {
     /// would undo.
     pub(crate) fn after_restriction(&self) {
         lock(&self.schedule).soon = Some(self.log.tree_head().size);
-        self.cover_and_keep_in_haste();
+        self.try_sign_and_store();
     }
 
     /// Call after a change of the state digest, at an unlock, and as a lock ends. A failure refuses nothing, and shows
     /// in the status.
-    pub(crate) fn keep_at_once(&self) {
-        self.make_keeping_due();
-        self.cover_and_keep_in_haste();
+    pub(crate) fn store_now(&self) {
+        self.schedule_store();
+        self.try_sign_and_store();
     }
 
-    /// Has [`Checkpointer::keep`] write as soon as the log's present entries are signed, even after a recent failure.
-    pub(crate) fn make_keeping_due(&self) {
+    /// Has [`Checkpointer::store_if_due`] write as soon as the log's present entries are signed, even after a recent failure.
+    pub(crate) fn schedule_store(&self) {
         let mut schedule = lock(&self.schedule);
         schedule.at_once = Some(self.log.tree_head().size);
         schedule.failed = None;
@@ -122,43 +124,43 @@ impl Checkpointer {
     /// Call after the process logs its last entry.
     pub(crate) fn after_stop(&self) -> Result<(), CheckpointError> {
         let size = self.checkpoint()?.head().size;
-        *lock(&self.schedule) = Schedule::starting_at(size);
-        self.keep();
+        *lock(&self.schedule) = CheckpointStoreSchedule::starting_at(size);
+        self.store_if_due();
         Ok(())
     }
 
-    /// Whether [`Checkpointer::keep`] has something to do. Does not block.
-    pub(crate) fn is_keeping_due(&self) -> bool {
+    /// Whether [`Checkpointer::store_if_due`] has something to do. Does not block.
+    pub(crate) fn is_store_due(&self) -> bool {
         let signed = self.log.last_checkpoint().head().size;
         self.status.owner.may_write() && lock(&self.schedule).is_due(signed, Instant::now())
     }
 
     /// Stops the checkpointer from writing to the token until the guard is dropped.
-    pub(crate) fn pause_keeping(&self) -> MutexGuard<'_, ()> {
-        lock(&self.keeping)
+    pub(crate) fn pause_storing(&self) -> MutexGuard<'_, ()> {
+        lock(&self.store_lock)
     }
 
     /// Writes the last checkpoint to the token, if that is due, the authority is unlocked, and this machine owns the token.
-    pub(crate) fn keep(&self) {
-        let _alone = lock(&self.keeping);
-        if !self.is_keeping_due() {
+    pub(crate) fn store_if_due(&self) {
+        let _alone = lock(&self.store_lock);
+        if !self.is_store_due() {
             return;
         }
 
         let signed = self.log.last_checkpoint().head().size;
         let outcome = self
             .write_to_token()
-            .unwrap_or_else(|error| HsmCheckpoint::Failed {
+            .unwrap_or_else(|error| HsmCheckpointStatus::Failed {
                 reason: error.to_string(),
             });
-        let is_news = self.status.note_hsm_checkpoint(&outcome);
+        let has_changed = self.status.record_hsm_checkpoint(&outcome);
 
-        let HsmCheckpoint::Failed { reason } = outcome else {
-            return lock(&self.schedule).note_written(signed, Instant::now());
+        let HsmCheckpointStatus::Failed { reason } = outcome else {
+            return lock(&self.schedule).record_write(signed, Instant::now());
         };
 
         lock(&self.schedule).failed = Some(Instant::now());
-        if is_news {
+        if has_changed {
             tracing::warn!(
                 error = reason,
                 "could not store the last checkpoint on the HSM; only the anchor directory has it"
@@ -166,37 +168,37 @@ impl Checkpointer {
         }
     }
 
-    fn write_to_token(&self) -> Result<HsmCheckpoint, TokenError> {
+    fn write_to_token(&self) -> Result<HsmCheckpointStatus, HsmTokenError> {
         let chain = self.status.manifests();
         let owner = &self.status.owner;
         let token = owner
-            .identify_in_use(&chain, token::PATIENCE)?
-            .owned_by(owner, &chain)?;
+            .identify_in_use(&chain, token::SHORT_TIMEOUTS)?
+            .verify_ownership(owner, &chain)?;
         Ok(token.write_checkpoint(chain.authority_id())?)
     }
 
-    fn cover_and_keep_in_haste(&self) {
-        if self.log.unsigned_for() >= OVERDUE {
+    fn try_sign_and_store(&self) {
+        if self.log.unsigned_for() >= OVERDUE_AFTER {
             return;
         }
 
-        match self.cover_by(&self.hasty, HASTE) {
-            Ok(()) => self.keep(),
+        match self.sign_log_with(&self.short_timeout_token, RESTRICTION_TIMEOUT) {
+            Ok(()) => self.store_if_due(),
             Err(error) => tracing::warn!(
-                error = causes(&error),
+                error = error_chain(&error),
                 "a restriction has taken effect, but no checkpoint covers it yet"
             ),
         }
     }
 
-    fn cover_by(&self, token: &Token, patience: Duration) -> Result<(), CheckpointError> {
+    fn sign_log_with(&self, token: &NodeHsm, timeout: Duration) -> Result<(), CheckpointError> {
         let size = self.log.tree_head().size;
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         self.log
-            .cover(size, deadline, |head| self.sign(token, head))
+            .ensure_checkpoint_covers(size, deadline, |head| self.sign(token, head))
     }
 
-    fn sign(&self, token: &Token, head: &[u8]) -> Result<Vec<u8>, TokenError> {
+    fn sign(&self, token: &NodeHsm, head: &[u8]) -> Result<Vec<u8>, HsmTokenError> {
         if !self.compared.load(Ordering::Acquire) {
             let chain = self.status.manifests();
             token.compare(&chain)?;
@@ -210,20 +212,20 @@ impl Checkpointer {
 
 fn problem(what: &str, error: &CheckpointError) -> Problem {
     let kind = match error {
-        CheckpointError::Signer(_) | CheckpointError::Signature(_) | CheckpointError::Busy => {
-            ProblemType::HsmUnavailable
-        }
+        CheckpointError::Signer(_)
+        | CheckpointError::Signature(_)
+        | CheckpointError::SignerTimedOut => ProblemType::HsmUnavailable,
         _ => ProblemType::AuditUnavailable,
     };
     with_remedy(
-        Problem::new(kind, format!("{what}: {}", causes(error))),
+        Problem::new(kind, format!("{what}: {}", error_chain(error))),
         error.remedy(),
     )
 }
 
 /// When to store the last checkpoint on the token. One write per second would wear out its flash memory.
 #[derive(Debug, Default)]
-struct Schedule {
+struct CheckpointStoreSchedule {
     /// Write as soon as a checkpoint covers this many entries.
     at_once: Option<u64>,
     /// Like `at_once`, but at most once a minute.
@@ -233,7 +235,7 @@ struct Schedule {
     failed: Option<Instant>,
 }
 
-impl Schedule {
+impl CheckpointStoreSchedule {
     /// The first write waits for a checkpoint made by this process, because the one on the disk may be older than the
     /// token's.
     fn starting_at(size: u64) -> Self {
@@ -252,7 +254,7 @@ impl Schedule {
         wanted && self.failed.is_none_or(ago(MINUTE))
     }
 
-    fn note_written(&mut self, signed: u64, now: Instant) {
+    fn record_write(&mut self, signed: u64, now: Instant) {
         self.at_once.take_if(|size| *size <= signed);
         if self.soon.take_if(|size| *size <= signed).is_some() {
             self.written_for_soon = Some(now);
@@ -269,26 +271,26 @@ mod tests {
 
     #[test]
     fn the_token_is_written_once_the_start_is_signed_and_then_daily() {
-        let mut schedule = Schedule::starting_at(5);
+        let mut schedule = CheckpointStoreSchedule::starting_at(5);
         let now = Instant::now();
         assert!(!schedule.is_due(4, now + DAY) && schedule.is_due(5, now));
-        schedule.note_written(5, now);
+        schedule.record_write(5, now);
         assert!(!schedule.is_due(9, now + DAY - SECOND) && schedule.is_due(9, now + DAY));
     }
 
     #[test]
     fn restrictions_are_kept_at_most_once_a_minute_and_a_lock_at_once() {
-        let mut schedule = Schedule::starting_at(5);
+        let mut schedule = CheckpointStoreSchedule::starting_at(5);
         let now = Instant::now();
-        schedule.note_written(5, now);
+        schedule.record_write(5, now);
         schedule.soon = Some(6);
         assert!(!schedule.is_due(5, now) && schedule.is_due(6, now));
-        schedule.note_written(6, now);
+        schedule.record_write(6, now);
         schedule.soon = Some(7);
         assert!(!schedule.is_due(7, now + MINUTE - SECOND) && schedule.is_due(7, now + MINUTE));
         schedule.at_once = Some(8);
         assert!(schedule.is_due(8, now));
-        schedule.note_written(7, now);
+        schedule.record_write(7, now);
         assert!(
             schedule.is_due(8, now),
             "a write that was under way does not count"
@@ -297,7 +299,7 @@ mod tests {
 
     #[test]
     fn a_write_that_failed_is_tried_again_after_a_minute() {
-        let mut schedule = Schedule::starting_at(5);
+        let mut schedule = CheckpointStoreSchedule::starting_at(5);
         let now = Instant::now();
         schedule.failed = Some(now);
         assert!(!schedule.is_due(5, now + SECOND) && schedule.is_due(5, now + MINUTE));

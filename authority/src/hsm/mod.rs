@@ -3,10 +3,10 @@
 pub(crate) mod checkpointer;
 pub(crate) mod node;
 pub(crate) mod other_hsms;
-pub(crate) mod owner;
+pub(crate) mod ownership;
 pub(crate) mod probe;
-pub(crate) mod proven;
 pub(crate) mod token;
+pub(crate) mod verified_token;
 
 #[cfg(test)]
 mod tests;

@@ -18,7 +18,7 @@ pub(crate) struct ThisNode {
 
 impl ThisNode {
     /// Starts with the nodes of the current manifest as candidates.
-    pub(crate) fn of(chain: &ManifestChain) -> Self {
+    pub(crate) fn from_chain(chain: &ManifestChain) -> Self {
         match chain.current().node_keys.as_slice() {
             [only] => Self::known(only.clone()),
             several => Self {
@@ -40,7 +40,7 @@ impl ThisNode {
     /// # Errors
     /// If the HSM does not answer. An HSM with none of the keys is not an error here: the comparison with the manifest
     /// catches that.
-    pub(crate) fn find_out(&self, client: &HsmClient) -> Result<(), HsmError> {
+    pub(crate) fn identify(&self, client: &HsmClient) -> Result<(), HsmError> {
         if self.known.get().is_some() {
             return Ok(());
         }

@@ -6,30 +6,30 @@
 
 use std::path::{Path, PathBuf};
 
-use base::{Error, Exit, Result};
-use hsm_client::{HsmClient, HsmError, Pinned, Timeouts};
+use base::{Error, ExitKind, Result};
+use hsm_client::{HsmClient, HsmError, HsmTimeouts, PinnedHsmConnection};
 use quorum::{HsmKey, ManifestChain, NodeKey};
 use state::AnchorError;
 use wire::{Problem, ProblemType};
 
 use super::node::ThisNode;
-use super::proven::Identified;
-use super::token::{PATIENCE, Token, TokenError, with_remedy};
+use super::token::{HsmTokenError, NodeHsm, SHORT_TIMEOUTS, with_remedy};
+use super::verified_token::IdentifiedToken;
 
 /// An HSM as a manifest describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Member {
+pub(crate) struct ManifestHsm {
     /// Serial number, token label, and the label of its seal key.
     pub(crate) key: HsmKey,
     pub(crate) node: NodeKey,
 }
 
-impl Member {
+impl ManifestHsm {
     /// The current manifest's HSMs, in order.
     pub(crate) fn all(chain: &ManifestChain) -> Vec<Self> {
         let manifest = chain.current();
         let member = |key: &HsmKey| {
-            let node = operator_protocol::change::hsms::node_on(manifest, &key.hsm)?;
+            let node = operator_protocol::change::hsms::node_on_hsm(manifest, &key.hsm)?;
             Some(Self {
                 key: key.clone(),
                 node: node.clone(),
@@ -54,7 +54,7 @@ impl OtherHsms {
     }
 
     /// Adds one more socket, which is tried first.
-    pub(crate) fn with(&self, socket: Option<&Path>) -> Self {
+    pub(crate) fn with_socket(&self, socket: Option<&Path>) -> Self {
         let more = socket.map(Path::to_owned).into_iter();
         Self {
             sockets: more.chain(self.sockets.iter().cloned()).collect(),
@@ -65,19 +65,21 @@ impl OtherHsms {
     ///
     /// # Errors
     /// The error names the HSM by token label and serial number, and reports what answered instead.
-    pub(crate) fn find(&self, member: &Member) -> Result<Identified> {
+    pub(crate) fn find(&self, member: &ManifestHsm) -> Result<IdentifiedToken> {
         let mut answers = Vec::new();
-        let mut stranger = None;
+        let mut impostor = None;
         for socket in &self.sockets {
             // Try a short timeout first, so that a dead process does not hold up the caller.
-            let found = match HsmClient::new(socket, PATIENCE).token_info() {
+            let found = match HsmClient::new(socket, SHORT_TIMEOUTS).token_info() {
                 Ok(info) if info.serial == member.key.hsm.as_str() => {
-                    let connection =
-                        Pinned::connect(socket, Timeouts::default()).map_err(TokenError::Hsm);
-                    match connection.and_then(|connection| Identified::prove(connection, member)) {
+                    let connection = PinnedHsmConnection::connect(socket, HsmTimeouts::default())
+                        .map_err(HsmTokenError::Hsm);
+                    match connection
+                        .and_then(|connection| IdentifiedToken::prove(connection, member))
+                    {
                         Ok(token) => return Ok(token),
-                        Err(TokenError::OtherNodeKey(_)) => {
-                            stranger.get_or_insert(socket);
+                        Err(HsmTokenError::OtherNodeKey(_)) => {
+                            impostor.get_or_insert(socket);
                             continue;
                         }
                         Err(error) => error.to_string(),
@@ -89,9 +91,9 @@ impl OtherHsms {
             answers.push(format!("{}: {found}", socket.display()));
         }
 
-        Err(match stranger {
-            Some(socket) => member.stranger(socket),
-            None => member.away(&answers),
+        Err(match impostor {
+            Some(socket) => member.impostor_error(socket),
+            None => member.unreachable_error(&answers),
         })
     }
 }
@@ -101,25 +103,25 @@ impl OtherHsms {
     /// and faulty HSMs.
     ///
     /// # Errors
-    /// [`TokenError::Anchor`] if an anchor names a manifest that the disk lacks.
-    pub(crate) fn refuse_older(
+    /// [`HsmTokenError::Anchor`] if an anchor names a manifest that the disk lacks.
+    pub(crate) fn ensure_not_rolled_back(
         &self,
         chain: &ManifestChain,
-        in_use: &Token,
-    ) -> Result<(), TokenError> {
+        in_use: &NodeHsm,
+    ) -> Result<(), HsmTokenError> {
         if self.sockets.is_empty() {
             return Ok(());
         }
 
-        let members = Member::all(chain).into_iter();
+        let members = ManifestHsm::all(chain).into_iter();
         for member in members.filter(|member| member.node != *in_use.node()) {
             let Ok(found) = self.find(&member) else {
                 continue;
             };
 
-            let token = Token::behind(found.client().clone(), &ThisNode::known(member.node));
-            if let Err(error @ TokenError::Anchor(AnchorError::RolledBack { .. })) =
-                token.refuse_older(chain, &member.key)
+            let token = NodeHsm::from_client(found.client().clone(), &ThisNode::known(member.node));
+            if let Err(error @ HsmTokenError::Anchor(AnchorError::RolledBack { .. })) =
+                token.ensure_not_rolled_back(chain, &member.key)
             {
                 return Err(error);
             }
@@ -130,16 +132,20 @@ impl OtherHsms {
     /// Confirms that no socket leads to the HSM `member`, and returns what was found on each.
     ///
     /// # Errors
-    /// [`MayBeThere`] if a socket does or might lead to it. A wrong PIN or a process that denies access does not prove
+    /// [`HsmMayBePresentError`] if a socket does or might lead to it. A wrong PIN or a process that denies access does not prove
     /// absence.
-    pub(crate) fn absent(&self, member: &Member) -> Result<Vec<String>, MayBeThere> {
+    pub(crate) fn confirm_absent(
+        &self,
+        member: &ManifestHsm,
+    ) -> Result<Vec<String>, HsmMayBePresentError> {
         let found = |socket: &PathBuf| {
-            let client = HsmClient::new(socket, PATIENCE);
-            let found = what_is_there(&client, member).map_err(|found| MayBeThere {
-                hsm: member.key.hsm.to_string(),
-                socket: socket.clone(),
-                found,
-            })?;
+            let client = HsmClient::new(socket, SHORT_TIMEOUTS);
+            let found =
+                describe_if_absent(&client, member).map_err(|found| HsmMayBePresentError {
+                    hsm: member.key.hsm.to_string(),
+                    socket: socket.clone(),
+                    found,
+                })?;
             Ok(format!("{}: {found}", socket.display()))
         };
         self.sockets.iter().map(found).collect()
@@ -147,7 +153,7 @@ impl OtherHsms {
 }
 
 /// Describes what is behind `client`. Fails if it is, or may be, `member`.
-fn what_is_there(client: &HsmClient, member: &Member) -> Result<String, String> {
+fn describe_if_absent(client: &HsmClient, member: &ManifestHsm) -> Result<String, String> {
     match client.token_info() {
         Ok(info) if info.serial != member.key.hsm.as_str() => {
             Ok(format!("token {} answers", info.id()))
@@ -170,13 +176,13 @@ fn what_is_there(client: &HsmClient, member: &Member) -> Result<String, String> 
 /// An HSM being declared gone still answers, or might.
 #[derive(Debug, thiserror::Error)]
 #[error("HSM {hsm} may still be behind {}: {found}", socket.display())]
-pub(crate) struct MayBeThere {
+pub(crate) struct HsmMayBePresentError {
     hsm: String,
     socket: PathBuf,
     found: String,
 }
 
-impl MayBeThere {
+impl HsmMayBePresentError {
     /// The error as a problem for the operator socket.
     pub(crate) fn problem(&self) -> Problem {
         let problem = Problem::new(ProblemType::Conflict, self.to_string());
@@ -186,28 +192,28 @@ impl MayBeThere {
     }
 }
 
-impl Member {
-    fn away(&self, answers: &[String]) -> Error {
+impl ManifestHsm {
+    fn unreachable_error(&self, answers: &[String]) -> Error {
         let label = &self.key.token_label;
         let hsm = &self.key.hsm;
         let unreachable = format!("cannot reach HSM {label}, serial {hsm}");
 
         if answers.is_empty() {
             let message = format!("{unreachable}: authority.toml has no `other_hsm_sockets`");
-            return Error::new(Exit::Hsm, message).remedy_is(
+            return Error::new(ExitKind::Hsm, message).remedy_is(
                 "add the socket of its `dta hsm` to `other_hsm_sockets` and restart the authority, or remove the HSM \
                  with `dta hsm remove`",
             );
         }
 
         let message = format!("{unreachable} ({})", answers.join("; "));
-        Error::new(Exit::Hsm, message).remedy_is(
+        Error::new(ExitKind::Hsm, message).remedy_is(
             "start its `dta hsm` and check its token, or remove the HSM with `dta hsm remove`",
         )
     }
 
     /// The token on `socket` has the right serial number, but not the node key.
-    fn stranger(&self, socket: &Path) -> Error {
+    fn impostor_error(&self, socket: &Path) -> Error {
         let label = &self.key.token_label;
         let hsm = &self.key.hsm;
         let message = format!(
@@ -215,7 +221,7 @@ impl Member {
             socket.display()
         );
 
-        Error::new(Exit::Hsm, message).remedy_is(
+        Error::new(ExitKind::Hsm, message).remedy_is(
             "find out whose token that is; replace it with the right one, or remove the HSM with `dta hsm remove`",
         )
     }

@@ -9,27 +9,27 @@ use std::time::{Duration, Instant};
 
 use base::sync::lock;
 use hsm_client::HsmClient;
-use operator_protocol::change::hsms::node_on;
+use operator_protocol::change::hsms::node_on_hsm;
 use operator_protocol::operator::{HsmHealth, HsmStatus};
 use quorum::{HsmKey, ManifestChain, Name};
-use state::{StateDir, Wrap};
+use state::{StateDir, WrappedHsmSecret};
 
-use super::owner::Owner;
-use super::proven::decrypt_wrap;
-use super::token::{PATIENCE, TokenError};
+use super::ownership::HsmOwner;
+use super::token::{HsmTokenError, SHORT_TIMEOUTS};
+use super::verified_token::decrypt_wrap;
 
 /// `dta status` gives up shortly after this timeout.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The manifests and wraps that an HSM must match in order to unlock this machine.
-pub(crate) struct SealedState {
+pub(crate) struct ExpectedHsmState {
     pub(crate) chain: ManifestChain,
     /// One for each HSM of the current manifest.
-    wraps: Vec<Wrap>,
+    wraps: Vec<WrappedHsmSecret>,
 }
 
-impl SealedState {
-    pub(crate) fn of(state: &StateDir) -> Arc<Self> {
+impl ExpectedHsmState {
+    pub(crate) fn from_state(state: &StateDir) -> Arc<Self> {
         Arc::new(Self {
             chain: state.chain().clone(),
             wraps: state.wraps().to_vec(),
@@ -38,16 +38,16 @@ impl SealedState {
 }
 
 /// The probe of one socket.
-pub(crate) struct Probe {
+pub(crate) struct HsmProbe {
     client: HsmClient,
-    owner: Arc<Owner>,
+    owner: Arc<HsmOwner>,
     last: Mutex<Option<Arc<PendingProbe>>>,
 }
 
 /// A probe that may still be waiting for its HSM.
 pub(crate) struct PendingProbe {
     socket: String,
-    asked: Instant,
+    started: Instant,
     outcome: Mutex<Option<ProbeOutcome>>,
     answered: Condvar,
 }
@@ -59,25 +59,25 @@ pub(crate) struct ProbeOutcome {
     /// The serial number, if the token has answered as one of the manifest's.
     serial: Option<Name>,
     /// How long the HSM took, or why it is not ready.
-    pub(crate) result: Result<Duration, NotReady>,
+    pub(crate) result: Result<Duration, HsmNotReadyReason>,
 }
 
 /// Why an HSM is not ready, and what to do.
 #[derive(Clone)]
-pub(crate) struct NotReady {
+pub(crate) struct HsmNotReadyReason {
     pub(crate) reason: String,
     pub(crate) remedy: Option<&'static str>,
     /// The remedy for an authority that is unlocked, and could not be unlocked again.
-    pub(crate) rescue: Option<&'static str>,
+    pub(crate) rescue_remedy: Option<&'static str>,
     health: HsmHealth,
 }
 
-impl From<TokenError> for NotReady {
-    fn from(error: TokenError) -> Self {
+impl From<HsmTokenError> for HsmNotReadyReason {
+    fn from(error: HsmTokenError) -> Self {
         Self {
             reason: error.to_string(),
             remedy: error.remedy(),
-            rescue: error.rescue(),
+            rescue_remedy: error.rescue_remedy(),
             health: if error.is_conclusive() {
                 HsmHealth::Unusable
             } else {
@@ -87,17 +87,17 @@ impl From<TokenError> for NotReady {
     }
 }
 
-impl Probe {
-    pub(crate) fn new(socket: &Path, owner: &Arc<Owner>) -> Self {
+impl HsmProbe {
+    pub(crate) fn new(socket: &Path, owner: &Arc<HsmOwner>) -> Self {
         Self {
-            client: HsmClient::new(socket, PATIENCE),
+            client: HsmClient::new(socket, SHORT_TIMEOUTS),
             owner: Arc::clone(owner),
             last: Mutex::default(),
         }
     }
 
     /// Asks the HSM whether it could unlock this machine. Does not block.
-    pub(crate) fn ask(&self, state: &Arc<SealedState>) -> Arc<PendingProbe> {
+    pub(crate) fn start(&self, state: &Arc<ExpectedHsmState>) -> Arc<PendingProbe> {
         let mut last = lock(&self.last);
         if let Some(open) = last.as_ref().filter(|last| lock(&last.outcome).is_none()) {
             return Arc::clone(open);
@@ -105,7 +105,7 @@ impl Probe {
 
         let probe = Arc::new(PendingProbe {
             socket: self.client.socket().display().to_string(),
-            asked: Instant::now(),
+            started: Instant::now(),
             outcome: Mutex::default(),
             answered: Condvar::new(),
         });
@@ -115,16 +115,17 @@ impl Probe {
         let state = Arc::clone(state);
         let open = Arc::clone(&probe);
         std::thread::spawn(move || {
-            let wrap = wrap_of(&client, &state);
+            let wrap = find_wrap(&client, &state);
             let serial = wrap.as_ref().ok().map(|wrap| wrap.key.hsm.clone());
-            let checked = wrap.and_then(|wrap| check(&client, &owner, &state.chain, wrap));
+            let checked =
+                wrap.and_then(|wrap| check_can_unlock(&client, &owner, &state.chain, wrap));
 
             *lock(&open.outcome) = Some(ProbeOutcome {
                 socket: open.socket.clone(),
                 serial,
                 result: checked
-                    .map(|()| open.asked.elapsed())
-                    .map_err(NotReady::from),
+                    .map(|()| open.started.elapsed())
+                    .map_err(HsmNotReadyReason::from),
             });
             open.answered.notify_all();
         });
@@ -133,28 +134,31 @@ impl Probe {
     }
 }
 
-fn wrap_of<'a>(client: &HsmClient, state: &'a SealedState) -> Result<&'a Wrap, TokenError> {
+fn find_wrap<'a>(
+    client: &HsmClient,
+    state: &'a ExpectedHsmState,
+) -> Result<&'a WrappedHsmSecret, HsmTokenError> {
     let token = client.token_info()?.id();
     let mut wraps = state.wraps.iter();
     wraps
         .find(|wrap| wrap.key.hsm.as_str() == token.serial)
-        .ok_or(TokenError::NotListed(token))
+        .ok_or(HsmTokenError::NotListed(token))
 }
 
 /// Checks that no other machine has taken the token, that it decrypts its wrap, and that it has its node key.
-fn check(
+fn check_can_unlock(
     client: &HsmClient,
-    owner: &Owner,
+    owner: &HsmOwner,
     chain: &ManifestChain,
-    wrap: &Wrap,
-) -> Result<(), TokenError> {
+    wrap: &WrappedHsmSecret,
+) -> Result<(), HsmTokenError> {
     owner.compare(client, chain, &wrap.key)?;
     let decrypted = decrypt_wrap(client, wrap, chain).map(drop);
 
     match decrypted {
         Ok(()) => check_node_key(client, chain, &wrap.key),
         // No reshare rescues a token that has lost its node key too.
-        Err(TokenError::SealKeyLost(state::OpenKHsmError::Hsm(error)))
+        Err(HsmTokenError::SealKeyLost(state::HsmUnwrapError::Hsm(error)))
             if check_node_key(client, chain, &wrap.key).is_err() =>
         {
             Err(error.into())
@@ -167,10 +171,10 @@ fn check_node_key(
     client: &HsmClient,
     chain: &ManifestChain,
     key: &HsmKey,
-) -> Result<(), TokenError> {
-    match node_on(chain.current(), &key.hsm) {
+) -> Result<(), HsmTokenError> {
+    match node_on_hsm(chain.current(), &key.hsm) {
         Some(node) if client.find_node_key(node.node.as_str())?.public_key != node.public_key() => {
-            Err(TokenError::OtherNodeKey(node.node.clone()))
+            Err(HsmTokenError::OtherNodeKey(node.node.clone()))
         }
         _ => Ok(()),
     }
@@ -179,7 +183,7 @@ fn check_node_key(
 impl PendingProbe {
     /// Waits until [`PROBE_TIMEOUT`] after the probe began.
     pub(crate) fn wait(&self) -> ProbeOutcome {
-        let left = PROBE_TIMEOUT.saturating_sub(self.asked.elapsed());
+        let left = PROBE_TIMEOUT.saturating_sub(self.started.elapsed());
         let waited = self
             .answered
             .wait_timeout_while(lock(&self.outcome), left, |outcome| outcome.is_none());
@@ -188,13 +192,13 @@ impl PendingProbe {
         outcome.unwrap_or_else(|| ProbeOutcome {
             socket: self.socket.clone(),
             serial: None,
-            result: Err(NotReady {
+            result: Err(HsmNotReadyReason {
                 reason: format!(
                     "the HSM did not answer within {} s",
                     PROBE_TIMEOUT.as_secs()
                 ),
                 remedy: None,
-                rescue: None,
+                rescue_remedy: None,
                 health: HsmHealth::Unreachable,
             }),
         })

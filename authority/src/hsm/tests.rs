@@ -2,49 +2,54 @@
 
 #![allow(clippy::unwrap_used)]
 
-use operator_protocol::operator::{HsmHealth, Op, StatusReport};
-use operator_protocol::plan::PlannedChange;
+use operator_protocol::operator::{HsmHealth, OperatorOp, StatusReport};
+use operator_protocol::plan::HsmChangeKind;
 use quorum::Name;
 
 use super::node::ThisNode;
-use super::other_hsms::Member;
-use super::owner::Owner;
-use super::proven::Proven;
-use super::token::{Token, TokenError};
-use crate::testing::Flaw::{self, *};
-use crate::testing::{Rig, assert_refused};
+use super::other_hsms::ManifestHsm;
+use super::ownership::HsmOwner;
+use super::token::{HsmTokenError, NodeHsm};
+use super::verified_token::VerifiedToken;
+use crate::testing::TokenFlaw::{self, *};
+use crate::testing::{AuthorityRig, assert_refused};
 
 #[test]
 fn a_token_is_ours_if_it_signs_with_the_node_key_and_agrees_with_the_disk() {
-    let rig = Rig::unlocked();
+    let rig = AuthorityRig::unlocked();
     let shared = &rig.controller().shared;
-    let prove = || shared.owner.in_use(&rig.genesis);
+    let prove = || shared.owner.verify_in_use(&rig.genesis);
 
-    rig.assert_refuses(&rig.hsm, &Flaw::NOT_OURS, prove);
+    rig.assert_refuses(&rig.hsm, &TokenFlaw::NOT_OURS, prove);
     rig.assert_refuses(&rig.hsm, &[NoNodeKey], prove);
     prove().unwrap();
 }
 
 #[test]
 fn a_sealed_authority_changes_nothing_on_a_token() {
-    let mut rig = Rig::unlocked();
+    let mut rig = AuthorityRig::unlocked();
     let authority = rig.genesis.authority_id();
     let leftover: Name = "dta-seal-leftover".parse().unwrap();
-    let token = rig.controller().shared.owner.in_use(&rig.genesis).unwrap();
+    let token = rig
+        .controller()
+        .shared
+        .owner
+        .verify_in_use(&rig.genesis)
+        .unwrap();
     token
-        .note_pending(authority, Some(leftover.clone()))
+        .record_pending_key(authority, Some(leftover.clone()))
         .unwrap();
     token.client().create_seal_key(leftover.as_str()).unwrap();
     drop(token);
 
-    let try_everything = |rig: &Rig| {
+    let try_everything = |rig: &AuthorityRig| {
         let before = rig.hsm.token().clone();
         let controller = rig.controller();
         controller.tick();
-        controller.shared.checkpointer.keep_at_once();
-        rig.perform(Op::Lock {}).unwrap();
+        controller.shared.checkpointer.store_now();
+        rig.perform(OperatorOp::Lock {}).unwrap();
         assert_refused(
-            rig.perform(Op::HsmFinish { socket: None }),
+            rig.perform(OperatorOp::HsmFinish { socket: None }),
             "is sealed, so it changes nothing",
         );
         controller.shared.checkpointer.after_stop().unwrap();
@@ -53,12 +58,12 @@ fn a_sealed_authority_changes_nothing_on_a_token() {
 
     // The lock itself is the unlocked authority's last write.
     let before = rig.hsm.token().data.clone();
-    rig.perform(Op::Lock {}).unwrap();
+    rig.perform(OperatorOp::Lock {}).unwrap();
     assert_ne!(rig.hsm.token().data, before);
     try_everything(&rig);
 
     rig.kill();
-    rig.parts = Some(rig.start().unwrap());
+    rig.components = Some(rig.start().unwrap());
     try_everything(&rig);
 
     let before = rig.hsm.token().data.clone();
@@ -72,17 +77,17 @@ fn a_sealed_authority_changes_nothing_on_a_token() {
 
 #[test]
 fn ownership_is_checked_against_the_token_and_not_against_its_librarys_cache() {
-    let rig = Rig::unlocked();
+    let rig = AuthorityRig::unlocked();
     let shared = &rig.controller().shared;
     let sound = Box::new(rig.hsm.token().clone());
-    let behind_a_cache = |flaw, check: &dyn Fn() -> Result<(), TokenError>| {
+    let behind_a_cache = |flaw, check: &dyn Fn() -> Result<(), HsmTokenError>| {
         rig.with_flaw(&rig.hsm, flaw, || {
             rig.hsm.token().cache = Some(sound.clone());
             check()
         })
     };
 
-    let before_a_write = || shared.owner.in_use(&rig.genesis).map(drop);
+    let before_a_write = || shared.owner.verify_in_use(&rig.genesis).map(drop);
     for flaw in [NewerAnchor, ForkedLog] {
         assert_refused(
             behind_a_cache(flaw, &before_a_write),
@@ -98,28 +103,31 @@ fn ownership_is_checked_against_the_token_and_not_against_its_librarys_cache() {
 
 #[test]
 fn a_node_key_counts_only_for_the_hsm_that_the_manifest_gives_it() {
-    let rig = Rig::with_spare();
+    let rig = AuthorityRig::with_spare();
     let chain = rig.chain();
     let spare_node = ThisNode::known(chain.current().node_keys[1].clone());
-    let owner = Owner::new(&rig.spare.socket, &spare_node, &rig.controller().shared.log);
+    let owner = HsmOwner::new(&rig.spare.socket, &spare_node, &rig.controller().shared.log);
     owner.allow_writes();
-    owner.in_use(&chain).unwrap();
+    owner.verify_in_use(&chain).unwrap();
 
-    let unknown = ThisNode::of(&chain);
+    let unknown = ThisNode::from_chain(&chain);
     rig.with_flaw(&rig.spare, OtherNodeKey, || {
-        unknown.find_out(&rig.spare.client())
+        unknown.identify(&rig.spare.client())
     })
     .unwrap();
     assert_ne!(*unknown, *spare_node, "a label is not enough");
-    unknown.find_out(&rig.spare.client()).unwrap();
+    unknown.identify(&rig.spare.client()).unwrap();
     assert_eq!(*unknown, *spare_node);
 
     rig.spare.token().serial = "first".to_owned();
-    assert_refused(owner.in_use(&chain), "is not the manifest's node key");
+    assert_refused(
+        owner.verify_in_use(&chain),
+        "is not the manifest's node key",
+    );
 
     // The first manifest does not have the spare's node.
     rig.spare.token().data.clear();
-    let token = Token::new(&rig.spare.socket, &spare_node);
+    let token = NodeHsm::new(&rig.spare.socket, &spare_node);
     assert_refused(
         token.compare(&rig.genesis),
         "is not the manifest's node key",
@@ -128,12 +136,12 @@ fn a_node_key_counts_only_for_the_hsm_that_the_manifest_gives_it() {
 
 #[test]
 fn a_spare_is_found_by_its_serial_number_and_its_node_key() {
-    let rig = Rig::with_spare();
+    let rig = AuthorityRig::with_spare();
     let chain = rig.chain();
     let hsms = &rig.controller().shared.other_hsms;
     let find = || {
         rig.controller()
-            .find_member(hsms, &Member::all(&chain)[1], &chain)
+            .verify_other_hsm(hsms, &ManifestHsm::all(&chain)[1], &chain)
     };
 
     for (flaw, refusal) in [
@@ -149,10 +157,11 @@ fn a_spare_is_found_by_its_serial_number_and_its_node_key() {
 
 #[test]
 fn a_newcomer_has_no_current_node_key_and_nothing_of_another_machine() {
-    let rig = Rig::unlocked();
+    let rig = AuthorityRig::unlocked();
     let owner = &rig.controller().shared.owner;
-    let prove =
-        |connection| Proven::newcomer(connection, "spare".parse().unwrap(), owner, &rig.genesis);
+    let prove = |connection| {
+        VerifiedToken::for_new_hsm(connection, "spare".parse().unwrap(), owner, &rig.genesis)
+    };
 
     assert_refused(prove(rig.hsm.pinned()), "already belongs to this D-TA");
     let garbled = rig.with_flaw(&rig.hsm, Missigns(""), || prove(rig.hsm.pinned()));
@@ -166,14 +175,14 @@ fn a_newcomer_has_no_current_node_key_and_nothing_of_another_machine() {
 
 #[test]
 fn a_key_is_destroyed_only_if_it_is_out_of_force_and_the_state_opens_without_it() {
-    let rig = Rig::with_spare();
+    let rig = AuthorityRig::with_spare();
     let chain = rig.chain();
     let controller = rig.controller();
-    let member = &Member::all(&chain)[1];
+    let member = &ManifestHsm::all(&chain)[1];
     let spare = controller
-        .find_member(&controller.shared.other_hsms, member, &chain)
+        .verify_other_hsm(&controller.shared.other_hsms, member, &chain)
         .unwrap();
-    let destroy = |label: &Name| spare.destroy(label, &controller.occupy().state);
+    let destroy = |label: &Name| spare.destroy(label, &controller.acquire().state);
     let seal_key = &member.key.key_label;
 
     for label in [seal_key, &member.node.node] {
@@ -181,7 +190,7 @@ fn a_key_is_destroyed_only_if_it_is_out_of_force_and_the_state_opens_without_it(
     }
 
     rig.with_flaw(&rig.spare, Unplugged, || {
-        rig.change_hsms(PlannedChange::Remove)
+        rig.change_hsms(HsmChangeKind::Remove)
     });
     rig.assert_refuses(&rig.hsm, &[NewerAnchor, OtherSealKey], || destroy(seal_key));
     rig.assert_refuses(&rig.spare, &[KeepsKeys], || destroy(seal_key));
@@ -192,10 +201,15 @@ fn a_key_is_destroyed_only_if_it_is_out_of_force_and_the_state_opens_without_it(
 
 #[test]
 fn the_anchor_advances_only_if_the_token_opens_this_state() {
-    let rig = Rig::unlocked();
+    let rig = AuthorityRig::unlocked();
     rig.hsm.token().data.clear();
-    let token = rig.controller().shared.owner.in_use(&rig.genesis).unwrap();
-    let advance = || token.advance_anchor(&rig.controller().occupy().state);
+    let token = rig
+        .controller()
+        .shared
+        .owner
+        .verify_in_use(&rig.genesis)
+        .unwrap();
+    let advance = || token.advance_anchor(&rig.controller().acquire().state);
 
     rig.assert_refuses(&rig.hsm, &[OtherSealKey], advance);
 
@@ -205,14 +219,14 @@ fn the_anchor_advances_only_if_the_token_opens_this_state() {
 
 #[test]
 fn no_checkpoint_is_stored_on_a_token_that_is_not_ours() {
-    let rig = Rig::unlocked();
-    let keep = || rig.controller().shared.checkpointer.keep_at_once();
+    let rig = AuthorityRig::unlocked();
+    let keep = || rig.controller().shared.checkpointer.store_now();
     let operator = 0.into();
     rig.controller()
-        .log(audit::Event::LogKeyExported { operator })
+        .log(audit::AuditEvent::LogKeyExported { operator })
         .unwrap();
-    for flaw in Flaw::NOT_OURS {
-        rig.without_a_write(&rig.hsm, flaw, keep);
+    for flaw in TokenFlaw::NOT_OURS {
+        rig.assert_no_write(&rig.hsm, flaw, keep);
     }
 
     let before = rig.hsm.token().data.clone();
@@ -222,16 +236,16 @@ fn no_checkpoint_is_stored_on_a_token_that_is_not_ours() {
 
 #[test]
 fn a_token_that_was_away_at_the_start_is_compared_before_it_signs_the_log() {
-    let rig = Rig::stopped();
+    let rig = AuthorityRig::stopped();
     let parts = rig.with_flaw(&rig.hsm, Unplugged, || rig.start()).unwrap();
-    let sign = || parts.tasks.checkpointer.cover();
+    let sign = || parts.tasks.checkpointer.ensure_log_signed();
 
-    rig.assert_refuses(&rig.hsm, &Flaw::NOT_OURS, sign);
+    rig.assert_refuses(&rig.hsm, &TokenFlaw::NOT_OURS, sign);
     sign().unwrap();
 }
 
 /// The status, however slow this machine is.
-fn status(rig: &Rig) -> StatusReport {
+fn status(rig: &AuthorityRig) -> StatusReport {
     loop {
         let status = rig.controller().shared.status.report();
         if !format!("{status:?}").contains("did not answer within") {
@@ -242,7 +256,7 @@ fn status(rig: &Rig) -> StatusReport {
 
 #[test]
 fn the_probe_reports_a_token_that_would_not_unlock_again() {
-    let rig = Rig::sealed();
+    let rig = AuthorityRig::sealed();
     let ask = || status(&rig).hsm_reason.map_or(Ok(()), Err);
 
     let flaws = [
@@ -259,9 +273,10 @@ fn the_probe_reports_a_token_that_would_not_unlock_again() {
 
 #[test]
 fn the_status_says_of_each_hsm_whether_it_could_unlock() {
-    let mut rig = Rig::with_spare();
-    let health =
-        |rig: &Rig| Vec::from_iter(status(rig).hsms.iter().map(|hsm| (hsm.in_use, hsm.state)));
+    let mut rig = AuthorityRig::with_spare();
+    let health = |rig: &AuthorityRig| {
+        Vec::from_iter(status(rig).hsms.iter().map(|hsm| (hsm.in_use, hsm.state)))
+    };
     let with_spare = |state| [(true, HsmHealth::Ready), (false, state)];
     assert_eq!(health(&rig), with_spare(HsmHealth::Ready));
 
@@ -293,6 +308,6 @@ fn the_status_says_of_each_hsm_whether_it_could_unlock() {
 
     rig.kill();
     rig.config.other_hsm_sockets.clear();
-    rig.parts = Some(rig.start().unwrap());
+    rig.components = Some(rig.start().unwrap());
     assert_eq!(health(&rig), with_spare(HsmHealth::NoSocket));
 }

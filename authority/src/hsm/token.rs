@@ -6,62 +6,62 @@
 use std::path::Path;
 use std::time::Duration;
 
-use audit::{Log, OpenError};
-use base::error::causes;
-use hsm_client::{HsmClient, HsmError, Timeouts, TokenId};
-use operator_protocol::logbook::check_kept;
+use audit::{AuditLog, OpenLogError};
+use base::error::error_chain;
+use hsm_client::{HsmClient, HsmError, HsmTimeouts, HsmTokenId};
+use operator_protocol::log_names::check_hsm_checkpoint;
 use quorum::{HsmKey, ManifestChain, Name, NodeKey};
-use state::{AnchorCheck, AnchorError, OpenKHsmError, checkpoint_label, compare_anchor, seal_key};
+use state::{AnchorCheck, AnchorError, HsmUnwrapError, checkpoint_label, compare_anchor, seal_key};
 use thiserror::Error;
 use wire::{Problem, ProblemType};
 
 use super::node::ThisNode;
 
 /// Short timeouts, so that status requests return quickly.
-pub(crate) const PATIENCE: Timeouts = Timeouts {
+pub(crate) const SHORT_TIMEOUTS: HsmTimeouts = HsmTimeouts {
     connect: Duration::from_millis(500),
     request: Duration::from_secs(3),
 };
 
 /// The remedy for a disk that is behind its HSM or its anchor. A machine that comes back after a move sees the same as
 /// one whose disk was rolled back, and a restore there would fork the log of the machine that serves.
-pub(crate) const MAYBE_REPLACED: &str = "this machine may have been replaced. If the D-TA now runs on another one, \
+pub(crate) const MAYBE_REPLACED_REMEDY: &str = "this machine may have been replaced. If the D-TA now runs on another one, \
     do not restore it here, and keep this one off (docs/guide/site/move.md). If this one went back to a snapshot, its \
     backup folder did too, so restore from your copy off the machine: `dta restore COPY --replace --log-is-lost` \
     (docs/reference/dta/repair.md). If a practice restore has taken the HSM by mistake, see \
     docs/guide/site/practice.md";
 
 /// The remedy for an unlocked authority whose token is taken. Its memory may hold the only live secrets.
-const TAKEN: &str = "Do not restart or lock. If you know that this machine went back to a snapshot, restore from your \
+const TAKEN_REMEDY: &str = "Do not restart or lock. If you know that this machine went back to a snapshot, restore from your \
     copy off the machine: `dta restore COPY --replace --log-is-lost` (docs/reference/dta/repair.md). Otherwise keep both \
     machines' files, and find out which one customers use. If this one, stop the other and run \
     `dta hsm reclaim` (docs/guide/site/practice.md)";
 
 /// The remedy for an unlocked authority whose seal key is lost.
-const RESHARE_NOW: &str = "Do not restart or lock. Reshare now, because that makes a new seal key. A reshare needs \
+const SEAL_KEY_LOST_REMEDY: &str = "Do not restart or lock. Reshare now, because that makes a new seal key. A reshare needs \
     every HSM. If a spare one is dead for good, first run `dta hsm gone` and `dta hsm remove` for it \
     (docs/guide/site/practice.md)";
 
 /// A connection to the HSM. It connects on first use, and reconnects after `dta hsm` restarts.
 #[derive(Clone, Debug)]
-pub(crate) struct Token {
+pub(crate) struct NodeHsm {
     client: HsmClient,
     node: ThisNode,
 }
 
-impl Token {
+impl NodeHsm {
     /// For work that may be slow. `node` is the node whose key is on the token, and its name is that key's label.
     pub(crate) fn new(socket: &Path, node: &ThisNode) -> Self {
-        Self::behind(HsmClient::new(socket, Timeouts::default()), node)
+        Self::from_client(HsmClient::new(socket, HsmTimeouts::default()), node)
     }
 
     /// For requests that need a quick answer.
-    pub(crate) fn impatient(socket: &Path, node: &ThisNode) -> Self {
-        Self::behind(HsmClient::new(socket, PATIENCE), node)
+    pub(crate) fn with_short_timeouts(socket: &Path, node: &ThisNode) -> Self {
+        Self::from_client(HsmClient::new(socket, SHORT_TIMEOUTS), node)
     }
 
     /// The token that `client` connects to.
-    pub(crate) fn behind(client: HsmClient, node: &ThisNode) -> Self {
+    pub(crate) fn from_client(client: HsmClient, node: &ThisNode) -> Self {
         Self {
             client,
             node: node.clone(),
@@ -80,43 +80,49 @@ impl Token {
 
     /// Signs with the node key: 64 bytes.
     pub(crate) fn sign(&self, message: &[u8]) -> Result<Vec<u8>, HsmError> {
-        self.node.find_out(&self.client)?;
+        self.node.identify(&self.client)?;
         self.client.sign(self.node.node.as_str(), message)
     }
 
     /// The manifest's entry with the token's serial number.
-    pub(crate) fn listed<'a>(&self, chain: &'a ManifestChain) -> Result<&'a HsmKey, TokenError> {
+    pub(crate) fn manifest_entry<'a>(
+        &self,
+        chain: &'a ManifestChain,
+    ) -> Result<&'a HsmKey, HsmTokenError> {
         let token = self.client.token_info()?.id();
         let keys = &chain.current().hsm_keys;
         keys.iter()
             .find(|key| key.hsm.as_str() == token.serial)
-            .ok_or(TokenError::NotListed(token))
+            .ok_or(HsmTokenError::NotListed(token))
     }
 
     /// Refuses a disk that is older than this token's anchor. `key` is the token's key according to the disk.
-    pub(crate) fn refuse_older(
+    pub(crate) fn ensure_not_rolled_back(
         &self,
         chain: &ManifestChain,
         key: &HsmKey,
-    ) -> Result<AnchorCheck, TokenError> {
+    ) -> Result<AnchorCheck, HsmTokenError> {
         Ok(compare_anchor(&self.client, chain, key)??)
     }
 
     /// Checks that the disk is not older than the token's anchor, that the manifest lists the token, and that the token
     /// holds the manifest's seal key and node key.
-    pub(crate) fn compare<'a>(&self, chain: &'a ManifestChain) -> Result<&'a HsmKey, TokenError> {
-        let key = self.listed(chain)?;
+    pub(crate) fn compare<'a>(
+        &self,
+        chain: &'a ManifestChain,
+    ) -> Result<&'a HsmKey, HsmTokenError> {
+        let key = self.manifest_entry(chain)?;
         self.client.refresh()?;
 
         // The anchor comes first, because the likeliest reason for a missing key is a disk from before a reshare.
-        self.refuse_older(chain, key)?;
+        self.ensure_not_rolled_back(chain, key)?;
         seal_key(&self.client, key).check()?;
 
-        self.node.find_out(&self.client)?;
+        self.node.identify(&self.client)?;
         let node = self.node();
         let found = self.client.find_node_key(node.node.as_str())?;
         if !chain.current().node_keys.contains(node) || node.public_key() != found.public_key {
-            return Err(TokenError::OtherNodeKey(node.node.clone()));
+            return Err(HsmTokenError::OtherNodeKey(node.node.clone()));
         }
         Ok(key)
     }
@@ -126,10 +132,10 @@ impl Token {
 pub(crate) fn compare_log(
     client: &HsmClient,
     chain: &ManifestChain,
-    log: &Log,
-) -> Result<(), TokenError> {
-    if let Some(kept) = read_object(client, &checkpoint_label(&chain.authority_id()))? {
-        check_kept(log, chain, &kept).map_err(Box::new)?;
+    log: &AuditLog,
+) -> Result<(), HsmTokenError> {
+    if let Some(stored) = read_object(client, &checkpoint_label(&chain.authority_id()))? {
+        check_hsm_checkpoint(log, chain, &stored).map_err(Box::new)?;
     }
     Ok(())
 }
@@ -144,44 +150,44 @@ pub(crate) fn read_object(client: &HsmClient, label: &str) -> Result<Option<Vec<
 
 /// The HSM cannot be used, or is not the right one.
 #[derive(Debug, Error)]
-pub(crate) enum TokenError {
+pub(crate) enum HsmTokenError {
     #[error(transparent)]
     Hsm(#[from] HsmError),
     /// The disk is older than the token, or they belong to different authorities.
     #[error(transparent)]
     Anchor(#[from] AnchorError),
     #[error(transparent)]
-    Log(#[from] Box<OpenError>),
+    Log(#[from] Box<OpenLogError>),
     /// A running authority has found an anchor or a checkpoint that contradicts it.
     #[error("another machine has taken the HSM, or this one is an older snapshot ({0})")]
-    Taken(Box<TokenError>),
+    Taken(Box<HsmTokenError>),
     #[error("the authority is sealed, so it changes nothing on an HSM")]
     Sealed,
     /// The token answers, and its seal key is missing or is not the one that wrapped `k_hsm`.
     #[error(transparent)]
-    SealKeyLost(OpenKHsmError),
+    SealKeyLost(HsmUnwrapError),
     #[error(
         "that token already belongs to this D-TA: it has the node key of HSM {0}, so its keys stay"
     )]
     IsMember(Name),
     #[error("token {0} is not listed in the manifest")]
-    NotListed(TokenId),
+    NotListed(HsmTokenId),
     #[error("the token's key {0} is not the manifest's node key")]
     OtherNodeKey(Name),
     /// The token's note of a pending seal key names something other than a seal key.
     #[error("the token lists {0} as a pending seal key, but that is not a seal key's label")]
     NoSealKey(Name),
     #[error("the token still has seal key {0} after being told to destroy it")]
-    StillThere(Name),
+    NotDestroyed(Name),
 }
 
-impl From<TokenError> for Problem {
-    fn from(error: TokenError) -> Self {
+impl From<HsmTokenError> for Problem {
+    fn from(error: HsmTokenError) -> Self {
         error.problem()
     }
 }
 
-impl TokenError {
+impl HsmTokenError {
     /// Turns an error that contradicts this machine into `Taken`. The error of a check that could not be made stays as
     /// it is.
     pub(super) fn or_taken(self) -> Self {
@@ -193,13 +199,13 @@ impl TokenError {
     }
 
     /// Distinguishes a lost seal key from an HSM that does not answer.
-    pub(super) fn of_seal_key(error: impl Into<OpenKHsmError>) -> Self {
+    pub(super) fn from_seal_key_error(error: impl Into<HsmUnwrapError>) -> Self {
         match error.into() {
-            lost @ (OpenKHsmError::WrongKey
-            | OpenKHsmError::Hsm(
+            lost @ (HsmUnwrapError::WrongKey
+            | HsmUnwrapError::Hsm(
                 HsmError::KeyMissing { .. } | HsmError::DoesNotOpen { .. },
             )) => Self::SealKeyLost(lost),
-            OpenKHsmError::Hsm(error) => Self::Hsm(error),
+            HsmUnwrapError::Hsm(error) => Self::Hsm(error),
         }
     }
 
@@ -215,10 +221,10 @@ impl TokenError {
     }
 
     /// What saves an authority that is still unlocked, if this error would keep it from being unlocked again.
-    pub(crate) fn rescue(&self) -> Option<&'static str> {
+    pub(crate) fn rescue_remedy(&self) -> Option<&'static str> {
         match self {
-            Self::Taken(_) => Some(TAKEN),
-            Self::SealKeyLost(_) => Some(RESHARE_NOW),
+            Self::Taken(_) => Some(TAKEN_REMEDY),
+            Self::SealKeyLost(_) => Some(SEAL_KEY_LOST_REMEDY),
             _ => None,
         }
     }
@@ -226,8 +232,8 @@ impl TokenError {
     pub(crate) fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Hsm(error) => error.remedy(),
-            Self::Anchor(AnchorError::RolledBack { .. }) => Some(MAYBE_REPLACED),
-            Self::Log(error) if error.contradicts_checkpoint() => Some(MAYBE_REPLACED),
+            Self::Anchor(AnchorError::RolledBack { .. }) => Some(MAYBE_REPLACED_REMEDY),
+            Self::Log(error) if error.contradicts_checkpoint() => Some(MAYBE_REPLACED_REMEDY),
             Self::Log(error) => error.remedy(),
             Self::Anchor(error) => error.remedy(),
             Self::Taken(error) => error.remedy(),
@@ -237,7 +243,7 @@ impl TokenError {
                 "name another token in that HSM's hsm.toml and hsm.env. Another `token_serial` does not make it another \
                  token, and neither does a vendor's copy",
             ),
-            Self::StillThere(_) => Some(
+            Self::NotDestroyed(_) => Some(
                 "destroy it with the vendor's tool; while it exists, old shares can still open old backups",
             ),
             Self::NoSealKey(_) => Some(
@@ -266,22 +272,27 @@ impl TokenError {
             | Self::NotListed(_)
             | Self::OtherNodeKey(_)
             | Self::NoSealKey(_)
-            | Self::StillThere(_) => ProblemType::HsmUnavailable,
+            | Self::NotDestroyed(_) => ProblemType::HsmUnavailable,
         };
 
         let detail = match self {
             // The cause says which file could not be read, or why.
-            Self::Log(error) if matches!(**error, OpenError::Tiles(_) | OpenError::Io { .. }) => {
-                causes(self)
+            Self::Log(error)
+                if matches!(**error, OpenLogError::Tiles(_) | OpenLogError::Io { .. }) =>
+            {
+                error_chain(self)
             }
             _ => self.to_string(),
         };
-        with_remedy(Problem::new(kind, detail), self.rescue().or(self.remedy()))
+        with_remedy(
+            Problem::new(kind, detail),
+            self.rescue_remedy().or(self.remedy()),
+        )
     }
 }
 
 /// The problem to report when `k_hsm` cannot be opened.
-pub(crate) fn k_hsm_problem(error: &OpenKHsmError) -> Problem {
+pub(crate) fn k_hsm_problem(error: &HsmUnwrapError) -> Problem {
     let problem = Problem::new(ProblemType::HsmUnavailable, error.to_string());
     with_remedy(problem, error.remedy())
 }

@@ -2,70 +2,75 @@
 //! this order.
 //!
 //! The only state is the used nonces and the rates. The caller supplies the time and the request, and carries out the
-//! [`Decision`]. Refusals without a valid signature, or by a rate limit, are only counted. Everything else is logged
+//! [`RequestDecision`]. Refusals without a valid signature, or by a rate limit, are only counted. Everything else is logged
 //! before it is answered.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use audit::{Event, IdentityTag, RefusedRequest, Request as LoggedRequest, SignedRequest};
+use audit::{
+    AuditEvent, IdentityTag, IssuanceRequestFields as LoggedRequest, RefusedRequestFields,
+    SignedRequestFields,
+};
 use base::{Hash, Hex};
 use hyper::header::ORIGIN;
 use hyper::http::request::Parts;
 use mpin::IdentityPoint;
 use server_support::http::{is_signed, request_parts};
-use server_support::routes::{Call, Claim};
-use state::{CustomerStatus, Operation, Policy, Role};
+use server_support::routes::{ApiCall, ClaimedCredential};
+use state::{CustomerPolicy, CustomerStatus, PolicyOperation, SigningKeyRole};
 use wire::api::{
-    AuthorityIdHex, ClientShareRequest, CustomerInfo, KeyVersion, PageQuery, ProofQuery,
+    AuthorityIdHex, ClientShareRequest, CustomerInfo, KeyVersion, LogPageQuery, ProofQuery,
     RecipientHex, ServerShareRequest, TimePermitRequest,
 };
 use wire::sealed::ReplyContext;
-use wire::signature::{Expected, Nonce, SKEW_SECONDS, VerifiedRequest, verify_request};
-use wire::ticket::{Grant, TicketDigest, VerifiedTicket, verify_ticket};
+use wire::signature::{Nonce, SKEW_SECONDS, VerificationContext, VerifiedRequest, verify_request};
+use wire::ticket::{TicketDigest, TicketGrant, VerifiedTicket, verify_ticket};
 use wire::{Problem, ProblemType};
 
-use super::permits::PermitOrder;
-use super::points::{Issuance, Issued};
-use super::rates::{Meter, Rates, Standing};
-use super::reading::Reading;
-use super::replay::{Burn, Once, ReplayCache};
-use super::window;
-use super::wishes::{proof_version, wants_lines};
-use crate::registry::revoke::Order;
-use crate::splits::{SplitCall, Wanted};
-use crate::unlock::keyring::{Caller, Keyring, Master, identity};
+use super::log_queries::AuditLogQuery;
+use super::negotiation::{proof_version, wants_stream};
+use super::permit_window;
+use super::permits::ApprovedPermitRequest;
+use super::rate_limits::{CustomerRateLimiter, RateLimitKind, RateLimitStatus};
+use super::replay_cache::{NonceBurnOutcome, NonceReplayCache, NonceUse};
+use super::shares::{IssuanceContext, IssuedReply};
+use crate::registry::revoke::RevocationRequest;
+use crate::splits::{SplitCall, SplitCallKind};
+use crate::unlock::keyring::{CallingCustomer, UnlockedKeyring, UnlockedMasterKey, mpin_identity};
 
 /// The authority's own names. They are never taken from a request.
 #[derive(Clone, Debug)]
-pub(crate) struct Names {
+pub(crate) struct AuthorityNames {
     pub(crate) public_authority: String,
     pub(crate) authority_id: AuthorityIdHex,
     pub(crate) authority_id_hex: String,
 }
 
 /// A request and its arrival time.
-pub(crate) struct Arrived<'a> {
-    pub(crate) call: Call,
+pub(crate) struct IncomingRequest<'a> {
+    pub(crate) call: ApiCall,
     pub(crate) head: &'a Parts,
     pub(crate) body: &'a [u8],
     /// Unix seconds.
     pub(crate) now: u64,
     /// The arrival time on the monotonic clock, for the rates.
-    pub(crate) moment: Instant,
+    pub(crate) received_at: Instant,
 }
 
-impl Arrived<'_> {
+impl IncomingRequest<'_> {
     /// The credential that the request claims. The reply's signature repeats it.
-    pub(crate) fn claim(&self) -> wire::signature::Credential<'_> {
+    pub(crate) fn claim(&self) -> wire::signature::RequestCredential<'_> {
         let signature = self.head.headers.get("signature");
-        match self.call.claim(&request_parts(self.head)) {
-            Claim::Ticket(ticket) => {
-                wire::signature::Credential::Ticket(TicketDigest::of(ticket, self.body))
+        match self.call.claimed_credential(&request_parts(self.head)) {
+            ClaimedCredential::Ticket(ticket) => {
+                wire::signature::RequestCredential::Ticket(TicketDigest::of(ticket, self.body))
             }
-            Claim::Signature | Claim::StrayTicket => wire::signature::Credential::of_signature(
-                signature.and_then(|field| field.to_str().ok()),
-            ),
+            ClaimedCredential::Signature | ClaimedCredential::StrayTicket => {
+                wire::signature::RequestCredential::from_signature(
+                    signature.and_then(|field| field.to_str().ok()),
+                )
+            }
         }
     }
 
@@ -76,168 +81,175 @@ impl Arrived<'_> {
 }
 
 /// What to do with a request.
-pub(crate) enum Decision {
+pub(crate) enum RequestDecision {
     /// Refused without a valid signature, or possibly a replay. Counted, not logged, so that a sender without a key can
     /// neither fill the log nor keep the disk busy.
-    Unproven(Problem),
+    Unauthenticated(Problem),
     /// Refused despite a valid signature. The event is logged first.
-    Refused(Problem, Event),
+    Refused(Problem, AuditEvent),
     /// Validly signed, but refused by a rate limit or refused too often to log each time. The refusal is signed and
     /// counted, not logged. The nonce is not logged either: a replay after a restart amounts to a delayed request.
     Limited(Problem),
     /// An internal failure. Nothing is issued or logged.
     Failed(Problem),
     /// Send this reply once its event is durable.
-    Issue(Issued),
+    Issue(IssuedReply),
     /// Compute and send these permits chunk by chunk.
-    Permits(Box<PermitOrder>),
+    Permits(Box<ApprovedPermitRequest>),
     /// Reply with this body. Nothing is issued or logged.
     Answer(Vec<u8>),
     /// Pass this change to the controller, which logs it.
-    Change(Box<Order>),
+    ChangeRevocations(Box<RevocationRequest>),
     /// Pass this round of a split to the controller.
     Split(Box<SplitCall>),
     /// The caller asked for its own details. Nothing is issued or logged.
-    Introduce(Box<CustomerInfo>),
+    DescribeCustomer(Box<CustomerInfo>),
     /// An unsigned request for this authority's details.
-    Greet,
+    DescribeAuthority,
     /// Read the audit log. Nothing is issued or logged.
-    Read(Reading),
+    ReadLog(AuditLogQuery),
 }
 
 /// The state that is kept between requests.
 #[derive(Debug, Default)]
-pub(crate) struct Memory {
-    pub(crate) replay: Mutex<ReplayCache>,
-    pub(crate) rates: Rates,
+pub(crate) struct DecisionState {
+    pub(crate) replay: Mutex<NonceReplayCache>,
+    pub(crate) rates: CustomerRateLimiter,
 }
 
 /// A decision, and the state of the rate limit that applied.
-pub(crate) struct Decided {
-    pub(crate) decision: Decision,
-    pub(crate) standing: Option<Standing>,
+pub(crate) struct DecisionOutcome {
+    pub(crate) decision: RequestDecision,
+    pub(crate) rate_limit: Option<RateLimitStatus>,
 }
 
-impl From<Decision> for Decided {
-    fn from(decision: Decision) -> Self {
-        let standing = None;
-        Self { decision, standing }
+impl From<RequestDecision> for DecisionOutcome {
+    fn from(decision: RequestDecision) -> Self {
+        let rate_limit = None;
+        Self {
+            decision,
+            rate_limit,
+        }
     }
 }
 
 /// Decides one request.
 pub(crate) fn decide(
-    arrived: &Arrived<'_>,
-    names: &Names,
-    keyring: &Keyring,
-    memory: &Memory,
-) -> Decided {
-    if !arrived.call.needs_signature() && !arrived.is_signed() {
-        return match arrived.call {
-            Call::Log => read_proofs(arrived).unwrap_or_else(Decision::Unproven),
-            _ => Decision::Greet,
+    incoming: &IncomingRequest<'_>,
+    names: &AuthorityNames,
+    keyring: &UnlockedKeyring,
+    decision_state: &DecisionState,
+) -> DecisionOutcome {
+    if !incoming.call.needs_signature() && !incoming.is_signed() {
+        return match incoming.call {
+            ApiCall::Log => read_proofs(incoming).unwrap_or_else(RequestDecision::Unauthenticated),
+            _ => RequestDecision::DescribeAuthority,
         }
         .into();
     }
 
-    let credential = match Credential::verify(arrived, names, keyring) {
+    let credential = match VerifiedCredential::verify(incoming, names, keyring) {
         Ok(credential) => credential,
-        Err(problem) => return Decision::Unproven(problem).into(),
+        Err(problem) => return RequestDecision::Unauthenticated(problem).into(),
     };
     let caller = keyring
         .caller(credential.keyid())
         .expect("its signature was just verified");
 
-    let mut case = Case {
-        arrived,
+    let mut request = AuthenticatedRequest {
+        incoming,
         names,
         keyring,
-        memory,
+        decision_state,
         caller,
         credential,
         version: None,
         identity: None,
-        standing: None,
+        rate_limit: None,
     };
 
-    let decision = match case.decide() {
+    let decision = match request.decide() {
         Ok(decision) => decision,
-        Err(problem) => case.refuse(problem),
+        Err(problem) => request.refuse(problem),
     };
-    Decided {
+    DecisionOutcome {
         decision,
-        standing: case.standing,
+        rate_limit: request.rate_limit,
     }
 }
 
-fn read_proofs(arrived: &Arrived<'_>) -> Result<Decision, Problem> {
-    let query = ProofQuery::parse(arrived.head.uri.query())?;
-    Ok(Decision::Read(Reading::Proofs(query)))
+fn read_proofs(incoming: &IncomingRequest<'_>) -> Result<RequestDecision, Problem> {
+    let query = ProofQuery::parse(incoming.head.uri.query())?;
+    Ok(RequestDecision::ReadLog(AuditLogQuery::Proofs(query)))
 }
 
 /// A request with a valid signature or ticket.
-pub(crate) struct Case<'a> {
-    pub(crate) arrived: &'a Arrived<'a>,
-    names: &'a Names,
-    pub(crate) keyring: &'a Keyring,
-    memory: &'a Memory,
-    pub(crate) caller: Caller<'a>,
-    pub(crate) credential: Credential,
+pub(crate) struct AuthenticatedRequest<'a> {
+    pub(crate) incoming: &'a IncomingRequest<'a>,
+    names: &'a AuthorityNames,
+    pub(crate) keyring: &'a UnlockedKeyring,
+    decision_state: &'a DecisionState,
+    pub(crate) caller: CallingCustomer<'a>,
+    pub(crate) credential: VerifiedCredential,
     /// The requested master key, once known. A refusal's entry records it.
     version: Option<KeyVersion>,
     /// The tag of the identity that caused the refusal.
     pub(crate) identity: Option<IdentityTag>,
-    standing: Option<Standing>,
+    rate_limit: Option<RateLimitStatus>,
 }
 
-impl<'a> Case<'a> {
-    fn decide(&mut self) -> Result<Decision, Problem> {
-        self.check_granted()?;
+impl<'a> AuthenticatedRequest<'a> {
+    fn decide(&mut self) -> Result<RequestDecision, Problem> {
+        self.check_ticket_grant()?;
         if let Some(decision) = self.burn_nonce()? {
             return Ok(decision);
         }
 
-        if self.arrived.call == Call::Authority {
-            self.charge(Meter::Introductions, 1)?;
-            return Ok(Decision::Introduce(Box::new(self.caller.describe())));
+        if self.incoming.call == ApiCall::Authority {
+            self.charge(RateLimitKind::CustomerDetails, 1)?;
+            return Ok(RequestDecision::DescribeCustomer(Box::new(
+                self.caller.describe(),
+            )));
         }
 
         // A customer that was suspended after a theft needs the log most.
-        if matches!(self.arrived.call, Call::Log | Call::LogEntries) {
+        if matches!(self.incoming.call, ApiCall::Log | ApiCall::LogEntries) {
             return self.read_log();
         }
 
         // A suspended customer may also read its revocations, without which a login service that restarts lets nobody
         // in.
-        if self.arrived.call != Call::Revocations {
+        if self.incoming.call != ApiCall::Revocations {
             self.require_active()?;
         }
         let policy = &self.caller.customer.policy;
-        self.credential.check_origin(self.arrived, policy)?;
+        self.credential.check_origin(self.incoming, policy)?;
 
-        let issued = match self.arrived.call {
-            Call::ClientShare => self.client_share()?,
-            Call::ServerShare => self.server_share()?,
-            Call::TimePermits => {
-                return Ok(Decision::Permits(Box::new(self.time_permits()?)));
+        let issued = match self.incoming.call {
+            ApiCall::ClientShare => self.client_share()?,
+            ApiCall::ServerShare => self.server_share()?,
+            ApiCall::TimePermits => {
+                return Ok(RequestDecision::Permits(Box::new(self.time_permits()?)));
             }
-            Call::Revoke => return self.revoke(),
-            Call::Revocations => return self.revocations(),
-            Call::Lift => return self.lift(),
-            Call::Split => return self.split(),
-            Call::Authority | Call::Log | Call::LogEntries => unreachable!("answered above"),
+            ApiCall::Revoke => return self.revoke(),
+            ApiCall::Revocations => return self.list_revocations(),
+            ApiCall::Lift => return self.lift(),
+            ApiCall::Split => return self.split(),
+            ApiCall::Authority | ApiCall::Log | ApiCall::LogEntries => {
+                unreachable!("answered above")
+            }
         };
-        Ok(Decision::Issue(issued))
+        Ok(RequestDecision::Issue(issued))
     }
 
-    fn read_log(&mut self) -> Result<Decision, Problem> {
-        self.charge(Meter::Readings, 1)?;
-        if self.arrived.call == Call::Log {
-            return read_proofs(self.arrived);
+    fn read_log(&mut self) -> Result<RequestDecision, Problem> {
+        self.charge(RateLimitKind::LogReads, 1)?;
+        if self.incoming.call == ApiCall::Log {
+            return read_proofs(self.incoming);
         }
 
-        let query = PageQuery::parse(self.arrived.head.uri.query())?;
-        Ok(Decision::Read(Reading::Page(
+        let query = LogPageQuery::parse(self.incoming.head.uri.query())?;
+        Ok(RequestDecision::ReadLog(AuditLogQuery::Page(
             self.caller.customer.id.clone(),
             query,
         )))
@@ -245,22 +257,26 @@ impl<'a> Case<'a> {
 
     /// Checks the body against the ticket, before the ticket is spent. An attacker without the device's key must not be
     /// able to spend it.
-    fn check_granted(&self) -> Result<(), Problem> {
-        let Credential::Ticket(ticket, _) = &self.credential else {
+    fn check_ticket_grant(&self) -> Result<(), Problem> {
+        let VerifiedCredential::Ticket(ticket, _) = &self.credential else {
             return Ok(());
         };
 
-        match self.arrived.call {
-            Call::ClientShare => {
-                let request = ClientShareRequest::parse(self.arrived.body)?;
+        match self.incoming.call {
+            ApiCall::ClientShare => {
+                let request = ClientShareRequest::parse(self.incoming.body)?;
                 let recipient = request.recipient.as_ref();
-                ticket.check(Grant::ClientShare, &[request.identity], recipient)
+                ticket.check(TicketGrant::ClientShare, &[request.identity], recipient)
             }
-            Call::TimePermits => {
-                let request = TimePermitRequest::parse(self.arrived.body)?;
+            ApiCall::TimePermits => {
+                let request = TimePermitRequest::parse(self.incoming.body)?;
                 let recipient = request.recipient.as_ref();
                 let last = request.last_day();
-                ticket.check(Grant::TimePermit { last }, &request.identities, recipient)
+                ticket.check(
+                    TicketGrant::TimePermit { last },
+                    &request.identities,
+                    recipient,
+                )
             }
             // The role check refuses tickets for any other call.
             _ => Ok(()),
@@ -268,11 +284,11 @@ impl<'a> Case<'a> {
     }
 
     /// `None` if the nonce is fresh, otherwise the decision that ends the request.
-    fn burn_nonce(&self) -> Result<Option<Decision>, Problem> {
+    fn burn_nonce(&self) -> Result<Option<RequestDecision>, Problem> {
         let nonce = self.credential.nonce();
         let expires = self.credential.expires();
         let tag = self.credential.ticket_tag(self.keyring);
-        let once = Once {
+        let nonce_use = NonceUse {
             keyid: self.credential.keyid(),
             nonce: nonce.as_str(),
             ticket: tag.as_ref().map(|Hex(tag)| tag),
@@ -281,7 +297,7 @@ impl<'a> Case<'a> {
         let deadline = expires.saturating_add(SKEW_SECONDS);
 
         let replayed = || {
-            let detail = match once.ticket {
+            let detail = match nonce_use.ticket {
                 None => format!("the nonce {nonce} was already used with this key"),
                 Some(_) => {
                     format!(
@@ -293,20 +309,22 @@ impl<'a> Case<'a> {
         };
 
         // The cache stays consistent, so a poisoned lock is safe to use.
-        let replay = self.memory.replay.lock();
+        let replay = self.decision_state.replay.lock();
         let mut replay = replay.unwrap_or_else(PoisonError::into_inner);
-        match replay.burn(once, deadline, self.arrived.now) {
-            Burn::Fresh | Burn::Repeated => Ok(None),
-            Burn::Replayed => Err(replayed()),
-            Burn::ReplayedAgain => Ok(Some(Decision::Unproven(replayed()))),
-            Burn::Late => {
+        match replay.burn(nonce_use, deadline, self.incoming.now) {
+            NonceBurnOutcome::Fresh | NonceBurnOutcome::Repeated => Ok(None),
+            NonceBurnOutcome::Replayed => Err(replayed()),
+            NonceBurnOutcome::ReplayedAgain => {
+                Ok(Some(RequestDecision::Unauthenticated(replayed())))
+            }
+            NonceBurnOutcome::Late => {
                 let detail = format!(
                     "`expires` was {expires}, which has already passed on the authority's clock"
                 );
                 let problem = Problem::new(ProblemType::Expired, detail);
-                Ok(Some(Decision::Unproven(problem)))
+                Ok(Some(RequestDecision::Unauthenticated(problem)))
             }
-            Burn::Full => {
+            NonceBurnOutcome::Full => {
                 let detail = "the nonce cache is full at the moment";
                 Err(Problem::new(ProblemType::Overloaded, detail).with_retry_after(5))
             }
@@ -324,7 +342,11 @@ impl<'a> Case<'a> {
     }
 
     /// Checks that the key has the role and that the customer's policy allows the operation.
-    fn require(&self, role: Role, operation: Operation) -> Result<(), Problem> {
+    fn require_permission(
+        &self,
+        role: SigningKeyRole,
+        operation: PolicyOperation,
+    ) -> Result<(), Problem> {
         self.require_role(&[self.credential.role(role)])?;
         if self.caller.customer.policy.allows(operation) {
             return Ok(());
@@ -334,13 +356,13 @@ impl<'a> Case<'a> {
     }
 
     /// The key must have one of these roles.
-    pub(crate) fn require_role(&self, roles: &[Role]) -> Result<(), Problem> {
+    pub(crate) fn require_role(&self, roles: &[SigningKeyRole]) -> Result<(), Problem> {
         let has = &self.caller.signing_key.roles;
         if roles.iter().any(|role| has.contains(role)) {
             return Ok(());
         }
 
-        let names: Vec<_> = roles.iter().map(Role::to_string).collect();
+        let names: Vec<_> = roles.iter().map(SigningKeyRole::to_string).collect();
         let detail = format!(
             "this signing key does not have the role {}",
             names.join(" or ")
@@ -349,28 +371,28 @@ impl<'a> Case<'a> {
     }
 
     /// Charges `tokens` against the customer's rate limit.
-    pub(crate) fn charge(&mut self, meter: Meter, tokens: usize) -> Result<(), Problem> {
+    pub(crate) fn charge(&mut self, meter: RateLimitKind, tokens: usize) -> Result<(), Problem> {
         let customer = &self.caller.customer;
         let rate = (meter, meter.rate(&customer.policy));
         let tokens = u32::try_from(tokens).unwrap_or(u32::MAX);
-        let rates = &self.memory.rates;
-        let taken = rates.take(&customer.id, rate, tokens, self.arrived.moment);
+        let rates = &self.decision_state.rates;
+        let taken = rates.take(&customer.id, rate, tokens, self.incoming.received_at);
 
-        let (standing, result) = match taken {
-            Ok(standing) => (Some(standing), Ok(())),
-            Err((problem, standing)) => (standing, Err(problem)),
+        let (rate_limit, result) = match taken {
+            Ok(rate_limit) => (Some(rate_limit), Ok(())),
+            Err((problem, rate_limit)) => (rate_limit, Err(problem)),
         };
-        self.standing = standing;
+        self.rate_limit = rate_limit;
         result
     }
 
     /// Requires a recipient if the customer's policy allows only encrypted replies for this operation.
     fn require_recipient(
         &self,
-        operation: Operation,
+        operation: PolicyOperation,
         recipient: Option<RecipientHex>,
     ) -> Result<(), Problem> {
-        if recipient.is_some() || !self.caller.customer.policy.requires_sealed(operation) {
+        if recipient.is_some() || !self.caller.customer.policy.requires_encryption(operation) {
             return Ok(());
         }
 
@@ -380,57 +402,61 @@ impl<'a> Case<'a> {
         Err(Problem::new(ProblemType::RecipientRequired, detail))
     }
 
-    fn client_share(&mut self) -> Result<Issued, Problem> {
-        self.require(Role::Enrol, Operation::ClientShare)?;
-        let request = ClientShareRequest::parse(self.arrived.body)?;
-        self.require_recipient(Operation::ClientShare, request.recipient)?;
-        let master = self.master(request.key)?;
-        self.charge(Meter::Operation(Operation::ClientShare), 1)?;
+    fn client_share(&mut self) -> Result<IssuedReply, Problem> {
+        self.require_permission(SigningKeyRole::Enrol, PolicyOperation::ClientShare)?;
+        let request = ClientShareRequest::parse(self.incoming.body)?;
+        self.require_recipient(PolicyOperation::ClientShare, request.recipient)?;
+        let master = self.select_master_key(request.key)?;
+        self.charge(RateLimitKind::Operation(PolicyOperation::ClientShare), 1)?;
 
-        let point = IdentityPoint::hash(master.suite, &identity(request.identity)).normalised();
+        let point =
+            IdentityPoint::hash(master.suite, &mpin_identity(request.identity)).normalised();
         let tag = self.tag(&point);
         self.issuance(master).client_share(&request, &point, tag)
     }
 
-    fn server_share(&mut self) -> Result<Issued, Problem> {
-        self.require(Role::ServerShare, Operation::ServerShare)?;
-        let request = ServerShareRequest::parse(self.arrived.body)?;
-        self.require_recipient(Operation::ServerShare, request.recipient)?;
-        let master = self.master(request.key)?;
-        self.charge(Meter::Operation(Operation::ServerShare), 1)?;
+    fn server_share(&mut self) -> Result<IssuedReply, Problem> {
+        self.require_permission(SigningKeyRole::ServerShare, PolicyOperation::ServerShare)?;
+        let request = ServerShareRequest::parse(self.incoming.body)?;
+        self.require_recipient(PolicyOperation::ServerShare, request.recipient)?;
+        let master = self.select_master_key(request.key)?;
+        self.charge(RateLimitKind::Operation(PolicyOperation::ServerShare), 1)?;
         self.issuance(master).server_share(&request)
     }
 
-    fn time_permits(&mut self) -> Result<PermitOrder, Problem> {
-        self.require(Role::Permit, Operation::TimePermit)?;
-        let request = TimePermitRequest::parse(self.arrived.body)?;
-        self.require_recipient(Operation::TimePermit, request.recipient)?;
-        let master = self.master(request.key)?;
+    fn time_permits(&mut self) -> Result<ApprovedPermitRequest, Problem> {
+        self.require_permission(SigningKeyRole::Permit, PolicyOperation::TimePermit)?;
+        let request = TimePermitRequest::parse(self.incoming.body)?;
+        self.require_recipient(PolicyOperation::TimePermit, request.recipient)?;
+        let master = self.select_master_key(request.key)?;
         self.check_permits(&request)?;
 
-        let chunks = match wants_lines(self.arrived.head) {
-            true => request.wanted(),
-            false => request.wanted_in_a_document(),
+        let chunks = match wants_stream(self.incoming.head) {
+            true => request.requested_chunks(),
+            false => request.document_chunks(),
         };
         let permits = request.permits_in(&chunks);
-        self.charge(Meter::Operation(Operation::TimePermit), permits)?;
+        self.charge(
+            RateLimitKind::Operation(PolicyOperation::TimePermit),
+            permits,
+        )?;
 
         // In a bulk request, the reply names the revoked identities and the others get their permits.
         let only = match request.identities[..] {
-            [identity] => Some(self.refuse_revoked(identity, &request, master.suite)?),
+            [identity] => Some(self.ensure_not_revoked(identity, &request, master.suite)?),
             _ => None,
         };
 
-        let Issuance {
+        let IssuanceContext {
             logged,
             context,
             proof_version,
             ..
         } = self.issuance(master);
-        Ok(PermitOrder {
+        Ok(ApprovedPermitRequest {
             request,
             chunks,
-            only,
+            single_identity: only,
             version: master.info.key,
             authority_id: self.names.authority_id,
             logged,
@@ -440,27 +466,33 @@ impl<'a> Case<'a> {
     }
 
     /// The key must have every role whose privileges a split hands to others.
-    fn split(&mut self) -> Result<Decision, Problem> {
-        for role in [Role::Enrol, Role::ServerShare, Role::Revoke] {
+    fn split(&mut self) -> Result<RequestDecision, Problem> {
+        for role in [
+            SigningKeyRole::Enrol,
+            SigningKeyRole::ServerShare,
+            SigningKeyRole::Revoke,
+        ] {
             self.require_role(&[role])?;
         }
 
-        let wanted = match split::Recall::parse(self.arrived.body)? {
-            Some(split::Recall { recall }) => Wanted::Recall(recall),
-            None => Wanted::Round(Box::new(split::Request::parse(self.arrived.body)?)),
+        let wanted = match split::SplitRecallRequest::parse(self.incoming.body)? {
+            Some(split::SplitRecallRequest { recall }) => SplitCallKind::Recall(recall),
+            None => SplitCallKind::Round(Box::new(split::SplitRoundRequest::parse(
+                self.incoming.body,
+            )?)),
         };
-        self.charge(Meter::Introductions, 1)?;
+        self.charge(RateLimitKind::CustomerDetails, 1)?;
 
-        Ok(Decision::Split(Box::new(SplitCall {
+        Ok(RequestDecision::Split(Box::new(SplitCall {
             customer: self.caller.customer.id.clone(),
             signed: self.signed_request(),
-            wanted,
+            kind: wanted,
         })))
     }
 
     /// The request, as the entry of a change names it.
-    pub(crate) fn signed_request(&self) -> SignedRequest {
-        SignedRequest {
+    pub(crate) fn signed_request(&self) -> SignedRequestFields {
+        SignedRequestFields {
             customer: self.caller.customer.id.to_string(),
             keyid: self.credential.keyid().to_owned(),
             nonce: self.credential.nonce().to_string(),
@@ -471,16 +503,19 @@ impl<'a> Case<'a> {
     fn check_permits(&self, request: &TimePermitRequest) -> Result<(), Problem> {
         let policy = &self.caller.customer.policy;
         let permits = request.identities.len() * usize::from(request.days);
-        let most = policy.max_batch as usize;
-        if permits > most {
-            let detail = format!("{permits} permits requested; the limit is {most} per request");
+        let limit = policy.max_batch as usize;
+        if permits > limit {
+            let detail = format!("{permits} permits requested; the limit is {limit} per request");
             return Err(Problem::new(ProblemType::TooLarge, detail));
         }
-        window::check_now(self.arrived.now, policy, request)
+        permit_window::check_now(self.incoming.now, policy, request)
     }
 
-    fn master(&mut self, wanted: Option<KeyVersion>) -> Result<&'a Master, Problem> {
-        let master = self.caller.master(wanted)?;
+    fn select_master_key(
+        &mut self,
+        wanted: Option<KeyVersion>,
+    ) -> Result<&'a UnlockedMasterKey, Problem> {
+        let master = self.caller.select_master_key(wanted)?;
         self.version = Some(master.info.key);
         Ok(master)
     }
@@ -489,7 +524,7 @@ impl<'a> Case<'a> {
         self.keyring.log_key.tag(&point.to_compressed())
     }
 
-    fn issuance(&self, master: &'a Master) -> Issuance<'a> {
+    fn issuance(&self, master: &'a UnlockedMasterKey) -> IssuanceContext<'a> {
         let logged = LoggedRequest {
             customer: self.caller.customer.id.to_string(),
             key: master.info.key.to_string(),
@@ -499,33 +534,33 @@ impl<'a> Case<'a> {
             ticket: self.credential.ticket_tag(self.keyring),
         };
 
-        Issuance {
+        IssuanceContext {
             authority_id: &self.names.authority_id,
             master,
-            proof_version: proof_version(self.arrived.head),
+            proof_version: proof_version(self.incoming.head),
             logged,
             context: self.credential.context(self.names.authority_id),
         }
     }
 
-    fn refuse(&self, problem: Problem) -> Decision {
+    fn refuse(&self, problem: Problem) -> RequestDecision {
         if problem.kind().is_failure() {
-            return Decision::Failed(problem);
+            return RequestDecision::Failed(problem);
         }
 
         let limited = problem.kind() == ProblemType::RateLimited;
-        let rates = &self.memory.rates;
+        let rates = &self.decision_state.rates;
         let customer = &self.caller.customer.id;
-        if limited || !rates.logs_refusal(customer, self.arrived.moment) {
-            return Decision::Limited(problem);
+        if limited || !rates.should_log_refusal(customer, self.incoming.received_at) {
+            return RequestDecision::Limited(problem);
         }
 
         let event = self.refused_event(&problem);
-        Decision::Refused(problem, event)
+        RequestDecision::Refused(problem, event)
     }
 
-    fn refused_event(&self, problem: &Problem) -> Event {
-        let request = RefusedRequest {
+    fn refused_event(&self, problem: &Problem) -> AuditEvent {
+        let request = RefusedRequestFields {
             customer: self.caller.customer.id.to_string(),
             key: self.version.map(|version| version.to_string()),
             keyid: self.credential.keyid().to_owned(),
@@ -533,8 +568,8 @@ impl<'a> Case<'a> {
             expires: self.credential.expires(),
             ticket: self.credential.ticket_tag(self.keyring),
         };
-        let op = self.arrived.call.operation().to_owned();
-        Event::Refused {
+        let op = self.incoming.call.operation().to_owned();
+        AuditEvent::Refused {
             request,
             op,
             problem: problem.kind().name().to_owned(),
@@ -545,35 +580,35 @@ impl<'a> Case<'a> {
 
 /// What authorises a request: the customer's signature, or a ticket that the customer signed for a device. Nothing is
 /// burnt yet.
-pub(crate) enum Credential {
+pub(crate) enum VerifiedCredential {
     /// The request itself is signed.
     Signature(Box<VerifiedRequest>),
     /// A ticket, and the digest of the request that uses it.
     Ticket(Box<VerifiedTicket>, TicketDigest),
 }
 
-impl Credential {
+impl VerifiedCredential {
     /// Verifies the request's signature or ticket.
     pub(crate) fn verify(
-        arrived: &Arrived<'_>,
-        names: &Names,
-        keyring: &Keyring,
+        incoming: &IncomingRequest<'_>,
+        names: &AuthorityNames,
+        keyring: &UnlockedKeyring,
     ) -> Result<Self, Problem> {
-        let expected = Expected {
+        let expected = VerificationContext {
             public_authority: &names.public_authority,
             authority_id_hex: &names.authority_id_hex,
-            now_unix: arrived.now,
+            now_unix: incoming.now,
         };
 
-        let parts = request_parts(arrived.head);
-        match arrived.call.claim(&parts) {
-            Claim::Ticket(_) => {}
-            Claim::Signature => {
-                let key = |keyid: &str| keyring.verifying_key(keyid, arrived.now).cloned();
-                let verified = verify_request(&parts, arrived.body, &expected, key)?;
+        let parts = request_parts(incoming.head);
+        match incoming.call.claimed_credential(&parts) {
+            ClaimedCredential::Ticket(_) => {}
+            ClaimedCredential::Signature => {
+                let key = |keyid: &str| keyring.verifying_key(keyid, incoming.now).cloned();
+                let verified = verify_request(&parts, incoming.body, &expected, key)?;
                 return Ok(Self::Signature(Box::new(verified)));
             }
-            Claim::StrayTicket => {
+            ClaimedCredential::StrayTicket => {
                 let detail = "this call takes a signed request, not a ticket";
                 return Err(Problem::new(ProblemType::Unsigned, detail));
             }
@@ -582,9 +617,9 @@ impl Credential {
         let ticket = verify_ticket(&parts, &expected, |keyid, issuer| {
             let caller = keyring.caller(keyid)?;
             let own = caller.customer.id.as_str() == issuer;
-            own.then(|| keyring.verifying_key(keyid, arrived.now).cloned())?
+            own.then(|| keyring.verifying_key(keyid, incoming.now).cloned())?
         })?;
-        let digest = ticket.digest(arrived.body);
+        let digest = ticket.digest(incoming.body);
         Ok(Self::Ticket(Box::new(ticket), digest))
     }
 
@@ -614,7 +649,7 @@ impl Credential {
 
     /// The log's tag for the one request that may be repeated with this ticket. The tag is keyed, because a plain hash
     /// would be a hash of the identity in the request.
-    pub(crate) fn ticket_tag(&self, keyring: &Keyring) -> Option<Hash> {
+    pub(crate) fn ticket_tag(&self, keyring: &UnlockedKeyring) -> Option<Hash> {
         match self {
             Self::Signature(_) => None,
             Self::Ticket(_, digest) => Some(keyring.log_key.ticket_tag(digest.as_bytes())),
@@ -630,10 +665,10 @@ impl Credential {
     }
 
     /// The role that the key needs: `role` for a signed request, the ticket role for a ticket.
-    pub(crate) fn role(&self, role: Role) -> Role {
+    pub(crate) fn role(&self, role: SigningKeyRole) -> SigningKeyRole {
         match self {
             Self::Signature(_) => role,
-            Self::Ticket(..) => Role::Ticket,
+            Self::Ticket(..) => SigningKeyRole::Ticket,
         }
     }
 
@@ -643,10 +678,10 @@ impl Credential {
     /// `not-permitted` for an origin that the customer has not registered.
     pub(crate) fn check_origin(
         &self,
-        arrived: &Arrived<'_>,
-        policy: &Policy,
+        incoming: &IncomingRequest<'_>,
+        policy: &CustomerPolicy,
     ) -> Result<(), Problem> {
-        let mut origins = arrived.head.headers.get_all(ORIGIN).iter();
+        let mut origins = incoming.head.headers.get_all(ORIGIN).iter();
         let known = |origin: &[u8]| {
             std::str::from_utf8(origin).is_ok_and(|origin| policy.allows_origin(origin))
         };

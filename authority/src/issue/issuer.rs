@@ -7,7 +7,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use audit::{AppendError, BurntNonce, Event, Log, LogState, Receipt, RefusedRequest, Timestamp};
+use audit::{
+    AppendError, AppendReceipt, AuditEvent, AuditLog, BurntNonce, LogState, RefusedRequestFields,
+    Timestamp,
+};
 use base::Hex;
 use base::sync::lock;
 use base::time::unix_seconds;
@@ -18,43 +21,45 @@ use http_body_util::Either;
 use hyper::body::Body;
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response};
-use operator_protocol::operator::Hindrance;
+use operator_protocol::operator::NotIssuingReason;
 use prometheus::IntCounterVec;
 use quorum::NodeKey;
-use server_support::fair::{Fair, Limits, Place, Turn};
+use server_support::fair_queue::{FairQueue, FairQueueLimits, FairQueueTurn, Reservation};
 use server_support::http::{
-    REQUEST_ID, Reply, ReplyBody, is_signed, problem_reply, read_body, request_parts, request_span,
-    without_body,
+    BufferedResponse, REQUEST_ID, ReplyBody, is_signed, problem_reply, read_body, request_parts,
+    request_span, without_body,
 };
-use server_support::link::RefusalReport;
-use server_support::monitor::{RequestMeters, counter};
+use server_support::monitoring::{RequestMetrics, counter};
 use server_support::process::cores;
-use server_support::refusals::RefusalCounter;
-use server_support::routes::{Call, Claim};
+use server_support::proxy_link::RefusalReport;
+use server_support::refusal_counter::RefusalCounter;
+use server_support::routes::{ApiCall, ClaimedCredential};
 use state::CustomerId;
 use tracing::{Instrument, Span};
 use wire::api::{
-    AuthorityInfo, CustomerInfo, Introduction, LogBeginning, NodeKeyInfo, RevocationInfo,
+    AuthorityInfo, AuthorityReply, CustomerInfo, NewLogInfo, NodeKeyInfo, RevocationInfo,
 };
 use wire::keys::VerifyingKey;
 use wire::signature::{DTA_AUTHORITY, SKEW_SECONDS, claimed_keyid};
 use wire::ticket::claimed_ticket_keyid;
 use wire::{Problem, ProblemType};
 
-use super::decide::{Arrived, Decided, Decision, Memory, Names, decide};
+use super::decide::{
+    AuthorityNames, DecisionOutcome, DecisionState, IncomingRequest, RequestDecision, decide,
+};
 use super::late_refusal;
-use super::ledger::Ledger;
-use super::reading::Reading;
-use super::replay::{Once, ReplayCache};
-use super::reply::Draft;
+use super::log_queries::AuditLogQuery;
+use super::replay_cache::{NonceReplayCache, NonceUse};
+use super::reply::UnsignedReply;
+use super::usage::UsageTracker;
 use crate::controller::Controller;
 use crate::hsm::node::ThisNode;
-use crate::problems::{audit_unavailable, hindered, overloaded};
-use crate::registry::revoke::{Order, What, controller_is_busy};
+use crate::problems::{audit_unavailable, not_issuing_problem, overloaded};
+use crate::registry::revoke::{RevocationAction, RevocationRequest, controller_is_busy};
 use crate::splits::SplitCall;
-use crate::status::StatusSource;
-use crate::unlock::keyring::Keyring;
-use crate::unlock::vault::Vault;
+use crate::status::StatusTracker;
+use crate::unlock::keyring::UnlockedKeyring;
+use crate::unlock::vault::KeyringVault;
 
 /// Limit on concurrent requests. The log has room for all their entries.
 const MAX_REQUESTS: u32 = 512;
@@ -67,30 +72,30 @@ const MAX_CHANGES: u32 = 32;
 /// Limit on requests for proofs that are queued or running. They run one at a time, and each reads a few tiles.
 const MAX_PROOFS: u32 = 128;
 /// How long a change waits for the controller. This is shorter than the proxy's timeout, so that the sender gets an answer.
-const CHANGE_PATIENCE: Duration = Duration::from_secs(10);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A permit request with a longer body counts as bulk work.
-const BULK_BODY: usize = 1_024;
+const BULK_BODY_THRESHOLD: usize = 1_024;
 /// From this many requests in progress on, a party's requests wait for each other anyway.
-const CROWD: u32 = 8;
-/// How long the log entries of a party with [`CROWD`] requests in progress may wait for a group commit.
-const PATIENCE_IN_A_CROWD: Duration = Duration::from_millis(20);
+const BUSY_PARTY_THRESHOLD: u32 = 8;
+/// How long the log entries of a party with [`BUSY_PARTY_THRESHOLD`] requests in progress may wait for a group commit.
+const BUSY_PARTY_COMMIT_DELAY: Duration = Duration::from_millis(20);
 
 /// This authority's public details.
 #[derive(Clone, Debug)]
-pub(crate) struct Identification {
+pub(crate) struct AuthorityDetails {
     pub(crate) name: String,
     pub(crate) node: ThisNode,
-    pub(crate) log_began: Option<LogBeginning>,
+    pub(crate) log_began: Option<NewLogInfo>,
 }
 
 /// The components that an issuer needs.
-pub(crate) struct Setup {
-    pub(crate) names: Names,
-    pub(crate) identification: Identification,
-    pub(crate) vault: Arc<Vault>,
-    pub(crate) log: Arc<Log>,
-    pub(crate) ledger: Arc<Ledger>,
-    pub(crate) status: Arc<StatusSource>,
+pub(crate) struct IssuerComponents {
+    pub(crate) names: AuthorityNames,
+    pub(crate) details: AuthorityDetails,
+    pub(crate) vault: Arc<KeyringVault>,
+    pub(crate) log: Arc<AuditLog>,
+    pub(crate) usage: Arc<UsageTracker>,
+    pub(crate) status: Arc<StatusTracker>,
     /// Makes the changes that customers ask for: revocations, their lifting, and splits.
     pub(crate) controller: Arc<Controller>,
 }
@@ -99,39 +104,45 @@ pub(crate) struct Setup {
 /// signature is checked. An honest proxy forwards only valid signatures, and a compromised proxy can deny service
 /// anyway.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Party {
+pub(crate) enum RequestParty {
     Customer(CustomerId),
     /// All devices that use this customer's tickets. They share one queue, so they cannot delay the customer's servers.
     Tickets(CustomerId),
     /// Any sender that names no known key.
-    Stranger,
+    Unauthenticated,
 }
 
 /// Answers customers' requests, and holds everything that is needed for that.
-pub(crate) struct Issuer {
-    setup: Setup,
-    memory: Memory,
+pub(crate) struct ShareIssuer {
+    components: IssuerComponents,
+    decision_state: DecisionState,
     pub(crate) refusals: RefusalCounter,
-    pub(crate) meters: RequestMeters,
+    pub(crate) meters: RequestMetrics,
     pub(crate) issued: IntCounterVec,
     /// Each turn grants one core.
-    requests: Arc<Fair<Party>>,
+    requests: Arc<FairQueue<RequestParty>>,
     /// Each turn grants one of the few cores allowed for work that takes many milliseconds.
-    bulk: Arc<Fair<Party>>,
+    bulk: Arc<FairQueue<RequestParty>>,
     /// Each turn lets one change wait for the controller.
-    changes: Arc<Fair<Party>>,
+    changes: Arc<FairQueue<RequestParty>>,
     /// Each turn lets one request for proofs read the tiles. Unauthenticated callers may ask for proofs, so those never
     /// count as bulk work.
-    proofs: Arc<Fair<Party>>,
+    proofs: Arc<FairQueue<RequestParty>>,
 }
 
-impl Issuer {
+impl ShareIssuer {
     /// An issuer that refuses nonces burnt before this process started.
-    pub(crate) fn new<'a>(setup: Setup, burnt: impl Iterator<Item = &'a BurntNonce>) -> Self {
-        let mut memory = Memory::default();
-        let replay = memory.replay.get_mut().expect("nobody else has it yet");
-        for one in burnt {
-            recall(replay, one);
+    pub(crate) fn new<'a>(
+        components: IssuerComponents,
+        burnt: impl Iterator<Item = &'a BurntNonce>,
+    ) -> Self {
+        let mut decision_state = DecisionState::default();
+        let replay = decision_state
+            .replay
+            .get_mut()
+            .expect("nobody else has it yet");
+        for burnt_nonce in burnt {
+            restore_nonce(replay, burnt_nonce);
         }
 
         let issued = counter(
@@ -139,20 +150,24 @@ impl Issuer {
             "Shares and single permits that were issued.",
             &["operation"],
         );
-        for call in [Call::ClientShare, Call::ServerShare, Call::TimePermits] {
+        for call in [
+            ApiCall::ClientShare,
+            ApiCall::ServerShare,
+            ApiCall::TimePermits,
+        ] {
             issued.with_label_values(&[call.operation()]);
         }
 
         Self {
-            setup,
-            memory,
+            components,
+            decision_state,
             refusals: RefusalCounter::default(),
-            meters: RequestMeters::default(),
+            meters: RequestMetrics::default(),
             issued,
-            requests: Fair::of_cores(limits(MAX_REQUESTS, cores())),
-            bulk: Fair::new(limits(MAX_BULK, (cores() / 2).max(1))),
-            changes: Fair::new(limits(MAX_CHANGES, 1)),
-            proofs: Fair::new(limits(MAX_PROOFS, 1)),
+            requests: FairQueue::for_cores(limits(MAX_REQUESTS, cores())),
+            bulk: FairQueue::new(limits(MAX_BULK, (cores() / 2).max(1))),
+            changes: FairQueue::new(limits(MAX_CHANGES, 1)),
+            proofs: FairQueue::new(limits(MAX_PROOFS, 1)),
         }
     }
 
@@ -165,7 +180,7 @@ impl Issuer {
         B: Body<Data = Bytes> + Unpin,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        let call = match Call::find(request.method(), request.uri().path()) {
+        let call = match ApiCall::find(request.method(), request.uri().path()) {
             Ok(call) => call,
             Err(problem) => return self.refuse_unsigned(&problem).map(Either::Left),
         };
@@ -186,7 +201,7 @@ impl Issuer {
     /// Answers one request. Always returns a reply, even on failure.
     pub(crate) async fn answer<B>(
         self: &Arc<Self>,
-        call: Call,
+        call: ApiCall,
         head: Parts,
         body: B,
     ) -> Response<ReplyBody>
@@ -194,39 +209,41 @@ impl Issuer {
         B: Body<Data = Bytes> + Unpin,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        let arrived = Instant::now();
+        let incoming = Instant::now();
         let reply = self
             .try_answer(call, head, body)
             .await
             .unwrap_or_else(|problem| {
-                self.meters.refused(Some(call), &problem);
+                self.meters.record_refusal(Some(call), &problem);
                 self.refuse_unsigned(&problem).map(Either::Left)
             });
-        self.meters.answered(call, arrived);
+        self.meters.record_latency(call, incoming);
         reply
     }
 
     /// Reloads forgotten nonces from the log after the clock was set back, since fresh requests now look just as old.
     /// Blocks.
-    pub(crate) fn follow_clock(&self) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    pub(crate) fn handle_clock_rollback(
+        &self,
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let now = unix_seconds();
-        let horizon = lock(&self.memory.replay).horizon();
+        let horizon = lock(&self.decision_state.replay).horizon();
         if horizon <= now + SKEW_SECONDS || self.log().state() == LogState::ClockFault {
             return Ok(());
         }
 
         let mut all_fit = true;
         self.log()
-            .visit_nonces(now.saturating_sub(SKEW_SECONDS), |one| {
-                if one.expires.saturating_add(SKEW_SECONDS) < horizon {
-                    all_fit &= recall(&mut lock(&self.memory.replay), one);
+            .visit_nonces(now.saturating_sub(SKEW_SECONDS), |burnt_nonce| {
+                if burnt_nonce.expires.saturating_add(SKEW_SECONDS) < horizon {
+                    all_fit &= restore_nonce(&mut lock(&self.decision_state.replay), burnt_nonce);
                 }
             })?;
         if !all_fit {
             return Err("they do not all fit in the nonce cache".into());
         }
 
-        let mut replay = lock(&self.memory.replay);
+        let mut replay = lock(&self.decision_state.replay);
         if replay.horizon() == horizon {
             replay.rewind(now);
         }
@@ -234,7 +251,7 @@ impl Issuer {
     }
 
     /// Builds an unsigned refusal, and counts it.
-    pub(crate) fn refuse_unsigned(&self, problem: &Problem) -> Reply {
+    pub(crate) fn refuse_unsigned(&self, problem: &Problem) -> BufferedResponse {
         self.refusals.count(problem.kind());
         tracing::debug!(problem = problem.kind().name(), "refused");
         problem_reply(problem)
@@ -245,7 +262,7 @@ impl Issuer {
     ///
     /// # Errors
     /// `malformed` for unknown problem types.
-    pub(crate) fn take_refusals(&self, report: RefusalReport) -> Result<(), Problem> {
+    pub(crate) fn add_refusal_report(&self, report: RefusalReport) -> Result<(), Problem> {
         let unknown = |name: &&String| ProblemType::from_name(name).is_none();
         if let Some(name) = report.counts.keys().find(unknown) {
             let detail = format!("{name:?} is not a problem type");
@@ -272,7 +289,7 @@ impl Issuer {
     }
 
     /// The remaining refusal counts, to log at shutdown.
-    pub(crate) fn last_refusals(&self) -> impl Iterator<Item = Event> {
+    pub(crate) fn take_remaining_refusals(&self) -> impl Iterator<Item = AuditEvent> {
         self.refusals.take_all().into_iter().map(refusal_event)
     }
 
@@ -280,7 +297,7 @@ impl Issuer {
     /// memory of the process that holds the secrets.
     async fn try_answer<B>(
         self: &Arc<Self>,
-        call: Call,
+        call: ApiCall,
         head: Parts,
         body: B,
     ) -> Result<Response<ReplyBody>, Problem>
@@ -289,7 +306,10 @@ impl Issuer {
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
         let party = self.party(call, &head);
-        let place = self.requests.enter(party.clone(), 1).map_err(overloaded)?;
+        let reservation = self
+            .requests
+            .try_reserve(party.clone(), 1)
+            .map_err(overloaded)?;
         let body = tokio::time::timeout(BODY_TIMEOUT, read_body(body, call.body_limit()))
             .await
             .map_err(|_| {
@@ -297,26 +317,28 @@ impl Issuer {
             })??;
 
         self.admit(call, &head)?;
-        let arrived = arrived(call, &head, &body);
+        let incoming = incoming_request(call, &head, &body);
 
         // Reserve room in any further queue before the request is charged against a rate limit.
         let further = match call {
-            Call::Revoke | Call::Lift | Call::Split => Some(self.enter_changes(&party)?),
-            Call::TimePermits if body.len() > BULK_BODY => Some(self.enter_bulk(&party)?),
+            ApiCall::Revoke | ApiCall::Lift | ApiCall::Split => Some(self.enter_changes(&party)?),
+            ApiCall::TimePermits if body.len() > BULK_BODY_THRESHOLD => {
+                Some(self.enter_bulk(&party)?)
+            }
             _ => None,
         };
 
-        let turn = place.turn().await;
-        let rest = self.begin(
-            &arrived,
-            Places {
+        let turn = reservation.turn().await;
+        let reply_future = self.decide_and_dispatch(
+            &incoming,
+            QueueReservations {
                 party,
-                place,
+                reservation,
                 further,
             },
         );
-        self.end(turn);
-        rest?.await
+        self.end_turn(turn);
+        reply_future?.await
     }
 
     /// Whether any request is still without its reply.
@@ -326,10 +348,10 @@ impl Issuer {
 
     /// Ends a turn. After the last turn, the log stops waiting for a group commit: the entry that it waits for may have
     /// come already, or may never come.
-    pub(crate) fn end(&self, turn: Turn<Party>) {
+    pub(crate) fn end_turn(&self, turn: FairQueueTurn<RequestParty>) {
         drop(turn);
         if self.requests.is_idle() {
-            self.log().none_follows();
+            self.log().flush_batch();
         } else if self.requests.had_an_occasional_turn() {
             // Under a flood no worker sleeps, so the proxy and the disk's threads wait out the kernel's time slices.
             // Yielding takes a third off a quiet customer's p99. Yielding after every turn would cost 6 % of the rate,
@@ -339,18 +361,18 @@ impl Issuer {
     }
 
     /// Has the controller make a change, and signs the result.
-    async fn change(
+    async fn change_revocations(
         self: &Arc<Self>,
-        arrived: &Arrived<'_>,
-        order: Box<Order>,
-        place: Place<Party>,
-    ) -> Result<Reply, Problem> {
-        let controller = Arc::clone(&self.setup.controller);
-        let request = late_refusal::of_change(&order.request);
-        let held = controller.hold_back(&order)?;
-        let deadline = Instant::now() + CHANGE_PATIENCE;
+        incoming: &IncomingRequest<'_>,
+        approved: Box<RevocationRequest>,
+        reservation: Reservation<RequestParty>,
+    ) -> Result<BufferedResponse, Problem> {
+        let controller = Arc::clone(&self.components.controller);
+        let request = late_refusal::from_change_request(&approved.signed);
+        let pending = controller.block_permits(&approved)?;
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
 
-        if matches!(order.what, What::Lift) {
+        if matches!(approved.action, RevocationAction::Lift) {
             // Check before taking a turn, so that a hanging HSM does not delay revocations queued behind this.
             let controller = Arc::clone(&controller);
             let ready =
@@ -359,52 +381,56 @@ impl Issuer {
             if !matches!(ready, Ok(Ok(Ok(())))) {
                 let detail = "the revocation was not lifted, because the audit log cannot be signed at the moment";
                 let problem = Problem::new(ProblemType::AuditUnavailable, detail);
-                return self.refuse_late(arrived, request, problem).await;
+                return self.refuse_late(incoming, request, problem).await;
             }
         }
 
         let change = move |controller: &Controller| {
-            let outcome = controller.carry_out(&order, deadline);
-            drop(held);
-            Ok((order, outcome?))
+            let outcome = controller.apply_revocation_request(&approved, deadline);
+            drop(pending);
+            Ok((approved, outcome?))
         };
-        let answer = |controller: &Controller, (order, info): (Box<Order>, RevocationInfo)| {
-            controller.cover_order(&order).map(|()| info.to_json())
-        };
-        self.at_controller(arrived, request, (place, deadline), change, answer)
+        let answer =
+            |controller: &Controller,
+             (approved, info): (Box<RevocationRequest>, RevocationInfo)| {
+                controller
+                    .checkpoint_revocation(&approved)
+                    .map(|()| info.to_json())
+            };
+        self.run_on_controller(incoming, request, (reservation, deadline), change, answer)
             .await
     }
 
     /// Has the controller carry out a round of a split, and signs the result.
-    async fn split(
+    async fn run_split_round(
         self: &Arc<Self>,
-        arrived: &Arrived<'_>,
+        incoming: &IncomingRequest<'_>,
         call: Box<SplitCall>,
-        place: Place<Party>,
-    ) -> Result<Reply, Problem> {
-        let request = late_refusal::of_change(&call.signed);
-        let deadline = Instant::now() + CHANGE_PATIENCE;
-        let change = move |controller: &Controller| controller.take_split_call(&call, deadline);
+        reservation: Reservation<RequestParty>,
+    ) -> Result<BufferedResponse, Problem> {
+        let request = late_refusal::from_change_request(&call.signed);
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
+        let change = move |controller: &Controller| controller.handle_split_call(&call, deadline);
         let answer = |controller: &Controller, unsigned| {
             Ok(base::json::canonical(
                 &controller.sign_split_answer(unsigned)?,
             ))
         };
-        self.at_controller(arrived, request, (place, deadline), change, answer)
+        self.run_on_controller(incoming, request, (reservation, deadline), change, answer)
             .await
     }
 
     /// Makes a `change` when its turn comes. The next change may begin while `answer` waits for the HSM.
-    async fn at_controller<T: 'static>(
+    async fn run_on_controller<T: 'static>(
         &self,
-        arrived: &Arrived<'_>,
-        request: RefusedRequest,
-        (place, deadline): (Place<Party>, Instant),
+        incoming: &IncomingRequest<'_>,
+        request: RefusedRequestFields,
+        (reservation, deadline): (Reservation<RequestParty>, Instant),
         change: impl FnOnce(&Controller) -> Result<T, Problem> + Send + 'static,
         answer: impl FnOnce(&Controller, T) -> Result<Vec<u8>, Problem> + Send + 'static,
-    ) -> Result<Reply, Problem> {
-        let controller = Arc::clone(&self.setup.controller);
-        let turn = tokio::time::timeout_at(deadline.into(), place.turn());
+    ) -> Result<BufferedResponse, Problem> {
+        let controller = Arc::clone(&self.components.controller);
+        let turn = tokio::time::timeout_at(deadline.into(), reservation.turn());
         let turn = turn.await.map_err(|_| controller_is_busy())?;
 
         // This work cannot be cancelled, so it keeps its turn and its reservation until it is done.
@@ -422,29 +448,33 @@ impl Issuer {
         })?;
 
         match outcome {
-            Ok(body) => self.sign_now(arrived, Draft::answer(body)),
-            Err(problem) => self.refuse_late(arrived, request, problem).await,
+            Ok(body) => self.sign_now(incoming, UnsignedReply::answer(body)),
+            Err(problem) => self.refuse_late(incoming, request, problem).await,
         }
     }
 
     /// Whether this customer's next refusal gets its own log entry.
-    pub(crate) fn logs_refusal(&self, customer: &CustomerId) -> bool {
-        self.memory.rates.logs_refusal(customer, Instant::now())
+    pub(crate) fn should_log_refusal(&self, customer: &CustomerId) -> bool {
+        self.decision_state
+            .rates
+            .should_log_refusal(customer, Instant::now())
     }
 
-    fn enter_changes(&self, party: &Party) -> Result<Place<Party>, Problem> {
-        self.changes.enter(party.clone(), 1).map_err(overloaded)
+    fn enter_changes(&self, party: &RequestParty) -> Result<Reservation<RequestParty>, Problem> {
+        self.changes
+            .try_reserve(party.clone(), 1)
+            .map_err(overloaded)
     }
 
     /// Reserves room in the queue for bulk work.
-    fn enter_bulk(&self, party: &Party) -> Result<Place<Party>, Problem> {
-        self.bulk.enter(party.clone(), 1).map_err(overloaded)
+    fn enter_bulk(&self, party: &RequestParty) -> Result<Reservation<RequestParty>, Problem> {
+        self.bulk.try_reserve(party.clone(), 1).map_err(overloaded)
     }
 
     /// The party in whose queue a request waits.
-    fn party(&self, call: Call, head: &Parts) -> Party {
+    fn party(&self, call: ApiCall, head: &Parts) -> RequestParty {
         let customer = |keyid: String| {
-            let find = |keyring: &Keyring| {
+            let find = |keyring: &UnlockedKeyring| {
                 keyring
                     .caller(&keyid)
                     .map(|caller| caller.customer.id.clone())
@@ -453,80 +483,82 @@ impl Issuer {
         };
 
         let parts = request_parts(head);
-        let party = match call.claim(&parts) {
-            Claim::Ticket(_) | Claim::StrayTicket => claimed_ticket_keyid(&parts)
+        let party = match call.claimed_credential(&parts) {
+            ClaimedCredential::Ticket(_) | ClaimedCredential::StrayTicket => {
+                claimed_ticket_keyid(&parts)
+                    .and_then(customer)
+                    .map(RequestParty::Tickets)
+            }
+            ClaimedCredential::Signature => claimed_keyid(&parts)
                 .and_then(customer)
-                .map(Party::Tickets),
-            Claim::Signature => claimed_keyid(&parts)
-                .and_then(customer)
-                .map(Party::Customer),
+                .map(RequestParty::Customer),
         };
-        party.unwrap_or(Party::Stranger)
+        party.unwrap_or(RequestParty::Unauthenticated)
     }
 
-    pub(crate) fn vault(&self) -> &Vault {
-        &self.setup.vault
+    pub(crate) fn vault(&self) -> &KeyringVault {
+        &self.components.vault
     }
 
-    pub(crate) fn log(&self) -> &Log {
-        &self.setup.log
+    pub(crate) fn log(&self) -> &AuditLog {
+        &self.components.log
     }
 
-    pub(crate) fn ledger(&self) -> &Ledger {
-        &self.setup.ledger
+    pub(crate) fn usage(&self) -> &UsageTracker {
+        &self.components.usage
     }
 
-    pub(crate) fn status(&self) -> &StatusSource {
-        &self.setup.status
+    pub(crate) fn status(&self) -> &StatusTracker {
+        &self.components.status
     }
 
-    fn admit(&self, call: Call, head: &Parts) -> Result<(), Problem> {
+    fn admit(&self, call: ApiCall, head: &Parts) -> Result<(), Problem> {
         match call {
             // Revoking a device must not wait for the HSM or the clock.
-            Call::Revoke | Call::Revocations => Ok(()),
+            ApiCall::Revoke | ApiCall::Revocations => Ok(()),
             // Customers can read the signed part of the log even while the log cannot grow.
-            Call::Log | Call::LogEntries => Ok(()),
-            Call::Authority => match self.status().hindrance() {
+            ApiCall::Log | ApiCall::LogEntries => Ok(()),
+            ApiCall::Authority => match self.status().not_issuing_reason() {
                 // Fetching the response key must not wait for the HSM or the clock either, because a client needs that
                 // key in order to revoke.
-                Some(Hindrance::Unsigned | Hindrance::ClockFault | Hindrance::Stalled)
-                    if is_from_a_client(head) =>
-                {
-                    Ok(())
-                }
-                None | Some(Hindrance::Sealed) => Ok(()),
-                Some(blocked) => Err(hindered(blocked)),
+                Some(
+                    NotIssuingReason::Unsigned
+                    | NotIssuingReason::ClockFault
+                    | NotIssuingReason::Stalled,
+                ) if is_from_a_client(head) => Ok(()),
+                None | Some(NotIssuingReason::Sealed) => Ok(()),
+                Some(blocked) => Err(not_issuing_problem(blocked)),
             },
             _ => self.check_issuing(),
         }
     }
 
     pub(crate) fn check_issuing(&self) -> Result<(), Problem> {
-        match self.status().hindrance() {
+        match self.status().not_issuing_reason() {
             // A sealed vault refuses requests itself, and a slow disk gets two seconds to respond.
-            None | Some(Hindrance::Sealed | Hindrance::Stalled) => Ok(()),
-            Some(blocked) => Err(hindered(blocked)),
+            None | Some(NotIssuingReason::Sealed | NotIssuingReason::Stalled) => Ok(()),
+            Some(blocked) => Err(not_issuing_problem(blocked)),
         }
     }
 
     /// Queues an entry at once. Its issuance is counted once it is durable.
-    pub(crate) fn record(
+    pub(crate) fn queue_log_entry(
         &self,
-        event: Event,
-        patience: Duration,
-    ) -> impl Future<Output = Appended> + Send + use<> {
+        event: AuditEvent,
+        commit_delay: Duration,
+    ) -> impl Future<Output = AuditAppendResult> + Send + use<> {
         let count = match &event {
-            Event::TimePermits {
+            AuditEvent::TimePermits {
                 identities, days, ..
             } => Some(identities.len() as u64 * u64::from(*days)),
-            Event::ClientShare { .. } | Event::ServerShare { .. } => Some(1),
+            AuditEvent::ClientShare { .. } | AuditEvent::ServerShare { .. } => Some(1),
             _ => None,
         };
         let issued = count.map(|count| (self.issued.with_label_values(&[event.name()]), count));
 
         let more_follow = self.requests.has_others();
         self.log()
-            .append_among(event, more_follow, patience)
+            .append_batched(event, more_follow, commit_delay)
             .inspect(|outcome| {
                 if let (Ok(_), Some((counter, count))) = (outcome, issued) {
                     counter.inc_by(count);
@@ -536,106 +568,140 @@ impl Issuer {
 
     /// Decides a request, and returns what is left to wait for. It holds the vault while it signs the reply and queues
     /// the entry. A lock or a suspension waits for this, so the log shows nothing issued after either.
-    fn begin<'a>(
+    fn decide_and_dispatch<'a>(
         self: &'a Arc<Self>,
-        arrived: &'a Arrived<'a>,
-        places: Places,
-    ) -> Result<Rest<'a>, Problem> {
+        incoming: &'a IncomingRequest<'a>,
+        places: QueueReservations,
+    ) -> Result<ReplyFuture<'a>, Problem> {
         let checkpoint = self.log().last_checkpoint();
-        let Places {
+        let QueueReservations {
             party,
-            place,
+            reservation,
             further,
         } = places;
 
         self.vault().with(|keyring| {
-            let Decided { decision, standing } =
-                decide(arrived, &self.setup.names, keyring, &self.memory);
-            if let Decision::Refused(problem, _) | Decision::Limited(problem) = &decision {
-                self.meters.refused(Some(arrived.call), problem);
+            let DecisionOutcome {
+                decision,
+                rate_limit,
+            } = decide(
+                incoming,
+                &self.components.names,
+                keyring,
+                &self.decision_state,
+            );
+            if let RequestDecision::Refused(problem, _) | RequestDecision::Limited(problem) =
+                &decision
+            {
+                self.meters.record_refusal(Some(incoming.call), problem);
             }
 
             let draft = match decision {
-                Decision::Unproven(problem) | Decision::Failed(problem) => return Err(problem),
-                Decision::Refused(problem, event) => Draft::refusal(&problem, Some(event)),
-                Decision::Limited(problem) => {
+                RequestDecision::Unauthenticated(problem) | RequestDecision::Failed(problem) => {
+                    return Err(problem);
+                }
+                RequestDecision::Refused(problem, event) => {
+                    UnsignedReply::refusal(&problem, Some(event))
+                }
+                RequestDecision::Limited(problem) => {
                     self.refusals.count(problem.kind());
-                    Draft::refusal(&problem, None)
+                    UnsignedReply::refusal(&problem, None)
                 }
-                Decision::Issue(issued) => Draft::share(issued),
-                Decision::Answer(body) => Draft::answer(body),
-                Decision::Greet => Draft::introduction(&self.describe(arrived, keyring, None)),
-                Decision::Introduce(caller) => {
-                    Draft::introduction(&self.describe(arrived, keyring, Some(*caller)))
+                RequestDecision::Issue(issued) => UnsignedReply::share(issued),
+                RequestDecision::Answer(body) => UnsignedReply::answer(body),
+                RequestDecision::DescribeAuthority => {
+                    UnsignedReply::introduction(&self.describe(incoming, keyring, None))
                 }
-                Decision::Read(reading) => {
-                    let line = match reading {
-                        Reading::Proofs(_) => self.proofs.enter(party, 1).map_err(overloaded)?,
-                        Reading::Page(..) => self.enter_bulk(&party)?,
+                RequestDecision::DescribeCustomer(caller) => {
+                    UnsignedReply::introduction(&self.describe(incoming, keyring, Some(*caller)))
+                }
+                RequestDecision::ReadLog(log_query) => {
+                    let queue_slot = match log_query {
+                        AuditLogQuery::Proofs(_) => {
+                            self.proofs.try_reserve(party, 1).map_err(overloaded)?
+                        }
+                        AuditLogQuery::Page(..) => self.enter_bulk(&party)?,
                     };
-                    return Ok(holding(place, self.read(arrived, reading, line).map(whole)));
+                    return Ok(with_reservation(
+                        reservation,
+                        self.read_log(incoming, log_query, queue_slot)
+                            .map(into_reply_body),
+                    ));
                 }
-                Decision::Change(order) => {
-                    let line = further.map_or_else(|| self.enter_changes(&party), Ok)?;
-                    return Ok(holding(place, self.change(arrived, order, line).map(whole)));
+                RequestDecision::ChangeRevocations(approved) => {
+                    let queue_slot = further.map_or_else(|| self.enter_changes(&party), Ok)?;
+                    return Ok(with_reservation(
+                        reservation,
+                        self.change_revocations(incoming, approved, queue_slot)
+                            .map(into_reply_body),
+                    ));
                 }
-                Decision::Split(call) => {
-                    let line = further.map_or_else(|| self.enter_changes(&party), Ok)?;
-                    return Ok(holding(place, self.split(arrived, call, line).map(whole)));
+                RequestDecision::Split(call) => {
+                    let queue_slot = further.map_or_else(|| self.enter_changes(&party), Ok)?;
+                    return Ok(with_reservation(
+                        reservation,
+                        self.run_split_round(incoming, call, queue_slot)
+                            .map(into_reply_body),
+                    ));
                 }
-                Decision::Permits(order) if further.is_none() && order.are_few() => {
-                    return Ok(self.give(*order, place, arrived, standing).boxed());
+                RequestDecision::Permits(approved) if further.is_none() && approved.is_small() => {
+                    return Ok(self
+                        .send_permits(*approved, reservation, incoming, rate_limit)
+                        .boxed());
                 }
-                Decision::Permits(order) => {
-                    let line = further.map_or_else(|| self.enter_bulk(&party), Ok)?;
-                    return Ok(holding(place, self.give(*order, line, arrived, standing)));
+                RequestDecision::Permits(approved) => {
+                    let queue_slot = further.map_or_else(|| self.enter_bulk(&party), Ok)?;
+                    return Ok(with_reservation(
+                        reservation,
+                        self.send_permits(*approved, queue_slot, incoming, rate_limit),
+                    ));
                 }
             };
 
-            let draft = draft.with_standing(standing);
-            let (reply, event) = draft.sign(arrived, &checkpoint, &keyring.response.key)?;
+            let draft = draft.with_rate_limit(rate_limit);
+            let (reply, event) = draft.sign(incoming, &checkpoint, &keyring.response.key)?;
 
             let durable = event.map(|event| {
-                self.ledger().count(&event, arrived.now);
-                let patience = match place.held_by_its_party() {
-                    CROWD.. => PATIENCE_IN_A_CROWD,
+                self.usage().count_event(&event, incoming.now);
+                let commit_delay = match reservation.party_total() {
+                    BUSY_PARTY_THRESHOLD.. => BUSY_PARTY_COMMIT_DELAY,
                     // This entry would wait only for the entries of another party's flood.
-                    1 if place.is_beside_a_backlog() => Duration::ZERO,
-                    _ => audit::PATIENCE,
+                    1 if reservation.other_party_has_backlog() => Duration::ZERO,
+                    _ => audit::BATCH_TIMEOUT,
                 };
-                self.record(event, patience)
+                self.queue_log_entry(event, commit_delay)
             });
 
-            Ok(holding(place, async move {
+            Ok(with_reservation(reservation, async move {
                 if let Some(durable) = durable {
                     durable.await.map_err(audit_unavailable)?;
                 }
-                whole(Ok(reply))
+                into_reply_body(Ok(reply))
             }))
         })?
     }
 
     fn describe(
         &self,
-        arrived: &Arrived<'_>,
-        keyring: &Keyring,
+        incoming: &IncomingRequest<'_>,
+        keyring: &UnlockedKeyring,
         customer: Option<CustomerInfo>,
-    ) -> Introduction {
+    ) -> AuthorityReply {
         let caller = customer
             .as_ref()
             .and_then(|customer| keyring.caller(&customer.keyid));
-        let mut introduction = Introduction::of(AuthorityInfo {
-            name: self.setup.identification.name.clone(),
-            authority: self.setup.names.authority_id,
-            node_key: node_key_info(&self.setup.identification.node),
+        let mut introduction = AuthorityReply::of(AuthorityInfo {
+            name: self.components.details.name.clone(),
+            authority: self.components.names.authority_id,
+            node_key: node_key_info(&self.components.details.node),
             response_key: Some(keyring.response.certificate.clone()),
-            time: arrived.now,
+            time: incoming.now,
             customer,
         });
 
         if let Some(caller) = caller {
-            caller.complete(&mut introduction);
-            introduction.log_began = self.setup.identification.log_began.clone();
+            caller.add_customer_details(&mut introduction);
+            introduction.log_began = self.components.details.log_began.clone();
         }
         introduction
     }
@@ -650,14 +716,14 @@ fn is_from_a_client(head: &Parts) -> bool {
 }
 
 /// Burns a nonce from the log. Returns whether there was room.
-fn recall(replay: &mut ReplayCache, one: &BurntNonce) -> bool {
-    let once = Once {
-        keyid: &one.keyid,
-        nonce: &one.nonce,
-        ticket: one.ticket.as_ref().map(|Hex(tag)| tag),
+fn restore_nonce(replay: &mut NonceReplayCache, burnt_nonce: &BurntNonce) -> bool {
+    let nonce_use = NonceUse {
+        keyid: &burnt_nonce.keyid,
+        nonce: &burnt_nonce.nonce,
+        ticket: burnt_nonce.ticket.as_ref().map(|Hex(tag)| tag),
         customer: None,
     };
-    replay.recall(once, one.expires.saturating_add(SKEW_SECONDS))
+    replay.restore(nonce_use, burnt_nonce.expires.saturating_add(SKEW_SECONDS))
 }
 
 fn node_key_info(node: &NodeKey) -> NodeKeyInfo {
@@ -666,55 +732,57 @@ fn node_key_info(node: &NodeKey) -> NodeKeyInfo {
     NodeKeyInfo::new(node.node.as_str(), &key)
 }
 
-fn arrived<'a>(call: Call, head: &'a Parts, body: &'a [u8]) -> Arrived<'a> {
-    Arrived {
+fn incoming_request<'a>(call: ApiCall, head: &'a Parts, body: &'a [u8]) -> IncomingRequest<'a> {
+    IncomingRequest {
         call,
         head,
         body,
         now: unix_seconds(),
-        moment: Instant::now(),
+        received_at: Instant::now(),
     }
 }
 
 /// The result of appending an entry.
-pub(crate) type Appended = Result<Receipt, AppendError>;
+pub(crate) type AuditAppendResult = Result<AppendReceipt, AppendError>;
 
 /// A request's reservations in the queues.
-struct Places {
-    party: Party,
-    place: Place<Party>,
+struct QueueReservations {
+    party: RequestParty,
+    reservation: Reservation<RequestParty>,
     /// A reservation in the queue for changes or bulk work, if the call is known in advance to need one.
-    further: Option<Place<Party>>,
+    further: Option<Reservation<RequestParty>>,
 }
 
 /// The work that remains once a request is decided.
-type Rest<'a> = BoxFuture<'a, Result<Response<ReplyBody>, Problem>>;
+type ReplyFuture<'a> = BoxFuture<'a, Result<Response<ReplyBody>, Problem>>;
 
 /// Keeps `reservation` until `work` is done.
-fn holding<'a, T>(
-    place: Place<Party>,
+fn with_reservation<'a, T>(
+    reservation: Reservation<RequestParty>,
     work: impl Future<Output = T> + Send + 'a,
 ) -> BoxFuture<'a, T> {
-    work.inspect(move |_| drop(place)).boxed()
+    work.inspect(move |_| drop(reservation)).boxed()
 }
 
 /// Converts a complete reply to the body type that streams also use.
-fn whole(reply: Result<Reply, Problem>) -> Result<Response<ReplyBody>, Problem> {
+fn into_reply_body(
+    reply: Result<BufferedResponse, Problem>,
+) -> Result<Response<ReplyBody>, Problem> {
     reply.map(|reply| reply.map(Either::Left))
 }
 
-fn refusal_event(report: RefusalReport) -> Event {
+fn refusal_event(report: RefusalReport) -> AuditEvent {
     let minute = Timestamp::from_unix_millis(report.minute.saturating_mul(1_000));
-    Event::RefusalCounts {
+    AuditEvent::RefusalCounts {
         minute,
         counts: report.counts,
     }
 }
 
-fn limits(places: u32, turns: usize) -> Limits {
-    Limits {
-        places,
-        places_each: u32::MAX,
+fn limits(places: u32, turns: usize) -> FairQueueLimits {
+    FairQueueLimits {
+        capacity: places,
+        capacity_per_party: u32::MAX,
         turns,
     }
 }

@@ -4,21 +4,23 @@
 
 use std::time::Instant;
 
-use audit::{Event, RefusedRequest, Request as LoggedRequest, SignedRequest};
+use audit::{
+    AuditEvent, IssuanceRequestFields as LoggedRequest, RefusedRequestFields, SignedRequestFields,
+};
 use base::time::unix_seconds;
-use server_support::http::Reply;
-use server_support::routes::Call;
+use server_support::http::BufferedResponse;
+use server_support::routes::ApiCall;
 use wire::Problem;
 
-use super::decide::Arrived;
-use super::issuer::Issuer;
-use super::reply::Draft;
+use super::decide::IncomingRequest;
+use super::issuer::ShareIssuer;
+use super::reply::UnsignedReply;
 use crate::problems::audit_unavailable;
-use crate::unlock::keyring::Keyring;
+use crate::unlock::keyring::UnlockedKeyring;
 
 /// The sender of a permit request.
-pub(crate) fn of_permits(request: &LoggedRequest) -> RefusedRequest {
-    RefusedRequest {
+pub(crate) fn from_permit_request(request: &LoggedRequest) -> RefusedRequestFields {
+    RefusedRequestFields {
         customer: request.customer.clone(),
         key: Some(request.key.clone()),
         keyid: request.keyid.clone(),
@@ -29,8 +31,8 @@ pub(crate) fn of_permits(request: &LoggedRequest) -> RefusedRequest {
 }
 
 /// The sender of a change request.
-pub(crate) fn of_change(request: &SignedRequest) -> RefusedRequest {
-    RefusedRequest {
+pub(crate) fn from_change_request(request: &SignedRequestFields) -> RefusedRequestFields {
+    RefusedRequestFields {
         customer: request.customer.clone(),
         key: None,
         keyid: request.keyid.clone(),
@@ -40,7 +42,7 @@ pub(crate) fn of_change(request: &SignedRequest) -> RefusedRequest {
     }
 }
 
-impl Issuer {
+impl ShareIssuer {
     /// Returns the signed refusal once its entry is durable.
     ///
     /// # Errors
@@ -48,15 +50,15 @@ impl Issuer {
     /// fails.
     pub(crate) async fn refuse_late(
         &self,
-        arrived: &Arrived<'_>,
-        request: RefusedRequest,
+        incoming: &IncomingRequest<'_>,
+        request: RefusedRequestFields,
         problem: Problem,
-    ) -> Result<Reply, Problem> {
+    ) -> Result<BufferedResponse, Problem> {
         if problem.kind().is_failure() {
             return Err(problem);
         }
-        self.log_refusal(arrived.call, request, &problem).await?;
-        self.sign_now(arrived, Draft::refusal(&problem, None))
+        self.log_refusal(incoming.call, request, &problem).await?;
+        self.sign_now(incoming, UnsignedReply::refusal(&problem, None))
     }
 
     /// Logs a refusal, or only counts it if this customer has had too many.
@@ -65,39 +67,44 @@ impl Issuer {
     /// `audit-unavailable`.
     pub(crate) async fn log_refusal(
         &self,
-        call: Call,
-        request: RefusedRequest,
+        call: ApiCall,
+        request: RefusedRequestFields,
         problem: &Problem,
     ) -> Result<(), Problem> {
-        self.meters.refused(Some(call), problem);
+        self.meters.record_refusal(Some(call), problem);
 
         let customer = request.customer.parse();
-        if !customer.is_ok_and(|customer| self.logs_refusal(&customer)) {
+        if !customer.is_ok_and(|customer| self.should_log_refusal(&customer)) {
             self.refusals.count(problem.kind());
             return Ok(());
         }
 
-        let event = Event::Refused {
+        let event = AuditEvent::Refused {
             request,
             op: call.operation().to_owned(),
             problem: problem.kind().name().to_owned(),
             identity: None,
         };
-        self.ledger().count(&event, unix_seconds());
+        self.usage().count_event(&event, unix_seconds());
         let logged = self.log().append(event).await;
         logged.map(|_| ()).map_err(audit_unavailable)
     }
 
     /// Signs a reply whose entry is durable. Uses the current time, since the request may have waited.
-    pub(crate) fn sign_now(&self, arrived: &Arrived<'_>, draft: Draft) -> Result<Reply, Problem> {
-        let arrived = Arrived {
+    pub(crate) fn sign_now(
+        &self,
+        incoming: &IncomingRequest<'_>,
+        draft: UnsignedReply,
+    ) -> Result<BufferedResponse, Problem> {
+        let incoming = IncomingRequest {
             now: unix_seconds(),
-            moment: Instant::now(),
-            ..*arrived
+            received_at: Instant::now(),
+            ..*incoming
         };
 
         let checkpoint = self.log().last_checkpoint();
-        let sign = |keyring: &Keyring| draft.sign(&arrived, &checkpoint, &keyring.response.key);
+        let sign =
+            |keyring: &UnlockedKeyring| draft.sign(&incoming, &checkpoint, &keyring.response.key);
         self.vault().with(sign)?.map(|(reply, _)| reply)
     }
 }

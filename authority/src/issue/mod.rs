@@ -1,20 +1,20 @@
 //! One customer's request. `issuer` admits it, `decide` checks it, `shares` and `permits` compute, and `reply` signs.
 
-mod bulk;
+mod bulk_permits;
 pub(crate) mod decide;
-pub(crate) mod holds;
 pub(crate) mod issuer;
 mod late_refusal;
-pub(crate) mod ledger;
+mod log_queries;
+mod negotiation;
+pub(crate) mod pending_revocations;
+mod permit_window;
 mod permits;
-mod points;
-pub(crate) mod rates;
-mod reading;
-mod replay;
+pub(crate) mod rate_limits;
+mod replay_cache;
 mod reply;
 mod revocations;
-mod window;
-mod wishes;
+mod shares;
+pub(crate) mod usage;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

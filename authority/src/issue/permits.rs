@@ -6,31 +6,31 @@
 
 use std::ops::Range;
 
-use audit::Request as LoggedRequest;
+use audit::IssuanceRequestFields as LoggedRequest;
 use mpin::ProofVersion;
-use state::{CustomerStatus, Operation, Policy};
+use state::{CustomerPolicy, CustomerStatus, PolicyOperation};
 use wire::api::{AuthorityIdHex, KeyVersion, TimePermitRequest};
-use wire::chunk_line::{ChunkLine, Position};
+use wire::chunk_line::{ChunkLine, ChunkPosition};
 use wire::keys::SigningKey;
 use wire::sealed::ReplyContext;
 use wire::{Problem, ProblemType};
 use zeroize::Zeroizing;
 
-use super::points::{Issuance, Issued, internal};
-use super::revocations::{Marks, revoked_for};
-use super::window;
-use crate::unlock::keyring::Keyring;
+use super::permit_window;
+use super::revocations::{IdentityDigests, find_revocation};
+use super::shares::{IssuanceContext, IssuedReply, internal};
+use crate::unlock::keyring::UnlockedKeyring;
 
 /// Up to this many permits take only a few milliseconds, so they are computed at once, like an ordinary request.
-pub(crate) const FEW: usize = 16;
+pub(crate) const MAX_INLINE_PERMITS: usize = 16;
 
 /// Permits that are already charged against the rate limit.
-pub(crate) struct PermitOrder {
+pub(crate) struct ApprovedPermitRequest {
     pub(crate) request: TimePermitRequest,
     /// The numbers of the chunks in this reply.
     pub(crate) chunks: Range<u32>,
     /// The identity as revocations and the log name it, if the request has only one identity.
-    pub(crate) only: Option<Marks>,
+    pub(crate) single_identity: Option<IdentityDigests>,
     /// The requested master key.
     pub(crate) version: KeyVersion,
     pub(crate) authority_id: AuthorityIdHex,
@@ -39,7 +39,7 @@ pub(crate) struct PermitOrder {
     pub(crate) proof_version: ProofVersion,
 }
 
-impl PermitOrder {
+impl ApprovedPermitRequest {
     /// How many permits the request asks for in this chunk.
     pub(crate) fn permits_in(&self, number: u32) -> usize {
         self.request.permits_in(&(number..number + 1))
@@ -52,8 +52,8 @@ impl PermitOrder {
     }
 
     /// Whether computing all the permits takes only a few milliseconds.
-    pub(crate) fn are_few(&self) -> bool {
-        self.request.permits_in(&self.chunks) <= FEW
+    pub(crate) fn is_small(&self) -> bool {
+        self.request.permits_in(&self.chunks) <= MAX_INLINE_PERMITS
     }
 
     /// Computes one chunk, to be sent once its event is durable.
@@ -61,12 +61,12 @@ impl PermitOrder {
     /// # Errors
     /// `unknown-key`, `suspended`, `not-permitted`, `recipient-required`, `wrong-day` or `key-unknown` if something has
     /// changed since the request was approved.
-    pub(crate) fn chunk(
+    pub(crate) fn compute_chunk(
         &self,
         number: u32,
-        keyring: &Keyring,
+        keyring: &UnlockedKeyring,
         now: u64,
-    ) -> Result<Issued, Problem> {
+    ) -> Result<IssuedReply, Problem> {
         let gone = || {
             let detail = "the signing key was revoked or has expired";
             Problem::new(ProblemType::UnknownKey, detail)
@@ -79,25 +79,25 @@ impl PermitOrder {
             return Err(Problem::new(ProblemType::Suspended, detail));
         }
         self.check_policy(&caller.customer.policy, now)?;
-        let master = caller.master(Some(self.version))?;
+        let master = caller.select_master_key(Some(self.version))?;
 
         let mut tags = Vec::new();
         let mut revoked = Vec::new();
         for hex in self.request.identities_of(number) {
-            let marks = self
-                .only
-                .unwrap_or_else(|| Marks::of(*hex, master.suite, &keyring.log_key));
-            tags.push(marks.tag);
+            let digests = self
+                .single_identity
+                .unwrap_or_else(|| IdentityDigests::compute(*hex, master.suite, &keyring.log_key));
+            tags.push(digests.tag);
             let customer = &caller.customer.id;
-            revoked.extend(revoked_for(
+            revoked.extend(find_revocation(
                 keyring,
                 customer,
-                (*hex, &marks),
+                (*hex, &digests),
                 &self.request,
             )?);
         }
 
-        let issuance = Issuance {
+        let issuance = IssuanceContext {
             authority_id: &self.authority_id,
             master,
             proof_version: self.proof_version,
@@ -108,29 +108,29 @@ impl PermitOrder {
     }
 
     /// Checks the policy's rules for each permit. The total was checked and charged before the first.
-    fn check_policy(&self, policy: &Policy, now: u64) -> Result<(), Problem> {
-        let operation = Operation::TimePermit;
+    fn check_policy(&self, policy: &CustomerPolicy, now: u64) -> Result<(), Problem> {
+        let operation = PolicyOperation::TimePermit;
         if !policy.allows(operation) {
             let detail = "the customer's policy no longer allows this";
             return Err(Problem::new(ProblemType::NotPermitted, detail));
         }
-        if policy.requires_sealed(operation) && self.request.recipient.is_none() {
+        if policy.requires_encryption(operation) && self.request.recipient.is_none() {
             let detail = "the customer's policy now requires permits to be sealed";
             return Err(Problem::new(ProblemType::RecipientRequired, detail));
         }
 
-        window::check_now(now, policy, &self.request)
+        permit_window::check_now(now, policy, &self.request)
     }
 
     /// A chunk as a line of a stream.
-    pub(crate) fn line(
+    pub(crate) fn sign_line(
         &self,
         number: u32,
         content: &[u8],
         key: &SigningKey,
     ) -> Result<Zeroizing<Vec<u8>>, Problem> {
         let last = number + 1 == self.chunks.end;
-        let position = Position { number, last };
+        let position = ChunkPosition { number, last };
         ChunkLine::sign(&self.context, position, content, key).map_err(|error| internal(&error))
     }
 }

@@ -1,44 +1,44 @@
 //! Turns a decision into a reply signed by the response key, and the event that must be durable before the reply is
 //! sent.
 
-use audit::{Checkpoint, Event};
+use audit::{AuditEvent, Checkpoint};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use hyper::{Response, StatusCode};
-use server_support::http::Reply;
-use wire::api::{Introduction, JSON_MEDIA_TYPE, NDJSON_MEDIA_TYPE};
+use server_support::http::BufferedResponse;
+use wire::api::{AuthorityReply, JSON_MEDIA_TYPE, NDJSON_MEDIA_TYPE};
 use wire::keys::SigningKey;
 use wire::problem::MEDIA_TYPE;
 use wire::signature::{RequestBinding, ResponseToSign, sign_response};
 use wire::{Problem, ProblemType};
 use zeroize::Zeroizing;
 
-use super::decide::Arrived;
-use super::points::Issued;
-use super::rates::Standing;
+use super::decide::IncomingRequest;
+use super::rate_limits::RateLimitStatus;
+use super::shares::IssuedReply;
 
 /// A reply before it is signed.
-pub(crate) struct Draft {
+pub(crate) struct UnsignedReply {
     status: u16,
     media_type: &'static str,
     body: Zeroizing<Vec<u8>>,
-    event: Option<Event>,
+    event: Option<AuditEvent>,
     retry_after: Option<u32>,
-    standing: Option<Standing>,
+    rate_limit: Option<RateLimitStatus>,
 }
 
-impl Draft {
+impl UnsignedReply {
     /// A share or permits.
-    pub(crate) fn share(issued: Issued) -> Self {
-        let Issued { body, event } = issued;
+    pub(crate) fn share(issued: IssuedReply) -> Self {
+        let IssuedReply { body, event } = issued;
         Self {
             status: 200,
             media_type: JSON_MEDIA_TYPE,
             body,
             event: Some(event),
             retry_after: None,
-            standing: None,
+            rate_limit: None,
         }
     }
 
@@ -50,12 +50,12 @@ impl Draft {
             body,
             event: None,
             retry_after: None,
-            standing: None,
+            rate_limit: None,
         }
     }
 
     /// The refusal of a correctly signed request, with its event if it gets its own log entry.
-    pub(crate) fn refusal(problem: &Problem, event: Option<Event>) -> Self {
+    pub(crate) fn refusal(problem: &Problem, event: Option<AuditEvent>) -> Self {
         let body = Zeroizing::new(problem.to_json());
         Self {
             status: problem.status(),
@@ -63,7 +63,7 @@ impl Draft {
             body,
             event,
             retry_after: problem.retry_after(),
-            standing: None,
+            rate_limit: None,
         }
     }
 
@@ -75,11 +75,11 @@ impl Draft {
             body: Zeroizing::new(body),
             event: None,
             retry_after: None,
-            standing: None,
+            rate_limit: None,
         }
     }
 
-    pub(crate) fn introduction(introduction: &Introduction) -> Self {
+    pub(crate) fn introduction(introduction: &AuthorityReply) -> Self {
         let body = Zeroizing::new(introduction.to_json());
         Self {
             status: 200,
@@ -87,23 +87,23 @@ impl Draft {
             body,
             event: None,
             retry_after: None,
-            standing: None,
+            rate_limit: None,
         }
     }
 
     /// Adds the state of the customer's rate limit.
-    pub(crate) fn with_standing(self, standing: Option<Standing>) -> Self {
-        Self { standing, ..self }
+    pub(crate) fn with_rate_limit(self, rate_limit: Option<RateLimitStatus>) -> Self {
+        Self { rate_limit, ..self }
     }
 
     /// Signs the reply, which is bound to the request and names the log's latest checkpoint. The event must be durable
     /// before the reply is sent.
     pub(crate) fn sign(
         self,
-        request: &Arrived<'_>,
+        request: &IncomingRequest<'_>,
         checkpoint: &Checkpoint,
         key: &SigningKey,
-    ) -> Result<(Reply, Option<Event>), Problem> {
+    ) -> Result<(BufferedResponse, Option<AuditEvent>), Problem> {
         let response = ResponseToSign {
             status: self.status,
             content_type: self.media_type,
@@ -131,7 +131,7 @@ impl Draft {
         if let Some(seconds) = self.retry_after {
             headers.insert(RETRY_AFTER, HeaderValue::from(seconds));
         }
-        say_standing(headers, self.standing.as_ref());
+        add_rate_limit_headers(headers, self.rate_limit.as_ref());
         for (name, value) in fields {
             let value = HeaderValue::try_from(value).expect("signature fields are visible ASCII");
             headers.insert(HeaderName::from_static(name), value);
@@ -142,17 +142,20 @@ impl Draft {
 }
 
 /// The head of a streamed reply, in which each line has its own signature.
-pub(crate) fn head_of_lines(standing: Option<&Standing>) -> Response<()> {
+pub(crate) fn stream_head(rate_limit: Option<&RateLimitStatus>) -> Response<()> {
     let mut reply = Response::new(());
     let headers = reply.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(NDJSON_MEDIA_TYPE));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    say_standing(headers, standing);
+    add_rate_limit_headers(headers, rate_limit);
     reply
 }
 
-fn say_standing(headers: &mut HeaderMap, standing: Option<&Standing>) {
-    for (name, value) in standing.into_iter().flat_map(Standing::fields) {
+fn add_rate_limit_headers(headers: &mut HeaderMap, rate_limit: Option<&RateLimitStatus>) {
+    for (name, value) in rate_limit
+        .into_iter()
+        .flat_map(RateLimitStatus::header_fields)
+    {
         let value = HeaderValue::try_from(value).expect("rates are visible ASCII");
         headers.insert(HeaderName::from_static(name), value);
     }

@@ -5,35 +5,37 @@
 //! logging fails, no further change is made until it succeeds. After a restart in between, the authority finds the
 //! unlogged change and logs it as recovered.
 
-use audit::{CustomerChange, Event, Operator, Roots};
+use audit::{AuditEvent, CustomerChange, OperatorIdentity, RegistryRoots};
 use base::{Hash, Hex};
 use operator_protocol::operator::{
-    Answer, CustomerListReply, CustomerReport, DayReport, Op, SigningKeyReport, malformed,
+    CustomerListReply, CustomerReport, DailyIssuanceReport, OperatorOp, OperatorReplyBody,
+    SigningKeyReport, malformed,
 };
 use quorum::{Manifest, ManifestChain, Name, Timestamp};
 use sha2::{Digest, Sha256};
 use state::{
-    Change, ChangeError, Customer, CustomerId, CustomerStatus, KeyId, MasterKey, NewCustomer,
-    NewMasterKey, NewSigningKey, PermitWindow, Policy, Registry, SigningKey,
+    CustomerId, CustomerPolicy, CustomerRecord, CustomerRegistry, CustomerStatus, MasterKeyRecord,
+    NewCustomer, NewMasterKey, NewSigningKey, PermitWindow, RegistryChange, RegistryChangeError,
+    SigningKeyId, SigningKeyRecord,
 };
-use wire::api::{PermitDate, Role, Suite};
+use wire::api::{KeyRole, PermitDate, Suite};
 use wire::keys::VerifyingKey;
 use wire::{Problem, ProblemType};
 
-use super::pins;
+use super::customer_pins;
 use crate::controller::{Controller, ControllerState, now};
 use crate::hsm::token::with_remedy;
-use crate::issue::ledger::Counts;
-use crate::problems::{problem, state_problem};
+use crate::issue::usage::DailyUsage;
+use crate::problems::{change_problem, state_problem};
 use crate::unlock::keyring::{describe_roles, describe_status, describe_suite, report_master};
 
 /// Who changed what, for the log.
-pub(crate) struct Author {
+pub(crate) struct ChangeAuthor {
     pub(crate) customer: CustomerId,
-    operator: Option<Operator>,
+    operator: Option<OperatorIdentity>,
 }
 
-impl Author {
+impl ChangeAuthor {
     /// The customer itself, by a signed request.
     pub(crate) fn customer(customer: &CustomerId) -> Self {
         Self {
@@ -42,19 +44,19 @@ impl Author {
         }
     }
 
-    pub(crate) fn change<T>(&self, change: &Change<T>) -> CustomerChange {
+    pub(crate) fn describe_change<T>(&self, change: &RegistryChange<T>) -> CustomerChange {
         CustomerChange {
             customer: self.customer.to_string(),
             generation: change.generation,
-            roots: roots(change.roots),
+            roots: audit_roots(change.roots),
             operator: self.operator,
         }
     }
 }
 
 /// The registry's roots in the form that log entries use.
-pub(crate) fn roots(roots: state::Roots) -> Roots {
-    Roots {
+pub(crate) fn audit_roots(roots: state::RegistryRootChange) -> RegistryRoots {
+    RegistryRoots {
         registry: Some(Hex(roots.after)),
         registry_before: Some(Hex(roots.before)),
     }
@@ -65,188 +67,200 @@ impl Controller {
     pub(crate) fn manage_customers(
         &self,
         controller: &mut ControllerState,
-        op: Op,
-        operator: Operator,
-    ) -> Result<Answer, Problem> {
-        controller.phase.unlocked()?;
-        self.settle(controller)?;
+        op: OperatorOp,
+        operator: OperatorIdentity,
+    ) -> Result<OperatorReplyBody, Problem> {
+        controller.phase.ensure_unlocked()?;
+        self.finish_unlogged_change(controller)?;
 
-        let author = |name: &str| -> Result<Author, Problem> {
-            Ok(Author {
-                customer: customer_id(name)?,
+        let author = |name: &str| -> Result<ChangeAuthor, Problem> {
+            Ok(ChangeAuthor {
+                customer: parse_customer_id(name)?,
                 operator: Some(operator),
             })
         };
 
         let done = match op {
-            Op::CustomerList {} => self.list(controller),
-            Op::CustomerShow { name } => self.show(controller, &customer_id(&name)?),
-            Op::CustomerAdd {
+            OperatorOp::CustomerList {} => self.list_customers(controller),
+            OperatorOp::CustomerShow { name } => {
+                self.show_customer(controller, &parse_customer_id(&name)?)
+            }
+            OperatorOp::CustomerAdd {
                 name,
                 key_pem,
                 suite,
                 roles,
                 lift_key_pem,
             } => {
-                let mut keys = vec![new_signing_key(&key_pem, &roles)?];
+                let mut keys = vec![parse_signing_key(&key_pem, &roles)?];
                 if let Some(pem) = lift_key_pem {
-                    keys.push(new_signing_key(&pem, &[Role::Lift])?);
+                    keys.push(parse_signing_key(&pem, &[KeyRole::Lift])?);
                 }
-                self.add(controller, &author(&name)?, suite, keys)
+                self.add_customer(controller, &author(&name)?, suite, keys)
             }
-            Op::CustomerSuspend { name } => {
+            OperatorOp::CustomerSuspend { name } => {
                 self.set_status(controller, &author(&name)?, CustomerStatus::Suspended)
             }
-            Op::CustomerResume { name } => {
+            OperatorOp::CustomerResume { name } => {
                 self.set_status(controller, &author(&name)?, CustomerStatus::Active)
             }
-            Op::Revocations { name, after } => self.list_revocations(&customer_id(&name)?, after),
-            Op::PolicySet { name, policy } => self.set_policy(controller, &author(&name)?, policy),
-            Op::CustomerRotate { name, suite } => self.rotate(controller, &author(&name)?, suite),
-            Op::CustomerRetire { name, key, force } => {
-                self.retire(controller, &author(&name)?, key, force)
+            OperatorOp::Revocations { name, after } => {
+                self.list_revocations(&parse_customer_id(&name)?, after)
             }
-            Op::KeyAdd {
+            OperatorOp::PolicySet { name, policy } => {
+                self.set_policy(controller, &author(&name)?, policy)
+            }
+            OperatorOp::CustomerRotate { name, suite } => {
+                self.rotate_master_key(controller, &author(&name)?, suite)
+            }
+            OperatorOp::CustomerRetire { name, key, force } => {
+                self.retire_master_key(controller, &author(&name)?, key, force)
+            }
+            OperatorOp::KeyAdd {
                 name,
                 order,
                 approved,
             } => self.add_key(controller, &author(&name)?, &order, approved.as_ref()),
-            Op::KeyRevoke { name, keyid } => self.revoke_key(controller, &author(&name)?, &keyid),
+            OperatorOp::KeyRevoke { name, keyid } => {
+                self.revoke_key(controller, &author(&name)?, &keyid)
+            }
             _ => Err(Problem::new(ProblemType::NotFound, "unknown operation")),
         };
 
         done.map_err(|problem| match controller.unlogged.is_empty() {
             true => problem,
-            false => made_and_not_logged(&problem),
+            false => unlogged_change_problem(&problem),
         })
     }
 
-    fn list(&self, controller: &ControllerState) -> Result<Answer, Problem> {
+    fn list_customers(&self, controller: &ControllerState) -> Result<OperatorReplyBody, Problem> {
         let customers = self.shared.vault.with(|keyring| {
             let registry = keyring.registry();
             let reports = registry
                 .customers()
-                .map(|customer| self.report(controller, registry, customer));
+                .map(|customer| self.customer_report(controller, registry, customer));
             reports.collect()
         })?;
         Ok(CustomerListReply { customers }.into())
     }
 
-    pub(crate) fn show(
+    pub(crate) fn show_customer(
         &self,
         controller: &ControllerState,
         id: &CustomerId,
-    ) -> Result<Answer, Problem> {
+    ) -> Result<OperatorReplyBody, Problem> {
         self.shared.vault.with(|keyring| {
             let registry = keyring.registry();
-            let unknown = || ChangeError::UnknownCustomer { id: id.clone() };
-            let customer = registry.customer(id).ok_or_else(|| problem(unknown()))?;
+            let unknown = || RegistryChangeError::UnknownCustomer { id: id.clone() };
+            let customer = registry
+                .customer(id)
+                .ok_or_else(|| change_problem(unknown()))?;
 
             let policy = Some(customer.policy.clone());
-            let day = |(day, counts): (PermitDate, Counts)| DayReport {
+            let day = |(day, counts): (PermitDate, DailyUsage)| DailyIssuanceReport {
                 day,
                 client_shares: counts.client_shares,
                 server_shares: counts.server_shares,
                 time_permits: counts.time_permits,
                 refused: counts.refused,
             };
-            let issued = self.shared.ledger.counts_of(id.as_str());
+            let issued = self.shared.usage.counts_of(id.as_str());
             let report = CustomerReport {
                 policy,
                 revocations: keyring.revocations.count_of(id) as u64,
                 issued: issued.into_iter().map(day).collect(),
-                last_issued: Some(self.shared.ledger.last_issued_of(id.as_str())),
-                log_replaced: self.shared.ledger.log_replaced(),
-                ..self.report(controller, registry, customer)
+                last_issued: Some(self.shared.usage.last_issued_of(id.as_str())),
+                log_replaced: self.shared.usage.log_replaced(),
+                ..self.customer_report(controller, registry, customer)
             };
             Ok(report.into())
         })?
     }
 
-    fn add(
+    fn add_customer(
         &self,
         controller: &mut ControllerState,
-        author: &Author,
+        author: &ChangeAuthor,
         suite: Suite,
         keys: Vec<NewSigningKey>,
-    ) -> Result<Answer, Problem> {
-        allowed(controller.state.chain().current(), suite)?;
+    ) -> Result<OperatorReplyBody, Problem> {
+        ensure_suite_allowed(controller.state.chain().current(), suite)?;
 
         let suite = mpin_suite(suite);
         let new = NewCustomer {
             id: author.customer.clone(),
-            policy: Policy {
+            policy: CustomerPolicy {
                 suites: vec![suite],
-                permit_window_days: PermitWindow::OF_NEW_CUSTOMERS,
-                ..Policy::default()
+                permit_window_days: PermitWindow::FOR_NEW_CUSTOMERS,
+                ..CustomerPolicy::default()
             },
             suite,
             signing_keys: keys.clone(),
             now: now()?,
         };
 
-        let sealing_key = &controller.phase.unlocked()?.key;
+        let sealing_key = &controller.phase.ensure_unlocked()?.key;
         let change = controller
             .state
             .add_customer(sealing_key, new)
-            .map_err(problem)?;
+            .map_err(change_problem)?;
 
-        let said = author.change(&change);
+        let record = author.describe_change(&change);
         let NewMasterKey {
             secret,
             key: master,
-        } = change.made;
-        let mut events = vec![Event::CustomerAdded(said.clone())];
-        events.extend(keys.iter().map(|key| key_added(said.clone(), key)));
-        events.push(master_created(
+        } = change.output;
+        let mut events = vec![AuditEvent::CustomerAdded(record.clone())];
+        events.extend(keys.iter().map(|key| key_added_event(record.clone(), key)));
+        events.push(master_created_event(
             controller.state.chain(),
-            said,
+            record,
             &master,
             None,
         ));
 
         self.log_change(controller, events)?;
-        self.serve(change.registry, Some((master, secret)))?;
-        self.show(controller, &author.customer)
+        self.apply_registry(change.registry, Some((master, secret)))?;
+        self.show_customer(controller, &author.customer)
     }
 
     fn set_status(
         &self,
         controller: &mut ControllerState,
-        author: &Author,
+        author: &ChangeAuthor,
         status: CustomerStatus,
-    ) -> Result<Answer, Problem> {
-        let sealing_key = &controller.phase.unlocked()?.key;
+    ) -> Result<OperatorReplyBody, Problem> {
+        let sealing_key = &controller.phase.ensure_unlocked()?.key;
         let change = controller
             .state
             .set_status(sealing_key, &author.customer, status)
-            .map_err(problem)?;
+            .map_err(change_problem)?;
 
-        let said = author.change(&change);
+        let record = author.describe_change(&change);
         match status {
             CustomerStatus::Active => {
-                self.log_change(controller, vec![Event::CustomerResumed(said)])?;
-                self.serve(change.registry, None)?;
+                self.log_change(controller, vec![AuditEvent::CustomerResumed(record)])?;
+                self.apply_registry(change.registry, None)?;
             }
             CustomerStatus::Suspended => {
-                self.restrict(
+                self.apply_restriction(
                     controller,
                     change.registry,
-                    vec![Event::CustomerSuspended(said)],
+                    vec![AuditEvent::CustomerSuspended(record)],
                 )?;
             }
         }
 
-        self.show(controller, &author.customer)
+        self.show_customer(controller, &author.customer)
     }
 
     fn revoke_key(
         &self,
         controller: &mut ControllerState,
-        author: &Author,
+        author: &ChangeAuthor,
         keyid: &str,
-    ) -> Result<Answer, Problem> {
-        let keyid: KeyId = keyid.parse().map_err(|error| {
+    ) -> Result<OperatorReplyBody, Problem> {
+        let keyid: SigningKeyId = keyid.parse().map_err(|error| {
             with_remedy(
                 malformed(error),
                 Some("`dta customer show` lists the key ids"),
@@ -264,19 +278,19 @@ impl Controller {
             return Err(Problem::new(ProblemType::NotFound, detail));
         }
 
-        let sealing_key = &controller.phase.unlocked()?.key;
+        let sealing_key = &controller.phase.ensure_unlocked()?.key;
         let change = controller
             .state
             .revoke_signing_key(sealing_key, &keyid, now()?)
-            .map_err(problem)?;
+            .map_err(change_problem)?;
 
-        let change_said = author.change(&change);
-        let event = Event::KeyRevoked {
-            change: change_said,
+        let record = author.describe_change(&change);
+        let event = AuditEvent::KeyRevoked {
+            change: record,
             keyid: keyid.to_string(),
         };
-        self.restrict(controller, change.registry, vec![event])?;
-        self.show(controller, &author.customer)
+        self.apply_restriction(controller, change.registry, vec![event])?;
+        self.show_customer(controller, &author.customer)
     }
 
     /// Logs a change that is durable in the state directory. If logging fails, the events are kept and block further
@@ -284,29 +298,32 @@ impl Controller {
     pub(crate) fn log_change(
         &self,
         controller: &mut ControllerState,
-        events: Vec<Event>,
+        events: Vec<AuditEvent>,
     ) -> Result<(), Problem> {
         controller.unlogged = events.into();
-        self.log_rest(controller)
+        self.flush_unlogged(controller)
     }
 
-    pub(crate) fn log_rest(&self, controller: &mut ControllerState) -> Result<(), Problem> {
+    pub(crate) fn flush_unlogged(&self, controller: &mut ControllerState) -> Result<(), Problem> {
         self.log_all(&mut controller.unlogged)
     }
 
     /// Logs any earlier change that is still unlogged, then applies it.
-    pub(crate) fn settle(&self, controller: &mut ControllerState) -> Result<(), Problem> {
+    pub(crate) fn finish_unlogged_change(
+        &self,
+        controller: &mut ControllerState,
+    ) -> Result<(), Problem> {
         if controller.unlogged.is_empty() {
             return Ok(());
         }
-        self.log_rest(controller)?;
+        self.flush_unlogged(controller)?;
 
-        let key = &controller.phase.unlocked()?.key;
+        let key = &controller.phase.ensure_unlocked()?.key;
         let registry = controller.state.unlock(key).map_err(state_problem)?;
         let revocations = controller.state.revocations(key).map_err(state_problem)?;
         self.shared
             .vault
-            .change(|keyring| keyring.revocations = revocations)?;
+            .with_mut(|keyring| keyring.revocations = revocations)?;
 
         let missing = self.shared.vault.with(|keyring| {
             registry
@@ -324,29 +341,29 @@ impl Controller {
             None => None,
         };
 
-        self.serve(registry, master)
+        self.apply_registry(registry, master)
     }
 
     /// Applies a restriction and logs it. The restriction is logged even if the authority was locked meanwhile, which
     /// left nothing to restrict.
-    pub(crate) fn restrict(
+    pub(crate) fn apply_restriction(
         &self,
         controller: &mut ControllerState,
-        registry: Registry,
-        events: Vec<Event>,
+        registry: CustomerRegistry,
+        events: Vec<AuditEvent>,
     ) -> Result<(), Problem> {
-        let served = self.serve(registry, None);
+        let served = self.apply_registry(registry, None);
         self.log_change(controller, events)?;
         served
     }
 
     /// Applies a change, here and at the proxies.
-    pub(crate) fn serve(
+    pub(crate) fn apply_registry(
         &self,
-        registry: Registry,
-        master: Option<(MasterKey, mpin::MasterSecret)>,
+        registry: CustomerRegistry,
+        master: Option<(MasterKeyRecord, mpin::MasterSecret)>,
     ) -> Result<(), Problem> {
-        let served = self.shared.vault.change(|keyring| {
+        let served = self.shared.vault.with_mut(|keyring| {
             keyring.replace_registry(registry)?;
             if let Some((key, secret)) = master {
                 keyring.add_master(&key, secret);
@@ -360,18 +377,18 @@ impl Controller {
             )
         })?;
 
-        self.publish();
+        self.publish_snapshot();
         Ok(())
     }
 
-    fn report(
+    fn customer_report(
         &self,
         controller: &ControllerState,
-        registry: &Registry,
-        customer: &Customer,
+        registry: &CustomerRegistry,
+        customer: &CustomerRecord,
     ) -> CustomerReport {
         let masters = || registry.master_keys_of(&customer.id);
-        let here = pins::ThisDta {
+        let here = customer_pins::DtaPinsForCustomer {
             chain: controller.state.chain(),
             node: &self.shared.node,
             public_authority: &self.shared.public_authority,
@@ -401,49 +418,49 @@ impl Controller {
     pub(crate) fn set_policy(
         &self,
         controller: &mut ControllerState,
-        author: &Author,
-        policy: Policy,
-    ) -> Result<Answer, Problem> {
+        author: &ChangeAuthor,
+        policy: CustomerPolicy,
+    ) -> Result<OperatorReplyBody, Problem> {
         let before = self.shared.vault.with(|keyring| {
-            let unknown = || ChangeError::UnknownCustomer {
+            let unknown = || RegistryChangeError::UnknownCustomer {
                 id: author.customer.clone(),
             };
             let customer = keyring.registry().customer(&author.customer);
-            let customer = customer.ok_or_else(|| problem(unknown()))?;
+            let customer = customer.ok_or_else(|| change_problem(unknown()))?;
             Ok::<_, Problem>(customer.policy.clone())
         })??;
 
         for suite in &policy.suites {
             if !before.allows_suite(*suite) {
-                allowed(controller.state.chain().current(), describe_suite(*suite))?;
+                ensure_suite_allowed(controller.state.chain().current(), describe_suite(*suite))?;
             }
         }
 
-        let key = &controller.phase.unlocked()?.key;
+        let key = &controller.phase.ensure_unlocked()?.key;
         let change = controller
             .state
             .set_policy(key, &author.customer, policy.clone())
-            .map_err(problem)?;
+            .map_err(change_problem)?;
 
         let canonical = base::json::canonical(&policy);
-        let event = Event::PolicyChanged {
-            change: author.change(&change),
+        let event = AuditEvent::PolicyChanged {
+            change: author.describe_change(&change),
             policy: Hex(Sha256::digest(canonical).into()),
             before: Some(serde_json::json!(before)),
             after: Some(serde_json::json!(policy)),
         };
 
         // Until the change is logged, only what both policies allow is served.
-        let narrow = before.meet(&policy);
+        let narrow = before.intersection(&policy);
         let narrowed = change.registry.with_policy(&author.customer, narrow);
-        self.restrict(controller, narrowed, vec![event])?;
-        self.serve(change.registry, None)?;
-        self.show(controller, &author.customer)
+        self.apply_restriction(controller, narrowed, vec![event])?;
+        self.apply_registry(change.registry, None)?;
+        self.show_customer(controller, &author.customer)
     }
 }
 
 /// Tells the operator that the change was made, because repeating the command would make it twice.
-fn made_and_not_logged(problem: &Problem) -> Problem {
+fn unlogged_change_problem(problem: &Problem) -> Problem {
     let detail = "the change was made, but could not be written to the audit log";
     with_remedy(
         Problem::new(problem.kind(), detail),
@@ -454,7 +471,7 @@ fn made_and_not_logged(problem: &Problem) -> Problem {
     )
 }
 
-fn report_key(key: &SigningKey) -> SigningKeyReport {
+fn report_key(key: &SigningKeyRecord) -> SigningKeyReport {
     SigningKeyReport {
         keyid: key.keyid.to_string(),
         alg: key.algorithm.to_string(),
@@ -466,8 +483,8 @@ fn report_key(key: &SigningKey) -> SigningKeyReport {
 }
 
 /// The event for one of a new customer's initial keys.
-fn key_added(change: CustomerChange, key: &NewSigningKey) -> Event {
-    Event::KeyAdded {
+fn key_added_event(change: CustomerChange, key: &NewSigningKey) -> AuditEvent {
+    AuditEvent::KeyAdded {
         change,
         keyid: key.keyid.to_string(),
         alg: key.algorithm.to_string(),
@@ -488,13 +505,13 @@ pub(crate) fn mpin_suite(suite: Suite) -> mpin::Suite {
     }
 }
 
-pub(crate) fn master_created(
+pub(crate) fn master_created_event(
     chain: &ManifestChain,
     change: CustomerChange,
-    key: &MasterKey,
+    key: &MasterKeyRecord,
     reason: Option<&str>,
-) -> Event {
-    Event::MasterKeyCreated {
+) -> AuditEvent {
+    AuditEvent::MasterKeyCreated {
         change,
         key: key.version.to_string(),
         suite: key.suite.to_string(),
@@ -506,12 +523,12 @@ pub(crate) fn master_created(
 }
 
 /// The event for a retired master key. `split` is the split whose finish wiped the key, if no operator retired it.
-pub(crate) fn master_retired(
+pub(crate) fn master_retired_event(
     change: CustomerChange,
-    key: &MasterKey,
+    key: &MasterKeyRecord,
     split: Option<Hash>,
-) -> Event {
-    Event::MasterKeyRetired {
+) -> AuditEvent {
+    AuditEvent::MasterKeyRetired {
         change,
         key: key.version.to_string(),
         commitment: Hex(key.commitment),
@@ -521,25 +538,33 @@ pub(crate) fn master_retired(
 }
 
 /// A key's default roles. They exclude lifting revocations and signing tickets.
-const USUAL_ROLES: [Role; 4] = [Role::Enrol, Role::Permit, Role::ServerShare, Role::Revoke];
+const DEFAULT_ROLES: [KeyRole; 4] = [
+    KeyRole::Enrol,
+    KeyRole::Permit,
+    KeyRole::ServerShare,
+    KeyRole::Revoke,
+];
 
 /// Parses a signing key that an operator supplies. Without roles, it gets the default ones.
-fn new_signing_key(pem: &str, roles: &[Role]) -> Result<NewSigningKey, Problem> {
+fn parse_signing_key(pem: &str, roles: &[KeyRole]) -> Result<NewSigningKey, Problem> {
     let key = VerifyingKey::from_pem(pem).map_err(|error| {
         let detail = format!("invalid public key: {error}");
         with_remedy(Problem::new(ProblemType::Malformed, detail), error.remedy())
     })?;
 
     let roles = if roles.is_empty() {
-        &USUAL_ROLES
+        &DEFAULT_ROLES
     } else {
         roles
     };
-    new_key(&key, roles)
+    registry_signing_key(&key, roles)
 }
 
 /// A signing key in the registry's form, with no expiry.
-pub(crate) fn new_key(key: &VerifyingKey, roles: &[Role]) -> Result<NewSigningKey, Problem> {
+pub(crate) fn registry_signing_key(
+    key: &VerifyingKey,
+    roles: &[KeyRole],
+) -> Result<NewSigningKey, Problem> {
     Ok(NewSigningKey {
         keyid: key.keyid().parse().map_err(malformed)?,
         algorithm: key.algorithm().as_str().parse().map_err(malformed)?,
@@ -554,7 +579,7 @@ pub(crate) fn new_key(key: &VerifyingKey, roles: &[Role]) -> Result<NewSigningKe
 }
 
 /// The signed manifest decides which suites are allowed.
-pub(crate) fn allowed(manifest: &Manifest, suite: Suite) -> Result<(), Problem> {
+pub(crate) fn ensure_suite_allowed(manifest: &Manifest, suite: Suite) -> Result<(), Problem> {
     if manifest.allows_suite(suite.as_str()) {
         return Ok(());
     }
@@ -571,6 +596,6 @@ pub(crate) fn allowed(manifest: &Manifest, suite: Suite) -> Result<(), Problem> 
     ))
 }
 
-pub(crate) fn customer_id(name: &str) -> Result<CustomerId, Problem> {
+pub(crate) fn parse_customer_id(name: &str) -> Result<CustomerId, Problem> {
     name.parse().map_err(malformed)
 }

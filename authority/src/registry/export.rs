@@ -1,32 +1,32 @@
 //! What an operator may take away over the socket: a backup, and the log key. Each is logged before it leaves, and the
 //! authority never writes it to a file itself.
 
-use audit::{Event, Operator};
+use audit::{AuditEvent, OperatorIdentity};
 use base::Hex;
 use base::time::unix_seconds;
 use operator_protocol::operator::BackupReply;
 use operator_protocol::transcript::TOOL;
-use state::backup::{Backup, BackupFacts, MakeBackupError};
+use state::backup::{BackupMetadata, CreateBackupError, StateBackup};
 use wire::api::{AuthorityIdHex, RecipientHex};
 use wire::sealed::{ReplyContext, SealedReply};
 use wire::{Problem, ProblemType};
 
 use crate::controller::{Controller, ControllerState, now};
-use crate::hsm::token::{TokenError, with_remedy};
+use crate::hsm::token::{HsmTokenError, with_remedy};
 
 impl Controller {
     /// Makes a backup for an operator. Only while unlocked, so that unverified state is never backed up.
     pub(crate) fn backup(
         &self,
         controller: &mut ControllerState,
-        operator: Operator,
+        operator: OperatorIdentity,
     ) -> Result<BackupReply, Problem> {
-        controller.phase.unlocked()?;
-        self.settle(controller)?;
+        controller.phase.ensure_unlocked()?;
+        self.finish_unlogged_change(controller)?;
 
-        let key = &controller.phase.unlocked()?.key;
+        let key = &controller.phase.ensure_unlocked()?.key;
         let checkpoint = self.shared.log.last_checkpoint();
-        let facts = BackupFacts {
+        let facts = BackupMetadata {
             node: &self.shared.node.node,
             tool: TOOL,
             checkpoint: checkpoint.note(),
@@ -36,15 +36,15 @@ impl Controller {
         let backup = controller
             .state
             .backup(key, facts, |bytes| token.sign(bytes))
-            .map_err(not_made)?;
+            .map_err(backup_problem)?;
 
-        self.log(Event::BackupMade {
+        self.log(AuditEvent::BackupMade {
             backup: Hex(backup.sha256()),
             size: backup.to_bytes().len() as u64,
             generation: backup.generation(),
             operator,
         })?;
-        self.shared.status.note_backup(Some(unix_seconds()));
+        self.shared.status.record_backup(Some(unix_seconds()));
         reply(&backup)
     }
 
@@ -53,23 +53,23 @@ impl Controller {
     pub(crate) fn export_log_key(
         &self,
         controller: &mut ControllerState,
-        operator: Operator,
+        operator: OperatorIdentity,
         recipient: &RecipientHex,
     ) -> Result<SealedReply, Problem> {
-        controller.phase.unlocked()?;
-        self.settle(controller)?;
+        controller.phase.ensure_unlocked()?;
+        self.finish_unlogged_change(controller)?;
 
         let authority = controller.state.chain().authority_id();
         let context = ReplyContext::of_log_key(AuthorityIdHex::from_bytes(*authority.as_bytes()));
         let key = self.shared.vault.with(|open| open.log_key.to_bytes())?;
         let sealed = SealedReply::seal(recipient, &context, key.as_slice())?;
 
-        self.log(Event::LogKeyExported { operator })?;
+        self.log(AuditEvent::LogKeyExported { operator })?;
         Ok(sealed)
     }
 }
 
-fn reply(backup: &Backup) -> Result<BackupReply, Problem> {
+fn reply(backup: &StateBackup) -> Result<BackupReply, Problem> {
     let unreadable =
         |error: serde_json::Error| Problem::new(ProblemType::Internal, error.to_string());
     let (document, trailer) = backup.lines();
@@ -80,14 +80,14 @@ fn reply(backup: &Backup) -> Result<BackupReply, Problem> {
     })
 }
 
-fn not_made(error: MakeBackupError<hsm_client::HsmError>) -> Problem {
+fn backup_problem(error: CreateBackupError<hsm_client::HsmError>) -> Problem {
     match error {
-        MakeBackupError::Sign(error) => TokenError::Hsm(error).problem(),
-        MakeBackupError::State(error) => {
+        CreateBackupError::Sign(error) => HsmTokenError::Hsm(error).problem(),
+        CreateBackupError::State(error) => {
             let problem = Problem::new(ProblemType::Conflict, error.to_string());
             with_remedy(problem, error.remedy())
         }
-        MakeBackupError::Refused(error) => {
+        CreateBackupError::Refused(error) => {
             let detail = format!("no backup was made: {error}");
             Problem::new(ProblemType::Internal, detail)
         }

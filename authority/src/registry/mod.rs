@@ -1,15 +1,15 @@
 //! The operations on the registry: customers, their keys, policies and revocations. Each is one transaction and is logged.
 
-pub(crate) mod backlog;
+mod customer_pins;
 pub(crate) mod customers;
 mod export;
-pub(crate) mod key_names;
-mod key_orders;
-mod pins;
+mod key_requests;
+pub(crate) mod key_versions;
 pub(crate) mod proxy_acks;
 pub(crate) mod restored_revocations;
 pub(crate) mod revoke;
 mod rotate;
+pub(crate) mod unlogged_events;
 
 #[cfg(test)]
 mod tests;

@@ -9,36 +9,36 @@ use base::sync::lock;
 /// The number of the snapshot that each connected proxy uses.
 #[derive(Debug, Default)]
 pub(crate) struct ProxyAcks {
-    book: Mutex<Book>,
+    state: Mutex<ProxyAckState>,
     changed: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct Book {
+struct ProxyAckState {
     next: u64,
     by_proxy: HashMap<u64, u64>,
 }
 
 impl ProxyAcks {
     /// Registers a proxy that has not seen any snapshot yet.
-    pub(crate) fn follow(self: &Arc<Self>) -> Follower {
-        let mut book = lock(&self.book);
-        book.next += 1;
-        let id = book.next;
-        book.by_proxy.insert(id, 0);
+    pub(crate) fn subscribe(self: &Arc<Self>) -> SnapshotSubscription {
+        let mut state = lock(&self.state);
+        state.next += 1;
+        let id = state.next;
+        state.by_proxy.insert(id, 0);
 
-        Follower {
+        SnapshotSubscription {
             acks: Arc::clone(self),
             id,
         }
     }
 
     /// Waits until every connected proxy uses this snapshot or a later one. Returns false on timeout.
-    pub(crate) fn wait(&self, number: u64, at_most: Duration) -> bool {
-        let end = Instant::now() + at_most;
-        let mut book = lock(&self.book);
+    pub(crate) fn wait(&self, number: u64, timeout: Duration) -> bool {
+        let end = Instant::now() + timeout;
+        let mut state = lock(&self.state);
         loop {
-            if book.by_proxy.values().all(|seen| *seen >= number) {
+            if state.by_proxy.values().all(|seen| *seen >= number) {
                 return true;
             }
 
@@ -46,33 +46,33 @@ impl ProxyAcks {
             if left.is_zero() {
                 return false;
             }
-            let waited = self.changed.wait_timeout(book, left);
-            book = waited.unwrap_or_else(PoisonError::into_inner).0;
+            let waited = self.changed.wait_timeout(state, left);
+            state = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
     }
 }
 
 /// A proxy's subscription to snapshots. Dropping it unsubscribes.
 #[derive(Debug)]
-pub(crate) struct Follower {
+pub(crate) struct SnapshotSubscription {
     acks: Arc<ProxyAcks>,
     id: u64,
 }
 
-impl Follower {
+impl SnapshotSubscription {
     /// Records that the proxy now uses this snapshot.
-    pub(crate) fn note(&self, number: u64) {
-        let mut book = lock(&self.acks.book);
-        if let Some(seen) = book.by_proxy.get_mut(&self.id) {
+    pub(crate) fn acknowledge(&self, number: u64) {
+        let mut state = lock(&self.acks.state);
+        if let Some(seen) = state.by_proxy.get_mut(&self.id) {
             *seen = number.max(*seen);
         }
         self.acks.changed.notify_all();
     }
 }
 
-impl Drop for Follower {
+impl Drop for SnapshotSubscription {
     fn drop(&mut self) {
-        lock(&self.acks.book).by_proxy.remove(&self.id);
+        lock(&self.acks.state).by_proxy.remove(&self.id);
         self.acks.changed.notify_all();
     }
 }
@@ -89,20 +89,20 @@ mod tests {
     fn a_change_is_waited_for_until_every_proxy_that_is_there_knows_of_it() {
         let acks = Arc::new(ProxyAcks::default());
         assert!(acks.wait(7, SHORT), "nobody is there");
-        let first = acks.follow();
-        let second = acks.follow();
+        let first = acks.subscribe();
+        let second = acks.subscribe();
         assert!(!acks.wait(1, SHORT));
-        first.note(2);
+        first.acknowledge(2);
         assert!(!acks.wait(1, SHORT), "one of two");
         std::thread::scope(|scope| {
             let waiting = scope.spawn(|| acks.wait(2, LONG));
-            second.note(1);
-            second.note(2);
+            second.acknowledge(1);
+            second.acknowledge(2);
             assert!(waiting.join().unwrap());
         });
         assert!(!acks.wait(3, SHORT));
         // Nothing waits for a proxy that has disconnected.
-        first.note(3);
+        first.acknowledge(3);
         std::thread::scope(|scope| {
             let waiting = scope.spawn(|| acks.wait(3, LONG));
             drop(second);

@@ -9,19 +9,21 @@
 
 use std::collections::BTreeMap;
 
-use audit::{Entry, Event, EventName, IdentityTag, SignedRequest, Weight};
-use state::{CustomerId, PointMark, Revocation, RevocationStart, Revocations, SealingKey};
+use audit::{AuditEvent, EntryTrust, EventName, IdentityTag, LogEntry, SignedRequestFields};
+use state::{
+    CustomerId, PointPrefix, RevocationRecord, RevocationSet, RevocationStart, SealingKey,
+};
 use wire::Problem;
 use wire::api::PermitDate;
 
-use super::customers::roots;
-use super::revoke::{Order, future_day};
+use super::customers::audit_roots;
+use super::revoke::{RevocationRequest, future_day};
 use crate::controller::{Controller, ControllerState};
-use crate::problems::problem;
-use crate::unlock::keyring::Keyring;
+use crate::problems::change_problem;
+use crate::unlock::keyring::UnlockedKeyring;
 
 /// The events that show which revocations are in force, and which of them a restore lost.
-pub(crate) const NOTED: [EventName; 3] = [
+pub(crate) const TRACKED_EVENTS: [EventName; 3] = [
     EventName::IdentityRevoked,
     EventName::RevocationLifted,
     EventName::Restored,
@@ -29,11 +31,11 @@ pub(crate) const NOTED: [EventName; 3] = [
 
 /// The revocations recorded in the log.
 #[derive(Debug, Default)]
-pub(crate) struct RevocationBook {
+pub(crate) struct RevocationTracker {
     /// Revocations in the registry, by customer and identity tags.
-    kept: BTreeMap<Whose, Logged>,
+    stored: BTreeMap<RevokedIdentityKey, LoggedRevocation>,
     /// Revocations that the registry lacks because it was restored from an older backup.
-    lost: BTreeMap<Whose, Logged>,
+    lost: BTreeMap<RevokedIdentityKey, LoggedRevocation>,
     /// The index of the first entry read.
     first: Option<u64>,
     /// The size of the log when the most recently restored backup was made.
@@ -42,14 +44,14 @@ pub(crate) struct RevocationBook {
     restored: Option<u64>,
 }
 
-type Whose = (String, Vec<[u8; 32]>);
+type RevokedIdentityKey = (String, Vec<[u8; 32]>);
 
 /// A revocation as recorded in the log.
 #[derive(Clone, Debug)]
-struct Logged {
-    request: SignedRequest,
+struct LoggedRevocation {
+    request: SignedRequestFields,
     identities: Vec<IdentityTag>,
-    asked: String,
+    requested_from: String,
     effective: PermitDate,
     at: u64,
     generation: u64,
@@ -57,27 +59,27 @@ struct Logged {
     after_restore: Option<u64>,
 }
 
-impl RevocationBook {
+impl RevocationTracker {
     /// Processes the log's next entry. An unsigned entry can only add a revocation or bring one forward.
-    pub(crate) fn read(&mut self, entry: &Entry<'_>, weight: Weight) {
+    pub(crate) fn replay_entry(&mut self, entry: &LogEntry<'_>, trust: EntryTrust) {
         self.first.get_or_insert(entry.index);
-        if entry.is_one_of(&NOTED)
-            && (weight.is_signed() || entry.event == Some(EventName::IdentityRevoked))
+        if entry.is_one_of(&TRACKED_EVENTS)
+            && (trust.is_signed() || entry.event == Some(EventName::IdentityRevoked))
             && let Ok(event) = entry.event()
         {
-            self.note(event, entry, weight);
+            self.record_event(event, entry, trust);
         }
     }
 
     /// The first needed entry that is missing, if any. It may hold a revocation newer than the backup.
-    pub(crate) fn lacks(&self) -> Option<u64> {
+    pub(crate) fn first_missing_entry(&self) -> Option<u64> {
         self.since
             .filter(|since| self.first.is_some_and(|first| first > *since))
     }
 
-    fn note(&mut self, event: Event, entry: &Entry<'_>, weight: Weight) {
+    fn record_event(&mut self, event: AuditEvent, entry: &LogEntry<'_>, trust: EntryTrust) {
         match event {
-            Event::IdentityRevoked {
+            AuditEvent::IdentityRevoked {
                 request,
                 identities,
                 from,
@@ -89,55 +91,58 @@ impl RevocationBook {
                     return;
                 };
 
-                let whose = whose(&request, &identities);
-                let known = self.kept.get_mut(&whose).or(self.lost.get_mut(&whose));
-                if let Some(known) = known.filter(|_| !weight.is_signed()) {
+                let revocation_key = identity_key(&request, &identities);
+                let known = self
+                    .stored
+                    .get_mut(&revocation_key)
+                    .or(self.lost.get_mut(&revocation_key));
+                if let Some(known) = known.filter(|_| !trust.is_signed()) {
                     known.effective = known.effective.min(effective);
                     // Dates sort as their text does.
-                    known.asked = from.min(known.asked.clone());
+                    known.requested_from = from.min(known.requested_from.clone());
                     known.generation = known.generation.max(generation);
                     return;
                 }
 
-                self.lost.remove(&whose);
-                let logged = Logged {
+                self.lost.remove(&revocation_key);
+                let logged = LoggedRevocation {
                     request,
                     identities,
-                    asked: from,
+                    requested_from: from,
                     effective,
                     at: entry.time.unix_seconds(),
                     after_restore: self.restored,
                     generation,
                 };
-                self.kept.insert(whose, logged);
+                self.stored.insert(revocation_key, logged);
             }
-            Event::RevocationLifted {
+            AuditEvent::RevocationLifted {
                 request,
                 identities,
                 ..
             } => {
-                let whose = whose(&request, &identities);
-                self.kept.remove(&whose);
-                self.lost.remove(&whose);
+                let revocation_key = identity_key(&request, &identities);
+                self.stored.remove(&revocation_key);
+                self.lost.remove(&revocation_key);
             }
-            Event::Restored {
+            AuditEvent::Restored {
                 generation, since, ..
             } => {
                 (self.since, self.restored) = (since, Some(entry.index));
                 // A restore since the backup reuses generation numbers, so revocations after such a restore are lost
                 // too.
-                let is_lost = |_: &Whose, logged: &mut Logged| {
+                let is_lost = |_: &RevokedIdentityKey, logged: &mut LoggedRevocation| {
                     logged.generation > generation
                         || (since.is_some() && logged.after_restore >= since)
                 };
-                self.lost.extend(self.kept.extract_if(.., is_lost));
+                self.lost.extend(self.stored.extract_if(.., is_lost));
             }
             _ => {}
         }
     }
 }
 
-fn whose(request: &SignedRequest, identities: &[IdentityTag]) -> Whose {
+fn identity_key(request: &SignedRequestFields, identities: &[IdentityTag]) -> RevokedIdentityKey {
     let tags = identities.iter().map(|tag| tag.0);
     (request.customer.clone(), tags.collect())
 }
@@ -147,26 +152,29 @@ impl Controller {
     ///
     /// # Errors
     /// If writing to the disk or the log fails. The authority must not unlock then.
-    pub(crate) fn take_over_revocations(
+    pub(crate) fn recover_lost_revocations(
         &self,
         controller: &mut ControllerState,
         key: &SealingKey,
-        keyring: &mut Keyring,
+        keyring: &mut UnlockedKeyring,
     ) -> Result<(), Problem> {
-        self.log_rest(controller)?;
+        self.flush_unlogged(controller)?;
 
         let mut taken = 0_u64;
-        while let Some((whose, logged)) = controller.revocation_book.lost.pop_first() {
-            let entered = self.take_over(controller, key, keyring, &logged);
+        while let Some((revocation_key, logged)) = controller.revocation_tracker.lost.pop_first() {
+            let entered = self.recover_revocation(controller, key, keyring, &logged);
             if let Err(problem) = entered {
                 // The next submitted share retries this.
-                controller.revocation_book.lost.insert(whose, logged);
+                controller
+                    .revocation_tracker
+                    .lost
+                    .insert(revocation_key, logged);
                 return Err(problem);
             }
             taken += 1;
         }
 
-        controller.revocation_book = RevocationBook::default();
+        controller.revocation_tracker = RevocationTracker::default();
         if taken > 0 {
             tracing::warn!(
                 taken,
@@ -176,12 +184,12 @@ impl Controller {
         Ok(())
     }
 
-    fn take_over(
+    fn recover_revocation(
         &self,
         controller: &mut ControllerState,
         key: &SealingKey,
-        keyring: &mut Keyring,
-        logged: &Logged,
+        keyring: &mut UnlockedKeyring,
+        logged: &LoggedRevocation,
     ) -> Result<(), Problem> {
         // A customer newer than the backup is missing too, so nobody can ask for its permits.
         let customer = logged.request.customer.parse::<CustomerId>().ok();
@@ -198,29 +206,29 @@ impl Controller {
             return Ok(());
         }
 
-        let asked = logged.asked.parse().ok();
-        let revocation = Revocation {
+        let asked = logged.requested_from.parse().ok();
+        let revocation = RevocationRecord {
             from: logged.effective.day_number(),
             requested: asked.and_then(|day| future_day(day, logged.at)),
             at: logged.at,
-            points: tags.map(|tag| mark_of_tag(&tag)),
+            points: tags.map(|tag| tag_prefix(&tag)),
         };
 
         let step = revocations.step(&customer, name, Some(revocation));
-        let made = controller
+        let change = controller
             .state
             .change_revocation(key, &step)
-            .map_err(problem)?;
+            .map_err(change_problem)?;
         revocations.apply(&step);
-        revocations.settle(&made);
+        revocations.adopt_hash(&change);
 
-        let event = Event::IdentityRevoked {
+        let event = AuditEvent::IdentityRevoked {
             request: logged.request.clone(),
             identities: logged.identities.clone(),
-            from: logged.asked.clone(),
+            from: logged.requested_from.clone(),
             effective_from: logged.effective.to_string(),
-            generation: Some(made.generation),
-            roots: roots(made.roots),
+            generation: Some(change.generation),
+            roots: audit_roots(change.roots),
         };
         self.log_change(controller, vec![event])
     }
@@ -228,21 +236,21 @@ impl Controller {
 
 /// From when the device with this tag is revoked.
 pub(crate) fn revoked_from(
-    revocations: &Revocations,
+    revocations: &RevocationSet,
     customer: &CustomerId,
     tag: &IdentityTag,
 ) -> Option<RevocationStart> {
-    revocations.revoked_from(customer, &mark_of_tag(tag))
+    revocations.revoked_from(customer, &tag_prefix(tag))
 }
 
 /// The registry name of a revocation that was recovered from the log.
-pub(crate) fn name_for(order: &Order) -> [u8; 32] {
-    name(&order.tags)
+pub(crate) fn name_for(request: &RevocationRequest) -> [u8; 32] {
+    name(&request.tags)
 }
 
 /// Whether a revocation was recovered from the log. Only then is its first point a prefix of its name, which is
 /// otherwise an identity hash.
-pub(crate) fn is_carried(identity: &[u8; 32], revocation: &Revocation) -> bool {
+pub(crate) fn is_recovered(identity: &[u8; 32], revocation: &RevocationRecord) -> bool {
     identity[..16] == revocation.points[0]
 }
 
@@ -250,8 +258,8 @@ fn name(tags: &[IdentityTag]) -> [u8; 32] {
     tags[0].0
 }
 
-fn mark_of_tag(tag: &IdentityTag) -> PointMark {
-    let mut mark = PointMark::default();
+fn tag_prefix(tag: &IdentityTag) -> PointPrefix {
+    let mut mark = PointPrefix::default();
     mark.copy_from_slice(&tag.0[..16]);
     mark
 }

@@ -11,47 +11,47 @@
 use std::sync::{Arc, MutexGuard};
 use std::time::Instant;
 
-use audit::{Event, IdentityTag, Roots, SignedRequest};
+use audit::{AuditEvent, IdentityTag, RegistryRoots, SignedRequestFields};
 use base::Hex;
 use base::time::unix_seconds;
 use state::{
-    ChangeError, CustomerId, CustomerStatus, PointMark, Revocation, RevocationStep, Revocations,
-    StateError,
+    CustomerId, CustomerStatus, PointPrefix, RegistryChangeError, RevocationRecord, RevocationSet,
+    RevocationStep, StateError,
 };
-use wire::api::{IdentityHex, PermitDate, RevocationInfo, Role};
+use wire::api::{IdentityHex, KeyRole, PermitDate, RevocationInfo};
 use wire::signature::SKEW_SECONDS;
 use wire::{Problem, ProblemType};
 
-use super::customers::roots;
+use super::customers::audit_roots;
 use super::restored_revocations;
 use crate::controller::{Controller, ControllerState};
-use crate::issue::holds::Hold;
-use crate::problems::{problem, state_problem};
-use crate::unlock::keyring::Keyring;
+use crate::issue::pending_revocations::PendingRevocation;
+use crate::problems::{change_problem, state_problem};
+use crate::unlock::keyring::UnlockedKeyring;
 
 /// An approved request for the controller to carry out.
-pub(crate) struct Order {
+pub(crate) struct RevocationRequest {
     pub(crate) customer: CustomerId,
     pub(crate) identity: IdentityHex,
-    pub(crate) what: What,
+    pub(crate) action: RevocationAction,
     /// The points `A` of the identity under every suite.
-    pub(crate) points: [PointMark; 3],
+    pub(crate) points: [PointPrefix; 3],
     /// The tags of `points` in the log, in the same order.
     pub(crate) tags: Vec<IdentityTag>,
-    pub(crate) request: SignedRequest,
-    pub(crate) not_enforced_against: Vec<Role>,
+    pub(crate) signed: SignedRequestFields,
+    pub(crate) not_enforced_against: Vec<KeyRole>,
 }
 
 /// A durable registry change, as its log entry records it.
 #[derive(Clone, Copy, Debug)]
-struct Made {
+struct CommittedRegistryChange {
     generation: u64,
-    roots: Roots,
+    roots: RegistryRoots,
 }
 
 /// The requested action.
 #[derive(Clone, Copy)]
-pub(crate) enum What {
+pub(crate) enum RevocationAction {
     /// Stop issuing permits from this day on.
     Revoke(PermitDate),
     /// Resume issuing permits.
@@ -63,25 +63,28 @@ impl Controller {
     ///
     /// # Errors
     /// `sealed`.
-    pub(crate) fn hold_back(&self, order: &Order) -> Result<Option<Arc<Hold>>, Problem> {
-        let What::Revoke(from) = order.what else {
+    pub(crate) fn block_permits(
+        &self,
+        request: &RevocationRequest,
+    ) -> Result<Option<Arc<PendingRevocation>>, Problem> {
+        let RevocationAction::Revoke(from) = request.action else {
             return Ok(None);
         };
 
-        let hold = |keyring: &mut Keyring| {
-            keyring.holds.add(Hold {
-                customer: order.customer.clone(),
-                points: order.points,
-                from: self.first_day(order, from, unix_seconds()),
+        let add_pending = |keyring: &mut UnlockedKeyring| {
+            keyring.pending_revocations.add(PendingRevocation {
+                customer: request.customer.clone(),
+                points: request.points,
+                from: self.first_effective_day(request, from, unix_seconds()),
             })
         };
-        self.shared.vault.change(hold).map(Some)
+        self.shared.vault.with_mut(add_pending).map(Some)
     }
 
     /// The first day on which a revocation can take effect. Permits already issued cannot be recalled.
-    fn first_day(&self, order: &Order, from: PermitDate, now: u64) -> u32 {
-        let ledger = &self.shared.ledger;
-        let free = ledger.free_from(order.customer.as_str(), &order.tags, now);
+    fn first_effective_day(&self, request: &RevocationRequest, from: PermitDate, now: u64) -> u32 {
+        let usage = &self.shared.usage;
+        let free = usage.first_day_without_permit(request.customer.as_str(), &request.tags, now);
         from.day_number().max(free)
     }
 
@@ -94,48 +97,50 @@ impl Controller {
     /// - `not-found`: the revocation was lifted meanwhile.
     /// - `conflict`: there are too many revocations.
     /// - `audit-unavailable`: the change is durable but not logged.
-    pub(crate) fn carry_out(
+    pub(crate) fn apply_revocation_request(
         &self,
-        order: &Order,
+        request: &RevocationRequest,
         deadline: Instant,
     ) -> Result<RevocationInfo, Problem> {
-        let mut controller = self.occupy_for(&order.request, deadline)?;
-        match order.what {
-            What::Revoke(from) => self.revoke(&mut controller, order, from),
-            What::Lift => self.lift(&mut controller, order),
+        let mut controller = self.acquire_for_request(&request.signed, deadline)?;
+        match request.action {
+            RevocationAction::Revoke(from) => self.revoke(&mut controller, request, from),
+            RevocationAction::Lift => self.lift(&mut controller, request),
         }
     }
 
     /// Takes the controller for a customer's signed request, if that is still allowed once the controller is free.
-    pub(crate) fn occupy_for(
+    pub(crate) fn acquire_for_request(
         &self,
-        request: &SignedRequest,
+        request: &SignedRequestFields,
         deadline: Instant,
     ) -> Result<MutexGuard<'_, ControllerState>, Problem> {
-        let mut controller = self.occupy_by(deadline).ok_or_else(controller_is_busy)?;
-        controller.phase.unlocked()?;
+        let mut controller = self
+            .acquire_before(deadline)
+            .ok_or_else(controller_is_busy)?;
+        controller.phase.ensure_unlocked()?;
         self.check_files(&mut controller)?;
-        in_time(request)?;
+        ensure_not_expired(request)?;
 
-        if controller.unread {
-            let found = read(&controller)?;
+        if controller.revocations_stale {
+            let found = load_revocations(&controller)?;
             self.serve_revocations(&mut controller, found);
         }
 
-        self.settle(&mut controller)?;
-        self.still_allowed(request)?;
+        self.finish_unlogged_change(&mut controller)?;
+        self.ensure_still_allowed(request)?;
         Ok(controller)
     }
 
     /// Waits for a checkpoint over a request that was carried out.
-    pub(crate) fn cover_order(&self, order: &Order) -> Result<(), Problem> {
+    pub(crate) fn checkpoint_revocation(&self, request: &RevocationRequest) -> Result<(), Problem> {
         let checkpointer = &self.shared.checkpointer;
-        if let What::Revoke(_) = order.what {
+        if let RevocationAction::Revoke(_) = request.action {
             checkpointer.after_restriction();
             return Ok(());
         }
 
-        checkpointer.cover().map_err(|problem| {
+        checkpointer.ensure_log_signed().map_err(|problem| {
             // The cause names paths of this machine, which are not for customers.
             tracing::warn!(%problem, "a revocation was lifted");
             let detail = "the revocation is lifted, but no checkpoint covers the audit log yet";
@@ -144,7 +149,7 @@ impl Controller {
     }
 
     /// Repeats the checks, because an operator may have changed something while the request waited for the controller.
-    fn still_allowed(&self, request: &SignedRequest) -> Result<(), Problem> {
+    fn ensure_still_allowed(&self, request: &SignedRequestFields) -> Result<(), Problem> {
         self.shared.vault.with(|keyring| {
             let keyid = request.keyid.as_str();
             let refused = |kind, detail: &str| Err(Problem::new(kind, detail));
@@ -165,205 +170,212 @@ impl Controller {
     fn revoke(
         &self,
         controller: &mut ControllerState,
-        order: &Order,
+        request: &RevocationRequest,
         from: PermitDate,
     ) -> Result<RevocationInfo, Problem> {
-        let identity = *order.identity.as_bytes();
-        let (step, now) = self.shared.vault.change(|keyring| {
+        let identity = *request.identity.as_bytes();
+        let (step, now) = self.shared.vault.with_mut(|keyring| {
             // Read the clock under the lock: midnight may have passed, and a permit for the new day may have just been
             // issued.
             let at = unix_seconds();
-            let new = Revocation {
-                from: self.first_day(order, from, at),
+            let new = RevocationRecord {
+                from: self.first_effective_day(request, from, at),
                 requested: future_day(from, at),
                 at,
-                points: order.points,
+                points: request.points,
             };
 
             let revocations = &mut keyring.revocations;
-            let known = |name| revocations.get(&order.customer, &name).copied();
-            let (known, carried) = (
+            let known = |name| revocations.get(&request.customer, &name).copied();
+            let (known, recovered) = (
                 known(identity),
-                known(restored_revocations::name_for(order)),
+                known(restored_revocations::name_for(request)),
             );
 
             // The earliest date wins. Only lifting a revocation can postpone it.
-            let all = [known, carried, Some(new)].into_iter().flatten();
-            let now = Revocation {
+            let all = [known, recovered, Some(new)].into_iter().flatten();
+            let now = RevocationRecord {
                 requested: all.clone().map(|found| found.requested).min().flatten(),
-                points: order.points,
+                points: request.points,
                 ..all.min_by_key(|found| found.from).unwrap_or(new)
             };
             if known == Some(now) {
                 return (None, now);
             }
 
-            let step = revocations.step(&order.customer, identity, Some(now));
+            let step = revocations.step(&request.customer, identity, Some(now));
             revocations.apply(&step);
             (Some(step), now)
         })?;
 
-        let made = match &step {
-            Some(step) => Some(self.make_durable(controller, step)?),
+        let committed = match &step {
+            Some(step) => Some(self.persist_revocation(controller, step)?),
             None => None,
         };
 
-        let mut info = info(order, &now)?;
-        let event = |made: Option<Made>| Event::IdentityRevoked {
-            request: order.request.clone(),
-            identities: order.tags.clone(),
+        let mut info = revocation_info(request, &now)?;
+        let event = |committed: Option<CommittedRegistryChange>| AuditEvent::IdentityRevoked {
+            request: request.signed.clone(),
+            identities: request.tags.clone(),
             from: from.to_string(),
             effective_from: info.effective_from.to_string(),
-            generation: made.map(|made| made.generation),
-            roots: made.map(|made| made.roots).unwrap_or_default(),
+            generation: committed.map(|committed| committed.generation),
+            roots: committed
+                .map(|committed| committed.roots)
+                .unwrap_or_default(),
         };
-        self.log_change(controller, vec![event(made)])?;
+        self.log_change(controller, vec![event(committed)])?;
 
         // If this revocation was recovered from the log under its tag, drop that copy: it is now stored under its
         // identity.
-        let carried = restored_revocations::name_for(order);
-        self.remove(controller, order, carried, |made| event(Some(made)))?;
+        let recovered = restored_revocations::name_for(request);
+        self.remove_revocation(controller, request, recovered, |committed| {
+            event(Some(committed))
+        })?;
 
         // The reported day may be later than the enforced one. An unsigned entry may record a real permit, and the group
         // before a split may have issued one without this D-TA.
-        let ledger = &self.shared.ledger;
-        let rumoured = ledger.rumoured_until(order.customer.as_str(), &order.tags);
-        let of_groups =
-            |keyring: &Keyring| keyring.free_of_old_groups(&order.customer, unix_seconds());
-        let free = rumoured
+        let usage = &self.shared.usage;
+        let last_unsigned =
+            usage.last_unsigned_permit_day(request.customer.as_str(), &request.tags);
+        let of_groups = |keyring: &UnlockedKeyring| {
+            keyring.first_day_without_old_group_permits(&request.customer, unix_seconds())
+        };
+        let free = last_unsigned
             .map(|last| last + 1)
             .max(self.shared.vault.with(of_groups)?);
-        info.effective_from = date(free.map_or(now.from, |free| now.from.max(free)))?;
+        info.effective_from = permit_date(free.map_or(now.from, |free| now.from.max(free)))?;
         Ok(info)
     }
 
     /// Writes a change. If that fails, undoes its effect in memory.
-    fn make_durable(
+    fn persist_revocation(
         &self,
         controller: &mut ControllerState,
         step: &RevocationStep,
-    ) -> Result<Made, Problem> {
-        let key = &controller.phase.unlocked()?.key;
+    ) -> Result<CommittedRegistryChange, Problem> {
+        let key = &controller.phase.ensure_unlocked()?.key;
         let before = controller.state.root().ok();
-        let made = controller.state.change_revocation(key, step);
+        let committed = controller.state.change_revocation(key, step);
 
         // If the authority was locked meanwhile, the next unlock reads the state from the disk.
-        let _ = self.shared.vault.change(|keyring| match &made {
-            Ok(made) => keyring.revocations.settle(made),
+        let _ = self.shared.vault.with_mut(|keyring| match &committed {
+            Ok(committed) => keyring.revocations.adopt_hash(committed),
             Err(_) => keyring.revocations.undo(step),
         });
 
-        match made {
-            Ok(made) => Ok(Made {
-                generation: made.generation,
-                roots: roots(made.roots),
+        match committed {
+            Ok(committed) => Ok(CommittedRegistryChange {
+                generation: committed.generation,
+                roots: audit_roots(committed.roots),
             }),
-            Err(ChangeError::State(
+            Err(RegistryChangeError::State(
                 error @ (StateError::Database { .. }
                 | StateError::DiskFull { .. }
                 | StateError::Io { .. }),
             )) => {
-                let mut made = self.look_again(controller, step, error)?;
-                made.roots.registry_before = before.map(Hex);
-                Ok(made)
+                let mut committed = self.reread_after_failed_write(controller, step, error)?;
+                committed.roots.registry_before = before.map(Hex);
+                Ok(committed)
             }
-            Err(error) => Err(problem(error)),
+            Err(error) => Err(change_problem(error)),
         }
     }
 
     /// A write that reports failure may still have reached the disk. Rereads the state and serves what is there.
-    fn look_again(
+    fn reread_after_failed_write(
         &self,
         controller: &mut ControllerState,
         step: &RevocationStep,
         error: StateError,
-    ) -> Result<Made, Problem> {
-        controller.unread = true;
-        let mut found = read(controller)?;
+    ) -> Result<CommittedRegistryChange, Problem> {
+        controller.revocations_stale = true;
+        let mut found = load_revocations(controller)?;
         let generation = controller.state.generation().map_err(state_problem)?;
         let root = controller.state.root().map_err(state_problem)?;
 
-        let made = step.is_made_in(&found);
-        if made && step.lifts() {
+        let committed = step.is_applied_in(&found);
+        if committed && step.lifts() {
             // The effect on permits waits until the change is logged.
             found.undo(step);
         }
         self.serve_revocations(controller, found);
 
-        if !made {
+        if !committed {
             return Err(state_problem(error));
         }
 
         tracing::warn!(%error, generation, "a change reached the disk although its write reported a failure");
-        Ok(Made {
+        Ok(CommittedRegistryChange {
             generation,
-            roots: Roots {
+            roots: RegistryRoots {
                 registry: Some(Hex(root)),
                 registry_before: None,
             },
         })
     }
 
-    fn serve_revocations(&self, controller: &mut ControllerState, found: Revocations) {
-        controller.unread = false;
+    fn serve_revocations(&self, controller: &mut ControllerState, found: RevocationSet) {
+        controller.revocations_stale = false;
         let vault = &self.shared.vault;
-        let _ = vault.change(|keyring| keyring.revocations = found);
+        let _ = vault.with_mut(|keyring| keyring.revocations = found);
     }
 
     fn lift(
         &self,
         controller: &mut ControllerState,
-        order: &Order,
+        request: &RevocationRequest,
     ) -> Result<RevocationInfo, Problem> {
-        let event = |made: Made| Event::RevocationLifted {
-            request: order.request.clone(),
-            identities: order.tags.clone(),
-            generation: made.generation,
-            roots: made.roots,
+        let event = |committed: CommittedRegistryChange| AuditEvent::RevocationLifted {
+            request: request.signed.clone(),
+            identities: request.tags.clone(),
+            generation: committed.generation,
+            roots: committed.roots,
         };
 
-        let named = self.remove(controller, order, *order.identity.as_bytes(), event)?;
-        let carried = self.remove(
+        let named =
+            self.remove_revocation(controller, request, *request.identity.as_bytes(), event)?;
+        let recovered = self.remove_revocation(
             controller,
-            order,
-            restored_revocations::name_for(order),
+            request,
+            restored_revocations::name_for(request),
             event,
         )?;
 
-        let both = named.into_iter().chain(carried);
+        let both = named.into_iter().chain(recovered);
         let before = both.min_by_key(|revocation| revocation.from);
-        info(order, &before.ok_or_else(not_revoked)?)
+        revocation_info(request, &before.ok_or_else(not_revoked)?)
     }
 
     /// Removes and returns the revocation with this name, if any.
-    fn remove(
+    fn remove_revocation(
         &self,
         controller: &mut ControllerState,
-        order: &Order,
+        request: &RevocationRequest,
         name: [u8; 32],
-        event: impl Fn(Made) -> Event,
-    ) -> Result<Option<Revocation>, Problem> {
+        event: impl Fn(CommittedRegistryChange) -> AuditEvent,
+    ) -> Result<Option<RevocationRecord>, Problem> {
         let vault = &self.shared.vault;
         let found = vault.with(|keyring| {
             let revocations = &keyring.revocations;
-            let before = revocations.get(&order.customer, &name).copied()?;
-            Some((revocations.step(&order.customer, name, None), before))
+            let before = revocations.get(&request.customer, &name).copied()?;
+            Some((revocations.step(&request.customer, name, None), before))
         })?;
         let Some((step, before)) = found else {
             return Ok(None);
         };
 
-        let made = self.make_durable(controller, &step)?;
+        let committed = self.persist_revocation(controller, &step)?;
         // If logging fails, the controller logs and applies this before the next change.
-        self.log_change(controller, vec![event(made)])?;
-        vault.change(|keyring| keyring.revocations.apply(&step))?;
+        self.log_change(controller, vec![event(committed)])?;
+        vault.with_mut(|keyring| keyring.revocations.apply(&step))?;
         Ok(Some(before))
     }
 }
 
 /// Reads the revocations from the disk.
-fn read(controller: &ControllerState) -> Result<Revocations, Problem> {
-    let key = &controller.phase.unlocked()?.key;
+fn load_revocations(controller: &ControllerState) -> Result<RevocationSet, Problem> {
+    let key = &controller.phase.ensure_unlocked()?.key;
     controller.state.revocations(key).map_err(state_problem)
 }
 
@@ -375,7 +387,7 @@ pub(crate) fn controller_is_busy() -> Problem {
 }
 
 /// Refuses an expired request: its sender has given up and may no longer want it.
-fn in_time(request: &SignedRequest) -> Result<(), Problem> {
+fn ensure_not_expired(request: &SignedRequestFields) -> Result<(), Problem> {
     let expires = request.expires;
     let now = unix_seconds();
     if now <= expires.saturating_add(SKEW_SECONDS) {
@@ -387,12 +399,15 @@ fn in_time(request: &SignedRequest) -> Result<(), Problem> {
     Err(Problem::new(ProblemType::Expired, detail))
 }
 
-fn info(order: &Order, revocation: &Revocation) -> Result<RevocationInfo, Problem> {
+fn revocation_info(
+    request: &RevocationRequest,
+    revocation: &RevocationRecord,
+) -> Result<RevocationInfo, Problem> {
     Ok(RevocationInfo {
-        identity: order.identity,
-        effective_from: date(revocation.from)?,
+        identity: request.identity,
+        effective_from: permit_date(revocation.from)?,
         revoked_at: revocation.at,
-        not_enforced_against: order.not_enforced_against.clone(),
+        not_enforced_against: request.not_enforced_against.clone(),
     })
 }
 
@@ -402,7 +417,7 @@ pub(crate) fn future_day(day: PermitDate, at: u64) -> Option<u32> {
 }
 
 /// Converts a revocation's day number to the API's date.
-pub(crate) fn date(day: u32) -> Result<PermitDate, Problem> {
+pub(crate) fn permit_date(day: u32) -> Result<PermitDate, Problem> {
     PermitDate::from_day_number(day).ok_or_else(|| {
         Problem::new(
             ProblemType::Internal,

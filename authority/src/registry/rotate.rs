@@ -1,57 +1,59 @@
 //! Rotates a customer's master keys: makes a new one, serves it alongside the old, and retires an old one.
 
-use operator_protocol::operator::{Answer, malformed};
+use operator_protocol::operator::{OperatorReplyBody, malformed};
 use state::{NewMasterKey, StateDir};
 use wire::Problem;
 use wire::api::{KeyVersion, Suite};
 
-use super::customers::{Author, allowed, master_created, master_retired, mpin_suite};
+use super::customers::{
+    ChangeAuthor, ensure_suite_allowed, master_created_event, master_retired_event, mpin_suite,
+};
 use crate::controller::{Controller, ControllerState, now};
-use crate::problems::problem;
+use crate::problems::change_problem;
 use crate::unlock::keyring::describe_master;
 
 impl Controller {
     /// Makes the next master key, which is served once it is logged. From then on, requests must name the key they
     /// want.
-    pub(crate) fn rotate(
+    pub(crate) fn rotate_master_key(
         &self,
         controller: &mut ControllerState,
-        author: &Author,
+        author: &ChangeAuthor,
         suite: Option<Suite>,
-    ) -> Result<Answer, Problem> {
-        let sealing_key = &controller.phase.unlocked()?.key;
+    ) -> Result<OperatorReplyBody, Problem> {
+        let sealing_key = &controller.phase.ensure_unlocked()?.key;
         let in_use = self.shared.vault.with(|keyring| {
             let served = keyring.registry().served_keys_of(&author.customer);
             served.last().map(|key| describe_master(key).suite)
         })?;
         // A reshare may since have disallowed the suite in use.
         if let Some(next) = suite.or(in_use) {
-            allowed(controller.state.chain().current(), next)?;
+            ensure_suite_allowed(controller.state.chain().current(), next)?;
         }
 
         let suite = suite.map(mpin_suite);
         let change = controller
             .state
             .rotate_master_key(sealing_key, &author.customer, suite, now()?)
-            .map_err(problem)?;
+            .map_err(change_problem)?;
 
-        let said = author.change(&change);
-        let NewMasterKey { secret, key } = change.made;
-        let event = master_created(controller.state.chain(), said, &key, Some("rotated"));
+        let record = author.describe_change(&change);
+        let NewMasterKey { secret, key } = change.output;
+        let event = master_created_event(controller.state.chain(), record, &key, Some("rotated"));
         self.log_change(controller, vec![event])?;
-        self.serve(change.registry, Some((key, secret)))?;
-        self.show(controller, &author.customer)
+        self.apply_registry(change.registry, Some((key, secret)))?;
+        self.show_customer(controller, &author.customer)
     }
 
     /// Takes a master key out of service. Issuing with it stops before the entry is written.
-    pub(crate) fn retire(
+    pub(crate) fn retire_master_key(
         &self,
         controller: &mut ControllerState,
-        author: &Author,
+        author: &ChangeAuthor,
         version: KeyVersion,
         force: bool,
-    ) -> Result<Answer, Problem> {
-        let sealing_key = &controller.phase.unlocked()?.key;
+    ) -> Result<OperatorReplyBody, Problem> {
+        let sealing_key = &controller.phase.ensure_unlocked()?.key;
         let version = version.to_string().parse().map_err(malformed)?;
         let retire = match force {
             true => StateDir::retire_by_force,
@@ -65,10 +67,10 @@ impl Controller {
             version,
             now()?,
         )
-        .map_err(problem)?;
+        .map_err(change_problem)?;
 
-        let event = master_retired(author.change(&change), &change.made, None);
-        self.restrict(controller, change.registry, vec![event])?;
-        self.show(controller, &author.customer)
+        let event = master_retired_event(author.describe_change(&change), &change.output, None);
+        self.apply_restriction(controller, change.registry, vec![event])?;
+        self.show_customer(controller, &author.customer)
     }
 }

@@ -2,18 +2,18 @@
 
 #![allow(clippy::unwrap_used)]
 
-use operator_protocol::operator::Op;
-use server_support::routes::Call;
-use state::Policy;
-use wire::api::{Role, Suite};
-use wire::keys::{Algorithm, SigningKey};
+use operator_protocol::operator::OperatorOp;
+use server_support::routes::ApiCall;
+use state::CustomerPolicy;
+use wire::api::{KeyRole, Suite};
+use wire::keys::{SignatureAlgorithm, SigningKey};
 use wire::sealed::RecipientKey;
 
-use crate::testing::Flaw::{MissignsCheckpoints, Unplugged};
-use crate::testing::{Rig, assert_refused};
+use crate::testing::TokenFlaw::{MissignsCheckpoints, Unplugged};
+use crate::testing::{AuthorityRig, assert_refused};
 
-fn with_acme() -> Rig {
-    let rig = Rig::unlocked();
+fn with_acme() -> AuthorityRig {
+    let rig = AuthorityRig::unlocked();
     rig.add_customer("acme", Suite::Ro).unwrap();
     rig
 }
@@ -26,11 +26,11 @@ fn acme() -> String {
 fn neither_a_new_customer_nor_a_policy_gets_a_suite_that_the_manifest_lacks() {
     let rig = with_acme();
     let allow = |suite| {
-        let policy = Policy {
+        let policy = CustomerPolicy {
             suites: vec![mpin::Suite::Ro, suite],
-            ..Policy::default()
+            ..CustomerPolicy::default()
         };
-        rig.perform(Op::PolicySet {
+        rig.perform(OperatorOp::PolicySet {
             name: acme(),
             policy,
         })
@@ -49,7 +49,7 @@ fn a_signing_key_is_revoked_only_under_its_own_customers_name() {
     let rig = with_acme();
     let key = rig.add_customer("beta", Suite::Ro).unwrap();
     let revoke = |name| {
-        rig.perform(Op::KeyRevoke {
+        rig.perform(OperatorOp::KeyRevoke {
             name,
             keyid: key.verifying_key().keyid(),
         })
@@ -75,25 +75,30 @@ fn a_signing_key_is_revoked_only_under_its_own_customers_name() {
 #[test]
 fn a_grant_needs_the_hsm_beforehand_and_a_checkpoint_afterwards() {
     let rig = with_acme();
-    rig.perform(Op::CustomerSuspend { name: acme() }).unwrap();
-    let policy = Policy {
+    rig.perform(OperatorOp::CustomerSuspend { name: acme() })
+        .unwrap();
+    let policy = CustomerPolicy {
         max_batch: 7,
-        ..Policy::default()
+        ..CustomerPolicy::default()
     };
 
     for op in [
-        Op::CustomerResume { name: acme() },
-        Op::CustomerRotate {
+        OperatorOp::CustomerResume { name: acme() },
+        OperatorOp::CustomerRotate {
             name: acme(),
             suite: None,
         },
-        Op::PolicySet {
+        OperatorOp::PolicySet {
             name: acme(),
             policy,
         },
     ] {
         let grant = || rig.perform(op.clone());
-        rig.controller().shared.checkpointer.cover().unwrap();
+        rig.controller()
+            .shared
+            .checkpointer
+            .ensure_log_signed()
+            .unwrap();
 
         assert_refused(
             rig.with_flaw(&rig.hsm, Unplugged, grant),
@@ -105,20 +110,20 @@ fn a_grant_needs_the_hsm_beforehand_and_a_checkpoint_afterwards() {
 
 #[test]
 fn nothing_is_exported_or_opened_without_its_log_entry() {
-    let rig = Rig::unlocked();
+    let rig = AuthorityRig::unlocked();
     rig.close_log();
 
     for op in [
-        Op::Backup {},
-        Op::LogKey {
+        OperatorOp::Backup {},
+        OperatorOp::LogKey {
             recipient: RecipientKey::derive(&[1; 32]).public(),
         },
-        rig.hsm_order(
-            operator_protocol::plan::PlannedChange::Add,
-            &rig.spare.choice(),
+        rig.open_hsm_change_op(
+            operator_protocol::plan::HsmChangeKind::Add,
+            &rig.spare.token_choice(),
         ),
-        rig.reshare_order(&rig.hsm.choice()),
-        Op::HsmReclaim {},
+        rig.open_reshare_op(&rig.hsm.token_choice()),
+        OperatorOp::HsmReclaim {},
     ] {
         assert_refused(rig.perform(op), "could not be written to the audit log");
     }
@@ -128,11 +133,11 @@ fn nothing_is_exported_or_opened_without_its_log_entry() {
 fn an_unlogged_change_grants_nothing_and_blocks_the_next_one() {
     let rig = with_acme();
     let allow = |max_batch| {
-        let policy = Policy {
+        let policy = CustomerPolicy {
             max_batch,
-            ..Policy::default()
+            ..CustomerPolicy::default()
         };
-        rig.perform(Op::PolicySet {
+        rig.perform(OperatorOp::PolicySet {
             name: acme(),
             policy,
         })
@@ -155,9 +160,9 @@ fn an_unlogged_change_grants_nothing_and_blocks_the_next_one() {
     assert_eq!(served.unwrap(), 1);
 
     for op in [
-        Op::CustomerSuspend { name: acme() },
-        Op::ReshareCommit {},
-        Op::SplitGet { name: acme() },
+        OperatorOp::CustomerSuspend { name: acme() },
+        OperatorOp::ReshareCommit {},
+        OperatorOp::SplitGet { name: acme() },
     ] {
         assert_refused(rig.perform(op), "the entry could not be written");
     }
@@ -167,8 +172,8 @@ fn an_unlogged_change_grants_nothing_and_blocks_the_next_one() {
 fn a_database_that_the_next_start_would_not_find_is_not_changed() {
     let rig = with_acme();
     let [database, moved] = ["state.db", "moved"].map(|name| rig.config.state_dir.join(name));
-    let suspend = || rig.perform(Op::CustomerSuspend { name: acme() });
-    let request = audit::SignedRequest {
+    let suspend = || rig.perform(OperatorOp::CustomerSuspend { name: acme() });
+    let request = audit::SignedRequestFields {
         customer: acme(),
         keyid: "key".to_owned(),
         nonce: "nonce".to_owned(),
@@ -179,7 +184,7 @@ fn a_database_that_the_next_start_would_not_find_is_not_changed() {
     assert_refused(suspend(), "was removed, moved or truncated");
     assert_refused(
         rig.controller()
-            .occupy_for(&request, std::time::Instant::now()),
+            .acquire_for_request(&request, std::time::Instant::now()),
         "was removed, moved or truncated",
     );
 
@@ -189,25 +194,25 @@ fn a_database_that_the_next_start_would_not_find_is_not_changed() {
 
 #[test]
 fn a_lift_needs_the_hsm_beforehand_and_a_checkpoint_afterwards() {
-    let rig = Rig::unlocked();
+    let rig = AuthorityRig::unlocked();
     let key = rig.add_customer("acme", Suite::Ro).unwrap();
-    let lifter = SigningKey::generate(Algorithm::Ed25519).unwrap();
+    let lifter = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
     let body = format!(r#"{{"identity":"{}"}}"#, "ab".repeat(32));
     assert_refused(
-        rig.call(&key, Call::Lift, &body),
+        rig.call(&key, ApiCall::Lift, &body),
         "does not have the role lift",
     );
 
-    rig.perform(Op::CustomerAdd {
+    rig.perform(OperatorOp::CustomerAdd {
         name: "beta".to_owned(),
         key_pem: lifter.verifying_key().to_pem(),
         suite: Suite::Ro,
-        roles: vec![Role::Revoke, Role::Lift],
+        roles: vec![KeyRole::Revoke, KeyRole::Lift],
         lift_key_pem: None,
     })
     .unwrap();
-    rig.call(&lifter, Call::Revoke, &body).unwrap();
-    let lift = || rig.call(&lifter, Call::Lift, &body);
+    rig.call(&lifter, ApiCall::Revoke, &body).unwrap();
+    let lift = || rig.call(&lifter, ApiCall::Lift, &body);
 
     assert_refused(
         rig.with_flaw(&rig.hsm, Unplugged, lift),
@@ -223,7 +228,7 @@ fn a_customer_reads_only_its_own_log_entries() {
     let log = &rig.controller().shared.log;
     assert!(log.wait_for_tiles(std::time::Duration::from_secs(60)));
 
-    let page = rig.call(&key, Call::LogEntries, "").unwrap();
+    let page = rig.call(&key, ApiCall::LogEntries, "").unwrap();
     assert!(
         page.contains("\"beta\"") && !page.contains("\"acme\""),
         "{page}"

@@ -5,46 +5,46 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::time::unix_seconds;
-use operator_protocol::logbook::AUDIT_DIR;
+use operator_protocol::log_names::AUDIT_DIR;
 use operator_protocol::operator::StatusReport;
-use server_support::backups::FolderMetrics;
-use server_support::certificates::Renewed;
-use server_support::link::Health;
-use server_support::monitor::{Monitored, Scrape};
+use server_support::backup_stamps::BackupFolderMetrics;
+use server_support::certificates::ReloadingTlsConfig;
+use server_support::config_reload::ServerConfigFile;
+use server_support::monitoring::{MetricsScrape, MonitoredProcess};
 use server_support::process::free_bytes;
-use server_support::reload::ConfigFile;
+use server_support::proxy_link::IssuingHealth;
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 
 use crate::config::Config;
-use crate::issue::issuer::Issuer;
-use crate::unlock::keyring::Keyring;
+use crate::issue::issuer::ShareIssuer;
+use crate::unlock::keyring::UnlockedKeyring;
 
 /// File descriptors for handshakes, proxies, operators and the log, with room to spare.
 pub const NEEDED_FILES: u64 = 1_024;
 /// Sealing keys in locked memory: the current one, the next one, and a backup's key during a drill.
 const NEEDED_KEYS: usize = 3;
 /// If the disk takes longer to report its usage, the metric is omitted.
-const DISK_PATIENCE: Duration = Duration::from_secs(1);
+const DISK_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(crate) struct Metrics {
-    issuer: Arc<Issuer>,
+pub(crate) struct AuthorityMetrics {
+    issuer: Arc<ShareIssuer>,
     /// Each disk has one permit, so that a hanging disk blocks one thread and not one per scrape.
     disks: [(&'static str, PathBuf, Arc<Semaphore>); 3],
-    link: Option<Arc<Renewed<TlsAcceptor>>>,
-    backups: FolderMetrics,
+    link: Option<Arc<ReloadingTlsConfig<TlsAcceptor>>>,
+    backups: BackupFolderMetrics,
     lacks_memory: bool,
-    file: Arc<ConfigFile<Config>>,
+    file: Arc<ServerConfigFile<Config>>,
 }
 
-impl Metrics {
+impl AuthorityMetrics {
     pub(crate) fn new(
         config: &Config,
-        issuer: Arc<Issuer>,
-        link: Option<Arc<Renewed<TlsAcceptor>>>,
-        file: Arc<ConfigFile<Config>>,
+        issuer: Arc<ShareIssuer>,
+        link: Option<Arc<ReloadingTlsConfig<TlsAcceptor>>>,
+        file: Arc<ServerConfigFile<Config>>,
     ) -> Self {
-        let memory = state::try_locking(NEEDED_KEYS).inspect_err(|error| {
+        let memory = state::check_memory_locking(NEEDED_KEYS).inspect_err(|error| {
             tracing::warn!(
                 remedy = error.remedy(),
                 "cannot lock enough memory for a reshare or a drill"
@@ -61,13 +61,13 @@ impl Metrics {
             issuer,
             disks: disks.map(|(name, path)| (name, path, Arc::new(Semaphore::new(1)))),
             link,
-            backups: FolderMetrics::of(&config.state_dir),
+            backups: BackupFolderMetrics::new(&config.state_dir),
             lacks_memory: memory.is_err(),
             file,
         }
     }
 
-    async fn measure_hsms(&self, scrape: &mut Scrape) {
+    async fn measure_hsms(&self, scrape: &mut MetricsScrape) {
         let issuer = Arc::clone(&self.issuer);
         let probed = tokio::task::spawn_blocking(move || issuer.status().probe_hsms());
         let duties = std::iter::once("active").chain(std::iter::repeat("spare"));
@@ -75,14 +75,14 @@ impl Metrics {
         for (duty, outcome) in duties.zip(probed.await.unwrap_or_default()) {
             let took = outcome.result.ok();
             let labels = [("duty", duty), ("socket", &outcome.socket)];
-            scrape.labelled(
+            scrape.labelled_gauge(
                 "dta_hsm_up",
                 "Whether the HSM answers with its seal key.",
                 &labels,
                 took.is_some(),
             );
             if let Some(took) = took {
-                scrape.labelled(
+                scrape.labelled_gauge(
                     "dta_hsm_latency_seconds",
                     "How long the HSM took to answer.",
                     &labels,
@@ -92,19 +92,19 @@ impl Metrics {
         }
     }
 
-    async fn measure_disks(&self, scrape: &mut Scrape) {
-        for (disk, path, turn) in self.disks.clone() {
+    async fn measure_disks(&self, scrape: &mut MetricsScrape) {
+        for (disk, path, permit) in self.disks.clone() {
             let ask = async {
-                let turn = turn.acquire_owned().await;
+                let permit = permit.acquire_owned().await;
                 tokio::task::spawn_blocking(move || {
-                    let _turn = turn;
+                    let _turn = permit;
                     free_bytes(&path).unwrap_or(0)
                 })
                 .await
             };
 
-            if let Ok(Ok(free)) = tokio::time::timeout(DISK_PATIENCE, ask).await {
-                scrape.labelled(
+            if let Ok(Ok(free)) = tokio::time::timeout(DISK_TIMEOUT, ask).await {
+                scrape.labelled_gauge(
                     "dta_disk_free_bytes",
                     "Space that the authority can still use.",
                     &[("disk", disk)],
@@ -115,17 +115,17 @@ impl Metrics {
     }
 }
 
-impl Monitored for Metrics {
+impl MonitoredProcess for AuthorityMetrics {
     const ROLE: &str = "authority";
 
-    async fn health(self: &Arc<Self>) -> Health {
+    async fn health(self: &Arc<Self>) -> IssuingHealth {
         self.issuer.status().health()
     }
 
-    async fn measure(self: &Arc<Self>, scrape: &mut Scrape) {
+    async fn measure(self: &Arc<Self>, scrape: &mut MetricsScrape) {
         let status = self.issuer.status();
         let log = self.issuer.log().statistics();
-        scrape.add(&self.issuer.issued);
+        scrape.register(&self.issuer.issued);
         self.issuer.meters.measure(scrape);
 
         scrape.gauge(
@@ -149,11 +149,11 @@ impl Monitored for Metrics {
             log.checkpoint_age.as_secs_f64(),
         );
 
-        let report = status.with_hsms(&[]);
-        measure_duties(scrape, &report);
+        let report = status.report_with_probes(&[]);
+        measure_sessions_and_tasks(scrape, &report);
 
         // A sealed authority has not checked its registry.
-        if let Ok(oldest) = self.issuer.vault().with(oldest_unfinished_part) {
+        if let Ok(oldest) = self.issuer.vault().with(oldest_unfinished_split) {
             scrape.gauge(
                 "dta_split_unfinished_seconds",
                 "Age of the oldest part whose split is not finished, or 0.",
@@ -178,7 +178,7 @@ impl Monitored for Metrics {
 }
 
 /// When the oldest threshold share of an unfinished split was stored, in Unix seconds.
-fn oldest_unfinished_part(keyring: &Keyring) -> Option<u64> {
+fn oldest_unfinished_split(keyring: &UnlockedKeyring) -> Option<u64> {
     let served = keyring
         .registry()
         .master_keys()
@@ -188,7 +188,7 @@ fn oldest_unfinished_part(keyring: &Keyring) -> Option<u64> {
 }
 
 /// Metrics for open sessions and for tasks that people must carry out.
-fn measure_duties(scrape: &mut Scrape, report: &StatusReport) {
+fn measure_sessions_and_tasks(scrape: &mut MetricsScrape, report: &StatusReport) {
     let age = |time: Option<u64>| {
         time.map_or(f64::INFINITY, |time| {
             unix_seconds().saturating_sub(time) as f64
@@ -207,13 +207,13 @@ fn measure_duties(scrape: &mut Scrape, report: &StatusReport) {
     ];
     for (purpose, shares) in sessions {
         let labels = [("purpose", purpose)];
-        scrape.labelled(
+        scrape.labelled_gauge(
             "dta_session_open",
             "Whether a session is waiting for shares.",
             &labels,
             shares.is_some(),
         );
-        scrape.labelled(
+        scrape.labelled_gauge(
             "dta_session_shares",
             "Shares that the open session has accepted.",
             &labels,
@@ -234,13 +234,13 @@ fn measure_duties(scrape: &mut Scrape, report: &StatusReport) {
 
     for drill in &report.drills {
         let labels = [("set", drill.kind.as_str())];
-        scrape.labelled(
+        scrape.labelled_gauge(
             "dta_drill_age_seconds",
             "Time since the last successful drill.",
             &labels,
             age(drill.last),
         );
-        scrape.labelled(
+        scrape.labelled_gauge(
             "dta_drill_overdue",
             "Whether a drill is overdue.",
             &labels,

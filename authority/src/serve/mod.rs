@@ -1,8 +1,8 @@
 //! The sockets for proxies, operators and monitoring, and the periodic tasks.
 
-mod lane;
-pub(crate) mod link;
+mod fast_path;
 pub(crate) mod metrics;
-pub(crate) mod operator;
-pub(crate) mod remote;
-pub(crate) mod tasks;
+pub(crate) mod operator_socket;
+pub(crate) mod periodic_tasks;
+pub(crate) mod proxy_link;
+pub(crate) mod remote_proxies;

@@ -2,42 +2,44 @@
 //!
 //! Consent lasts for one dealing, and only while its session is open. A start never reads it back from the log.
 
-use audit::{Event, Operator};
+use audit::{AuditEvent, OperatorIdentity};
 use base::{Hash, Hex};
-use operator_protocol::consent::{CONSENT, consent_hash};
-use operator_protocol::operator::{Answer, ConsentReport, JoinedSplit, Op, SplitReport};
-use operator_protocol::session::{LONGEST_LIFETIME, QuorumSession, SessionPurpose};
+use operator_protocol::operator::{
+    JoinedSplit, OperatorOp, OperatorReplyBody, SplitConsentReport, SplitReport,
+};
+use operator_protocol::session::{MAX_LIFETIME, QuorumSession, SessionPurpose};
+use operator_protocol::split_consent::{SPLIT_CONSENT_PURPOSE, consent_hash};
 use quorum::ManifestSignature;
-use split::{Order, Vouched};
-use state::{CustomerId, MasterKey};
+use split::{AttestedMember, SplitOrder};
+use state::{CustomerId, MasterKeyRecord};
 use wire::api::AuthorityIdHex;
 use wire::{Problem, ProblemType};
 
-use super::id_of;
-use crate::change::signatures::{Signatures, Subject};
+use super::authority_id_hex;
+use crate::change::signatures::{HolderSigningSession, SigningSubject};
 use crate::change::{OpenChange, conflict};
 use crate::controller::{Controller, ControllerState};
 use crate::hsm::token::with_remedy;
-use crate::registry::customers::customer_id;
-use crate::unlock::shares::opening_problem;
+use crate::registry::customers::parse_customer_id;
+use crate::unlock::share_collection::opening_problem;
 
 /// The session in which a dealer asks its holders to consent to a split.
-pub(crate) struct Consenting {
+pub(crate) struct SplitConsentSession {
     customer: CustomerId,
     split: Hash,
-    pub(crate) signatures: Signatures,
+    pub(crate) signatures: HolderSigningSession,
 }
 
-impl Consenting {
+impl SplitConsentSession {
     /// The split's hash, once M holders have signed it.
-    pub(super) fn given(&self) -> Option<Hash> {
+    pub(super) fn approved_split(&self) -> Option<Hash> {
         (self.signatures.progress().missing == 0).then_some(self.split)
     }
 
-    pub(crate) fn closed(&self, reason: String) -> Event {
+    pub(crate) fn closed_event(&self, reason: String) -> AuditEvent {
         let split = self.split;
         let session = self.signatures.id();
-        Event::SplitClosed {
+        AuditEvent::SplitClosed {
             split,
             session,
             reason,
@@ -45,7 +47,7 @@ impl Consenting {
     }
 
     /// The refusal of any other operation that needs the holders while this session is open.
-    pub(crate) fn is_in_the_way(&self) -> Problem {
+    pub(crate) fn conflict_problem(&self) -> Problem {
         let customer = &self.customer;
         let remedy = format!(
             "wait until its key is dealt, or end it with `dta customer join {customer} --abort`"
@@ -59,20 +61,25 @@ impl Consenting {
 
 impl ControllerState {
     /// The open session for this customer's split.
-    pub(super) fn consenting(&mut self, customer: &CustomerId) -> Option<&mut Consenting> {
+    pub(super) fn consent_session(
+        &mut self,
+        customer: &CustomerId,
+    ) -> Option<&mut SplitConsentSession> {
         match &mut self.change {
-            Some(OpenChange::Split(consenting)) if consenting.customer == *customer => {
-                Some(consenting)
+            Some(OpenChange::Split(split_consent)) if split_consent.customer == *customer => {
+                Some(split_consent)
             }
             _ => None,
         }
     }
 
     fn report_split(&mut self, customer: &CustomerId) -> SplitReport {
-        let consent = self.consenting(customer).map(|consenting| ConsentReport {
-            session: consenting.signatures.document().clone(),
-            progress: consenting.signatures.progress(),
-        });
+        let consent = self
+            .consent_session(customer)
+            .map(|split_consent| SplitConsentReport {
+                session: split_consent.signatures.document().clone(),
+                progress: split_consent.signatures.progress(),
+            });
         let Some(pending) = self.splits.get(customer) else {
             return SplitReport::default();
         };
@@ -81,7 +88,8 @@ impl ControllerState {
             order: order.clone(),
             members: members.to_vec(),
             before: None,
-            must_deal: order.dealer(id_of(self.state.chain())).is_some() && !pending.has_dealt(),
+            must_deal: order.dealer(authority_id_hex(self.state.chain())).is_some()
+                && !pending.has_dealt(),
             consent,
         });
 
@@ -98,45 +106,49 @@ impl Controller {
     pub(crate) fn manage_splits(
         &self,
         controller: &mut ControllerState,
-        op: Op,
-        operator: Operator,
-    ) -> Result<Answer, Problem> {
-        let (Op::SplitGet { name }
-        | Op::SplitJoin { name, .. }
-        | Op::SplitSign { name, .. }
-        | Op::SplitAbort { name }) = &op
+        op: OperatorOp,
+        operator: OperatorIdentity,
+    ) -> Result<OperatorReplyBody, Problem> {
+        let (OperatorOp::SplitGet { name }
+        | OperatorOp::SplitJoin { name, .. }
+        | OperatorOp::SplitSign { name, .. }
+        | OperatorOp::SplitAbort { name }) = &op
         else {
             return Err(Problem::new(ProblemType::NotFound, "unknown operation"));
         };
 
-        let customer = &customer_id(name)?;
-        controller.phase.unlocked()?;
-        self.settle(controller)?;
+        let customer = &parse_customer_id(name)?;
+        controller.phase.ensure_unlocked()?;
+        self.finish_unlogged_change(controller)?;
         // Refuses an unknown customer.
-        self.as_member(controller, customer, |_, _| Ok(()))?;
+        self.decide_as_member(controller, customer, |_, _| Ok(()))?;
 
         match op {
-            Op::SplitJoin {
+            OperatorOp::SplitJoin {
                 split,
                 parties,
                 minutes,
                 ..
             } => {
-                self.join(controller, customer, (split, &parties), minutes, operator)?;
+                self.join_split(controller, customer, (split, &parties), minutes, operator)?;
             }
-            Op::SplitSign {
+            OperatorOp::SplitSign {
                 session, signature, ..
-            } => self.take_consent(controller, customer, &session, signature)?,
-            Op::SplitAbort { .. } => self.leave(controller, customer)?,
+            } => self.accept_split_consent(controller, customer, &session, signature)?,
+            OperatorOp::SplitAbort { .. } => self.leave_split(controller, customer)?,
             _ => {}
         }
 
         let mut report = controller.report_split(customer);
-        let own = id_of(controller.state.chain());
+        let own = authority_id_hex(controller.state.chain());
         self.shared.vault.with(|keyring| {
-            let before = |order: &Order| {
-                let part = part_before(keyring.registry().served_keys_of(customer), order, own)?;
-                self.shared.orders.of(part).map(Box::new)
+            let before = |order: &SplitOrder| {
+                let part = previous_threshold_share(
+                    keyring.registry().served_keys_of(customer),
+                    order,
+                    own,
+                )?;
+                self.shared.split_orders.order_for(part).map(Box::new)
             };
             report.before = report.offered.as_ref().and_then(before);
             if let Some(joined) = &mut report.joined {
@@ -148,21 +160,23 @@ impl Controller {
 
     /// Joins a split. Joining again keeps this member's opening. It opens a new session if the last one has expired, or
     /// the members' names have changed.
-    fn join(
+    fn join_split(
         &self,
         controller: &mut ControllerState,
         customer: &CustomerId,
-        (split, parties): (Hash, &[Vec<Vouched>]),
+        (split, parties): (Hash, &[Vec<AttestedMember>]),
         minutes: Option<u16>,
-        operator: Operator,
+        operator: OperatorIdentity,
     ) -> Result<(), Problem> {
-        let (order, members) = self.as_member(controller, customer, |pending, this| {
-            pending.examine(this, split, parties)
+        let (order, members) = self.decide_as_member(controller, customer, |pending, this| {
+            pending.check_joinable(this, split, parties)
         })?;
 
         let before = controller.report_split(customer).joined;
         let before = before.filter(|before| before.order == order);
-        let deals = order.dealer(id_of(controller.state.chain())).is_some();
+        let deals = order
+            .dealer(authority_id_hex(controller.state.chain()))
+            .is_some();
         let must_deal = before.as_ref().map_or(deals, |before| before.must_deal);
         if before.is_some_and(|before| {
             before.members == members && (!must_deal || before.consent.is_some())
@@ -171,73 +185,73 @@ impl Controller {
         }
 
         // The holders have signed for another order, or for other names.
-        if controller.consenting(customer).is_some() {
+        if controller.consent_session(customer).is_some() {
             self.abort_change(controller, "operator");
         }
 
-        let ask = || self.ask_holders(controller, customer, (&order, &members), minutes);
-        let consenting = must_deal.then(ask).transpose()?;
-        self.log(Event::SplitJoined {
+        let ask = || self.open_consent_session(controller, customer, (&order, &members), minutes);
+        let split_consent = must_deal.then(ask).transpose()?;
+        self.log(AuditEvent::SplitJoined {
             customer: customer.to_string(),
             split,
             order: serde_json::json!(order),
             members: members.clone(),
-            session: consenting
+            session: split_consent
                 .as_ref()
-                .map(|consenting| consenting.signatures.id()),
+                .map(|split_consent| split_consent.signatures.id()),
             operator,
         })?;
 
-        self.as_member(controller, customer, |pending, _| {
+        self.decide_as_member(controller, customer, |pending, _| {
             pending.join(order, members)
         })?;
-        if let Some(consenting) = consenting {
-            controller.change = Some(OpenChange::Split(Box::new(consenting)));
+        if let Some(split_consent) = split_consent {
+            controller.change = Some(OpenChange::Split(Box::new(split_consent)));
         }
         tracing::info!(%customer, %split, "split: joined");
         Ok(())
     }
 
-    fn ask_holders(
+    fn open_consent_session(
         &self,
         controller: &ControllerState,
         customer: &CustomerId,
-        (order, members): (&Order, &[String]),
+        (order, members): (&SplitOrder, &[String]),
         minutes: Option<u16>,
-    ) -> Result<Consenting, Problem> {
-        controller.refuse_open_change()?;
+    ) -> Result<SplitConsentSession, Problem> {
+        controller.ensure_no_open_change()?;
 
         // Nothing is dealt until every other member has joined, which may take hours.
-        let lifetime = minutes.map_or(Ok(LONGEST_LIFETIME), |_| self.lifetime(minutes))?;
-        let opening = self.opening(controller, SessionPurpose::Split, lifetime)?;
+        let lifetime = minutes.map_or(Ok(MAX_LIFETIME), |_| self.session_lifetime(minutes))?;
+        let opening = self.session_parameters(controller, SessionPurpose::Split, lifetime)?;
         let session = QuorumSession::open(opening, |bytes| self.shared.token.sign(bytes))
             .map_err(opening_problem)?;
 
-        let subject = Subject {
-            purpose: CONSENT,
+        let subject = SigningSubject {
+            purpose: SPLIT_CONSENT_PURPOSE,
             hash: consent_hash(&session.document().session, order, members),
             occasion: "session",
             document: "joined split",
         };
         let set = controller.state.chain().current().unlock.clone();
-        Ok(Consenting {
+        Ok(SplitConsentSession {
             customer: customer.clone(),
             split: order.hash(),
-            signatures: Signatures::new(session, set, subject),
+            signatures: HolderSigningSession::new(session, set, subject),
         })
     }
 
     /// Verifies, logs and stores a holder's consent. Submitting a signature twice changes nothing.
-    fn take_consent(
+    fn accept_split_consent(
         &self,
         controller: &mut ControllerState,
         customer: &CustomerId,
         session: &str,
         signature: ManifestSignature,
     ) -> Result<(), Problem> {
-        let Some(Consenting {
+        let Some(SplitConsentSession {
             split, signatures, ..
-        }) = controller.consenting(customer)
+        }) = controller.consent_session(customer)
         else {
             return Err(nothing_open(
                 customer,
@@ -245,8 +259,8 @@ impl Controller {
             ));
         };
 
-        if signatures.examine(session, &signature)? {
-            self.log(Event::SplitSigned {
+        if signatures.verify(session, &signature)? {
+            self.log(AuditEvent::SplitSigned {
                 split: *split,
                 session: signatures.id(),
                 slot: signature.index.get(),
@@ -254,17 +268,17 @@ impl Controller {
                 consent: signatures.hash(),
                 signature: Hex(*signature.signature.as_bytes()),
             })?;
-            signatures.take(signature);
+            signatures.add(signature);
         }
         Ok(())
     }
 
-    fn leave(
+    fn leave_split(
         &self,
         controller: &mut ControllerState,
         customer: &CustomerId,
     ) -> Result<(), Problem> {
-        let is_asking = controller.consenting(customer).is_some();
+        let is_asking = controller.consent_session(customer).is_some();
         match controller.splits.get_mut(customer) {
             Some(pending) if is_asking || pending.joined().is_some() => pending.leave(),
             _ => {
@@ -284,13 +298,13 @@ impl Controller {
 
 /// The threshold share whose group this order replaces: the one that the order has this D-TA deal, or else the newest
 /// finished one. A new key has no threshold share yet, so its group is compared with that of the key before it.
-fn part_before<'a>(
-    served: impl Iterator<Item = &'a MasterKey>,
-    order: &Order,
+fn previous_threshold_share<'a>(
+    served: impl Iterator<Item = &'a MasterKeyRecord>,
+    order: &SplitOrder,
     own: AuthorityIdHex,
-) -> Option<&'a MasterKey> {
+) -> Option<&'a MasterKeyRecord> {
     let dealt = order.dealer(own).map(|dealer| dealer.key.number());
-    let is_dealt = |key: &MasterKey| Some(key.version.number()) == dealt;
+    let is_dealt = |key: &MasterKeyRecord| Some(key.version.number()) == dealt;
 
     let parts = served.filter_map(|key| Some((key, key.part?)));
     let in_use = parts.filter(|(key, part)| is_dealt(key) || part.finished_at.is_some());

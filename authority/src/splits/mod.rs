@@ -8,39 +8,39 @@
 //!
 //! `join` has the operator's and the holders' side, and `rounds` the customer's.
 
-mod backup_book;
+mod backup_tracker;
 mod join;
-mod order_book;
+mod order_tracker;
 mod rounds;
 
-use split::{Held, Pending, Refusal, ThisMember};
-use state::{ChangeError, CustomerId};
+use split::{LocalMemberState, PendingSplit, ServedMasterKey, SplitRefusal};
+use state::{CustomerId, RegistryChangeError};
 use wire::Problem;
 use wire::api::{AuthorityIdHex, Suite};
 use wire::keys::VerifyingKey;
 
 use crate::controller::{Controller, ControllerState};
-use crate::problems::{problem, state_problem};
+use crate::problems::{change_problem, state_problem};
 use crate::registry::customers::mpin_suite;
 use crate::unlock::keyring::describe_master;
 
-pub(crate) use self::backup_book::BackupBook;
-pub(crate) use self::join::Consenting;
-pub(crate) use self::order_book::OrderBook;
-pub(crate) use self::rounds::{SplitCall, Wanted};
+pub(crate) use self::backup_tracker::BackupTracker;
+pub(crate) use self::join::SplitConsentSession;
+pub(crate) use self::order_tracker::SplitOrderTracker;
+pub(crate) use self::rounds::{SplitCall, SplitCallKind};
 
 impl Controller {
     /// Gives the crate `split` this D-TA's current keys and state, so that it can decide a request.
-    fn as_member<T>(
+    fn decide_as_member<T>(
         &self,
         controller: &mut ControllerState,
         customer: &CustomerId,
-        decide: impl FnOnce(&mut Pending, &ThisMember<'_>) -> Result<T, Refusal>,
+        decide: impl FnOnce(&mut PendingSplit, &LocalMemberState<'_>) -> Result<T, SplitRefusal>,
     ) -> Result<T, Problem> {
         // The registry in memory lags behind, because revocations do not replace it.
         let generation = controller.state.generation().map_err(state_problem)?;
-        let consenting = controller.consenting(customer);
-        let consent = consenting.and_then(|consenting| consenting.given());
+        let split_consent = controller.consent_session(customer);
+        let consent = split_consent.and_then(|split_consent| split_consent.approved_split());
 
         let chain = controller.state.chain();
         let signer = &*self.shared.node;
@@ -56,7 +56,8 @@ impl Controller {
             let registry = keyring.registry();
             let id = customer.clone();
             let known = registry.customer(customer);
-            let known = known.ok_or_else(|| problem(ChangeError::UnknownCustomer { id }))?;
+            let known =
+                known.ok_or_else(|| change_problem(RegistryChangeError::UnknownCustomer { id }))?;
             let is_allowed = |suite: &Suite| {
                 chain.current().allows_suite(suite.as_str())
                     && known.policy.allows_suite(mpin_suite(*suite))
@@ -64,27 +65,27 @@ impl Controller {
 
             let served = registry.served_keys_of(customer);
             let opened = Vec::from_iter(
-                served.filter_map(|key| Some((key, keyring.secret_of(key)?.open()))),
+                served.filter_map(|key| Some((key, keyring.secret_of(key)?.to_secret()))),
             );
             let keys = opened.iter().map(|(key, secret)| {
                 let info = describe_master(key);
-                Held {
+                ServedMasterKey {
                     version: info.key,
                     suite: info.suite,
                     commitment: info.commitment,
-                    part: key.part,
+                    threshold_share: key.part,
                     secret,
                 }
             });
 
-            let this = ThisMember {
-                authority: id_of(chain),
+            let this = LocalMemberState {
+                authority: authority_id_hex(chain),
                 customer: customer.as_str(),
                 node_keys: node_keys.collect(),
                 suites: Suite::ALL.iter().copied().filter(is_allowed).collect(),
                 keys: keys.collect(),
                 generation,
-                backed_up: self.shared.backups.generation(),
+                backup_generation: self.shared.backups.generation(),
                 consent,
                 now: base::time::unix_seconds(),
             };
@@ -95,6 +96,6 @@ impl Controller {
     }
 }
 
-fn id_of(chain: &quorum::ManifestChain) -> AuthorityIdHex {
+fn authority_id_hex(chain: &quorum::ManifestChain) -> AuthorityIdHex {
     AuthorityIdHex::from_bytes(*chain.authority_id().as_bytes())
 }

@@ -2,151 +2,163 @@
 
 use std::time::Instant;
 
-use audit::{Event, SignedRequest};
+use audit::{AuditEvent, SignedRequestFields};
 use base::Hash;
 use mpin::MasterSecret;
 use operator_protocol::operator::malformed;
-use split::{Answer, OldKey, Order, Part, Recalled, Request, Says, Step};
+use split::{
+    SplitAction, SplitAnswer, SplitOrder, SplitRecallReply, SplitRoundRequest, SupersededKey,
+    ThresholdShareRecord, UnsignedMemberAnswer,
+};
 use state::{CustomerId, NewMasterKey};
 use wire::Problem;
 use wire::api::KeyVersion;
 
-use super::id_of;
+use super::authority_id_hex;
 use crate::controller::{Controller, ControllerState, now};
-use crate::problems::problem;
-use crate::registry::customers::{Author, master_created, master_retired, mpin_suite};
+use crate::problems::change_problem;
+use crate::registry::customers::{
+    ChangeAuthor, master_created_event, master_retired_event, mpin_suite,
+};
 
 /// A call that the customer may make.
 pub(crate) struct SplitCall {
     pub(crate) customer: CustomerId,
-    pub(crate) signed: SignedRequest,
-    pub(crate) wanted: Wanted,
+    pub(crate) signed: SignedRequestFields,
+    pub(crate) kind: SplitCallKind,
 }
 
-pub(crate) enum Wanted {
-    Round(Box<Request>),
+pub(crate) enum SplitCallKind {
+    Round(Box<SplitRoundRequest>),
     /// Asks what this D-TA knows of the split that made this threshold share.
     Recall(KeyVersion),
 }
 
 /// An answer that the node key has yet to sign.
-pub(crate) struct Unsigned {
+pub(crate) struct UnsignedSplitAnswer {
     split: Hash,
-    says: Says,
-    /// For a recall, the order and the old keys that accompany the [`Says::Ready`] answer.
-    recalled: Option<(Option<Order>, Vec<OldKey>)>,
+    content: UnsignedMemberAnswer,
+    /// For a recall, the order and the old keys that accompany the [`UnsignedMemberAnswer::Ready`] answer.
+    recalled: Option<(Option<SplitOrder>, Vec<SupersededKey>)>,
 }
 
 impl Controller {
     /// Makes and logs the changes that the call asks for, if the controller becomes free in time.
-    pub(crate) fn take_split_call(
+    pub(crate) fn handle_split_call(
         &self,
         call: &SplitCall,
         deadline: Instant,
-    ) -> Result<Unsigned, Problem> {
-        let controller = &mut *self.occupy_for(&call.signed, deadline)?;
+    ) -> Result<UnsignedSplitAnswer, Problem> {
+        let controller = &mut *self.acquire_for_request(&call.signed, deadline)?;
         self.expire(controller);
 
-        match &call.wanted {
-            Wanted::Round(request) => {
+        match &call.kind {
+            SplitCallKind::Round(request) => {
                 // A round may fail after it has stored a threshold share.
-                let says = self.take_round(controller, call, request);
-                let before = self.shared.status.fingerprint();
-                self.shared.status.note_state(&controller.state);
-                if self.shared.status.fingerprint() != before {
-                    self.shared.checkpointer.make_keeping_due();
+                let content = self.run_round(controller, call, request);
+                let before = self.shared.status.state_digest();
+                self.shared.status.record_state_digest(&controller.state);
+                if self.shared.status.state_digest() != before {
+                    self.shared.checkpointer.schedule_store();
                 }
 
-                Ok(Unsigned {
+                Ok(UnsignedSplitAnswer {
                     split: request.order.hash(),
-                    says: says?,
+                    content: content?,
                     recalled: None,
                 })
             }
-            Wanted::Recall(key) => self.recall(controller, &call.customer, *key),
+            SplitCallKind::Recall(key) => self.recall_split(controller, &call.customer, *key),
         }
     }
 
     /// Signs the answer once a checkpoint covers the entries behind it. The controller stays free meanwhile.
     pub(crate) fn sign_split_answer(
         &self,
-        Unsigned {
+        UnsignedSplitAnswer {
             split,
-            says,
+            content,
             recalled,
-        }: Unsigned,
-    ) -> Result<Answer, Problem> {
-        match says {
-            Says::Waiting(_) => {}
-            Says::Finished => self.shared.checkpointer.after_restriction(),
+        }: UnsignedSplitAnswer,
+    ) -> Result<SplitAnswer, Problem> {
+        match content {
+            UnsignedMemberAnswer::Waiting(_) => {}
+            UnsignedMemberAnswer::Finished => self.shared.checkpointer.after_restriction(),
             _ => {
-                self.shared.checkpointer.cover().map_err(for_the_customer)?;
-                self.shared.checkpointer.keep();
+                self.shared
+                    .checkpointer
+                    .ensure_log_signed()
+                    .map_err(redact_problem)?;
+                self.shared.checkpointer.store_if_due();
             }
         }
 
-        let authority = id_of(&self.shared.status.manifests());
-        let answer = says.signed(split, authority, |bytes| self.sign_as_node(bytes));
-        Ok(match (answer.map_err(for_the_customer)?, recalled) {
-            (Answer::Ready(ready), Some((order, wipes))) => Answer::Recalled(Box::new(Recalled {
-                ready,
-                order,
-                wipes,
-            })),
+        let authority = authority_id_hex(&self.shared.status.manifests());
+        let answer = content.sign(split, authority, |bytes| self.sign_as_node(bytes));
+        Ok(match (answer.map_err(redact_problem)?, recalled) {
+            (SplitAnswer::Ready(ready), Some((order, wipes))) => {
+                SplitAnswer::Recalled(Box::new(SplitRecallReply {
+                    ready,
+                    order,
+                    wipes,
+                }))
+            }
             (answer, _) => answer,
         })
     }
 
-    fn take_round(
+    fn run_round(
         &self,
         controller: &mut ControllerState,
         call: &SplitCall,
-        request: &Request,
-    ) -> Result<Says, Problem> {
+        request: &SplitRoundRequest,
+    ) -> Result<UnsignedMemberAnswer, Problem> {
         let customer = &call.customer;
         let order = &request.order;
         loop {
-            match self.as_member(controller, customer, |pending, this| {
+            match self.decide_as_member(controller, customer, |pending, this| {
                 pending.answer(this, request)
             })? {
-                Step::Say(says) => return Ok(says),
-                Step::Dealt(openings) => self.log_dealing(controller, call, order, openings)?,
-                Step::Store(part, secret) => {
-                    self.store_part(controller, call, order, (part, secret))?
+                SplitAction::Reply(content) => return Ok(content),
+                SplitAction::Dealt(openings) => {
+                    self.log_dealing(controller, call, order, openings)?
                 }
-                Step::Finish { part, wipe } => {
+                SplitAction::Store(part, secret) => {
+                    self.store_threshold_share(controller, call, order, (part, secret))?
+                }
+                SplitAction::Finish { share: part, wipe } => {
                     self.finish_split(controller, call, order, part, &wipe)?
                 }
             }
         }
     }
 
-    fn recall(
+    fn recall_split(
         &self,
         controller: &mut ControllerState,
         customer: &CustomerId,
         key: KeyVersion,
-    ) -> Result<Unsigned, Problem> {
+    ) -> Result<UnsignedSplitAnswer, Problem> {
         let (part, ready, wipe) =
-            self.as_member(controller, customer, |_, this| this.recall(key))?;
+            self.decide_as_member(controller, customer, |_, this| this.recall(key))?;
         let order = self.shared.vault.with(|keyring| {
             let mut served = keyring.registry().served_keys_of(customer);
             self.shared
-                .orders
-                .of(served.find(|one| one.version.number() == key.number())?)
+                .split_orders
+                .order_for(served.find(|one| one.version.number() == key.number())?)
         })?;
 
-        let old = |key: KeyVersion| OldKey {
+        let old = |key: KeyVersion| SupersededKey {
             key,
             last_asked: self
                 .shared
-                .ledger
+                .usage
                 .last_issued(customer.as_str(), &key.to_string()),
         };
 
-        Ok(Unsigned {
+        Ok(UnsignedSplitAnswer {
             split: part.split,
-            says: Says::Ready(ready),
+            content: UnsignedMemberAnswer::Ready(ready),
             recalled: Some((order, wipe.into_iter().map(old).collect())),
         })
     }
@@ -157,13 +169,13 @@ impl Controller {
         &self,
         controller: &mut ControllerState,
         call: &SplitCall,
-        order: &Order,
+        order: &SplitOrder,
         openings: Hash,
     ) -> Result<(), Problem> {
-        let dealer = order.dealer(id_of(controller.state.chain()));
+        let dealer = order.dealer(authority_id_hex(controller.state.chain()));
         controller.change = None;
 
-        let event = Event::SplitDealt {
+        let event = AuditEvent::SplitDealt {
             request: call.signed.clone(),
             split: order.hash(),
             key: dealer.expect("only a dealer deals").key.to_string(),
@@ -173,40 +185,40 @@ impl Controller {
         self.log_change(controller, vec![event])
     }
 
-    fn store_part(
+    fn store_threshold_share(
         &self,
         controller: &mut ControllerState,
         call: &SplitCall,
-        order: &Order,
-        part: (Part, MasterSecret),
+        order: &SplitOrder,
+        part: (ThresholdShareRecord, MasterSecret),
     ) -> Result<(), Problem> {
-        let key = &controller.phase.unlocked()?.key;
+        let key = &controller.phase.ensure_unlocked()?.key;
         let suite = mpin_suite(order.suite);
         let change = controller
             .state
-            .add_part(key, &call.customer, suite, part, Some(order), now()?)
-            .map_err(problem)?;
+            .add_threshold_share(key, &call.customer, suite, part, Some(order), now()?)
+            .map_err(change_problem)?;
         tracing::info!(customer = %call.customer, "split: stored the part");
 
-        let said = Author::customer(&call.customer).change(&change);
-        let NewMasterKey { secret, key } = change.made;
-        let event = master_created(controller.state.chain(), said, &key, Some("split"));
+        let record = ChangeAuthor::customer(&call.customer).describe_change(&change);
+        let NewMasterKey { secret, key } = change.output;
+        let event = master_created_event(controller.state.chain(), record, &key, Some("split"));
         self.log_change(controller, vec![event])?;
-        self.serve(change.registry, Some((key, secret)))
+        self.apply_registry(change.registry, Some((key, secret)))
     }
 
     fn finish_split(
         &self,
         controller: &mut ControllerState,
         call: &SplitCall,
-        order: &Order,
+        order: &SplitOrder,
         part: KeyVersion,
         wipe: &[KeyVersion],
     ) -> Result<(), Problem> {
         let stored = |version: &KeyVersion| version.to_string().parse().map_err(malformed);
         let stored_wipe = wipe.iter().map(stored).collect::<Result<Vec<_>, _>>()?;
 
-        let key = &controller.phase.unlocked()?.key;
+        let key = &controller.phase.ensure_unlocked()?.key;
         let split = order.hash();
         let change = controller.state.finish_split(
             key,
@@ -215,29 +227,29 @@ impl Controller {
             &stored_wipe,
             now()?,
         );
-        let change = change.map_err(problem)?;
+        let change = change.map_err(change_problem)?;
         tracing::info!(customer = %call.customer, "split: finished");
 
-        let said = Author::customer(&call.customer).change(&change);
-        let mut events = vec![Event::SplitFinished {
-            change: said.clone(),
+        let record = ChangeAuthor::customer(&call.customer).describe_change(&change);
+        let mut events = vec![AuditEvent::SplitFinished {
+            change: record.clone(),
             split,
             key: part.to_string(),
             wiped: wipe.iter().map(KeyVersion::to_string).collect(),
         }];
         events.extend(
             change
-                .made
+                .output
                 .iter()
-                .map(|key| master_retired(said.clone(), key, Some(split))),
+                .map(|key| master_retired_event(record.clone(), key, Some(split))),
         );
 
-        self.restrict(controller, change.registry, events)
+        self.apply_restriction(controller, change.registry, events)
     }
 }
 
 /// The problem that the customer gets. It omits the cause, which names paths of this machine.
-fn for_the_customer(problem: Problem) -> Problem {
+fn redact_problem(problem: Problem) -> Problem {
     tracing::warn!(%problem, "split: could not sign an answer");
     Problem::new(
         problem.kind(),

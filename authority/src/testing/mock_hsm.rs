@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use base::sync::lock;
-use hsm_client::protocol::{Reply, Request, receive, send};
+use hsm_client::protocol::{HsmReply, HsmRequest, receive, send};
 use hsm_client::types::random;
 use hsm_client::{
-    HsmClient, HsmError, KeyLabel, NodeKey, NodeKeyAlg, PinState, Pinned, Timeouts, TokenInfo,
+    HsmClient, HsmError, HsmNodeKey, HsmNodeKeyAlgorithm, HsmPinState, HsmTimeouts, HsmTokenInfo,
+    KeyLabel, PinnedHsmConnection,
 };
-use operator_protocol::plan::TokenChoice;
+use operator_protocol::plan::PlannedHsmToken;
 
 pub(crate) struct MockHsm {
     pub(crate) socket: PathBuf,
@@ -63,17 +64,17 @@ impl MockHsm {
     }
 
     pub(crate) fn client(&self) -> HsmClient {
-        HsmClient::new(&self.socket, Timeouts::default())
+        HsmClient::new(&self.socket, HsmTimeouts::default())
     }
 
-    pub(crate) fn pinned(&self) -> Pinned {
-        Pinned::connect(&self.socket, Timeouts::default()).unwrap()
+    pub(crate) fn pinned(&self) -> PinnedHsmConnection {
+        PinnedHsmConnection::connect(&self.socket, HsmTimeouts::default()).unwrap()
     }
 
     /// The token as a plan names it.
-    pub(crate) fn choice(&self) -> TokenChoice {
-        let TokenInfo { label, serial, .. } = self.token().info();
-        TokenChoice {
+    pub(crate) fn token_choice(&self) -> PlannedHsmToken {
+        let HsmTokenInfo { label, serial, .. } = self.token().info();
+        PlannedHsmToken {
             label,
             serial,
             seal: Default::default(),
@@ -84,12 +85,12 @@ impl MockHsm {
 fn converse(stream: &UnixStream, token: &Mutex<MockToken>) -> Option<()> {
     let deadline = Instant::now() + Duration::from_secs(3_600);
     let server = "mock".to_owned();
-    send(stream, &Reply::Hello { server }, &[], deadline).ok()?;
+    send(stream, &HsmReply::Hello { server }, &[], deadline).ok()?;
 
     loop {
-        let request = receive::<Request>(stream, deadline).ok()?;
+        let request = receive::<HsmRequest>(stream, deadline).ok()?;
         let answer = lock(token).answer(request.head, request.body.as_bytes().to_vec());
-        let (reply, body) = answer.unwrap_or_else(|error| (Reply::Failed { error }, Vec::new()));
+        let (reply, body) = answer.unwrap_or_else(|error| (HsmReply::Failed { error }, Vec::new()));
         send(stream, &reply, &body, deadline).ok()?;
     }
 }
@@ -97,13 +98,13 @@ fn converse(stream: &UnixStream, token: &Mutex<MockToken>) -> Option<()> {
 impl MockToken {
     fn answer(
         &mut self,
-        request: Request,
+        request: HsmRequest,
         mut body: Vec<u8>,
-    ) -> Result<(Reply, Vec<u8>), HsmError> {
+    ) -> Result<(HsmReply, Vec<u8>), HsmError> {
         if let Some(error) = &self.failure {
             return Err(error.clone());
         }
-        if matches!(request, Request::ListKeys { .. }) {
+        if matches!(request, HsmRequest::ListKeys { .. }) {
             self.cache = None;
         }
         if let Some(cache) = &mut self.cache {
@@ -111,42 +112,44 @@ impl MockToken {
         }
 
         let bare = |reply| Ok((reply, Vec::new()));
-        let bytes = |bytes: &[u8]| Ok((Reply::Bytes {}, bytes.to_vec()));
+        let bytes = |bytes: &[u8]| Ok((HsmReply::Bytes {}, bytes.to_vec()));
         match request {
-            Request::TokenInfo {} => bare(Reply::Token { info: self.info() }),
-            Request::Random { bytes: count } => bytes(&random::<4_096>()?[..count]),
-            Request::ListKeys { prefix } => {
+            HsmRequest::TokenInfo {} => bare(HsmReply::Token { info: self.info() }),
+            HsmRequest::Random { bytes: count } => bytes(&random::<4_096>()?[..count]),
+            HsmRequest::ListKeys { prefix } => {
                 let all = self.seal_keys.keys().chain(self.node_keys.keys());
                 let found = all.filter(|label| label.starts_with(prefix.as_str()));
                 let labels = found.map(|label| label.parse().unwrap()).collect();
-                bare(Reply::Labels { labels })
+                bare(HsmReply::Labels { labels })
             }
-            Request::DestroyKey { label } => {
+            HsmRequest::DestroyKey { label } => {
                 if !self.keeps_keys {
                     self.seal_keys.remove(label.as_str());
                     self.node_keys.remove(label.as_str());
                 }
-                bare(Reply::Done {})
+                bare(HsmReply::Done {})
             }
 
-            Request::CreateSealKey { label } => {
+            HsmRequest::CreateSealKey { label } => {
                 self.seal_keys.insert(label.into(), random()?);
-                bare(Reply::Done {})
+                bare(HsmReply::Done {})
             }
-            Request::SealKeyExists { label } => bare(Reply::Exists {
+            HsmRequest::SealKeyExists { label } => bare(HsmReply::Exists {
                 present: self.seal_key(&label).is_ok(),
             }),
-            Request::CheckSealKey { label } => self.seal_key(&label).and(bare(Reply::Done {})),
-            Request::Seal { label, aad } => {
+            HsmRequest::CheckSealKey { label } => {
+                self.seal_key(&label).and(bare(HsmReply::Done {}))
+            }
+            HsmRequest::Seal { label, aad } => {
                 let iv = random::<12>()?;
                 let nonce = Nonce::assume_unique_for_key(iv);
                 self.seal_key(&label)?
                     .seal_in_place_append_tag(nonce, Aad::from(aad), &mut body)
                     .unwrap();
                 body[0] ^= u8::from(self.misseals);
-                Ok((Reply::Sealed { iv: iv.into() }, body))
+                Ok((HsmReply::Sealed { iv: iv.into() }, body))
             }
-            Request::Open { label, aad, iv } => {
+            HsmRequest::Open { label, aad, iv } => {
                 let nonce = Nonce::try_assume_unique_for_key(&iv).unwrap();
                 match self
                     .seal_key(&label)?
@@ -158,23 +161,23 @@ impl MockToken {
                     }),
                 }
             }
-            Request::CreateRsaSealKey { .. } | Request::OpenOaep { .. } => {
+            HsmRequest::CreateRsaSealKey { .. } | HsmRequest::OpenOaep { .. } => {
                 unreachable!("the token lists only AES-GCM")
             }
 
-            Request::CreateNodeKey { label } => {
+            HsmRequest::CreateNodeKey { label } => {
                 self.node_keys.insert(label.to_string(), random()?);
-                self.answer(Request::FindNodeKey { label }, body)
+                self.answer(HsmRequest::FindNodeKey { label }, body)
             }
-            Request::FindNodeKey { label } => {
+            HsmRequest::FindNodeKey { label } => {
                 let public_key = self.node_key(&label)?.public_key().as_ref().to_vec();
-                let key = NodeKey {
-                    alg: NodeKeyAlg::Ed25519,
+                let key = HsmNodeKey {
+                    alg: HsmNodeKeyAlgorithm::Ed25519,
                     public_key,
                 };
-                bare(Reply::NodeKey { key })
+                bare(HsmReply::NodeKey { key })
             }
-            Request::Sign { label } => {
+            HsmRequest::Sign { label } => {
                 if self
                     .missigns
                     .is_some_and(|start| body.starts_with(start.as_bytes()))
@@ -184,26 +187,26 @@ impl MockToken {
                 bytes(self.node_key(&label)?.sign(&body).as_ref())
             }
 
-            Request::TryData {} => bare(Reply::Done {}),
-            Request::GetData { label } => {
+            HsmRequest::TryData {} => bare(HsmReply::Done {}),
+            HsmRequest::GetData { label } => {
                 bytes(find(&self.data, "data object", &label)?.as_slice())
             }
-            Request::PutData { label } => {
+            HsmRequest::PutData { label } => {
                 self.data.insert(label.into(), body);
-                bare(Reply::Done {})
+                bare(HsmReply::Done {})
             }
         }
     }
 
-    pub(super) fn info(&self) -> TokenInfo {
-        TokenInfo {
+    pub(super) fn info(&self) -> HsmTokenInfo {
+        HsmTokenInfo {
             label: "dta".to_owned(),
             serial: self.serial.clone(),
             manufacturer: "Tests".to_owned(),
             model: "Mock".to_owned(),
             firmware: "1.0".to_owned(),
-            pin: PinState::Normal,
-            node_key_alg: Some(NodeKeyAlg::Ed25519),
+            pin: HsmPinState::Normal,
+            node_key_alg: Some(HsmNodeKeyAlgorithm::Ed25519),
             mechanisms: vec!["CKM_AES_GCM".to_owned()],
         }
     }

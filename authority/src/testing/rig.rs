@@ -1,45 +1,46 @@
-//! A D-TA on mock HSMs, founded by the real ceremony, with the people who take part in its operations.
+//! A D-TA on mock HSMs, initialised by the real ceremony, with the people who take part in its operations.
 
 use std::fs;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use audit::Event;
+use audit::AuditEvent;
 use ceremony::keys::HolderSecrets;
-use ceremony::keys::sharefile::OpenedShare;
+use ceremony::keys::sharefile::DecryptedShare;
 use http_body_util::{BodyExt, Full};
 use operator_protocol::approval::SignedApproval;
-use operator_protocol::change::reshare::{CONFIRMATION, Confirmation};
-use operator_protocol::holder::HolderPublic;
+use operator_protocol::change::reshare::{CONFIRMATION_PURPOSE, NewShareConfirmation};
+use operator_protocol::holder::HolderPublicKeys;
 use operator_protocol::operator::{
-    Answer, HsmChangeReply, Op, ReshareDone, ReshareReply, SessionReply,
+    HsmChangeReply, OperatorOp, OperatorReplyBody, ReshareCommitReply, ReshareReply, SessionReply,
 };
 use operator_protocol::plan::{
-    self, Approvable, HsmTemplate, PlannedChange, Predecessor, TemplateInput, TokenChoice,
+    self, Approvable, HsmChangeKind, HsmTemplateInput, PlanPredecessor, PlanTemplateInput,
+    PlannedHsmToken,
 };
 use operator_protocol::session::{
-    ENVELOPE, Envelope, QuorumSession, SessionPurpose, SignedSession, sealing,
+    ENVELOPE_PURPOSE, QuorumSession, SessionPurpose, ShareEnvelope, SignedSession, share_encryption,
 };
-use quorum::{Manifest, ManifestChain, ManifestSignature, Version1};
+use quorum::{FormatVersion1, Manifest, ManifestChain, ManifestSignature};
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use server_support::routes::Call;
+use server_support::routes::ApiCall;
 use state::StateDir;
 use test_ceremony::TestDta;
 use wire::Problem;
 use wire::api::{AuthorityIdHex, Suite};
-use wire::keys::{Algorithm, SigningKey};
+use wire::keys::{SignatureAlgorithm, SigningKey};
 
 use super::mock_hsm::MockHsm;
-use super::{directory_in_memory, signed};
+use super::{directory_in_memory, signed_request};
 use crate::controller::{Controller, now};
-use crate::issue::decide::Names;
-use crate::start::{self, Digests, StartError};
-use crate::{Config, Parts, assemble};
+use crate::issue::decide::AuthorityNames;
+use crate::startup::{self, AuthorityStartError, ProcessDigests};
+use crate::{AuthorityComponents, Config, assemble};
 
-pub(crate) struct Rig {
+pub(crate) struct AuthorityRig {
     /// `None` while the authority is stopped.
-    pub(crate) parts: Option<Parts>,
+    pub(crate) components: Option<AuthorityComponents>,
     pub(crate) config: Config,
     /// The HSM in use. Its serial number is `first`.
     pub(crate) hsm: MockHsm,
@@ -48,17 +49,17 @@ pub(crate) struct Rig {
     /// Alice and Bob, who are both needed to unlock.
     pub(crate) holders: [HolderSecrets; 2],
     /// The holders' shares of the first epoch.
-    pub(crate) shares: [OpenedShare; 2],
+    pub(crate) shares: [DecryptedShare; 2],
     pub(crate) domain_holder: HolderSecrets,
-    /// Every plan but the founding's needs both of them.
+    /// Every plan but the initial one needs both approvers.
     approvers: [HolderSecrets; 2],
     pub(crate) genesis: ManifestChain,
-    pub(crate) founding_plan: String,
-    pub(crate) founding_transcript: String,
+    pub(crate) init_plan: String,
+    pub(crate) init_transcript: String,
     _directory: tempfile::TempDir,
 }
 
-impl Rig {
+impl AuthorityRig {
     pub(crate) fn stopped() -> Self {
         let directory = directory_in_memory();
         let path = |name: &str| directory.path().join(name);
@@ -83,7 +84,7 @@ impl Rig {
         });
 
         Self {
-            parts: None,
+            components: None,
             config: serde_json::from_value(config).unwrap(),
             hsm,
             spare,
@@ -92,15 +93,15 @@ impl Rig {
             domain_holder: dta.domain_holder,
             approvers: ["xena", "yuri"].map(test_ceremony::holder),
             genesis: StateDir::open(&path("state")).unwrap().chain().clone(),
-            founding_plan: dta.plan_text,
-            founding_transcript: fs::read_to_string(path("out/transcript.json")).unwrap(),
+            init_plan: dta.plan_text,
+            init_transcript: fs::read_to_string(path("out/transcript.json")).unwrap(),
             _directory: directory,
         }
     }
 
     pub(crate) fn sealed() -> Self {
         let mut rig = Self::stopped();
-        rig.parts = Some(rig.start().unwrap());
+        rig.components = Some(rig.start().unwrap());
         rig
     }
 
@@ -116,22 +117,25 @@ impl Rig {
     /// An unlocked D-TA whose manifest lists both HSMs.
     pub(crate) fn with_spare() -> Self {
         let rig = Self::unlocked();
-        rig.change_hsms(PlannedChange::Add);
+        rig.change_hsms(HsmChangeKind::Add);
         rig
     }
 
-    pub(crate) fn start(&self) -> Result<Parts, StartError> {
-        let digests = Digests {
+    pub(crate) fn start(&self) -> Result<AuthorityComponents, AuthorityStartError> {
+        let digests = ProcessDigests {
             binary: [0; 32],
             config: [0; 32],
         };
-        Ok(assemble(&self.config, start::open(&self.config, digests)?))
+        Ok(assemble(
+            &self.config,
+            startup::open(&self.config, digests)?,
+        ))
     }
 
     /// Ends the authority without a last checkpoint.
     pub(crate) fn kill(&mut self) {
         let log = Arc::clone(&self.controller().shared.log);
-        self.parts = None;
+        self.components = None;
 
         // The thread of the last probe may still have the log open.
         while Arc::strong_count(&log) > 1 {
@@ -140,28 +144,28 @@ impl Rig {
     }
 
     pub(crate) fn controller(&self) -> &Controller {
-        &self.parts.as_ref().unwrap().controller
+        &self.components.as_ref().unwrap().controller
     }
 
     pub(crate) fn chain(&self) -> ManifestChain {
         self.controller().shared.status.manifests()
     }
 
-    pub(crate) fn perform(&self, op: Op) -> Result<Answer, Problem> {
+    pub(crate) fn perform(&self, op: OperatorOp) -> Result<OperatorReplyBody, Problem> {
         self.controller().perform(op, 0.into())
     }
 
     /// The answer to an operation that must succeed.
     #[track_caller]
-    pub(crate) fn ask<T: DeserializeOwned>(&self, op: Op) -> T {
+    pub(crate) fn perform_ok<T: DeserializeOwned>(&self, op: OperatorOp) -> T {
         serde_json::from_slice(&serde_json::to_vec(&self.perform(op).unwrap()).unwrap()).unwrap()
     }
 
     /// How many entries the log has of this event.
-    pub(crate) fn logged(&self, event: &str) -> usize {
+    pub(crate) fn count_logged(&self, event: &str) -> usize {
         let mut count = 0;
         let log = &self.controller().shared.log;
-        log.read_back(|entry, _| count += usize::from(entry.event_text() == event))
+        log.replay(|entry, _| count += usize::from(entry.event_text() == event))
             .unwrap();
         count
     }
@@ -172,13 +176,13 @@ impl Rig {
         self.controller()
             .shared
             .log
-            .append_last(&Event::Stop { reason })
+            .append_last(&AuditEvent::Stop { reason })
             .unwrap();
     }
 
     pub(crate) fn add_customer(&self, name: &str, suite: Suite) -> Result<SigningKey, Problem> {
-        let key = SigningKey::generate(Algorithm::Ed25519).unwrap();
-        self.perform(Op::CustomerAdd {
+        let key = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
+        self.perform(OperatorOp::CustomerAdd {
             name: name.to_owned(),
             key_pem: key.verifying_key().to_pem(),
             suite,
@@ -189,21 +193,26 @@ impl Rig {
     }
 
     /// Sends a customer's signed request. Returns the body of the reply, which is an error unless its status is 200.
-    pub(crate) fn call(&self, key: &SigningKey, call: Call, body: &str) -> Result<String, String> {
+    pub(crate) fn call(
+        &self,
+        key: &SigningKey,
+        call: ApiCall,
+        body: &str,
+    ) -> Result<String, String> {
         let id = self.genesis.authority_id();
-        let names = Names {
+        let names = AuthorityNames {
             public_authority: "dta.example".to_owned(),
             authority_id: AuthorityIdHex::from_bytes(*id.as_bytes()),
             authority_id_hex: id.to_string(),
         };
-        let head = signed(
+        let head = signed_request(
             &names,
             key,
             call,
             body.as_bytes(),
             base::time::unix_seconds(),
         );
-        let issuer = &self.parts.as_ref().unwrap().issuer;
+        let issuer = &self.components.as_ref().unwrap().issuer;
 
         tokio::runtime::Runtime::new().unwrap().block_on(async {
             let reply = issuer.answer(call, head, Full::from(body.to_owned())).await;
@@ -216,7 +225,7 @@ impl Rig {
 
     pub(crate) fn open_session(&self) -> SignedSession {
         let purpose = "unlock".to_owned();
-        self.ask::<SessionReply>(Op::SessionOpen {
+        self.perform_ok::<SessionReply>(OperatorOp::SessionOpen {
             purpose,
             minutes: None,
         })
@@ -224,17 +233,21 @@ impl Rig {
     }
 
     /// A session that the controller does not know of.
-    pub(crate) fn loose_session(&self, purpose: SessionPurpose) -> QuorumSession {
+    pub(crate) fn untracked_session(&self, purpose: SessionPurpose) -> QuorumSession {
         let controller = self.controller();
-        let state = controller.occupy();
+        let state = controller.acquire();
         let opening = controller
-            .opening(&state, purpose, Duration::from_secs(3_600))
+            .session_parameters(&state, purpose, Duration::from_secs(3_600))
             .unwrap();
         QuorumSession::open(opening, |bytes| controller.shared.token.sign(bytes)).unwrap()
     }
 
-    pub(crate) fn submit(&self, session: &SignedSession, holder: usize) -> Result<Answer, Problem> {
-        self.perform(Op::ShareSubmit {
+    pub(crate) fn submit(
+        &self,
+        session: &SignedSession,
+        holder: usize,
+    ) -> Result<OperatorReplyBody, Problem> {
+        self.perform(OperatorOp::ShareSubmit {
             session: Box::new(session.clone()),
             envelope: self.envelope(session, holder, &self.shares[holder]),
         })
@@ -244,28 +257,34 @@ impl Rig {
         &self,
         session: &SignedSession,
         holder: usize,
-        share: &OpenedShare,
-    ) -> Envelope {
+        share: &DecryptedShare,
+    ) -> ShareEnvelope {
         let session = &session.session;
-        let seat = &self.genesis.current().unlock.roster()[holder];
-        let sealed = sealing::seal(
+        let slot = &self.genesis.current().unlock.roster()[holder];
+        let sealed = share_encryption::encrypt(
             &session.hpke_key,
             &session.hash(),
-            seat.index,
+            slot.index,
             share.encoded(),
         )
         .unwrap();
-        let message =
-            Envelope::signed_message(&session.hash(), seat.index, &sealed.enc, &sealed.ciphertext);
+        let message = ShareEnvelope::signed_message(
+            &session.hash(),
+            slot.index,
+            &sealed.enc,
+            &sealed.ciphertext,
+        );
 
-        Envelope {
-            v: Version1,
+        ShareEnvelope {
+            v: FormatVersion1,
             session: session.session,
-            index: seat.index,
-            holder: seat.name.clone(),
+            index: slot.index,
+            holder: slot.name.clone(),
             enc: sealed.enc,
             ciphertext: sealed.ciphertext,
-            signature: self.holders[holder].signing_key().sign(ENVELOPE, &message),
+            signature: self.holders[holder]
+                .signing_key()
+                .sign(ENVELOPE_PURPOSE, &message),
         }
     }
 
@@ -282,8 +301,12 @@ impl Rig {
     }
 
     /// The operation that opens a change of HSMs. It names the spare's socket for an addition.
-    pub(crate) fn hsm_order(&self, change: PlannedChange, token: &TokenChoice) -> Op {
-        let plan = plan::hsm_template(HsmTemplate {
+    pub(crate) fn open_hsm_change_op(
+        &self,
+        change: HsmChangeKind,
+        token: &PlannedHsmToken,
+    ) -> OperatorOp {
+        let plan = plan::hsm_template(HsmTemplateInput {
             authority: &self.genesis.current().authority,
             succeeds: &self.chain().current().hash(),
             change,
@@ -292,33 +315,35 @@ impl Rig {
         })
         .unwrap();
 
-        Op::HsmOpen {
-            approvals: self.approvals(&plan::check_hsm(&plan).unwrap()),
+        OperatorOp::HsmOpen {
+            approvals: self.approvals(&plan::parse_hsm_plan(&plan).unwrap()),
             plan,
-            socket: (change == PlannedChange::Add).then(|| self.spare.socket.display().to_string()),
+            socket: (change == HsmChangeKind::Add).then(|| self.spare.socket.display().to_string()),
             minutes: None,
         }
     }
 
     /// Brings the spare's addition or removal up to the commit.
-    pub(crate) fn sign_hsm_change(&self, change: PlannedChange) {
-        let open: HsmChangeReply = self.ask(self.hsm_order(change, &self.spare.choice()));
+    pub(crate) fn sign_hsm_change(&self, change: HsmChangeKind) {
+        let open: HsmChangeReply =
+            self.perform_ok(self.open_hsm_change_op(change, &self.spare.token_choice()));
         for holder in [0, 1] {
             let session = open.progress.session.id.clone();
             let signature = self.signature(&open.proposal.proposal.manifest, holder);
-            self.perform(Op::HsmSign { session, signature }).unwrap();
+            self.perform(OperatorOp::HsmSign { session, signature })
+                .unwrap();
         }
     }
 
     /// Adds or removes the spare.
-    pub(crate) fn change_hsms(&self, change: PlannedChange) {
+    pub(crate) fn change_hsms(&self, change: HsmChangeKind) {
         self.sign_hsm_change(change);
-        self.perform(Op::HsmCommit {}).unwrap();
+        self.perform(OperatorOp::HsmCommit {}).unwrap();
     }
 
     /// The operation that opens a reshare to the same holders.
-    pub(crate) fn reshare_order(&self, token: &TokenChoice) -> Op {
-        let template = plan::template(TemplateInput {
+    pub(crate) fn open_reshare_op(&self, token: &PlannedHsmToken) -> OperatorOp {
+        let template = plan::template(PlanTemplateInput {
             authority: &self.genesis.current().authority,
             m: 2,
             holders: &public(&self.holders),
@@ -327,11 +352,11 @@ impl Rig {
             approvers: &public(&self.approvers),
             token,
         });
-        let plan =
-            Predecessor::Manifest(self.chain().current().hash()).named_in(&template.unwrap());
+        let plan = PlanPredecessor::Manifest(self.chain().current().hash())
+            .add_to_template(&template.unwrap());
 
-        Op::ReshareOpen {
-            approvals: self.approvals(&plan::check(&plan).unwrap()),
+        OperatorOp::ReshareOpen {
+            approvals: self.approvals(&plan::parse_plan(&plan).unwrap()),
             plan,
             minutes: None,
         }
@@ -339,12 +364,12 @@ impl Rig {
 
     /// Brings a reshare up to the commit, and returns its plan.
     pub(crate) fn sign_reshare(&self) -> String {
-        let open: ReshareReply = self.ask(self.reshare_order(&self.hsm.choice()));
+        let open: ReshareReply = self.perform_ok(self.open_reshare_op(&self.hsm.token_choice()));
         let manifest = &open.proposal.proposal.manifest;
         for (holder, share) in self.shares.iter().enumerate() {
             let envelope = self.envelope(&open.session, holder, share);
             let signature = self.signature(manifest, holder);
-            self.perform(Op::ReshareConsent {
+            self.perform(OperatorOp::ReshareConsent {
                 envelope,
                 signature,
             })
@@ -353,21 +378,22 @@ impl Rig {
 
         for (holder, seat) in self.holders.iter().zip(manifest.unlock.roster()) {
             let slot = [manifest.hash().as_bytes().as_slice(), &[seat.index.get()]].concat();
-            let confirmation = Confirmation {
-                v: Version1,
+            let confirmation = NewShareConfirmation {
+                v: FormatVersion1,
                 manifest: manifest.hash(),
                 index: seat.index,
                 holder: seat.name.clone(),
-                signature: holder.signing_key().sign(CONFIRMATION, &slot),
+                signature: holder.signing_key().sign(CONFIRMATION_PURPOSE, &slot),
             };
-            self.perform(Op::ReshareConfirm { confirmation }).unwrap();
+            self.perform(OperatorOp::ReshareConfirm { confirmation })
+                .unwrap();
         }
         open.plan
     }
 
-    pub(crate) fn reshare(&self) -> ReshareDone {
+    pub(crate) fn reshare(&self) -> ReshareCommitReply {
         self.sign_reshare();
-        self.ask(Op::ReshareCommit {})
+        self.perform_ok(OperatorOp::ReshareCommit {})
     }
 }
 
@@ -376,6 +402,6 @@ pub(crate) fn next_week() -> Instant {
     Instant::now() + Duration::from_secs(7 * 86_400)
 }
 
-fn public(people: &[HolderSecrets]) -> Vec<HolderPublic> {
+fn public(people: &[HolderSecrets]) -> Vec<HolderPublicKeys> {
     people.iter().map(|one| one.public().clone()).collect()
 }

@@ -7,50 +7,50 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use audit::{Event, Participant};
+use audit::{AuditEvent, LoggedHolder};
 use base::Hex;
-use base::error::causes;
+use base::error::error_chain;
 use base::time::unix_seconds;
-use operator_protocol::drill::{DrillReport, ProvenKey, SignedReport};
-use operator_protocol::logbook::{audit_set, participant};
+use operator_protocol::drill_report::{DrillReport, DrilledMasterKey, SignedDrillReport};
+use operator_protocol::log_names::{audit_set, participant};
 use operator_protocol::operator::{
-    AcceptedShare, Answer, DrillLoaded, DrillOutcome, DrillProgress, DrillReply, Op, PIECE,
-    StatusReport,
+    AcceptedShare, DrillLoadReply, DrillOutcome, DrillProgress, DrillReply, MAX_CHUNK_LEN,
+    OperatorOp, OperatorReplyBody, StatusReport,
 };
-use operator_protocol::session::{Envelope, SessionPurpose, SignedSession};
+use operator_protocol::session::{SessionPurpose, ShareEnvelope, SignedSession};
 use quorum::SetKind;
-use state::backup::{Backup, LONGEST_BACKUP};
-use state::{Registry, SealContext, SealingKey, open_k_hsm};
+use state::backup::{MAX_BACKUP_LEN, StateBackup};
+use state::{CustomerRegistry, SealContext, SealingKey, unwrap_k_hsm};
 use wire::{Problem, ProblemType};
 
-use super::drill_book::GOOD;
-use super::phase::Phase;
-use super::shares::{Collecting, set_of, verdict_problem};
+use super::drill_tracker::OUTCOME_GOOD;
+use super::phase::AuthorityPhase;
+use super::share_collection::{ShareCollectionSession, audit_set_of, verdict_problem};
 use crate::controller::{Controller, ControllerState};
 use crate::hsm::token::with_remedy;
 
 /// An uploaded backup or report that nobody uses is dropped after this time.
-const KEPT: Duration = Duration::from_secs(600);
+const UPLOAD_LIFETIME: Duration = Duration::from_secs(600);
 /// How many seconds the clock of the machine that ran a drill may be ahead.
 const CLOCK_TOLERANCE: u64 = 120;
 
 /// The controller's drill state.
 #[derive(Default)]
-pub(crate) struct Drills {
-    loaded: Option<Loaded>,
-    open: Option<Box<Drilling>>,
+pub(crate) struct DrillState {
+    upload: Option<DrillUpload>,
+    open: Option<Box<DrillSession>>,
 }
 
 /// The text of a backup or report, as uploaded so far.
-struct Loaded {
+struct DrillUpload {
     text: Vec<u8>,
     since: Instant,
 }
 
 /// An open drill.
-struct Drilling {
-    shares: Collecting,
-    backup: Backup,
+struct DrillSession {
+    shares: ShareCollectionSession,
+    backup: StateBackup,
 }
 
 impl Controller {
@@ -58,18 +58,26 @@ impl Controller {
     pub(crate) fn drill(
         &self,
         controller: &mut ControllerState,
-        op: Op,
-    ) -> Result<Answer, Problem> {
+        op: OperatorOp,
+    ) -> Result<OperatorReplyBody, Problem> {
         match op {
-            Op::DrillLoad { offset, text } => load(controller, offset, &text).map(Answer::from),
-            Op::DrillOpen { minutes } => self.open_drill(controller, minutes).map(Answer::from),
-            Op::DrillGet {} => open(controller).map(|drilling| describe(drilling).into()),
-            Op::DrillShare { session, envelope } => self
-                .take_share(controller, &session, &envelope)
-                .map(Answer::from),
-            Op::DrillRecord {} => self.record(controller).map(Answer::from),
+            OperatorOp::DrillLoad { offset, text } => {
+                append_upload(controller, offset, &text).map(OperatorReplyBody::from)
+            }
+            OperatorOp::DrillOpen { minutes } => self
+                .open_drill(controller, minutes)
+                .map(OperatorReplyBody::from),
+            OperatorOp::DrillGet {} => {
+                current_drill(controller).map(|drill| describe(drill).into())
+            }
+            OperatorOp::DrillShare { session, envelope } => self
+                .submit_drill_share(controller, &session, &envelope)
+                .map(OperatorReplyBody::from),
+            OperatorOp::DrillRecord {} => self
+                .record_domain_drill(controller)
+                .map(OperatorReplyBody::from),
             _ => {
-                open(controller)?;
+                current_drill(controller)?;
                 self.close_drill(controller, "closed");
                 Ok(self.shared.status.report().into())
             }
@@ -78,17 +86,17 @@ impl Controller {
 
     /// Ends an open drill and wipes its shares.
     pub(crate) fn close_drill(&self, controller: &mut ControllerState, reason: &str) {
-        controller.drills.loaded = None;
-        let Some(drilling) = controller.drills.open.take() else {
+        controller.drills.upload = None;
+        let Some(drill) = controller.drills.open.take() else {
             return;
         };
 
-        self.shared.status.note_open_drill(None);
-        let event = Event::SessionClosed {
-            session: drilling.shares.id(),
+        self.shared.status.record_open_drill(None);
+        let event = AuditEvent::SessionClosed {
+            session: drill.shares.id(),
             reason: reason.to_owned(),
         };
-        drop(drilling);
+        drop(drill);
 
         tracing::info!(reason, "ended the drill and wiped its shares");
         if let Err(error) = self.shared.log.append_blocking(event) {
@@ -97,15 +105,15 @@ impl Controller {
     }
 
     /// Ends an expired drill, and reports overdue ones.
-    pub(crate) fn look_after_drills(&self, controller: &mut ControllerState) {
+    pub(crate) fn tick_drills(&self, controller: &mut ControllerState) {
         let drills = &mut controller.drills;
         drills
-            .loaded
-            .take_if(|loaded| loaded.since.elapsed() > KEPT);
+            .upload
+            .take_if(|upload| upload.since.elapsed() > UPLOAD_LIFETIME);
 
         let now = Instant::now();
         let over = drills.open.as_mut();
-        if over.is_some_and(|drilling| drilling.shares.session.expire(now)) {
+        if over.is_some_and(|drill| drill.shares.session.expire(now)) {
             self.close_drill(controller, "expired");
         }
 
@@ -115,7 +123,7 @@ impl Controller {
             if self.shared.log.append_blocking(event.clone()).is_err() {
                 return;
             }
-            status.note_drill(&event, unix_seconds());
+            status.record_drill_event(&event, unix_seconds());
         }
     }
 
@@ -126,9 +134,9 @@ impl Controller {
     ) -> Result<DrillReply, Problem> {
         let conflict = |detail: &str| Err(Problem::new(ProblemType::Conflict, detail));
         match &controller.phase {
-            Phase::Sealed(_) | Phase::Unlocked(_) => {}
-            Phase::Unlocking(_) => return conflict("an unlock session is open"),
-            Phase::Stopping => return conflict("the authority is stopping"),
+            AuthorityPhase::Sealed(_) | AuthorityPhase::Unlocked(_) => {}
+            AuthorityPhase::Unlocking(_) => return conflict("an unlock session is open"),
+            AuthorityPhase::Stopping => return conflict("the authority is stopping"),
         }
         if controller.drills.open.is_some() {
             let problem = Problem::new(ProblemType::Conflict, "a drill is already open");
@@ -137,14 +145,14 @@ impl Controller {
             return Err(with_remedy(problem, Some(remedy)));
         }
 
-        let lifetime = self.lifetime(minutes)?;
-        let loaded = controller.drills.loaded.take().ok_or_else(|| {
+        let lifetime = self.session_lifetime(minutes)?;
+        let upload = controller.drills.upload.take().ok_or_else(|| {
             Problem::new(
                 ProblemType::NotFound,
                 "no backup was supplied for the drill",
             )
         })?;
-        let backup = Backup::parse(&loaded.text).map_err(|error| {
+        let backup = StateBackup::parse(&upload.text).map_err(|error| {
             let problem = Problem::new(ProblemType::Malformed, format!("invalid backup: {error}"));
             with_remedy(problem, error.remedy())
         })?;
@@ -182,37 +190,37 @@ impl Controller {
         token.compare(chain).map_err(|error| error.problem())?;
         let shares = self.begin_collecting(controller, SessionPurpose::Drill, lifetime)?;
 
-        let drilling = Drilling { shares, backup };
-        let reply = describe(&drilling);
+        let drill = DrillSession { shares, backup };
+        let reply = describe(&drill);
         let status = &self.shared.status;
-        status.note_open_drill(Some(&drilling.shares.session));
-        controller.drills.open = Some(Box::new(drilling));
+        status.record_open_drill(Some(&drill.shares.session));
+        controller.drills.open = Some(Box::new(drill));
         Ok(reply)
     }
 
-    fn take_share(
+    fn submit_drill_share(
         &self,
         controller: &mut ControllerState,
         session: &SignedSession,
-        envelope: &Envelope,
+        envelope: &ShareEnvelope,
     ) -> Result<DrillProgress, Problem> {
-        let drilling = open(controller)?;
-        let verdict = self.judge(&mut drilling.shares, session, envelope)?;
+        let drill = current_drill(controller)?;
+        let verdict = self.verify_share(&mut drill.shares, session, envelope)?;
         if !verdict.is_accepted() {
             return Err(verdict_problem(&verdict));
         }
 
         let status = &self.shared.status;
-        status.note_open_drill(Some(&drilling.shares.session));
+        status.record_open_drill(Some(&drill.shares.session));
         let mut progress = DrillProgress {
             verdict: verdict.as_str().to_owned(),
             share: AcceptedShare::new(envelope.index, &envelope.holder),
-            have: u8::try_from(drilling.shares.session.accepted().count()).unwrap_or(u8::MAX),
-            m: drilling.shares.session.threshold().m(),
+            have: u8::try_from(drill.shares.session.accepted().count()).unwrap_or(u8::MAX),
+            m: drill.shares.session.threshold().m(),
             outcome: None,
         };
 
-        if drilling.shares.session.is_complete() {
+        if drill.shares.session.is_complete() {
             progress.outcome = Some(self.finish_drill(controller)?);
         }
         Ok(progress)
@@ -220,30 +228,37 @@ impl Controller {
 
     /// Opens everything, logs the result, and wipes the secrets.
     fn finish_drill(&self, controller: &mut ControllerState) -> Result<DrillOutcome, Problem> {
-        let drilling = controller.drills.open.take();
-        let drilling = drilling.expect("a share was just given to it");
-        self.shared.status.note_open_drill(None);
+        let drill = controller.drills.open.take();
+        let drill = drill.expect("a share was just given to it");
+        self.shared.status.record_open_drill(None);
 
-        let held = self.hold(controller, &drilling);
-        let holders: Vec<_> = drilling.shares.participants();
+        let held = self.run_drill(controller, &drill);
+        let holders: Vec<_> = drill.shares.participants();
         let outcome = held.as_ref().ok();
-        let event = Event::Drill {
+        let event = AuditEvent::Drill {
             kind: SetKind::Unlock.as_str().to_owned(),
-            set: set_of(&drilling.shares.session),
-            backup: Hex(drilling.backup.sha256()),
+            set: audit_set_of(&drill.shares.session),
+            backup: Hex(drill.backup.sha256()),
             holders,
             keys: outcome.map_or(0, |outcome| outcome.keys),
-            outcome: if outcome.is_some() { GOOD } else { "failed" }.to_owned(),
+            outcome: if outcome.is_some() {
+                OUTCOME_GOOD
+            } else {
+                "failed"
+            }
+            .to_owned(),
             reason: held.as_ref().err().cloned(),
             held: None,
         };
-        drop(drilling);
+        drop(drill);
 
         self.log(event.clone())?;
-        self.shared.status.note_drill(&event, unix_seconds());
+        self.shared
+            .status
+            .record_drill_event(&event, unix_seconds());
         tracing::info!(good = held.is_ok(), "finished a drill");
         if held.is_ok() {
-            self.shared.checkpointer.cover_done()?;
+            self.shared.checkpointer.ensure_log_signed_after_success()?;
         }
 
         held.map_err(|reason| {
@@ -254,34 +269,34 @@ impl Controller {
     }
 
     /// Opens both locks and the whole backup, and compares each commitment with the running registry's.
-    fn hold(
+    fn run_drill(
         &self,
         controller: &ControllerState,
-        drilling: &Drilling,
+        drill: &DrillSession,
     ) -> Result<DrillOutcome, String> {
-        let backup = &drilling.backup;
+        let backup = &drill.backup;
         let token = &self.shared.token;
-        let said = |error: &dyn std::error::Error| causes(error);
+        let explain = |error: &dyn std::error::Error| error_chain(error);
 
         let here = token
             .compare(controller.state.chain())
-            .map_err(|error| said(&error))?;
+            .map_err(|error| explain(&error))?;
         let mut wraps = backup.wraps().iter();
         let wrap = wraps
             .find(|wrap| wrap.key.hsm == here.hsm)
             .ok_or("the backup was made before this HSM was added")?;
 
-        let context = SealContext::of(backup.chain());
+        let context = SealContext::from_chain(backup.chain());
         let check = &backup.chain().current().check_value;
-        let k_hsm = open_k_hsm(token.client(), wrap, &context, check).map_err(|e| said(&e))?;
-        let secret = drilling.shares.session.combine().map_err(|e| said(&e))?;
+        let k_hsm = unwrap_k_hsm(token.client(), wrap, &context, check).map_err(|e| explain(&e))?;
+        let secret = drill.shares.session.combine().map_err(|e| explain(&e))?;
         let k_quorum = secret.k_quorum(&context.set_id);
-        let key = SealingKey::derive(&k_hsm, &k_quorum, context).map_err(|e| said(&e))?;
+        let key = SealingKey::derive(&k_hsm, &k_quorum, context).map_err(|e| explain(&e))?;
 
-        let registry = backup.open(&key).map_err(|e| said(&e))?;
+        let registry = backup.decrypt(&key).map_err(|e| explain(&e))?;
         // The same K opens the state directory, sealed or not.
-        let running = controller.state.unlock(&key).map_err(|e| said(&e))?;
-        let compared = compare(&registry, &running)?;
+        let running = controller.state.unlock(&key).map_err(|e| explain(&e))?;
+        let compared = compare_commitments(&registry, &running)?;
 
         Ok(DrillOutcome {
             keys: registry.master_keys().filter(|key| key.is_served()).count() as u64,
@@ -291,17 +306,20 @@ impl Controller {
     }
 
     /// Checks and logs the domain set's drill report, which was uploaded in pieces.
-    fn record(&self, controller: &mut ControllerState) -> Result<StatusReport, Problem> {
-        let refused = |error: operator_protocol::drill::DrillError| {
+    fn record_domain_drill(
+        &self,
+        controller: &mut ControllerState,
+    ) -> Result<StatusReport, Problem> {
+        let refused = |error: operator_protocol::drill_report::DrillError| {
             let problem = Problem::new(ProblemType::ShareRefused, error.to_string());
             with_remedy(problem, error.remedy())
         };
         let conflict = |detail: String| Problem::new(ProblemType::Conflict, detail);
 
-        let given = controller.drills.loaded.take();
-        let given = given
+        let upload = controller.drills.upload.take();
+        let upload = upload
             .ok_or_else(|| Problem::new(ProblemType::NotFound, "no drill report was supplied"))?;
-        let signed = SignedReport::parse(&given.text).map_err(refused)?;
+        let signed = SignedDrillReport::parse(&upload.text).map_err(refused)?;
         let chain = controller.state.chain();
         let holders = signed.check(chain).map_err(refused)?;
 
@@ -323,65 +341,72 @@ impl Controller {
 
         self.shared
             .vault
-            .with(|keyring| check_proven(report, keyring.registry()))
+            .with(|keyring| check_reported_keys(report, keyring.registry()))
             .unwrap_or(Ok(()))
             .map_err(conflict)?;
 
         let domain = chain.current().domain.as_ref();
         let set = &domain.expect("the report was checked against it").set;
-        let event = Event::Drill {
+        let event = AuditEvent::Drill {
             kind: SetKind::Domain.as_str().to_owned(),
             set: audit_set(set),
             backup: Hex(*report.backup.as_bytes()),
             holders: holders
                 .iter()
                 .map(participant)
-                .collect::<Vec<Participant>>(),
+                .collect::<Vec<LoggedHolder>>(),
             keys: report.keys.len() as u64,
-            outcome: GOOD.to_owned(),
+            outcome: OUTCOME_GOOD.to_owned(),
             reason: None,
             held: Some(held.min(now)),
         };
 
         self.log(event.clone())?;
-        self.shared.status.note_drill(&event, now);
-        self.shared.checkpointer.cover_done()?;
+        self.shared.status.record_drill_event(&event, now);
+        self.shared.checkpointer.ensure_log_signed_after_success()?;
         Ok(self.shared.status.report())
     }
 }
 
 /// Appends a piece to the backup or report that is being uploaded.
-fn load(controller: &mut ControllerState, offset: u64, text: &str) -> Result<DrillLoaded, Problem> {
-    if text.len() > PIECE {
-        let detail = format!("the piece has {} bytes; the limit is {PIECE}", text.len());
+fn append_upload(
+    controller: &mut ControllerState,
+    offset: u64,
+    text: &str,
+) -> Result<DrillLoadReply, Problem> {
+    if text.len() > MAX_CHUNK_LEN {
+        let detail = format!(
+            "the piece has {} bytes; the limit is {MAX_CHUNK_LEN}",
+            text.len()
+        );
         return Err(Problem::new(ProblemType::TooLarge, detail));
     }
 
     if offset == 0 {
-        controller.drills.loaded = Some(Loaded {
+        controller.drills.upload = Some(DrillUpload {
             text: Vec::new(),
             since: Instant::now(),
         });
     }
 
-    let loaded = controller.drills.loaded.as_mut();
-    let loaded = loaded.filter(|loaded| loaded.text.len() as u64 == offset);
-    let loaded = loaded.ok_or_else(|| {
+    let upload = controller.drills.upload.as_mut();
+    let upload = upload.filter(|upload| upload.text.len() as u64 == offset);
+    let upload = upload.ok_or_else(|| {
         let detail = "the piece does not follow the previous one; somebody else is uploading at the same time";
         Problem::new(ProblemType::Conflict, detail)
     })?;
-    if loaded.text.len() + text.len() > LONGEST_BACKUP {
-        let detail = format!("a backup may have at most {LONGEST_BACKUP} bytes");
+    if upload.text.len() + text.len() > MAX_BACKUP_LEN {
+        let detail = format!("a backup may have at most {MAX_BACKUP_LEN} bytes");
         return Err(Problem::new(ProblemType::TooLarge, detail));
     }
 
-    loaded.text.extend_from_slice(text.as_bytes());
-    Ok(DrillLoaded {
-        bytes: loaded.text.len() as u64,
+    upload.text.extend_from_slice(text.as_bytes());
+    Ok(DrillLoadReply {
+        bytes: upload.text.len() as u64,
     })
 }
 
-fn open(controller: &mut ControllerState) -> Result<&mut Drilling, Problem> {
+fn current_drill(controller: &mut ControllerState) -> Result<&mut DrillSession, Problem> {
     controller.drills.open.as_deref_mut().ok_or_else(|| {
         let problem = Problem::new(ProblemType::NotFound, "no drill is open");
         with_remedy(
@@ -391,21 +416,24 @@ fn open(controller: &mut ControllerState) -> Result<&mut Drilling, Problem> {
     })
 }
 
-fn describe(drilling: &Drilling) -> DrillReply {
-    let accepted = drilling
+fn describe(drill: &DrillSession) -> DrillReply {
+    let accepted = drill
         .shares
         .session
         .accepted()
         .map(|holder| AcceptedShare::new(holder.index, &holder.name));
     DrillReply {
-        session: drilling.shares.session.document().clone(),
-        backup: hex::encode(drilling.backup.sha256()),
+        session: drill.shares.session.document().clone(),
+        backup: hex::encode(drill.backup.sha256()),
         accepted: accepted.collect(),
     }
 }
 
 /// Counts the backup's keys that are also in the running registry. Their commitments must match.
-fn compare(backup: &Registry, running: &Registry) -> Result<u64, String> {
+fn compare_commitments(
+    backup: &CustomerRegistry,
+    running: &CustomerRegistry,
+) -> Result<u64, String> {
     let mut compared = 0;
     for key in backup.master_keys().filter(|key| key.is_served()) {
         let Some(now) = running.master_key(&key.customer, key.version) else {
@@ -424,8 +452,8 @@ fn compare(backup: &Registry, running: &Registry) -> Result<u64, String> {
 
 /// The domain holders' report must agree with the running registry and cover every key served when the backup was made.
 /// Otherwise a forged backup could suggest that the set opens keys that it does not.
-fn check_proven(report: &DrillReport, running: &Registry) -> Result<(), String> {
-    let named = |key: &ProvenKey| ((key.customer.clone(), key.key.clone()), key.commitment);
+fn check_reported_keys(report: &DrillReport, running: &CustomerRegistry) -> Result<(), String> {
+    let named = |key: &DrilledMasterKey| ((key.customer.clone(), key.key.clone()), key.commitment);
     let proven: BTreeMap<_, _> = report.keys.iter().map(named).collect();
 
     for known in running.master_keys() {

@@ -10,38 +10,38 @@ use mpin::MasterSecret;
 use operator_protocol::operator::{MasterKeyReport, MasterKeyState};
 use quorum::Timestamp;
 use state::{
-    Customer, CustomerId, KeyState, KeyValidity, MasterKey, Operation, Policy, Registry,
-    Revocations,
+    CustomerId, CustomerPolicy, CustomerRecord, CustomerRegistry, MasterKeyLifecycle,
+    MasterKeyRecord, PolicyOperation, RevocationSet, SigningKeyStatus,
 };
 use wire::api::{
-    CommitmentHex, CustomerInfo, IdentityHex, Introduction, KeyVersion, Limits, MasterKeyInfo,
-    PartInfo, PermitDate, Role, Suite,
+    AuthorityReply, CommitmentHex, CustomerInfo, CustomerLimits, IdentityHex, KeyRole, KeyVersion,
+    MasterKeyInfo, PermitDate, Suite, ThresholdShareInfo,
 };
 use wire::keys::{KeyError, SigningKey, VerifyingKey};
 use wire::signature::ResponseCertificate;
 use wire::{Problem, ProblemType};
 
-use crate::issue::holds::Holds;
-use crate::issue::rates::Meter;
+use crate::issue::pending_revocations::PendingRevocations;
+use crate::issue::rate_limits::RateLimitKind;
 
 /// The unlocked secrets and the verified registry.
-pub(crate) struct Keyring {
-    registry: Registry,
+pub(crate) struct UnlockedKeyring {
+    registry: CustomerRegistry,
     /// The unrevoked signing keys by key id, parsed and ready for verifying.
     verifying: HashMap<String, VerifyingKey>,
-    masters: HashMap<CustomerId, BTreeMap<KeyVersion, Master>>,
+    masters: HashMap<CustomerId, BTreeMap<KeyVersion, UnlockedMasterKey>>,
     /// The identities that get no permits.
-    pub(crate) revocations: Revocations,
-    pub(crate) holds: Holds,
+    pub(crate) revocations: RevocationSet,
+    pub(crate) pending_revocations: PendingRevocations,
     pub(crate) log_key: LogKey,
     pub(crate) response: ResponseKey,
 }
 
 /// A master secret in service.
-pub(crate) struct Master {
+pub(crate) struct UnlockedMasterKey {
     pub(crate) info: MasterKeyInfo,
     pub(crate) suite: mpin::Suite,
-    pub(crate) secret: state::LockedSecret,
+    pub(crate) secret: state::MemoryLockedSecret,
     /// If the secret is a threshold share, how many parties its group needs.
     pub(crate) threshold: Option<u8>,
 }
@@ -61,31 +61,31 @@ pub(crate) struct ResponseKey {
 
 /// A customer whose signing key was found.
 #[derive(Clone, Copy)]
-pub(crate) struct Caller<'a> {
-    pub(crate) customer: &'a Customer,
-    pub(crate) signing_key: &'a state::SigningKey,
-    masters: &'a BTreeMap<KeyVersion, Master>,
+pub(crate) struct CallingCustomer<'a> {
+    pub(crate) customer: &'a CustomerRecord,
+    pub(crate) signing_key: &'a state::SigningKeyRecord,
+    masters: &'a BTreeMap<KeyVersion, UnlockedMasterKey>,
 }
 
-impl Keyring {
+impl UnlockedKeyring {
     /// Builds the keyring from a verified registry and the secrets of all master keys in service.
     ///
     /// # Errors
     /// If a registered signing key is not a point on its curve.
     pub(crate) fn new(
-        registry: Registry,
-        masters: impl IntoIterator<Item = (MasterKey, MasterSecret)>,
+        registry: CustomerRegistry,
+        masters: impl IntoIterator<Item = (MasterKeyRecord, MasterSecret)>,
         log_key: LogKey,
         response: ResponseKey,
     ) -> Result<Self, KeyError> {
         let verifying = verifying_keys(&registry)?;
-        let nobody = HashMap::new();
+        let no_masters = HashMap::new();
         let mut keyring = Self {
             registry,
             verifying,
-            masters: nobody,
-            revocations: Revocations::default(),
-            holds: Holds::default(),
+            masters: no_masters,
+            revocations: RevocationSet::default(),
+            pending_revocations: PendingRevocations::default(),
             log_key,
             response,
         };
@@ -99,8 +99,8 @@ impl Keyring {
     /// Replaces the registry after a change.
     ///
     /// # Errors
-    /// As for [`Keyring::new`]. The keyring is then unchanged.
-    pub(crate) fn replace_registry(&mut self, registry: Registry) -> Result<(), KeyError> {
+    /// As for [`UnlockedKeyring::new`]. The keyring is then unchanged.
+    pub(crate) fn replace_registry(&mut self, registry: CustomerRegistry) -> Result<(), KeyError> {
         self.verifying = verifying_keys(&registry)?;
         self.registry = registry;
 
@@ -117,21 +117,21 @@ impl Keyring {
     }
 
     /// Adds the verified revocations.
-    pub(crate) fn with_revocations(self, revocations: Revocations) -> Self {
+    pub(crate) fn with_revocations(self, revocations: RevocationSet) -> Self {
         Self {
             revocations,
             ..self
         }
     }
 
-    pub(crate) fn add_master(&mut self, key: &MasterKey, secret: MasterSecret) {
-        let (secret, locked) = state::LockedSecret::new(secret);
+    pub(crate) fn add_master(&mut self, key: &MasterKeyRecord, secret: MasterSecret) {
+        let (secret, locked) = state::MemoryLockedSecret::new(secret);
         if let Err(error) = locked {
             warn_of_unlocked_memory(&error);
         }
 
         let info = describe_master(key);
-        let master = Master {
+        let master = UnlockedMasterKey {
             suite: key.suite,
             secret,
             info,
@@ -144,7 +144,7 @@ impl Keyring {
     }
 
     /// This master key's secret, if the keyring has it.
-    pub(crate) fn secret_of(&self, key: &MasterKey) -> Option<&state::LockedSecret> {
+    pub(crate) fn secret_of(&self, key: &MasterKeyRecord) -> Option<&state::MemoryLockedSecret> {
         let master = self
             .masters
             .get(&key.customer)?
@@ -154,7 +154,11 @@ impl Keyring {
 
     /// The first day for which no earlier group can have issued a permit to this customer. `None` if the customer has
     /// no threshold share.
-    pub(crate) fn free_of_old_groups(&self, customer: &CustomerId, now: u64) -> Option<u32> {
+    pub(crate) fn first_day_without_old_group_permits(
+        &self,
+        customer: &CustomerId,
+        now: u64,
+    ) -> Option<u32> {
         let parts = self
             .registry
             .served_keys_of(customer)
@@ -170,12 +174,12 @@ impl Keyring {
         Some(PermitDate::from_unix_seconds(last)?.day_number() + window)
     }
 
-    pub(crate) fn registry(&self) -> &Registry {
+    pub(crate) fn registry(&self) -> &CustomerRegistry {
         &self.registry
     }
 
     /// The public keys that have not been revoked, each with its customer, for the proxies.
-    pub(crate) fn verifying_keys(&self) -> impl Iterator<Item = (&VerifyingKey, &Customer)> {
+    pub(crate) fn verifying_keys(&self) -> impl Iterator<Item = (&VerifyingKey, &CustomerRecord)> {
         let owner = |keyid: &str| {
             let key = self.registry.signing_key(&keyid.parse().ok()?)?;
             self.registry.customer(&key.customer)
@@ -189,19 +193,21 @@ impl Keyring {
         let now = Timestamp::from_unix_seconds(now)?;
         let registered = self.registry.signing_key(&keyid.parse().ok()?)?;
         match registered.validity(now) {
-            KeyValidity::Valid => self.verifying.get(keyid),
-            KeyValidity::NotYet | KeyValidity::Expired | KeyValidity::Revoked => None,
+            SigningKeyStatus::Valid => self.verifying.get(keyid),
+            SigningKeyStatus::NotYet | SigningKeyStatus::Expired | SigningKeyStatus::Revoked => {
+                None
+            }
         }
     }
 
     /// The customer that owns this signing key.
-    pub(crate) fn caller(&self, keyid: &str) -> Option<Caller<'_>> {
-        static NONE: BTreeMap<KeyVersion, Master> = BTreeMap::new();
+    pub(crate) fn caller(&self, keyid: &str) -> Option<CallingCustomer<'_>> {
+        static NONE: BTreeMap<KeyVersion, UnlockedMasterKey> = BTreeMap::new();
 
         let signing_key = self.registry.signing_key(&keyid.parse().ok()?)?;
         let customer = self.registry.customer(&signing_key.customer)?;
         let masters = self.masters.get(&customer.id).unwrap_or(&NONE);
-        Some(Caller {
+        Some(CallingCustomer {
             customer,
             signing_key,
             masters,
@@ -209,12 +215,15 @@ impl Keyring {
     }
 }
 
-impl<'a> Caller<'a> {
+impl<'a> CallingCustomer<'a> {
     /// Selects the master key for a request. A threshold share is useless on its own, so it is given only by name.
     ///
     /// # Errors
     /// `key-unknown` for a version that is not served, `key-required` when several are.
-    pub(crate) fn master(&self, wanted: Option<KeyVersion>) -> Result<&'a Master, Problem> {
+    pub(crate) fn select_master_key(
+        &self,
+        wanted: Option<KeyVersion>,
+    ) -> Result<&'a UnlockedMasterKey, Problem> {
         let served = || {
             let names: Vec<_> = self.masters.keys().map(KeyVersion::to_string).collect();
             names.join(", ")
@@ -246,16 +255,16 @@ impl<'a> Caller<'a> {
 
     /// Roles whose keys can still obtain permits for a revoked identity. Suite MILAGRO does not separate client shares
     /// from permits well enough to prevent it, and a ticket also gives client shares.
-    pub(crate) fn not_enforced_against(&self) -> Vec<Role> {
+    pub(crate) fn not_enforced_against(&self) -> Vec<KeyRole> {
         let mut masters = self.masters.values();
         match masters.any(|master| master.suite == mpin::Suite::Milagro) {
-            true => vec![Role::Enrol, Role::Ticket],
+            true => vec![KeyRole::Enrol, KeyRole::Ticket],
             false => Vec::new(),
         }
     }
 
     /// Adds to an introduction what the caller's policy allows, and which of its keys are threshold shares.
-    pub(crate) fn complete(&self, introduction: &mut Introduction) {
+    pub(crate) fn add_customer_details(&self, introduction: &mut AuthorityReply) {
         let operations = self.customer.policy.operations.iter();
         introduction.operations = Some(
             operations
@@ -263,8 +272,8 @@ impl<'a> Caller<'a> {
                 .collect(),
         );
 
-        let part = |(key, master): (&KeyVersion, &Master)| {
-            Some(PartInfo {
+        let part = |(key, master): (&KeyVersion, &UnlockedMasterKey)| {
+            Some(ThresholdShareInfo {
                 key: *key,
                 threshold: master.threshold?,
             })
@@ -284,22 +293,22 @@ impl<'a> Caller<'a> {
                 .values()
                 .map(|master| master.info.clone())
                 .collect(),
-            limits: Limits {
+            limits: CustomerLimits {
                 permit_days: self.customer.policy.permit_window_days.days(),
-                permits_at_once: most_permits(&self.customer.policy),
+                permits_at_once: max_permits_per_request(&self.customer.policy),
             },
         }
     }
 }
 
 /// The most permits that one request may ask for. The rate limit would never allow more than the burst.
-fn most_permits(policy: &Policy) -> u32 {
-    let rate = Meter::Operation(Operation::TimePermit).rate(policy);
+fn max_permits_per_request(policy: &CustomerPolicy) -> u32 {
+    let rate = RateLimitKind::Operation(PolicyOperation::TimePermit).rate(policy);
     policy.max_batch.min(rate.burst())
 }
 
 /// A master key as the API describes it.
-pub(crate) fn describe_master(key: &MasterKey) -> MasterKeyInfo {
+pub(crate) fn describe_master(key: &MasterKeyRecord) -> MasterKeyInfo {
     MasterKeyInfo {
         key: KeyVersion::new(key.version.number()).expect("versions begin with 1"),
         suite: describe_suite(key.suite),
@@ -318,13 +327,13 @@ pub(crate) fn describe_suite(suite: mpin::Suite) -> Suite {
 }
 
 /// A master key as reported to operators.
-pub(crate) fn report_master(key: &MasterKey) -> MasterKeyReport {
+pub(crate) fn report_master(key: &MasterKeyRecord) -> MasterKeyReport {
     MasterKeyReport {
         info: describe_master(key),
         state: match key.state {
-            KeyState::Live => MasterKeyState::Live,
-            KeyState::Old => MasterKeyState::Old,
-            KeyState::Retired => MasterKeyState::Retired,
+            MasterKeyLifecycle::Live => MasterKeyState::Live,
+            MasterKeyLifecycle::Old => MasterKeyState::Old,
+            MasterKeyLifecycle::Retired => MasterKeyState::Retired,
         },
         part: key.part,
     }
@@ -339,7 +348,7 @@ pub(crate) fn describe_status(status: state::CustomerStatus) -> wire::api::Custo
 }
 
 /// The key's roles that exist in the API.
-pub(crate) fn describe_roles(key: &state::SigningKey) -> Vec<Role> {
+pub(crate) fn describe_roles(key: &state::SigningKeyRecord) -> Vec<KeyRole> {
     key.roles
         .iter()
         .filter_map(|role| role.as_str().parse().ok())
@@ -347,11 +356,11 @@ pub(crate) fn describe_roles(key: &state::SigningKey) -> Vec<Role> {
 }
 
 /// Converts an identity to the type that `mpin` uses.
-pub(crate) fn identity(hex: IdentityHex) -> mpin::Identity {
+pub(crate) fn mpin_identity(hex: IdentityHex) -> mpin::Identity {
     mpin::Identity::from_bytes(*hex.as_bytes())
 }
 
-fn verifying_keys(registry: &Registry) -> Result<HashMap<String, VerifyingKey>, KeyError> {
+fn verifying_keys(registry: &CustomerRegistry) -> Result<HashMap<String, VerifyingKey>, KeyError> {
     let keys = registry
         .signing_keys()
         .filter(|key| key.revoked_at.is_none());

@@ -3,36 +3,38 @@
 //! A failure after the last share keeps all shares. The next submission retries.
 
 pub(crate) mod drill;
-pub(crate) mod drill_book;
+pub(crate) mod drill_tracker;
 pub(crate) mod keyring;
 pub(crate) mod phase;
-pub(crate) mod shares;
+pub(crate) mod share_collection;
 pub(crate) mod vault;
 
-use audit::{Event, Log, LogKey, Roots};
+use audit::{AuditEvent, AuditLog, LogKey, RegistryRoots};
 use base::Hex;
-use base::error::causes;
-use operator_protocol::operator::{AcceptedShare, SessionReply, ShareReply, StatusReport};
-use operator_protocol::session::{Envelope, QuorumSession, SessionPurpose, SignedSession};
-use quorum::CombineError;
+use base::error::error_chain;
+use operator_protocol::operator::{AcceptedShare, SessionReply, ShareSubmitReply, StatusReport};
+use operator_protocol::session::{QuorumSession, SessionPurpose, ShareEnvelope, SignedSession};
+use quorum::CombineSharesError;
 use state::{
-    LockMemoryError, OpenKHsmError, Registry, SealContext, SealError, SealingKey, StateDir,
-    StateError, open_k_hsm,
+    CustomerRegistry, HsmUnwrapError, LockMemoryError, SealContext, SealError, SealingKey,
+    StateDir, StateError, unwrap_k_hsm,
 };
 use thiserror::Error;
 use wire::api::AuthorityIdHex;
-use wire::keys::{Algorithm, KeyError, SigningKey, VerifyingKey};
-use wire::signature::{CertificateError, ResponseStatement};
+use wire::keys::{KeyError, SignatureAlgorithm, SigningKey, VerifyingKey};
+use wire::signature::{CertificateError, ResponseKeyStatement};
 use wire::{Problem, ProblemType};
 
-use self::keyring::{Keyring, ResponseKey};
-use self::phase::{Phase, Unlocked};
-use self::shares::{Collecting, opening_problem, set_of, verdict_problem};
-use crate::change::event_of_transcript;
+use self::keyring::{ResponseKey, UnlockedKeyring};
+use self::phase::{AuthorityPhase, UnlockedPhase};
+use self::share_collection::{
+    ShareCollectionSession, audit_set_of, opening_problem, verdict_problem,
+};
+use crate::change::event_from_transcript;
 use crate::controller::{Controller, ControllerState};
-use crate::hsm::token::{Token, TokenError, compare_log, with_remedy};
+use crate::hsm::token::{HsmTokenError, NodeHsm, compare_log, with_remedy};
 use crate::problems::state_problem;
-use crate::start::Unlogged;
+use crate::startup::UnloggedGenerations;
 
 impl Controller {
     /// The open session.
@@ -42,7 +44,7 @@ impl Controller {
     ) -> Result<SessionReply, Problem> {
         controller
             .phase
-            .unlocking()
+            .ensure_unlocking()
             .map(|unlocking| unlocking.describe())
     }
 
@@ -53,7 +55,7 @@ impl Controller {
         purpose: &str,
         minutes: Option<u16>,
     ) -> Result<SessionReply, Problem> {
-        controller.phase.sealed()?;
+        controller.phase.ensure_sealed()?;
         // Unlocking takes priority: close any open drill.
         self.close_drill(controller, "superseded");
 
@@ -64,7 +66,7 @@ impl Controller {
             let detail = "a sealed authority opens only unlock sessions";
             return Err(Problem::new(ProblemType::Conflict, detail));
         }
-        let lifetime = self.lifetime(minutes)?;
+        let lifetime = self.session_lifetime(minutes)?;
 
         let token = &self.shared.token;
         token
@@ -73,14 +75,14 @@ impl Controller {
         // The disk and this HSM may both be stale. Another HSM would reveal that.
         let others = &self.shared.other_hsms;
         others
-            .refuse_older(controller.state.chain(), token)
+            .ensure_not_rolled_back(controller.state.chain(), token)
             .map_err(|error| error.problem())?;
         compare_log(token.client(), controller.state.chain(), &self.shared.log)?;
 
         let unlocking = self.begin_collecting(controller, purpose, lifetime)?;
         let reply = unlocking.describe();
-        controller.phase = Phase::Unlocking(unlocking);
-        self.note(&controller.phase);
+        controller.phase = AuthorityPhase::Unlocking(unlocking);
+        self.record_phase(&controller.phase);
         Ok(reply)
     }
 
@@ -89,23 +91,23 @@ impl Controller {
         controller: &mut ControllerState,
         minutes: Option<u16>,
     ) -> Result<SessionReply, Problem> {
-        let by = self.lifetime(minutes)?;
-        let unlocking = controller.phase.unlocking()?;
+        let by = self.session_lifetime(minutes)?;
+        let unlocking = controller.phase.ensure_unlocking()?;
         let extension = unlocking
             .session
-            .extension(by, controller.state.chain(), |bytes| {
+            .sign_extension(by, controller.state.chain(), |bytes| {
                 self.shared.token.sign(bytes)
             })
             .map_err(opening_problem)?;
 
-        self.log(Event::SessionExtended {
+        self.log(AuditEvent::SessionExtended {
             session: unlocking.id(),
             expires: extension.expires().unix_seconds(),
         })?;
 
         unlocking.session.extend(extension);
         let reply = unlocking.describe();
-        self.note(&controller.phase);
+        self.record_phase(&controller.phase);
         Ok(reply)
     }
 
@@ -114,31 +116,31 @@ impl Controller {
         &self,
         controller: &mut ControllerState,
     ) -> Result<StatusReport, Problem> {
-        controller.phase.unlocking()?;
+        controller.phase.ensure_unlocking()?;
         self.seal(controller, "closed", None);
         Ok(self.shared.status.report())
     }
 
     /// Checks one holder's answer. The M-th share unlocks the authority.
-    pub(crate) fn submit(
+    pub(crate) fn submit_share(
         &self,
         controller: &mut ControllerState,
         session: &SignedSession,
-        envelope: &Envelope,
-    ) -> Result<ShareReply, Problem> {
-        let unlocking = controller.phase.unlocking()?;
-        let verdict = self.judge(unlocking, session, envelope)?;
+        envelope: &ShareEnvelope,
+    ) -> Result<ShareSubmitReply, Problem> {
+        let unlocking = controller.phase.ensure_unlocking()?;
+        let verdict = self.verify_share(unlocking, session, envelope)?;
         let complete = unlocking.session.is_complete();
-        self.note(&controller.phase);
+        self.record_phase(&controller.phase);
 
         // Try even if the share is not new, because an earlier attempt may have failed at the HSM.
         if complete {
-            self.finish(controller)?;
+            self.finish_unlock(controller)?;
         } else if !verdict.is_accepted() {
             return Err(verdict_problem(&verdict));
         }
 
-        Ok(ShareReply {
+        Ok(ShareSubmitReply {
             verdict: verdict.as_str().to_owned(),
             share: AcceptedShare::new(envelope.index, &envelope.holder),
             status: self.shared.status.report(),
@@ -146,8 +148,8 @@ impl Controller {
     }
 
     /// Derives K from the collected shares and the HSM, opens the keyring, and logs the unlock.
-    fn finish(&self, controller: &mut ControllerState) -> Result<(), Problem> {
-        let unlocking = controller.phase.unlocking()?;
+    fn finish_unlock(&self, controller: &mut ControllerState) -> Result<(), Problem> {
+        let unlocking = controller.phase.ensure_unlocking()?;
         let session = unlocking.id();
 
         // Clients refuse a response key that is older than one they have seen, so it is dated by the log and not by the clock.
@@ -162,9 +164,9 @@ impl Controller {
         let (key, mut keyring) = match opened {
             Ok(opened) => opened,
             Err(error) => {
-                let reason = causes(&error);
+                let reason = error_chain(&error);
                 tracing::error!(reason, "collected M shares, but could not unlock");
-                self.log(Event::UnlockFailed {
+                self.log(AuditEvent::UnlockFailed {
                     session,
                     reason: reason.clone(),
                 })?;
@@ -173,7 +175,9 @@ impl Controller {
         };
 
         if let Some(unlogged) = controller.recovered {
-            for event in recovered(&controller.state, unlogged).map_err(state_problem)? {
+            for event in
+                rebuild_unlogged_events(&controller.state, unlogged).map_err(state_problem)?
+            {
                 self.log(event)?;
             }
             controller.recovered = None;
@@ -181,27 +185,27 @@ impl Controller {
 
         let logged = self
             .log_unlock(controller, &keyring)
-            .and_then(|()| self.take_over_revocations(controller, &key, &mut keyring))
-            .and_then(|()| self.shared.checkpointer.cover());
+            .and_then(|()| self.recover_lost_revocations(controller, &key, &mut keyring))
+            .and_then(|()| self.shared.checkpointer.ensure_log_signed());
         if let Err(problem) = logged {
             // A slow disk may still write `unlocked`, so the next entry records that the unlock failed.
             let reason = problem.detail().to_owned();
-            let _ = self.log(Event::UnlockFailed { session, reason });
+            let _ = self.log(AuditEvent::UnlockFailed { session, reason });
             return Err(problem);
         }
 
         // This checkpoint takes the token from every other machine.
         self.shared.owner.allow_writes();
-        self.shared.checkpointer.keep_at_once();
+        self.shared.checkpointer.store_now();
 
         self.shared.vault.unseal(keyring);
-        controller.phase = Phase::Unlocked(Unlocked { key });
-        self.note(&controller.phase);
-        self.publish();
+        controller.phase = AuthorityPhase::Unlocked(UnlockedPhase { key });
+        self.record_phase(&controller.phase);
+        self.publish_snapshot();
         tracing::info!("unlocked");
 
         // The keys that an interrupted change has left could not be destroyed while sealed.
-        if controller.retire_again.is_some() {
+        if controller.next_retirement.is_some() {
             self.retire_keys(controller);
         }
         Ok(())
@@ -212,46 +216,51 @@ impl Controller {
     fn log_unlock(
         &self,
         controller: &mut ControllerState,
-        keyring: &Keyring,
+        keyring: &UnlockedKeyring,
     ) -> Result<(), Problem> {
-        self.log_rest(controller)?;
+        self.flush_unlogged(controller)?;
 
         let generation = controller.state.generation().map_err(state_problem)?;
         let root = controller.state.root().map_err(state_problem)?;
         let log_key_check = keyring.log_key.check_value();
-        let unlocking = controller.phase.unlocking()?;
+        let unlocking = controller.phase.ensure_unlocking()?;
         let session = *unlocking.session.document().session.session.as_bytes();
 
-        self.log(unlocked(unlocking, generation, root, log_key_check))?;
-        self.shared.checkpointer.cover()?;
-        controller.state.work_in(session);
+        self.log(unlocked_event(unlocking, generation, root, log_key_check))?;
+        self.shared.checkpointer.ensure_log_signed()?;
+        controller.state.set_unlock_session(session);
         Ok(())
     }
 }
 
 /// Rebuilds the entries that an earlier process failed to write, or that no checkpoint covered. For a reshare or a
 /// change of HSMs, the stored transcript supplies the details.
-fn recovered(state: &StateDir, unlogged: Unlogged) -> Result<Vec<Event>, StateError> {
+fn rebuild_unlogged_events(
+    state: &StateDir,
+    unlogged: UnloggedGenerations,
+) -> Result<Vec<AuditEvent>, StateError> {
     let chain = state.chain();
-    let roots = Roots {
+    let roots = RegistryRoots {
         registry: Some(Hex(state.root()?)),
         registry_before: unlogged.root_before,
     };
 
-    let told = |generation| {
-        let kept = state.transcript_of(generation).ok().flatten()?;
+    let event_for = |generation| {
+        let stored = state.transcript_of(generation).ok().flatten()?;
         // The intermediate roots are lost, so the last entry spans all these changes.
         let roots = if generation == unlogged.last {
             roots
         } else {
-            Roots::default()
+            RegistryRoots::default()
         };
-        event_of_transcript(&kept, chain, generation, roots)
+        event_from_transcript(&stored, chain, generation, roots)
     };
 
-    let mut events: Vec<Event> = (unlogged.first..=unlogged.last).filter_map(told).collect();
-    if told(unlogged.last).is_none() {
-        events.push(Event::ChangeRecovered {
+    let mut events: Vec<AuditEvent> = (unlogged.first..=unlogged.last)
+        .filter_map(event_for)
+        .collect();
+    if event_for(unlogged.last).is_none() {
+        events.push(AuditEvent::ChangeRecovered {
             change: "committed just before the process ended".to_owned(),
             generation: unlogged.last,
             roots,
@@ -260,15 +269,15 @@ fn recovered(state: &StateDir, unlogged: Unlogged) -> Result<Vec<Event>, StateEr
     Ok(events)
 }
 
-fn unlocked(
-    unlocking: &Collecting,
+fn unlocked_event(
+    unlocking: &ShareCollectionSession,
     generation: u64,
     root: [u8; 32],
     log_key_check: Hex<32>,
-) -> Event {
-    Event::Unlocked {
+) -> AuditEvent {
+    AuditEvent::Unlocked {
         session: unlocking.id(),
-        set: set_of(&unlocking.session),
+        set: audit_set_of(&unlocking.session),
         holders: unlocking.participants(),
         generation,
         registry: Some(Hex(root)),
@@ -290,10 +299,10 @@ fn still_sealed(problem: Problem, reason: &str) -> Problem {
 fn open_keyring(
     session: &QuorumSession,
     state: &StateDir,
-    token: &Token,
-    log: &Log,
+    token: &NodeHsm,
+    log: &AuditLog,
     created: u64,
-) -> Result<(SealingKey, Keyring), UnlockError> {
+) -> Result<(SealingKey, UnlockedKeyring), UnlockError> {
     let key = open_both_locks(session, state, token)?;
     // Another machine may have taken the token while the session was open.
     compare_log(token.client(), state.chain(), log)?;
@@ -301,17 +310,17 @@ fn open_keyring(
     let registry = state.unlock(&key)?;
     let masters = open_masters(&registry, &key)?;
     let log_key = LogKey::from_bytes(&*state.log_key(&key)?);
-    let response = make_response_key(state, token, created)?;
-    let keyring = Keyring::new(registry, masters, log_key, response)?
+    let response = generate_response_key(state, token, created)?;
+    let keyring = UnlockedKeyring::new(registry, masters, log_key, response)?
         .with_revocations(state.revocations(&key)?);
     Ok((key, keyring))
 }
 
 /// Opens the secrets of all master keys in service, and checks each against its commitment.
 fn open_masters(
-    registry: &Registry,
+    registry: &CustomerRegistry,
     key: &SealingKey,
-) -> Result<Vec<(state::MasterKey, mpin::MasterSecret)>, SealError> {
+) -> Result<Vec<(state::MasterKeyRecord, mpin::MasterSecret)>, SealError> {
     let served = registry.master_keys().filter(|master| master.is_served());
     served
         .map(|master| Ok((master.clone(), key.open_master(master)?)))
@@ -321,33 +330,33 @@ fn open_masters(
 fn open_both_locks(
     session: &QuorumSession,
     state: &StateDir,
-    token: &Token,
+    token: &NodeHsm,
 ) -> Result<SealingKey, UnlockError> {
     let chain = state.chain();
     let manifest = state.chain().current();
-    let context = SealContext::of(chain);
+    let context = SealContext::from_chain(chain);
     let hsm_key = token.compare(chain)?;
     let wrap = state
         .wrap_for(hsm_key.hsm.as_str())
         .expect("an open state directory has a wrap for each HSM of its manifest");
 
-    let k_hsm = open_k_hsm(token.client(), wrap, &context, &manifest.check_value)?;
+    let k_hsm = unwrap_k_hsm(token.client(), wrap, &context, &manifest.check_value)?;
     let k_quorum = session.combine()?.k_quorum(&context.set_id);
     Ok(SealingKey::derive(&k_hsm, &k_quorum, context)?)
 }
 
-fn make_response_key(
+fn generate_response_key(
     state: &StateDir,
-    token: &Token,
+    token: &NodeHsm,
     created: u64,
 ) -> Result<ResponseKey, UnlockError> {
     let chain = state.chain();
     let authority = AuthorityIdHex::from_bytes(*chain.authority_id().as_bytes());
-    let key = SigningKey::generate(Algorithm::Ed25519)?;
+    let key = SigningKey::generate(SignatureAlgorithm::Ed25519)?;
 
     let node = token.node();
     let statement =
-        ResponseStatement::new(authority, node.node.as_str(), key.verifying_key(), created);
+        ResponseKeyStatement::new(authority, node.node.as_str(), key.verifying_key(), created);
     let signature = token.sign(&statement.message())?;
     let signature = signature
         .try_into()
@@ -362,12 +371,12 @@ fn make_response_key(
 #[derive(Debug, Error)]
 enum UnlockError {
     #[error(transparent)]
-    Token(#[from] TokenError),
+    Token(#[from] HsmTokenError),
     /// `k_hsm` cannot be opened.
     #[error(transparent)]
-    KHsm(#[from] OpenKHsmError),
+    KHsm(#[from] HsmUnwrapError),
     #[error(transparent)]
-    Shares(#[from] CombineError),
+    Shares(#[from] CombineSharesError),
     #[error(transparent)]
     Memory(#[from] LockMemoryError),
     /// The state directory is not as this authority left it.

@@ -2,38 +2,38 @@
 //!
 //! | from | to | by |
 //! |---|---|---|
-//! | [`Sealed`] | [`Phase::Unlocking`] | a session is opened |
-//! | [`Phase::Unlocking`] | [`Sealed`] | the session expires or is closed, or `lock` |
-//! | [`Phase::Unlocking`] | [`Unlocked`] | M shares and the HSM |
-//! | [`Unlocked`] | [`Sealed`] | `lock` |
-//! | any | [`Phase::Stopping`] | shutdown |
+//! | [`SealedPhase`] | [`AuthorityPhase::Unlocking`] | a session is opened |
+//! | [`AuthorityPhase::Unlocking`] | [`SealedPhase`] | the session expires or is closed, or `lock` |
+//! | [`AuthorityPhase::Unlocking`] | [`UnlockedPhase`] | M shares and the HSM |
+//! | [`UnlockedPhase`] | [`SealedPhase`] | `lock` |
+//! | any | [`AuthorityPhase::Stopping`] | shutdown |
 
 use operator_protocol::operator::AuthorityState;
 use state::SealingKey;
 use wire::{Problem, ProblemType};
 
-use super::shares::Collecting;
-use super::vault::sealed;
+use super::share_collection::ShareCollectionSession;
+use super::vault::sealed_problem;
 use crate::hsm::token::with_remedy;
 
 /// The authority's current state.
-pub(crate) enum Phase {
-    Sealed(Sealed),
-    Unlocking(Collecting),
-    Unlocked(Unlocked),
+pub(crate) enum AuthorityPhase {
+    Sealed(SealedPhase),
+    Unlocking(ShareCollectionSession),
+    Unlocked(UnlockedPhase),
     /// The process is shutting down, and starts nothing new.
     Stopping,
 }
 
 /// No secrets are in memory.
-pub(crate) struct Sealed;
+pub(crate) struct SealedPhase;
 
 /// The vault is open. Changing the registry requires this value.
-pub(crate) struct Unlocked {
+pub(crate) struct UnlockedPhase {
     pub(crate) key: SealingKey,
 }
 
-impl Phase {
+impl AuthorityPhase {
     /// The state as `dta status` shows it.
     pub(crate) fn state(&self) -> AuthorityState {
         match self {
@@ -47,7 +47,7 @@ impl Phase {
     ///
     /// # Errors
     /// `conflict` if the authority is unlocked or a session is open. An open session is never replaced.
-    pub(crate) fn sealed(&self) -> Result<&Sealed, Problem> {
+    pub(crate) fn ensure_sealed(&self) -> Result<&SealedPhase, Problem> {
         let (detail, remedy) = match self {
             Self::Sealed(sealed) => return Ok(sealed),
             Self::Unlocking(_) => (
@@ -69,7 +69,7 @@ impl Phase {
     ///
     /// # Errors
     /// `not-found` when there is none.
-    pub(crate) fn unlocking(&mut self) -> Result<&mut Collecting, Problem> {
+    pub(crate) fn ensure_unlocking(&mut self) -> Result<&mut ShareCollectionSession, Problem> {
         match self {
             Self::Unlocking(unlocking) => Ok(unlocking),
             Self::Sealed(_) | Self::Unlocked(_) | Self::Stopping => {
@@ -85,10 +85,10 @@ impl Phase {
     ///
     /// # Errors
     /// `sealed`.
-    pub(crate) fn unlocked(&self) -> Result<&Unlocked, Problem> {
+    pub(crate) fn ensure_unlocked(&self) -> Result<&UnlockedPhase, Problem> {
         match self {
             Self::Unlocked(unlocked) => Ok(unlocked),
-            Self::Sealed(_) | Self::Unlocking(_) | Self::Stopping => Err(sealed()),
+            Self::Sealed(_) | Self::Unlocking(_) | Self::Stopping => Err(sealed_problem()),
         }
     }
 }
@@ -99,21 +99,24 @@ mod tests {
 
     #[test]
     fn a_sealed_authority_gives_nothing_but_a_session() {
-        let mut phase = Phase::Sealed(Sealed);
+        let mut phase = AuthorityPhase::Sealed(SealedPhase);
         assert_eq!(phase.state(), AuthorityState::Sealed);
-        assert!(phase.sealed().is_ok());
-        let problem = phase.unlocking().map(|_| ()).expect_err("no session");
+        assert!(phase.ensure_sealed().is_ok());
+        let problem = phase
+            .ensure_unlocking()
+            .map(|_| ())
+            .expect_err("no session");
         assert_eq!(problem.kind(), ProblemType::NotFound);
-        let problem = phase.unlocked().map(|_| ()).expect_err("sealed");
+        let problem = phase.ensure_unlocked().map(|_| ()).expect_err("sealed");
         assert_eq!(problem.kind(), ProblemType::Sealed);
     }
 
     #[test]
     fn nothing_begins_in_an_authority_that_is_stopping() {
-        let mut phase = Phase::Stopping;
+        let mut phase = AuthorityPhase::Stopping;
         assert_eq!(phase.state(), AuthorityState::Sealed);
-        let problem = phase.sealed().map(|_| ()).expect_err("no session");
+        let problem = phase.ensure_sealed().map(|_| ()).expect_err("no session");
         assert_eq!(problem.detail(), "the authority is stopping");
-        assert!(phase.unlocking().is_err() && phase.unlocked().is_err());
+        assert!(phase.ensure_unlocking().is_err() && phase.ensure_unlocked().is_err());
     }
 }

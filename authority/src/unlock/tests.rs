@@ -2,27 +2,27 @@
 
 #![allow(clippy::unwrap_used)]
 
-use operator_protocol::operator::Op;
-use operator_protocol::plan::PlannedChange;
+use operator_protocol::operator::OperatorOp;
+use operator_protocol::plan::HsmChangeKind;
 use wire::sealed::RecipientKey;
 
 use super::*;
-use crate::testing::Flaw::{self, *};
-use crate::testing::{Rig, World, assert_refused, next_week};
+use crate::testing::TokenFlaw::{self, *};
+use crate::testing::{AuthorityRig, StateFixture, assert_refused, next_week};
 
 #[test]
 fn holders_are_asked_to_unlock_only_if_every_hsm_agrees_with_the_disk() {
-    let rig = Rig::with_spare();
+    let rig = AuthorityRig::with_spare();
     let open = |purpose: &str, minutes| {
-        rig.perform(Op::SessionOpen {
+        rig.perform(OperatorOp::SessionOpen {
             purpose: purpose.to_owned(),
             minutes,
         })
     };
     assert_refused(open("unlock", None), "is already unlocked");
-    rig.perform(Op::Lock {}).unwrap();
+    rig.perform(OperatorOp::Lock {}).unwrap();
 
-    rig.assert_refuses(&rig.hsm, &Flaw::NOT_OURS, || open("unlock", None));
+    rig.assert_refuses(&rig.hsm, &TokenFlaw::NOT_OURS, || open("unlock", None));
     rig.assert_refuses(&rig.hsm, &[NoSealKey], || open("unlock", None));
     rig.assert_refuses(&rig.spare, &[NewerAnchor], || open("unlock", None));
     assert_refused(open("drill", None), "opens only unlock sessions");
@@ -36,13 +36,13 @@ fn holders_are_asked_to_unlock_only_if_every_hsm_agrees_with_the_disk() {
 
 #[test]
 fn the_last_share_unlocks_nothing_if_the_hsm_has_changed_during_the_session() {
-    let rig = Rig::sealed();
+    let rig = AuthorityRig::sealed();
     let is_open = || rig.controller().shared.vault.with(|_| ()).is_ok();
     let session = rig.open_session();
     rig.submit(&session, 0).unwrap();
     let finish = || rig.submit(&session, 1);
 
-    rig.assert_refuses(&rig.hsm, &Flaw::NOT_OURS, finish);
+    rig.assert_refuses(&rig.hsm, &TokenFlaw::NOT_OURS, finish);
     rig.assert_refuses(&rig.hsm, &[OtherSealKey, MissignsCheckpoints], finish);
     assert_refused(
         rig.with_flaw(&rig.hsm, Missigns(""), finish),
@@ -56,12 +56,12 @@ fn the_last_share_unlocks_nothing_if_the_hsm_has_changed_during_the_session() {
 
 #[test]
 fn a_session_marks_changes_only_once_its_unlock_is_signed() {
-    let rig = Rig::sealed();
+    let rig = AuthorityRig::sealed();
     rig.open_session();
-    let (keyring, ..) = World::new().into_keyring();
+    let (keyring, ..) = StateFixture::new().into_keyring();
     let log_unlock = || {
         rig.controller()
-            .log_unlock(&mut rig.controller().occupy(), &keyring)
+            .log_unlock(&mut rig.controller().acquire(), &keyring)
     };
 
     rig.assert_refuses(&rig.hsm, &[MissignsCheckpoints], log_unlock);
@@ -70,10 +70,10 @@ fn a_session_marks_changes_only_once_its_unlock_is_signed() {
 
 #[test]
 fn an_answer_needs_the_holders_own_share_and_the_live_session() {
-    let rig = Rig::sealed();
+    let rig = AuthorityRig::sealed();
     let session = rig.open_session();
-    let submit = |session: &SignedSession, envelope: &Envelope| {
-        rig.perform(Op::ShareSubmit {
+    let submit = |session: &SignedSession, envelope: &ShareEnvelope| {
+        rig.perform(OperatorOp::ShareSubmit {
             session: Box::new(session.clone()),
             envelope: envelope.clone(),
         })
@@ -87,7 +87,7 @@ fn an_answer_needs_the_holders_own_share_and_the_live_session() {
     never_asked.session.binary = Hex([7; 32]);
     assert_refused(submit(&never_asked, &own), "not for the open session");
 
-    let forged = Envelope {
+    let forged = ShareEnvelope {
         enc: bobs.enc,
         ..own.clone()
     };
@@ -98,16 +98,16 @@ fn an_answer_needs_the_holders_own_share_and_the_live_session() {
         );
     }
     assert_eq!(
-        rig.logged("unlock-share"),
+        rig.count_logged("unlock-share"),
         1,
         "forgeries and replays make no entries"
     );
     submit(&session, &own).unwrap();
 
     rig.controller()
-        .occupy()
+        .acquire()
         .phase
-        .unlocking()
+        .ensure_unlocking()
         .unwrap()
         .session
         .expire(next_week());
@@ -116,18 +116,18 @@ fn an_answer_needs_the_holders_own_share_and_the_live_session() {
 
 #[test]
 fn a_sealed_authority_opens_no_change_and_exports_nothing() {
-    let rig = Rig::sealed();
+    let rig = AuthorityRig::sealed();
 
     for op in [
-        rig.hsm_order(PlannedChange::Add, &rig.spare.choice()),
-        rig.reshare_order(&rig.hsm.choice()),
-        Op::HsmReclaim {},
-        Op::Backup {},
-        Op::LogKey {
+        rig.open_hsm_change_op(HsmChangeKind::Add, &rig.spare.token_choice()),
+        rig.open_reshare_op(&rig.hsm.token_choice()),
+        OperatorOp::HsmReclaim {},
+        OperatorOp::Backup {},
+        OperatorOp::LogKey {
             recipient: RecipientKey::derive(&[1; 32]).public(),
         },
-        Op::CustomerList {},
-        Op::SplitGet {
+        OperatorOp::CustomerList {},
+        OperatorOp::SplitGet {
             name: "acme".to_owned(),
         },
     ] {

@@ -1,4 +1,4 @@
-//! The program `dta-authority`: its command line, and the outside crates that it links.
+//! The program `dta-authority`: its command line, and the third-party crates that it links.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
@@ -34,13 +34,13 @@ fn it_links_exactly_the_outside_crates_in_the_list() {
 #[test]
 fn it_takes_a_configuration_and_nothing_else() {
     let run = |line: &str| {
-        let ran = Command::new(env!("CARGO_BIN_EXE_dta-authority"))
+        let output = Command::new(env!("CARGO_BIN_EXE_dta-authority"))
             .args(line.split(' '))
             .output()
             .unwrap();
         (
-            ran.status.code().unwrap(),
-            String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap(),
+            output.status.code().unwrap(),
+            String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
         )
     };
     assert_eq!(
@@ -54,7 +54,10 @@ fn it_takes_a_configuration_and_nothing_else() {
         ("--config /nowhere.toml", 2, "/nowhere.toml"),
         ("--config=/nowhere.toml", 2, "/nowhere.toml"),
     ] {
-        let ran = run(line);
-        assert!(ran.0 == code && ran.1.contains(said), "{line}: {ran:?}");
+        let output = run(line);
+        assert!(
+            output.0 == code && output.1.contains(said),
+            "{line}: {output:?}"
+        );
     }
 }

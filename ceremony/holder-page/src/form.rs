@@ -11,16 +11,16 @@ use zeroize::Zeroize;
 /// The values by their fields' names. An empty field may be missing.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Form {
+pub struct ScreenForm {
     /// The time of the holder's machine.
     pub now: Timestamp,
-    pub values: BTreeMap<String, Value>,
+    pub values: BTreeMap<String, FormValue>,
 }
 
 /// The value of one field. It may be a passphrase, so it is wiped and cannot be printed.
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Value {
+pub enum FormValue {
     Text(String),
     File {
         name: String,
@@ -29,10 +29,10 @@ pub enum Value {
     },
 }
 
-impl Form {
+impl ScreenForm {
     pub(crate) fn text(&self, field: &str) -> &str {
         match self.values.get(field) {
-            Some(Value::Text(text)) => text,
+            Some(FormValue::Text(text)) => text,
             _ => "",
         }
     }
@@ -40,13 +40,13 @@ impl Form {
     /// The name and the contents of the file in this field.
     pub(crate) fn file(&self, field: &str) -> Option<(&str, &[u8])> {
         match self.values.get(field)? {
-            Value::File { name, bytes } => Some((name, bytes)),
-            Value::Text(_) => None,
+            FormValue::File { name, bytes } => Some((name, bytes)),
+            FormValue::Text(_) => None,
         }
     }
 }
 
-impl Drop for Value {
+impl Drop for FormValue {
     fn drop(&mut self) {
         if let Self::Text(text) = self {
             text.zeroize();

@@ -1,39 +1,39 @@
 //! The screens of `dta-holder.html`, the one offline file that a holder needs.
 //!
 //! This crate is compiled to WebAssembly, and runs in a worker that ends with the holder's turn. It decides everything:
-//! the script in `web/` only draws a [`Screen`], and sends back the [`Form`] that the holder has filled in. The checks
+//! the script in `web/` only draws a [`PageScreen`], and sends back the [`ScreenForm`] that the holder has filled in. The checks
 //! and the signatures are those of the crate `holder`, which `dta` uses too. The page has no access to the file system
 //! or to age plugins: files and the time come with a form, and randomness from the worker.
 //!
-//! Each function that returns a `Step` is one screen, with the closure that takes its form. A [`Problem`] leaves the
+//! Each function that returns a `PageStep` is one screen, with the closure that takes its form. A [`ScreenError`] leaves the
 //! holder on the same screen.
 
-mod answer;
-mod approve;
-mod files;
+mod answer_request;
+mod approve_plan;
+mod file_inputs;
 mod form;
-#[cfg(not(unix))]
-mod host;
+mod key_management;
 mod new_shares;
-mod own_files;
-mod problem;
 mod screen;
+mod screen_error;
+#[cfg(not(unix))]
+mod wasm_interface;
 
 use operator_protocol::session::SessionPurpose;
 
-pub use form::{Form, Value};
-pub use problem::Problem;
-pub use screen::{Download, Field, Kind, Screen};
+pub use form::{FormValue, ScreenForm};
+pub use screen::{FileDownload, InputKind, PageScreen, ScreenField};
+pub use screen_error::ScreenError;
 
-use screen::Step;
+use screen::PageStep;
 
 /// One holder's session with the page.
-pub struct Visit {
+pub struct HolderPageSession {
     /// The current screen is the last. The holder can go back to the others.
-    steps: Vec<Step>,
+    steps: Vec<PageStep>,
 }
 
-impl Default for Visit {
+impl Default for HolderPageSession {
     fn default() -> Self {
         Self {
             steps: vec![choose_task()],
@@ -41,15 +41,15 @@ impl Default for Visit {
     }
 }
 
-impl Visit {
+impl HolderPageSession {
     #[must_use]
-    pub fn screen(&self) -> &Screen {
+    pub fn screen(&self) -> &PageScreen {
         &self.current().screen
     }
 
     /// Takes the current screen's form, and moves on to the next screen.
-    pub fn submit(&mut self, form: &Form) -> Result<(), Problem> {
-        let Some(next) = &self.current().next else {
+    pub fn submit(&mut self, form: &ScreenForm) -> Result<(), ScreenError> {
+        let Some(next) = &self.current().on_submit else {
             return Ok(());
         };
         let step = next(form)?;
@@ -68,13 +68,13 @@ impl Visit {
         }
     }
 
-    fn current(&self) -> &Step {
+    fn current(&self) -> &PageStep {
         self.steps.last().expect("a visit always has a screen")
     }
 }
 
 /// The holder says what the request is for before the page has seen it.
-fn choose_task() -> Step {
+fn choose_task() -> PageStep {
     let tasks = vec![
         (SessionPurpose::Unlock.as_str(), "Unlock the D-TA"),
         (SessionPurpose::Drill.as_str(), "Take part in a drill"),
@@ -100,18 +100,18 @@ fn choose_task() -> Step {
         ("passphrase", "Change my passphrase"),
     ];
 
-    Screen::new("What do you want to do?")
-        .say("Answer only a request that the operator has told you to expect.")
-        .ask(Field::choice("task", "Choose one", tasks))
+    PageScreen::new("What do you want to do?")
+        .with_text("Answer only a request that the operator has told you to expect.")
+        .with_field(ScreenField::choice("task", "Choose one", tasks))
         .without_way_back()
-        .then("Continue", |form| match form.text("task") {
-            "approve" => Ok(approve::choose_files()),
-            "new" => Ok(own_files::make_key()),
-            "inspect" => Ok(own_files::check_share()),
-            "passphrase" => Ok(own_files::change_passphrase()),
+        .on_submit("Continue", |form| match form.text("task") {
+            "approve" => Ok(approve_plan::choose_files()),
+            "new" => Ok(key_management::generate_key()),
+            "inspect" => Ok(key_management::check_share()),
+            "passphrase" => Ok(key_management::change_passphrase()),
             purpose => purpose
                 .parse()
-                .map(answer::choose_files)
-                .map_err(|_| Problem::at("task", "Choose what you want to do.")),
+                .map(answer_request::choose_files)
+                .map_err(|_| ScreenError::in_field("task", "Choose what you want to do.")),
         })
 }

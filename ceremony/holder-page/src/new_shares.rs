@@ -2,18 +2,20 @@
 
 use std::path::Path;
 
-use holder::keys::pin::SharePin;
-use holder::keys::sharefile::{OpenedShare, ShareCopy, ShareLabel, Unsealed};
+use holder::keys::share_pin::SharePin;
+use holder::keys::sharefile::{
+    DecryptedShare, ShareCopyOptions, ShareFileContents, ShareFileLabel,
+};
 use quorum::SetKind;
 
-use crate::answer::Turn;
-use crate::files::{self, share_problem};
-use crate::screen::Step;
-use crate::{Download, Field, Form, Problem, Screen};
+use crate::answer_request::HolderPageTurn;
+use crate::file_inputs::{self, share_error};
+use crate::screen::PageStep;
+use crate::{FileDownload, PageScreen, ScreenError, ScreenField, ScreenForm};
 
 /// One copy of a new share.
 #[derive(Clone)]
-struct Place {
+struct ShareCopySlot {
     kind: SetKind,
     number: u8,
     /// How the holder knows it: "copy 2 of your new share".
@@ -21,18 +23,22 @@ struct Place {
 }
 
 /// A copy that the holder is asked to save.
-struct Sealed {
-    place: Place,
+struct EncryptedShareCopy {
+    slot: ShareCopySlot,
     pin: Option<SharePin>,
-    file: Download,
+    file: FileDownload,
 }
 
 /// Goes on to the answer, after the holder has saved whatever new shares the request has for this key.
-pub(crate) fn take(turn: &Turn, form: &Form) -> Result<Step, Problem> {
+pub(crate) fn save_and_answer(
+    turn: &HolderPageTurn,
+    form: &ScreenForm,
+) -> Result<PageStep, ScreenError> {
     let mut shares = Vec::new();
     for (kind, share, copies) in turn.new_shares()? {
-        let places = Vec::from_iter((1..=copies).map(|number| Place::new(kind, number, copies)));
-        shares.push((share, places));
+        let slots =
+            Vec::from_iter((1..=copies).map(|number| ShareCopySlot::new(kind, number, copies)));
+        shares.push((share, slots));
     }
 
     if shares.is_empty() {
@@ -42,31 +48,34 @@ pub(crate) fn take(turn: &Turn, form: &Form) -> Result<Step, Problem> {
     }
 }
 
-fn choose_pins(turn: Turn, shares: Vec<(OpenedShare, Vec<Place>)>) -> Step {
-    let fields_of = |place: &Place| {
-        let pin = Field::secret(place.field("pin"), format!("A PIN for {}", place.label));
-        let again = Field::secret(
-            place.field("again"),
-            format!("The PIN for {} again", place.label),
+fn choose_pins(
+    turn: HolderPageTurn,
+    shares: Vec<(DecryptedShare, Vec<ShareCopySlot>)>,
+) -> PageStep {
+    let fields_of = |slot: &ShareCopySlot| {
+        let pin = ScreenField::secret(slot.field("pin"), format!("A PIN for {}", slot.label));
+        let again = ScreenField::secret(
+            slot.field("again"),
+            format!("The PIN for {} again", slot.label),
         );
         [pin.hint("4 to 48 digits prevent a slip. Only a second passphrase stops a thief who has opened your key."), again]
     };
     let fields = Vec::from_iter(
         shares
             .iter()
-            .flat_map(|(_, places)| places)
+            .flat_map(|(_, slots)| slots)
             .flat_map(fields_of),
     );
 
-    Screen::new("Step 4 of 5: Choose a PIN, if you want one")
-        .say("Only your key opens your new share. You can give it a PIN as well, or leave the fields empty.")
-        .ask_all(fields)
-        .working("Sealing your new share. With a PIN, this takes a few seconds.")
-        .then("Continue", move |form| {
+    PageScreen::new("Step 4 of 5: Choose a PIN, if you want one")
+        .with_text("Only your key opens your new share. You can give it a PIN as well, or leave the fields empty.")
+        .with_fields(fields)
+        .with_progress("Sealing your new share. With a PIN, this takes a few seconds.")
+        .on_submit("Continue", move |form| {
             let mut copies = Vec::new();
-            for (share, places) in &shares {
-                for place in places {
-                    copies.push(seal(&turn, share, place, form)?);
+            for (share, slots) in &shares {
+                for slot in slots {
+                    copies.push(encrypt_copy(&turn, share, slot, form)?);
                 }
             }
 
@@ -74,56 +83,61 @@ fn choose_pins(turn: Turn, shares: Vec<(OpenedShare, Vec<Place>)>) -> Step {
         })
 }
 
-fn seal(turn: &Turn, opened: &OpenedShare, place: &Place, form: &Form) -> Result<Sealed, Problem> {
-    let share = opened.share();
-    let pin = place.pin(form, share.holder.as_str())?;
+fn encrypt_copy(
+    turn: &HolderPageTurn,
+    decrypted: &DecryptedShare,
+    slot: &ShareCopySlot,
+    form: &ScreenForm,
+) -> Result<EncryptedShareCopy, ScreenError> {
+    let share = decrypted.share();
+    let pin = slot.pin(form, share.holder.as_str())?;
 
-    let label = ShareLabel::new(
+    let label = ShareFileLabel::new(
         &turn.request().chain().current().authority,
-        place.kind,
+        slot.kind,
         &share.holder,
     );
-    let copy = ShareCopy::new(place.number, pin.as_ref()).labelled(&label);
+    let copy = ShareCopyOptions::new(slot.number, pin.as_ref()).with_label(&label);
     let name = copy.file_name(share);
-    let text = copy.seal(share, &turn.key.public().recipient, Path::new(&name));
+    let text = copy.encrypt(share, &turn.key.public().recipient, Path::new(&name));
 
-    Ok(Sealed {
-        file: Download::file(&place.label, name, text.map_err(share_problem)?.as_bytes()),
-        place: place.clone(),
+    Ok(EncryptedShareCopy {
+        file: FileDownload::file(&slot.label, name, text.map_err(share_error)?.as_bytes()),
+        slot: slot.clone(),
         pin,
     })
 }
 
-fn save(turn: Turn, copies: Vec<Sealed>) -> Step {
-    let mut screen = Screen::new("Step 4 of 5: Save your new share")
-        .say("Save each file, and move it to where you will keep it. Then choose it from there, so that the page can check it.")
-        .working("Opening what you have saved.")
+fn save(turn: HolderPageTurn, copies: Vec<EncryptedShareCopy>) -> PageStep {
+    let mut screen = PageScreen::new("Step 4 of 5: Save your new share")
+        .with_text("Save each file, and move it to where you will keep it. Then choose it from there, so that the page can check it.")
+        .with_progress("Opening what you have saved.")
         .without_way_back();
-    for Sealed { place, file, .. } in &copies {
-        let field = Field::file(
-            place.field("saved"),
-            format!("The saved file of {}", place.label),
+    for EncryptedShareCopy { slot, file, .. } in &copies {
+        let field = ScreenField::file(
+            slot.field("saved"),
+            format!("The saved file of {}", slot.label),
         );
-        screen = screen.offer(file.clone()).ask(field);
+        screen = screen.with_download(file.clone()).with_field(field);
     }
 
-    screen.then("Check it", move |form| {
-        let read_back = |Sealed { place, pin, file }: &Sealed| {
-            let path = files::saved_copy(form, &place.field("saved"), file)?;
-            let opened = Unsealed::from_file(path, file.text.as_bytes(), &turn.key)
-                .and_then(|unsealed| unsealed.with_pin(pin.as_ref()));
-            Ok((place.kind, opened.map_err(share_problem)?))
+    screen.on_submit("Check it", move |form| {
+        let read_back = |EncryptedShareCopy { slot, pin, file }: &EncryptedShareCopy| {
+            let path = file_inputs::verify_saved_copy(form, &slot.field("saved"), file)?;
+            let decrypted = ShareFileContents::from_file(path, file.text.as_bytes(), &turn.key)
+                .and_then(|contents| contents.with_pin(pin.as_ref()));
+            Ok((slot.kind, decrypted.map_err(share_error)?))
         };
         let read_back = copies
             .iter()
             .map(read_back)
-            .collect::<Result<Vec<_>, Problem>>()?;
+            .collect::<Result<Vec<_>, ScreenError>>()?;
 
         turn.answer(&read_back, form.now)
     })
 }
 
-impl Place {
+impl ShareCopySlot {
     fn new(kind: SetKind, number: u8, copies: u8) -> Self {
         let share = match kind {
             SetKind::Unlock => "your new share".to_owned(),
@@ -147,20 +161,20 @@ impl Place {
     }
 
     /// The PIN that the holder has chosen for this copy, if any.
-    fn pin(&self, form: &Form, holder: &str) -> Result<Option<SharePin>, Problem> {
+    fn pin(&self, form: &ScreenForm, holder: &str) -> Result<Option<SharePin>, ScreenError> {
         let first = self.field("pin");
         let second = self.field("again");
         if form.text(&first).is_empty() && form.text(&second).is_empty() {
             return Ok(None);
         }
 
-        let pin = SharePin::chosen(form.text(&first).to_owned(), holder).map_err(|weak| {
-            Problem::because(&first, &weak, "Choose 4 to 48 digits, or several words.")
+        let pin = SharePin::validate_new(form.text(&first).to_owned(), holder).map_err(|weak| {
+            ScreenError::with_cause(&first, &weak, "Choose 4 to 48 digits, or several words.")
         })?;
 
-        match SharePin::entered(form.text(&second).to_owned()) {
+        match SharePin::existing(form.text(&second).to_owned()) {
             Ok(again) if again.is_same_as(&pin) => Ok(Some(pin)),
-            _ => Err(Problem::at(
+            _ => Err(ScreenError::in_field(
                 &second,
                 "The two PINs differ. Type both again.",
             )),

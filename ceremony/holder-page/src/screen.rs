@@ -2,20 +2,20 @@
 
 use std::fmt::Display;
 
-use holder::Line;
-use operator_protocol::words;
+use holder::ReviewLine;
+use operator_protocol::fingerprint;
 use serde::{Serialize, Serializer};
 
-use crate::{Form, Problem};
+use crate::{ScreenError, ScreenForm};
 
 /// One screen of the holder's page. The script draws its parts in this order.
 #[derive(Debug, Serialize)]
-pub struct Screen {
+pub struct PageScreen {
     pub title: String,
     #[serde(serialize_with = "with_words")]
-    pub lines: Vec<Line>,
-    pub downloads: Vec<Download>,
-    pub fields: Vec<Field>,
+    pub lines: Vec<ReviewLine>,
+    pub downloads: Vec<FileDownload>,
+    pub fields: Vec<ScreenField>,
     /// What the button answers. It stands directly above the button.
     pub question: Option<&'static str>,
     /// The last screen of a visit has no button, and the script then ends the worker.
@@ -27,7 +27,7 @@ pub struct Screen {
 
 /// A file that the holder can save.
 #[derive(Clone, Debug, Serialize)]
-pub struct Download {
+pub struct FileDownload {
     /// What the file is, as in "Save your answer".
     pub label: String,
     /// What to do with the file.
@@ -39,18 +39,18 @@ pub struct Download {
 }
 
 #[derive(Debug, Serialize)]
-pub struct Field {
+pub struct ScreenField {
     pub name: String,
     pub label: String,
     pub hint: &'static str,
-    pub kind: Kind,
+    pub kind: InputKind,
     /// The heading under which a field is folded away, because few holders need it.
     pub fold: Option<&'static str>,
 }
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Kind {
+pub enum InputKind {
     File,
     Text,
     Paragraph,
@@ -61,14 +61,14 @@ pub enum Kind {
 }
 
 /// A screen, and what takes its form.
-pub(crate) struct Step {
-    pub(crate) screen: Screen,
-    pub(crate) next: Option<Box<Next>>,
+pub(crate) struct PageStep {
+    pub(crate) screen: PageScreen,
+    pub(crate) on_submit: Option<Box<SubmitHandler>>,
 }
 
-type Next = dyn Fn(&Form) -> Result<Step, Problem>;
+type SubmitHandler = dyn Fn(&ScreenForm) -> Result<PageStep, ScreenError>;
 
-impl Screen {
+impl PageScreen {
     pub(crate) fn new(title: impl Display) -> Self {
         Self {
             title: title.to_string(),
@@ -82,25 +82,25 @@ impl Screen {
         }
     }
 
-    pub(crate) fn say(self, text: impl Display) -> Self {
-        self.show([Line::text(text)])
+    pub(crate) fn with_text(self, text: impl Display) -> Self {
+        self.with_lines([ReviewLine::text(text)])
     }
 
-    pub(crate) fn show(mut self, lines: impl IntoIterator<Item = Line>) -> Self {
+    pub(crate) fn with_lines(mut self, lines: impl IntoIterator<Item = ReviewLine>) -> Self {
         self.lines.extend(lines);
         self
     }
 
-    pub(crate) fn offer(mut self, download: Download) -> Self {
+    pub(crate) fn with_download(mut self, download: FileDownload) -> Self {
         self.downloads.push(download);
         self
     }
 
-    pub(crate) fn ask(self, field: Field) -> Self {
-        self.ask_all([field])
+    pub(crate) fn with_field(self, field: ScreenField) -> Self {
+        self.with_fields([field])
     }
 
-    pub(crate) fn ask_all(mut self, fields: impl IntoIterator<Item = Field>) -> Self {
+    pub(crate) fn with_fields(mut self, fields: impl IntoIterator<Item = ScreenField>) -> Self {
         self.fields.extend(fields);
         self
     }
@@ -112,7 +112,7 @@ impl Screen {
         }
     }
 
-    pub(crate) fn working(self, progress: &'static str) -> Self {
+    pub(crate) fn with_progress(self, progress: &'static str) -> Self {
         Self { progress, ..self }
     }
 
@@ -123,28 +123,28 @@ impl Screen {
         }
     }
 
-    pub(crate) fn then(
+    pub(crate) fn on_submit(
         mut self,
         button: &'static str,
-        next: impl Fn(&Form) -> Result<Step, Problem> + 'static,
-    ) -> Step {
+        next: impl Fn(&ScreenForm) -> Result<PageStep, ScreenError> + 'static,
+    ) -> PageStep {
         self.button = Some(button);
-        Step {
+        PageStep {
             screen: self,
-            next: Some(Box::new(next)),
+            on_submit: Some(Box::new(next)),
         }
     }
 
     /// Ends the visit with this screen.
-    pub(crate) fn last(self) -> Step {
-        Step {
+    pub(crate) fn into_last_step(self) -> PageStep {
+        PageStep {
             screen: self.without_way_back(),
-            next: None,
+            on_submit: None,
         }
     }
 }
 
-impl Download {
+impl FileDownload {
     /// A file that the holder keeps. All our files are text.
     pub(crate) fn file(label: impl Display, name: String, contents: &[u8]) -> Self {
         Self {
@@ -169,8 +169,8 @@ impl Download {
     }
 }
 
-impl Field {
-    pub(crate) fn new(kind: Kind, name: impl Display, label: impl Display) -> Self {
+impl ScreenField {
+    pub(crate) fn new(kind: InputKind, name: impl Display, label: impl Display) -> Self {
         Self {
             name: name.to_string(),
             label: label.to_string(),
@@ -181,11 +181,11 @@ impl Field {
     }
 
     pub(crate) fn file(name: impl Display, label: impl Display) -> Self {
-        Self::new(Kind::File, name, label)
+        Self::new(InputKind::File, name, label)
     }
 
     pub(crate) fn secret(name: impl Display, label: impl Display) -> Self {
-        Self::new(Kind::Secret, name, label)
+        Self::new(InputKind::Secret, name, label)
     }
 
     pub(crate) fn choice(
@@ -193,7 +193,7 @@ impl Field {
         label: &str,
         options: Vec<(&'static str, &'static str)>,
     ) -> Self {
-        Self::new(Kind::Choice(options), name, label)
+        Self::new(InputKind::Choice(options), name, label)
     }
 
     pub(crate) fn hint(self, hint: &'static str) -> Self {
@@ -209,26 +209,26 @@ impl Field {
 }
 
 /// Spells out what a terminal abbreviates, and gives each hash the rows of words that people read out.
-fn with_words<S: Serializer>(lines: &[Line], serializer: S) -> Result<S::Ok, S::Error> {
+fn with_words<S: Serializer>(lines: &[ReviewLine], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(lines.iter().map(|line| {
         let mut json = serde_json::json!(line);
         match line {
-            Line::Hash { label, hash } => {
-                json["label"] = spelt_out(label).into();
-                json["words"] = words::lines_of_hash(&hash.0).into();
+            ReviewLine::Hash { label, hash } => {
+                json["label"] = expand_label(label).into();
+                json["words"] = fingerprint::lines_from_hash(&hash.0).into();
             }
-            Line::Text { label, text } => {
-                json["label"] = spelt_out(label).into();
+            ReviewLine::Text { label, text } => {
+                json["label"] = expand_label(label).into();
                 json["text"] = text.replace("  <- you", " (you)").into();
             }
-            Line::Note { .. } | Line::Detail { .. } => {}
+            ReviewLine::Note { .. } | ReviewLine::Detail { .. } => {}
         }
         json
     }))
 }
 
 /// A terminal has room for only one word in a label.
-fn spelt_out(label: &str) -> &str {
+fn expand_label(label: &str) -> &str {
     match label.trim() {
         "until" => "Answer before",
         "plan" | "sha256" => {

@@ -1,4 +1,4 @@
-// Runs the module, which has the holder's key. src/host.rs describes its functions.
+// Runs the module, which has the holder's key. src/wasm_interface.rs describes its functions.
 
 /**
  * @typedef {object} Exports

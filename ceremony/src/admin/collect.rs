@@ -1,23 +1,23 @@
 //! Collects M shares of an admin set, checks each as it arrives, and combines them.
 
-use audit::Participant;
+use audit::LoggedHolder;
 use base::error::{failed, refused};
 use base::{Error, Result};
-use operator_protocol::logbook::participant;
-use operator_protocol::steps::{Step, Steps};
-use quorum::{AdminChain, Collector, QuorumSecret};
+use operator_protocol::log_names::participant;
+use operator_protocol::steps::{CeremonyStep, CompletedSteps};
+use quorum::{AdminChain, QuorumSecret, ShareCollector};
 
-use crate::terminal::{self, Agreed, Matter, Prompter};
+use crate::terminal::{self, CeremonyPrompter, HolderAgreement, Signable};
 
 /// M holders and the secret that their shares reconstruct.
-pub(super) struct Quorum {
+pub(super) struct AdminQuorum {
     pub(super) secret: QuorumSecret,
-    pub(super) holders: Vec<Participant>,
+    pub(super) holders: Vec<LoggedHolder>,
 }
 
-impl Quorum {
-    /// Reconstructs the secret from the M shares that [`Stage::collect`] returns.
-    pub(super) fn combine(collector: Collector) -> Result<Self> {
+impl AdminQuorum {
+    /// Reconstructs the secret from the M shares that [`AdminProgress::collect`] returns.
+    pub(super) fn combine(collector: ShareCollector) -> Result<Self> {
         Ok(Self {
             holders: collector.accepted().map(participant).collect(),
             secret: collector.combine().map_err(failed)?,
@@ -26,41 +26,41 @@ impl Quorum {
 }
 
 /// The prompter, with the steps completed so far.
-pub(super) struct Stage<'a> {
-    pub(super) prompter: &'a mut dyn Prompter,
+pub(super) struct AdminProgress<'a> {
+    pub(super) prompter: &'a mut dyn CeremonyPrompter,
     pub(super) total: usize,
-    steps: Steps,
+    steps: CompletedSteps,
 }
 
-impl<'a> Stage<'a> {
-    pub(super) fn new(prompter: &'a mut dyn Prompter, total: usize) -> Self {
+impl<'a> AdminProgress<'a> {
+    pub(super) fn new(prompter: &'a mut dyn CeremonyPrompter, total: usize) -> Self {
         Self {
             prompter,
             total,
-            steps: Steps::default(),
+            steps: CompletedSteps::default(),
         }
     }
 
-    pub(super) fn done(&mut self, step: Step) {
-        let record = self.steps.note(step, self.prompter.now());
+    pub(super) fn record_step(&mut self, step: CeremonyStep) {
+        let record = self.steps.record_step(step, self.prompter.now());
         let total = u32::try_from(self.total).unwrap_or(u32::MAX);
         self.prompter.report(record, total.max(record.number));
     }
 
-    /// Gives M holders of the set with this number their turns, as [`terminal::collect`] does. Returns their shares.
-    pub(super) fn collect<M: Matter>(
+    /// Gives M holders of the set with this number their turns, as [`terminal::collect_shares`] does. Returns their shares.
+    pub(super) fn collect<M: Signable>(
         &mut self,
         (chain, number): (&AdminChain, u32),
-        wanted: Wanted,
-        matter: &M,
-        sign: impl FnMut(&mut dyn Prompter, &Agreed<'_, M>) -> Result,
-    ) -> Result<Collector> {
+        wanted: RequestedSet,
+        signable: &M,
+        sign: impl FnMut(&mut dyn CeremonyPrompter, &HolderAgreement<'_, M>) -> Result,
+    ) -> Result<ShareCollector> {
         let mut collector = chain.collector(number).ok_or_else(|| no_such_set(number))?;
-        terminal::collect(self.prompter, &mut collector, matter, sign)?;
+        terminal::collect_shares(self.prompter, &mut collector, signable, sign)?;
 
         if !collector.is_complete() {
             let need = collector.set().threshold().m();
-            return Err(wanted.too_few(number, collector.have(), need));
+            return Err(wanted.too_few_shares(number, collector.accepted_count(), need));
         }
         Ok(collector)
     }
@@ -68,14 +68,14 @@ impl<'a> Stage<'a> {
 
 /// Which set's shares are collected.
 #[derive(Clone, Copy)]
-pub(super) enum Wanted {
+pub(super) enum RequestedSet {
     Newest,
     /// An earlier set, whose PIN an HSM still has. By now that HSM may have refused the newest PIN.
     Earlier,
 }
 
-impl Wanted {
-    fn too_few(self, number: u32, have: u8, need: u8) -> Error {
+impl RequestedSet {
+    fn too_few_shares(self, number: u32, have: u8, need: u8) -> Error {
         let (so, remedy) = match self {
             Self::Newest => (
                 "; no PIN was sent to any HSM",
@@ -100,7 +100,7 @@ pub(super) fn no_such_set(number: u32) -> Error {
 }
 
 /// Joins the holders' names, as in "alice, bob".
-pub(super) fn names<'a>(holders: impl IntoIterator<Item = &'a Participant>) -> String {
+pub(super) fn join_names<'a>(holders: impl IntoIterator<Item = &'a LoggedHolder>) -> String {
     let names: Vec<&str> = holders
         .into_iter()
         .map(|holder| holder.holder.as_str())

@@ -4,45 +4,45 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::failed;
-use base::files::{self, Privacy};
-use cli_support::console::{self, print_wrapped};
+use base::files::{self, FileVisibility};
 use cli_support::output::{is_json, print_json};
-use hsm::{Pin, PinSource, PinState};
-use operator_protocol::approval::Approved;
-use operator_protocol::plan::Plan;
+use cli_support::terminal_io::{self, print_wrapped};
+use hsm::{HsmPin, HsmPinSource, HsmPinState};
+use operator_protocol::approval::VerifiedApprovals;
+use operator_protocol::plan::CeremonyPlan;
 use quorum::{AdminChain, Name};
 use serde_json::{Value, json};
-use server_support::owner::GiveBack;
+use server_support::file_ownership::ChownOnDrop;
 use zeroize::Zeroizing;
 
-use super::machine::{Machine, MachineArgs, open_hsms, open_log, open_state, sign_log};
-use super::owner::Claimant;
-use super::people::{People, prompter};
+use super::holder_args::{AdminHolderArgs, build_prompter};
+use super::local_state::{MachineArgs, MachinePaths, open_hsms, open_log, open_state, sign_log};
+use super::token_ownership::TokenOwnershipChecker;
 use super::{
-    AdminReport, AdminUse, Finish, Interrupted, Order, PlannedSet, Standing, finish, perform,
-    random_user_pin, standing,
+    AdminAction, AdminFinishInputs, AdminInputs, AdminReport, PlannedSet, SoPinChangeInterrupted,
+    SoPinStatus, finish, perform, random_user_pin, read_so_pin_status,
 };
-use crate::cli::copy_args::{ForCopies, ForCopy, Medium};
 use crate::cli::plan_file::{PlanFile, read_approvals};
-use crate::cli::{STATE_ENTRIES, last_try};
-use crate::terminal::Prompter;
+use crate::cli::share_copy_args::{ShareCopyArg, ShareCopyFlags, ShareMediumArg};
+use crate::cli::{STATE_ENTRIES, last_attempt_policy};
+use crate::terminal::CeremonyPrompter;
 
 /// `dta ceremony admin ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum AdminCommand {
     /// Show which admin set holds the SO PIN, and whether the HSM agrees. Needs no holders and tries no PIN.
-    Status(StatusArgs),
+    Status(AdminStatusArgs),
     /// Reset the HSM's user PIN with M admin holders, then deal a new admin set.
     ResetPin(ResetPinArgs),
     /// Deal a new admin set, to the same holders or to those in a plan.
-    Renew(RenewArgs),
+    Renew(AdminRenewArgs),
     /// Finish an interrupted change. Each candidate PIN is tried at most once.
-    Finish(FinishArgs),
+    Finish(AdminFinishArgs),
 }
 
 /// Arguments for dealing the next admin set.
 #[derive(Debug, clap::Args)]
-struct Next {
+struct NextSetArgs {
     /// The directory for the new shares; created if missing.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
@@ -63,10 +63,10 @@ struct Next {
         value_name = "HOLDER:COPY=FILE",
         requires = "holder_keys"
     )]
-    pin_files: Vec<ForCopy<PathBuf>>,
+    pin_files: Vec<ShareCopyArg<PathBuf>>,
     /// Make one copy of one new share on paper instead of as a file, such as ann:2=paper; repeat for each.
     #[arg(long, value_name = "HOLDER:COPY=MEDIUM")]
-    onto: Vec<ForCopy<Medium>>,
+    onto: Vec<ShareCopyArg<ShareMediumArg>>,
     /// The file that will hold the scan of such a page, such as ann:2=scan.txt. The tool waits up to 10 minutes for it.
     /// Holders at the terminal may type the words instead.
     #[arg(
@@ -74,16 +74,16 @@ struct Next {
         value_name = "HOLDER:COPY=FILE",
         requires = "onto"
     )]
-    paper_readbacks: Vec<ForCopy<PathBuf>>,
+    paper_readbacks: Vec<ShareCopyArg<PathBuf>>,
     /// The serial number of an unreachable HSM of this D-TA. It keeps its current admin set until you run `finish` for
     /// it.
     #[arg(long = "leave-behind", value_name = "SERIAL")]
     left_behind: Vec<String>,
 }
 
-impl Next {
-    fn for_copies(&self) -> ForCopies<'_> {
-        ForCopies {
+impl NextSetArgs {
+    fn copy_options(&self) -> ShareCopyFlags<'_> {
+        ShareCopyFlags {
             pin_files: &self.pin_files,
             onto: &self.onto,
             scans: &self.paper_readbacks,
@@ -94,7 +94,7 @@ impl Next {
 /// Show which admin set holds the SO PIN.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta ceremony admin status")]
-pub struct StatusArgs {
+pub struct AdminStatusArgs {
     #[command(flatten)]
     machine: MachineArgs,
 }
@@ -114,21 +114,21 @@ pub struct ResetPinArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "user_pin_out")]
     user_pin_file: Option<PathBuf>,
     #[command(flatten)]
-    next: Next,
+    next: NextSetArgs,
     #[command(flatten)]
-    people: People,
+    people: AdminHolderArgs,
 }
 
 /// Deal a new admin set.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta ceremony admin renew --out admin-2/")]
-pub struct RenewArgs {
+pub struct AdminRenewArgs {
     #[command(flatten)]
     machine: MachineArgs,
     #[command(flatten)]
-    next: Next,
+    next: NextSetArgs,
     #[command(flatten)]
-    people: People,
+    people: AdminHolderArgs,
 }
 
 /// Finish an interrupted change.
@@ -137,7 +137,7 @@ pub struct RenewArgs {
      \n\
      M holders of the newest set bring their shares. If the HSM does not have that set's PIN yet, M holders of the \
      previous set are needed too.")]
-pub struct FinishArgs {
+pub struct AdminFinishArgs {
     #[command(flatten)]
     machine: MachineArgs,
     /// A file of mode 0600 with the SO PIN that the HSM had before any admin set. Needed after an interrupted founding,
@@ -145,7 +145,7 @@ pub struct FinishArgs {
     #[arg(long, value_name = "FILE")]
     so_pin_file: Option<PathBuf>,
     #[command(flatten)]
-    people: People,
+    people: AdminHolderArgs,
 }
 
 pub(crate) fn run(command: AdminCommand) -> Result {
@@ -155,7 +155,7 @@ pub(crate) fn run(command: AdminCommand) -> Result {
         AdminCommand::Renew(args) => args.machine.find()?,
         AdminCommand::Finish(args) => args.machine.find()?,
     };
-    let _owner = GiveBack::of(&machine.state_dir, &STATE_ENTRIES);
+    let _owner = ChownOnDrop::for_entries(&machine.state_dir, &STATE_ENTRIES);
 
     match command {
         AdminCommand::Status(_) => run_status(&machine),
@@ -165,34 +165,34 @@ pub(crate) fn run(command: AdminCommand) -> Result {
     }
 }
 
-fn run_status(machine: &Machine) -> Result {
+fn run_status(machine: &MachinePaths) -> Result {
     let state = open_state(machine)?;
     let mut hsms = open_hsms(machine, state.chain())?;
-    let (chain, standings) = standing(&state, &mut hsms)?;
+    let (chain, statuses) = read_so_pin_status(&state, &mut hsms)?;
     let set = chain.current();
 
     let mut lines = Vec::new();
     let mut values = Vec::new();
-    for (hsm, standing) in hsms.iter_mut().zip(&standings) {
-        let info = hsm.look()?;
-        let agrees = if standing.is_settled() {
+    for (hsm, status) in hsms.iter_mut().zip(&statuses) {
+        let info = hsm.info()?;
+        let agrees = if status.is_settled() {
             "follows it"
         } else if hsm.is_new_device(chain.authority())? {
             "a replacement with its own SO PIN: run dta ceremony admin finish --so-pin-file FILE"
         } else {
             "not settled: run dta ceremony admin finish"
         };
-        let tries = match info.so_pin {
-            PinState::Normal => String::new(),
+        let attempts = match info.so_pin {
+            HsmPinState::Normal => String::new(),
             state => format!("; SO PIN: {state}"),
         };
 
-        lines.push(format!("HSM {}: {agrees}{tries}", hsm.serial()));
+        lines.push(format!("HSM {}: {agrees}{attempts}", hsm.serial()));
         values.push(json!({
             "hsm": hsm.serial(),
-            "settled": standing.is_settled(),
-            "token": standing.token,
-            "disk": standing.disk,
+            "settled": status.is_settled(),
+            "token": status.token,
+            "disk": status.disk,
             "so_pin": info.so_pin,
             "user_pin": info.user_pin,
         }));
@@ -223,22 +223,22 @@ fn run_status(machine: &Machine) -> Result {
     Ok(())
 }
 
-fn run_reset(machine: &Machine, args: &ResetPinArgs) -> Result {
-    let planned = Planned::read(&args.next)?;
-    let mut prompter = prompter(&args.people, args.next.for_copies())?;
+fn run_reset(machine: &MachinePaths, args: &ResetPinArgs) -> Result {
+    let planned = ApprovedAdminPlan::read(&args.next)?;
+    let mut prompter = build_prompter(&args.people, args.next.copy_options())?;
 
-    let made = match &args.user_pin_out {
-        Some(path) => Some((path, new_pin(path)?)),
+    let generated = match &args.user_pin_out {
+        Some(path) => Some((path, create_user_pin(path)?)),
         None => None,
     };
-    let pin = match (&made, &args.user_pin_file) {
-        (Some((_, text)), _) => Pin::from(text.clone()),
-        (None, Some(file)) => PinSource::File(file.clone()).read()?,
+    let pin = match (&generated, &args.user_pin_file) {
+        (Some((_, text)), _) => HsmPin::from(text.clone()),
+        (None, Some(file)) => HsmPinSource::File(file.clone()).read()?,
         (None, None) => unreachable!("clap asks for one of the two"),
     };
 
-    let action = AdminUse::ResetPin(pin);
-    let used = use_pin(
+    let action = AdminAction::ResetPin(pin);
+    let used = use_so_pin(
         (machine, &args.next, &args.people),
         action,
         planned.as_ref(),
@@ -247,13 +247,13 @@ fn run_reset(machine: &Machine, args: &ResetPinArgs) -> Result {
     let report = match used {
         Ok(report) => report,
         Err(error) => {
-            let begun = error.downcast_ref::<Interrupted>().is_some();
-            match (made, begun) {
+            let begun = error.downcast_ref::<SoPinChangeInterrupted>().is_some();
+            match (generated, begun) {
                 (Some((path, _)), false) => {
                     // No HSM has received the new PIN.
                     let _ = std::fs::remove_file(path);
                 }
-                (_, true) => console::print_complaint(
+                (_, true) => terminal_io::print_diagnostic(
                     "note: ",
                     "the user PIN may be the old one or the new one: keep both, run finish, then run reset-pin again",
                 ),
@@ -264,7 +264,7 @@ fn run_reset(machine: &Machine, args: &ResetPinArgs) -> Result {
     };
 
     let file = args.user_pin_out.as_ref().or(args.user_pin_file.as_ref());
-    announce(&report, json!({ "user_pin_file": file }))?;
+    print_report(&report, json!({ "user_pin_file": file }))?;
     if let Some(file) = file.filter(|_| !is_json()) {
         let text = format!(
             "replace the pin_file of hsm.toml with {}, then start dta hsm and the authority.",
@@ -275,26 +275,31 @@ fn run_reset(machine: &Machine, args: &ResetPinArgs) -> Result {
     Ok(())
 }
 
-fn run_renew(machine: &Machine, args: &RenewArgs) -> Result {
-    let planned = Planned::read(&args.next)?;
-    let mut prompter = prompter(&args.people, args.next.for_copies())?;
-    let order = (machine, &args.next, &args.people);
-    let report = use_pin(order, AdminUse::Renew, planned.as_ref(), prompter.as_mut())?;
-    announce(&report, json!({}))
+fn run_renew(machine: &MachinePaths, args: &AdminRenewArgs) -> Result {
+    let planned = ApprovedAdminPlan::read(&args.next)?;
+    let mut prompter = build_prompter(&args.people, args.next.copy_options())?;
+    let request = (machine, &args.next, &args.people);
+    let report = use_so_pin(
+        request,
+        AdminAction::Renew,
+        planned.as_ref(),
+        prompter.as_mut(),
+    )?;
+    print_report(&report, json!({}))
 }
 
-fn run_finish(machine: &Machine, args: &FinishArgs) -> Result {
-    let first_pin = match &args.so_pin_file {
-        Some(file) => Some(PinSource::File(file.clone()).read()?),
+fn run_finish(machine: &MachinePaths, args: &AdminFinishArgs) -> Result {
+    let original_pin = match &args.so_pin_file {
+        Some(file) => Some(HsmPinSource::File(file.clone()).read()?),
         None => None,
     };
 
-    let mut prompter = match prompter(&args.people, ForCopies::default()) {
+    let mut prompter = match build_prompter(&args.people, ShareCopyFlags::default()) {
         Ok(prompter) => prompter,
         // Prompting is impossible, but may not be needed.
         Err(error) => {
             return match settled_chain(machine) {
-                Ok(Some(chain)) => say_finished(&chain, &[]),
+                Ok(Some(chain)) => print_finished(&chain, &[]),
                 _ => Err(error),
             };
         }
@@ -304,40 +309,43 @@ fn run_finish(machine: &Machine, args: &FinishArgs) -> Result {
     let mut hsms = open_hsms(machine, state.chain())?;
     let opened = open_log(machine, state.chain())?;
 
-    let claimant = Claimant {
+    let ownership = TokenOwnershipChecker {
         machine,
         opened: &opened,
-        may_take_over: first_pin.is_some(),
+        may_take_over: original_pin.is_some(),
     };
-    let (_, standings) = standing(&state, &mut hsms)?;
-    if !standings.iter().all(Standing::is_settled) {
-        claimant.refuse_restored(&mut hsms[0])?;
+    let (_, statuses) = read_so_pin_status(&state, &mut hsms)?;
+    if !statuses.iter().all(SoPinStatus::is_settled) {
+        ownership.ensure_not_restored(&mut hsms[0])?;
     }
 
-    let order = Finish {
+    let request = AdminFinishInputs {
         state: &mut state,
         log: &opened.log,
         hsms: &mut hsms,
-        check_owner: &|chain, hsms| claimant.check(chain, hsms),
-        first_pin,
-        last_try: last_try(args.people.spend_last_try),
+        check_owner: &|chain, hsms| ownership.check(chain, hsms),
+        original_pin,
+        last_attempt: last_attempt_policy(args.people.spend_last_try),
     };
-    let (chain, finished) = finish(order, prompter.as_mut())?;
+    let (chain, finished) = finish(request, prompter.as_mut())?;
 
     sign_log(machine, (&opened, state.chain()), &mut hsms);
-    say_finished(&chain, &finished)
+    print_finished(&chain, &finished)
 }
 
 /// The admin sets, if every HSM follows the newest.
-fn settled_chain(machine: &Machine) -> Result<Option<AdminChain>> {
+fn settled_chain(machine: &MachinePaths) -> Result<Option<AdminChain>> {
     let state = open_state(machine)?;
     let mut hsms = open_hsms(machine, state.chain())?;
-    let (chain, standings) = standing(&state, &mut hsms)?;
-    Ok(standings.iter().all(Standing::is_settled).then_some(chain))
+    let (chain, statuses) = read_so_pin_status(&state, &mut hsms)?;
+    Ok(statuses
+        .iter()
+        .all(SoPinStatus::is_settled)
+        .then_some(chain))
 }
 
 /// Reports the HSMs that are now confirmed to follow the newest set.
-fn say_finished(chain: &AdminChain, hsms: &[String]) -> Result {
+fn print_finished(chain: &AdminChain, hsms: &[String]) -> Result {
     if is_json() {
         return print_json(&json!({ "settled": hsms }));
     }
@@ -355,18 +363,18 @@ fn say_finished(chain: &AdminChain, hsms: &[String]) -> Result {
 }
 
 /// The plan for the next set, with the approvals that it requires.
-struct Planned {
-    plan: Plan,
-    approved: Approved,
+struct ApprovedAdminPlan {
+    plan: CeremonyPlan,
+    approved: VerifiedApprovals,
 }
 
-impl Planned {
+impl ApprovedAdminPlan {
     /// Reads the plan before any prompt, as every command does.
-    fn read(next: &Next) -> Result<Option<Self>> {
+    fn read(next: &NextSetArgs) -> Result<Option<Self>> {
         let Some(path) = &next.plan else {
             return Ok(None);
         };
-        let plan = PlanFile::approved(path, &next.approvals)?.plan(is_json())?;
+        let plan = PlanFile::read_approved(path, &next.approvals)?.plan(is_json())?;
         let approved = read_approvals(&next.approvals, &plan)?;
         Ok(Some(Self { plan, approved }))
     }
@@ -379,38 +387,38 @@ impl Planned {
     }
 }
 
-fn use_pin(
-    (machine, next, people): (&Machine, &Next, &People),
-    action: AdminUse,
-    planned: Option<&Planned>,
-    prompter: &mut dyn Prompter,
+fn use_so_pin(
+    (machine, next, people): (&MachinePaths, &NextSetArgs, &AdminHolderArgs),
+    action: AdminAction,
+    planned: Option<&ApprovedAdminPlan>,
+    prompter: &mut dyn CeremonyPrompter,
 ) -> Result<AdminReport> {
     let mut state = open_state(machine)?;
     let mut hsms = open_hsms(machine, state.chain())?;
     let opened = open_log(machine, state.chain())?;
 
-    let claimant = Claimant {
+    let ownership = TokenOwnershipChecker {
         machine,
         opened: &opened,
         may_take_over: false,
     };
-    claimant.refuse_restored(&mut hsms[0])?;
+    ownership.ensure_not_restored(&mut hsms[0])?;
 
-    files::make_directories(&next.out)?;
-    let changes_user_pin = matches!(action, AdminUse::ResetPin(_));
-    let order = Order {
+    files::create_directories(&next.out)?;
+    let changes_user_pin = matches!(action, AdminAction::ResetPin(_));
+    let request = AdminInputs {
         state: &mut state,
         log: &opened.log,
         hsms: &mut hsms,
-        check_owner: &|chain, hsms| claimant.check(chain, hsms),
+        check_owner: &|chain, hsms| ownership.check(chain, hsms),
         left_behind: &next.left_behind,
         action,
-        planned: planned.map(Planned::set),
+        planned: planned.map(ApprovedAdminPlan::set),
         copies: next.copies,
         out_dir: &next.out,
-        last_try: last_try(people.spend_last_try),
+        last_attempt: last_attempt_policy(people.spend_last_try),
     };
-    let report = perform(order, prompter)?;
+    let report = perform(request, prompter)?;
 
     if !changes_user_pin {
         sign_log(machine, (&opened, state.chain()), &mut hsms);
@@ -419,17 +427,17 @@ fn use_pin(
 }
 
 /// Generates a random user PIN, and writes it to disk before any HSM receives it.
-fn new_pin(path: &Path) -> Result<Zeroizing<String>> {
+fn create_user_pin(path: &Path) -> Result<Zeroizing<String>> {
     let pin = random_user_pin().map_err(|error| failed(error.to_string()))?;
 
     let mut line = Zeroizing::new(String::with_capacity(pin.len() + 1));
     line.push_str(&pin);
     line.push('\n');
-    files::create(path, line.as_bytes(), Privacy::Secret)?;
+    files::create(path, line.as_bytes(), FileVisibility::Secret)?;
     Ok(pin)
 }
 
-fn announce(report: &AdminReport, more: Value) -> Result {
+fn print_report(report: &AdminReport, more: Value) -> Result {
     let waived: Vec<&str> = report.waived.iter().map(Name::as_str).collect();
     if is_json() {
         let mut value = json!({

@@ -6,47 +6,50 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 
-use base::error::{Context, conflict, failed, refused, usage};
-use base::words::agreeing;
+use base::error::{ErrorContext, conflict, failed, refused, usage};
+use base::plural::pluralise_with;
 use base::{Error, Result, files};
-use cli_support::console::ConsoleError;
+use cli_support::terminal_io::PromptError;
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
-use operator_protocol::apart::keep_from_approvers;
-use operator_protocol::approval::Approved;
+use operator_protocol::approval::VerifiedApprovals;
 use operator_protocol::change::HOLDER_APPROVES_REMEDY;
-use operator_protocol::change::reshare::holder_who_approves;
-use operator_protocol::plan::{Plan, SetPlan};
+use operator_protocol::change::reshare::find_approving_holder;
+use operator_protocol::plan::{CeremonyPlan, HolderSetPlan};
+use operator_protocol::role_separation::ensure_no_admin_approves;
 use quorum::{
-    AdminChain, AdminRecord, AdminSignature, Collector, Name, NotAHolder, QuorumSecret,
-    SetDescription, SetId, SetKind, Share, ShareIndex, ShareValue, SignedAdminRecord, Version1,
-    split,
+    AdminChain, AdminRecord, AdminSignature, FormatVersion1, HolderSet, HolderShare, Name,
+    NotAHolder, QuorumSecret, SetId, SetKind, ShareCollector, ShareIndex, ShareValue,
+    SignedAdminRecord, split,
 };
 use state::StateDir;
 
-use super::asked::{Authorising, Renewal, confirm_share, sign_record};
-use super::collect::Stage;
+use super::collect::AdminProgress;
+use super::consent::{AdminRenewal, RenewalAuthorisation, confirm_share, sign_record};
 use super::steps;
-use crate::keys::hand_over::{
-    CANNOT_WRITE_SHARE, CHECK_MEDIUM, HandOverError, NewCopy, differs, not_read_back,
+use crate::keys::paper::PaperShareError;
+use crate::keys::share_copy::{
+    CANNOT_WRITE_SHARE, CHECK_MEDIUM, NewShareCopy, ShareHandOverError, mismatch_error,
+    read_back_error,
 };
-use crate::keys::paper::PaperError;
-use crate::keys::sharefile::{self, OpenedShare, ShareCopy, ShareLabel};
-use crate::keys::{HolderSecrets, try_plugins};
-use crate::terminal::{Agreed, CopyName, Prompter, PrompterError, Seat, forgive_no};
+use crate::keys::sharefile::{self, DecryptedShare, ShareCopyOptions, ShareFileLabel};
+use crate::keys::{HolderSecrets, check_plugins};
+use crate::terminal::{
+    CeremonyPrompter, HolderAgreement, HolderSlot, PrompterError, ShareCopyId, allow_decline,
+};
 
 /// A plan whose `[admin]` names the holders of the next set, with its approvals. Like any plan, it is valid for only
 /// one state of one D-TA.
 #[derive(Clone, Copy, Debug)]
 pub struct PlannedSet<'a> {
-    pub plan: &'a Plan,
+    pub plan: &'a CeremonyPlan,
     /// Proof that the plan has enough approvals.
-    pub approved: &'a Approved,
+    pub approved: &'a VerifiedApprovals,
 }
 
 impl<'a> PlannedSet<'a> {
     /// The next set. The plan must name `current`, the set in force, so that one approval can deal only one set.
-    pub(super) fn next(&self, current: &SetDescription, state: &StateDir) -> Result<&'a SetPlan> {
+    pub(super) fn next(&self, current: &HolderSet, state: &StateDir) -> Result<&'a HolderSetPlan> {
         let plan = self.plan;
         let manifest = state.chain().current();
         let next = plan.admin.as_ref().ok_or_else(|| {
@@ -70,65 +73,65 @@ impl<'a> PlannedSet<'a> {
             ));
         }
 
-        if let Some(both) = holder_who_approves(plan, manifest) {
+        if let Some(both) = find_approving_holder(plan, manifest) {
             let message = format!("{both} is both an approver of this plan and a current holder");
             return Err(refused(message).remedy_is(HOLDER_APPROVES_REMEDY));
         }
 
-        keep_from_approvers(plan.approval.as_ref(), state)?;
+        ensure_no_admin_approves(plan.approval.as_ref(), state)?;
         Ok(next)
     }
 }
 
 /// A new set whose shares are being handed out.
-pub(super) struct Deal<'a> {
+pub(super) struct AdminSetDeal<'a> {
     authority: &'a Name,
-    plan: &'a SetPlan,
+    plan: &'a HolderSetPlan,
     out_dir: &'a Path,
     /// Each holder slot with its share, in the order of the roster.
-    seats: Vec<(Seat<'a>, Share)>,
+    slots: Vec<(HolderSlot<'a>, HolderShare)>,
     /// The shares that were read back.
-    collector: Collector,
+    collector: ShareCollector,
     signatures: Vec<AdminSignature>,
     confirmations: BTreeMap<ShareIndex, AdminSignature>,
 }
 
 /// A new set whose holders have shown that they can decrypt their shares.
-pub(super) struct Fresh {
+pub(super) struct NewAdminSet {
     pub(super) record: SignedAdminRecord,
     /// Reconstructed from the shares that were read back.
     pub(super) secret: QuorumSecret,
 }
 
-impl<'a> Deal<'a> {
+impl<'a> AdminSetDeal<'a> {
     /// Asks which holders attend, and splits a new secret. Also returns the set's record, for the HSMs with these serial
     /// numbers.
     pub(super) fn begin(
         (authority, chain): (&'a Name, &AdminChain),
-        (plan, hsms): (&'a SetPlan, Vec<Name>),
+        (plan, hsms): (&'a HolderSetPlan, Vec<Name>),
         out_dir: &'a Path,
-        prompter: &mut dyn Prompter,
+        prompter: &mut dyn CeremonyPrompter,
     ) -> Result<(Self, AdminRecord)> {
-        let (set, values) = split_anew(chain, plan)?;
+        let (set, values) = split_new_secret(chain, plan)?;
 
-        let seat = |(index, holder)| Seat {
+        let slot = |(index, holder)| HolderSlot {
             set: SetKind::Admin,
             index,
             threshold: plan.threshold,
             holder,
         };
-        let seats: Vec<_> = plan
+        let slots: Vec<_> = plan
             .threshold
             .indexes()
             .zip(&plan.holders)
-            .map(seat)
+            .map(slot)
             .collect();
 
-        let waived = prompter.absent(&seats)?;
-        for Seat { holder, .. } in seats.iter().filter(|seat| waived.contains(&seat.index)) {
+        let waived = prompter.absent_holders(&slots)?;
+        for HolderSlot { holder, .. } in slots.iter().filter(|slot| waived.contains(&slot.index)) {
             // A page counts only once its holder has read it back.
             if prompter
-                .papers_ordered()
+                .paper_copies()
                 .iter()
                 .any(|copy| copy.holder == holder.name)
             {
@@ -136,29 +139,29 @@ impl<'a> Deal<'a> {
             }
         }
 
-        let with_share = |(seat, value): (Seat<'a>, ShareValue)| {
-            let share = Share {
+        let with_share = |(slot, value): (HolderSlot<'a>, ShareValue)| {
+            let share = HolderShare {
                 genesis: chain.authority(),
                 set_id: set.set_id(),
                 epoch: set.epoch(),
                 threshold: set.threshold(),
-                holder: seat.holder.name.to_name(),
+                holder: slot.holder.name.to_name(),
                 value,
             };
-            (seat, share)
+            (slot, share)
         };
         let deal = Self {
             authority,
             plan,
             out_dir,
-            seats: seats.into_iter().zip(values).map(with_share).collect(),
-            collector: Collector::for_set(chain.authority(), (SetKind::Admin, &set), []),
+            slots: slots.into_iter().zip(values).map(with_share).collect(),
+            collector: ShareCollector::for_set(chain.authority(), (SetKind::Admin, &set), []),
             signatures: Vec::new(),
             confirmations: BTreeMap::new(),
         };
 
         let record = AdminRecord {
-            v: Version1,
+            v: FormatVersion1,
             authority: chain.authority(),
             predecessor: chain.head(),
             set,
@@ -173,13 +176,13 @@ impl<'a> Deal<'a> {
     /// share file to `written`, even on failure.
     pub(super) fn authorise(
         &mut self,
-        prompter: &mut dyn Prompter,
-        agreed: &Agreed<'_, Authorising<'_>>,
+        prompter: &mut dyn CeremonyPrompter,
+        agreed: &HolderAgreement<'_, RenewalAuthorisation<'_>>,
         written: &mut Vec<PathBuf>,
     ) -> Result {
         self.signatures
             .push(sign_record(agreed).map_err(cannot_sign)?);
-        match agreed.matter().0.is_for(agreed.key().public()) {
+        match agreed.signable().0.has_share_for(agreed.key().public()) {
             true => self.hand_over(prompter, agreed, written),
             false => Ok(()),
         }
@@ -187,23 +190,23 @@ impl<'a> Deal<'a> {
 
     /// Calls the new holders who are here and have not taken their shares yet. Holders who are not ready, or say no, go
     /// last.
-    pub(super) fn call_the_rest(
+    pub(super) fn call_remaining_holders(
         &mut self,
-        prompter: &mut dyn Prompter,
-        renewal: &Renewal<'_>,
+        prompter: &mut dyn CeremonyPrompter,
+        renewal: &AdminRenewal<'_>,
         written: &mut Vec<PathBuf>,
     ) -> Result {
-        let is_awaited = |seat: &Seat<'_>| {
-            !renewal.record.waived.contains(&seat.index)
-                && !self.confirmations.contains_key(&seat.index)
+        let is_awaited = |slot: &HolderSlot<'_>| {
+            !renewal.record.waived.contains(&slot.index)
+                && !self.confirmations.contains_key(&slot.index)
         };
-        let seats = self.seats.iter().map(|(seat, _)| *seat);
-        let mut waiting: VecDeque<_> = seats.filter(is_awaited).collect();
+        let slots = self.slots.iter().map(|(slot, _)| *slot);
+        let mut waiting: VecDeque<_> = slots.filter(is_awaited).collect();
 
-        while let Some(seat) = waiting.pop_front() {
-            let called = self.call(prompter, (seat, renewal), written);
-            if !called.map_err(|error| not_taken(seat, error))? {
-                waiting.push_back(seat);
+        while let Some(slot) = waiting.pop_front() {
+            let called = self.call_holder(prompter, (slot, renewal), written);
+            if !called.map_err(|error| explain_interruption(slot, error))? {
+                waiting.push_back(slot);
             }
         }
         Ok(())
@@ -212,29 +215,29 @@ impl<'a> Deal<'a> {
     /// After the last turn, writes the shares of the holders who are absent, and reports every share.
     pub(super) fn complete(
         self,
-        stage: &mut Stage<'_>,
-        renewal: &Renewal<'_>,
+        progress: &mut AdminProgress<'_>,
+        renewal: &AdminRenewal<'_>,
         written: &mut Vec<PathBuf>,
-    ) -> Result<Fresh> {
+    ) -> Result<NewAdminSet> {
         let AdminRecord { set, waived, .. } = &renewal.record;
-        stage.done(steps::deal(set.threshold(), set.set_id(), set.epoch()));
+        progress.record_step(steps::deal(set.threshold(), set.set_id(), set.epoch()));
 
         let n = set.threshold().n();
-        for (seat, share) in &self.seats {
-            if waived.contains(&seat.index) {
-                self.leave(share, *seat, written)?;
-                stage.done(steps::waived(seat.index, n, &seat.holder.name));
+        for (slot, share) in &self.slots {
+            if waived.contains(&slot.index) {
+                self.write_for_absent(share, *slot, written)?;
+                progress.record_step(steps::waived(slot.index, n, &slot.holder.name));
             } else {
-                stage.done(steps::share(seat.index, n, &seat.holder.name));
+                progress.record_step(steps::share(slot.index, n, &slot.holder.name));
             }
         }
 
         if !self.collector.is_complete() {
-            let have = self.collector.have();
+            let have = self.collector.accepted_count();
             let need = set.threshold().m();
             let message = format!(
                 "only {}; {need} are needed",
-                agreeing(
+                pluralise_with(
                     have,
                     "holder of the new admin set opened their share",
                     "holders of the new admin set opened their shares"
@@ -245,7 +248,7 @@ impl<'a> Deal<'a> {
             );
         }
 
-        Ok(Fresh {
+        Ok(NewAdminSet {
             secret: self.collector.combine().map_err(failed)?,
             record: SignedAdminRecord {
                 record: renewal.record.clone(),
@@ -256,18 +259,18 @@ impl<'a> Deal<'a> {
     }
 
     /// The turn of a new holder who has given no old share. Returns whether the holder has taken the new one.
-    fn call(
+    fn call_holder(
         &mut self,
-        prompter: &mut dyn Prompter,
-        (seat, renewal): (Seat<'_>, &Renewal<'_>),
+        prompter: &mut dyn CeremonyPrompter,
+        (slot, renewal): (HolderSlot<'_>, &AdminRenewal<'_>),
         written: &mut Vec<PathBuf>,
     ) -> Result<bool> {
-        let key = match prompter.call(seat) {
-            Err(PrompterError::Later) => return Ok(false),
+        let key = match prompter.call_holder(slot) {
+            Err(PrompterError::Postponed) => return Ok(false),
             called => called?,
         };
 
-        match forgive_no(&key, prompter.turn().take(&key, renewal))? {
+        match allow_decline(&key, prompter.turn().take(&key, renewal))? {
             Some(agreed) => self.hand_over(prompter, &agreed, written).map(|()| true),
             None => Ok(false),
         }
@@ -276,81 +279,89 @@ impl<'a> Deal<'a> {
     /// Makes the copies of a holder's new share, and has the holder confirm it.
     fn hand_over<'r>(
         &mut self,
-        prompter: &mut dyn Prompter,
-        agreed: &Agreed<'_, impl AsRef<Renewal<'r>>>,
+        prompter: &mut dyn CeremonyPrompter,
+        agreed: &HolderAgreement<'_, impl AsRef<AdminRenewal<'r>>>,
         written: &mut Vec<PathBuf>,
     ) -> Result {
         let key = agreed.key();
-        let mut seats = self.seats.iter();
-        let own = seats.find(|(seat, _)| seat.holder.sign_key == key.public().sign_key);
-        let (seat, share) = own.ok_or_else(|| cannot_sign(NotAHolder))?;
+        let mut slots = self.slots.iter();
+        let own = slots.find(|(slot, _)| slot.holder.sign_key == key.public().sign_key);
+        let (slot, share) = own.ok_or_else(|| cannot_sign(NotAHolder))?;
 
-        let copies = self.make_copies(share, *seat, key, prompter, written)?;
-        let mut offer = |copy: &OpenedShare| self.collector.offer(seat.index, copy.encoded());
+        let copies = self.write_copies(share, *slot, key, prompter, written)?;
+        let mut offer = |copy: &DecryptedShare| self.collector.offer(slot.index, copy.encoded());
         if !copies.first().is_some_and(|copy| offer(copy).is_accepted()) {
-            return Err(differs(seat.index).remedy_is(CHECK_MEDIUM));
+            return Err(mismatch_error(slot.index).remedy_is(CHECK_MEDIUM));
         }
 
         let confirmation = confirm_share(agreed).map_err(cannot_sign)?;
-        self.confirmations.insert(seat.index, confirmation);
+        self.confirmations.insert(slot.index, confirmation);
         Ok(())
     }
 
     /// Writes every copy for a holder who is present, and reads each back.
-    fn make_copies(
+    fn write_copies(
         &self,
-        share: &Share,
-        seat: Seat<'_>,
+        share: &HolderShare,
+        slot: HolderSlot<'_>,
         key: &HolderSecrets,
-        prompter: &mut dyn Prompter,
+        prompter: &mut dyn CeremonyPrompter,
         written: &mut Vec<PathBuf>,
-    ) -> Result<Vec<OpenedShare>> {
+    ) -> Result<Vec<DecryptedShare>> {
         let make = |number| {
-            let medium = prompter.medium(seat, number)?;
-            let pin = prompter.pin(seat, number)?;
-            let copy = NewCopy {
+            let medium = prompter.medium(slot, number)?;
+            let pin = prompter.pin(slot, number)?;
+            let copy = NewShareCopy {
                 share,
                 number,
                 medium,
                 pin: pin.as_ref(),
-                recipient: &seat.holder.recipient,
+                recipient: &slot.holder.recipient,
                 key,
                 directory: self.out_dir,
                 label: &self.label(share),
             };
-            copy.hand_over(written, |printed| prompter.read_page(seat, printed))
-                .map_err(|error| not_handed_over(seat.index, error))
+            copy.hand_over(written, |printed| prompter.read_page(slot, printed))
+                .map_err(|error| hand_over_error(slot.index, error))
         };
 
         (1..=self.plan.copies).map(make).collect()
     }
 
     /// Writes every copy for an absent holder, without a PIN. Checks only that the files can be read.
-    fn leave(&self, share: &Share, seat: Seat<'_>, written: &mut Vec<PathBuf>) -> Result {
+    fn write_for_absent(
+        &self,
+        share: &HolderShare,
+        slot: HolderSlot<'_>,
+        written: &mut Vec<PathBuf>,
+    ) -> Result {
         for copy in 1..=self.plan.copies {
-            let recipient = &seat.holder.recipient;
+            let recipient = &slot.holder.recipient;
             let label = self.label(share);
             let path = sharefile::write(
                 self.out_dir,
-                ShareCopy::from(copy).labelled(&label),
+                ShareCopyOptions::from(copy).with_label(&label),
                 share,
                 recipient,
             )
             .context(CANNOT_WRITE_SHARE)?;
             written.push(path.clone());
 
-            files::forget_cached(&path);
-            files::read_secret(&path, sharefile::LONGEST_FILE)?;
+            files::drop_page_cache(&path);
+            files::read_secret(&path, sharefile::MAX_FILE_LEN)?;
         }
         Ok(())
     }
 
-    fn label(&self, share: &Share) -> ShareLabel {
-        ShareLabel::new(self.authority, SetKind::Admin, &share.holder)
+    fn label(&self, share: &HolderShare) -> ShareFileLabel {
+        ShareFileLabel::new(self.authority, SetKind::Admin, &share.holder)
     }
 }
 
-fn split_anew(chain: &AdminChain, plan: &SetPlan) -> Result<(SetDescription, Vec<ShareValue>)> {
+fn split_new_secret(
+    chain: &AdminChain,
+    plan: &HolderSetPlan,
+) -> Result<(HolderSet, Vec<ShareValue>)> {
     let rng = &mut UnwrapErr(SysRng);
     let epoch = chain
         .next_epoch()
@@ -358,22 +369,22 @@ fn split_anew(chain: &AdminChain, plan: &SetPlan) -> Result<(SetDescription, Vec
 
     let secret = QuorumSecret::random(rng);
     let (values, commitments) = split(&secret, plan.threshold, rng);
-    let set = plan.describe(SetId::random(rng), epoch, commitments);
+    let set = plan.to_holder_set(SetId::random(rng), epoch, commitments);
     let set = set.map_err(|error| failed("the planned set is not valid").because(error))?;
     Ok((set, values))
 }
 
 /// The error for a command that is stopped while it waits for a holder who was said to be here. Other errors stay as
 /// they are.
-fn not_taken(seat: Seat<'_>, error: Error) -> Error {
+fn explain_interruption(slot: HolderSlot<'_>, error: Error) -> Error {
     if !matches!(
-        crate::terminal::unanswered(&error),
-        Some(ConsoleError::BrokenOff)
+        crate::terminal::console_error(&error),
+        Some(PromptError::Interrupted)
     ) {
         return error;
     }
 
-    let name = &seat.holder.name;
+    let name = &slot.holder.name;
     let message = format!(
         "{name} has not taken a new share, so the SO PIN was not put together; the old shares are still the valid ones"
     );
@@ -387,20 +398,25 @@ fn cannot_sign(error: NotAHolder) -> Error {
     failed("cannot sign the record").because(error)
 }
 
-fn not_handed_over(index: ShareIndex, error: HandOverError<PrompterError>) -> Error {
+fn hand_over_error(index: ShareIndex, error: ShareHandOverError<PrompterError>) -> Error {
     match error {
-        HandOverError::Write(error) => Error::from(error).context(CANNOT_WRITE_SHARE),
-        HandOverError::ReadBack(error) => not_read_back(index, error).remedy_is(CHECK_MEDIUM),
-        HandOverError::Differs(_) => differs(index).remedy_is(CHECK_MEDIUM),
-        HandOverError::Paper(error) => error.into(),
-        HandOverError::NotRead(error) => error.into(),
+        ShareHandOverError::Write(error) => Error::from(error).context(CANNOT_WRITE_SHARE),
+        ShareHandOverError::ReadBack(error) => {
+            read_back_error(index, error).remedy_is(CHECK_MEDIUM)
+        }
+        ShareHandOverError::Differs(_) => mismatch_error(index).remedy_is(CHECK_MEDIUM),
+        ShareHandOverError::Paper(error) => error.into(),
+        ShareHandOverError::NotRead(error) => error.into(),
     }
 }
 
 /// Refuses a PIN or page for a copy that the set does not have, so nobody believes it took effect.
-pub(super) fn refuse_stray_copies(prompter: &dyn Prompter, plan: &SetPlan) -> Result {
-    let stray = |copies: &[CopyName]| {
-        let is_planned = |copy: &CopyName| {
+pub(super) fn ensure_copies_planned(
+    prompter: &dyn CeremonyPrompter,
+    plan: &HolderSetPlan,
+) -> Result {
+    let stray = |copies: &[ShareCopyId]| {
+        let is_planned = |copy: &ShareCopyId| {
             (1..=plan.copies).contains(&copy.number)
                 && plan.holders.iter().any(|holder| holder.name == copy.holder)
         };
@@ -408,11 +424,11 @@ pub(super) fn refuse_stray_copies(prompter: &dyn Prompter, plan: &SetPlan) -> Re
         Some((stray.holder.to_name(), stray.number))
     };
 
-    let message = if let Some((holder, copy)) = stray(&prompter.pins_given()) {
+    let message = if let Some((holder, copy)) = stray(&prompter.copies_with_pins()) {
         format!(
             "a PIN was given for copy {copy} of the share for {holder}, but the new set has no such copy"
         )
-    } else if let Some((holder, copy)) = stray(prompter.papers_ordered()) {
+    } else if let Some((holder, copy)) = stray(prompter.paper_copies()) {
         format!("copy {copy} for {holder} was requested on paper, but the new set has no such copy")
     } else {
         return Ok(());
@@ -424,16 +440,16 @@ pub(super) fn refuse_stray_copies(prompter: &dyn Prompter, plan: &SetPlan) -> Re
 
 /// Checks that every copy can be encrypted, before the SO PIN is reconstructed. An absent holder's share needs the
 /// plugin too.
-pub(super) fn check_hardware_keys(prompter: &dyn Prompter, plan: &SetPlan) -> Result {
+pub(super) fn check_hardware_keys(prompter: &dyn CeremonyPrompter, plan: &HolderSetPlan) -> Result {
     if prompter
-        .papers_ordered()
+        .paper_copies()
         .iter()
         .any(|copy| plan.has_hardware_key(&copy.holder))
     {
-        return Err(PaperError::PluginRecipient.into());
+        return Err(PaperShareError::PluginRecipient.into());
     }
 
-    Ok(try_plugins(plan)?)
+    Ok(check_plugins(plan)?)
 }
 
 #[cfg(test)]

@@ -13,26 +13,26 @@
 //! An HSM's SO PIN always belongs to the old set or the new one, and the shares of both exist. The record is on disk
 //! and on the token before the PIN changes. A note that the new set is in force follows the change.
 
-mod asked;
 mod collect;
 pub(crate) mod command;
+mod consent;
 mod deal;
 pub mod finish;
-mod machine;
-mod owner;
-mod people;
+mod holder_args;
+mod local_state;
 mod run;
 mod script;
-pub mod standing;
+pub mod so_pin_status;
 pub(crate) mod steps;
 mod token;
+mod token_ownership;
 
 pub use deal::PlannedSet;
-pub use finish::{Finish, finish};
-pub use owner::CheckOwner;
-pub(crate) use owner::refuse_other_dta;
-pub use run::{AdminReport, AdminUse, Interrupted, Order, perform};
-pub(crate) use run::{First, put_first_in_force};
-pub use script::OfficerUse;
-pub use standing::{Standing, standing};
+pub use finish::{AdminFinishInputs, finish};
+pub use run::{AdminAction, AdminInputs, AdminReport, SoPinChangeInterrupted, perform};
+pub(crate) use run::{GenesisAdminSet, activate_genesis_set};
+pub use script::AdminScriptKind;
+pub use so_pin_status::{SoPinStatus, read_so_pin_status};
 pub use token::{AdminHsm, random_user_pin};
+pub use token_ownership::OwnershipCheckFn;
+pub(crate) use token_ownership::ensure_no_other_dta;

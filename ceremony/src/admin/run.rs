@@ -3,39 +3,41 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use audit::{Event, Log};
-use base::error::{Context, conflict, failed, refused};
+use audit::{AuditEvent, AuditLog};
+use base::error::{ErrorContext, conflict, failed, refused};
 use base::{Error, Hash, Result};
-use hsm::{LastTry, Pin};
-use operator_protocol::apart::{keep_from_others, same_again};
-use operator_protocol::logbook::{audit_set, participant};
-use operator_protocol::plan::{PlannedHolder, SetPlan};
+use hsm::{HsmPin, LastPinAttemptPolicy};
+use operator_protocol::log_names::{audit_set, participant};
+use operator_protocol::plan::{HolderSetPlan, PlannedHolder};
+use operator_protocol::role_separation::{check_planned_admin_set, plan_from_set};
 use quorum::{
-    AdminChain, AuthorityId, Holder, Name, NameError, QuorumSecret, SetDescription, SetId,
+    AdminChain, AuthorityId, Holder, HolderSet, Name, NameError, QuorumSecret, SetId,
     SignedAdminRecord, SoPin,
 };
 use state::{StateDir, StateError};
 
-use super::asked::{Authorising, Renewal};
-use super::collect::{Quorum, Stage, Wanted, names};
-use super::deal::{Deal, Fresh, PlannedSet, check_hardware_keys, refuse_stray_copies};
-use super::owner::CheckOwner;
-use super::standing::standing;
-use super::steps::{self, UserPin};
-use super::token::{AdminHsm, Change, so_pin};
+use super::collect::{AdminProgress, AdminQuorum, RequestedSet, join_names};
+use super::consent::{AdminRenewal, RenewalAuthorisation};
+use super::deal::{
+    AdminSetDeal, NewAdminSet, PlannedSet, check_hardware_keys, ensure_copies_planned,
+};
+use super::so_pin_status::read_so_pin_status;
+use super::steps::{self, UserPinOutcome};
+use super::token::{AdminHsm, PinChange, so_pin};
+use super::token_ownership::OwnershipCheckFn;
 use crate::keys::paper;
-use crate::terminal::Prompter;
+use crate::terminal::CeremonyPrompter;
 
 /// What the SO PIN is used for.
 #[derive(Debug)]
-pub enum AdminUse {
+pub enum AdminAction {
     /// Only deal a new set.
     Renew,
     /// Set this user PIN on the request's first HSM.
-    ResetPin(Pin),
+    ResetPin(HsmPin),
 }
 
-impl AdminUse {
+impl AdminAction {
     fn as_str(&self) -> &'static str {
         match self {
             Self::Renew => "renew",
@@ -43,7 +45,7 @@ impl AdminUse {
         }
     }
 
-    fn user_pin(&self) -> Option<&Pin> {
+    fn user_pin(&self) -> Option<&HsmPin> {
         match self {
             Self::Renew => None,
             Self::ResetPin(pin) => Some(pin),
@@ -52,17 +54,17 @@ impl AdminUse {
 }
 
 /// The inputs for one use of the SO PIN.
-pub struct Order<'a> {
+pub struct AdminInputs<'a> {
     /// The state directory, open and locked.
     pub state: &'a mut StateDir,
     /// The state directory's audit log.
-    pub log: &'a Log,
+    pub log: &'a AuditLog,
     /// Every HSM in the manifest, except those left behind.
     pub hsms: &'a mut [AdminHsm],
-    pub check_owner: CheckOwner<'a>,
+    pub check_owner: OwnershipCheckFn<'a>,
     /// The serial numbers of HSMs that keep their current set.
     pub left_behind: &'a [String],
-    pub action: AdminUse,
+    pub action: AdminAction,
     /// The plan that names the next set's holders. Without one, the holders, M and N stay the same.
     pub planned: Option<PlannedSet<'a>>,
     /// How many copies of each share to write, unless a plan specifies it.
@@ -70,7 +72,7 @@ pub struct Order<'a> {
     /// The directory for the new shares. It must exist.
     pub out_dir: &'a Path,
     /// Whether to use an HSM's last remaining PIN attempt.
-    pub last_try: LastTry,
+    pub last_attempt: LastPinAttemptPolicy,
 }
 
 /// The result of using the SO PIN.
@@ -90,9 +92,9 @@ pub struct AdminReport {
 /// The error after which an HSM may have changed. Continue with [`super::finish()`].
 #[derive(Debug, thiserror::Error)]
 #[error("the new admin set was dealt and its record stored, but the SO PIN change was interrupted")]
-pub struct Interrupted;
+pub struct SoPinChangeInterrupted;
 
-const FINISH: &str =
+const FINISH_REMEDY: &str =
     "keep the shares of both the new and the previous set, and run dta ceremony admin finish";
 
 /// Uses the SO PIN once and renews the set.
@@ -102,11 +104,14 @@ const FINISH: &str =
 ///
 /// - Before the record is stored: nothing has changed, and the new share files are removed.
 /// - While storing it: the record may have been stored, so the share files stay. Nobody could finish without them.
-/// - Afterwards: [`Interrupted`].
-pub fn perform(order: Order<'_>, prompter: &mut dyn Prompter) -> Result<AdminReport> {
-    let stage = Stage::new(prompter, 0);
+/// - Afterwards: [`SoPinChangeInterrupted`].
+pub fn perform(
+    request: AdminInputs<'_>,
+    prompter: &mut dyn CeremonyPrompter,
+) -> Result<AdminReport> {
+    let progress = AdminProgress::new(prompter, 0);
     let mut unneeded = Vec::new();
-    let done = Run { stage, order }.perform(&mut unneeded);
+    let done = AdminRun { progress, request }.perform(&mut unneeded);
 
     for path in unneeded {
         // These shares open nothing, so a failed removal is harmless.
@@ -115,134 +120,140 @@ pub fn perform(order: Order<'_>, prompter: &mut dyn Prompter) -> Result<AdminRep
     done
 }
 
-struct Run<'a> {
-    stage: Stage<'a>,
-    order: Order<'a>,
+struct AdminRun<'a> {
+    progress: AdminProgress<'a>,
+    request: AdminInputs<'a>,
 }
 
-impl Run<'_> {
+impl AdminRun<'_> {
     /// `written` has the new share files for as long as nothing depends on them.
     fn perform(mut self, written: &mut Vec<PathBuf>) -> Result<AdminReport> {
         self.check_coverage()?;
-        let (mut chain, standings) = standing(self.order.state, self.order.hsms)?;
-        for (standing, hsm) in standings.iter().zip(self.order.hsms.iter_mut()) {
-            hsm.refuse_new_device(chain.authority())?;
-            if !standing.is_settled() {
+        let (mut chain, statuses) = read_so_pin_status(self.request.state, self.request.hsms)?;
+        for (status, hsm) in statuses.iter().zip(self.request.hsms.iter_mut()) {
+            hsm.ensure_not_new_device(chain.authority())?;
+            if !status.is_settled() {
                 let message = format!(
                     "the SO PIN of HSM {} is not settled: a change of the admin set was interrupted, or state.db was \
                      restored",
                     hsm.serial()
                 );
-                return Err(conflict(message).remedy_is(FINISH));
+                return Err(conflict(message).remedy_is(FINISH_REMEDY));
             }
         }
 
-        let plan = match self.order.planned {
-            Some(planned) => planned.next(chain.current(), self.order.state)?.clone(),
-            None => same_again(chain.current(), self.order.copies)?,
+        let plan = match self.request.planned {
+            Some(planned) => planned.next(chain.current(), self.request.state)?.clone(),
+            None => plan_from_set(chain.current(), self.request.copies)?,
         };
-        let paper = self.order.planned.map(|planned| planned.plan);
-        let approval = paper.and_then(|plan| plan.approval.as_ref());
-        keep_from_others(&plan, paper, self.order.state)?;
-        refuse_stray_copies(self.stage.prompter, &plan)?;
-        check_hardware_keys(self.stage.prompter, &plan)?;
-        self.stage.total = steps::count(self.order.hsms.len(), &plan, approval);
+        let approved_plan = self.request.planned.map(|planned| planned.plan);
+        let approval = approved_plan.and_then(|plan| plan.approval.as_ref());
+        check_planned_admin_set(&plan, approved_plan, self.request.state)?;
+        ensure_copies_planned(self.progress.prompter, &plan)?;
+        check_hardware_keys(self.progress.prompter, &plan)?;
+        self.progress.total = steps::count(self.request.hsms.len(), &plan, approval);
 
-        for hsm in &mut *self.order.hsms {
-            let info = hsm.look()?;
+        for hsm in &mut *self.request.hsms {
+            let info = hsm.info()?;
             info.check_length(SoPin::LENGTH, "security officer's")?;
-            if let Some(pin) = self.order.action.user_pin() {
+            if let Some(pin) = self.request.action.user_pin() {
                 info.check_length(pin.length(), "user")?;
             }
         }
 
         // Show who gets the next set before anybody gives a share.
-        let set = steps::in_force(&chain);
-        let next = to_be(&plan, chain.current());
-        self.stage
-            .done(steps::standing(&set, &next, plan.threshold));
-        if let (Some(approval), Some(planned)) = (approval, self.order.planned) {
+        let set = steps::describe_current_set(&chain);
+        let next = describe_next_holders(&plan, chain.current());
+        self.progress
+            .record_step(steps::status(&set, &next, plan.threshold));
+        if let (Some(approval), Some(planned)) = (approval, self.request.planned) {
             let names = planned.approved.names_for(planned.plan)?;
-            self.stage.done(steps::approvals(&names, approval.m));
+            self.progress
+                .record_step(steps::approvals(&names, approval.m));
         }
 
-        let authority = self.order.state.chain().current().authority.clone();
+        let authority = self.request.state.chain().current().authority.clone();
         let before = chain.current().clone();
         let next = (&plan, self.recorded_serials()?);
-        let (mut deal, record) = Deal::begin(
+        let (mut deal, record) = AdminSetDeal::begin(
             (&authority, &chain),
             next,
-            self.order.out_dir,
-            self.stage.prompter,
+            self.request.out_dir,
+            self.progress.prompter,
         )?;
-        let renewal = Renewal {
+        let renewal = AdminRenewal {
             authority: &authority,
-            resets_user_pin: self.order.action.user_pin().is_some(),
+            resets_user_pin: self.request.action.user_pin().is_some(),
             current: &before,
             record,
-            left_behind: self.order.left_behind,
-            plan: paper,
+            left_behind: self.request.left_behind,
+            plan: approved_plan,
         };
 
-        let old_shares = self.stage.collect(
+        let old_shares = self.progress.collect(
             (&chain, chain.number()),
-            Wanted::Newest,
-            &Authorising(&renewal),
+            RequestedSet::Newest,
+            &RenewalAuthorisation(&renewal),
             |prompter, agreed| deal.authorise(prompter, agreed, written),
         )?;
 
         // An SO PIN that was reconstructed must be replaced. So the shares are not combined while a holder can still
         // refuse.
-        deal.call_the_rest(self.stage.prompter, &renewal, written)?;
-        (self.order.check_owner)(self.order.state.chain(), self.order.hsms)?;
+        deal.call_remaining_holders(self.progress.prompter, &renewal, written)?;
+        (self.request.check_owner)(self.request.state.chain(), self.request.hsms)?;
 
-        let old = Quorum::combine(old_shares)?;
-        self.announce(&chain, &old)?;
+        let old = AdminQuorum::combine(old_shares)?;
+        self.record_pin_use(&chain, &old)?;
         self.check_pin(&chain, &old)?;
 
-        let dealt = deal.complete(&mut self.stage, &renewal, written);
-        let fresh = dealt
-            .and_then(|fresh| {
-                chain.append(fresh.record.clone()).map_err(refused)?;
-                Ok(fresh)
+        let dealt = deal.complete(&mut self.progress, &renewal, written);
+        let new_set = dealt
+            .and_then(|new_set| {
+                chain.append(new_set.record.clone()).map_err(refused)?;
+                Ok(new_set)
             })
-            .map_err(|error| self.not_renewed(&before, error))?;
+            .map_err(|error| self.not_renewed_error(&before, error))?;
 
         // Once the record may be on disk, nobody could finish without the new shares.
         let mut shares = std::mem::take(written);
         // The holders came in any order, and the report follows the roster.
-        shares.sort_by_key(|path| paper::place_of(path).map(|name| name.index));
-        self.order
+        shares.sort_by_key(|path| paper::parse_path(path).map(|name| name.index));
+        self.request
             .state
-            .keep_admin_records(&chain)
-            .map_err(record_unsure)?;
-        self.stage
-            .done(steps::record(chain.number(), &names(&old.holders)));
+            .store_admin_records(&chain)
+            .map_err(record_uncertain_error)?;
+        self.progress
+            .record_step(steps::record(chain.number(), &join_names(&old.holders)));
 
-        self.change((&before, &chain), &old, &fresh)
-            .map_err(|error| error.context(Interrupted).remedy_is(FINISH))?;
+        self.change_pins((&before, &chain), &old, &new_set)
+            .map_err(|error| {
+                error
+                    .context(SoPinChangeInterrupted)
+                    .remedy_is(FINISH_REMEDY)
+            })?;
 
-        let waived = waived(&fresh.record);
+        let waived = waived_holders(&new_set.record);
         let unconfirmed: Vec<&str> = waived.iter().map(Name::as_str).collect();
-        let set = steps::in_force(&chain);
-        self.stage.done(steps::done(&set, &unconfirmed.join(", ")));
+        let set = steps::describe_current_set(&chain);
+        self.progress
+            .record_step(steps::done(&set, &unconfirmed.join(", ")));
         Ok(AdminReport {
             set_id: chain.current().set_id(),
             number: chain.number(),
             waived,
             shares,
-            left_behind: self.order.left_behind.to_vec(),
+            left_behind: self.request.left_behind.to_vec(),
         })
     }
 
     /// Checks that no HSM is forgotten. It would keep the old set's PIN while people throw those shares away.
     fn check_coverage(&self) -> Result {
         let named = |serial: &str| {
-            let mut hsms = self.order.hsms.iter();
+            let mut hsms = self.request.hsms.iter();
             hsms.any(|hsm| hsm.serial() == serial)
-                || self.order.left_behind.iter().any(|left| left == serial)
+                || self.request.left_behind.iter().any(|left| left == serial)
         };
-        let keys = &self.order.state.chain().current().hsm_keys;
+        let keys = &self.request.state.chain().current().hsm_keys;
         let Some(key) = keys.iter().find(|key| !named(key.hsm.as_str())) else {
             return Ok(());
         };
@@ -257,7 +268,7 @@ impl Run<'_> {
     }
 
     /// The error for a failure after the SO PIN of `set` was reconstructed, but before the record was stored.
-    fn not_renewed(&self, set: &SetDescription, error: Error) -> Error {
+    fn not_renewed_error(&self, set: &HolderSet, error: Error) -> Error {
         let number = set.epoch().number();
         let hsms = self.serials().join(", ");
         let message = format!(
@@ -272,16 +283,16 @@ impl Run<'_> {
 
     /// The serial numbers of the HSMs being changed.
     fn serials(&self) -> Vec<String> {
-        let hsms = self.order.hsms.iter();
+        let hsms = self.request.hsms.iter();
         hsms.map(|hsm| hsm.serial().to_owned()).collect()
     }
 
     /// Logs the operation before any HSM sees a PIN.
-    fn announce(&mut self, chain: &AdminChain, old: &Quorum) -> Result {
-        let planned = self.order.planned;
+    fn record_pin_use(&mut self, chain: &AdminChain, old: &AdminQuorum) -> Result {
+        let planned = self.request.planned;
         let approvals = planned.into_iter().flat_map(|it| it.approved.approvals());
-        let entry = Event::AdminPinUsed {
-            purpose: self.order.action.as_str().to_owned(),
+        let entry = AuditEvent::AdminPinUsed {
+            purpose: self.request.action.as_str().to_owned(),
             set: audit_set(chain.current()),
             hsms: self.serials(),
             holders: old.holders.clone(),
@@ -290,17 +301,18 @@ impl Run<'_> {
                 .map(|signed| signed.approval.name.to_string())
                 .collect(),
         };
-        append(self.order.log, entry)?;
+        append_event(self.request.log, entry)?;
 
-        self.stage
-            .done(steps::shares(&names(&old.holders), chain.number()));
+        self.progress
+            .record_step(steps::shares(&join_names(&old.holders), chain.number()));
         Ok(())
     }
 
-    fn check_pin(&mut self, chain: &AdminChain, old: &Quorum) -> Result {
-        for hsm in &mut *self.order.hsms {
-            hsm.check_set((&old.secret, chain.current()), self.order.last_try)?;
-            self.stage.done(steps::check(hsm.serial(), chain.number()));
+    fn check_pin(&mut self, chain: &AdminChain, old: &AdminQuorum) -> Result {
+        for hsm in &mut *self.request.hsms {
+            hsm.check_set((&old.secret, chain.current()), self.request.last_attempt)?;
+            self.progress
+                .record_step(steps::check(hsm.serial(), chain.number()));
         }
         Ok(())
     }
@@ -312,24 +324,24 @@ impl Run<'_> {
                 failed("the HSM's serial number is not valid in an admin record").because(error)
             })
         };
-        self.order.hsms.iter().map(serial).collect()
+        self.request.hsms.iter().map(serial).collect()
     }
 
-    fn change(
+    fn change_pins(
         &mut self,
-        (before, chain): (&SetDescription, &AdminChain),
-        old: &Quorum,
-        fresh: &Fresh,
+        (before, chain): (&HolderSet, &AdminChain),
+        old: &AdminQuorum,
+        new_set: &NewAdminSet,
     ) -> Result {
-        let Order {
+        let AdminInputs {
             state,
             log,
             hsms,
             action,
-            last_try,
+            last_attempt,
             ..
-        } = &mut self.order;
-        let record = &fresh.record;
+        } = &mut self.request;
+        let record = &new_set.record;
         let set = &record.record.set;
         let number = record.record.number();
 
@@ -337,37 +349,37 @@ impl Run<'_> {
         let mut user_pin = action.user_pin();
         for hsm in hsms.iter_mut() {
             let serial = hsm.serial().to_owned();
-            let change = Change {
+            let change = PinChange {
                 authority: record.record.authority,
                 from: &so_pin(&old.secret, before, hsm.device_serial()),
-                to: &so_pin(&fresh.secret, set, hsm.device_serial()),
+                to: &so_pin(&new_set.secret, set, hsm.device_serial()),
                 number,
                 records: chain.records(),
                 user_pin,
-                last_try: *last_try,
+                last_attempt: *last_attempt,
             };
-            let reset = Event::UserPinReset {
+            let reset = AuditEvent::UserPinReset {
                 hsm: serial.clone(),
             };
-            hsm.change(&change, || append(log, reset))?;
+            hsm.change_pins(&change, || append_event(log, reset))?;
 
-            append(log, renewed(Some(record), set, &serial))?;
-            state.note_admin_number(&serial, number)?;
+            append_event(log, renewed_event(Some(record), set, &serial))?;
+            state.record_admin_number(&serial, number)?;
 
             let user_pin = match user_pin.take() {
                 Some(pin) => {
                     hsm.check_user_pin(pin)?;
-                    UserPin::SetAnew
+                    UserPinOutcome::Replaced
                 }
-                None => UserPin::AsBefore,
+                None => UserPinOutcome::Unchanged,
             };
-            self.stage.done(steps::change(&serial, user_pin));
+            self.progress.record_step(steps::change(&serial, user_pin));
         }
         Ok(())
     }
 }
 
-fn record_unsure(error: StateError) -> Error {
+fn record_uncertain_error(error: StateError) -> Error {
     let message =
         "the new admin set was dealt, but its record may not have been stored; no HSM was changed";
     failed(message).because(error).remedy_is(
@@ -377,53 +389,53 @@ fn record_unsure(error: StateError) -> Error {
     )
 }
 
-pub(super) fn append(log: &Log, event: Event) -> Result {
+pub(super) fn append_event(log: &AuditLog, event: AuditEvent) -> Result {
     log.append_blocking(event)
         .map(drop)
         .context("cannot write to the audit log")
 }
 
 /// The genesis admin set, about to take effect.
-pub(crate) struct First<'a> {
+pub(crate) struct GenesisAdminSet<'a> {
     pub(crate) authority: AuthorityId,
-    pub(crate) set: &'a SetDescription,
+    pub(crate) set: &'a HolderSet,
     pub(crate) secret: &'a QuorumSecret,
     /// The HSM's current SO PIN.
-    pub(crate) from: &'a Pin,
-    pub(crate) last_try: LastTry,
+    pub(crate) from: &'a HsmPin,
+    pub(crate) last_attempt: LastPinAttemptPolicy,
 }
 
 /// Hands an HSM's SO PIN over to the genesis admin set.
-pub(crate) fn put_first_in_force(
-    first: &First<'_>,
+pub(crate) fn activate_genesis_set(
+    first: &GenesisAdminSet<'_>,
     hsm: &mut AdminHsm,
-    (state, log): (&mut StateDir, &Log),
+    (state, log): (&mut StateDir, &AuditLog),
 ) -> Result {
     let serial = hsm.serial().to_owned();
     let number = first.set.epoch().number();
-    let change = Change {
+    let change = PinChange {
         authority: first.authority,
         from: first.from,
         to: &so_pin(first.secret, first.set, &serial),
         number,
         records: &[],
         user_pin: None,
-        last_try: first.last_try,
+        last_attempt: first.last_attempt,
     };
 
-    hsm.change(&change, || Ok(()))?;
-    append(log, renewed(None, first.set, &serial))?;
-    Ok(state.note_admin_number(&serial, number)?)
+    hsm.change_pins(&change, || Ok(()))?;
+    append_event(log, renewed_event(None, first.set, &serial))?;
+    Ok(state.record_admin_number(&serial, number)?)
 }
 
 /// The audit entry for an HSM that has moved to a new set.
-pub(super) fn renewed(
+pub(super) fn renewed_event(
     record: Option<&SignedAdminRecord>,
-    set: &SetDescription,
+    set: &HolderSet,
     serial: &str,
-) -> Event {
+) -> AuditEvent {
     let waived = record.map_or(&[][..], |signed| &signed.record.waived);
-    Event::AdminRenewed {
+    AuditEvent::AdminRenewed {
         set: audit_set(set),
         hsms: vec![serial.to_owned()],
         record: record.map(|signed| Hash::from(*signed.record.hash().as_bytes())),
@@ -437,7 +449,7 @@ pub(super) fn renewed(
 
 /// Lists the next holders, as in "ann, bea, dora (new), without cleo". A holder is new if their key is not in the
 /// current set.
-fn to_be(plan: &SetPlan, current: &SetDescription) -> String {
+fn describe_next_holders(plan: &HolderSetPlan, current: &HolderSet) -> String {
     let holder = |holder: &PlannedHolder| match current.holder_by_key(&holder.sign_key) {
         Some(known) if known.name.as_str() == holder.name.as_str() => holder.name.to_string(),
         _ => format!("{} (new)", holder.name),
@@ -457,7 +469,7 @@ fn to_be(plan: &SetPlan, current: &SetDescription) -> String {
     }
 }
 
-fn waived(signed: &SignedAdminRecord) -> Vec<Name> {
+fn waived_holders(signed: &SignedAdminRecord) -> Vec<Name> {
     let set = &signed.record.set;
     let holders = signed.record.waived.iter();
     holders

@@ -1,65 +1,73 @@
 //! The script for `dta ceremony admin reset-pin` and `renew`, which use the SO PIN. Its lines come from its
 //! steps, as the commands' output does.
 
-use operator_protocol::plan::{ApprovalPlan, Plan, SetPlan};
+use operator_protocol::plan::{ApprovalPlan, CeremonyPlan, HolderSetPlan};
 use quorum::{Manifest, SetKind};
 
-use super::steps::{self, UserPin};
-use crate::script::page::{Entry, Section, to_do};
-use crate::script::parts::{
-    self, AGREES, DOES_NOT_AGREE, approval_flags, approvers, numbered, people, taken,
+use super::steps::{self, UserPinOutcome};
+use crate::script::common_sections::{
+    self, AGREES, DOES_NOT_AGREE, approval_flags, approvers, hand_over_checks, numbered,
+    planned_holders,
 };
-use crate::script::{NoScript, Script};
+use crate::script::render::{ScriptEntry, ScriptSection, task};
+use crate::script::{CeremonyScript, CeremonyScriptError};
 
 /// What the SO PIN is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OfficerUse {
+pub enum AdminScriptKind {
     /// A new user PIN, and a new set for the same holders.
     ResetPin,
     /// A new set for the holders in the plan.
     Renew,
 }
 
-impl Script {
+impl CeremonyScript {
     /// The script for using the SO PIN. `in_force` is the D-TA's current manifest. The next set goes to the holders in
     /// the plan's `[admin]`.
-    pub fn of_admin(what: OfficerUse, plan: &Plan, in_force: &Manifest) -> Result<Self, NoScript> {
+    pub fn for_admin(
+        kind: AdminScriptKind,
+        plan: &CeremonyPlan,
+        in_force: &Manifest,
+    ) -> Result<Self, CeremonyScriptError> {
         if plan.authority != in_force.authority {
-            return Err(NoScript::OtherAuthority);
+            return Err(CeremonyScriptError::OtherAuthority);
         }
         if in_force.admin.is_none() {
-            return Err(NoScript::NoSet(SetKind::Admin));
+            return Err(CeremonyScriptError::NoSet(SetKind::Admin));
         }
-        let next = plan.admin.as_ref().ok_or(NoScript::NoAdminTable)?;
+        let next = plan
+            .admin
+            .as_ref()
+            .ok_or(CeremonyScriptError::NoAdminTable)?;
 
-        let title = match what {
-            OfficerUse::ResetPin => "Script for a new user PIN",
-            OfficerUse::Renew => "Script for a new admin set",
+        let title = match kind {
+            AdminScriptKind::ResetPin => "Script for a new user PIN",
+            AdminScriptKind::Renew => "Script for a new admin set",
         };
-        let sections = sections(what, (plan, next), in_force);
+        let sections = sections(kind, (plan, next), in_force);
         Ok(Self::new(title, plan, sections))
     }
 }
 
 fn sections(
-    what: OfficerUse,
-    (plan, next): (&Plan, &SetPlan),
+    kind: AdminScriptKind,
+    (plan, next): (&CeremonyPlan, &HolderSetPlan),
     in_force: &Manifest,
-) -> Vec<Section> {
+) -> Vec<ScriptSection> {
     vec![
-        roles(what, plan, next),
-        materials(what, in_force),
-        before(what, plan),
-        steps(what, (plan, next), in_force),
-        after(what, next),
-        exceptions(what),
+        roles(kind, plan, next),
+        materials(kind, in_force),
+        before(kind, plan),
+        steps(kind, (plan, next), in_force),
+        after(kind, next),
+        exceptions(kind),
     ]
 }
 
-fn roles(what: OfficerUse, plan: &Plan, next: &SetPlan) -> Section {
+fn roles(kind: AdminScriptKind, plan: &CeremonyPlan, next: &HolderSetPlan) -> ScriptSection {
     let threshold = next.threshold;
-    let (told, head) = match what {
-        OfficerUse::ResetPin => (
+    let (attendance, head) = match kind {
+        AdminScriptKind::ResetPin => (
             format!(
                 "Any {} of these {} admin holders must attend, with share and key. Preferably all of them attend, \
                  because each gets a new share.",
@@ -68,7 +76,7 @@ fn roles(what: OfficerUse, plan: &Plan, next: &SetPlan) -> Section {
             ),
             "admin",
         ),
-        OfficerUse::Renew => (
+        AdminScriptKind::Renew => (
             format!(
                 "Enough holders of the current admin set must attend, with share and key; dta ceremony admin status \
                  lists them and shows how many are needed. At least {} of these {} new holders must attend, with \
@@ -81,99 +89,106 @@ fn roles(what: OfficerUse, plan: &Plan, next: &SetPlan) -> Section {
     };
 
     let mut around = Vec::new();
-    if what == OfficerUse::Renew {
-        around.push(to_do(
+    if kind == AdminScriptKind::Renew {
+        around.push(task(
             "current admin holders: ................................................................",
         ));
     }
-    around.extend(people(head, next));
-    around.extend(approvers(approval_of(what, plan)));
-    parts::roles(told, around)
+    around.extend(planned_holders(head, next));
+    around.extend(approvers(approval_of(kind, plan)));
+    common_sections::roles(attendance, around)
 }
 
-fn materials(what: OfficerUse, in_force: &Manifest) -> Section {
-    let mut own = vec![to_do(
+fn materials(kind: AdminScriptKind, in_force: &Manifest) -> ScriptSection {
+    let mut own = vec![task(
         "the authority's machine, with its hsm.toml; nobody else uses it meanwhile",
     )];
     own.extend(in_force.hsm_keys.iter().map(|key| {
-        to_do(format!(
+        task(format!(
             "the HSM with token {}, serial {}",
             key.token_label, key.hsm
         ))
     }));
     own.extend([
-        to_do(
+        task(
             "each admin holder: share file, key file, your passphrase, a medium for the new share",
         ),
-        to_do("pens, envelopes, and a copy of this script for each witness"),
+        task("pens, envelopes, and a copy of this script for each witness"),
     ]);
 
-    if what == OfficerUse::ResetPin {
-        own.push(to_do(
+    if kind == AdminScriptKind::ResetPin {
+        own.push(task(
             "a place for the new user PIN that only dta hsm can read",
         ));
     }
 
-    parts::materials(own, None)
+    common_sections::materials(own, None)
 }
 
 /// The approvers, if any. A PIN reset needs none, because its new set has the same holders and no plan.
-fn approval_of(what: OfficerUse, plan: &Plan) -> Option<&ApprovalPlan> {
-    match what {
-        OfficerUse::ResetPin => None,
-        OfficerUse::Renew => plan.approval.as_ref(),
+fn approval_of(kind: AdminScriptKind, plan: &CeremonyPlan) -> Option<&ApprovalPlan> {
+    match kind {
+        AdminScriptKind::ResetPin => None,
+        AdminScriptKind::Renew => plan.approval.as_ref(),
     }
 }
 
-fn before(what: OfficerUse, plan: &Plan) -> Section {
+fn before(kind: AdminScriptKind, plan: &CeremonyPlan) -> ScriptSection {
     let mut entries = Vec::new();
-    if what == OfficerUse::Renew {
-        entries.push(to_do(
+    if kind == AdminScriptKind::Renew {
+        entries.push(task(
             "the plan has the line follows = \"...\" with the id of the current set, and the plan's hash matches the first page",
         ));
-        entries.push(to_do(parts::COMPARE_WORDS));
+        entries.push(task(common_sections::COMPARE_FINGERPRINTS));
     }
 
-    entries.extend(parts::approved(approval_of(what, plan)));
+    entries.extend(common_sections::approval_check(approval_of(kind, plan)));
     entries.extend([
-            to_do("the authority and every dta hsm on these tokens are stopped"),
-            to_do(
+            task("the authority and every dta hsm on these tokens are stopped"),
+            task(
                 "command: dta ceremony admin status --site NAME - it lists the current set \
                  and its holders, and shows for each HSM: follows it",
             ),
-            Entry::Line("current set: number, M of N"),
-            to_do(
+            ScriptEntry::WriteIn("current set: number, M of N"),
+            task(
                 "each holder reads out their signing key from their own paper; it matches the one under Roles",
             ),
     ]);
 
-    Section {
+    ScriptSection {
         title: "Before using the SO PIN",
         entries,
     }
 }
 
-fn steps(what: OfficerUse, (plan, next): (&Plan, &SetPlan), in_force: &Manifest) -> Section {
-    let approval = approval_of(what, plan);
+fn steps(
+    kind: AdminScriptKind,
+    (plan, next): (&CeremonyPlan, &HolderSetPlan),
+    in_force: &Manifest,
+) -> ScriptSection {
+    let approval = approval_of(kind, plan);
     let approvals = approval_flags(approval);
     let others = match in_force.hsm_keys.len() {
         0 | 1 => "",
         _ => " --also-hsm-config FILE ...",
     };
-    let (command, user_pin) = match what {
-        OfficerUse::ResetPin => (
+    let (command, user_pin) = match kind {
+        AdminScriptKind::ResetPin => (
             "reset-pin --site NAME --user-pin-out FILE",
-            UserPin::SetAnew,
+            UserPinOutcome::Replaced,
         ),
-        OfficerUse::Renew => ("renew --site NAME --plan plan.toml", UserPin::AsBefore),
+        AdminScriptKind::Renew => (
+            "renew --site NAME --plan plan.toml",
+            UserPinOutcome::Unchanged,
+        ),
     };
 
-    let mut entries = vec![to_do(format!(
+    let mut entries = vec![task(format!(
         "command: dta ceremony admin {command} --out DIR{others}{approvals}"
     ))];
     let sequence = steps::sequence((next, approval), in_force, user_pin);
     entries.extend(numbered(sequence.into_iter().map(|step| {
-        let keyboard = (step.name == steps::SHARES).then(|| to_do(format!(
+        let keyboard = (step.name == steps::SHARES).then(|| task(format!(
             "the operator answers which holders of the new set are here; then holders come to the keyboard one at a \
              time, until the screen moves on: first current holders with their share files, then the other new \
              holders; each enters their key file and passphrase; {AGREES}; chooses a PIN for their own new share, or \
@@ -182,47 +197,47 @@ fn steps(what: OfficerUse, (plan, next): (&Plan, &SetPlan), in_force: &Manifest)
         (keyboard, step.line)
     })));
 
-    Section {
+    ScriptSection {
         title: "Using the SO PIN: each line as the screen shows it",
         entries,
     }
 }
 
-fn after(what: OfficerUse, next: &SetPlan) -> Section {
+fn after(kind: AdminScriptKind, next: &HolderSetPlan) -> ScriptSection {
     let mut entries = vec![
-        Entry::Line("new set: number, 8 digits"),
-        to_do(
+        ScriptEntry::WriteIn("new set: number, 8 digits"),
+        task(
             "command: dta ceremony admin status --site NAME - it lists the new set, and \
              shows for each HSM: follows it",
         ),
     ];
-    if what == OfficerUse::ResetPin {
-        entries.push(to_do(
+    if kind == AdminScriptKind::ResetPin {
+        entries.push(task(
             "the new user PIN is in the pin_file named in hsm.toml, and nowhere else",
         ));
     }
 
-    entries.extend(taken("new ", [(SetKind::Admin, next)]));
+    entries.extend(hand_over_checks("new ", [(SetKind::Admin, next)]));
     entries.extend([
-        to_do("the shares of the previous set are destroyed"),
-        to_do("dta hsm and the authority are started; M unlock holders unlock the authority"),
+        task("the shares of the previous set are destroyed"),
+        task("dta hsm and the authority are started; M unlock holders unlock the authority"),
     ]);
 
-    Section {
+    ScriptSection {
         title: "Afterwards",
         entries,
     }
 }
 
-fn exceptions(what: OfficerUse) -> Section {
-    let again = match what {
-        OfficerUse::ResetPin => {
+fn exceptions(kind: AdminScriptKind) -> ScriptSection {
+    let again = match kind {
+        AdminScriptKind::ResetPin => {
             "the user PIN may be the old or the new one, so run reset-pin again afterwards"
         }
-        OfficerUse::Renew => "that completes the renewal",
+        AdminScriptKind::Renew => "that completes the renewal",
     };
 
-    parts::exceptions([
+    common_sections::exceptions([
         (
             "A share is refused",
             "The screen shows why. Accepted shares are kept, and nothing was sent to the HSM. Let the holder try \

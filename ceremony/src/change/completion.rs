@@ -2,39 +2,39 @@
 
 use std::path::PathBuf;
 
-use base::{Error, Exit, Result};
-use cli_support::socket::verify_chain;
-use operator_protocol::change::{ChangePlan, ChangeRequest};
-use operator_protocol::operator::ChangeDone;
+use base::{Error, ExitKind, Result};
+use cli_support::operator_client::verify_chain;
+use operator_protocol::change::{ChangePlan, ManifestChangeRequest};
+use operator_protocol::operator::ChangeCommitReply;
 use quorum::ManifestChain;
 
-use super::driver::Change;
-use super::outputs::{self, make_directory};
-use crate::cli::last_plan;
+use super::driver::ChangeCeremony;
+use super::outputs::{self, create_directory};
+use crate::cli::current_set_plan;
 
 /// Commits a change and writes its documents.
-pub(super) struct Completion<'a, C: Change> {
+pub(super) struct ChangeCommitter<'a, C: ChangeCeremony> {
     change: &'a C,
-    request: &'a ChangeRequest,
+    request: &'a ManifestChangeRequest,
     plan: C::Plan,
 }
 
 /// The authority's verified reply to a commit.
-pub(super) struct Done<Transcript> {
+pub(super) struct VerifiedCommit<Transcript> {
     pub(super) chain: ManifestChain,
-    pub(super) reply: ChangeDone<Transcript>,
+    pub(super) reply: ChangeCommitReply<Transcript>,
 }
 
-impl<'a, C: Change> Completion<'a, C> {
+impl<'a, C: ChangeCeremony> ChangeCommitter<'a, C> {
     /// Checks, before anything is committed, that no existing file is in the way of the documents.
-    pub(super) fn prepare(change: &'a C, request: &'a ChangeRequest) -> Result<Self> {
-        C::PAPERS.refuse_existing(change.out()?, &request.chain)?;
+    pub(super) fn prepare(change: &'a C, request: &'a ManifestChangeRequest) -> Result<Self> {
+        C::DOCUMENTS.ensure_absent(change.out()?, &request.chain)?;
         let plan = C::Plan::read(&request.plan).map_err(|mistakes| {
             let message = format!("the authority's plan is invalid: {mistakes}");
-            Error::new(Exit::Refused, message)
+            Error::new(ExitKind::Refused, message)
         })?;
 
-        make_directory(change.out()?)?;
+        create_directory(change.out()?)?;
         Ok(Self {
             change,
             request,
@@ -42,26 +42,27 @@ impl<'a, C: Change> Completion<'a, C> {
         })
     }
 
-    pub(super) fn commit(&self) -> Result<Done<C::Transcript>> {
-        let unsure = self.change.if_unsure(self.request, &self.plan);
-        let reply: ChangeDone<_> = self.change.socket().commit(C::OPERATIONS.commit, unsure)?;
+    pub(super) fn commit(&self) -> Result<VerifiedCommit<C::Transcript>> {
+        let unsure = self.change.lost_reply_remedy(self.request, &self.plan);
+        let reply: ChangeCommitReply<_> =
+            self.change.socket().commit(C::OPERATIONS.commit, unsure)?;
 
         let chain = verify_chain(reply.papers.chain.clone())?;
         let wanted = &self.request.proposal.proposal.manifest;
         if chain.current() != wanted || chain.authority_id() != self.request.chain.authority_id() {
             let message = "the authority switched to a manifest other than the one that was signed";
-            return Err(Error::new(Exit::Refused, message));
+            return Err(Error::new(ExitKind::Refused, message));
         }
         C::verify(&reply.papers.transcript, &chain, &self.plan)?;
 
-        if let Some(touched) = cli_support::socket::touched() {
+        if let Some(touched) = cli_support::operator_client::modified_instance() {
             let epoch = chain.current().unlock.epoch().number();
-            last_plan::keep(&touched.site, epoch.into(), &self.request.plan);
+            current_set_plan::store(&touched.instance, epoch.into(), &self.request.plan);
         }
-        Ok(Done { chain, reply })
+        Ok(VerifiedCommit { chain, reply })
     }
 
-    pub(super) fn write(&self, done: &Done<C::Transcript>) -> Result<Vec<PathBuf>> {
+    pub(super) fn write(&self, done: &VerifiedCommit<C::Transcript>) -> Result<Vec<PathBuf>> {
         let written = outputs::write(self.change.out()?, &done.chain, &done.reply.papers);
         written.inspect_err(|_| {
             let command = self.change.command();

@@ -3,76 +3,80 @@
 
 use std::path::{Path, PathBuf};
 
-use base::{Error, Exit, Result, files};
-use cli_support::console::print_wrapped;
+use base::{Error, ExitKind, Result, files};
+use cli_support::operator_client::{
+    OperatorSocketArgs, manifest_chain, problem_error, verify_chain,
+};
 use cli_support::output::{is_json, print_json};
-use cli_support::socket::{SocketArgs, manifest_chain, problem_error, verify_chain};
-use operator_protocol::armour::Armoured;
-use operator_protocol::change::{ChangePlan, ChangeRequest};
-use operator_protocol::operator::{Aborted, AcceptedShare, ChangeReply, Op, Papers};
-use operator_protocol::plan::LONGEST_PLAN;
-use operator_protocol::transcript::{Account, Signed};
+use cli_support::terminal_io::print_wrapped;
+use operator_protocol::armour::ArmourKind;
+use operator_protocol::change::{ChangePlan, ManifestChangeRequest};
+use operator_protocol::operator::{
+    AcceptedShare, ChangeAbortReply, ChangeDocuments, OpenChangeReply, OperatorOp,
+};
+use operator_protocol::plan::MAX_PLAN_LEN;
+use operator_protocol::transcript::{NodeSignedTranscript, SignableTranscript};
 use quorum::ManifestChain;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use wire::ProblemType;
 
-use super::outputs::{self, PaperKind, make_directory};
+use super::outputs::{self, ChangeDocumentSet, create_directory};
 use crate::cli::plan_file::print_notices;
 use crate::cli::signers;
-use crate::unlock::asking::{read_text, write_request_file};
-use crate::unlock::submitting::submit_several;
+use crate::unlock::fetch_request::{read_text, write_request_file};
+use crate::unlock::submit_answers::submit_several;
 
 /// How many minutes a change stays open while its holders take turns at one terminal: the longest that an authority allows.
-pub(super) const A_DAY: u16 = 1440;
+pub(super) const MAX_OPEN_MINUTES: u16 = 1440;
 
 /// One kind of change, with its command line.
-pub(super) trait Change {
+pub(super) trait ChangeCeremony {
     type Plan: ChangePlan;
     type Progress: Serialize + DeserializeOwned;
-    type Transcript: Account;
+    type Transcript: SignableTranscript;
 
     const NAME: &str;
     const ABORTED: &str;
     /// The message that says that the change is committed.
     const DONE: &str;
-    const REQUEST: Armoured;
-    const PAPERS: PaperKind;
-    const OPERATIONS: Operations;
+    const REQUEST: ArmourKind;
+    const DOCUMENTS: ChangeDocumentSet;
+    const OPERATIONS: ChangeOperations;
 
     /// The command without its flags, for remedies.
     fn command(&self) -> String;
-    fn socket(&self) -> &SocketArgs;
+    fn socket(&self) -> &OperatorSocketArgs;
     fn out(&self) -> Result<&Path>;
 
     /// Reads the plan and its approvals. Returns the operation that opens the change, and the plan's notices.
-    fn opening(&self) -> Result<(Op, Vec<String>)>;
+    fn build_open_op(&self) -> Result<(OperatorOp, Vec<String>)>;
     /// Runs the whole change, or the rest of it, with the holders at this terminal.
-    fn in_person(&self) -> Result;
+    fn run_in_person(&self) -> Result;
     /// Answers a request as a remote holder.
-    fn answer(&self, request: ChangeRequest) -> Result;
+    fn answer(&self, request: ManifestChangeRequest) -> Result;
     /// Hands a remote holder's answer to the authority.
     fn submit(&self, answer: &[u8]) -> Result<Self::Progress>;
     /// Shows who has answered, and what is missing.
-    fn show(request: &ChangeRequest, progress: &Self::Progress);
+    fn show(request: &ManifestChangeRequest, progress: &Self::Progress);
     /// Has the authority commit, and writes the documents.
-    fn commit(&self, open: &Open<Self::Progress>) -> Result;
+    fn commit(&self, open: &ChangeInProgress<Self::Progress>) -> Result;
     /// How to find out whether a commit without a reply took effect.
-    fn if_unsure(&self, request: &ChangeRequest, plan: &Self::Plan) -> String;
+    fn lost_reply_remedy(&self, request: &ManifestChangeRequest, plan: &Self::Plan) -> String;
     fn verify(
-        transcript: &Signed<Self::Transcript>,
+        transcript: &NodeSignedTranscript<Self::Transcript>,
         chain: &ManifestChain,
         plan: &Self::Plan,
     ) -> Result;
 }
 
 /// The operations of the operator socket that differ between the kinds of change.
-pub(super) struct Operations {
-    pub(super) get: Op,
-    pub(super) commit: Op,
-    pub(super) papers: Op,
-    pub(super) abort: Op,
+pub(super) struct ChangeOperations {
+    pub(super) get: OperatorOp,
+    pub(super) commit: OperatorOp,
+    pub(super) documents: OperatorOp,
+    pub(super) abort: OperatorOp,
 }
 
 /// The step to run. Without any of these flags, all steps run at one terminal.
@@ -108,42 +112,45 @@ pub(crate) struct ModeArgs {
     hash: bool,
 }
 
-pub(super) fn run<C: Change>(change: &C, mode: &ModeArgs) -> Result {
+pub(super) fn run<C: ChangeCeremony>(change: &C, mode: &ModeArgs) -> Result {
     let socket = change.socket();
     if let Some(file) = &mode.remote {
-        change.answer(ChangeRequest::read(C::REQUEST, &read_text(file)?)?)
+        change.answer(ManifestChangeRequest::from_armour(
+            C::REQUEST,
+            &read_text(file)?,
+        )?)
     } else if !mode.submit.is_empty() {
         submit(change, &mode.submit)
     } else if mode.open {
         open(change)
     } else if mode.request {
         let out = change.out()?;
-        let request = join(change)?.request;
+        let request = require_open(change)?.request;
         let until = request.session.session.expires;
-        write_request_file(out, (&request.write(C::REQUEST), until))
+        write_request_file(out, (&request.to_armour(C::REQUEST), until))
     } else if mode.show {
-        let open = join(change)?;
+        let open = require_open(change)?;
         show::<C>(&open.request, &open.progress)
     } else if mode.commit {
-        change.commit(&join(change)?)
+        change.commit(&require_open(change)?)
     } else if mode.papers {
-        write_papers(change)
+        write_documents(change)
     } else if mode.abort {
         abort::<C>(socket)
     } else if mode.hash {
         print_hash(socket)
     } else {
-        change.in_person()
+        change.run_in_person()
     }
 }
 
 /// Submits the answers among the values of `--submit`, and shows who is still missing.
-fn submit<C: Change>(change: &C, values: &[PathBuf]) -> Result {
+fn submit<C: ChangeCeremony>(change: &C, values: &[PathBuf]) -> Result {
     // Released scripts may name the plan after their answer, from when `--submit` took only one value.
     let mut answers = Vec::new();
     for file in values {
         if !answers.is_empty() && looks_like_a_plan(file) {
-            cli_support::ignored::warn(&format!("PLAN ({})", file.display()), "with --submit");
+            cli_support::ignored_args::warn(&format!("PLAN ({})", file.display()), "with --submit");
         } else {
             answers.push(file.clone());
         }
@@ -151,7 +158,7 @@ fn submit<C: Change>(change: &C, values: &[PathBuf]) -> Result {
 
     let submit_one = |file: &Path| -> Result<C::Progress> { change.submit(&read_text(file)?) };
     let show_progress =
-        |progress: &C::Progress| -> Result { show::<C>(&join(change)?.request, progress) };
+        |progress: &C::Progress| -> Result { show::<C>(&require_open(change)?.request, progress) };
 
     let [answer] = answers.as_slice() else {
         // Even after the last missing answer, a further holder may still sign.
@@ -178,22 +185,25 @@ fn looks_like_a_plan(file: &Path) -> bool {
 
     // A pipe can be read only once.
     file.is_file()
-        && files::read_text(file, LONGEST_PLAN).is_ok_and(|text| {
+        && files::read_text(file, MAX_PLAN_LEN).is_ok_and(|text| {
             let table = text.parse::<toml::Table>();
             table.is_ok_and(|table| !table.is_empty())
         })
 }
 
 /// The open change, as its holders see it.
-pub(super) struct Open<Progress> {
-    pub(super) request: ChangeRequest,
+pub(super) struct ChangeInProgress<Progress> {
+    pub(super) request: ManifestChangeRequest,
     pub(super) progress: Progress,
 }
 
-impl<Progress> Open<Progress> {
+impl<Progress> ChangeInProgress<Progress> {
     /// Adds the authority's verified manifests to its reply.
-    pub(super) fn of(socket: &SocketArgs, reply: ChangeReply<Progress>) -> Result<Self> {
-        let request = ChangeRequest {
+    pub(super) fn from_reply(
+        socket: &OperatorSocketArgs,
+        reply: OpenChangeReply<Progress>,
+    ) -> Result<Self> {
+        let request = ManifestChangeRequest {
             session: reply.session,
             proposal: reply.proposal,
             chain: manifest_chain(socket)?,
@@ -209,40 +219,42 @@ impl<Progress> Open<Progress> {
 }
 
 /// The open change of this kind, if any.
-pub(super) fn find<C: Change>(socket: &SocketArgs) -> Result<Option<Open<C::Progress>>> {
-    match socket.ask(C::OPERATIONS.get)? {
-        Ok(reply) => Open::of(socket, reply).map(Some),
+pub(super) fn find_open<C: ChangeCeremony>(
+    socket: &OperatorSocketArgs,
+) -> Result<Option<ChangeInProgress<C::Progress>>> {
+    match socket.try_call(C::OPERATIONS.get)? {
+        Ok(reply) => ChangeInProgress::from_reply(socket, reply).map(Some),
         Err(problem) if problem.kind() == ProblemType::NotFound => Ok(None),
         Err(problem) => Err(problem_error(problem)),
     }
 }
 
 /// The open change. Fails if there is none.
-pub(super) fn join<C: Change>(change: &C) -> Result<Open<C::Progress>> {
-    find::<C>(change.socket())?.ok_or_else(|| {
+pub(super) fn require_open<C: ChangeCeremony>(change: &C) -> Result<ChangeInProgress<C::Progress>> {
+    find_open::<C>(change.socket())?.ok_or_else(|| {
         let remedy = format!("open one with `{} plan.toml --open`", change.command());
-        Error::new(Exit::Refused, format!("no {} is open", C::NAME)).remedy_is(remedy)
+        Error::new(ExitKind::Refused, format!("no {} is open", C::NAME)).remedy_is(remedy)
     })
 }
 
 /// Whether the holders at a terminal join an open change or start a new one.
-pub(super) enum Start<Progress> {
+pub(super) enum InPersonStart<Progress> {
     /// The change is open for remote holders.
-    Joined(Box<Open<Progress>>),
+    Joined(Box<ChangeInProgress<Progress>>),
     /// No change is open yet. This operation will open one.
-    Anew(Box<Op>),
+    New(Box<OperatorOp>),
 }
 
-impl<Progress: DeserializeOwned> Start<Progress> {
+impl<Progress: DeserializeOwned> InPersonStart<Progress> {
     /// Joins the open change, which must have the plan `text`. Otherwise reads the approvals, before anybody is asked for
     /// a passphrase.
-    pub(super) fn find<C: Change<Progress = Progress>>(
+    pub(super) fn find<C: ChangeCeremony<Progress = Progress>>(
         change: &C,
         text: &str,
-        opening: impl FnOnce() -> Result<Op>,
+        opening: impl FnOnce() -> Result<OperatorOp>,
     ) -> Result<Self> {
-        let Some(open) = find::<C>(change.socket())? else {
-            return Ok(Self::Anew(Box::new(opening()?)));
+        let Some(open) = find_open::<C>(change.socket())? else {
+            return Ok(Self::New(Box::new(opening()?)));
         };
         open.request.compare_plan(text)?;
         Ok(Self::Joined(Box::new(open)))
@@ -252,19 +264,23 @@ impl<Progress: DeserializeOwned> Start<Progress> {
     pub(super) fn progress(&self) -> Option<&Progress> {
         match self {
             Self::Joined(open) => Some(&open.progress),
-            Self::Anew(_) => None,
+            Self::New(_) => None,
         }
     }
 
     /// Opens the change unless it is open. Aborts it at once if the reply cannot be read.
-    pub(super) fn open<C: Change>(self, change: &C, text: &str) -> Result<Open<Progress>> {
+    pub(super) fn open<C: ChangeCeremony>(
+        self,
+        change: &C,
+        text: &str,
+    ) -> Result<ChangeInProgress<Progress>> {
         let socket = change.socket();
         let reply = match self {
             Self::Joined(open) => return Ok(*open),
-            Self::Anew(op) => socket.call(*op)?,
+            Self::New(op) => socket.call(*op)?,
         };
 
-        let open = Open::of(socket, reply).and_then(|open| {
+        let open = ChangeInProgress::from_reply(socket, reply).and_then(|open| {
             open.request.compare_plan(text)?;
             Ok(open)
         });
@@ -275,45 +291,48 @@ impl<Progress: DeserializeOwned> Start<Progress> {
 }
 
 /// Aborts a change now instead of letting it expire. Returns whether one was open.
-pub(super) fn abandon<C: Change>(socket: &SocketArgs) -> bool {
-    let Ok(Ok(aborted)) = socket.ask(C::OPERATIONS.abort) else {
+pub(super) fn abandon<C: ChangeCeremony>(socket: &OperatorSocketArgs) -> bool {
+    let Ok(Ok(aborted)) = socket.try_call(C::OPERATIONS.abort) else {
         return false;
     };
-    warn_of_keys(&aborted);
+    warn_about_leftover_keys(&aborted);
     true
 }
 
-fn warn_of_keys(aborted: &Aborted) {
+fn warn_about_leftover_keys(aborted: &ChangeAbortReply) {
     if let Some(left) = &aborted.keys_left {
         let warning = format!(
             "{left}. If M holders have signed, reshare: until then, holders' tools up to 0.6.0 would give that HSM their \
              shares."
         );
-        cli_support::console::print_complaint("warning: ", &warning);
+        cli_support::terminal_io::print_diagnostic("warning: ", &warning);
     }
 }
 
 /// After a failure at the terminal, says that a change which an earlier command opened is still open, if it is.
 /// `signed` picks the holders who have signed.
-pub(super) fn say_still_open<C: Change>(change: &C, signed: fn(C::Progress) -> Vec<AcceptedShare>) {
-    if let Ok(Some(Open { request, progress })) = find::<C>(change.socket()) {
+pub(super) fn print_still_open<C: ChangeCeremony>(
+    change: &C,
+    signed: fn(C::Progress) -> Vec<AcceptedShare>,
+) {
+    if let Ok(Some(ChangeInProgress { request, progress })) = find_open::<C>(change.socket()) {
         let until = request.session.session.expires;
-        signers::say_still_open((C::NAME, &change.command()), &signed(progress), until);
+        signers::print_still_open((C::NAME, &change.command()), &signed(progress), until);
     }
 }
 
-fn open<C: Change>(change: &C) -> Result {
-    let (op, notices) = change.opening()?;
+fn open<C: ChangeCeremony>(change: &C) -> Result {
+    let (op, notices) = change.build_open_op()?;
     if !is_json() {
         print_notices(&notices);
     }
 
-    let reply: ChangeReply<C::Progress> = change.socket().call(op)?;
+    let reply: OpenChangeReply<C::Progress> = change.socket().call(op)?;
     if is_json() {
         return print_json(&json!({ "session": reply.session, "proposal": reply.proposal }));
     }
 
-    let open = Open::of(change.socket(), reply)?;
+    let open = ChangeInProgress::from_reply(change.socket(), reply)?;
     C::show(&open.request, &open.progress);
     let how = format!(
         "Remote holders: `{} --request --out FILE`. At this terminal: run the same command without --open.",
@@ -323,7 +342,7 @@ fn open<C: Change>(change: &C) -> Result {
     Ok(())
 }
 
-fn show<C: Change>(request: &ChangeRequest, progress: &C::Progress) -> Result {
+fn show<C: ChangeCeremony>(request: &ManifestChangeRequest, progress: &C::Progress) -> Result {
     if is_json() {
         return print_json(progress);
     }
@@ -332,13 +351,13 @@ fn show<C: Change>(request: &ChangeRequest, progress: &C::Progress) -> Result {
 }
 
 /// Writes the documents that the authority has stored.
-fn write_papers<C: Change>(change: &C) -> Result {
+fn write_documents<C: ChangeCeremony>(change: &C) -> Result {
     let out = change.out()?;
-    let kept: Papers<C::Transcript> = change.socket().call(C::OPERATIONS.papers)?;
-    let chain = verify_chain(kept.chain.clone())?;
+    let stored: ChangeDocuments<C::Transcript> = change.socket().call(C::OPERATIONS.documents)?;
+    let chain = verify_chain(stored.chain.clone())?;
 
-    make_directory(out)?;
-    let files = outputs::write(out, &chain, &kept)?;
+    create_directory(out)?;
+    let files = outputs::write(out, &chain, &stored)?;
 
     if is_json() {
         return print_json(&json!({ "files": files }));
@@ -349,9 +368,9 @@ fn write_papers<C: Change>(change: &C) -> Result {
     Ok(())
 }
 
-pub(super) fn abort<C: Change>(socket: &SocketArgs) -> Result {
-    let report: Aborted = socket.call(C::OPERATIONS.abort)?;
-    warn_of_keys(&report);
+pub(super) fn abort<C: ChangeCeremony>(socket: &OperatorSocketArgs) -> Result {
+    let report: ChangeAbortReply = socket.call(C::OPERATIONS.abort)?;
+    warn_about_leftover_keys(&report);
 
     if is_json() {
         return print_json(&report);
@@ -361,7 +380,7 @@ pub(super) fn abort<C: Change>(socket: &SocketArgs) -> Result {
 }
 
 /// Prints the hash of the current manifest, for a plan.
-fn print_hash(socket: &SocketArgs) -> Result {
+fn print_hash(socket: &OperatorSocketArgs) -> Result {
     let hash = manifest_chain(socket)?.current().hash();
     if is_json() {
         return print_json(&json!({ "manifest_hash": hash }));

@@ -1,8 +1,8 @@
 //! Changes to the manifest of a running D-TA: a reshare, or adding or removing an HSM.
 
-mod board;
 mod completion;
 mod driver;
 pub mod hsms;
 pub(crate) mod outputs;
+mod progress_display;
 pub mod reshare;

@@ -7,25 +7,25 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use base::error::failed;
-use base::files::{self, Privacy};
-use base::{Error, Exit, Result};
-use operator_protocol::operator::Papers;
-use operator_protocol::transcript::Account;
-use quorum::{Holder, ManifestChain, Name, SetDescription, SetKind};
+use base::files::{self, FileVisibility};
+use base::{Error, ExitKind, Result};
+use operator_protocol::operator::ChangeDocuments;
+use operator_protocol::transcript::SignableTranscript;
+use quorum::{Holder, HolderSet, ManifestChain, Name, SetKind};
 
-use crate::cli::dealt_shares::LiveSets;
-use crate::keys::sharefile::{ShareFileName, ShareLabel};
-use crate::unlock::SeenFile;
+use crate::cli::dealt_shares::ActiveShareSets;
+use crate::keys::sharefile::{ShareFileLabel, ShareFileName};
+use crate::unlock::HolderCheckpointStore;
 
 #[derive(Clone, Copy)]
-pub(crate) enum PaperKind {
+pub(crate) enum ChangeDocumentSet {
     /// The new manifest and the transcript.
     Reshare,
     /// The log's keys as well, because the nodes change.
     Hsms,
 }
 
-impl PaperKind {
+impl ChangeDocumentSet {
     /// File names for the change that makes manifest `number`, where genesis is 1. Each change makes one manifest, so
     /// names never clash.
     fn names(self, number: usize) -> Vec<String> {
@@ -40,9 +40,9 @@ impl PaperKind {
     }
 
     /// Refuses a directory that already has the next change's documents, before any prompt.
-    pub(crate) fn refuse_existing(self, out: &Path, chain: &ManifestChain) -> Result {
+    pub(crate) fn ensure_absent(self, out: &Path, chain: &ManifestChain) -> Result {
         let mut paths = self.paths(out, chain.manifests().len() + 1);
-        Ok(paths.try_for_each(|path| files::refuse_existing(&path))?)
+        Ok(paths.try_for_each(|path| files::ensure_absent(&path))?)
     }
 
     fn paths(self, out: &Path, number: usize) -> impl Iterator<Item = PathBuf> {
@@ -54,42 +54,42 @@ impl PaperKind {
 pub(super) fn write(
     out: &Path,
     chain: &ManifestChain,
-    papers: &Papers<impl Account>,
+    documents: &ChangeDocuments<impl SignableTranscript>,
 ) -> Result<Vec<PathBuf>> {
-    LiveSets::of(chain).put_others_aside(out);
+    ActiveShareSets::from_chain(chain).move_void_shares(out);
 
-    let hash = papers.transcript.transcript.manifest_hash();
+    let hash = documents.transcript.transcript.manifest_hash();
     let mut manifests = chain.manifests().iter();
     let at = manifests.position(|signed| signed.manifest.hash() == hash);
     let at = at.ok_or_else(|| {
         let message =
             "the authority's transcript refers to a manifest that the authority does not have";
-        Error::new(Exit::Refused, message)
+        Error::new(ExitKind::Refused, message)
     })?;
 
     let mut manifest = chain.manifests()[at].to_json();
     manifest.push(b'\n');
-    let (kind, keys) = match &papers.verifier_key {
-        None => (PaperKind::Reshare, Vec::new()),
-        Some(keys) => (PaperKind::Hsms, keys.as_bytes().to_vec()),
+    let (kind, keys) = match &documents.verifier_key {
+        None => (ChangeDocumentSet::Reshare, Vec::new()),
+        Some(keys) => (ChangeDocumentSet::Hsms, keys.as_bytes().to_vec()),
     };
 
     let paths: Vec<_> = kind.paths(out, at + 1).collect();
     paths
         .iter()
-        .try_for_each(|path| files::refuse_existing(path))?;
+        .try_for_each(|path| files::ensure_absent(path))?;
 
     for (path, bytes) in paths
         .iter()
-        .zip([manifest, papers.transcript.to_bytes(), keys])
+        .zip([manifest, documents.transcript.to_bytes(), keys])
     {
-        files::create(path, &bytes, Privacy::Public)?;
+        files::create(path, &bytes, FileVisibility::Public)?;
     }
     Ok(paths)
 }
 
 /// Creates the directory with access for its owner only, unless it exists.
-pub(crate) fn make_directory(path: &Path) -> Result {
+pub(crate) fn create_directory(path: &Path) -> Result {
     match DirBuilder::new().mode(0o700).create(path) {
         // Otherwise a power cut could lose the directory, and the new shares in it.
         Ok(()) => Ok(files::sync_directory(path)?),
@@ -99,25 +99,28 @@ pub(crate) fn make_directory(path: &Path) -> Result {
 }
 
 /// Records the new manifest for every holder key present, so that those holders refuse the previous one.
-pub(crate) fn remember<'a>(keys: impl Iterator<Item = &'a Path>, chain: &ManifestChain) -> Result {
+pub(crate) fn update_holder_checkpoints<'a>(
+    keys: impl Iterator<Item = &'a Path>,
+    chain: &ManifestChain,
+) -> Result {
     for path in keys {
-        let memory = SeenFile::of(path, None);
-        let mut seen = memory.load()?;
+        let checkpoint_file = HolderCheckpointStore::for_key(path, None);
+        let mut seen = checkpoint_file.load()?;
         let current = chain.current();
-        seen.remember(chain.authority_id(), current.unlock.epoch(), current.hash());
-        memory.save(&seen)?;
+        seen.record_manifest(chain.authority_id(), current.unlock.epoch(), current.hash());
+        checkpoint_file.save(&seen)?;
     }
     Ok(())
 }
 
 /// The name under which a ceremony writes the first copy of a holder's share.
-pub(crate) fn first_copy(
+pub(crate) fn first_copy_name(
     authority: &Name,
     kind: SetKind,
-    set: &SetDescription,
+    set: &HolderSet,
     holder: &Holder,
 ) -> String {
-    ShareLabel::new(authority, kind, &holder.name).file_name(ShareFileName {
+    ShareFileLabel::new(authority, kind, &holder.name).file_name(ShareFileName {
         set_id: set.set_id(),
         epoch: set.epoch(),
         index: holder.index,

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use base::files::{self, FileError};
-use base::{Error, Exit, Result};
-use operator_protocol::approval::{LONGEST_APPROVAL, SignedApproval};
+use base::{Error, ExitKind, Result};
+use operator_protocol::approval::{MAX_APPROVAL_LEN, SignedApproval};
 
 /// Reads every approval with its path. A directory may also hold approvals of earlier plans. These are skipped if any
 /// approval there matches `is_wanted`. Otherwise they are kept, so that the refusal can name them.
@@ -50,8 +50,8 @@ fn files_at(path: &Path) -> Result<Vec<PathBuf>, FileError> {
 }
 
 fn read_one(path: &Path) -> Result<(String, SignedApproval)> {
-    let signed = SignedApproval::parse(&files::read(path, LONGEST_APPROVAL)?).map_err(|error| {
-        Error::new(Exit::Refused, format!("{}: {error}", path.display()))
+    let signed = SignedApproval::parse(&files::read(path, MAX_APPROVAL_LEN)?).map_err(|error| {
+        Error::new(ExitKind::Refused, format!("{}: {error}", path.display()))
             .remedy_is("pass the file that `dta ceremony approve` wrote")
     })?;
     Ok((path.display().to_string(), signed))

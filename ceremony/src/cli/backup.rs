@@ -2,42 +2,42 @@
 
 use std::path::{Path, PathBuf};
 
-use base::files::{self, Privacy};
+use base::files::{self, FileVisibility};
 use base::json::try_canonical;
-use base::{Error, Exit, Result};
-use cli_support::console::print_wrapped;
-use cli_support::socket::SocketArgs;
-use operator_protocol::operator::{BackupReply, Op};
+use base::{Error, ExitKind, Result};
+use cli_support::operator_client::OperatorSocketArgs;
+use cli_support::terminal_io::print_wrapped;
+use operator_protocol::operator::{BackupReply, OperatorOp};
 use serde_json::Value;
-use state::backup::{Backup, BackupError, LONGEST_BACKUP};
+use state::backup::{BackupError, MAX_BACKUP_LEN, StateBackup};
 
 /// Reads a backup and checks everything except its MAC, which needs a secret.
-pub fn read_backup(path: &Path) -> Result<Backup> {
-    let bytes = files::read(path, LONGEST_BACKUP as u64)?;
-    Backup::parse(&bytes).map_err(|error| refused(path, error))
+pub fn read_backup(path: &Path) -> Result<StateBackup> {
+    let bytes = files::read(path, MAX_BACKUP_LEN as u64)?;
+    StateBackup::parse(&bytes).map_err(|error| unusable_backup(path, error))
 }
 
 /// More than a backup takes, unless there are thousands of customers or revocations.
-const USUAL_BYTES: usize = 1 << 20;
+const EXPECTED_BACKUP_LEN: usize = 1 << 20;
 
 /// Has the authority behind `socket` back up its state into the new file `out`.
-pub fn make(socket: &SocketArgs, out: &Path) -> Result<Backup> {
-    files::refuse_existing(out)?;
+pub fn create(socket: &OperatorSocketArgs, out: &Path) -> Result<StateBackup> {
+    files::ensure_absent(out)?;
     // The authority counts every backup that it hands out, and a split wipes old keys on the strength of that.
-    files::try_out(out, USUAL_BYTES)?;
+    files::ensure_writable(out, EXPECTED_BACKUP_LEN)?;
 
-    let reply: BackupReply = socket.call(Op::Backup {})?;
+    let reply: BackupReply = socket.call(OperatorOp::Backup {})?;
     let line =
-        |value: &Value| try_canonical(value).map_err(|error| Error::new(Exit::Failed, error));
-    let bytes = Backup::join(&line(&reply.document)?, &line(&reply.trailer)?);
+        |value: &Value| try_canonical(value).map_err(|error| Error::new(ExitKind::Failed, error));
+    let bytes = StateBackup::join_lines(&line(&reply.document)?, &line(&reply.trailer)?);
 
-    let backup = Backup::parse(&bytes).map_err(|error| refused(out, error))?;
+    let backup = StateBackup::parse(&bytes).map_err(|error| unusable_backup(out, error))?;
     if hex::encode(backup.sha256()) != reply.sha256 {
         let message = "the backup that the authority sent differs from the one it logged";
-        return Err(Error::new(Exit::Refused, message));
+        return Err(Error::new(ExitKind::Refused, message));
     }
 
-    files::create(out, backup.to_bytes(), Privacy::Secret)?;
+    files::create(out, backup.to_bytes(), FileVisibility::Secret)?;
 
     if let Ok(status) = socket.status()
         && status.must_keep_running
@@ -52,15 +52,15 @@ pub fn make(socket: &SocketArgs, out: &Path) -> Result<Backup> {
 }
 
 /// The error for an unusable backup, naming its file.
-pub fn refused(path: &Path, source: BackupError) -> Error {
+pub fn unusable_backup(path: &Path, source: BackupError) -> Error {
     let remedy = source.remedy();
     let path = path.to_owned();
-    Error::new(Exit::Refused, Refused { path, source }).with_remedy(remedy)
+    Error::new(ExitKind::Refused, UnusableBackupError { path, source }).with_remedy(remedy)
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot use {} as a backup", path.display())]
-struct Refused {
+struct UnusableBackupError {
     path: PathBuf,
     source: BackupError,
 }
@@ -75,8 +75,8 @@ pub(crate) const DRILL_NEXT: &str = "have the new domain set open its first back
 
 /// Prints a reminder after a change that outdates all earlier backups; `why` says how. A D-TA that has a backup folder
 /// gets its backup when the command ends.
-pub(crate) fn say_to_back_up(why: &str) {
-    if cli_support::socket::touched().is_some() {
+pub(crate) fn print_backup_reminder(why: &str) {
+    if cli_support::operator_client::modified_instance().is_some() {
         print_wrapped("note: ", why);
     } else {
         print_wrapped("Next: ", &format!("run `dta backup --out FILE` now; {why}"));

@@ -4,16 +4,16 @@ use std::path::PathBuf;
 
 use base::Result;
 use cli_support::output::is_json;
-use operator_protocol::plan::Plan;
+use operator_protocol::plan::CeremonyPlan;
 use operator_protocol::transcript::StepRecord;
 
-use super::copy_args::{self, Dealt, ForCopy, Medium};
-use super::share_args::{AtHand, at_hand};
-use crate::terminal::{Named, screens};
+use super::share_args::{CommandLinePrompter, command_line_prompter};
+use super::share_copy_args::{self, SetsToDeal, ShareCopyArg, ShareMediumArg};
+use crate::terminal::{NamedHolderFiles, screens};
 
 /// The holders who are present, and the settings for their copies.
 #[derive(Debug, clap::Args)]
-pub(crate) struct DealArgs {
+pub(crate) struct ShareDealingArgs {
     /// An approver's signature on this exact plan, from `dta ceremony approve`; repeat for each, or pass their
     /// directory.
     #[arg(long = "approval", value_name = "FILE|DIR")]
@@ -32,14 +32,14 @@ pub(crate) struct DealArgs {
         value_name = "HOLDER:[SET:]COPY=FILE",
         requires = "holder_keys"
     )]
-    pin_files: Vec<ForCopy<PathBuf>>,
+    pin_files: Vec<ShareCopyArg<PathBuf>>,
     /// Make one copy of one new share on paper instead of as a file, such as alice:2=paper; repeat for each.
     #[arg(
         long = "onto",
         value_name = "HOLDER:[SET:]COPY=MEDIUM",
         requires = "holder_keys"
     )]
-    onto: Vec<ForCopy<Medium>>,
+    onto: Vec<ShareCopyArg<ShareMediumArg>>,
     /// The file that will hold the scan of an --onto page, such as alice:2=scan.txt; repeat for each page. After
     /// writing the page, the tool waits up to 10 minutes for it. Move the file there only when it is complete.
     #[arg(
@@ -47,17 +47,17 @@ pub(crate) struct DealArgs {
         value_name = "HOLDER:[SET:]COPY=FILE",
         requires = "onto"
     )]
-    paper_readbacks: Vec<ForCopy<PathBuf>>,
+    paper_readbacks: Vec<ShareCopyArg<PathBuf>>,
 }
 
-impl DealArgs {
+impl ShareDealingArgs {
     /// The prompter for the holders on the command line, or `None` if it names nobody. `shares` are the old shares that
     /// they bring, each with the file of its PIN.
     pub(crate) fn prompter(
         &self,
-        plan: &Plan,
+        plan: &CeremonyPlan,
         shares: Vec<(PathBuf, Option<PathBuf>)>,
-    ) -> Result<Option<AtHand>> {
+    ) -> Result<Option<CommandLinePrompter>> {
         if self.holder_keys.is_empty() {
             return Ok(None);
         }
@@ -69,14 +69,21 @@ impl DealArgs {
             screens::print_step
         };
 
-        let prompter = at_hand(Named { keys, shares }, &self.passphrase_files, report)?
-            .with_pins(copy_args::pins(&self.pin_files, Dealt::Planned(plan))?)
-            .with_papers(copy_args::papers(
-                &self.onto,
-                &self.paper_readbacks,
-                Dealt::Planned(plan),
-                false,
-            )?);
+        let prompter = command_line_prompter(
+            NamedHolderFiles { keys, shares },
+            &self.passphrase_files,
+            report,
+        )?
+        .with_pins(share_copy_args::read_pins(
+            &self.pin_files,
+            SetsToDeal::Planned(plan),
+        )?)
+        .with_papers(share_copy_args::paper_copies(
+            &self.onto,
+            &self.paper_readbacks,
+            SetsToDeal::Planned(plan),
+            false,
+        )?);
         Ok(Some(prompter))
     }
 }

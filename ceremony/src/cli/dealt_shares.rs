@@ -6,23 +6,23 @@
 use std::fs;
 use std::path::Path;
 
-use base::error::{causes, failed};
+use base::error::{error_chain, failed};
 use base::{Result, files};
-use cli_support::console::{self, ConsoleError, print_complaint, print_wrapped};
-use cli_support::files::entries;
+use cli_support::instance_files::entries;
+use cli_support::terminal_io::{self, PromptError, print_diagnostic, print_wrapped};
 use quorum::{Epoch, ManifestChain, Name, SetId, SetKind};
 
-use crate::change::outputs::make_directory;
-use crate::keys::paper::place_of;
-use crate::keys::sharefile::ShareLabel;
-use crate::terminal::Turn;
+use crate::change::outputs::create_directory;
+use crate::keys::paper::parse_path;
+use crate::keys::sharefile::ShareFileLabel;
+use crate::terminal::HolderTurn;
 
 /// The remedy for a drill with the machine's copy of a share.
-pub(crate) const BRING_OWN_COPY: &str =
+pub(crate) const OWN_COPY_REMEDY: &str =
     "copy the share to the holder's own medium, and name that copy";
 
 /// Says when the shares that a ceremony has dealt may be deleted from the machine.
-pub(crate) fn say_when_to_delete() {
+pub(crate) fn print_deletion_advice() {
     print_wrapped(
         "Next: ",
         "each holder copies their share to their own medium. Delete an unlock or domain share here only after its \
@@ -32,14 +32,14 @@ pub(crate) fn say_when_to_delete() {
 
 /// Whether a drill may take this share file or page. If it lies beside a transcript, a person is asked whose copy it is,
 /// and a script gets a warning.
-pub(crate) fn may_drill(share: &Path, turn: Turn) -> Result<bool, ConsoleError> {
+pub(crate) fn may_drill(share: &Path, turn: HolderTurn) -> Result<bool, PromptError> {
     let is_transcript = |file: &Path| {
         let name = file.file_name().unwrap_or_default().to_string_lossy();
         name.starts_with("transcript") && name.ends_with(".json")
     };
     let beside = share
         .canonicalize()
-        .map(|real| entries(files::raw::directory(&real)));
+        .map(|real| entries(files::low_level::parent_directory(&real)));
     if !beside.is_ok_and(|all| all.iter().any(|file| is_transcript(file))) {
         return Ok(true);
     }
@@ -49,24 +49,24 @@ pub(crate) fn may_drill(share: &Path, turn: Turn) -> Result<bool, ConsoleError> 
          reads.",
         share.display()
     );
-    if turn == Turn::AtTerminal && cli_support::consent::is_watched() {
-        print_complaint("", &fact);
-        return console::ask_yes("Is it the holder's own copy?");
+    if turn == HolderTurn::AtTerminal && cli_support::confirmation::is_interactive() {
+        print_diagnostic("", &fact);
+        return terminal_io::ask_yes("Is it the holder's own copy?");
     }
 
-    print_complaint("warning: ", &fact);
+    print_diagnostic("warning: ", &fact);
     Ok(true)
 }
 
 /// The sets that are in force after a commit.
-pub(crate) struct LiveSets<'a> {
+pub(crate) struct ActiveShareSets<'a> {
     pub(crate) authority: &'a Name,
     pub(crate) epoch: Epoch,
     pub(crate) ids: Vec<SetId>,
 }
 
-impl<'a> LiveSets<'a> {
-    pub(crate) fn of(chain: &'a ManifestChain) -> Self {
+impl<'a> ActiveShareSets<'a> {
+    pub(crate) fn from_chain(chain: &'a ManifestChain) -> Self {
         let manifest = chain.current();
         Self {
             authority: &manifest.authority,
@@ -78,7 +78,7 @@ impl<'a> LiveSets<'a> {
     /// Moves the shares that other attempts have dealt for this epoch from `out` into `out/void`.
     ///
     /// Only a file's name says whose it is, so nothing is deleted. The commit stands, so a failure is only a warning.
-    pub(crate) fn put_others_aside(&self, out: &Path) {
+    pub(crate) fn move_void_shares(&self, out: &Path) {
         let void = out.join("void");
         for file in entries(out).iter().filter(|file| self.is_void(file)) {
             let what = format!(
@@ -86,13 +86,13 @@ impl<'a> LiveSets<'a> {
                 file.display()
             );
             match move_into(&void, file) {
-                Ok(()) => print_complaint(
+                Ok(()) => print_diagnostic(
                     "note: ",
                     &format!("{what} It is now in {}.", void.display()),
                 ),
-                Err(error) => print_complaint(
+                Err(error) => print_diagnostic(
                     "warning: ",
-                    &format!("{what} It stays there: {}", causes(&error)),
+                    &format!("{what} It stays there: {}", error_chain(&error)),
                 ),
             }
         }
@@ -101,8 +101,8 @@ impl<'a> LiveSets<'a> {
     /// Whether a file is a share from another attempt at this epoch. Admin sets count their epochs separately, so their
     /// shares are never void.
     fn is_void(&self, file: &Path) -> bool {
-        place_of(file).is_some_and(|name| {
-            let label = ShareLabel::of(file, name.set_id);
+        parse_path(file).is_some_and(|name| {
+            let label = ShareFileLabel::from_path(file, name.set_id);
             let is_ours = |kind| label.is_for(self.authority, kind);
             name.epoch == self.epoch
                 && !self.ids.contains(&name.set_id)
@@ -113,8 +113,8 @@ impl<'a> LiveSets<'a> {
 
 fn move_into(directory: &Path, file: &Path) -> Result {
     let target = directory.join(file.file_name().unwrap_or_default());
-    make_directory(directory)?;
-    files::refuse_existing(&target)?;
+    create_directory(directory)?;
+    files::ensure_absent(&target)?;
 
     fs::rename(file, &target).map_err(failed)?;
     files::sync_directory(&target)?;

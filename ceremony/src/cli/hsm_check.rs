@@ -5,27 +5,30 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{self, Path, PathBuf};
 
 use base::error::{failed, usage};
-use base::files::{self, Privacy};
-use base::{Error, Exit, Result, User};
-use cli_support::SiteArgs;
-use cli_support::console::{self, print_wrapped};
+use base::files::{self, FileVisibility};
+use base::{Error, ExitKind, Result, UnixUser};
+use cli_support::InstanceArgs;
 use cli_support::output::{is_json, print_json};
-use hsm::fitness::{Finding, Fitness, Level};
-use hsm::{ADMIN_NOTE_PREFIX, Config, HsmChild, HsmError, LastTry, Pin, PinSource, TokenInfo};
-use operator_protocol::plan::TokenChoice;
+use cli_support::terminal_io::{self, print_wrapped};
+use hsm::capability_check::{CapabilityFinding, CapabilityLevel, HsmCapabilityReport};
+use hsm::{
+    ADMIN_NOTE_PREFIX, Config, HsmChildProcess, HsmError, HsmPin, HsmPinSource, HsmTokenInfo,
+    LastPinAttemptPolicy,
+};
+use operator_protocol::plan::PlannedHsmToken;
 use quorum::SoPin;
 use serde_json::json;
 
-use super::spawn::{last_try, spawn_for_trial, spawn_officer};
-use crate::cli::disk_args::hsm_config_of;
+use super::spawn_hsm::{last_attempt_policy, spawn_for_check, spawn_officer};
+use crate::cli::state_path_args::find_hsm_config;
 
 /// The user of the package's HSM process.
 pub const SERVICE_USER: &str = "dta-hsm";
 /// The usual reason why an HSM works for root and not for that user.
-pub const LACKS_A_GROUP: &str = "if the HSM works for root, the service's user lacks the Unix group of the vendor's \
+pub const MISSING_GROUP_REMEDY: &str = "if the HSM works for root, the service's user lacks the Unix group of the vendor's \
     library or device; add it with `usermod -aG GROUP dta-hsm`";
 /// The topic of a finding about the user's PIN.
-const PIN_TRIES: &str = "PIN tries";
+const PIN_ATTEMPTS_TOPIC: &str = "PIN tries";
 const SO_PIN_REPLACED: &str = "the SO PIN was not tried, because a note on the token says that an admin set has \
     replaced it or begun to; see `dta ceremony admin status`";
 
@@ -37,7 +40,7 @@ const SO_PIN_REPLACED: &str = "the SO PIN was not tried, because a note on the t
 #[command(after_help = "Examples:\n  \
     dta hsm check --module /usr/lib/softhsm/libsofthsm2.so --token-label east --pin-file pin\n  \
     dta hsm check --site east --so-pin-file so-pin")]
-pub struct CheckArgs {
+pub struct HsmCheckArgs {
     /// The vendor's PKCS#11 library.
     #[arg(long, value_name = "FILE", requires_all = ["token_label", "pin_file"], conflicts_with = "SiteArgs")]
     module: Option<PathBuf>,
@@ -51,53 +54,61 @@ pub struct CheckArgs {
     #[arg(long, value_name = "FILE", requires = "module")]
     pin_file: Option<PathBuf>,
     /// Take module, token and PIN file from this hsm.toml.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["module", "token_label", "token_serial", "pin_file", "SiteArgs"], help_heading = cli_support::BY_PATH)]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["module", "token_label", "token_serial", "pin_file", "SiteArgs"], help_heading = cli_support::BY_PATH_HEADING)]
     config: Option<PathBuf>,
     #[command(flatten)]
-    site: SiteArgs,
+    site: InstanceArgs,
     /// The security officer's PIN, to test support for an admin set too. The test sets both PINs to their current
     /// values.
     #[arg(long, value_name = "FILE")]
     so_pin_file: Option<PathBuf>,
     /// Load the library as this user [default: for root, dta-hsm if that user exists; otherwise yourself].
-    #[arg(long, value_name = "NAME", value_parser = |name: &str| User::try_from(name.to_owned()))]
-    user: Option<User>,
+    #[arg(long, value_name = "NAME", value_parser = |name: &str| UnixUser::try_from(name.to_owned()))]
+    user: Option<UnixUser>,
     /// Try a PIN even if the token reports that only one try is left.
     #[arg(long)]
     spend_last_try: bool,
 }
 
-pub(crate) fn run(args: &CheckArgs) -> Result {
+pub(crate) fn run(args: &HsmCheckArgs) -> Result {
     let so_pin = read_so_pin(args.so_pin_file.as_deref())?;
     let directory = tempfile::tempdir().map_err(failed)?;
     let config = match &args.config {
         Some(path) => path.clone(),
-        None if args.module.is_none() => hsm_config_of(&args.site)?,
+        None if args.module.is_none() => find_hsm_config(&args.site)?,
         None => args.write_config(directory.path()).map_err(failed)?,
     };
 
     let module = Config::read(&config)?.module;
-    let stand_in = StandIn::for_user(args.user.as_ref(), &config)?;
-    let config = stand_in.as_ref().map_or(config, StandIn::config);
-    let (mut fitness, verdict) = match Trial::begin(&config, last_try(args.spend_last_try)) {
-        Ok(trial) => trial.in_full(so_pin.as_ref()),
-        Err(error) => (unreached(&error), "No checks could be run on this HSM."),
-    };
+    let user_copy = UserConfigCopy::for_user(args.user.as_ref(), &config)?;
+    let config = user_copy.as_ref().map_or(config, UserConfigCopy::config);
+    let (mut capabilities, verdict) =
+        match HsmChecker::begin(&config, last_attempt_policy(args.spend_last_try)) {
+            Ok(checker) => checker.check_all(so_pin.as_ref()),
+            Err(error) => (
+                unreachable_report(&error),
+                "No checks could be run on this HSM.",
+            ),
+        };
 
-    if let Some(StandIn { user, .. }) = &stand_in {
-        fitness.findings.push(Finding {
-            level: Level::Info,
+    if let Some(UserConfigCopy { user, .. }) = &user_copy {
+        capabilities.findings.push(CapabilityFinding {
+            level: CapabilityLevel::Info,
             topic: "user",
             what: format!("the library was loaded as {}", user.name),
-            remedy: may_lack_a_group(&fitness).then_some(LACKS_A_GROUP),
+            remedy: may_lack_a_group(&capabilities).then_some(MISSING_GROUP_REMEDY),
         });
     }
 
-    if fitness.findings.iter().all(|one| one.topic != "module") {
-        fitness.findings.insert(
+    if capabilities
+        .findings
+        .iter()
+        .all(|one| one.topic != "module")
+    {
+        capabilities.findings.insert(
             0,
-            Finding {
-                level: Level::Ok,
+            CapabilityFinding {
+                level: CapabilityLevel::Ok,
                 topic: "module",
                 what: module.display().to_string(),
                 remedy: None,
@@ -107,14 +118,14 @@ pub(crate) fn run(args: &CheckArgs) -> Result {
 
     if is_json() {
         print_json(
-            &json!({ "ok": fitness.will_do(), "seal": fitness.way, "findings": fitness.findings, "verdict": verdict }),
+            &json!({ "ok": capabilities.is_suitable(), "seal": capabilities.mechanism, "findings": capabilities.findings, "verdict": verdict }),
         )?;
     } else {
-        fitness.findings.iter().for_each(print);
+        capabilities.findings.iter().for_each(print_finding);
     }
 
-    if !fitness.will_do() {
-        return Err(Error::new(Exit::Hsm, verdict));
+    if !capabilities.is_suitable() {
+        return Err(Error::new(ExitKind::Hsm, verdict));
     }
     if !is_json() {
         println!("{verdict}");
@@ -122,11 +133,11 @@ pub(crate) fn run(args: &CheckArgs) -> Result {
     Ok(())
 }
 
-impl CheckArgs {
+impl HsmCheckArgs {
     /// Writes an hsm.toml from the flags. It contains no secret, and must be readable by the PIN file's owner, who
     /// loads the module.
     fn write_config(&self, directory: &Path) -> std::io::Result<PathBuf> {
-        let whole = |path: &PathBuf| {
+        let absolute = |path: &PathBuf| {
             path::absolute(path)
                 .unwrap_or_else(|_| path.clone())
                 .display()
@@ -134,7 +145,7 @@ impl CheckArgs {
         };
         // A bare name that is not a local file is left to the loader.
         let library = |path: &PathBuf| match path.exists() || path.components().count() > 1 {
-            true => whole(path),
+            true => absolute(path),
             false => path.display().to_string(),
         };
 
@@ -142,7 +153,7 @@ impl CheckArgs {
             ("module", self.module.as_ref().map(library)),
             ("token_label", self.token_label.clone()),
             ("token_serial", self.token_serial.clone()),
-            ("pin_file", self.pin_file.as_ref().map(whole)),
+            ("pin_file", self.pin_file.as_ref().map(absolute)),
             ("socket", Some("hsm.sock".to_owned())),
         ];
         let table: toml::Table = keys
@@ -159,14 +170,14 @@ impl CheckArgs {
 }
 
 /// A copy of an hsm.toml with a copy of the PIN that belongs to `user`. Root loads a module as the PIN file's owner.
-struct StandIn {
-    user: User,
+struct UserConfigCopy {
+    user: UnixUser,
     directory: tempfile::TempDir,
 }
 
-impl StandIn {
+impl UserConfigCopy {
     /// `None` if the module is loaded as the right user anyway.
-    fn for_user(named: Option<&User>, config: &Path) -> Result<Option<Self>> {
+    fn for_user(named: Option<&UnixUser>, config: &Path) -> Result<Option<Self>> {
         let caller = rustix::process::geteuid();
         if !caller.is_root() {
             return match named.filter(|user| user.uid != caller.as_raw()) {
@@ -176,13 +187,13 @@ impl StandIn {
         }
 
         let mut copy = Config::read(config)?;
-        let PinSource::File(pin) = &copy.pin_file else {
+        let HsmPinSource::File(pin) = &copy.pin_file else {
             return Ok(None);
         };
 
         let is_roots = pin.metadata().is_ok_and(|file| file.uid() == 0);
         let usual = || {
-            User::try_from(SERVICE_USER.to_owned())
+            UnixUser::try_from(SERVICE_USER.to_owned())
                 .ok()
                 .filter(|_| is_roots)
         };
@@ -195,14 +206,18 @@ impl StandIn {
         // In memory, so that no disk gets the PIN.
         let directory = tempfile::tempdir_in("/dev/shm").map_err(failed)?;
         let file = |name| directory.path().join(name);
-        files::create(&file("pin"), &files::read(pin, 1_024)?, Privacy::Secret)?;
+        files::create(
+            &file("pin"),
+            &files::read(pin, 1_024)?,
+            FileVisibility::Secret,
+        )?;
         chown(file("pin"), Some(user.uid), Some(gid)).map_err(failed)?;
 
-        copy.pin_file = PinSource::File(file("pin"));
+        copy.pin_file = HsmPinSource::File(file("pin"));
         let text = copy.to_private_toml(&file("hsm.sock"));
-        files::create(&file("hsm.toml"), text.as_bytes(), Privacy::Public)?;
+        files::create(&file("hsm.toml"), text.as_bytes(), FileVisibility::Public)?;
         if let Ok(variables) = fs::read(config.with_file_name("hsm.env")) {
-            files::create(&file("hsm.env"), &variables, Privacy::Secret)?;
+            files::create(&file("hsm.env"), &variables, FileVisibility::Secret)?;
         }
 
         Ok(Some(Self { user, directory }))
@@ -214,69 +229,82 @@ impl StandIn {
 }
 
 /// Checks an HSM's capabilities through a private `dta hsm` that has logged in to the token.
-pub(crate) struct Trial<'a> {
-    pub(crate) info: TokenInfo,
+pub(crate) struct HsmChecker<'a> {
+    pub(crate) info: HsmTokenInfo,
     config: &'a Path,
     module: PathBuf,
-    last_try: LastTry,
-    child: HsmChild,
+    last_attempt: LastPinAttemptPolicy,
+    child: HsmChildProcess,
 }
 
-impl<'a> Trial<'a> {
-    pub(crate) fn begin(config: &'a Path, last_try: LastTry) -> Result<Self, HsmError> {
-        let child = spawn_for_trial(config, last_try)?;
+impl<'a> HsmChecker<'a> {
+    pub(crate) fn begin(
+        config: &'a Path,
+        last_attempt: LastPinAttemptPolicy,
+    ) -> Result<Self, HsmError> {
+        let child = spawn_for_check(config, last_attempt)?;
         Ok(Self {
             info: child.client().token_info()?,
             config,
             module: Config::read(config)?.module,
-            last_try,
+            last_attempt,
             child,
         })
     }
 
-    pub(crate) fn as_user(&self) -> Fitness {
-        let mut fitness = Fitness::of(&self.child.client(), &self.info, None);
+    pub(crate) fn check_as_user(&self) -> HsmCapabilityReport {
+        let mut capabilities = HsmCapabilityReport::check(&self.child.client(), &self.info, None);
 
         // These libraries front chips of other makers, so we go by the library's name.
         let library = self.module.to_string_lossy();
         if library.contains("tpm2_pkcs11") {
-            fitness.keeps_files("tpm2-pkcs11");
+            capabilities.warn_of_key_files("tpm2-pkcs11");
         }
         if library.contains("cloudhsm_pkcs11") {
-            fitness.keeps_backups("a CloudHSM");
+            capabilities.warn_of_vendor_backups("a CloudHSM");
         }
 
-        fitness
+        capabilities
     }
 
-    pub(crate) fn as_officer(&self, fitness: &mut Fitness, so_pin: Option<&Pin>) {
+    pub(crate) fn check_as_officer(
+        &self,
+        capabilities: &mut HsmCapabilityReport,
+        so_pin: Option<&HsmPin>,
+    ) {
         // An admin set leaves a note before it replaces the SO PIN. A few attempts with the old PIN erase a real HSM.
-        if so_pin.is_some() && fitness.keeps_data {
+        if so_pin.is_some() && capabilities.has_data_objects {
             match self.child.client().list_keys(ADMIN_NOTE_PREFIX) {
                 Ok(notes) if notes.is_empty() => {}
-                Ok(_) => return fitness.note(Level::Info, "admin set", SO_PIN_REPLACED),
-                Err(error) => return fitness.fail("admin set", &error),
+                Ok(_) => {
+                    return capabilities.add_finding(
+                        CapabilityLevel::Info,
+                        "admin set",
+                        SO_PIN_REPLACED,
+                    );
+                }
+                Err(error) => return capabilities.add_failure("admin set", &error),
             }
         }
 
         match spawn_officer(self.config, &self.info.id(), Vec::new()) {
             Ok(mut officer) => officer.check_for_admin_set(
-                fitness,
+                capabilities,
                 SoPin::LENGTH,
-                so_pin.map(|pin| (pin, self.last_try)),
+                so_pin.map(|pin| (pin, self.last_attempt)),
             ),
-            Err(error) => fitness.fail("admin set", &error),
+            Err(error) => capabilities.add_failure("admin set", &error),
         }
     }
 
     /// All findings, and the closing verdict.
-    fn in_full(&self, so_pin: Option<&Pin>) -> (Fitness, &'static str) {
-        let mut fitness = self.as_user();
-        let will_do = fitness.will_do();
-        let of_user = fitness.findings.len();
-        self.as_officer(&mut fitness, so_pin);
+    fn check_all(&self, so_pin: Option<&HsmPin>) -> (HsmCapabilityReport, &'static str) {
+        let mut capabilities = self.check_as_user();
+        let is_suitable = capabilities.is_suitable();
+        let user_findings = capabilities.findings.len();
+        self.check_as_officer(&mut capabilities, so_pin);
 
-        let verdict = match (will_do, fitness.will_do()) {
+        let verdict = match (is_suitable, capabilities.is_suitable()) {
             (false, _) => "This HSM is not suitable as it is.",
             (true, false) => "As it is, this HSM is suitable only without an admin set.",
             (true, true) => "This HSM is suitable.",
@@ -284,38 +312,48 @@ impl<'a> Trial<'a> {
 
         // No SO PIN means that the user does not want an admin set tested.
         if so_pin.is_none() {
-            fitness.findings[of_user..]
+            capabilities.findings[user_findings..]
                 .iter_mut()
-                .for_each(|one| one.level = Level::Info);
+                .for_each(|one| one.level = CapabilityLevel::Info);
         }
-        if will_do {
-            fitness.times();
+        if is_suitable {
+            capabilities.add_timings();
         }
 
-        (fitness, verdict)
+        (capabilities, verdict)
     }
 }
 
 /// The token for a plan, if it is suitable. Warnings go to standard error.
-pub(crate) fn choose(info: TokenInfo, fitness: &Fitness) -> Result<TokenChoice> {
-    let token = TokenChoice {
+pub(crate) fn choose_token(
+    info: HsmTokenInfo,
+    capabilities: &HsmCapabilityReport,
+) -> Result<PlannedHsmToken> {
+    let token = PlannedHsmToken {
         label: info.label,
         serial: info.serial,
-        seal: fitness.verdict()?,
+        seal: capabilities.verdict()?,
     };
 
-    for note in fitness.at(Level::Info).chain(token.notice()) {
-        console::print_complaint("note: ", &note);
+    for note in capabilities
+        .findings_at(CapabilityLevel::Info)
+        .chain(token.notice())
+    {
+        terminal_io::print_diagnostic("note: ", &note);
     }
     Ok(token)
 }
 
-pub(crate) fn read_so_pin(file: Option<&Path>) -> Result<Option<Pin>> {
-    file.map(|file| PinSource::File(file.to_owned()).read().map_err(Error::from))
-        .transpose()
+pub(crate) fn read_so_pin(file: Option<&Path>) -> Result<Option<HsmPin>> {
+    file.map(|file| {
+        HsmPinSource::File(file.to_owned())
+            .read()
+            .map_err(Error::from)
+    })
+    .transpose()
 }
 
-fn unreached(error: &HsmError) -> Fitness {
+fn unreachable_report(error: &HsmError) -> HsmCapabilityReport {
     let topic = match error {
         HsmError::ModuleNotFound { .. }
         | HsmError::ModuleNotLoadable { .. }
@@ -323,26 +361,26 @@ fn unreached(error: &HsmError) -> Fitness {
         HsmError::PinFile { .. }
         | HsmError::WrongPin { .. }
         | HsmError::PinLocked { .. }
-        | HsmError::PinUnusable { .. } => PIN_TRIES,
+        | HsmError::PinUnusable { .. } => PIN_ATTEMPTS_TOPIC,
         _ => "token",
     };
 
-    let mut fitness = Fitness::default();
-    fitness.fail(topic, error);
-    fitness
+    let mut capabilities = HsmCapabilityReport::default();
+    capabilities.add_failure(topic, error);
+    capabilities
 }
 
 /// Whether a missing Unix group could explain a failure. It cannot explain a refused PIN.
-fn may_lack_a_group(fitness: &Fitness) -> bool {
-    let mut findings = fitness.findings.iter();
-    findings.any(|one| one.level == Level::Fail && one.topic != PIN_TRIES)
+fn may_lack_a_group(capabilities: &HsmCapabilityReport) -> bool {
+    let mut findings = capabilities.findings.iter();
+    findings.any(|one| one.level == CapabilityLevel::Fail && one.topic != PIN_ATTEMPTS_TOPIC)
 }
 
-fn print(finding: &Finding) {
+fn print_finding(finding: &CapabilityFinding) {
     let level = match finding.level {
-        Level::Ok => "ok",
-        Level::Info => "info",
-        Level::Fail => "FAIL",
+        CapabilityLevel::Ok => "ok",
+        CapabilityLevel::Info => "info",
+        CapabilityLevel::Fail => "FAIL",
     };
 
     print_wrapped(&format!("{level:<5}{:<12}", finding.topic), &finding.what);
@@ -357,17 +395,17 @@ mod tests {
 
     #[test]
     fn a_refused_login_is_not_blamed_on_a_unix_group() {
-        let token = hsm::TokenId {
+        let token = hsm::HsmTokenId {
             label: "east".to_owned(),
             serial: "7".to_owned(),
         };
         let refused = HsmError::not_offered_again(token, "C_Login returned CKR_GENERAL_ERROR");
-        assert!(!may_lack_a_group(&unreached(&refused)));
+        assert!(!may_lack_a_group(&unreachable_report(&refused)));
 
         let unseen = HsmError::NoSuchToken {
             wanted: "east".to_owned(),
             present: Vec::new(),
         };
-        assert!(may_lack_a_group(&unreached(&unseen)));
+        assert!(may_lack_a_group(&unreachable_report(&unseen)));
     }
 }

@@ -1,27 +1,27 @@
 //! What the ceremonies' commands share: flags, the files that they name, and child processes.
 
-pub(crate) mod again;
 pub mod approvals;
 pub mod backup;
-pub(crate) mod copy_args;
+pub mod current_set_plan;
 pub(crate) mod deal_args;
 pub(crate) mod dealt_shares;
-pub(crate) mod disk_args;
+pub(crate) mod documents;
 pub(crate) mod hsm_check;
-pub mod key_order;
-pub mod last_plan;
-pub(crate) mod papers;
+pub mod key_request;
 pub mod plan_file;
+pub(crate) mod resume;
 pub(crate) mod share_args;
+pub(crate) mod share_copy_args;
 pub(crate) mod signers;
-pub(crate) mod spawn;
+pub(crate) mod spawn_hsm;
+pub(crate) mod state_path_args;
 
-pub use hsm_check::{LACKS_A_GROUP, SERVICE_USER};
-pub use spawn::{last_try, spawn_hsm};
+pub use hsm_check::{MISSING_GROUP_REMEDY, SERVICE_USER};
+pub use spawn_hsm::{last_attempt_policy, spawn_hsm};
 
 /// What a ceremony may create in a state directory.
 pub const STATE_ENTRIES: [&str; 5] = [
-    operator_protocol::logbook::AUDIT_DIR,
+    operator_protocol::log_names::AUDIT_DIR,
     "state.lock",
     "state.db",
     "state.db-wal",
@@ -29,7 +29,7 @@ pub const STATE_ENTRIES: [&str; 5] = [
 ];
 
 /// Reads the value of `--heard`.
-pub(crate) fn name_and_words(text: &str) -> Result<(String, String), &'static str> {
+pub(crate) fn parse_name_and_fingerprint(text: &str) -> Result<(String, String), &'static str> {
     let (name, words) = text.split_once('=').ok_or("expected NAME=WORDS")?;
     Ok((name.to_owned(), words.to_owned()))
 }

@@ -1,17 +1,19 @@
 //! Reads a plan named on the command line.
 //!
-//! The file has [two forms](holder::plan). The first is used unless it is not a valid plan or a signed document names
+//! The file has [two forms](holder::plan_approval). The first is used unless it is not a valid plan or a signed document names
 //! the second. The same form is then checked, shown and carried out.
 
 use std::path::{Path, PathBuf};
 
 use base::files::FileError;
-use base::{Error, Exit, Hash, Result, files, sha256, text};
-use cli_support::console::{self, print_wrapped};
+use base::{Error, ExitKind, Hash, Result, files, sha256, text};
 use cli_support::output::print_json;
-use operator_protocol::approval::Approved;
-use operator_protocol::holder::{HolderPublic, LONGEST_PUBLIC_FILE};
-use operator_protocol::plan::{self, AnyPlan, Approvable, HsmPlan, LONGEST_PLAN, Mistakes, Plan};
+use cli_support::terminal_io::{self, print_wrapped};
+use operator_protocol::approval::VerifiedApprovals;
+use operator_protocol::holder::{HolderPublicKeys, MAX_PUBLIC_FILE_LEN};
+use operator_protocol::plan::{
+    self, AnyPlan, Approvable, CeremonyPlan, HsmChangePlan, MAX_PLAN_LEN, PlanMistakes,
+};
 use serde_json::json;
 
 use super::approvals;
@@ -24,19 +26,20 @@ pub struct PlanFile<'a> {
 
 impl<'a> PlanFile<'a> {
     pub fn read(path: &'a Path) -> Result<Self> {
-        let bytes = files::read(path, LONGEST_PLAN)?;
-        let text = holder::plan::text_of(&bytes).map_err(|what| FileError::NotText {
-            path: path.to_owned(),
-            what,
-        })?;
+        let bytes = files::read(path, MAX_PLAN_LEN)?;
+        let text =
+            holder::plan_approval::decode_plan_text(&bytes).map_err(|what| FileError::NotText {
+                path: path.to_owned(),
+                what,
+            })?;
         Ok(Self { path, text })
     }
 
     /// Selects the form that most of these approvals are for.
-    pub fn approved(path: &'a Path, approvals: &[PathBuf]) -> Result<Self> {
+    pub fn read_approved(path: &'a Path, approvals: &[PathBuf]) -> Result<Self> {
         let file = Self::read(path)?;
         let approvals = approvals::read(approvals, |_| true)?;
-        Ok(file.most_named(|hash| {
+        Ok(file.select_form(|hash| {
             approvals
                 .iter()
                 .filter(|(_, signed)| signed.approval.plan == hash)
@@ -45,13 +48,13 @@ impl<'a> PlanFile<'a> {
     }
 
     /// Selects the form whose hash is in this transcript.
-    pub fn named_in(self, transcript: &str) -> Self {
-        self.most_named(|hash| transcript.matches(&hash.to_string()).count())
+    pub fn matching_transcript(self, transcript: &str) -> Self {
+        self.select_form(|hash| transcript.matches(&hash.to_string()).count())
     }
 
     /// The authority's text, if it differs from the file only in how it was saved.
-    pub(crate) fn like_request(mut self, asked: &str) -> Self {
-        if holder::plan::is_saved_differently(asked, &self.text) {
+    pub(crate) fn matching_request(mut self, asked: &str) -> Self {
+        if holder::plan_approval::is_same_but_for_formatting(asked, &self.text) {
             asked.clone_into(&mut self.text);
         }
         self
@@ -60,7 +63,7 @@ impl<'a> PlanFile<'a> {
     pub(crate) fn tidied(&self) -> Self {
         Self {
             path: self.path,
-            text: text::trimmed(&self.text).to_string(),
+            text: text::tidy_and_trim(&self.text).to_string(),
         }
     }
 
@@ -72,23 +75,23 @@ impl<'a> PlanFile<'a> {
              them the hash is {}. If the others read out that hash, approve with --tidy.", tidied.hash()))
     }
 
-    pub fn plan(&self, json: bool) -> Result<Plan> {
-        self.checked(json, plan::check)
+    pub fn plan(&self, json: bool) -> Result<CeremonyPlan> {
+        self.parse_with(json, plan::parse_plan)
     }
 
     pub(crate) fn any_plan(&self, json: bool) -> Result<AnyPlan> {
-        self.checked(json, plan::check_any)
+        self.parse_with(json, plan::parse_any_plan)
     }
 
-    pub(crate) fn hsm_plan(&self, json: bool) -> Result<HsmPlan> {
-        self.checked(json, plan::check_hsm)
+    pub(crate) fn hsm_plan(&self, json: bool) -> Result<HsmChangePlan> {
+        self.parse_with(json, plan::parse_hsm_plan)
     }
 
     fn hash(&self) -> Hash {
         sha256(self.text.as_bytes())
     }
 
-    fn most_named(self, count: impl Fn(Hash) -> usize) -> Self {
+    fn select_form(self, count: impl Fn(Hash) -> usize) -> Self {
         let tidied = self.tidied();
         if count(tidied.hash()) > count(self.hash()) {
             tidied
@@ -98,7 +101,7 @@ impl<'a> PlanFile<'a> {
     }
 
     /// Parses the plan with `check`. Prints any mistakes, one to a line.
-    fn checked<T>(&self, json: bool, check: fn(&str) -> Result<T, Mistakes>) -> Result<T> {
+    fn parse_with<T>(&self, json: bool, check: fn(&str) -> Result<T, PlanMistakes>) -> Result<T> {
         let path = self.path.display();
         let mistakes = match check(&self.text) {
             Ok(plan) => return Ok(plan),
@@ -113,14 +116,14 @@ impl<'a> PlanFile<'a> {
             print_json(&json!({ "mistakes": list.collect::<Vec<_>>() }))?;
         } else {
             for mistake in &mistakes.0 {
-                console::print_complaint("", &format!("{path}: {mistake}"));
+                terminal_io::print_diagnostic("", &format!("{path}: {mistake}"));
             }
         }
 
         let count = mistakes.0.len();
         let noun = if count == 1 { "mistake" } else { "mistakes" };
         Err(
-            Error::new(Exit::Refused, format!("{path} has {count} {noun}"))
+            Error::new(ExitKind::Refused, format!("{path} has {count} {noun}"))
                 .with_remedy(mistakes.remedy()),
         )
     }
@@ -134,29 +137,29 @@ pub(crate) fn print_notices(notices: &[String]) {
 }
 
 /// Reads and checks the approvals. Reports invalid ones even if there are enough without them.
-pub fn read_approvals(paths: &[PathBuf], plan: &impl Approvable) -> Result<Approved> {
+pub fn read_approvals(paths: &[PathBuf], plan: &impl Approvable) -> Result<VerifiedApprovals> {
     let given = approvals::read(paths, |signed| {
         signed.approval.plan.as_bytes() == plan.hash().as_bytes()
     })?;
 
-    let approved = Approved::check(plan, given)?;
-    for bad in approved.bad() {
-        console::print_complaint("not counted: ", &bad.to_string());
+    let approved = VerifiedApprovals::check(plan, given)?;
+    for bad in approved.rejected() {
+        terminal_io::print_diagnostic("not counted: ", &bad.to_string());
     }
     Ok(approved)
 }
 
 /// Reads the public files of the people whom a plan names.
-pub fn read_people(paths: &[PathBuf]) -> Result<Vec<HolderPublic>> {
+pub fn read_public_files(paths: &[PathBuf]) -> Result<Vec<HolderPublicKeys>> {
     paths.iter().map(|path| read_public(path)).collect()
 }
 
-fn read_public(path: &Path) -> Result<HolderPublic> {
-    HolderPublic::parse(&files::read(path, LONGEST_PUBLIC_FILE)?).map_err(|error| {
+fn read_public(path: &Path) -> Result<HolderPublicKeys> {
+    HolderPublicKeys::parse(&files::read(path, MAX_PUBLIC_FILE_LEN)?).map_err(|error| {
         let remedy = error.remedy();
         Error::new(
-            Exit::Refused,
-            PublicFile {
+            ExitKind::Refused,
+            PublicFileError {
                 path: path.to_owned(),
                 source: error,
             },
@@ -167,7 +170,7 @@ fn read_public(path: &Path) -> Result<HolderPublic> {
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot use {}", path.display())]
-struct PublicFile {
+struct PublicFileError {
     path: PathBuf,
-    source: operator_protocol::holder::HolderPublicError,
+    source: operator_protocol::holder::HolderPublicFileError,
 }

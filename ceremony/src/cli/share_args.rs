@@ -3,22 +3,25 @@
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
-use base::{Error, Exit, Result};
+use base::{Error, ExitKind, Result};
 use operator_protocol::transcript::StepRecord;
 use quorum::{SetId, Timestamp};
 
-use super::dealt_shares::{BRING_OWN_COPY, may_drill};
+use super::dealt_shares::{OWN_COPY_REMEDY, may_drill};
 use crate::keys::HolderSecrets;
-use crate::keys::paper::{self, Page};
-use crate::keys::pin::SharePin;
-use crate::keys::sharefile::{self, OpenedShare, ShareLabel, Unsealed};
-use crate::terminal::keyboard::Keyboard;
-use crate::terminal::{AskError, Echo, KeysAtHand, Named, PrompterError, Turn, prompts, screens};
+use crate::keys::paper::{self, PaperShare};
+use crate::keys::share_pin::SharePin;
+use crate::keys::sharefile::{self, DecryptedShare, ShareFileContents, ShareFileLabel};
+use crate::terminal::keyboard::SharedKeyboard;
+use crate::terminal::{
+    EchoTarget, HolderTurn, NamedHolderFiles, PrompterError, ScriptedPrompter, ShareInputError,
+    prompts, screens,
+};
 
 /// The share, as a file or on paper.
 #[derive(Debug, clap::Args)]
 #[group(skip)]
-pub(crate) struct ShareArgs {
+pub(crate) struct HolderShareArgs {
     /// The share file.
     #[arg(long, value_name = "FILE", required_unless_present = "paper")]
     share: Option<PathBuf>,
@@ -30,9 +33,9 @@ pub(crate) struct ShareArgs {
     pin_file: Option<PathBuf>,
 }
 
-impl ShareArgs {
+impl HolderShareArgs {
     /// The shares of `given`, then its pages. A single PIN file is for all of them.
-    pub(crate) fn each_of(given: &Given<'_>) -> Vec<Self> {
+    pub(crate) fn all_from(given: &HolderFiles<'_>) -> Vec<Self> {
         let files = given.shares.iter().map(|file| (Some(file.clone()), None));
         let pages = given.pages.iter().map(|page| (None, Some(page.clone())));
         let mut pin_files = given.pin_files.iter().cycle().cloned();
@@ -55,9 +58,9 @@ impl ShareArgs {
     }
 
     /// The label from the file name, for naming another copy of this share.
-    pub(crate) fn label(&self, set_id: SetId) -> ShareLabel {
+    pub(crate) fn label(&self, set_id: SetId) -> ShareFileLabel {
         let file = self.share.as_ref().or(self.paper.as_ref());
-        file.map(|file| ShareLabel::of(file, set_id))
+        file.map(|file| ShareFileLabel::from_path(file, set_id))
             .unwrap_or_default()
     }
 
@@ -67,37 +70,43 @@ impl ShareArgs {
     }
 
     /// Checks what needs no key, so that nobody types a passphrase for nothing.
-    pub(crate) fn look_at(&self) -> Result<(), AskError> {
-        let given = Given {
+    pub(crate) fn precheck(&self) -> Result<(), ShareInputError> {
+        let given = HolderFiles {
             shares: self.share.as_slice(),
             pages: self.paper.as_slice(),
             pin_files: self.pin_file.as_slice(),
-            ..Given::default()
+            ..HolderFiles::default()
         };
-        given.look_at()
+        given.precheck()
     }
 
     /// Decrypts the share with its holder's key, and its PIN if there is one.
-    pub(crate) fn open(&self, holder: &HolderSecrets) -> Result<OpenedShare, AskError> {
-        self.with_pin(self.unseal(holder)?)
+    pub(crate) fn open(&self, holder: &HolderSecrets) -> Result<DecryptedShare, ShareInputError> {
+        self.with_pin(self.decrypt(holder)?)
     }
 
     /// Decrypts the share with its holder's key. The result may still need a PIN.
-    pub(crate) fn unseal(&self, holder: &HolderSecrets) -> Result<Unsealed, AskError> {
+    pub(crate) fn decrypt(
+        &self,
+        holder: &HolderSecrets,
+    ) -> Result<ShareFileContents, ShareInputError> {
         match &self.paper {
-            Some(page) => Ok(read_page(page)?.unseal(holder)?),
-            None => Ok(sharefile::unseal(self.path(), holder)?),
+            Some(page) => Ok(read_page(page)?.decrypt(holder)?),
+            None => Ok(sharefile::decrypt_file(self.path(), holder)?),
         }
     }
 
     /// Finishes decrypting a share, with its PIN if it has one.
-    pub(crate) fn with_pin(&self, unsealed: Unsealed) -> Result<OpenedShare, AskError> {
-        prompts::open_share(unsealed, self.pin_file.as_deref())
+    pub(crate) fn with_pin(
+        &self,
+        decrypted: ShareFileContents,
+    ) -> Result<DecryptedShare, ShareInputError> {
+        prompts::open_share(decrypted, self.pin_file.as_deref())
     }
 }
 
 /// Reads a page from a file, or from the keyboard for `-`.
-pub(crate) fn read_page(path: &Path) -> Result<Page, AskError> {
+pub(crate) fn read_page(path: &Path) -> Result<PaperShare, ShareInputError> {
     if path == Path::new("-") {
         return prompts::type_page();
     }
@@ -106,7 +115,7 @@ pub(crate) fn read_page(path: &Path) -> Result<Page, AskError> {
 
 /// The files of the holders present, as passed on the command line.
 #[derive(Default)]
-pub(crate) struct Given<'a> {
+pub(crate) struct HolderFiles<'a> {
     pub(crate) shares: &'a [PathBuf],
     pub(crate) pages: &'a [PathBuf],
     pub(crate) pin_files: &'a [PathBuf],
@@ -114,18 +123,18 @@ pub(crate) struct Given<'a> {
     pub(crate) passphrase_files: &'a [PathBuf],
 }
 
-impl Given<'_> {
+impl HolderFiles<'_> {
     /// How these holders agree.
-    pub(crate) fn turn(&self, echo: Echo) -> Turn {
-        Turn::of(!self.passphrase_files.is_empty(), echo)
+    pub(crate) fn turn(&self, echo: EchoTarget) -> HolderTurn {
+        HolderTurn::new(!self.passphrase_files.is_empty(), echo)
     }
 
     /// For a drill: refuses a share that a person says is the machine's copy.
-    pub(crate) fn expect_own_copies(&self) -> Result {
+    pub(crate) fn ensure_own_copies(&self) -> Result {
         for share in self.shares.iter().chain(self.pages) {
-            if !may_drill(share, self.turn(Echo::Nowhere))? {
+            if !may_drill(share, self.turn(EchoTarget::Nowhere))? {
                 let message = "a drill needs the holder's own copy; no share was given";
-                return Err(Error::new(Exit::Refused, message).remedy_is(BRING_OWN_COPY));
+                return Err(Error::new(ExitKind::Refused, message).remedy_is(OWN_COPY_REMEDY));
             }
         }
         Ok(())
@@ -141,19 +150,19 @@ impl Given<'_> {
         let message = format!("{shares} --share and {pins} --pin-file do not pair up");
         let remedy =
             "pass one --pin-file for each --share, then one for each --paper, in the same order";
-        Err(Error::new(Exit::Usage, message).remedy_is(remedy))
+        Err(Error::new(ExitKind::Usage, message).remedy_is(remedy))
     }
 
     /// Checks the shares, pages and PIN files as far as that needs no key. A pipe can be read only once, so it is left
     /// alone.
-    fn look_at(&self) -> Result<(), AskError> {
+    fn precheck(&self) -> Result<(), ShareInputError> {
         let is_no_pipe = |path: &&PathBuf| {
             let found = path.metadata();
             !found.is_ok_and(|found| !found.is_file() && !found.is_dir())
         };
 
         for share in self.shares.iter().filter(is_no_pipe) {
-            sharefile::look_at(share)?;
+            sharefile::inspect(share)?;
         }
         for page in self.pages.iter().filter(is_no_pipe) {
             if page != Path::new("-") {
@@ -161,42 +170,42 @@ impl Given<'_> {
             }
         }
         for pin in self.pin_files.iter().filter(is_no_pipe) {
-            SharePin::from_file(pin).map_err(AskError::Pin)?;
+            SharePin::from_file(pin).map_err(ShareInputError::Pin)?;
         }
         Ok(())
     }
 }
 
 /// An opened share that has yet to be checked.
-pub(crate) struct Offered<'a> {
+pub(crate) struct UncheckedShare<'a> {
     pub(crate) path: &'a Path,
     /// The holder's key that opened the share.
     pub(crate) key: &'a HolderSecrets,
-    pub(crate) share: &'a OpenedShare,
+    pub(crate) share: &'a DecryptedShare,
 }
 
 /// The decrypted keys and shares of a script, or of a single holder.
 #[derive(Default)]
-pub(crate) struct Gathered {
+pub(crate) struct HolderCredentials {
     pub(crate) keys: Vec<(PathBuf, HolderSecrets)>,
     /// Shares of the current set, each with the index of its holder's key.
-    pub(crate) shares: Vec<(usize, OpenedShare)>,
+    pub(crate) shares: Vec<(usize, DecryptedShare)>,
 }
 
-impl Gathered {
+impl HolderCredentials {
     /// Opens all keys and shares before contacting an authority, so a mistake costs nothing.
-    pub(crate) fn gather(given: &Given<'_>) -> Result<Self> {
-        Self::gather_judged(given, |_| Ok(()))
+    pub(crate) fn gather(given: &HolderFiles<'_>) -> Result<Self> {
+        Self::gather_validated(given, |_| Ok(()))
     }
 
     /// Like `gather`, but checks each share before opening the next.
-    pub(crate) fn gather_judged(
-        given: &Given<'_>,
-        mut judge: impl FnMut(&Offered<'_>) -> Result,
+    pub(crate) fn gather_validated(
+        given: &HolderFiles<'_>,
+        mut validate: impl FnMut(&UncheckedShare<'_>) -> Result,
     ) -> Result<Self> {
         given.check_pairs()?;
         if given.passphrase_files.is_empty() {
-            given.look_at()?;
+            given.precheck()?;
         }
 
         let mut pins = given.pin_files.iter().map(PathBuf::as_path);
@@ -209,25 +218,29 @@ impl Gathered {
 
         for path in given.shares {
             let pin = pins.next();
-            let opened = present.open(path, pin, |key| Ok(sharefile::unseal(path, key)?))?;
-            judge(&present.offered(path, &opened))?;
+            let opened = present.open(path, pin, |key| Ok(sharefile::decrypt_file(path, key)?))?;
+            validate(&present.offered(path, &opened))?;
             present.shares.push(opened);
         }
 
         for path in given.pages {
             let page = read_page(path)?;
             let pin = pins.next();
-            let opened = present.open(path, pin, |key| Ok(page.unseal(key)?))?;
-            judge(&present.offered(path, &opened))?;
+            let opened = present.open(path, pin, |key| Ok(page.decrypt(key)?))?;
+            validate(&present.offered(path, &opened))?;
             present.shares.push(opened);
         }
 
         Ok(present)
     }
 
-    fn offered<'a>(&'a self, path: &'a Path, opened: &'a (usize, OpenedShare)) -> Offered<'a> {
+    fn offered<'a>(
+        &'a self,
+        path: &'a Path,
+        opened: &'a (usize, DecryptedShare),
+    ) -> UncheckedShare<'a> {
         let (at, share) = opened;
-        Offered {
+        UncheckedShare {
             path,
             key: &self.keys[*at].1,
             share,
@@ -239,10 +252,10 @@ impl Gathered {
         &self,
         path: &Path,
         pin_file: Option<&Path>,
-        unseal: impl Fn(&HolderSecrets) -> Result<Unsealed, AskError>,
-    ) -> Result<(usize, OpenedShare)> {
-        match prompts::try_keys(self.keys.iter().map(|(_, key)| key), unseal) {
-            Ok((at, unsealed)) => return Ok((at, prompts::open_share(unsealed, pin_file)?)),
+        decrypt: impl Fn(&HolderSecrets) -> Result<ShareFileContents, ShareInputError>,
+    ) -> Result<(usize, DecryptedShare)> {
+        match prompts::try_keys(self.keys.iter().map(|(_, key)| key), decrypt) {
+            Ok((at, decrypted)) => return Ok((at, prompts::open_share(decrypted, pin_file)?)),
             Err(error) if error.is_for_another_key() || self.keys.is_empty() => {}
             Err(error) => return Err(error.into()),
         }
@@ -252,47 +265,50 @@ impl Gathered {
 
 fn no_key_opens(share: &Path) -> Error {
     let message = format!("none of the keys you passed opens {}", share.display());
-    Error::new(Exit::Refused, message)
+    Error::new(ExitKind::Refused, message)
         .remedy_is("pass --holder-key with the key of the share's holder")
 }
 
 /// A holder whose turn it is.
-pub(crate) struct Arrival {
+pub(crate) struct PresentHolder {
     pub(crate) key_file: PathBuf,
     pub(crate) key: HolderSecrets,
     /// The share that the holder brings, and its file.
-    pub(crate) share: Option<(PathBuf, OpenedShare)>,
+    pub(crate) share: Option<(PathBuf, DecryptedShare)>,
 }
 
 /// The holders on the command line, one after another.
-pub(crate) enum Arrivals<'a> {
+pub(crate) enum HolderQueue<'a> {
     /// A script's keys and shares, which are all decrypted. The holders with a share come first.
-    Opened(VecDeque<Arrival>),
+    Decrypted(VecDeque<PresentHolder>),
     /// Holders at the terminal. A key stays encrypted until its holder's turn.
     Waiting {
         key_files: &'a [PathBuf],
         are_several: bool,
-        shares: Vec<Closed<'a>>,
+        shares: Vec<UnclaimedShare<'a>>,
     },
 }
 
 /// A share on the command line whose holder has not come yet.
-pub(crate) struct Closed<'a> {
+pub(crate) struct UnclaimedShare<'a> {
     path: &'a Path,
-    page: Option<Page>,
+    page: Option<PaperShare>,
     pin_file: Option<&'a Path>,
 }
 
-impl<'a> Arrivals<'a> {
+impl<'a> HolderQueue<'a> {
     /// Decrypts a script's keys and shares at once. For holders at the terminal, runs only the checks that need no key.
-    pub(crate) fn of(given: &Given<'a>) -> Result<Self> {
-        if given.turn(Echo::Nowhere) != Turn::AtTerminal {
-            return Ok(Self::opened(given, Gathered::gather(given)?));
+    pub(crate) fn new(given: &HolderFiles<'a>) -> Result<Self> {
+        if given.turn(EchoTarget::Nowhere) != HolderTurn::AtTerminal {
+            return Ok(Self::from_credentials(
+                given,
+                HolderCredentials::gather(given)?,
+            ));
         }
 
         given.check_pairs()?;
-        given.look_at()?;
-        look_at_keys(given.holder_keys)?;
+        given.precheck()?;
+        precheck_keys(given.holder_keys)?;
 
         let mut pin_files = given.pin_files.iter().map(PathBuf::as_path);
         let files = given.shares.iter().map(|path| Ok((path, None)));
@@ -300,8 +316,8 @@ impl<'a> Arrivals<'a> {
             .pages
             .iter()
             .map(|path| Ok((path, Some(read_page(path)?))));
-        let closed = |read: Result<(&'a PathBuf, _)>| {
-            read.map(|(path, page)| Closed {
+        let unclaimed = |read: Result<(&'a PathBuf, _)>| {
+            read.map(|(path, page)| UnclaimedShare {
                 path,
                 page,
                 pin_file: pin_files.next(),
@@ -311,12 +327,15 @@ impl<'a> Arrivals<'a> {
         Ok(Self::Waiting {
             key_files: given.holder_keys,
             are_several: given.holder_keys.len() > 1,
-            shares: files.chain(pages).map(closed).collect::<Result<_>>()?,
+            shares: files.chain(pages).map(unclaimed).collect::<Result<_>>()?,
         })
     }
 
     /// The holders whose files in `given` are open already.
-    pub(crate) fn opened(given: &Given<'_>, Gathered { keys, shares }: Gathered) -> Self {
+    pub(crate) fn from_credentials(
+        given: &HolderFiles<'_>,
+        HolderCredentials { keys, shares }: HolderCredentials,
+    ) -> Self {
         let without_share = (0..keys.len()).filter(|at| shares.iter().all(|(of, _)| of != at));
         let without_share: Vec<_> = without_share.map(|at| (at, None)).collect();
 
@@ -324,18 +343,21 @@ impl<'a> Arrivals<'a> {
         let with_share = shares.into_iter().zip(paths);
         let with_share = with_share.map(|((at, share), path)| (at, Some((path, share))));
 
-        let arrival = |(at, share): (usize, _)| Arrival {
+        let holder = |(at, share): (usize, _)| PresentHolder {
             key_file: keys[at].0.clone(),
-            key: keys[at].1.twin(),
+            key: keys[at].1.duplicate(),
             share,
         };
-        Self::Opened(with_share.chain(without_share).map(arrival).collect())
+        Self::Decrypted(with_share.chain(without_share).map(holder).collect())
     }
 
     /// The next holder, or `None` when all have come.
-    pub(crate) fn next(&mut self, keyboard: &mut Keyboard) -> Result<Option<Arrival>> {
+    pub(crate) fn next_holder(
+        &mut self,
+        keyboard: &mut SharedKeyboard,
+    ) -> Result<Option<PresentHolder>> {
         let (key_files, are_several, shares) = match self {
-            Self::Opened(arrivals) => return Ok(arrivals.pop_front()),
+            Self::Decrypted(queue) => return Ok(queue.pop_front()),
             Self::Waiting {
                 key_files,
                 are_several,
@@ -353,31 +375,34 @@ impl<'a> Arrivals<'a> {
             keyboard.call("The next holder, please.")?;
         }
         let key = screens::open_key(key_file, None)?;
-        keyboard.take();
+        keyboard.occupy();
 
-        Ok(Some(Arrival {
+        Ok(Some(PresentHolder {
             key_file: key_file.clone(),
-            share: open_own(shares, &key)?,
+            share: claim_share(shares, &key)?,
             key,
         }))
     }
 }
 
 /// Takes the first of the shares that is encrypted to this key, and decrypts it.
-fn open_own(
-    shares: &mut Vec<Closed<'_>>,
+fn claim_share(
+    shares: &mut Vec<UnclaimedShare<'_>>,
     key: &HolderSecrets,
-) -> Result<Option<(PathBuf, OpenedShare)>> {
-    for (at, closed) in shares.iter().enumerate() {
-        let unsealed = match &closed.page {
-            Some(page) => page.unseal(key).map_err(AskError::from),
-            None => sharefile::unseal(closed.path, key).map_err(AskError::from),
+) -> Result<Option<(PathBuf, DecryptedShare)>> {
+    for (at, unclaimed) in shares.iter().enumerate() {
+        let decrypted = match &unclaimed.page {
+            Some(page) => page.decrypt(key).map_err(ShareInputError::from),
+            None => sharefile::decrypt_file(unclaimed.path, key).map_err(ShareInputError::from),
         };
-        if !unsealed.as_ref().is_err_and(AskError::is_for_another_key) {
-            let Closed { path, pin_file, .. } = shares.remove(at);
+        if !decrypted
+            .as_ref()
+            .is_err_and(ShareInputError::is_for_another_key)
+        {
+            let UnclaimedShare { path, pin_file, .. } = shares.remove(at);
             return Ok(Some((
                 path.to_owned(),
-                prompts::open_share(unsealed?, pin_file)?,
+                prompts::open_share(decrypted?, pin_file)?,
             )));
         }
     }
@@ -385,20 +410,20 @@ fn open_own(
 }
 
 /// The prompter for a command line that names keys.
-pub(crate) type AtHand = KeysAtHand<fn() -> Timestamp>;
+pub(crate) type CommandLinePrompter = ScriptedPrompter<fn() -> Timestamp>;
 
 /// Makes the prompter for these keys and old shares. Each share comes with the file of its PIN.
 ///
 /// A script's files are opened before anything is created, so a wrong passphrase costs nothing.
-pub(crate) fn at_hand(
-    named: Named,
+pub(crate) fn command_line_prompter(
+    named: NamedHolderFiles,
     passphrases: &[PathBuf],
     report: fn(&StepRecord, u32),
-) -> Result<AtHand> {
-    let prompter = |keys| AtHand::new(keys, screens::wall_clock, report);
-    if Turn::of(!passphrases.is_empty(), Echo::Nowhere) == Turn::AtTerminal {
-        look_at_keys(&named.keys)?;
-        return Ok(prompter(Vec::new()).calling(named));
+) -> Result<CommandLinePrompter> {
+    let prompter = |keys| CommandLinePrompter::new(keys, screens::wall_clock, report);
+    if HolderTurn::new(!passphrases.is_empty(), EchoTarget::Nowhere) == HolderTurn::AtTerminal {
+        precheck_keys(&named.keys)?;
+        return Ok(prompter(Vec::new()).with_keyboard(named));
     }
 
     let mut prompter = prompter(open_keys(&named.keys, passphrases)?);
@@ -409,9 +434,9 @@ pub(crate) fn at_hand(
 }
 
 /// Refuses a key file that is missing or invalid, before any holder has had a turn.
-pub(crate) fn look_at_keys(paths: &[PathBuf]) -> Result<(), PrompterError> {
+pub(crate) fn precheck_keys(paths: &[PathBuf]) -> Result<(), PrompterError> {
     paths.iter().try_for_each(|path| {
-        HolderSecrets::look_at(path).map_err(|source| PrompterError::Key {
+        HolderSecrets::check_path(path).map_err(|source| PrompterError::Key {
             holder: path.display().to_string(),
             source,
         })
@@ -431,7 +456,7 @@ pub(crate) fn share_pins(
             return Ok((share, pin));
         }
         let message = format!("--share-pin {text} does not match any --share file");
-        Err(Error::new(Exit::Usage, message)
+        Err(Error::new(ExitKind::Usage, message)
             .remedy_is("write SHARE=FILE, with SHARE exactly as you passed it to --share"))
     };
     let pins = given.iter().map(split).collect::<Result<Vec<_>>>()?;
@@ -451,7 +476,7 @@ pub(crate) fn open_keys(paths: &[PathBuf], passphrases: &[PathBuf]) -> Result<Ve
     if files != 0 && files != keys {
         let message = format!("{keys} --holder-key and {files} --passphrase-file do not pair up");
         let remedy = Some("pass one --passphrase-file for each --holder-key, in the same order");
-        return Err(Error::new(Exit::Usage, message).with_remedy(remedy));
+        return Err(Error::new(ExitKind::Usage, message).with_remedy(remedy));
     }
 
     let open = |(at, path): (usize, &PathBuf)| {

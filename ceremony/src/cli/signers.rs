@@ -4,22 +4,22 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use base::Result;
-use cli_support::console::{self, Quiet};
+use cli_support::terminal_io::{self, EchoOffGuard};
 use operator_protocol::operator::AcceptedShare;
-use quorum::{HolderKey, SetDescription, Timestamp};
+use quorum::{HolderKey, HolderSet, Timestamp};
 
-use super::share_args::{Arrival, Arrivals};
+use super::share_args::{HolderQueue, PresentHolder};
 use crate::keys::HolderSecrets;
-use crate::terminal::forgive_no;
-use crate::terminal::keyboard::{Keyboard, ask_for_key_that};
+use crate::terminal::allow_decline;
+use crate::terminal::keyboard::{SharedKeyboard, ask_for_matching_key};
 
 /// Gives each holder on the command line a turn, in which they do what `sign` does. A "no" ends the command.
-pub(crate) fn in_order(
-    mut arrivals: Arrivals<'_>,
+pub(crate) fn sign_in_order(
+    mut queue: HolderQueue<'_>,
     mut sign: impl FnMut(&Path, &HolderSecrets) -> Result,
 ) -> Result {
-    let mut keyboard = Keyboard::default();
-    while let Some(Arrival { key_file, key, .. }) = arrivals.next(&mut keyboard)? {
+    let mut keyboard = SharedKeyboard::default();
+    while let Some(PresentHolder { key_file, key, .. }) = queue.next_holder(&mut keyboard)? {
         sign(&key_file, &key)?;
     }
     Ok(())
@@ -29,13 +29,13 @@ pub(crate) fn in_order(
 /// count towards M. `what` names the request on the screen. After a "no", another holder may come.
 ///
 /// If the request `stays_open` for remote holders, an empty answer says that nobody else is here.
-pub(crate) fn call(
-    (set, signed): (&SetDescription, &[AcceptedShare]),
+pub(crate) fn call_until_quorum(
+    (set, signed): (&HolderSet, &[AcceptedShare]),
     (what, stays_open): (&str, bool),
     mut sign: impl FnMut(&Path, &HolderSecrets) -> Result,
 ) -> Result {
-    let _quiet = Quiet::begin();
-    let mut keyboard = Keyboard::default();
+    let _quiet = EchoOffGuard::begin();
+    let mut keyboard = SharedKeyboard::default();
     let mut signed: Vec<u8> = signed.iter().map(|signed| signed.index).collect();
     let need = usize::from(set.threshold().m());
     let index_of = |key: &HolderKey| set.holder_by_key(key).map(|holder| holder.index.get());
@@ -52,10 +52,10 @@ pub(crate) fn call(
         ))?;
 
         let fits = |key: &HolderKey| index_of(key).is_some_and(|index| !signed.contains(&index));
-        match ask_for_key_that(prompt, fits, "that holder is not expected now")? {
+        match ask_for_matching_key(prompt, fits, "that holder is not expected now")? {
             Some((key_file, key)) => {
-                keyboard.take();
-                if forgive_no(&key, sign(&key_file, &key))?.is_some() {
+                keyboard.occupy();
+                if allow_decline(&key, sign(&key_file, &key))?.is_some() {
                     signed.extend(index_of(&key.public().sign_key));
                 }
             }
@@ -68,7 +68,7 @@ pub(crate) fn call(
 
 /// For a command that fails while its session stays open: says whose signatures still count, and how to withdraw them.
 /// `command` is the one that takes `--abort`.
-pub(crate) fn say_still_open(
+pub(crate) fn print_still_open(
     (what, command): (&str, &str),
     signed: &[AcceptedShare],
     until: Timestamp,
@@ -82,5 +82,5 @@ pub(crate) fn say_still_open(
     let text = format!(
         "The {what} stays open until {until}. {who}. To withdraw the {what}, run `{command} --abort`."
     );
-    console::print_complaint("note: ", &text);
+    terminal_io::print_diagnostic("note: ", &text);
 }

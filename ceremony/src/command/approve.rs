@@ -2,21 +2,21 @@
 
 use std::path::{Path, PathBuf};
 
-use base::files::{self, Privacy};
+use base::files::{self, FileVisibility};
 use base::time::unix_seconds;
-use base::{Error, Exit, Hex, Result};
-use cli_support::console::print_wrapped;
+use base::{Error, ExitKind, Hex, Result};
+use cli_support::fingerprint;
 use cli_support::output::{is_json, print_json};
-use cli_support::words;
-use holder::plan::Approving;
-use operator_protocol::approval::{Paper, SignedApproval};
+use cli_support::terminal_io::print_wrapped;
+use holder::plan_approval::ApprovalSubject;
+use operator_protocol::approval::{ApprovableDocument, SignedApproval};
 use operator_protocol::plan::{AnyPlan, Approvable, PlanHash};
 use serde_json::json;
-use wire::key_order::KeyOrder;
+use wire::key_request::KeyRequest;
 
-use crate::cli::key_order::{read_order_text, with_dates};
+use crate::cli::key_request::{format_with_dates, read_request_text};
 use crate::cli::plan_file::{PlanFile, print_notices};
-use crate::terminal::{Echo, Turn, screens};
+use crate::terminal::{EchoTarget, HolderTurn, screens};
 
 /// Sign a plan as one of its approvers. Shows the plan and its hash, asks, and writes PLANHASH-NAME.approval.
 #[derive(Debug, clap::Args)]
@@ -28,7 +28,7 @@ use crate::terminal::{Echo, Turn, screens};
      \n\
      An order for a customer's key:\n  dta ceremony approve acme.key-order --of plan.toml --holder-key xena.holder"
 )]
-pub struct ApproveArgs {
+pub struct ApprovePlanArgs {
     /// The plan; or, with --of, the order for a customer's key.
     plan: PathBuf,
     /// The plan of the last founding, recovery or reshare. Its approvers approve the order.
@@ -53,26 +53,26 @@ pub struct ApproveArgs {
 #[command(
     after_help = "Example: dta ceremony words 93cab889e2c52cb6c5663921bbd2cacf4a30883ee4eb26a49dbac796de84a2c6"
 )]
-pub struct WordsArgs {
+pub struct FingerprintArgs {
     /// 64 hex digits, or 24 words of the BIP-39 list.
     #[arg(required = true, value_name = "HEX|WORDS")]
     hash: Vec<String>,
 }
 
-impl ApproveArgs {
-    fn turn(&self) -> Turn {
+impl ApprovePlanArgs {
+    fn turn(&self) -> HolderTurn {
         let echo = if is_json() {
-            Echo::Nowhere
+            EchoTarget::Nowhere
         } else {
-            Echo::Stdout
+            EchoTarget::Stdout
         };
-        Turn::of(self.passphrase_file.is_some(), echo)
+        HolderTurn::new(self.passphrase_file.is_some(), echo)
     }
 }
 
-pub(crate) fn run_approve(args: ApproveArgs) -> Result {
+pub(crate) fn run_approve(args: ApprovePlanArgs) -> Result {
     if let Some(plan) = &args.of {
-        return approve_order(&args, plan);
+        return approve_key_request(&args, plan);
     }
 
     let file = PlanFile::read(&args.plan)?;
@@ -82,54 +82,62 @@ pub(crate) fn run_approve(args: ApproveArgs) -> Result {
         print_notices(file.notice().as_slice());
     }
 
-    let approving = Approving::from(&plan);
+    let approving = ApprovalSubject::from(&plan);
     sign(&args, &approving, ("this plan", plan.hash()))
 }
 
 /// Shows a request for a customer's key, and signs it as one of the plan's approvers.
-fn approve_order(args: &ApproveArgs, plan: &Path) -> Result {
-    let text = read_order_text(&args.plan)?.into_bytes();
-    let order = KeyOrder::parse(&text)
-        .and_then(|order| order.check_time(unix_seconds()).map(|()| order))
+fn approve_key_request(args: &ApprovePlanArgs, plan: &Path) -> Result {
+    let text = read_request_text(&args.plan)?.into_bytes();
+    let request = KeyRequest::parse(&text)
+        .and_then(|request| request.check_time(unix_seconds()).map(|()| request))
         .map_err(|error| {
             let remedy = error.remedy();
-            Error::new(Exit::Refused, format!("{}: {error}", args.plan.display())).remedy_is(remedy)
+            Error::new(
+                ExitKind::Refused,
+                format!("{}: {error}", args.plan.display()),
+            )
+            .remedy_is(remedy)
         })?;
 
     let AnyPlan::Ceremony(plan) = PlanFile::read(plan)?.any_plan(is_json())? else {
         let error = "a plan for a change of HSMs names no approvers for keys";
         let remedy = "name the plan of the last founding, recovery or reshare";
-        return Err(Error::new(Exit::Refused, error).remedy_is(remedy));
+        return Err(Error::new(ExitKind::Refused, error).remedy_is(remedy));
     };
 
-    let paper = Paper::new(&plan, &text);
+    let document = ApprovableDocument::new(&plan, &text);
     sign(
         args,
-        &Approving::Order(&with_dates(&order), paper),
-        ("this order", paper.hash()),
+        &ApprovalSubject::KeyRequest(&format_with_dates(&request), document),
+        ("this order", document.hash()),
     )
 }
 
-fn sign(args: &ApproveArgs, approving: &Approving<'_>, (what, hash): (&str, PlanHash)) -> Result {
+fn sign(
+    args: &ApprovePlanArgs,
+    approving: &ApprovalSubject<'_>,
+    (what, hash): (&str, PlanHash),
+) -> Result {
     // Report an unusable directory before anybody types a passphrase.
-    files::try_out(&args.out.join("approval"), 0)?;
+    files::ensure_writable(&args.out.join("approval"), 0)?;
     let key = screens::open_key(&args.holder_key, args.passphrase_file.as_deref())?;
 
     // Only the opened key tells the approver's name.
     let file = SignedApproval::file_name_of(Hex(*hash.as_bytes()), key.name().as_str());
     let path = args.out.join(file);
-    files::refuse_existing(&path)?;
+    files::ensure_absent(&path)?;
 
     let signed = args
         .turn()
         .take(&key, approving)?
         .approve(screens::wall_clock())?;
-    files::create(&path, &signed.to_bytes(), Privacy::Public)?;
+    files::create(&path, &signed.to_bytes(), FileVisibility::Public)?;
 
     if is_json() {
         return print_json(&json!({
             "plan": hash.to_string(),
-            "words": words::of_hash(hash.as_bytes()),
+            "words": fingerprint::from_hash(hash.as_bytes()),
             "name": signed.approval.name,
             "approval": path,
         }));
@@ -139,25 +147,25 @@ fn sign(args: &ApproveArgs, approving: &Approving<'_>, (what, hash): (&str, Plan
     print_wrapped("", &format!("{} approves {what}:", signed.approval.name));
     println!("  {}", path.display());
     println!("Read the words out; every approver must hear the same.");
-    words::print_hash("sha256", hash.as_bytes());
+    fingerprint::print_hash("sha256", hash.as_bytes());
     Ok(())
 }
 
-pub(crate) fn run_words(args: WordsArgs) -> Result {
+pub(crate) fn run_words(args: FingerprintArgs) -> Result {
     let hash = match &args.hash[..] {
         [only] if !only.contains(' ') => read_hex(only)?,
-        several => words::to_hash(&several.join(" "))?,
+        several => fingerprint::to_hash(&several.join(" "))?,
     };
 
     if is_json() {
         return print_json(&json!({
             "hash": hex::encode(hash),
-            "words": words::of_hash(&hash),
+            "words": fingerprint::from_hash(&hash),
         }));
     }
 
     println!("{}", hex::encode(hash));
-    for line in words::lines_of_hash(&hash) {
+    for line in fingerprint::lines_from_hash(&hash) {
         println!("{line}");
     }
     Ok(())
@@ -167,7 +175,7 @@ fn read_hex(text: &str) -> Result<[u8; 32]> {
     let mut hash = [0; 32];
     hex::decode_to_slice(text, &mut hash).map_err(|_| {
         Error::new(
-            Exit::Usage,
+            ExitKind::Usage,
             format!("{text:?} is not a hash: expected 64 hex digits or 24 words"),
         )
         .remedy_is("write all 24 words, each separated by a space")

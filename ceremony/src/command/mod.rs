@@ -8,7 +8,7 @@ mod verify;
 
 use base::Result;
 
-use crate::{admin, change, drill, found, holder, recover, rehearse, restore};
+use crate::{admin, change, drill, holder, init, recover, rehearse, restore};
 
 pub use answer::{AnswerArgs, run_answer};
 
@@ -16,19 +16,19 @@ pub use answer::{AnswerArgs, run_answer};
 #[derive(Debug, clap::Subcommand)]
 pub enum CeremonyCommand {
     /// Print a commented plan, built from the holders' public files.
-    Plan(plan::PlanArgs),
+    Plan(plan::CeremonyPlanArgs),
     /// Check a plan, and list every mistake by line and field.
-    Check(plan::CheckArgs),
+    Check(plan::CheckPlanArgs),
     /// Sign a plan as one of its approvers.
-    Approve(approve::ApproveArgs),
+    Approve(approve::ApprovePlanArgs),
     /// Convert a hash to words for reading aloud, and back.
-    Words(approve::WordsArgs),
+    Words(approve::FingerprintArgs),
     /// Print the script of a ceremony, as text or HTML.
-    Script(script::ScriptArgs),
+    Script(script::CeremonyScriptArgs),
     /// Rehearse a plan and a drill on a throw-away SoftHSM2 token. Nothing is kept.
     Rehearse(rehearse::command::RehearseArgs),
     /// Deal the first shares by a plan, and nothing else. It is one step of `dta found`.
-    Run(found::command::RunArgs),
+    Run(init::command::InitCeremonyArgs),
     /// Change the holders, M or N of a running D-TA, by a plan from `ceremony plan --succeeds`.
     Reshare(change::reshare::command::ReshareArgs),
     /// Recover a D-TA on another HSM, from a backup and with its domain set.
@@ -38,24 +38,24 @@ pub enum CeremonyCommand {
     Drill(drill::command::DrillArgs),
     /// Restore the state directory from a backup after losing the disk.
     #[command(hide = true)]
-    Restore(restore::command::RestoreArgs),
+    Restore(restore::command::RestoreStateArgs),
     /// Use and renew the HSM's security officer PIN, which M admin holders reconstruct together.
     #[command(subcommand)]
     Admin(admin::command::AdminCommand),
     /// Check a transcript against its manifest and plan, offline.
-    Verify(verify::VerifyArgs),
+    Verify(verify::VerifyTranscriptArgs),
 }
 
 /// `dta holder ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum HolderCommand {
     /// Create a holder's key: NAME.holder (secret) and NAME.holder.pub (public).
-    New(holder::command::NewArgs),
-    Passphrase(holder::passphrase::PassphraseArgs),
+    New(holder::command::HolderNewArgs),
+    Passphrase(holder::passphrase::ChangePassphraseArgs),
     /// Describe a holder's public file or a share file, without revealing a secret.
-    Inspect(holder::command::InspectArgs),
+    Inspect(holder::command::HolderInspectArgs),
     /// Make another copy of your share, as a file or on paper, with its own PIN.
-    Duplicate(holder::duplicate::DuplicateArgs),
+    Duplicate(holder::duplicate::DuplicateShareArgs),
     /// Forget what you have seen of an authority's audit log, after it started a new one.
     ForgetLog(holder::forget_log::ForgetLogArgs),
 }
@@ -68,7 +68,7 @@ pub fn run_ceremony(command: CeremonyCommand) -> Result {
         CeremonyCommand::Words(args) => approve::run_words(args),
         CeremonyCommand::Script(args) => script::run_script(args),
         CeremonyCommand::Rehearse(args) => rehearse::command::run_rehearse(args),
-        CeremonyCommand::Run(args) => found::command::run(args),
+        CeremonyCommand::Run(args) => init::command::run(args),
         CeremonyCommand::Reshare(args) => change::reshare::command::run(args),
         CeremonyCommand::Recover(args) => recover::command::run(args),
         CeremonyCommand::Drill(args) => drill::command::run(args),

@@ -2,29 +2,30 @@
 
 use std::path::{Path, PathBuf};
 
-use base::seal::SealWay;
-use base::{Error, Exit, Result};
-use cli_support::console::{self, print_wrapped};
+use base::hsm_seal::SealMechanism;
+use base::{Error, ExitKind, Result};
+use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
-use cli_support::socket::SocketArgs;
-use cli_support::{SiteArgs, words};
-use holder::plan::{hsm_summary, summary};
-use operator_protocol::apart::same_again;
-use operator_protocol::operator::{Op, StatusReport};
+use cli_support::terminal_io::{self, print_wrapped};
+use cli_support::{InstanceArgs, fingerprint};
+use holder::plan_approval::{hsm_summary, summary};
+use operator_protocol::operator::{OperatorOp, StatusReport};
 use operator_protocol::plan::template::recovery_template;
 use operator_protocol::plan::{
-    self, AnyPlan, HsmPlan, Plan, Predecessor, SetPlan, TemplateInput, TemplateSet, TokenChoice,
+    self, AnyPlan, CeremonyPlan, HolderSetPlan, HsmChangePlan, PlanPredecessor, PlanTemplateInput,
+    PlannedHsmToken, TemplateHolderSet,
 };
+use operator_protocol::role_separation::plan_from_set;
 use quorum::Name;
 use serde_json::json;
 
 use crate::cli::backup::read_backup;
-use crate::cli::disk_args::hsm_config_of;
-use crate::cli::hsm_check::{self, Trial};
-use crate::cli::last_try;
-use crate::cli::papers::read_manifest_in_force;
-use crate::cli::plan_file::{PlanFile, print_notices, read_people};
-use crate::keys::{paper, try_plugin};
+use crate::cli::documents::read_manifest_in_force;
+use crate::cli::hsm_check::{self, HsmChecker};
+use crate::cli::last_attempt_policy;
+use crate::cli::plan_file::{PlanFile, print_notices, read_public_files};
+use crate::cli::state_path_args::find_hsm_config;
+use crate::keys::{check_plugin, paper};
 use crate::terminal::screens;
 
 /// Write a commented plan to standard output.
@@ -33,7 +34,7 @@ use crate::terminal::screens;
     after_help = "Example: dta ceremony plan --authority east --m 2 --holder-pub a.holder.pub \
                   --holder-pub b.holder.pub --holder-pub c.holder.pub > plan.toml"
 )]
-pub struct PlanArgs {
+pub struct CeremonyPlanArgs {
     /// The name of the D-TA.
     #[arg(long, value_name = "NAME")]
     authority: Name,
@@ -64,10 +65,10 @@ pub struct PlanArgs {
     approvers: Vec<PathBuf>,
     /// The machine's hsm.toml, which names the token. The token is tested as in `dta hsm check`. If the file sets
     /// token_serial, the token need not be reachable.
-    #[arg(long, value_name = "FILE", conflicts_with = "SiteArgs", help_heading = cli_support::BY_PATH)]
+    #[arg(long, value_name = "FILE", conflicts_with = "SiteArgs", help_heading = cli_support::BY_PATH_HEADING)]
     hsm_config: Option<PathBuf>,
     #[command(flatten)]
-    site: SiteArgs,
+    site: InstanceArgs,
     /// With an admin set: the token's current SO PIN, to test now what its security officer can do.
     #[arg(
         long,
@@ -95,26 +96,28 @@ pub struct PlanArgs {
 #[command(after_help = "Examples:\n  dta ceremony check plan.toml\n  \
     dta ceremony check reshare.toml --site east",
  mut_arg("site", |flag| flag.help("Also ask this D-TA whether it would accept the plan for a reshare")))]
-pub struct CheckArgs {
+pub struct CheckPlanArgs {
     /// The plan.
     plan: PathBuf,
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
-pub(crate) fn run_plan(args: PlanArgs) -> Result {
-    let holders = read_people(&args.holders)?;
-    let admin = read_people(&args.admin)?;
-    let domain = read_people(&args.domain)?;
-    let approvers = read_people(&args.approvers)?;
-    let token = token_of(&args)?;
+pub(crate) fn run_plan(args: CeremonyPlanArgs) -> Result {
+    let holders = read_public_files(&args.holders)?;
+    let admin = read_public_files(&args.admin)?;
+    let domain = read_public_files(&args.domain)?;
+    let approvers = read_public_files(&args.approvers)?;
+    let token = choose_token(&args)?;
 
-    let input = TemplateInput {
+    let input = PlanTemplateInput {
         authority: &args.authority,
         m: args.m,
         holders: &holders,
-        admin: args.admin_m.map(|m| TemplateSet { m, holders: &admin }),
-        domain: args.domain_m.map(|m| TemplateSet {
+        admin: args
+            .admin_m
+            .map(|m| TemplateHolderSet { m, holders: &admin }),
+        domain: args.domain_m.map(|m| TemplateHolderSet {
             m,
             holders: &domain,
         }),
@@ -126,7 +129,7 @@ pub(crate) fn run_plan(args: PlanArgs) -> Result {
         Some(backup) => {
             let before = backup.chain().current();
             let staying = if holders.is_empty() {
-                same_again(&before.unlock, 1)?.holders
+                plan_from_set(&before.unlock, 1)?.holders
             } else {
                 Vec::new()
             };
@@ -136,49 +139,49 @@ pub(crate) fn run_plan(args: PlanArgs) -> Result {
     };
     let text = text.map_err(|error| {
         let remedy = error.remedy();
-        Error::new(Exit::Usage, error).with_remedy(remedy)
+        Error::new(ExitKind::Usage, error).with_remedy(remedy)
     })?;
 
     match predecessor(&args)? {
-        Some(before) => print!("{}", before.named_in(&text)),
+        Some(before) => print!("{}", before.add_to_template(&text)),
         None => print!("{text}"),
     }
 
     let people = [&holders, &admin, &domain, &approvers]
         .into_iter()
         .flatten();
-    if let Some(notice) = plan::notice_of_names(people.map(|person| &person.name)) {
-        console::print_complaint("note: ", &notice);
+    if let Some(notice) = plan::names_notice(people.map(|person| &person.name)) {
+        terminal_io::print_diagnostic("note: ", &notice);
     }
     Ok(())
 }
 
-fn predecessor(args: &PlanArgs) -> Result<Option<Predecessor>> {
+fn predecessor(args: &CeremonyPlanArgs) -> Result<Option<PlanPredecessor>> {
     if let Some(named) = &args.succeeds {
         let hash = named
             .parse()
             .or_else(|_| read_manifest_in_force(named.as_ref()).map(|manifest| manifest.hash()));
-        return Ok(Some(Predecessor::Manifest(hash?)));
+        return Ok(Some(PlanPredecessor::Manifest(hash?)));
     }
 
     let Some(named) = &args.follows else {
         return Ok(None);
     };
-    let share = || Some(paper::copy_of(Path::new(named).file_name()?.to_str()?)?.set_id);
+    let share = || Some(paper::parse_file_name(Path::new(named).file_name()?.to_str()?)?.set_id);
     if let Some(id) = named.parse().ok().or_else(share) {
-        return Ok(Some(Predecessor::AdminSet(id)));
+        return Ok(Some(PlanPredecessor::AdminSet(id)));
     }
 
     match read_manifest_in_force(named.as_ref())?.admin {
-        Some(set) => Ok(Some(Predecessor::AdminSet(set.set_id()))),
+        Some(set) => Ok(Some(PlanPredecessor::AdminSet(set.set_id()))),
         None => Err(
-            Error::new(Exit::Refused, format!("{named} names no admin set"))
+            Error::new(ExitKind::Refused, format!("{named} names no admin set"))
                 .remedy_is("pass the id that `dta ceremony admin status` shows"),
         ),
     }
 }
 
-pub(crate) fn run_check(args: CheckArgs) -> Result {
+pub(crate) fn run_check(args: CheckPlanArgs) -> Result {
     let file = PlanFile::read(&args.plan)?;
     let any = file.any_plan(is_json())?;
     if !is_json() {
@@ -191,14 +194,14 @@ pub(crate) fn run_check(args: CheckArgs) -> Result {
     };
     if args.socket.is_given() {
         let plan = file.text;
-        let _: StatusReport = args.socket.call(Op::ReshareCheck { plan })?;
+        let _: StatusReport = args.socket.call(OperatorOp::ReshareCheck { plan })?;
     }
 
     let mut notices = plan.notices();
-    notices.extend(try_plugins(&plan)?);
+    notices.extend(plugin_notices(&plan)?);
 
     if is_json() {
-        let size = |set: &SetPlan| json!({"m": set.threshold.m(), "n": set.threshold.n()});
+        let size = |set: &HolderSetPlan| json!({"m": set.threshold.m(), "n": set.threshold.n()});
         return print_json(&json!({
             "plan": plan.hash.to_string(),
             "authority": plan.authority,
@@ -206,7 +209,7 @@ pub(crate) fn run_check(args: CheckArgs) -> Result {
             "n": plan.unlock.threshold.n(),
             "admin": plan.admin.as_ref().map(size),
             "domain": plan.domain.as_ref().map(size),
-            "words": words::of_hash(plan.hash.as_bytes()),
+            "words": fingerprint::from_hash(plan.hash.as_bytes()),
             "succeeds": plan.succeeds,
             "follows": plan.follows,
             "approvals_needed": plan.approval.as_ref().map_or(0, |approval| approval.m),
@@ -223,10 +226,10 @@ pub(crate) fn run_check(args: CheckArgs) -> Result {
 
 /// Has each holder's plugin encrypt a test text. A missing plugin is only a notice, because reviewers check on their
 /// own machines, and a remote holder needs none here.
-fn try_plugins(plan: &Plan) -> Result<Vec<String>> {
+fn plugin_notices(plan: &CeremonyPlan) -> Result<Vec<String>> {
     let mut notices = Vec::new();
     for holder in plan.holders() {
-        match try_plugin(&holder.name, &holder.recipient) {
+        match check_plugin(&holder.name, &holder.recipient) {
             Err(error) if error.lacks_plugin() => notices.push(format!(
                 "The plugin of {0} is not on this machine's PATH, so {0} cannot take the share here, and the \
                  recipient was not checked.",
@@ -238,9 +241,9 @@ fn try_plugins(plan: &Plan) -> Result<Vec<String>> {
     Ok(notices)
 }
 
-fn report_hsm_plan(args: &CheckArgs, plan: &HsmPlan) -> Result {
+fn report_hsm_plan(args: &CheckPlanArgs, plan: &HsmChangePlan) -> Result {
     if args.socket.is_given() {
-        cli_support::ignored::warn("--site, --root or --socket", "for a change of HSMs");
+        cli_support::ignored_args::warn("--site, --root or --socket", "for a change of HSMs");
     }
 
     if is_json() {
@@ -250,7 +253,7 @@ fn report_hsm_plan(args: &CheckArgs, plan: &HsmPlan) -> Result {
             "change": plan.change.as_str(),
             "token_label": plan.token.label,
             "token_serial": plan.token.serial,
-            "words": words::of_hash(plan.hash.as_bytes()),
+            "words": fingerprint::from_hash(plan.hash.as_bytes()),
             "succeeds": plan.succeeds,
             "approvals_needed": plan.approval.as_ref().map_or(0, |approval| approval.m),
             "notices": plan.notices(),
@@ -264,33 +267,33 @@ fn report_hsm_plan(args: &CheckArgs, plan: &HsmPlan) -> Result {
     Ok(())
 }
 
-fn token_of(args: &PlanArgs) -> Result<TokenChoice> {
+fn choose_token(args: &CeremonyPlanArgs) -> Result<PlannedHsmToken> {
     let file = match &args.hsm_config {
         Some(file) => file.clone(),
-        None => hsm_config_of(&args.site)?,
+        None => find_hsm_config(&args.site)?,
     };
     let config = hsm::Config::read(&file)?;
 
-    let untried = |label, serial| TokenChoice {
+    let untried = |label, serial| PlannedHsmToken {
         label,
         serial,
-        seal: SealWay::AesGcm,
+        seal: SealMechanism::AesGcm,
     };
     // A later admin set creates no keys, and may be planned when the user PIN is lost.
     if let (Some(_), Some(serial)) = (&args.follows, config.listed_serial()) {
         return Ok(untried(config.token_label, serial));
     }
 
-    let trial = match (
-        Trial::begin(&file, last_try(args.spend_last_try)),
+    let checker = match (
+        HsmChecker::begin(&file, last_attempt_policy(args.spend_last_try)),
         config.listed_serial(),
     ) {
-        (Ok(trial), _) if args.follows.is_some() => {
-            return Ok(untried(trial.info.label, trial.info.serial));
+        (Ok(checker), _) if args.follows.is_some() => {
+            return Ok(untried(checker.info.label, checker.info.serial));
         }
-        (Ok(trial), _) => trial,
+        (Ok(checker), _) => checker,
         (Err(error), Some(serial)) => {
-            console::print_complaint(
+            terminal_io::print_diagnostic(
                 "note: ",
                 &format!(
                     "could not test the HSM ({error}); run `dta hsm check` before the holders arrive"
@@ -308,9 +311,9 @@ fn token_of(args: &PlanArgs) -> Result<TokenChoice> {
     };
 
     let so_pin = hsm_check::read_so_pin(args.so_pin_file.as_deref())?;
-    let mut fitness = trial.as_user();
+    let mut capabilities = checker.check_as_user();
     if args.admin_m.is_some() {
-        trial.as_officer(&mut fitness, so_pin.as_ref());
+        checker.check_as_officer(&mut capabilities, so_pin.as_ref());
     }
-    hsm_check::choose(trial.info, &fitness)
+    hsm_check::choose_token(checker.info, &capabilities)
 }

@@ -2,14 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use base::{Error, Exit, Result};
-use operator_protocol::plan::{AnyPlan, Plan};
+use base::{Error, ExitKind, Result};
+use operator_protocol::plan::{AnyPlan, CeremonyPlan};
 use quorum::{Manifest, SetKind};
 
-use crate::admin::OfficerUse;
-use crate::cli::papers::read_manifest_in_force;
+use crate::admin::AdminScriptKind;
+use crate::cli::documents::read_manifest_in_force;
 use crate::cli::plan_file::PlanFile;
-use crate::script::Script;
+use crate::script::CeremonyScript;
 
 /// Print the script of a ceremony: roles, materials, each step with a box for initials, exception sheets.
 ///
@@ -25,13 +25,13 @@ use crate::script::Script;
     dta ceremony script plan.toml --for reset-pin --manifest manifest.json > script.txt\n  \
     dta ceremony script --for drill --manifest manifest.json > script.txt\n  \
     dta ceremony script --for restore --manifest manifest.json > script.txt")]
-pub struct ScriptArgs {
+pub struct CeremonyScriptArgs {
     /// The plan, if the ceremony has one.
     #[arg(required_unless_present = "ceremony")]
     plan: Option<PathBuf>,
     /// Which ceremony [default: what the plan is for].
     #[arg(long = "for", value_name = "CEREMONY", value_enum)]
-    ceremony: Option<Scripted>,
+    ceremony: Option<ScriptKind>,
     /// The current manifest or the one in the backup, or a chain of manifests that ends with it.
     #[arg(long, value_name = "FILE")]
     manifest: Option<PathBuf>,
@@ -42,7 +42,7 @@ pub struct ScriptArgs {
 
 /// The ceremonies that have a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Scripted {
+enum ScriptKind {
     /// Found a D-TA.
     Run,
     /// Change its holders.
@@ -63,7 +63,7 @@ enum Scripted {
     Hsm,
 }
 
-pub(crate) fn run_script(args: ScriptArgs) -> Result {
+pub(crate) fn run_script(args: CeremonyScriptArgs) -> Result {
     let script = args.script()?;
     print!(
         "{}",
@@ -76,35 +76,37 @@ pub(crate) fn run_script(args: ScriptArgs) -> Result {
     Ok(())
 }
 
-impl ScriptArgs {
-    fn script(&self) -> Result<Script> {
+impl CeremonyScriptArgs {
+    fn script(&self) -> Result<CeremonyScript> {
         let Some(path) = &self.plan else {
             return self.without_plan();
         };
 
-        let of_admin = |plan: &Plan, what| -> Result<Script> {
-            Ok(Script::of_admin(what, plan, &self.manifest()?)?)
+        let of_admin = |plan: &CeremonyPlan, what| -> Result<CeremonyScript> {
+            Ok(CeremonyScript::for_admin(what, plan, &self.manifest()?)?)
         };
         match PlanFile::read(path)?.any_plan(false)? {
             AnyPlan::Hsm(plan) => match self.ceremony {
-                None | Some(Scripted::Hsm) => Ok(Script::of_hsm_change(&plan, &self.manifest()?)?),
-                Some(_) => Err(other_plan(path, "a change of HSMs")),
-            },
-            AnyPlan::Ceremony(plan) => match self.ceremony.unwrap_or(ceremony_of(&plan)) {
-                Scripted::Run => {
-                    if self.manifest.is_some() {
-                        cli_support::ignored::warn("--manifest", "for a founding");
-                    }
-                    Ok(Script::of_founding(&plan)?)
+                None | Some(ScriptKind::Hsm) => {
+                    Ok(CeremonyScript::for_hsm_change(&plan, &self.manifest()?)?)
                 }
-                Scripted::Reshare => Ok(Script::of_reshare(&plan, &self.manifest()?)?),
-                Scripted::Recover => Ok(Script::of_recovery(&plan, &self.manifest()?)?),
-                Scripted::ResetPin => of_admin(&plan, OfficerUse::ResetPin),
-                Scripted::Renew => of_admin(&plan, OfficerUse::Renew),
-                Scripted::Hsm => Err(other_plan(path, "holders")),
-                Scripted::Restore | Scripted::Drill | Scripted::DomainDrill => {
+                Some(_) => Err(wrong_plan_error(path, "a change of HSMs")),
+            },
+            AnyPlan::Ceremony(plan) => match self.ceremony.unwrap_or(default_kind(&plan)) {
+                ScriptKind::Run => {
+                    if self.manifest.is_some() {
+                        cli_support::ignored_args::warn("--manifest", "for a founding");
+                    }
+                    Ok(CeremonyScript::for_init(&plan)?)
+                }
+                ScriptKind::Reshare => Ok(CeremonyScript::for_reshare(&plan, &self.manifest()?)?),
+                ScriptKind::Recover => Ok(CeremonyScript::for_recovery(&plan, &self.manifest()?)?),
+                ScriptKind::ResetPin => of_admin(&plan, AdminScriptKind::ResetPin),
+                ScriptKind::Renew => of_admin(&plan, AdminScriptKind::Renew),
+                ScriptKind::Hsm => Err(wrong_plan_error(path, "holders")),
+                ScriptKind::Restore | ScriptKind::Drill | ScriptKind::DomainDrill => {
                     let message = "a restore and a drill have no plan";
-                    Err(Error::new(Exit::Usage, message)
+                    Err(Error::new(ExitKind::Usage, message)
                         .remedy_is("omit the plan, and pass --manifest"))
                 }
             },
@@ -112,16 +114,21 @@ impl ScriptArgs {
     }
 
     /// The scripts for ceremonies that have no plan.
-    fn without_plan(&self) -> Result<Script> {
+    fn without_plan(&self) -> Result<CeremonyScript> {
         match self.ceremony {
-            Some(Scripted::Restore) => Ok(Script::of_restore(&self.manifest()?)),
-            Some(Scripted::Drill) => Ok(Script::of_drill(SetKind::Unlock, &self.manifest()?)?),
-            Some(Scripted::DomainDrill) => {
-                Ok(Script::of_drill(SetKind::Domain, &self.manifest()?)?)
-            }
+            Some(ScriptKind::Restore) => Ok(CeremonyScript::for_restore(&self.manifest()?)),
+            Some(ScriptKind::Drill) => Ok(CeremonyScript::for_drill(
+                SetKind::Unlock,
+                &self.manifest()?,
+            )?),
+            Some(ScriptKind::DomainDrill) => Ok(CeremonyScript::for_drill(
+                SetKind::Domain,
+                &self.manifest()?,
+            )?),
             _ => {
                 let message = "this ceremony needs a plan";
-                Err(Error::new(Exit::Usage, message).remedy_is("pass the plan before the flags"))
+                Err(Error::new(ExitKind::Usage, message)
+                    .remedy_is("pass the plan before the flags"))
             }
         }
     }
@@ -130,7 +137,7 @@ impl ScriptArgs {
         let path = self.manifest.as_deref().ok_or_else(|| {
             let message =
                 "this script is for an existing D-TA, so --manifest is needed to list its holders and HSMs";
-            Error::new(Exit::Usage, message).remedy_is(
+            Error::new(ExitKind::Usage, message).remedy_is(
                 "pass --manifest with the last manifest.json or manifest-NUMBER.json",
             )
         })?;
@@ -138,17 +145,17 @@ impl ScriptArgs {
     }
 }
 
-fn ceremony_of(plan: &Plan) -> Scripted {
+fn default_kind(plan: &CeremonyPlan) -> ScriptKind {
     match plan.succeeds {
-        None => Scripted::Run,
-        Some(_) => Scripted::Reshare,
+        None => ScriptKind::Run,
+        Some(_) => ScriptKind::Reshare,
     }
 }
 
-fn other_plan(path: &Path, of: &str) -> Error {
+fn wrong_plan_error(path: &Path, of: &str) -> Error {
     let message = format!(
         "{} is a plan for {of}, not for this ceremony",
         path.display()
     );
-    Error::new(Exit::Usage, message).remedy_is("omit --for, or pass the plan for that ceremony")
+    Error::new(ExitKind::Usage, message).remedy_is("omit --for, or pass the plan for that ceremony")
 }

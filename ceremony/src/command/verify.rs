@@ -3,24 +3,24 @@
 use std::path::{Path, PathBuf};
 
 use audit::VerifierKey;
-use base::{Error, Exit, Hex, Result, files};
-use cli_support::console::print_wrapped;
+use base::{Error, ExitKind, Hex, Result, files};
+use cli_support::fingerprint;
 use cli_support::output::{is_json, print_json};
-use cli_support::words;
+use cli_support::terminal_io::print_wrapped;
 use operator_protocol::change::hsms::SignedHsmTranscript;
 use operator_protocol::change::reshare::SignedReshareTranscript;
-use operator_protocol::plan::{AnyPlan, Approvable, HsmPlan};
-use operator_protocol::transcript::{Account, CeremonyKind, SignedTranscript};
+use operator_protocol::plan::{AnyPlan, Approvable, HsmChangePlan};
+use operator_protocol::transcript::{CeremonyKind, SignableTranscript, SignedTranscript};
 use quorum::{AuthorityId, ManifestChain, ManifestHash, SignedManifest};
 use serde_json::json;
 
-use crate::change::hsms::HsmPapers;
-use crate::change::reshare::ResharePapers;
-use crate::cli::papers::{LONGEST_PAPER, read, read_manifests, refused};
+use crate::change::hsms::HsmChangeDocuments;
+use crate::change::reshare::ReshareDocuments;
+use crate::cli::documents::{MAX_DOCUMENT_LEN, invalid_document, read, read_manifests};
 use crate::cli::plan_file::PlanFile;
-use crate::found::FoundingPapers;
-use crate::recover::RecoveryPapers;
-use crate::verify::{Misfit, Proven};
+use crate::init::InitDocuments;
+use crate::recover::RecoveryDocuments;
+use crate::verify::{ProvenFacts, TranscriptMismatch};
 
 /// Check offline that a transcript, its manifests and a plan belong together, and print what that proves.
 #[derive(Debug, clap::Args)]
@@ -31,7 +31,7 @@ use crate::verify::{Misfit, Proven};
  \n\
  On a mismatch, it names the first one and exits with 4."
 )]
-pub struct VerifyArgs {
+pub struct VerifyTranscriptArgs {
     /// transcript.json of the ceremony, or transcript-NUMBER.json of a reshare or of a change of HSMs.
     #[arg(long, value_name = "FILE")]
     transcript: PathBuf,
@@ -47,29 +47,29 @@ pub struct VerifyArgs {
     vkey: Option<PathBuf>,
 }
 
-pub(crate) fn run_verify(args: VerifyArgs) -> Result {
+pub(crate) fn run_verify(args: VerifyTranscriptArgs) -> Result {
     let plan = PlanFile::read(&args.plan)?
-        .named_in(&files::read_json(&args.transcript, LONGEST_PAPER)?)
+        .matching_transcript(&files::read_json(&args.transcript, MAX_DOCUMENT_LEN)?)
         .any_plan(is_json())?;
     let manifests = args.manifests.iter().map(|path| read(path, read_manifests));
     let manifests = manifests.collect::<Result<Vec<_>>>()?.concat();
 
     let read_key = |path| {
-        let text = base::text::trimmed(&files::read_text(path, LONGEST_PAPER)?);
-        VerifierKey::from_file(&text).map_err(|error| refused(path, &error))
+        let text = base::text::tidy_and_trim(&files::read_text(path, MAX_DOCUMENT_LEN)?);
+        VerifierKey::from_file(&text).map_err(|error| invalid_document(path, &error))
     };
     let verifier = args.vkey.as_deref().map(read_key).transpose()?;
 
-    let papers = Given {
+    let documents = SuppliedDocuments {
         plan: &plan,
         manifests: &manifests,
         verifier: verifier.as_ref(),
     };
     let kind = read(&args.transcript, |bytes| {
-        CeremonyKind::of_transcript(bytes).map_err(|e| e.to_string())
+        CeremonyKind::from_transcript(bytes).map_err(|e| e.to_string())
     })?;
-    let verified = papers.verify(kind, &args.transcript)?;
-    let Verified {
+    let verified = documents.verify(kind, &args.transcript)?;
+    let VerifiedTranscript {
         proven,
         id,
         hash,
@@ -85,7 +85,7 @@ pub(crate) fn run_verify(args: VerifyArgs) -> Result {
     if is_json() {
         return print_json(&json!({
             "authority_id": id,
-            "authority_words": words::of_hash(id.as_bytes()),
+            "authority_words": fingerprint::from_hash(id.as_bytes()),
             "transcript_hash": hash.to_string(),
             "manifest_hash": manifest,
             "plan": plan.hash().to_string(),
@@ -97,77 +97,78 @@ pub(crate) fn run_verify(args: VerifyArgs) -> Result {
         print_wrapped("ok  ", line);
     }
 
-    words::print_hash("authority id", id.as_bytes());
+    fingerprint::print_hash("authority id", id.as_bytes());
     if let Some(manifest) = manifest {
-        words::print_hash("manifest    ", manifest.as_bytes());
+        fingerprint::print_hash("manifest    ", manifest.as_bytes());
     }
-    words::print_hash("transcript  ", hash.as_bytes());
-    words::print_hash("plan        ", plan.hash().as_bytes());
+    fingerprint::print_hash("transcript  ", hash.as_bytes());
+    fingerprint::print_hash("plan        ", plan.hash().as_bytes());
     Ok(())
 }
 
 /// What the transcript is compared with.
-struct Given<'a> {
+struct SuppliedDocuments<'a> {
     plan: &'a AnyPlan,
     manifests: &'a [SignedManifest],
     verifier: Option<&'a VerifierKey>,
 }
 
-struct Verified {
-    proven: Proven,
+struct VerifiedTranscript {
+    proven: ProvenFacts,
     id: AuthorityId,
     hash: Hex<32>,
     /// The manifest that this ceremony made. Later ones may have been passed too.
     manifest: ManifestHash,
 }
 
-impl Given<'_> {
+impl SuppliedDocuments<'_> {
     /// All supplied manifests, which must start with the genesis.
     fn chain(&self) -> Result<ManifestChain> {
         if self.manifests[0].manifest.predecessor.is_some() {
             let message = "the first --manifest is not the genesis: earlier manifests are missing";
             let remedy = "pass every manifest in order: manifest.json, manifest-2.json and so on";
-            return Err(Error::new(Exit::Usage, message).remedy_is(remedy));
+            return Err(Error::new(ExitKind::Usage, message).remedy_is(remedy));
         }
-        Ok(ManifestChain::verify(self.manifests.to_vec()).map_err(Misfit::from)?)
+        Ok(ManifestChain::verify(self.manifests.to_vec()).map_err(TranscriptMismatch::from)?)
     }
 
-    fn verify(&self, kind: CeremonyKind, path: &Path) -> Result<Verified> {
-        let said = |e: &dyn std::fmt::Display| e.to_string();
+    fn verify(&self, kind: CeremonyKind, path: &Path) -> Result<VerifiedTranscript> {
+        let describe = |e: &dyn std::fmt::Display| e.to_string();
         let verifier = self.verifier;
         let plan = match self.plan {
             AnyPlan::Ceremony(plan) => plan,
-            AnyPlan::Hsm(plan) => return self.verify_hsms(plan, path),
+            AnyPlan::Hsm(plan) => return self.verify_hsm_change(plan, path),
         };
 
         if kind == CeremonyKind::Reshare {
-            let parse = |bytes: &[u8]| SignedReshareTranscript::parse(bytes).map_err(|e| said(&e));
+            let parse =
+                |bytes: &[u8]| SignedReshareTranscript::parse(bytes).map_err(|e| describe(&e));
             let transcript = &read(path, parse)?;
             let chain = &self.chain()?;
-            let papers = ResharePapers {
+            let documents = ReshareDocuments {
                 transcript,
                 chain,
                 plan,
                 verifier,
             };
-            return Ok(Verified {
-                proven: crate::change::reshare::verify_reshare(papers)?,
+            return Ok(VerifiedTranscript {
+                proven: crate::change::reshare::verify_reshare(documents)?,
                 id: chain.authority_id(),
                 hash: transcript.hash(),
                 manifest: transcript.transcript.manifest_hash(),
             });
         }
 
-        let parse = |bytes: &[u8]| SignedTranscript::parse(bytes).map_err(|e| said(&e));
+        let parse = |bytes: &[u8]| SignedTranscript::parse(bytes).map_err(|e| describe(&e));
         let transcript = &read(path, parse)?;
         let proven = match kind {
-            CeremonyKind::Recovery => crate::recover::verify_recovery(RecoveryPapers {
+            CeremonyKind::Recovery => crate::recover::verify_recovery(RecoveryDocuments {
                 transcript,
                 chain: &self.chain()?,
                 plan,
                 verifier,
             })?,
-            _ => crate::found::verify(FoundingPapers {
+            _ => crate::init::verify(InitDocuments {
                 transcript,
                 manifest: &self.manifests[0],
                 plan,
@@ -176,7 +177,7 @@ impl Given<'_> {
         };
 
         // The verified documents name this same D-TA.
-        Ok(Verified {
+        Ok(VerifiedTranscript {
             proven,
             id: transcript.transcript.authority_id,
             hash: transcript.hash(),
@@ -184,19 +185,19 @@ impl Given<'_> {
         })
     }
 
-    fn verify_hsms(&self, plan: &HsmPlan, path: &Path) -> Result<Verified> {
+    fn verify_hsm_change(&self, plan: &HsmChangePlan, path: &Path) -> Result<VerifiedTranscript> {
         let parse = |bytes: &[u8]| SignedHsmTranscript::parse(bytes).map_err(|e| e.to_string());
         let transcript = &read(path, parse)?;
         let chain = &self.chain()?;
-        let papers = HsmPapers {
+        let documents = HsmChangeDocuments {
             transcript,
             chain,
             plan,
             verifier: self.verifier,
         };
 
-        Ok(Verified {
-            proven: crate::change::hsms::verify_hsms(papers)?,
+        Ok(VerifiedTranscript {
+            proven: crate::change::hsms::verify_hsm_change(documents)?,
             id: chain.authority_id(),
             hash: transcript.hash(),
             manifest: transcript.transcript.manifest_hash(),

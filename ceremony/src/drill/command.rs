@@ -6,30 +6,31 @@
 use std::path::{Path, PathBuf};
 
 use base::error::{failed, refused, usage};
-use base::files::{self, Privacy};
-use base::words::counted;
+use base::files::{self, FileVisibility};
+use base::plural::pluralise;
 use base::{Error, Result};
-use cli_support::console::{self, print_wrapped};
+use cli_support::operator_client::{OperatorSocketArgs, problem_error, share_refused};
 use cli_support::output::{is_json, print_json};
-use cli_support::socket::{SocketArgs, problem_error, share_refused};
+use cli_support::terminal_io::{self, print_wrapped};
 use operator_protocol::operator::{
-    DrillLoaded, DrillOutcome, DrillProgress, DrillReply, Op, PIECE, SessionReply, StatusReport,
+    DrillLoadReply, DrillOutcome, DrillProgress, DrillReply, MAX_CHUNK_LEN, OperatorOp,
+    SessionReply, StatusReport,
 };
-use operator_protocol::session::{Envelope, SessionPurpose, SessionRequest, SignedSession};
+use operator_protocol::session::{SessionPurpose, SessionRequest, ShareEnvelope, SignedSession};
 use serde_json::json;
 use wire::Problem;
 
 use crate::cli::backup::read_backup;
-use crate::cli::share_args::{Arrival, Arrivals, Gathered, Given};
+use crate::cli::share_args::{HolderCredentials, HolderFiles, HolderQueue, PresentHolder};
 use crate::drill;
 use crate::keys::HolderSecrets;
-use crate::keys::sharefile::OpenedShare;
-use crate::terminal::Echo;
-use crate::terminal::keyboard::Keyboard;
-use crate::unlock::answering::ShareHolder;
+use crate::keys::sharefile::DecryptedShare;
+use crate::terminal::EchoTarget;
+use crate::terminal::keyboard::SharedKeyboard;
 use crate::unlock::command::refusal;
-use crate::unlock::submitting::submit_several;
-use crate::unlock::{SeenFile, asking};
+use crate::unlock::holder_answer::HolderWithShare;
+use crate::unlock::submit_answers::submit_several;
+use crate::unlock::{HolderCheckpointStore, fetch_request};
 
 /// Prove that a set still opens a backup, without going live.
 ///
@@ -112,11 +113,11 @@ pub struct DrillArgs {
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1440), requires = "backup")]
     minutes: Option<u16>,
     #[command(flatten)]
-    pub(crate) socket: SocketArgs,
+    pub(crate) socket: OperatorSocketArgs,
 }
 
 pub(crate) fn run(args: DrillArgs) -> Result {
-    args.given().expect_own_copies()?;
+    args.holder_files().ensure_own_copies()?;
 
     if args.domain {
         return super::domain::run(&args);
@@ -128,33 +129,33 @@ pub(crate) fn run(args: DrillArgs) -> Result {
         return write_request(&args, path);
     }
     if let Some(path) = &args.remote {
-        return answer_elsewhere(&args, path);
+        return answer_remotely(&args, path);
     }
     if !args.submit.is_empty() {
         return submit(&args);
     }
     if args.close {
-        let report: StatusReport = args.socket.call(Op::DrillClose {})?;
-        return say(&report, "closed: the drill's shares were wiped");
+        let report: StatusReport = args.socket.call(OperatorOp::DrillClose {})?;
+        return print_status(&report, "closed: the drill's shares were wiped");
     }
 
-    at_the_machine(&args)
+    run_locally(&args)
 }
 
 /// Opens a drill or joins the open one, and submits the local shares.
-fn at_the_machine(args: &DrillArgs) -> Result {
-    if args.backup.is_none() && args.brings_no_share() {
+fn run_locally(args: &DrillArgs) -> Result {
+    if args.backup.is_none() && args.has_no_share() {
         let message = "--backup opens a drill, --share and --holder-key join one";
         return Err(usage(message));
     }
 
     // Check the local inputs before contacting the authority, so that a mistake costs nothing.
-    let arrivals = Arrivals::of(&args.given())?;
+    let queue = HolderQueue::new(&args.holder_files())?;
     let reply: DrillReply = match &args.backup {
         Some(path) => {
             let backup = read_backup(path)?;
-            give_text(&args.socket, backup.to_bytes())?;
-            args.socket.call(Op::DrillOpen {
+            upload_text(&args.socket, backup.to_bytes())?;
+            args.socket.call(OperatorOp::DrillOpen {
                 minutes: args.minutes,
             })?
         }
@@ -163,17 +164,17 @@ fn at_the_machine(args: &DrillArgs) -> Result {
 
     let mut last = None;
     let backup = reply.backup.clone();
-    let given = give_all(args, reply, arrivals, &mut last);
-    if given.is_err() && args.backup.is_some() {
-        leave(args, last.as_ref());
+    let submitted = submit_shares(args, reply, queue, &mut last);
+    if submitted.is_err() && args.backup.is_some() {
+        close_if_empty(args, last.as_ref());
     }
-    let session = given?;
+    let session = submitted?;
 
     match last {
         Some(progress) if is_json() => {
-            let mut said = json!(progress);
-            said["backup"] = json!(backup);
-            print_json(&said)
+            let mut report = json!(progress);
+            report["backup"] = json!(backup);
+            print_json(&report)
         }
         None if is_json() => print_json(&session),
         None => {
@@ -186,32 +187,32 @@ fn at_the_machine(args: &DrillArgs) -> Result {
 }
 
 /// Submits the shares to the open drill in turn. `last` is the progress after the last accepted share.
-fn give_all(
+fn submit_shares(
     args: &DrillArgs,
     reply: DrillReply,
-    mut arrivals: Arrivals<'_>,
+    mut queue: HolderQueue<'_>,
     last: &mut Option<DrillProgress>,
 ) -> Result<SignedSession> {
     let backup = reply.backup.clone();
-    let request = read(args, reply)?;
+    let request = fetch_request(args, reply)?;
     if args.backup.is_some() && !is_json() {
         println!("drill     {}", request.session.session.session);
         println!("backup    {backup}");
         println!("until     {}", request.session.session.expires);
     }
 
-    let mut keyboard = Keyboard::default();
-    while let Some(Arrival {
+    let mut keyboard = SharedKeyboard::default();
+    while let Some(PresentHolder {
         key_file,
         key,
         share,
-    }) = arrivals.next(&mut keyboard)?
+    }) = queue.next_holder(&mut keyboard)?
     {
         let Some((_, share)) = share else { continue };
         let envelope = answer(args, &request, &key_file, &key, &share)?;
-        let progress = give(args, &request, &envelope)?.map_err(refusal)?;
+        let progress = submit_share(args, &request, &envelope)?.map_err(refusal)?;
         if !is_json() {
-            report(&progress);
+            print_progress(&progress);
         }
         *last = Some(progress);
     }
@@ -219,41 +220,43 @@ fn give_all(
 }
 
 /// Closes a drill that this command opened if it has no shares yet, so that it does not block the next attempt.
-fn leave(args: &DrillArgs, last: Option<&DrillProgress>) {
+fn close_if_empty(args: &DrillArgs, last: Option<&DrillProgress>) {
     let text = match last {
         Some(progress) if progress.outcome.is_some() => return,
         Some(progress) => format!(
             "the drill stays open with {} of {} shares: continue without --backup, or end it with `dta ceremony drill --close`",
             progress.have, progress.m
         ),
-        None => match args.socket.call::<StatusReport>(Op::DrillClose {}) {
+        None => match args.socket.call::<StatusReport>(OperatorOp::DrillClose {}) {
             Ok(_) => "the drill that this command opened is now closed".to_owned(),
             // The drill has ended, or the authority has stopped.
             Err(_) => return,
         },
     };
-    console::print_complaint("note: ", &text);
+    terminal_io::print_diagnostic("note: ", &text);
 }
 
-fn join(socket: &SocketArgs) -> Result<DrillReply> {
-    socket.call(Op::DrillGet {}).map_err(|error: Error| {
-        error.remedy_is("open a drill with `dta ceremony drill --backup FILE`")
-    })
+fn join(socket: &OperatorSocketArgs) -> Result<DrillReply> {
+    socket
+        .call(OperatorOp::DrillGet {})
+        .map_err(|error: Error| {
+            error.remedy_is("open a drill with `dta ceremony drill --backup FILE`")
+        })
 }
 
-fn read(args: &DrillArgs, reply: DrillReply) -> Result<SessionRequest> {
+fn fetch_request(args: &DrillArgs, reply: DrillReply) -> Result<SessionRequest> {
     let session = reply.session;
-    asking::read(&args.socket, SessionReply { session })
+    fetch_request::complete_request(&args.socket, SessionReply { session })
 }
 
 /// Sends the text of a backup or report in chunks.
-pub(crate) fn give_text(socket: &SocketArgs, text: &[u8]) -> Result {
+pub(crate) fn upload_text(socket: &OperatorSocketArgs, text: &[u8]) -> Result {
     let text = std::str::from_utf8(text).map_err(refused)?;
     let mut offset = 0;
     while offset < text.len() {
-        let end = text.floor_char_boundary(offset + PIECE);
+        let end = text.floor_char_boundary(offset + MAX_CHUNK_LEN);
         let piece = text[offset..end].to_owned();
-        let loaded: DrillLoaded = socket.call(Op::DrillLoad {
+        let loaded: DrillLoadReply = socket.call(OperatorOp::DrillLoad {
             offset: offset as u64,
             text: piece,
         })?;
@@ -273,39 +276,40 @@ fn answer(
     request: &SessionRequest,
     path: &Path,
     key: &HolderSecrets,
-    share: &OpenedShare,
-) -> Result<Envelope> {
-    let holder = ShareHolder {
-        seen: SeenFile::of(path, None),
+    share: &DecryptedShare,
+) -> Result<ShareEnvelope> {
+    let holder = HolderWithShare {
+        checkpoint_file: HolderCheckpointStore::for_key(path, None),
         key,
         share,
-        turn: args.given().turn(Echo::Stderr),
+        turn: args.holder_files().turn(EchoTarget::Stderr),
     };
-    let (envelope, _) = holder.seal_for(request, SessionPurpose::Drill, |verdict, why| {
-        share_refused(verdict, why)
-    })?;
+    let (envelope, _) =
+        holder.encrypt_share_for(request, SessionPurpose::Drill, |verdict, why| {
+            share_refused(verdict, why)
+        })?;
     Ok(envelope)
 }
 
 /// Hands a share to the open drill. The inner error is the authority's refusal.
-fn give(
+fn submit_share(
     args: &DrillArgs,
     request: &SessionRequest,
-    envelope: &Envelope,
+    envelope: &ShareEnvelope,
 ) -> Result<Result<DrillProgress, Problem>> {
-    args.socket.ask(Op::DrillShare {
+    args.socket.try_call(OperatorOp::DrillShare {
         session: Box::new(request.session.clone()),
         envelope: envelope.clone(),
     })
 }
 
-fn report(progress: &DrillProgress) {
+fn print_progress(progress: &DrillProgress) {
     let share = &progress.share;
-    let judged = drill::judged(
+    let line = drill::verdict_line(
         (&share.index, &share.holder, &progress.verdict),
         (progress.have, progress.m),
     );
-    print_wrapped("", &judged);
+    print_wrapped("", &line);
 
     if let Some(DrillOutcome {
         keys,
@@ -313,11 +317,11 @@ fn report(progress: &DrillProgress) {
         compared,
     }) = &progress.outcome
     {
-        println!("{}", drill::OPENED_WITH_THE_HSM);
+        println!("{}", drill::OPENED_WITH_HSM);
         println!(
             "opened    {} of {}, each matching its commitment",
-            counted(*keys, "master key"),
-            counted(*customers, "customer")
+            pluralise(*keys, "master key"),
+            pluralise(*customers, "customer")
         );
         println!("compared  {compared} of them with the running D-TA");
         println!("{}", drill::NOTHING_CHANGED);
@@ -326,8 +330,8 @@ fn report(progress: &DrillProgress) {
 
 fn write_request(args: &DrillArgs, path: &Path) -> Result {
     let reply = join(&args.socket)?;
-    let request = read(args, reply)?;
-    files::create(path, request.to_armour().as_bytes(), Privacy::Public)?;
+    let request = fetch_request(args, reply)?;
+    files::create(path, request.to_armour().as_bytes(), FileVisibility::Public)?;
 
     let until = request.session.session.expires;
     if is_json() {
@@ -340,15 +344,15 @@ fn write_request(args: &DrillArgs, path: &Path) -> Result {
     Ok(())
 }
 
-fn answer_elsewhere(args: &DrillArgs, path: &Path) -> Result {
+fn answer_remotely(args: &DrillArgs, path: &Path) -> Result {
     let out = args
         .out
         .as_deref()
         .ok_or_else(|| usage("--out must name a new file for the answer"))?;
-    files::refuse_existing(out)?;
+    files::ensure_absent(out)?;
 
-    let request = asking::read_request(path)?;
-    let present = Gathered::gather(&args.given())?;
+    let request = fetch_request::read_request(path)?;
+    let present = HolderCredentials::gather(&args.holder_files())?;
     let [(at, share)] = present.shares.as_slice() else {
         let message = "an answer carries one holder's share; answer separately for each holder";
         return Err(usage(message));
@@ -356,7 +360,7 @@ fn answer_elsewhere(args: &DrillArgs, path: &Path) -> Result {
 
     let (path, key) = &present.keys[*at];
     let envelope = answer(args, &request, path, key, share)?;
-    files::create(out, envelope.to_armour().as_bytes(), Privacy::Public)?;
+    files::create(out, envelope.to_armour().as_bytes(), FileVisibility::Public)?;
 
     if is_json() {
         return print_json(&json!({ "answer_file": out }));
@@ -375,31 +379,31 @@ fn submit(args: &DrillArgs) -> Result {
     let [answer] = args.submit.as_slice() else {
         return submit_several(
             &args.submit,
-            |file| give_file(args, file)?.map_err(problem_error),
+            |file| submit_file(args, file)?.map_err(problem_error),
             |progress: &DrillProgress| progress.outcome.is_some(),
             |replies: &[DrillProgress]| {
-                replies.iter().for_each(report);
+                replies.iter().for_each(print_progress);
                 Ok(())
             },
         );
     };
 
-    let progress = give_file(args, answer)?.map_err(refusal)?;
+    let progress = submit_file(args, answer)?.map_err(refusal)?;
     if is_json() {
         return print_json(&progress);
     }
-    report(&progress);
+    print_progress(&progress);
     Ok(())
 }
 
-/// Like [`give`], for a remote holder's answer in `file`.
-fn give_file(args: &DrillArgs, file: &Path) -> Result<Result<DrillProgress, Problem>> {
-    let envelope = Envelope::from_armour(&asking::read_text(file)?)?;
-    let request = read(args, join(&args.socket)?)?;
-    give(args, &request, &envelope)
+/// Like [`submit_share`], for a remote holder's answer in `file`.
+fn submit_file(args: &DrillArgs, file: &Path) -> Result<Result<DrillProgress, Problem>> {
+    let envelope = ShareEnvelope::from_armour(&fetch_request::read_text(file)?)?;
+    let request = fetch_request(args, join(&args.socket)?)?;
+    submit_share(args, &request, &envelope)
 }
 
-pub(crate) fn say(status: &StatusReport, line: &str) -> Result {
+pub(crate) fn print_status(status: &StatusReport, line: &str) -> Result {
     if is_json() {
         return print_json(status);
     }
@@ -409,8 +413,8 @@ pub(crate) fn say(status: &StatusReport, line: &str) -> Result {
 
 impl DrillArgs {
     /// The files of the holders who are present.
-    pub(crate) fn given(&self) -> Given<'_> {
-        Given {
+    pub(crate) fn holder_files(&self) -> HolderFiles<'_> {
+        HolderFiles {
             shares: &self.shares,
             pages: &self.pages,
             pin_files: &self.pin_files,
@@ -419,7 +423,7 @@ impl DrillArgs {
         }
     }
 
-    pub(crate) fn brings_no_share(&self) -> bool {
+    pub(crate) fn has_no_share(&self) -> bool {
         self.shares.is_empty() && self.pages.is_empty()
     }
 }

@@ -4,27 +4,27 @@ use std::path::Path;
 
 use base::Result;
 use base::error::usage;
-use base::files::{self, Privacy};
-use base::words::counted;
-use cli_support::console::{self, Needed, Quiet, print_wrapped};
+use base::files::{self, FileVisibility};
+use base::plural::pluralise;
 use cli_support::output::{is_json, print_json};
-use operator_protocol::drill::{LONGEST_REPORT, SignedReport};
-use operator_protocol::operator::{Op, StatusReport};
-use state::backup::Backup;
+use cli_support::terminal_io::{self, EchoOffGuard, RequiredInput, print_wrapped};
+use operator_protocol::drill_report::{MAX_REPORT_LEN, SignedDrillReport};
+use operator_protocol::operator::{OperatorOp, StatusReport};
+use state::backup::StateBackup;
 
 use super::DomainDrill;
-use super::command::{DrillArgs, give_text, say};
+use super::command::{DrillArgs, print_status, upload_text};
 use crate::cli::backup::read_backup;
-use crate::cli::share_args::{Arrival, Arrivals};
+use crate::cli::share_args::{HolderQueue, PresentHolder};
 use crate::drill;
 use crate::keys::HolderSecrets;
-use crate::terminal::keyboard::Keyboard;
-use crate::terminal::{Echo, Judgement, Terminal, Turn, screens};
+use crate::terminal::keyboard::SharedKeyboard;
+use crate::terminal::{EchoTarget, HolderTurn, ShareCheckOutcome, TerminalPrompter, screens};
 
 /// The drill of the domain set, offline.
 pub(super) fn run(args: &DrillArgs) -> Result {
     if let Some(out) = &args.out {
-        files::refuse_existing(out)?;
+        files::ensure_absent(out)?;
     }
     let path = args
         .backup
@@ -32,9 +32,9 @@ pub(super) fn run(args: &DrillArgs) -> Result {
         .ok_or_else(|| usage("--backup must name the backup to open"))?;
 
     let backup = read_backup(path)?;
-    let signed = hold(args, &backup)?;
+    let signed = perform(args, &backup)?;
     if let Some(out) = &args.out {
-        files::create(out, &signed.to_bytes(), Privacy::Public)?;
+        files::create(out, &signed.to_bytes(), FileVisibility::Public)?;
     }
 
     if is_json() {
@@ -42,14 +42,14 @@ pub(super) fn run(args: &DrillArgs) -> Result {
     }
 
     let report = &signed.report;
-    println!("{}", drill::OPENED_ALONE);
+    println!("{}", drill::OPENED_WITHOUT_HSM);
     println!("backup    {}", report.backup);
     println!("set       {}, the domain set", report.domain_set);
     let names: Vec<_> = signed.signatures.iter().map(|s| s.name.as_str()).collect();
     print_wrapped("signed    ", &names.join(", "));
     println!(
         "opened    {}, each matching its commitment",
-        counted(report.keys.len() as u64, "master key")
+        pluralise(report.keys.len() as u64, "master key")
     );
     println!("{}", drill::WIPED);
 
@@ -67,46 +67,47 @@ pub(super) fn run(args: &DrillArgs) -> Result {
 }
 
 /// Checks the shares on the command line. On a terminal, then prompts more holders until there are enough shares.
-fn hold(args: &DrillArgs, backup: &Backup) -> Result<SignedReport> {
-    if args.brings_no_share() {
-        Needed::SHARE.check()?;
+fn perform(args: &DrillArgs, backup: &StateBackup) -> Result<SignedDrillReport> {
+    if args.has_no_share() {
+        RequiredInput::SHARE.ensure_can_ask()?;
     }
 
-    let turn = args.given().turn(Echo::Nowhere);
-    let _quiet = (turn == Turn::AtTerminal).then(Quiet::begin);
-    let mut arrivals = Arrivals::of(&args.given())?;
+    let turn = args.holder_files().turn(EchoTarget::Nowhere);
+    let _quiet = (turn == HolderTurn::AtTerminal).then(EchoOffGuard::begin);
+    let mut queue = HolderQueue::new(&args.holder_files())?;
     let mut drill = DomainDrill::begin(backup, screens::wall_clock())?;
 
-    let mut keyboard = Keyboard::default();
-    while let Some(Arrival { key, share, .. }) = arrivals.next(&mut keyboard)? {
+    let mut keyboard = SharedKeyboard::default();
+    while let Some(PresentHolder { key, share, .. }) = queue.next_holder(&mut keyboard)? {
         if let Some((path, share)) = share {
-            say_judgement(&drill.offer(turn, &key, &share)?, (&path, &key));
+            print_share_check(&drill.offer(turn, &key, &share)?, (&path, &key));
         }
     }
 
-    if turn == Turn::AtTerminal && !drill.is_complete() {
-        keyboard.free()?;
-        drill.call_holders(&mut Terminal::for_a_drill()?)?;
+    if turn == HolderTurn::AtTerminal && !drill.is_complete() {
+        keyboard.vacate()?;
+        drill.call_holders(&mut TerminalPrompter::for_drill()?)?;
     }
     Ok(drill.finish()?)
 }
 
 /// Reports the verdict on a share, with its file and the key that opened it.
-fn say_judgement(judgement: &Judgement, (path, key): (&Path, &HolderSecrets)) {
+fn print_share_check(share_check: &ShareCheckOutcome, (path, key): (&Path, &HolderSecrets)) {
     let path = path.display();
-    if !judgement.is_accepted() {
-        let refused = format!("{path}, opened by {}: {judgement}", key.name());
-        console::complain(&refused, judgement.remedy());
+    if !share_check.is_accepted() {
+        let refused = format!("{path}, opened by {}: {share_check}", key.name());
+        terminal_io::print_error(&refused, share_check.remedy());
     } else if !is_json() {
-        screens::print_judgement(judgement);
+        screens::print_verdict(share_check);
         println!("  {path}");
     }
 }
 
 /// Reports an offline drill to the authority.
 pub(super) fn record(args: &DrillArgs, path: &Path) -> Result {
-    let signed = SignedReport::parse(files::read_json(path, LONGEST_REPORT as u64)?.as_bytes())?;
-    give_text(&args.socket, &signed.to_bytes())?;
-    let status: StatusReport = args.socket.call(Op::DrillRecord {})?;
-    say(&status, drill::RECORDED)
+    let signed =
+        SignedDrillReport::parse(files::read_json(path, MAX_REPORT_LEN as u64)?.as_bytes())?;
+    upload_text(&args.socket, &signed.to_bytes())?;
+    let status: StatusReport = args.socket.call(OperatorOp::DrillRecord {})?;
+    print_status(&status, drill::RECORDED)
 }

@@ -15,29 +15,31 @@ mod script;
 
 use std::fmt::Display;
 
-use base::words::counted;
+use base::plural::pluralise;
 use base::{Hex, Result, json};
-use holder::person::FalseEntry;
-use holder::{Line, shown};
-use operator_protocol::holder::HolderPublic;
-use quorum::{Collector, ManifestChain, SetDescription, SetKind, Timestamp, Version1};
-use state::backup::Backup;
+use holder::key_fingerprint::ForeignRecipientWarning;
+use holder::{ReviewLine, review_lines};
+use operator_protocol::holder::HolderPublicKeys;
+use quorum::{FormatVersion1, HolderSet, ManifestChain, SetKind, ShareCollector, Timestamp};
+use state::backup::StateBackup;
 
 use crate::keys::HolderSecrets;
-use crate::keys::sharefile::OpenedShare;
-use crate::terminal::{self, Agreed, Judgement, Matter, Prompter, PrompterError, Turn};
+use crate::keys::sharefile::DecryptedShare;
+use crate::terminal::{
+    self, CeremonyPrompter, HolderAgreement, HolderTurn, PrompterError, ShareCheckOutcome, Signable,
+};
 
-pub use operator_protocol::drill::{
-    DRILL, DrillError, DrillReport, DrillSignature, ProvenKey, SignedReport,
+pub use operator_protocol::drill_report::{
+    DRILL_PURPOSE, DrillError, DrillReport, DrillSignature, DrilledMasterKey, SignedDrillReport,
 };
 
 /// Shown when the unlock set and the HSM have opened the backup.
-pub const OPENED_WITH_THE_HSM: &str =
-    "The drill succeeded: these shares and the HSM open the backup.";
+pub const OPENED_WITH_HSM: &str = "The drill succeeded: these shares and the HSM open the backup.";
 /// Shown next, to confirm that the D-TA is unchanged.
 pub const NOTHING_CHANGED: &str = "Everything opened has been wiped; nothing has changed.";
 /// Shown when the domain set has opened the backup.
-pub const OPENED_ALONE: &str = "The drill succeeded: these shares open the backup without the HSM.";
+pub const OPENED_WITHOUT_HSM: &str =
+    "The drill succeeded: these shares open the backup without the HSM.";
 /// The message that confirms that no secret remains after a drill.
 pub const WIPED: &str = "Everything opened has been wiped.";
 /// Shown when the authority has accepted a report.
@@ -45,7 +47,7 @@ pub const RECORDED: &str = "recorded: the log shows who held the drill and when"
 
 /// The screen line for a share: its index, holder and verdict, then the number of shares accepted and needed.
 #[must_use]
-pub fn judged(
+pub fn verdict_line(
     (index, holder, verdict): (&dyn Display, &dyn Display, &dyn Display),
     (have, m): (u8, u8),
 ) -> String {
@@ -54,40 +56,40 @@ pub fn judged(
 
 /// A drill that is collecting shares.
 pub struct DomainDrill<'a> {
-    backup: &'a Backup,
-    collector: Collector,
-    claim: Claim<'a>,
+    backup: &'a StateBackup,
+    collector: ShareCollector,
+    draft: DraftDrillReport<'a>,
     /// The signatures of the holders whose shares were accepted, in order.
     signatures: Vec<DrillSignature>,
 }
 
 /// What the drill's report will say, if the backup opens.
-struct Claim<'a> {
+struct DraftDrillReport<'a> {
     chain: &'a ManifestChain,
-    set: SetDescription,
+    set: HolderSet,
     report: DrillReport,
 }
 
 impl<'a> DomainDrill<'a> {
     /// Starts a drill with no shares.
-    pub fn begin(backup: &'a Backup, time: Timestamp) -> Result<Self, DrillError> {
-        let collector = Collector::of_kind(backup.chain(), SetKind::Domain);
+    pub fn begin(backup: &'a StateBackup, time: Timestamp) -> Result<Self, DrillError> {
+        let collector = ShareCollector::for_kind(backup.chain(), SetKind::Domain);
         let collector = collector.ok_or(DrillError::NoDomainSet)?;
 
         let registry = backup.registry()?;
         let served = registry.master_keys().filter(|key| key.is_served());
         let report = DrillReport {
-            v: Version1,
+            v: FormatVersion1,
             authority: backup.chain().authority_id(),
             domain_set: collector.set().set_id(),
             backup: Hex(backup.sha256()),
             made: backup.created(),
             generation: backup.generation(),
-            keys: served.map(ProvenKey::from).collect(),
+            keys: served.map(DrilledMasterKey::from).collect(),
             time,
         };
 
-        let claim = Claim {
+        let draft = DraftDrillReport {
             chain: backup.chain(),
             set: collector.set().clone(),
             report,
@@ -95,7 +97,7 @@ impl<'a> DomainDrill<'a> {
         Ok(Self {
             backup,
             collector,
-            claim,
+            draft,
             signatures: Vec::new(),
         })
     }
@@ -104,8 +106,8 @@ impl<'a> DomainDrill<'a> {
     ///
     /// # Errors
     /// When the prompter can no longer prompt.
-    pub fn call_holders(&mut self, prompter: &mut dyn Prompter) -> Result {
-        terminal::collect(prompter, &mut self.collector, &self.claim, |_, agreed| {
+    pub fn call_holders(&mut self, prompter: &mut dyn CeremonyPrompter) -> Result {
+        terminal::collect_shares(prompter, &mut self.collector, &self.draft, |_, agreed| {
             self.signatures.extend(sign_report(agreed));
             Ok(())
         })
@@ -113,8 +115,8 @@ impl<'a> DomainDrill<'a> {
 
     /// How many shares were accepted.
     #[must_use]
-    pub fn have(&self) -> u8 {
-        self.collector.have()
+    pub fn accepted_count(&self) -> u8 {
+        self.collector.accepted_count()
     }
 
     /// Whether M shares have been accepted.
@@ -129,75 +131,75 @@ impl<'a> DomainDrill<'a> {
     /// When the holder does not agree. The share then does not count.
     pub fn offer(
         &mut self,
-        turn: Turn,
+        turn: HolderTurn,
         key: &HolderSecrets,
-        share: &OpenedShare,
-    ) -> Result<Judgement, PrompterError> {
-        if let Some(refusal) = Judgement::against(&self.collector, key, share) {
+        share: &DecryptedShare,
+    ) -> Result<ShareCheckOutcome, PrompterError> {
+        if let Some(refusal) = ShareCheckOutcome::objection(&self.collector, key, share) {
             return Ok(refusal);
         }
 
         self.signatures
-            .extend(sign_report(&turn.take(key, &self.claim)?));
-        Ok(Judgement::of(&mut self.collector, key, share))
+            .extend(sign_report(&turn.take(key, &self.draft)?));
+        Ok(ShareCheckOutcome::offer(&mut self.collector, key, share))
     }
 
     /// Opens everything in the backup with the accepted shares, and returns the report that their holders have signed.
     ///
     /// # Errors
     /// When there are too few shares, or something in the backup does not open.
-    pub fn finish(self) -> Result<SignedReport, DrillError> {
-        let Claim { set, report, .. } = self.claim;
+    pub fn finish(self) -> Result<SignedDrillReport, DrillError> {
+        let DraftDrillReport { set, report, .. } = self.draft;
         let secret = self.collector.combine()?;
         // This opens every served key of the registry, which are the keys in the report.
         self.backup
-            .open_with_domain(&secret.domain_key(&set.set_id()))?;
-        Ok(SignedReport {
+            .decrypt_with_domain(&secret.domain_key(&set.set_id()))?;
+        Ok(SignedDrillReport {
             signatures: self.signatures,
             report,
         })
     }
 }
 
-impl Matter for Claim<'_> {
+impl Signable for DraftDrillReport<'_> {
     fn question(&self) -> &'static str {
         "Give your share for a drill?"
     }
 
-    fn lines(&self, holder: &HolderPublic) -> Vec<Line> {
+    fn lines(&self, holder: &HolderPublicKeys) -> Vec<ReviewLine> {
         let report = &self.report;
-        let mut lines = vec![Line::text(format!(
+        let mut lines = vec![ReviewLine::text(format!(
             "A drill of the domain set of {}",
             self.chain.current().authority
         ))];
         lines.extend([
-            Line::entry("  authority ", report.authority),
-            Line::entry("  backup    ", report.backup),
-            Line::entry("  made      ", report.made),
+            ReviewLine::entry("  authority ", report.authority),
+            ReviewLine::entry("  backup    ", report.backup),
+            ReviewLine::entry("  made      ", report.made),
         ]);
 
-        lines.extend(shown::roster(self.set.roster(), holder));
-        lines.extend(FalseEntry::latest(self.chain, holder).map(Line::note));
+        lines.extend(review_lines::roster(self.set.roster(), holder));
+        lines.extend(ForeignRecipientWarning::latest(self.chain, holder).map(ReviewLine::note));
 
         let text = format!(
             "With {}, this machine opens the backup and its {}. You give your share, and sign a report that the \
              backup opens. If it does not, the report is thrown away.",
-            counted(self.set.threshold().m(), "share"),
-            counted(report.keys.len() as u64, "master key")
+            pluralise(self.set.threshold().m(), "share"),
+            pluralise(report.keys.len() as u64, "master key")
         );
-        lines.push(Line::text(text));
+        lines.push(ReviewLine::text(text));
         lines
     }
 }
 
 /// Signs the report. `None` for a key that is not in the set.
-fn sign_report(agreed: &Agreed<'_, Claim<'_>>) -> Option<DrillSignature> {
-    let Claim { set, report, .. } = agreed.matter();
+fn sign_report(agreed: &HolderAgreement<'_, DraftDrillReport<'_>>) -> Option<DrillSignature> {
+    let DraftDrillReport { set, report, .. } = agreed.signable();
     let key = agreed.signing_key();
     let holder = set.holder_by_key(&key.public())?;
     Some(DrillSignature {
         index: holder.index,
         name: holder.name.clone(),
-        signature: key.sign(DRILL, &json::canonical(report)),
+        signature: key.sign(DRILL_PURPOSE, &json::canonical(report)),
     })
 }

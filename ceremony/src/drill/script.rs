@@ -1,24 +1,24 @@
 //! The script for a drill of the unlock set or the domain set. Its lines are the ones that the command shows.
 
-use cli_support::words::BLANK;
-use quorum::{Manifest, SetDescription, SetKind};
+use cli_support::fingerprint::BLANK;
+use quorum::{HolderSet, Manifest, SetKind};
 
-use super::{NOTHING_CHANGED, OPENED_ALONE, OPENED_WITH_THE_HSM, RECORDED, WIPED, judged};
-use crate::script::page::{Entry, Section, to_do};
-use crate::script::parts::{self, AGREES, screen, whoever_comes};
-use crate::script::{NoScript, Script};
+use super::{NOTHING_CHANGED, OPENED_WITH_HSM, OPENED_WITHOUT_HSM, RECORDED, WIPED, verdict_line};
+use crate::script::common_sections::{self, AGREES, current_holders, screen};
+use crate::script::render::{ScriptEntry, ScriptSection, task};
+use crate::script::{CeremonyScript, CeremonyScriptError};
 use crate::terminal::keyboard::next_holder;
 
-impl Script {
+impl CeremonyScript {
     /// The script for a drill of the unlock set or the domain set.
     ///
     /// # Errors
-    /// [`NoScript::NoSet`] for a set that the D-TA does not have, or that has no drill.
-    pub fn of_drill(kind: SetKind, in_force: &Manifest) -> Result<Self, NoScript> {
+    /// [`CeremonyScriptError::NoSet`] for a set that the D-TA does not have, or that has no drill.
+    pub fn for_drill(kind: SetKind, in_force: &Manifest) -> Result<Self, CeremonyScriptError> {
         let set = match (kind, &in_force.domain) {
             (SetKind::Unlock, _) => &in_force.unlock,
             (SetKind::Domain, Some(domain)) => &domain.set,
-            (SetKind::Domain | SetKind::Admin, _) => return Err(NoScript::NoSet(kind)),
+            (SetKind::Domain | SetKind::Admin, _) => return Err(CeremonyScriptError::NoSet(kind)),
         };
 
         let title = match kind {
@@ -30,22 +30,22 @@ impl Script {
     }
 }
 
-fn sections(kind: SetKind, set: &SetDescription, in_force: &Manifest) -> Vec<Section> {
+fn sections(kind: SetKind, set: &HolderSet, in_force: &Manifest) -> Vec<ScriptSection> {
     vec![
         roles(kind, set),
         materials(kind),
         before(kind),
         match kind {
-            SetKind::Domain => alone(set),
-            _ => with_the_hsm(set, in_force),
+            SetKind::Domain => domain_steps(set),
+            _ => unlock_steps(set, in_force),
         },
         after(kind),
         exceptions(kind),
     ]
 }
 
-fn roles(kind: SetKind, set: &SetDescription) -> Section {
-    let told = format!(
+fn roles(kind: SetKind, set: &HolderSet) -> ScriptSection {
+    let attendance = format!(
         "Any {} of these {} holders must attend, with share and key. Prefer different holders from last time, \
          because a drill tests only the shares that are brought. Nothing goes live.",
         set.threshold().m(),
@@ -55,10 +55,10 @@ fn roles(kind: SetKind, set: &SetDescription) -> Section {
         SetKind::Unlock => "holder",
         kind => kind.as_str(),
     };
-    parts::roles(told, whoever_comes(head, set))
+    common_sections::roles(attendance, current_holders(head, set))
 }
 
-fn materials(kind: SetKind) -> Section {
+fn materials(kind: SetKind) -> ScriptSection {
     let machine = match kind {
         SetKind::Domain => {
             "an offline machine with dta, which the holders start from their own live medium and switch off afterwards"
@@ -69,59 +69,62 @@ fn materials(kind: SetKind) -> Section {
     };
 
     let own = vec![
-        to_do(machine),
-        to_do("the latest backup, fetched from storage"),
-        to_do("each holder: share file or page, key file, your passphrase"),
-        to_do("pens, and a copy of this script for each witness"),
+        task(machine),
+        task("the latest backup, fetched from storage"),
+        task("each holder: share file or page, key file, your passphrase"),
+        task("pens, and a copy of this script for each witness"),
     ];
-    parts::materials(own, None)
+    common_sections::materials(own, None)
 }
 
-fn before(kind: SetKind) -> Section {
+fn before(kind: SetKind) -> ScriptSection {
     let mut entries = vec![
-        to_do(
+        task(
             "command: dta backup inspect FILE - it shows the expected set or, for an older backup, the expected authority id",
         ),
-        Entry::Line("backup: date, sha256"),
+        ScriptEntry::WriteIn("backup: date, sha256"),
     ];
     if kind != SetKind::Domain {
-        entries.push(to_do(
+        entries.push(task(
             "nobody is waiting to unlock; an unlock session would end the drill",
         ));
     }
-    Section {
+    ScriptSection {
         title: "Before the drill",
         entries,
     }
 }
 
-fn with_the_hsm(set: &SetDescription, in_force: &Manifest) -> Section {
+fn unlock_steps(set: &HolderSet, in_force: &Manifest) -> ScriptSection {
     let m = set.threshold().m();
     let mut entries = vec![
-        to_do("command: dta ceremony drill --backup FILE"),
+        task("command: dta ceremony drill --backup FILE"),
         screen(format!("drill {BLANK}")),
     ];
 
     for number in 1..=m {
-        entries.push(to_do(format!(
+        entries.push(task(format!(
             "holder {number} of {m} comes to the keyboard alone and runs: dta ceremony drill --share FILE \
              --holder-key FILE; reads who asks, for what, and what has changed, and answers y only if they \
              agree; name ...................."
         )));
         entries.push(screen(format!("{} asks for: drill", in_force.authority)));
-        entries.push(screen(judged((&BLANK, &BLANK, &"accepted"), (number, m))));
+        entries.push(screen(verdict_line(
+            (&BLANK, &BLANK, &"accepted"),
+            (number, m),
+        )));
     }
 
-    entries.extend([OPENED_WITH_THE_HSM, NOTHING_CHANGED].map(screen));
-    Section {
+    entries.extend([OPENED_WITH_HSM, NOTHING_CHANGED].map(screen));
+    ScriptSection {
         title: "The drill: what the screen shows",
         entries,
     }
 }
 
-fn alone(set: &SetDescription) -> Section {
+fn domain_steps(set: &HolderSet) -> ScriptSection {
     let m = set.threshold().m();
-    let mut entries = vec![to_do(
+    let mut entries = vec![task(
         "command: dta ceremony drill --domain --backup FILE --out report.json",
     )];
 
@@ -131,46 +134,46 @@ fn alone(set: &SetDescription) -> Section {
             &(number - 1),
             m,
         )));
-        entries.push(to_do(format!(
+        entries.push(task(format!(
             "domain holder {number} of {m} comes to the keyboard alone and enters their share file, key file and \
              passphrase; {AGREES}; name ...................."
         )));
         entries.push(screen(format!("share {BLANK} of {BLANK} is accepted")));
     }
 
-    entries.extend([OPENED_ALONE, WIPED].map(screen));
-    entries.push(to_do(
+    entries.extend([OPENED_WITHOUT_HSM, WIPED].map(screen));
+    entries.push(task(
         "the share files are removed from this machine; each holder takes their own medium away",
     ));
-    entries.push(to_do(
+    entries.push(task(
         "on the authority's machine, command: dta ceremony drill --record report.json",
     ));
     entries.push(screen(RECORDED));
 
-    Section {
+    ScriptSection {
         title: "The drill: what the screen shows",
         entries,
     }
 }
 
-fn after(kind: SetKind) -> Section {
+fn after(kind: SetKind) -> ScriptSection {
     let mut entries = vec![
-        Entry::Line("master keys, customers"),
-        to_do(format!(
+        ScriptEntry::WriteIn("master keys, customers"),
+        task(format!(
             "command: dta status - the drill line shows {kind}, today's date, and when the next drill is due"
         )),
-        to_do("each holder has their own share and key back, and nobody else's"),
+        task("each holder has their own share and key back, and nobody else's"),
     ];
     if kind == SetKind::Domain {
-        entries.push(to_do("a copy of report.json is filed with the minutes"));
+        entries.push(task("a copy of report.json is filed with the minutes"));
     }
-    Section {
+    ScriptSection {
         title: "Afterwards",
         entries,
     }
 }
 
-fn exceptions(kind: SetKind) -> Section {
+fn exceptions(kind: SetKind) -> ScriptSection {
     let missing = match kind {
         SetKind::Domain => {
             "Without M good domain shares, losing the HSM is the end of this D-TA. If fewer are left, plan a reshare \
@@ -183,7 +186,7 @@ fn exceptions(kind: SetKind) -> Section {
 
     // The holders of a domain set must meet.
     let elsewhere = (kind != SetKind::Domain).then(|| {
-        parts::holder_elsewhere(
+        common_sections::remote_holder_sheet(
             "Write the drill's request with --request FILE, and enter each answer with --submit FILE",
         )
     });
@@ -204,5 +207,5 @@ fn exceptions(kind: SetKind) -> Section {
             "The drill has expired, or somebody needs to unlock. The shares entered so far are wiped. Start section 4 again.".to_owned(),
         ),
     ];
-    parts::exceptions(elsewhere.into_iter().chain(sheets))
+    common_sections::exceptions(elsewhere.into_iter().chain(sheets))
 }

@@ -2,25 +2,27 @@
 
 use std::path::PathBuf;
 
-use base::{Error, Exit, Result, files};
-use cli_support::console::print_wrapped;
+use base::{Error, ExitKind, Result, files};
 use cli_support::output::{is_json, print_json};
-use holder::person::Person;
-use holder::shown;
-use operator_protocol::holder::{HolderName, HolderPublic, LONGEST_PUBLIC_FILE, ShareRecipient};
+use cli_support::terminal_io::print_wrapped;
+use holder::key_fingerprint::ClaimedKeyOwner;
+use holder::review_lines;
+use operator_protocol::holder::{
+    HolderName, HolderPublicKeys, MAX_PUBLIC_FILE_LEN, ShareRecipient,
+};
 use quorum::{ManifestChain, SetKind, ShareHeader, SignedManifest};
 use serde_json::{Value, json};
 
 use crate::cli::share_args::read_page;
-use crate::keys::sharefile::{self, ShareFileName, Unsealed};
-use crate::keys::{HolderSecrets, Passphrase, PluginIdentity};
+use crate::keys::sharefile::{self, ShareFileContents, ShareFileName};
+use crate::keys::{AgePluginIdentity, HolderSecrets, Passphrase};
 use crate::terminal::{prompts, screens};
 
 /// The size limit of an identity file, in bytes.
-const LONGEST_IDENTITY: u64 = 16 * 1024;
+const MAX_IDENTITY_LEN: u64 = 16 * 1024;
 
 /// The size limit of a manifest chain, in bytes.
-const LONGEST_CHAIN: u64 = 4 * 1024 * 1024;
+const MAX_CHAIN_LEN: u64 = 4 * 1024 * 1024;
 
 /// Create a holder's key: NAME.holder (secret, mode 0600) and NAME.holder.pub (public, for the plan).
 #[derive(Debug, clap::Args)]
@@ -28,7 +30,7 @@ const LONGEST_CHAIN: u64 = 4 * 1024 * 1024;
     after_help = "Examples:\n  dta holder new alice --dir /media/alice\n  \
                   dta holder new bob --recipient age1yubikey1... --identity-file yubikey.txt"
 )]
-pub struct NewArgs {
+pub struct HolderNewArgs {
     /// The holder's name: up to 64 bytes of letters, digits, spaces and . _ - @ '
     name: HolderName,
     /// Where to write both files.
@@ -54,7 +56,7 @@ pub struct NewArgs {
 #[command(after_help = "Examples:\n  \
     dta holder inspect 5eed...-1-2-1.share --holder-key alice.holder --try-pin\n  \
     dta holder inspect --paper words.txt --holder-key alice.holder")]
-pub struct InspectArgs {
+pub struct HolderInspectArgs {
     /// The file: NAME.holder.pub or a share. Without one, the tool shows the public half and the words of --holder-key.
     #[arg(required_unless_present_any = ["paper", "holder_key"])]
     file: Option<PathBuf>,
@@ -78,69 +80,69 @@ pub struct InspectArgs {
     manifest: Option<PathBuf>,
 }
 
-pub(crate) fn run_new(args: NewArgs) -> Result {
+pub(crate) fn run_new(args: HolderNewArgs) -> Result {
     let passphrase = match &args.passphrase_file {
-        Some(file) => Passphrase::chosen_from_file(file, args.name.as_str())?,
+        Some(file) => Passphrase::new_from_file(file, args.name.as_str())?,
         None => screens::choose_passphrase(&args.name)?,
     };
     let key = match plugin_identity(&args)? {
-        Some(identity) => HolderSecrets::generate_with(&args.name, identity)?.guarded()?,
+        Some(identity) => HolderSecrets::generate_with(&args.name, identity)?.bind_to_hardware()?,
         None => HolderSecrets::generate(&args.name)?,
     };
     let (secret, public) = key.write(&args.dir, &passphrase)?;
 
     let facts = key.public();
     if is_json() {
-        let mut report = report_of(facts);
+        let mut report = public_report(facts);
         report["key_file"] = json!(secret);
         report["public_file"] = json!(public);
         return print_json(&report);
     }
 
-    let told = [
+    let descriptions = [
         (&secret, "secret: keep it apart from its passphrase"),
         (&public, "public: give it to the plan's author"),
     ];
-    for (path, what) in told {
+    for (path, what) in descriptions {
         print_wrapped("", &format!("{}  {what}", path.display()));
     }
     println!("signing key {}", facts.sign_key);
-    screens::print(&shown::words(facts));
+    screens::print(&review_lines::fingerprints(facts));
     println!("Write all three down. You will read them out, so that others know your key.");
     Ok(())
 }
 
 /// A key's public half, for `--json`.
-fn report_of(public: &HolderPublic) -> Value {
-    let [as_holder, as_approver] = Person::roles_of(public);
+fn public_report(public: &HolderPublicKeys) -> Value {
+    let [as_holder, as_approver] = ClaimedKeyOwner::roles_of(public);
     json!({
         "name": public.name.as_str(),
         "recipient": public.recipient.to_string(),
         "sign_key": public.sign_key.to_string(),
-        "words": as_holder.words(),
-        "approver_words": as_approver.words(),
+        "words": as_holder.fingerprint(),
+        "approver_words": as_approver.fingerprint(),
     })
 }
 
 /// The first non-comment line of the identity file, with its recipient.
-fn plugin_identity(args: &NewArgs) -> Result<Option<PluginIdentity>> {
+fn plugin_identity(args: &HolderNewArgs) -> Result<Option<AgePluginIdentity>> {
     let (Some(recipient), Some(file)) = (&args.recipient, &args.identity_file) else {
         return Ok(None);
     };
 
-    let text = base::text::tidy(&files::read_text(file, LONGEST_IDENTITY)?);
+    let text = base::text::tidy(&files::read_text(file, MAX_IDENTITY_LEN)?);
     let mut lines = text.lines().map(str::trim);
     let identity = lines.find(|line| !line.is_empty() && !line.starts_with('#'));
-    PluginIdentity::new(identity.unwrap_or_default(), recipient.clone())
+    AgePluginIdentity::new(identity.unwrap_or_default(), recipient.clone())
         .map(Some)
         .map_err(|why| {
-            Error::new(Exit::Refused, format!("{}: {why}", file.display())).remedy_is(
+            Error::new(ExitKind::Refused, format!("{}: {why}", file.display())).remedy_is(
                 "pass the identity that the plugin printed when it created the key, and its recipient",
             )
         })
 }
 
-pub(crate) fn run_inspect(args: InspectArgs) -> Result {
+pub(crate) fn run_inspect(args: HolderInspectArgs) -> Result {
     let key = || -> Result<Option<HolderSecrets>> {
         let Some(key) = &args.holder_key else {
             return Ok(None);
@@ -156,7 +158,7 @@ pub(crate) fn run_inspect(args: InspectArgs) -> Result {
     }
     let Some(file) = args.file.as_deref() else {
         if args.try_pin || args.pin_file.is_some() || args.manifest.is_some() {
-            return Err(Error::new(Exit::Usage, "a share is needed")
+            return Err(Error::new(ExitKind::Usage, "a share is needed")
                 .remedy_is("name its file, or pass --paper"));
         }
         let key = key()?.expect("clap asks for a file, --paper or --holder-key");
@@ -165,26 +167,26 @@ pub(crate) fn run_inspect(args: InspectArgs) -> Result {
 
     match (
         key()?,
-        HolderPublic::parse(&files::read(file, LONGEST_PUBLIC_FILE)?),
+        HolderPublicKeys::parse(&files::read(file, MAX_PUBLIC_FILE_LEN)?),
     ) {
         (Some(key), _) => {
             let name = file.file_name().and_then(|name| name.to_str());
             let name: Option<ShareFileName> = name.and_then(|name| name.parse().ok());
-            let unsealed = sharefile::unseal(file, &key)?;
-            show_share(&args, "file", name.map(|name| name.copy), unsealed)
+            let decrypted = sharefile::decrypt_file(file, &key)?;
+            show_share(&args, "file", name.map(|name| name.copy), decrypted)
         }
         (None, Ok(public)) => show_public(&public),
-        (None, Err(not_public)) => match sharefile::look_at(file) {
-            Ok(outside) => show_outside(outside.name),
+        (None, Err(not_public)) => match sharefile::inspect(file) {
+            Ok(outside) => show_encrypted_share(outside.name),
             Err(damaged @ sharefile::ShareFileError::Damaged { .. }) => Err(damaged.into()),
             Err(_) => Err(not_public.into()),
         },
     }
 }
 
-fn show_public(public: &HolderPublic) -> Result {
+fn show_public(public: &HolderPublicKeys) -> Result {
     if is_json() {
-        let mut report = report_of(public);
+        let mut report = public_report(public);
         report["kind"] = json!("holder");
         return print_json(&report);
     }
@@ -195,11 +197,11 @@ fn show_public(public: &HolderPublic) -> Result {
     );
     println!("signing key {}", public.sign_key);
     print_wrapped("recipient   ", &public.recipient.to_string());
-    screens::print(&shown::words(public));
+    screens::print(&review_lines::fingerprints(public));
     Ok(())
 }
 
-fn show_outside(name: Option<ShareFileName>) -> Result {
+fn show_encrypted_share(name: Option<ShareFileName>) -> Result {
     if is_json() {
         return print_json(&json!({
             "kind": "share",
@@ -228,10 +230,14 @@ fn show_outside(name: Option<ShareFileName>) -> Result {
     Ok(())
 }
 
-fn inspect_page(args: &InspectArgs, path: &std::path::Path, key: Option<&HolderSecrets>) -> Result {
+fn inspect_page(
+    args: &HolderInspectArgs,
+    path: &std::path::Path,
+    key: Option<&HolderSecrets>,
+) -> Result {
     let page = read_page(path)?;
     if let Some(key) = key {
-        return show_share(args, "paper", Some(page.copy()), page.unseal(key)?);
+        return show_share(args, "paper", Some(page.copy()), page.decrypt(key)?);
     }
 
     if is_json() {
@@ -255,13 +261,18 @@ fn inspect_page(args: &InspectArgs, path: &std::path::Path, key: Option<&HolderS
     Ok(())
 }
 
-fn show_share(args: &InspectArgs, medium: &str, copy: Option<u8>, unsealed: Unsealed) -> Result {
-    let share: ShareHeader = unsealed.header();
-    let kind = kind_of(args, &share)?;
-    let pin = matches!(unsealed, Unsealed::UnderPin(_));
+fn show_share(
+    args: &HolderInspectArgs,
+    medium: &str,
+    copy: Option<u8>,
+    decrypted: ShareFileContents,
+) -> Result {
+    let share: ShareHeader = decrypted.header();
+    let kind = find_set_kind(args, &share)?;
+    let pin = matches!(decrypted, ShareFileContents::PinProtected(_));
     let opened = !pin || args.try_pin || args.pin_file.is_some();
     if opened {
-        prompts::open_share(unsealed, args.pin_file.as_deref())?;
+        prompts::open_share(decrypted, args.pin_file.as_deref())?;
     }
 
     if is_json() {
@@ -291,7 +302,10 @@ fn show_share(args: &InspectArgs, medium: &str, copy: Option<u8>, unsealed: Unse
     println!("holder    {}", share.holder);
     println!("set       {}, epoch {}", share.set_id, share.epoch);
     match kind {
-        Some(kind) => println!("its set   {kind}: its holders together {}", kind.power()),
+        Some(kind) => println!(
+            "its set   {kind}: its holders together {}",
+            kind.privilege()
+        ),
         None => println!("its set   --manifest shows what it is for"),
     }
     println!("authority {}", share.genesis);
@@ -308,7 +322,7 @@ fn show_share(args: &InspectArgs, medium: &str, copy: Option<u8>, unsealed: Unse
     println!("PIN       {pin}");
 
     if let (None, Some(file)) = (kind, &args.file) {
-        screens::print(shown::share_by_name(file, &share).as_slice());
+        screens::print(review_lines::share_from_file_name(file, &share).as_slice());
     }
     print_wrapped(
         "",
@@ -319,16 +333,16 @@ fn show_share(args: &InspectArgs, medium: &str, copy: Option<u8>, unsealed: Unse
 }
 
 /// The kind of the share's set, according to `--manifest`.
-fn kind_of(args: &InspectArgs, share: &ShareHeader) -> Result<Option<SetKind>> {
+fn find_set_kind(args: &HolderInspectArgs, share: &ShareHeader) -> Result<Option<SetKind>> {
     let Some(path) = &args.manifest else {
         return Ok(None);
     };
     let refused = |why: String, remedy| {
         let message = format!("{}: {why}", path.display());
-        Error::new(Exit::Refused, message).remedy_is(remedy)
+        Error::new(ExitKind::Refused, message).remedy_is(remedy)
     };
 
-    let json = files::read_json(path, LONGEST_CHAIN)?;
+    let json = files::read_json(path, MAX_CHAIN_LEN)?;
     let chain = ManifestChain::from_json(json.as_bytes()).or_else(|not_a_chain| {
         let genesis = SignedManifest::from_json(json.as_bytes()).map_err(|_| not_a_chain)?;
         ManifestChain::verify(vec![genesis])

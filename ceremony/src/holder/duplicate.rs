@@ -2,18 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
-use base::files::{self, Privacy};
-use base::{Error, Exit, Result};
-use cli_support::console::print_wrapped;
+use base::files::{self, FileVisibility};
+use base::{Error, ExitKind, Result};
 use cli_support::output::{is_json, print_json};
+use cli_support::terminal_io::print_wrapped;
 use serde_json::json;
 
-use crate::cli::copy_args::{Medium, make_own};
-use crate::cli::share_args::ShareArgs;
+use crate::cli::share_args::HolderShareArgs;
+use crate::cli::share_copy_args::{ShareMediumArg, create_own_copy};
 use crate::keys::HolderSecrets;
-use crate::keys::hand_over::{self, NewCopy};
-use crate::keys::paper::{self, Page, PageFiles};
-use crate::keys::pin::SharePin;
+use crate::keys::paper::{self, PaperShare, PaperShareFiles};
+use crate::keys::share_copy::{self, NewShareCopy};
+use crate::keys::share_pin::SharePin;
 use crate::terminal::{prompts, screens, wait_for_scan};
 
 const SPARE_KEY: &str = "The last file is a key file that needs no hardware, and opens with the page's passphrase. Whoever \
@@ -29,9 +29,9 @@ const SPARE_KEY: &str = "The last file is a key file that needs no hardware, and
     dta holder duplicate --share 5eed...-1-2-1.share --holder-key alice.holder --copy 3 \
     --onto paper\n  \
     dta holder duplicate --paper - --holder-key alice.holder --copy 4")]
-pub struct DuplicateArgs {
+pub struct DuplicateShareArgs {
     #[command(flatten)]
-    source: ShareArgs,
+    source: HolderShareArgs,
     /// The holder's key file.
     #[arg(long, value_name = "FILE")]
     holder_key: PathBuf,
@@ -42,8 +42,8 @@ pub struct DuplicateArgs {
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(2..=99))]
     copy: u8,
     /// The medium of the new copy.
-    #[arg(long, value_enum, default_value_t = Medium::File)]
-    onto: Medium,
+    #[arg(long, value_enum, default_value_t = ShareMediumArg::File)]
+    onto: ShareMediumArg,
     /// Protect the new copy with the PIN (4 to 48 digits) or passphrase in this file.
     #[arg(long, value_name = "FILE")]
     new_pin_file: Option<PathBuf>,
@@ -60,33 +60,35 @@ pub struct DuplicateArgs {
     dir: PathBuf,
 }
 
-pub(crate) fn run_duplicate(args: DuplicateArgs) -> Result {
-    if args.onto == Medium::File {
+pub(crate) fn run_duplicate(args: DuplicateShareArgs) -> Result {
+    if args.onto == ShareMediumArg::File {
         let for_paper = [
             ("--without-key", args.without_key),
             ("--paper-readback", args.paper_readback.is_some()),
         ];
-        cli_support::ignored::warn_of_given(&for_paper, "without --onto paper");
+        cli_support::ignored_args::warn_if_given(&for_paper, "without --onto paper");
     }
 
     if args.passphrase_file.is_none() {
-        args.source.look_at()?;
+        args.source.precheck()?;
     }
     let holder = screens::open_key(&args.holder_key, args.passphrase_file.as_deref())?;
     let share = args.source.open(&holder)?;
 
     let pin = new_pin(&args, &holder)?;
     let medium = match (args.onto, args.without_key, &pin) {
-        (Medium::File, ..) => hand_over::Medium::File,
-        (Medium::Paper, false, _) => hand_over::Medium::Paper,
-        (Medium::Paper, true, Some(_)) => hand_over::Medium::PaperWithoutKey,
-        (Medium::Paper, true, None) => {
-            return Err(Error::new(Exit::Usage, "--without-key needs a passphrase")
-                .remedy_is("pass --new-pin-file, or leave --without-key out"));
+        (ShareMediumArg::File, ..) => share_copy::ShareMedium::File,
+        (ShareMediumArg::Paper, false, _) => share_copy::ShareMedium::Paper,
+        (ShareMediumArg::Paper, true, Some(_)) => share_copy::ShareMedium::PaperWithoutKey,
+        (ShareMediumArg::Paper, true, None) => {
+            return Err(
+                Error::new(ExitKind::Usage, "--without-key needs a passphrase")
+                    .remedy_is("pass --new-pin-file, or leave --without-key out"),
+            );
         }
     };
 
-    let copy = NewCopy {
+    let copy = NewShareCopy {
         share: share.share(),
         number: args.copy,
         medium,
@@ -97,10 +99,10 @@ pub(crate) fn run_duplicate(args: DuplicateArgs) -> Result {
         label: &args.source.label(share.share().set_id),
     };
     let mut paths = Vec::new();
-    make_own(&copy, &mut paths, |printed| read_back(&args, printed.files))?;
+    create_own_copy(&copy, &mut paths, |printed| read_back(&args, printed.files))?;
 
-    let spare = match (medium, &pin, holder.unguarded()) {
-        (hand_over::Medium::PaperWithoutKey, Some(pin), Some(key)) => {
+    let spare = match (medium, &pin, holder.unbound_copy()) {
+        (share_copy::ShareMedium::PaperWithoutKey, Some(pin), Some(key)) => {
             Some(write_spare_key(&key, pin, &paths[0])?)
         }
         _ => None,
@@ -129,21 +131,25 @@ pub(crate) fn run_duplicate(args: DuplicateArgs) -> Result {
 /// the page, and reads it back.
 fn write_spare_key(key: &HolderSecrets, pin: &SharePin, page: &Path) -> Result<PathBuf> {
     let path = page.with_extension("holder");
-    files::create(&path, &key.to_file(pin.as_passphrase()), Privacy::Secret)?;
+    files::create(
+        &path,
+        &key.to_file(pin.as_passphrase()),
+        FileVisibility::Secret,
+    )?;
 
-    files::forget_cached(&path);
+    files::drop_page_cache(&path);
     HolderSecrets::open(&path, pin.as_passphrase())?;
     Ok(path)
 }
 
 /// Reads the new PIN from its file, or prompts for it if the passphrase was typed too.
-fn new_pin(args: &DuplicateArgs, holder: &HolderSecrets) -> Result<Option<SharePin>> {
+fn new_pin(args: &DuplicateShareArgs, holder: &HolderSecrets) -> Result<Option<SharePin>> {
     let name = holder.name().as_str();
     let pin = match &args.new_pin_file {
-        Some(file) => Some(SharePin::chosen_from_file(file, name)?),
+        Some(file) => Some(SharePin::new_from_file(file, name)?),
         None if args.passphrase_file.is_some() => None,
         None => {
-            if args.without_key && args.onto == Medium::Paper {
+            if args.without_key && args.onto == ShareMediumArg::Paper {
                 print_wrapped(
                     "",
                     "Whoever has this page and its passphrase has your share, without your key file.",
@@ -163,7 +169,7 @@ fn new_pin(args: &DuplicateArgs, holder: &HolderSecrets) -> Result<Option<ShareP
 }
 
 /// A page counts as a copy only after its printout has been read back.
-fn read_back(args: &DuplicateArgs, files: &PageFiles) -> Result<Page> {
+fn read_back(args: &DuplicateShareArgs, files: &PaperShareFiles) -> Result<PaperShare> {
     let back = match &args.paper_readback {
         Some(scan) => {
             if files.paths().contains(&scan.as_path()) {
@@ -172,7 +178,7 @@ fn read_back(args: &DuplicateArgs, files: &PageFiles) -> Result<Page> {
                     scan.display()
                 );
                 let remedy = "name the file that the scanner will write";
-                return Err(Error::new(Exit::Usage, message).remedy_is(remedy));
+                return Err(Error::new(ExitKind::Usage, message).remedy_is(remedy));
             }
 
             if !is_json() {

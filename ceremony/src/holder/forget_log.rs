@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
-use base::words::counted;
-use base::{Error, Exit, Result};
+use base::plural::pluralise;
+use base::{Error, ExitKind, Result};
 use cli_support::output::{is_json, print_json};
 use quorum::AuthorityId;
 use serde_json::json;
 
-use crate::unlock::SeenFile;
+use crate::unlock::HolderCheckpointStore;
 
 /// Forget what this holder has seen of an authority's audit log. Nothing else changes.
 ///
@@ -34,8 +34,8 @@ pub struct ForgetLogArgs {
 
 /// Exits with 4 if no log of that authority is remembered.
 pub(crate) fn run_forget_log(args: &ForgetLogArgs) -> Result {
-    let memory = SeenFile::of(&args.holder_key, args.seen.as_deref());
-    let mut seen = memory.load()?;
+    let checkpoint_file = HolderCheckpointStore::for_key(&args.holder_key, args.seen.as_deref());
+    let mut seen = checkpoint_file.load()?;
     let Some(log) = seen.forget_log(args.authority) else {
         let error = format!(
             "{} has no record of the audit log of authority {}",
@@ -44,16 +44,16 @@ pub(crate) fn run_forget_log(args: &ForgetLogArgs) -> Result {
         );
         let remedy =
             "check --holder-key and --authority; if both are right, there is nothing to forget";
-        return Err(Error::new(Exit::Refused, error).remedy_is(remedy));
+        return Err(Error::new(ExitKind::Refused, error).remedy_is(remedy));
     };
-    memory.save(&seen)?;
+    checkpoint_file.save(&seen)?;
 
     if is_json() {
         return print_json(&json!({ "forgotten": { "size": log.size, "root": log.root } }));
     }
     println!(
         "forgotten: {}, root {}",
-        counted(log.size, "entry"),
+        pluralise(log.size, "entry"),
         log.root
     );
     Ok(())

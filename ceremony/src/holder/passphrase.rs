@@ -3,16 +3,16 @@
 use std::path::PathBuf;
 
 use base::Result;
-use cli_support::console::Needed;
 use cli_support::output::{is_json, print_json};
+use cli_support::terminal_io::RequiredInput;
 use serde_json::json;
 
 use crate::keys::Passphrase;
 use crate::terminal::screens;
 
-const NEW: Needed = Needed {
+const NEW_PASSPHRASE: RequiredInput = RequiredInput {
     what: "the new passphrase",
-    instead: "pass --new-passphrase-file, or run it on a terminal",
+    remedy: "pass --new-passphrase-file, or run it on a terminal",
 };
 
 /// Change the passphrase of your key file.
@@ -21,7 +21,7 @@ const NEW: Needed = Needed {
 /// passphrase.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta holder passphrase --holder-key alice.holder")]
-pub struct PassphraseArgs {
+pub struct ChangePassphraseArgs {
     /// Your key file.
     #[arg(long, value_name = "FILE")]
     holder_key: PathBuf,
@@ -33,7 +33,7 @@ pub struct PassphraseArgs {
     new_passphrase_file: Option<PathBuf>,
 }
 
-pub(crate) fn run(args: &PassphraseArgs) -> Result {
+pub(crate) fn run(args: &ChangePassphraseArgs) -> Result {
     // Report a missing file before anybody types a passphrase.
     if let Some(missing) = args
         .new_passphrase_file
@@ -45,13 +45,13 @@ pub(crate) fn run(args: &PassphraseArgs) -> Result {
 
     let key = screens::open_key(&args.holder_key, args.passphrase_file.as_deref())?;
     let new = match &args.new_passphrase_file {
-        Some(file) => Passphrase::chosen_from_file(file, key.name().as_str())?,
-        None => NEW
-            .check()
+        Some(file) => Passphrase::new_from_file(file, key.name().as_str())?,
+        None => NEW_PASSPHRASE
+            .ensure_can_ask()
             .map_err(Into::into)
             .and_then(|()| screens::choose_passphrase(key.name()))?,
     };
-    key.rewrite(&args.holder_key, &new)?;
+    key.change_passphrase(&args.holder_key, &new)?;
 
     if is_json() {
         return print_json(&json!({ "name": key.name().as_str(), "key_file": args.holder_key }));

@@ -1,9 +1,11 @@
 //! A holder's secrets at a terminal. The crate `holder` has the key file and share files. This module adds shares on
 //! paper, the hand-over of a new copy, and the test of a hardware key.
 
-pub(crate) mod hand_over;
+mod key_check;
 pub mod paper;
-mod trial;
+pub(crate) mod share_copy;
 
 pub use holder::keys::*;
-pub use trial::{UnusableKey, try_key, try_plugin, try_plugins, try_plugins_of_quorum};
+pub use key_check::{
+    UnusableHolderKey, check_key, check_plugin, check_plugins, check_quorum_plugins,
+};

@@ -4,28 +4,28 @@ use std::path::{Path, PathBuf};
 
 use base::error::{refused, usage};
 use base::{Error, Result, files};
-use cli_support::console::print_wrapped;
+use cli_support::fingerprint;
 use cli_support::output::{is_json, print_json};
-use cli_support::words;
-use operator_protocol::change::reshare::SetChange;
+use cli_support::terminal_io::print_wrapped;
+use operator_protocol::change::reshare::HolderSetChange;
 use operator_protocol::holder::HolderName;
-use operator_protocol::plan::Plan;
+use operator_protocol::plan::CeremonyPlan;
 use quorum::{AuthorityId, Manifest};
 use serde_json::json;
-use server_support::owner::GiveBack;
+use server_support::file_ownership::ChownOnDrop;
 
-use super::{LONGEST_NOTE, LONGEST_PINS, Pins, Recover, Recovered};
+use super::{MAX_NOTE_LEN, MAX_PINS_FILE_LEN, PinnedCommitments, RecoveryInputs, RecoveryReport};
 use crate::cli::backup::read_backup;
-use crate::cli::deal_args::DealArgs;
-use crate::cli::dealt_shares::{LiveSets, say_when_to_delete};
+use crate::cli::deal_args::ShareDealingArgs;
+use crate::cli::dealt_shares::{ActiveShareSets, print_deletion_advice};
 use crate::cli::plan_file::{PlanFile, print_notices, read_approvals};
 use crate::cli::share_args::share_pins;
-use crate::cli::spawn::spawn_hsm;
-use crate::cli::{STATE_ENTRIES, again};
-use crate::found::command::print_dealt;
-use crate::keys::try_plugins;
+use crate::cli::spawn_hsm::spawn_hsm;
+use crate::cli::{STATE_ENTRIES, resume};
+use crate::init::command::print_dealt;
+use crate::keys::check_plugins;
 use crate::recover;
-use crate::terminal::{Judgement, Prompter, Terminal, screens};
+use crate::terminal::{CeremonyPrompter, ShareCheckOutcome, TerminalPrompter, screens};
 
 /// Recover a D-TA that has lost its HSM on another one, from a backup and with M holders of its domain set.
 ///
@@ -81,26 +81,26 @@ pub struct RecoverArgs {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    deal: DealArgs,
+    deal: ShareDealingArgs,
 }
 
 pub(crate) fn run(args: RecoverArgs) -> Result {
-    let _owner = GiveBack::of(&args.state_dir, &STATE_ENTRIES);
+    let _owner = ChownOnDrop::for_entries(&args.state_dir, &STATE_ENTRIES);
     if args.pins.is_empty() && !args.without_pins {
-        return Err(nothing_vouches());
+        return Err(pins_required_error());
     }
 
-    let plan = PlanFile::approved(&args.plan, &args.deal.approvals)?.plan(is_json())?;
+    let plan = PlanFile::read_approved(&args.plan, &args.deal.approvals)?.plan(is_json())?;
     let approved = read_approvals(&args.deal.approvals, &plan)?;
     let backup = read_backup(&args.backup)?;
     let checkpoint = args.checkpoint.as_deref().map(read_note).transpose()?;
     let pins = read_pins(&args.pins, backup.chain().authority_id())?;
 
-    plan.sets().try_for_each(|(_, set)| try_plugins(set))?;
-    let mut prompter = prompter(&args, &plan)?;
+    plan.sets().try_for_each(|(_, set)| check_plugins(set))?;
+    let mut prompter = build_prompter(&args, &plan)?;
     if !is_json() {
         print_notices(&plan.notices());
-        say_changes(&plan, backup.chain().current());
+        print_changes(&plan, backup.chain().current());
     }
 
     let child = spawn_hsm(&args.hsm_config)?;
@@ -109,9 +109,10 @@ pub(crate) fn run(args: RecoverArgs) -> Result {
     // The ceremony itself refuses a plan or a token that does not fit.
     let fits = super::check_plan(&plan, backup.chain().current()).is_ok();
     let follows_a_recovery = fits
-        && super::refuse_living_token(&hsm, backup.chain(), &plan.token.serial).unwrap_or(false);
+        && super::ensure_token_not_in_use(&hsm, backup.chain(), &plan.token.serial)
+            .unwrap_or(false);
     if follows_a_recovery {
-        cli_support::consent::confirm_or_warn(
+        cli_support::confirmation::confirm_or_warn(
             args.yes || !args.deal.passphrase_files.is_empty(),
             "An earlier recovery of this D-TA has used this token. This recovery takes the HSM from that machine.",
             "Is every other one off for good?",
@@ -119,7 +120,7 @@ pub(crate) fn run(args: RecoverArgs) -> Result {
         )?;
     }
 
-    let order = Recover {
+    let request = RecoveryInputs {
         plan: &plan,
         approved: &approved,
         backup: &backup,
@@ -131,30 +132,30 @@ pub(crate) fn run(args: RecoverArgs) -> Result {
         out_dir: &args.out,
         tool: crate::TOOL,
     };
-    let recovered = recover::run(order, prompter.as_mut())
-        .map_err(|failure| again::say_aftermath(failure, [&args.state_dir, &args.out]))?;
+    let recovered = recover::run(request, prompter.as_mut())
+        .map_err(|failure| resume::print_recovery_steps(failure, [&args.state_dir, &args.out]))?;
 
-    let live = LiveSets {
+    let live = ActiveShareSets {
         authority: &plan.authority,
         epoch: recovered.epoch,
         ids: vec![recovered.set_id],
     };
-    live.put_others_aside(&args.out);
-    announce(&recovered)
+    live.move_void_shares(&args.out);
+    print_report(&recovered)
 }
 
 /// Shows which holders join and leave, before any domain holder presents a share.
-fn say_changes(plan: &Plan, before: &Manifest) {
+fn print_changes(plan: &CeremonyPlan, before: &Manifest) {
     // A plan for another manifest is refused shortly after this, with its own error.
     if plan.succeeds == Some(before.hash()) {
-        for change in SetChange::planned(plan, before) {
+        for change in HolderSetChange::planned(plan, before) {
             print_wrapped("", &change.to_string());
         }
     }
 }
 
 /// The backup's signature is not enough: the HSM with the node key is missing, and somebody else may have it.
-fn nothing_vouches() -> Error {
+fn pins_required_error() -> Error {
     let message = "without --pins, only the backup's own signature would vouch for it";
     usage(message).remedy_is(
         "pass --pins with at least one customer's customer.toml, or --without-pins if none is available",
@@ -162,17 +163,17 @@ fn nothing_vouches() -> Error {
 }
 
 fn read_note(path: &Path) -> Result<String> {
-    Ok(base::text::signed_note(&files::read_text(
+    Ok(base::text::tidy_signed_note(&files::read_text(
         path,
-        LONGEST_NOTE,
+        MAX_NOTE_LEN,
     )?))
 }
 
 /// Reads what these customers' files pin of one D-TA.
-pub fn read_pins(paths: &[PathBuf], authority: AuthorityId) -> Result<Pins> {
-    let mut pins = Pins::default();
+pub fn read_pins(paths: &[PathBuf], authority: AuthorityId) -> Result<PinnedCommitments> {
+    let mut pins = PinnedCommitments::default();
     for path in paths {
-        let text = files::read_text(path, LONGEST_PINS)?;
+        let text = files::read_text(path, MAX_PINS_FILE_LEN)?;
         pins.add(&base::text::tidy(&text), authority)
             .map_err(|error| {
                 let remedy = error.remedy();
@@ -182,41 +183,41 @@ pub fn read_pins(paths: &[PathBuf], authority: AuthorityId) -> Result<Pins> {
     Ok(pins)
 }
 
-fn prompter(args: &RecoverArgs, plan: &Plan) -> Result<Box<dyn Prompter>> {
+fn build_prompter(args: &RecoverArgs, plan: &CeremonyPlan) -> Result<Box<dyn CeremonyPrompter>> {
     let shares = share_pins(&args.shares, &args.share_pins)?;
     let Some(prompter) = args.deal.prompter(plan, shares)? else {
-        return Ok(Box::new(Terminal::begin()?));
+        return Ok(Box::new(TerminalPrompter::begin()?));
     };
 
-    let judged: fn(&Judgement, &HolderName) = if is_json() {
+    let on_share_checked: fn(&ShareCheckOutcome, &HolderName) = if is_json() {
         print_refusal
     } else {
-        screens::print_judgement_of
+        screens::print_holder_verdict
     };
-    let prompter = prompter.telling(judged);
-    prompter.suffices_for(&plan.unlock)?;
+    let prompter = prompter.with_verdict_callback(on_share_checked);
+    prompter.ensure_keys_for(&plan.unlock)?;
     Ok(Box::new(prompter))
 }
 
 /// Prints a refusal when standard output is reserved for JSON.
-fn print_refusal(judgement: &Judgement, holder: &HolderName) {
-    if !judgement.is_accepted() {
-        screens::print_judgement_of(judgement, holder);
+fn print_refusal(share_check: &ShareCheckOutcome, holder: &HolderName) {
+    if !share_check.is_accepted() {
+        screens::print_holder_verdict(share_check, holder);
     }
 }
 
-fn announce(recovered: &Recovered) -> Result {
-    let Recovered {
+fn print_report(recovered: &RecoveryReport) -> Result {
+    let RecoveryReport {
         authority_id,
         transcript_hash,
-        before,
+        lost_log_head: before,
         ..
     } = recovered;
 
     if is_json() {
         return print_json(&json!({
             "authority_id": authority_id,
-            "authority_words": words::of_hash(authority_id.as_bytes()),
+            "authority_words": fingerprint::from_hash(authority_id.as_bytes()),
             "manifest_hash": recovered.manifest_hash,
             "set_id": recovered.set_id,
             "epoch": recovered.epoch,
@@ -228,7 +229,7 @@ fn announce(recovered: &Recovered) -> Result {
             "revocations_lost": true,
             "before": { "size": before.size, "root": before.root },
             "transcript_hash": transcript_hash.to_string(),
-            "transcript_words": words::of_hash(transcript_hash.as_bytes()),
+            "transcript_words": fingerprint::from_hash(transcript_hash.as_bytes()),
             "shares": recovered.shares,
             "manifest": recovered.manifest,
             "verifier_key": recovered.verifier_key,
@@ -241,25 +242,25 @@ fn announce(recovered: &Recovered) -> Result {
         recovered.threshold, recovered.master_keys
     );
     println!("Files:");
-    let papers = [
+    let documents = [
         &recovered.manifest,
         &recovered.verifier_key,
         &recovered.transcript,
     ];
     print_dealt(&recovered.dealt);
-    for path in papers {
+    for path in documents {
         println!("  {}", path.display());
     }
 
     print_wrapped("Revoked identities: ", crate::cli::backup::REVOCATIONS_LOST);
-    say_when_to_delete();
+    print_deletion_advice();
     print_wrapped(
         "Next: ",
         "give every customer the new node key (authority.vkey); their own keys are unchanged. Unless `dta restore` \
          leads this recovery, give the authority a new anchor_dir: the old one belongs to the old log.",
     );
 
-    screens::read_out([
+    screens::print_fingerprints([
         ("authority id", authority_id.as_bytes()),
         ("transcript  ", transcript_hash.as_bytes()),
     ]);

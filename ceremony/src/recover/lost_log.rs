@@ -6,53 +6,55 @@
 use std::path::{Path, PathBuf};
 
 use audit::{Checkpoint, VerifierKey};
-use auditor::VerifyOptions;
-use base::error::{Context, refused};
-use base::words::counted;
-use base::{Exit, Result, files};
-use operator_protocol::logbook::verifier_of_all;
-use state::backup::Backup;
+use auditor::LogVerifyOptions;
+use base::error::{ErrorContext, refused};
+use base::plural::pluralise;
+use base::{ExitKind, Result, files};
+use operator_protocol::log_names::verifier_for_all_nodes;
+use state::backup::StateBackup;
 
-use crate::restore::checkpoint_of;
+use crate::restore::backup_checkpoint;
 
 /// The maximum size of a signed note, in bytes.
-pub const LONGEST_NOTE: u64 = 64 * 1024;
+pub const MAX_NOTE_LEN: u64 = 64 * 1024;
 
 /// What is known about the lost log.
-pub(super) struct LostLog {
+pub(super) struct LostAuditLog {
     pub(super) last: Checkpoint,
-    source: Source,
+    source: LastCheckpointSource,
 }
 
 /// Where the last checkpoint comes from.
 #[derive(Clone, Copy)]
-enum Source {
+enum LastCheckpointSource {
     Backup,
     /// Passed by the operator, with the same size as the backup's.
-    Same,
+    SuppliedSame,
     /// Passed by the operator and later than the backup's, with no log to compare the two.
-    Unproven,
+    SuppliedUnproven,
     /// A copy of the log was read, and every checkpoint matches it.
-    Copy,
+    LogCopy,
 }
 
-impl LostLog {
+impl LostAuditLog {
     /// Compares everything available: the backup's checkpoint, a witness's note and a copy of the log.
     pub(super) fn compare(
-        backup: &Backup,
+        backup: &StateBackup,
         witnessed: Option<&str>,
         copy: Option<&Path>,
     ) -> Result<Self> {
-        let verifier = verifier_of_all(backup.chain(), backup.node_key());
-        let at_backup = checkpoint_of(backup)?;
-        let given = witnessed.map(|note| open(note, &verifier)).transpose()?;
+        let verifier = verifier_for_all_nodes(backup.chain(), backup.node_key());
+        let at_backup = backup_checkpoint(backup)?;
+        let given = witnessed
+            .map(|note| open_checkpoint(note, &verifier))
+            .transpose()?;
         let in_copy = copy
             .map(|copy| read_copy(copy, &verifier, &at_backup, given.as_ref()))
             .transpose()?;
 
         let mut known = Self {
             last: at_backup,
-            source: Source::Backup,
+            source: LastCheckpointSource::Backup,
         };
         if let Some(given) = given {
             let have = known.last.head();
@@ -60,7 +62,7 @@ impl LostLog {
             if have.size == theirs.size && have.root != theirs.root {
                 let message = format!(
                     "the backup's checkpoint and the one you passed are from two different logs, both with {}",
-                    counted(have.size, "entry")
+                    pluralise(have.size, "entry")
                 );
                 return Err(refused(message).remedy_is(
                     "stop: one of the two is forged; ask the witnesses, and find out who had access to the node key",
@@ -68,17 +70,17 @@ impl LostLog {
             }
 
             if theirs.size == have.size {
-                known.source = Source::Same;
+                known.source = LastCheckpointSource::SuppliedSame;
             } else if theirs.size > have.size {
                 known = Self {
                     last: given,
-                    source: Source::Unproven,
+                    source: LastCheckpointSource::SuppliedUnproven,
                 };
             }
         }
 
         if let Some(in_copy) = in_copy {
-            known.source = Source::Copy;
+            known.source = LastCheckpointSource::LogCopy;
             if in_copy.head().size > known.last.head().size {
                 known.last = in_copy;
             }
@@ -90,24 +92,24 @@ impl LostLog {
     pub(super) fn describe(&self) -> String {
         let size = self.last.head().size;
         match self.source {
-            Source::Backup => {
+            LastCheckpointSource::Backup => {
                 format!(
                     "the backup's checkpoint shows {} in the lost log",
-                    counted(size, "entry")
+                    pluralise(size, "entry")
                 )
             }
-            Source::Same => format!(
+            LastCheckpointSource::SuppliedSame => format!(
                 "your checkpoint equals the backup's, and shows {} in the lost log",
-                counted(size, "entry")
+                pluralise(size, "entry")
             ),
-            Source::Unproven => format!(
+            LastCheckpointSource::SuppliedUnproven => format!(
                 "the last known checkpoint shows {} in the lost log; only a copy of the log could prove \
                  that it extends the backup's checkpoint",
-                counted(size, "entry")
+                pluralise(size, "entry")
             ),
-            Source::Copy => format!(
+            LastCheckpointSource::LogCopy => format!(
                 "a copy of the lost log, which matches every checkpoint; the last known one shows {}",
-                counted(size, "entry")
+                pluralise(size, "entry")
             ),
         }
     }
@@ -128,9 +130,9 @@ fn read_copy(
             given.clone(),
         )
     }));
-    let options = VerifyOptions {
+    let options = LogVerifyOptions {
         known,
-        ..VerifyOptions::default()
+        ..LogVerifyOptions::default()
     };
 
     let damaged = format!(
@@ -139,16 +141,16 @@ fn read_copy(
     );
     auditor::verify(copy, verifier, options)
         .context(damaged)
-        .with_exit(Exit::Refused)?;
+        .with_exit(ExitKind::Refused)?;
 
-    let note = files::read(&copy.join("checkpoint"), LONGEST_NOTE)?;
-    open(&String::from_utf8_lossy(&note), verifier)
+    let note = files::read(&copy.join("checkpoint"), MAX_NOTE_LEN)?;
+    open_checkpoint(&String::from_utf8_lossy(&note), verifier)
 }
 
-fn open(note: &str, verifier: &VerifierKey) -> Result<Checkpoint> {
-    Checkpoint::open(note, verifier).map_err(|fault| {
+fn open_checkpoint(note: &str, verifier: &VerifierKey) -> Result<Checkpoint> {
+    Checkpoint::open(note, verifier).map_err(|error| {
         refused("the checkpoint you passed does not belong to this D-TA's audit log")
-            .because(fault)
+            .because(error)
             .remedy_is(
                 "pass a signed note from this D-TA's own log, as kept by a customer or a witness",
             )

@@ -14,63 +14,66 @@
 
 pub(crate) mod command;
 mod lost_log;
-mod pins;
+mod pinned_commitments;
 mod script;
 mod verify;
 
 use std::path::{Path, PathBuf};
 
-use audit::{Checkpoint, Event, TreeHead};
-use base::error::{Context, refused};
-use base::{Error, Exit, Hash, Hex, Result};
+use audit::{AuditEvent, Checkpoint, TreeHead};
+use base::error::{ErrorContext, refused};
+use base::{Error, ExitKind, Hash, Hex, Result};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
-use hsm::{HsmClient, HsmError, TokenInfo};
-use operator_protocol::apart::{ApartError, keep_from_recovered};
-use operator_protocol::approval::Approved;
+use hsm::{HsmClient, HsmError, HsmTokenInfo};
+use operator_protocol::approval::VerifiedApprovals;
 use operator_protocol::change::HOLDER_APPROVES_REMEDY;
 use operator_protocol::change::hsms::node_labels;
-use operator_protocol::change::reshare::{Facts, holder_who_approves};
-use operator_protocol::logbook::{audit_set, participant, verifier_key};
-use operator_protocol::plan::Plan;
-use operator_protocol::transcript::{Authorisation, RecoveryRecord, SignedTranscript};
+use operator_protocol::change::reshare::{UnpinnedManifestFields, find_approving_holder};
+use operator_protocol::log_names::{audit_set, participant, verifier_key};
+use operator_protocol::plan::CeremonyPlan;
+use operator_protocol::role_separation::{RoleSeparationError, check_recovery_plan};
+use operator_protocol::transcript::{AuthorisingHolder, RecoveryRecord, SignedTranscript};
 use quorum::{
-    AuthorityId, Collector, DomainSecretKey, Epoch, Holder, Manifest, ManifestChain, ManifestHash,
-    Name, SetDescription, SetId, SetKind, Threshold,
+    AuthorityId, DomainSecretKey, Epoch, Holder, HolderSet, Manifest, ManifestChain, ManifestHash,
+    Name, SetId, SetKind, ShareCollector, Threshold,
 };
-use state::backup::Backup;
+use state::backup::StateBackup;
 use state::{
-    AnchorError, AnchorObject, KHsm, OpenedBackup, Recovery, SealContext, SealingKey, StateDir,
-    Wrap, wrap_k_hsm,
+    AnchorError, AnchorObject, DecryptedBackup, HsmSecret, SealContext, SealingKey, StateDir,
+    StateRecovery, WrappedHsmSecret, wrap_k_hsm,
 };
 
-use self::lost_log::LostLog;
-use crate::failure::Failure;
-use crate::found::{
-    self, Ceremony, Commit, Dealt, Founded, Init, ManifestDraft, Purpose, RecoveryDealing, Token,
-    node_name, of_own_process, reopen, steps,
+use self::lost_log::LostAuditLog;
+use crate::failure::CeremonyFailure;
+use crate::init::{
+    self, DealtShareFiles, InitCeremony, InitInputs, InitPurpose, InitialisedDta, ManifestDraft,
+    NewStateWriter, NewTokenKeys, RecoveryDealing, node_name, steps, verify_wrap,
+    with_child_hsm_remedy,
 };
-use crate::terminal::{self, Prompter};
+use crate::terminal::{self, CeremonyPrompter};
 
 pub use self::command::read_pins;
-pub use self::lost_log::LONGEST_NOTE;
-pub use self::pins::{BadPins, LONGEST_PINS, Pin, Pins};
-pub use verify::{RecoveryPapers, verify_recovery};
+pub use self::lost_log::MAX_NOTE_LEN;
+pub use self::pinned_commitments::{
+    MAX_PINS_FILE_LEN, PinnedCommitment, PinnedCommitments, PinnedCommitmentsError,
+};
+pub use verify::{RecoveryDocuments, verify_recovery};
 
 /// The inputs of a recovery.
 #[derive(Clone, Copy, Debug)]
-pub struct Recover<'a> {
+pub struct RecoveryInputs<'a> {
     /// The checked plan. It names the new unlock set and the new token.
-    pub plan: &'a Plan,
+    pub plan: &'a CeremonyPlan,
     /// The proof that the plan may be carried out.
-    pub approved: &'a Approved,
-    pub backup: &'a Backup,
+    pub approved: &'a VerifiedApprovals,
+    pub backup: &'a StateBackup,
     /// A witness's signed note: a checkpoint of the lost log that is later than the backup's.
     pub checkpoint: Option<&'a str>,
     /// A copy of the lost log, or what survives of it: the directory with `journal` and `checkpoint`. It is only read.
     pub log: Option<&'a Path>,
     /// Commitments that customers have pinned.
-    pub pins: &'a Pins,
+    pub pins: &'a PinnedCommitments,
     /// A client of the private `dta hsm` process for the new token.
     pub hsm: &'a HsmClient,
     /// The state directory to create. It must be missing or empty.
@@ -83,7 +86,7 @@ pub struct Recover<'a> {
 
 /// The result of a recovery.
 #[derive(Clone, Debug)]
-pub struct Recovered {
+pub struct RecoveryReport {
     /// The authority id, which a recovery does not change.
     pub authority_id: AuthorityId,
     /// The new current manifest.
@@ -99,13 +102,13 @@ pub struct Recovered {
     /// The domain holders who authorised the recovery.
     pub authorised: Vec<Name>,
     /// The last known checkpoint of the lost log.
-    pub before: TreeHead,
+    pub lost_log_head: TreeHead,
     /// The transcript's hash, as in the first entry of the new audit log.
     pub transcript_hash: Hex<32>,
     /// The share files, in the order of the roster.
     pub shares: Vec<PathBuf>,
     /// The share files, by holder.
-    pub dealt: Vec<Dealt>,
+    pub dealt: Vec<DealtShareFiles>,
     /// `manifest.json`: the whole chain.
     pub manifest: PathBuf,
     /// `authority.vkey`: the new node key.
@@ -115,77 +118,80 @@ pub struct Recovered {
 }
 
 /// Runs the recovery.
-pub fn run(recover: Recover<'_>, prompter: &mut dyn Prompter) -> Result<Recovered, Failure> {
-    let init = Init {
-        plan: recover.plan,
-        approved: recover.approved,
-        purpose: Purpose::Recover,
-        hsm: recover.hsm,
-        state_dir: recover.state_dir,
-        out_dir: recover.out_dir,
-        tool: recover.tool,
+pub fn run(
+    request: RecoveryInputs<'_>,
+    prompter: &mut dyn CeremonyPrompter,
+) -> Result<RecoveryReport, CeremonyFailure> {
+    let init = InitInputs {
+        plan: request.plan,
+        approved: request.approved,
+        purpose: InitPurpose::Recover,
+        hsm: request.hsm,
+        state_dir: request.state_dir,
+        out_dir: request.out_dir,
+        tool: request.tool,
         officer: None,
     };
 
-    let mut run = Run {
-        recover,
-        ceremony: Ceremony::new(init, prompter),
+    let mut run = RecoveryRun {
+        request,
+        ceremony: InitCeremony::new(init, prompter),
     };
-    let outcome = run.perform().map_err(of_own_process);
-    outcome.map_err(|error| run.ceremony.leftovers.remove(recover.hsm, error))
+    let outcome = run.perform().map_err(with_child_hsm_remedy);
+    outcome.map_err(|error| run.ceremony.cleanup.roll_back(request.hsm, error))
 }
 
-struct Run<'a> {
-    recover: Recover<'a>,
-    ceremony: Ceremony<'a>,
+struct RecoveryRun<'a> {
+    request: RecoveryInputs<'a>,
+    ceremony: InitCeremony<'a>,
 }
 
 /// The successor manifest, and the keys that it names.
-struct Drafted {
+struct RecoveryDraft {
     draft: ManifestDraft,
-    token: Token,
+    token: NewTokenKeys,
     context: SealContext,
-    wrap: Wrap,
-    k_hsm: KHsm,
+    wrap: WrappedHsmSecret,
+    k_hsm: HsmSecret,
 }
 
-impl Run<'_> {
-    fn perform(&mut self) -> Result<Recovered> {
-        let Recover { plan, backup, .. } = self.recover;
+impl RecoveryRun<'_> {
+    fn perform(&mut self) -> Result<RecoveryReport> {
+        let RecoveryInputs { plan, backup, .. } = self.request;
         check_plan(plan, backup.chain().current())?;
-        keep_from_recovered(plan, backup).with_exit(Exit::Refused)?;
-        self.ceremony.done(steps::plan(plan));
+        check_recovery_plan(plan, backup).with_exit(ExitKind::Refused)?;
+        self.ceremony.record_step(steps::plan(plan));
         self.ceremony.check_approvals()?;
 
         self.ceremony.prepare_directories()?;
-        let log = LostLog::compare(backup, self.recover.checkpoint, self.recover.log)?;
-        self.ceremony.done(steps::backup(
+        let log = LostAuditLog::compare(backup, self.request.checkpoint, self.request.log)?;
+        self.ceremony.record_step(steps::backup(
             backup.created(),
             backup.generation(),
             Hex(backup.sha256()),
         ));
 
         let info = self.ceremony.find_token()?;
-        refuse_living_token(self.recover.hsm, backup.chain(), &info.serial)?;
+        ensure_token_not_in_use(self.request.hsm, backup.chain(), &info.serial)?;
 
         // Draft the manifest now, so that the domain holders can sign it in their turns. Its steps are recorded later.
-        let (mut drafted, drafting) = self
+        let (mut drafted, deferred_steps) = self
             .ceremony
-            .ahead(|ceremony| draft(ceremony, backup, &info))?;
-        self.name_keys(&drafted.token);
+            .with_deferred_steps(|ceremony| draft_manifest(ceremony, backup, &info))?;
+        self.print_key_labels(&drafted.token);
 
-        let (domain_key, quorum) = self.collect(&mut drafted.draft)?;
+        let (domain_key, quorum) = self.collect_domain_key(&mut drafted.draft)?;
         let opened = self.open_backup(&domain_key)?;
         // The key is no longer needed, and handing out shares may take hours.
         drop(domain_key);
 
-        self.compare(&opened, &log)?;
+        self.verify_pins(&opened, &log)?;
         let before = log.last;
-        for step in drafting {
-            self.ceremony.done(step);
+        for step in deferred_steps {
+            self.ceremony.record_step(step);
         }
 
-        let Drafted {
+        let RecoveryDraft {
             mut draft,
             token,
             context,
@@ -196,45 +202,47 @@ impl Run<'_> {
         let epoch = context.epoch;
         let hash = draft.manifest().hash();
 
-        let present = self.ceremony.hand_out(&mut draft)?;
-        let founded = self.ceremony.finish(draft, &token.node)?;
-        self.ceremony.done(steps::open_set(plan, SetKind::Unlock));
-        self.ceremony.done(steps::authorise(names(&quorum)));
+        let present = self.ceremony.hand_out_shares(&mut draft)?;
+        let initialised = self.ceremony.finish(draft, &token.node)?;
+        self.ceremony
+            .record_step(steps::open_set(plan, SetKind::Unlock));
+        self.ceremony.record_step(steps::authorise(names(&quorum)));
 
-        let k_quorum = founded.secret.k_quorum(&set_id);
+        let k_quorum = initialised.secret.k_quorum(&set_id);
         let key = SealingKey::derive(&k_hsm, &k_quorum, context)?;
 
-        let record = self.record(&founded, &quorum, (&opened, &before));
+        let record = self.build_record(&initialised, &quorum, (&opened, &before));
         let transcript =
             self.ceremony
-                .close_transcript(&founded, &token, (&present, Some(record)))?;
-        let verifier = verifier_key(founded.chain.authority_id(), &token.node);
+                .close_transcript(&initialised, &token, (&present, Some(record)))?;
+        let verifier = verifier_key(initialised.chain.authority_id(), &token.node);
         let [manifest, verifier_file, transcript_file] =
             self.ceremony
-                .publish(&founded, &transcript, &verifier.to_file())?;
+                .publish(&initialised, &transcript, &verifier.to_file())?;
 
-        let commit = Commit {
-            hsm: self.recover.hsm,
-            state_dir: self.recover.state_dir,
-            chain: &founded.chain,
+        let commit = NewStateWriter {
+            hsm: self.request.hsm,
+            state_dir: self.request.state_dir,
+            chain: &initialised.chain,
             node: &token.node.node,
             verifier: &verifier,
-            first_entry: self.first_entry(&founded.chain, &quorum, (&before, &transcript)),
+            first_entry: self.first_entry(&initialised.chain, &quorum, (&before, &transcript)),
         };
-        let recovery = Recovery {
+        let recovery = StateRecovery {
             backup,
-            opened: &opened,
-            manifest: founded.chain.manifests()[founded.chain.manifests().len() - 1].clone(),
+            decrypted: &opened,
+            manifest: initialised.chain.manifests()[initialised.chain.manifests().len() - 1]
+                .clone(),
             wraps: vec![wrap],
             sealing_key: &key,
         };
-        let make_state = |path: &Path| StateDir::recover(path, recovery);
-        commit.perform(&mut self.ceremony.leftovers, make_state)?;
+        let create_state = |path: &Path| StateDir::recover(path, recovery);
+        commit.perform(&mut self.ceremony.cleanup, create_state)?;
         self.ceremony
-            .done(steps::commit(plan, self.recover.state_dir.display()));
+            .record_step(steps::commit(plan, self.request.state_dir.display()));
 
-        Ok(Recovered {
-            authority_id: founded.chain.authority_id(),
+        Ok(RecoveryReport {
+            authority_id: initialised.chain.authority_id(),
             manifest_hash: hash,
             set_id,
             epoch,
@@ -242,7 +250,7 @@ impl Run<'_> {
             node: token.node.node,
             master_keys: opened.master_keys().count(),
             authorised: quorum.into_iter().map(|holder| holder.name).collect(),
-            before: before.head(),
+            lost_log_head: before.head(),
             transcript_hash: transcript.hash(),
             shares: present.files(),
             dealt: present.dealt,
@@ -253,8 +261,8 @@ impl Run<'_> {
     }
 
     /// The steps that name the new keys are shown only after the domain holders' turns, which may take hours.
-    fn name_keys(&mut self, token: &Token) {
-        self.ceremony.prompter.tell(&format!(
+    fn print_key_labels(&mut self, token: &NewTokenKeys) {
+        self.ceremony.prompter.print_note(&format!(
             "The token now has the keys {} and {}. Write these labels down: if this command is killed, the keys stay \
              there.",
             token.key.key_label, token.node.node
@@ -262,25 +270,29 @@ impl Run<'_> {
     }
 
     /// M domain holders give their shares and sign the draft. Returns their key, and who they are.
-    fn collect(&mut self, draft: &mut ManifestDraft) -> Result<(DomainSecretKey, Vec<Holder>)> {
-        let chain = self.recover.backup.chain();
+    fn collect_domain_key(
+        &mut self,
+        draft: &mut ManifestDraft,
+    ) -> Result<(DomainSecretKey, Vec<Holder>)> {
+        let chain = self.request.backup.chain();
         let domain = chain.current().domain.as_ref();
         let domain = domain.ok_or_else(no_domain_set)?;
-        let mut collector = Collector::of_kind(chain, SetKind::Domain).ok_or_else(no_domain_set)?;
+        let mut collector =
+            ShareCollector::for_kind(chain, SetKind::Domain).ok_or_else(no_domain_set)?;
 
-        let asked = found::Authorisation {
-            offer: &draft.offer()?.following(self.recover.plan),
-            backup: self.recover.backup,
-            pins: self.recover.pins.len(),
+        let asked = init::RecoveryAuthorisation {
+            offer: &draft.offer()?.with_plan(self.request.plan),
+            backup: self.request.backup,
+            pins: self.request.pins.len(),
         };
-        terminal::collect(
+        terminal::collect_shares(
             self.ceremony.prompter,
             &mut collector,
             &asked,
-            |_, agreed| draft.authorise(agreed).with_exit(Exit::Refused),
+            |_, agreed| draft.authorise(agreed).with_exit(ExitKind::Refused),
         )?;
         if !collector.is_complete() {
-            let have = collector.have();
+            let have = collector.accepted_count();
             let need = domain.set.threshold().m();
             let message = format!("only {have} of the {need} domain shares needed were entered");
             let remedy = "call more domain holders; each brings their own share and key";
@@ -298,27 +310,28 @@ impl Run<'_> {
         }
 
         let holders: Vec<_> = collector.accepted().cloned().collect();
-        self.ceremony.done(steps::domain_key(names(&holders)));
+        self.ceremony
+            .record_step(steps::domain_key(names(&holders)));
         Ok((key, holders))
     }
 
-    fn open_backup(&mut self, key: &DomainSecretKey) -> Result<OpenedBackup> {
+    fn open_backup(&mut self, key: &DomainSecretKey) -> Result<DecryptedBackup> {
         let opened = self
-            .recover
+            .request
             .backup
-            .open_with_domain(key)
+            .decrypt_with_domain(key)
             .context("cannot open the backup")?;
         self.ceremony
-            .done(steps::open_backup(opened.master_keys().count()));
+            .record_step(steps::open_backup(opened.master_keys().count()));
         Ok(opened)
     }
 
     /// Checks the opened keys against the commitments that customers have pinned.
-    fn compare(&mut self, opened: &OpenedBackup, log: &LostLog) -> Result {
-        let Recover { pins, .. } = self.recover;
-        let has = |pin: &Pin, served: bool| {
+    fn verify_pins(&mut self, opened: &DecryptedBackup, log: &LostAuditLog) -> Result {
+        let RecoveryInputs { pins, .. } = self.request;
+        let has = |pin: &PinnedCommitment, served: bool| {
             let mut keys = opened.registry().master_keys();
-            keys.any(|key| pin.is_of(key) && (key.is_served() || !served))
+            keys.any(|key| pin.matches(key) && (key.is_served() || !served))
         };
         if let Some(pin) = pins.iter().find(|pin| !has(pin, false)) {
             let message = format!(
@@ -348,24 +361,24 @@ impl Run<'_> {
             several => format!("{several} pins of customers, all of which it has"),
         };
         let with = format!("{pinned}; {}", log.describe());
-        self.ceremony.done(steps::compare(with));
+        self.ceremony.record_step(steps::compare(with));
         Ok(())
     }
 
-    fn record(
+    fn build_record(
         &self,
-        founded: &Founded,
+        initialised: &InitialisedDta,
         quorum: &[Holder],
-        (opened, before): (&OpenedBackup, &Checkpoint),
+        (opened, before): (&DecryptedBackup, &Checkpoint),
     ) -> RecoveryRecord {
-        let Recover { backup, pins, .. } = self.recover;
+        let RecoveryInputs { backup, pins, .. } = self.request;
         let current = backup.chain().current();
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-        let authorisation = |holder: &Holder| Authorisation {
+        let authorisation = |holder: &Holder| AuthorisingHolder {
             index: holder.index,
             name: holder.name.clone(),
         };
-        let confirmations = founded.confirmations.iter();
+        let confirmations = initialised.confirmations.iter();
 
         RecoveryRecord {
             backup: Hex(backup.sha256()),
@@ -376,7 +389,7 @@ impl Run<'_> {
             predecessor: current.hash(),
             domain_set: current
                 .set(SetKind::Domain)
-                .map_or(current.unlock.set_id(), quorum::SetDescription::set_id),
+                .map_or(current.unlock.set_id(), quorum::HolderSet::set_id),
             authorised: quorum.iter().map(authorisation).collect(),
             confirmations: confirmations.map(|(_, signed)| signed.clone()).collect(),
         }
@@ -387,10 +400,10 @@ impl Run<'_> {
         chain: &ManifestChain,
         quorum: &[Holder],
         (before, transcript): (&Checkpoint, &SignedTranscript),
-    ) -> Event {
-        let backup = self.recover.backup;
+    ) -> AuditEvent {
+        let backup = self.request.backup;
         let manifest = chain.current();
-        Event::CeremonyRecover {
+        AuditEvent::CeremonyRecover {
             authority: Hash::from(*chain.authority_id().as_bytes()),
             name: manifest.authority.to_string(),
             set: audit_set(&manifest.unlock),
@@ -408,7 +421,7 @@ impl Run<'_> {
 /// Refuses a token that the D-TA started to use after the backup. Recovery would overwrite its anchor, and the real
 /// disk would then look rolled back. An interrupted recovery also leaves an anchor, but with its own epoch and
 /// without the node of an added HSM. Returns whether an earlier recovery, finished or not, has left its anchor.
-fn refuse_living_token(hsm: &HsmClient, chain: &ManifestChain, serial: &str) -> Result<bool> {
+fn ensure_token_not_in_use(hsm: &HsmClient, chain: &ManifestChain, serial: &str) -> Result<bool> {
     let authority = chain.authority_id();
     let bytes = match hsm.get_data(&AnchorObject::label(&authority)) {
         Err(HsmError::KeyMissing { .. }) => return Ok(false),
@@ -454,31 +467,35 @@ fn was_added(hsm: &HsmClient, authority: AuthorityId, serial: &str) -> Result<bo
 }
 
 /// Runs the dry pass, creates the keys on the token, deals the new unlock set, and drafts the manifest that names them.
-fn draft(ceremony: &mut Ceremony<'_>, backup: &Backup, info: &TokenInfo) -> Result<Drafted> {
-    let Init { plan, hsm, .. } = ceremony.init;
+fn draft_manifest(
+    ceremony: &mut InitCeremony<'_>,
+    backup: &StateBackup,
+    info: &HsmTokenInfo,
+) -> Result<RecoveryDraft> {
+    let InitInputs { plan, hsm, .. } = ceremony.init;
     ceremony.dry_pass(info)?;
 
     // The set's id pins the node key, so that key comes first and cannot be named after the set.
     let rng = &mut UnwrapErr(SysRng);
-    let node = ceremony.make_node_key(node_name(SetId::random(rng)))?;
+    let node = ceremony.create_node_key(node_name(SetId::random(rng)))?;
     let dealing = RecoveryDealing::deal(plan, node.clone(), backup.chain(), rng)?;
     let set_id = dealing.set().set_id();
     let epoch = dealing.set().epoch();
-    let token = Token {
-        key: ceremony.make_seal_key(set_id, epoch, info)?,
+    let token = NewTokenKeys {
+        key: ceremony.create_seal_key(set_id, epoch, info)?,
         node,
         info: info.clone(),
     };
     ceremony.report_keys(&token);
-    ceremony.done(steps::deal(plan, SetKind::Unlock, set_id));
+    ceremony.record_step(steps::deal(plan, SetKind::Unlock, set_id));
 
-    let k_hsm = KHsm::random().with_exit(Exit::Refused)?;
-    let draft = dealing.into_draft(Facts {
+    let k_hsm = HsmSecret::random().with_exit(ExitKind::Refused)?;
+    let draft = dealing.into_draft(UnpinnedManifestFields {
         hsm_keys: vec![token.key.clone()],
         check_value: k_hsm.check_value(&set_id, epoch),
         created: ceremony.prompter.now(),
     });
-    ceremony.done(steps::manifest(plan, draft.manifest().hash()));
+    ceremony.record_step(steps::manifest(plan, draft.manifest().hash()));
 
     let context = SealContext {
         authority: backup.chain().authority_id(),
@@ -486,10 +503,10 @@ fn draft(ceremony: &mut Ceremony<'_>, backup: &Backup, info: &TokenInfo) -> Resu
         epoch,
     };
     let wrap = wrap_k_hsm(hsm, &token.key, &context, &k_hsm)?;
-    let k_hsm = reopen(hsm, &wrap, &context, draft.manifest()).with_exit(Exit::Hsm)?;
-    ceremony.done(steps::k_hsm());
+    let k_hsm = verify_wrap(hsm, &wrap, &context, draft.manifest()).with_exit(ExitKind::Hsm)?;
+    ceremony.record_step(steps::k_hsm());
 
-    Ok(Drafted {
+    Ok(RecoveryDraft {
         draft,
         token,
         context,
@@ -503,7 +520,7 @@ fn draft(ceremony: &mut Ceremony<'_>, backup: &Backup, info: &TokenInfo) -> Resu
 ///
 /// # Errors
 /// The first check that fails.
-pub fn check_plan<'a>(plan: &Plan, current: &'a Manifest) -> Result<&'a SetDescription> {
+pub fn check_plan<'a>(plan: &CeremonyPlan, current: &'a Manifest) -> Result<&'a HolderSet> {
     let hash = current.hash();
     if plan.succeeds != Some(hash) {
         let message = match plan.succeeds {
@@ -535,15 +552,15 @@ pub fn check_plan<'a>(plan: &Plan, current: &'a Manifest) -> Result<&'a SetDescr
         ));
     }
 
-    if let Some(both) = holder_who_approves(plan, current) {
+    if let Some(both) = find_approving_holder(plan, current) {
         let message =
             format!("{both} is both an approver of this plan and a current holder in the backup");
         return Err(refused(message).remedy_is(HOLDER_APPROVES_REMEDY));
     }
 
     let domain = current.set(SetKind::Domain).ok_or_else(no_domain_set)?;
-    plan.check_apart(SetKind::Unlock, (SetKind::Domain, domain))
-        .map_err(ApartError::from)?;
+    plan.ensure_no_shared_holder(SetKind::Unlock, (SetKind::Domain, domain))
+        .map_err(RoleSeparationError::from)?;
 
     let serial = plan.token.serial.as_str();
     let mut keys = current.hsm_keys.iter();

@@ -2,31 +2,31 @@
 //! follows.
 
 use base::Result;
-use operator_protocol::plan::Plan;
-use quorum::{Manifest, SetDescription, SetKind};
+use operator_protocol::plan::CeremonyPlan;
+use quorum::{HolderSet, Manifest, SetKind};
 
 use super::check_plan;
-use crate::found::{screens, steps};
-use crate::script::Script;
-use crate::script::page::{Entry, Section, to_do};
-use crate::script::parts::{
-    self, AGREES, DOES_NOT_AGREE, TRANSCRIPT, approval_flags, approvers, people, taken,
-    whoever_comes,
+use crate::init::{screens, steps};
+use crate::script::CeremonyScript;
+use crate::script::common_sections::{
+    self, AGREES, DOES_NOT_AGREE, TRANSCRIPT, approval_flags, approvers, current_holders,
+    hand_over_checks, planned_holders,
 };
+use crate::script::render::{ScriptEntry, ScriptSection, task};
 
-impl Script {
+impl CeremonyScript {
     /// The script for the recovery in `plan`. `in_backup` is the manifest in the D-TA's backup.
     ///
     /// # Errors
     /// When this plan cannot recover that D-TA.
-    pub fn of_recovery(plan: &Plan, in_backup: &Manifest) -> Result<Self> {
+    pub fn for_recovery(plan: &CeremonyPlan, in_backup: &Manifest) -> Result<Self> {
         let domain = check_plan(plan, in_backup)?;
         let sections = sections(plan, domain);
         Ok(Self::new("Recovery script", plan, sections))
     }
 }
 
-fn sections(plan: &Plan, domain: &SetDescription) -> Vec<Section> {
+fn sections(plan: &CeremonyPlan, domain: &HolderSet) -> Vec<ScriptSection> {
     vec![
         roles(plan, domain),
         materials(plan),
@@ -37,67 +37,70 @@ fn sections(plan: &Plan, domain: &SetDescription) -> Vec<Section> {
     ]
 }
 
-fn roles(plan: &Plan, domain: &SetDescription) -> Section {
+fn roles(plan: &CeremonyPlan, domain: &HolderSet) -> ScriptSection {
     let old = domain.threshold();
     let new = plan.unlock.threshold;
-    let told = format!(
+    let attendance = format!(
         "Any {} of these {} domain holders must attend, with share and key. All {} new unlock holders must attend, with their keys.",
         old.m(),
         old.n(),
         new.n()
     );
 
-    let mut around = whoever_comes("domain", domain);
-    around.extend(people("holder", &plan.unlock));
+    let mut around = current_holders("domain", domain);
+    around.extend(planned_holders("holder", &plan.unlock));
     around.extend(approvers(plan.approval.as_ref()));
-    parts::roles(told, around)
+    common_sections::roles(attendance, around)
 }
 
-fn materials(plan: &Plan) -> Section {
+fn materials(plan: &CeremonyPlan) -> ScriptSection {
     let own = vec![
-        to_do(
+        task(
             "a machine that nobody else uses today, with dta, and the library of the new HSM's vendor",
         ),
-        to_do(format!(
+        task(format!(
             "the new HSM with token {}, serial {}",
             plan.token.label, plan.token.serial
         )),
-        to_do(
+        task(
             "the backup folder; if the log survives, the backup's SHA-256 matches the log's backup-made entry",
         ),
-        to_do(
+        task(
             "the customer.toml of at least one customer; if there is none, write --without-pins beside this line",
         ),
-        to_do(
+        task(
             "the last checkpoint that a witness or a customer has, and a copy of the lost log if there is one",
         ),
-        to_do("each domain holder: share file, key file, your passphrase"),
-        to_do("each new holder: your own key file, your passphrase, a medium for the share"),
-        to_do(
+        task("each domain holder: share file, key file, your passphrase"),
+        task("each new holder: your own key file, your passphrase, a medium for the share"),
+        task(
             "the plan file, whose hash is on the first page; pens, envelopes, and a copy of this script for each witness",
         ),
     ];
-    parts::materials(own, plan.approval.as_ref())
+    common_sections::materials(own, plan.approval.as_ref())
 }
 
-fn before(plan: &Plan) -> Section {
-    let mut entries = vec![to_do(
+fn before(plan: &CeremonyPlan) -> ScriptSection {
+    let mut entries = vec![task(
         "command: dta backup inspect FILE --json - its manifest_hash matches the value of succeeds in the plan",
     )];
-    entries.extend(parts::before(plan.approval.as_ref(), plan.notices()));
-    entries.push(to_do(
+    entries.extend(common_sections::plan_checks(
+        plan.approval.as_ref(),
+        plan.notices(),
+    ));
+    entries.push(task(
         "command: dta ceremony rehearse plan.toml --for recover --manifest FILE - the last line says: REHEARSAL passed",
     ));
-    Section {
+    ScriptSection {
         title: "Before the recovery",
         entries,
     }
 }
 
-fn steps(plan: &Plan, domain: &SetDescription) -> Section {
+fn steps(plan: &CeremonyPlan, domain: &HolderSet) -> ScriptSection {
     let sequence = steps::recovery_sequence(plan);
     let approvals = approval_flags(plan.approval.as_ref());
-    let mut entries = vec![to_do(format!(
+    let mut entries = vec![task(format!(
         "command: dta restore FOLDER --new-hsm --plan plan.toml --pins FILE ... --checkpoint FILE{approvals} - the \
          lines below follow once the operator has agreed to the backup and to the plan"
     ))];
@@ -108,7 +111,7 @@ fn steps(plan: &Plan, domain: &SetDescription) -> Section {
     let mut shown = screens(plan, sequence).into_iter();
     entries.extend(shown.by_ref().take(collected.unwrap_or(0)));
     for number in 1..=domain.threshold().m() {
-        entries.push(to_do(format!(
+        entries.push(task(format!(
             "domain holder {number} of {} comes to the keyboard alone and enters their share file, key file and \
              passphrase; {AGREES}; the screen says: accepted; name ....................",
             domain.threshold().m()
@@ -116,36 +119,36 @@ fn steps(plan: &Plan, domain: &SetDescription) -> Section {
     }
     entries.extend(shown);
 
-    Section {
+    ScriptSection {
         title: "The recovery: each line as the screen shows it",
         entries,
     }
 }
 
-fn after(plan: &Plan) -> Section {
-    let mut entries = vec![Entry::Line("authority id, first 6 words")];
+fn after(plan: &CeremonyPlan) -> ScriptSection {
+    let mut entries = vec![ScriptEntry::WriteIn("authority id, first 6 words")];
     entries.extend(TRANSCRIPT);
     entries.extend([
-        to_do("the authority id is the one that everybody wrote down when the D-TA was founded"),
-        to_do(
+        task("the authority id is the one that everybody wrote down when the D-TA was founded"),
+        task(
             "command: dta ceremony verify --transcript transcript.json --manifest manifest.json --plan plan.toml --vkey authority.vkey",
         ),
-        to_do("the new holders unlock when the command calls them, and it says that the D-TA is back"),
-        to_do(
+        task("the new holders unlock when the command calls them, and it says that the D-TA is back"),
+        task(
             "every customer receives the new authority.vkey, and checks it over a channel other than the network",
         ),
-        to_do("if the old HSM turns up, its keys are destroyed"),
+        task("if the old HSM turns up, its keys are destroyed"),
     ]);
-    entries.extend(taken("", [(SetKind::Unlock, &plan.unlock)]));
+    entries.extend(hand_over_checks("", [(SetKind::Unlock, &plan.unlock)]));
 
-    Section {
+    ScriptSection {
         title: "Afterwards",
         entries,
     }
 }
 
-fn exceptions() -> Section {
-    parts::exceptions([
+fn exceptions() -> ScriptSection {
+    common_sections::exceptions([
         (
             "A domain share is refused",
             "The screen shows why. Accepted shares are kept. Let the holder try another copy, or call another holder.".to_owned(),

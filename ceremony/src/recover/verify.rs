@@ -1,28 +1,28 @@
 //! Checks that a recovery's transcript, manifest chain and plan belong together.
 
 use audit::VerifierKey;
-use operator_protocol::logbook::verifier_key;
-use operator_protocol::plan::Plan;
+use operator_protocol::log_names::verifier_key;
+use operator_protocol::plan::CeremonyPlan;
 use operator_protocol::transcript::{
     CeremonyKind, RecoveryRecord, SignedTranscript, Transcript, clock_note,
 };
-use quorum::{Manifest, ManifestChain, SetDescription, SetKind, SignedManifest};
+use quorum::{HolderSet, Manifest, ManifestChain, SetKind, SignedManifest};
 
-use crate::found::steps;
+use crate::init::steps;
 use crate::verify::checks::{
-    check_approvals, check_manifest, check_plan, check_roster, check_steps, confirmed, names,
-    of_this_plan, same, signed_by, signed_by_node,
+    all_confirmed, check_approvals, check_manifest, check_plan, check_roster, check_steps,
+    ensure_same, names, plan_fact, signer_fact, verify_node_signature,
 };
-use crate::verify::{Misfit, Proven};
+use crate::verify::{ProvenFacts, TranscriptMismatch};
 
 /// The documents to compare.
 #[derive(Clone, Copy, Debug)]
-pub struct RecoveryPapers<'a> {
+pub struct RecoveryDocuments<'a> {
     /// `transcript.json`.
     pub transcript: &'a SignedTranscript,
     /// The manifests from genesis to the recovery, or beyond.
     pub chain: &'a ManifestChain,
-    pub plan: &'a Plan,
+    pub plan: &'a CeremonyPlan,
     /// `authority.vkey`, if supplied.
     pub verifier: Option<&'a VerifierKey>,
 }
@@ -30,49 +30,51 @@ pub struct RecoveryPapers<'a> {
 /// Verifies the documents of a recovery.
 ///
 /// # Errors
-/// [`Misfit`]: the first mismatch.
-pub fn verify_recovery(papers: RecoveryPapers<'_>) -> Result<Proven, Misfit> {
-    let transcript = &papers.transcript.transcript;
-    let plan = papers.plan;
+/// [`TranscriptMismatch`]: the first mismatch.
+pub fn verify_recovery(
+    documents: RecoveryDocuments<'_>,
+) -> Result<ProvenFacts, TranscriptMismatch> {
+    let transcript = &documents.transcript.transcript;
+    let plan = documents.plan;
     let record = match (&transcript.ceremony, &transcript.recovery) {
         (CeremonyKind::Recovery, Some(record)) => record,
-        _ => return Err(Misfit::NotARecovery),
+        _ => return Err(TranscriptMismatch::NotARecovery),
     };
 
-    let (before, signed) = find(papers.chain, transcript)?;
+    let (before, signed) = find_manifests(documents.chain, transcript)?;
     let manifest = &signed.manifest;
-    let node = signed_by_node(papers.transcript, manifest)?;
-    check_manifest(transcript, papers.chain, manifest)?;
+    let node = verify_node_signature(documents.transcript, manifest)?;
+    check_manifest(transcript, documents.chain, manifest)?;
 
     check_plan(transcript, plan, manifest)?;
     let planned = plan
         .succeeds
         .map_or("nothing".to_owned(), |hash| hash.to_string());
-    let the = "the plan";
-    same(
+    let document = "the plan";
+    ensure_same(
         "recovery.predecessor",
         &record.predecessor.to_string(),
-        the,
+        document,
         &planned,
     )?;
 
     check_roster(&manifest.unlock, &plan.unlock, &transcript.present)?;
     let set = (SetKind::Unlock, &manifest.unlock);
-    if !confirmed(manifest.hash(), set, &record.confirmations) {
-        return Err(Misfit::Confirmation(SetKind::Unlock));
+    if !all_confirmed(manifest.hash(), set, &record.confirmations) {
+        return Err(TranscriptMismatch::Confirmation(SetKind::Unlock));
     }
 
-    let domain = check_authority(record, before, signed)?;
+    let domain = check_authorisers(record, before, signed)?;
     let approvals = check_approvals(&transcript.approvals, plan)?;
     check_steps(
         &transcript.steps,
-        &steps::recorded(&steps::recovery_sequence(plan)),
+        &steps::recorded_names(&steps::recovery_sequence(plan)),
     )?;
 
-    if let Some(verifier) = papers.verifier {
-        let own = verifier_key(papers.chain.authority_id(), node);
+    if let Some(verifier) = documents.verifier {
+        let own = verifier_key(documents.chain.authority_id(), node);
         if own.to_file() != verifier.to_file() {
-            return Err(Misfit::Verifier);
+            return Err(TranscriptMismatch::Verifier);
         }
     }
 
@@ -93,8 +95,8 @@ pub fn verify_recovery(papers: RecoveryPapers<'_>) -> Result<Proven, Misfit> {
             "each holder of the new unlock set has confirmed that their share opens: {}",
             names(&transcript.present)
         ),
-        signed_by(node),
-        of_this_plan(transcript),
+        signer_fact(node),
+        plan_fact(transcript),
         format!(
             "it records that every master key in backup {} was opened and matches its commitment, {} in all",
             record.backup, record.master_keys
@@ -107,24 +109,24 @@ pub fn verify_recovery(papers: RecoveryPapers<'_>) -> Result<Proven, Misfit> {
         ),
     ];
 
-    if papers.verifier.is_some() {
+    if documents.verifier.is_some() {
         proven.push("authority.vkey matches the manifest's node key".to_owned());
     }
     proven.extend(clock_note(&transcript.steps));
-    Ok(Proven(proven))
+    Ok(ProvenFacts(proven))
 }
 
 /// Finds the transcript's manifest and its predecessor.
-fn find<'c>(
+fn find_manifests<'c>(
     chain: &'c ManifestChain,
     transcript: &Transcript,
-) -> Result<(&'c Manifest, &'c SignedManifest), Misfit> {
+) -> Result<(&'c Manifest, &'c SignedManifest), TranscriptMismatch> {
     let wanted = transcript.manifest_hash;
     let mut pairs = chain.manifests().windows(2);
     let pair = pairs.find(|pair| pair[1].manifest.hash() == wanted);
     match pair {
         Some([before, signed]) => Ok((&before.manifest, signed)),
-        _ => Err(Misfit::NoSuchManifest {
+        _ => Err(TranscriptMismatch::NoSuchManifest {
             given: chain.manifests().len(),
             wanted: wanted.to_string(),
         }),
@@ -132,30 +134,30 @@ fn find<'c>(
 }
 
 /// Checks that the authorising holders are the signers, and belong to the previous domain set.
-fn check_authority<'c>(
+fn check_authorisers<'c>(
     record: &RecoveryRecord,
     before: &'c Manifest,
     signed: &SignedManifest,
-) -> Result<&'c SetDescription, Misfit> {
-    let the = "the manifest";
+) -> Result<&'c HolderSet, TranscriptMismatch> {
+    let document = "the manifest";
     let hash = before.hash();
-    same("recovery.predecessor", &record.predecessor, the, &hash)?;
+    ensure_same("recovery.predecessor", &record.predecessor, document, &hash)?;
 
     let domain = before.set(SetKind::Domain);
     let domain = match (domain, signed.manifest.authorised_by) {
         (Some(domain), Some(SetKind::Domain)) => domain,
-        _ => return Err(Misfit::NotARecovery),
+        _ => return Err(TranscriptMismatch::NotARecovery),
     };
-    same(
+    ensure_same(
         "recovery.domain_set",
         &record.domain_set,
-        the,
+        document,
         &domain.set_id(),
     )?;
 
     // A recovery keeps the domain set. The chain has checked that a set with the same id is the same set.
     if let Some(kept) = signed.manifest.set(SetKind::Domain) {
-        same(
+        ensure_same(
             "recovery.domain_set",
             &record.domain_set,
             "the new manifest",
@@ -172,10 +174,10 @@ fn check_authority<'c>(
     let recorded = recorded.map(|holder| format!("{} {}", holder.index, holder.name));
     let signatures = signed.signatures.iter();
     let signatures = signatures.map(|signature| format!("{} {}", signature.index, signature.name));
-    same(
+    ensure_same(
         "recovery.authorised",
         &listed(recorded.collect()),
-        the,
+        document,
         &listed(signatures.collect()),
     )?;
     Ok(domain)

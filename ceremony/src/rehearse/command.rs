@@ -5,26 +5,26 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::{failed, refused, usage};
-use cli_support::console::{self, print_wrapped};
+use cli_support::fingerprint;
 use cli_support::output::{is_json, print_json};
-use cli_support::words;
+use cli_support::terminal_io::{self, print_wrapped};
 use operator_protocol::change::ChangePlan;
-use operator_protocol::plan::Plan;
+use operator_protocol::plan::CeremonyPlan;
 use quorum::{HolderKey, Manifest, SetKind};
 use serde_json::json;
 
-use super::Founding;
-use super::stage::Stage;
-use super::succession::Succession;
-use super::throw_away::{self, REHEARSAL, ThrowAway};
-use crate::cli::copy_args::{self, Dealt, ForCopy, Medium};
-use crate::cli::papers::read_manifest_in_force;
+use super::InitRehearsal;
+use super::existing_dta::ExistingDtaRehearsal;
+use super::runner::RehearsalRunner;
+use super::temp_dir::{self, LockedTempDir, REHEARSAL_PREFIX};
+use crate::cli::documents::read_manifest_in_force;
 use crate::cli::plan_file::{PlanFile, print_notices};
-use crate::cli::share_args::{look_at_keys, open_keys};
-use crate::keys::{HolderSecrets, try_key, try_plugins, try_plugins_of_quorum};
+use crate::cli::share_args::{open_keys, precheck_keys};
+use crate::cli::share_copy_args::{self, SetsToDeal, ShareCopyArg, ShareMediumArg};
+use crate::keys::{HolderSecrets, check_key, check_plugins, check_quorum_plugins};
 use crate::recover;
-use crate::terminal::interrupt::Interrupt;
-use crate::terminal::practice::Practice;
+use crate::terminal::interrupt::InterruptFlag;
+use crate::terminal::practice::PracticeTerminal;
 use crate::terminal::screens;
 
 /// Rehearse a plan: every step of the ceremony on a throw-away SoftHSM2 token, then a drill. Nothing is kept.
@@ -59,7 +59,7 @@ pub struct RehearseArgs {
         value_enum,
         requires = "manifest"
     )]
-    ceremony: Option<Succeeding>,
+    ceremony: Option<SuccessorCeremony>,
     /// A holder's own key file, which is tried at the start; repeat for each. With --passphrase-file, a founding is
     /// also rehearsed with that key.
     #[arg(long = "holder-key", value_name = "FILE")]
@@ -73,12 +73,12 @@ pub struct RehearseArgs {
         value_name = "HOLDER:[SET:]COPY=MEDIUM",
         conflicts_with = "manifest"
     )]
-    onto: Vec<ForCopy<Medium>>,
+    onto: Vec<ShareCopyArg<ShareMediumArg>>,
 }
 
 /// The ceremonies whose plan has `succeeds`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Succeeding {
+enum SuccessorCeremony {
     /// The D-TA gets new holders.
     Reshare,
     /// The D-TA is recovered on another HSM.
@@ -87,41 +87,43 @@ enum Succeeding {
 
 pub(crate) fn run_rehearse(args: RehearseArgs) -> Result {
     let plan = PlanFile::read(&args.plan)?.plan(is_json())?;
-    let in_force = args.in_force(&plan)?;
-    let papers = copy_args::on_paper(&args.onto, Dealt::Planned(&plan))?;
+    let in_force = args.current_manifest(&plan)?;
+    let papers = share_copy_args::paper_copy_names(&args.onto, SetsToDeal::Planned(&plan))?;
 
-    args.try_plugins(&plan, in_force.as_ref())?;
-    let (keys, tried) = args.try_keys(&plan, in_force.is_some())?;
+    args.check_plugins(&plan, in_force.as_ref())?;
+    let (keys, tried) = args.check_keys(&plan, in_force.is_some())?;
     let untried = plan
         .holders()
         .filter(|holder| holder.recipient.is_hardware() && !tried.contains(&holder.sign_key));
     let untried: Vec<_> = untried.map(|holder| holder.name.to_string()).collect();
 
     let place = std::env::temp_dir();
-    say_removed(&throw_away::remove_forgotten(&place, REHEARSAL));
+    print_removed(&temp_dir::remove_abandoned(&place, REHEARSAL_PREFIX));
 
     // Signals are handled between steps, and the work so far is undone.
-    let interrupt = Interrupt::listen().map_err(failed)?;
+    let interrupt = InterruptFlag::listen().map_err(failed)?;
     if !is_json() {
         println!("REHEARSAL. Nothing below is kept, and no D-TA is created.");
         print_notices(&plan.notices());
     }
 
-    let may_ask = !is_json() && args.passphrase_files.is_empty() && console::can_ask();
-    let directory = ThrowAway::make(&place, REHEARSAL).map_err(failed)?;
+    let may_ask = !is_json() && args.passphrase_files.is_empty() && terminal_io::can_ask();
+    let directory = LockedTempDir::create(&place, REHEARSAL_PREFIX).map_err(failed)?;
     let rehearsed = match &in_force {
-        Some(in_force) => args.succeed((&plan, in_force), (directory.path(), &interrupt), may_ask),
-        None => Founding {
+        Some(in_force) => {
+            args.rehearse_successor((&plan, in_force), (directory.path(), &interrupt), may_ask)
+        }
+        None => InitRehearsal {
             directory: directory.path(),
             plan: &plan,
             keys,
             papers,
             // The holders practise only if prompting is possible and no program is answering for them.
-            practice: may_ask.then(Practice::begin).transpose()?,
+            practice: may_ask.then(PracticeTerminal::begin).transpose()?,
             interrupt: &interrupt,
             json: is_json(),
         }
-        .hold(),
+        .run(),
     };
 
     let closed = directory.close();
@@ -152,13 +154,13 @@ pub(crate) fn run_rehearse(args: RehearseArgs) -> Result {
         );
         print_wrapped("", &text);
     }
-    words::print_hash("plan", plan.hash.as_bytes());
+    fingerprint::print_hash("plan", plan.hash.as_bytes());
     Ok(())
 }
 
 impl RehearseArgs {
     /// The current manifest, checked against the plan. `None` for an initial ceremony.
-    fn in_force(&self, plan: &Plan) -> Result<Option<Manifest>> {
+    fn current_manifest(&self, plan: &CeremonyPlan) -> Result<Option<Manifest>> {
         match (plan.succeeds, &self.manifest) {
             (None, None) => Ok(None),
             (None, Some(_)) => {
@@ -175,9 +177,9 @@ impl RehearseArgs {
             }
             (Some(_), Some(path)) => {
                 let in_force = read_manifest_in_force(path)?;
-                match self.succeeding() {
-                    Succeeding::Reshare => plan.check_against(&in_force)?,
-                    Succeeding::Recover => recover::check_plan(plan, &in_force).map(drop)?,
+                match self.successor_ceremony() {
+                    SuccessorCeremony::Reshare => plan.check_against(&in_force)?,
+                    SuccessorCeremony::Recover => recover::check_plan(plan, &in_force).map(drop)?,
                 }
                 Ok(Some(in_force))
             }
@@ -185,15 +187,15 @@ impl RehearseArgs {
     }
 
     /// Tries the plugins that the ceremony needs on this machine, which throw-away keys would hide.
-    fn try_plugins(&self, plan: &Plan, in_force: Option<&Manifest>) -> Result {
-        plan.sets().try_for_each(|(_, set)| try_plugins(set))?;
+    fn check_plugins(&self, plan: &CeremonyPlan, in_force: Option<&Manifest>) -> Result {
+        plan.sets().try_for_each(|(_, set)| check_plugins(set))?;
 
-        let old = match self.succeeding() {
-            Succeeding::Reshare => SetKind::Unlock,
-            Succeeding::Recover => SetKind::Domain,
+        let old = match self.successor_ceremony() {
+            SuccessorCeremony::Reshare => SetKind::Unlock,
+            SuccessorCeremony::Recover => SetKind::Domain,
         };
         if let Some(set) = in_force.and_then(|manifest| manifest.set(old)) {
-            try_plugins_of_quorum(set)?;
+            check_quorum_plugins(set)?;
         }
         Ok(())
     }
@@ -201,9 +203,9 @@ impl RehearseArgs {
     /// Tests each supplied key, and returns their signing keys. Also returns a script's keys, to rehearse with.
     ///
     /// A key whose passphrase was typed is closed again before the next one is opened, and signs nothing.
-    fn try_keys(
+    fn check_keys(
         &self,
-        plan: &Plan,
+        plan: &CeremonyPlan,
         succeeds: bool,
     ) -> Result<(Vec<HolderSecrets>, Vec<HolderKey>)> {
         let try_own = |key: &HolderSecrets| {
@@ -212,11 +214,11 @@ impl RehearseArgs {
                 .holders()
                 .find(|holder| holder.sign_key == own.sign_key);
             let recipient = planned.map_or(&own.recipient, |holder| &holder.recipient);
-            try_key(key, recipient)?;
+            check_key(key, recipient)?;
 
             // A one-time key is encrypted to the key file's recipient, so the reshare insists that the plan has the
             // same.
-            let is_reshare = succeeds && self.succeeding() == Succeeding::Reshare;
+            let is_reshare = succeeds && self.successor_ceremony() == SuccessorCeremony::Reshare;
             if is_reshare
                 && recipient.plugin().is_some()
                 && recipient.to_recipient() != own.recipient.to_recipient()
@@ -232,7 +234,7 @@ impl RehearseArgs {
         };
 
         if self.passphrase_files.is_empty() {
-            look_at_keys(&self.holder_keys)?;
+            precheck_keys(&self.holder_keys)?;
             let typed = |path: &PathBuf| try_own(&screens::open_key(path, None)?);
             return Ok((
                 Vec::new(),
@@ -245,21 +247,21 @@ impl RehearseArgs {
         Ok((keys, tried))
     }
 
-    fn succeeding(&self) -> Succeeding {
-        self.ceremony.unwrap_or(Succeeding::Reshare)
+    fn successor_ceremony(&self) -> SuccessorCeremony {
+        self.ceremony.unwrap_or(SuccessorCeremony::Reshare)
     }
 
-    fn succeed(
+    fn rehearse_successor(
         &self,
-        (plan, in_force): (&Plan, &Manifest),
-        (directory, interrupt): (&Path, &Interrupt),
+        (plan, in_force): (&CeremonyPlan, &Manifest),
+        (directory, interrupt): (&Path, &InterruptFlag),
         practise: bool,
     ) -> Result {
-        let succession = Succession {
-            stage: Stage {
+        let rehearsal = ExistingDtaRehearsal {
+            runner: RehearsalRunner {
                 directory,
                 interrupt,
-                shows: !is_json(),
+                shows_screens: !is_json(),
             },
             plan,
             text: &PlanFile::read(&self.plan)?.text,
@@ -267,15 +269,15 @@ impl RehearseArgs {
             practise,
         };
 
-        match self.succeeding() {
-            Succeeding::Reshare => succession.reshare(),
-            Succeeding::Recover => succession.recover(),
+        match self.successor_ceremony() {
+            SuccessorCeremony::Reshare => rehearsal.reshare(),
+            SuccessorCeremony::Recover => rehearsal.recover(),
         }
     }
 }
 
 /// Reports on standard error, because `--json` reserves standard output.
-fn say_removed(forgotten: &[(PathBuf, io::Result<()>)]) {
+fn print_removed(forgotten: &[(PathBuf, io::Result<()>)]) {
     for (path, outcome) in forgotten {
         let path = path.display();
         let text = match outcome {
@@ -286,6 +288,6 @@ fn say_removed(forgotten: &[(PathBuf, io::Result<()>)]) {
                 "cannot remove {path}, left over from a killed rehearsal ({error}); it opens nothing, so remove it by hand"
             ),
         };
-        console::print_complaint("note: ", &text);
+        terminal_io::print_diagnostic("note: ", &text);
     }
 }

@@ -1,89 +1,91 @@
 //! A rehearsal: runs a plan's initial ceremony on a throw-away token, then a drill on the result.
 //!
 //! The caller supplies the token and a temporary directory. This module supplies throw-away keys for holders whose keys
-//! are not available. Holders who are present practise at the terminal ([`Practice`]). The transcript is marked as a
+//! are not available. Holders who are present practise at the terminal ([`PracticeTerminal`]). The transcript is marked as a
 //! rehearsal, so it proves nothing.
 
 pub(crate) mod command;
-mod stage;
-mod stand_ins;
-mod succession;
-pub mod throw_away;
+mod existing_dta;
+mod runner;
+pub mod temp_dir;
+mod throwaway_keys;
 mod token;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use base::error::{Context, failed};
+use base::error::{ErrorContext, failed};
 use base::{Error, Result};
-use hsm::{HsmClient, LastTry};
-use operator_protocol::approval::Approved;
-use operator_protocol::plan::{Plan, PlannedHolder};
-use operator_protocol::steps::{Step, Steps};
+use hsm::{HsmClient, LastPinAttemptPolicy};
+use operator_protocol::approval::VerifiedApprovals;
+use operator_protocol::plan::{CeremonyPlan, PlannedHolder};
+use operator_protocol::steps::{CeremonyStep, CompletedSteps};
 use operator_protocol::transcript::StepRecord;
-use quorum::{Collector, ManifestChain, QuorumSecret, SetId, SetKind, ShareIndex, Timestamp};
+use quorum::{ManifestChain, QuorumSecret, SetId, SetKind, ShareCollector, ShareIndex, Timestamp};
 use state::{SealContext, SealingKey, StateDir};
 
-use self::token::Token;
-use crate::found::{self, FirstOfficer, Init, Purpose, steps};
+use self::token::RehearsalToken;
+use crate::init::{self, InitInputs, InitPurpose, InitialSecurityOfficer, steps};
 use crate::keys::HolderSecrets;
-use crate::keys::hand_over::{Medium, Printed};
-use crate::keys::paper::{self, PAGE_ENDINGS, Page, PageFiles};
-use crate::keys::pin::SharePin;
-use crate::keys::sharefile::{self, OpenedShare};
-use crate::terminal::interrupt::Interrupt;
-use crate::terminal::practice::Practice;
-use crate::terminal::{CopyName, Echo, Prompter, PrompterError, Seat, Turn, screens};
+use crate::keys::paper::{self, PAGE_ENDINGS, PaperShare, PaperShareFiles};
+use crate::keys::share_copy::{PrintedSharePage, ShareMedium};
+use crate::keys::share_pin::SharePin;
+use crate::keys::sharefile::{self, DecryptedShare};
+use crate::terminal::interrupt::InterruptFlag;
+use crate::terminal::practice::PracticeTerminal;
+use crate::terminal::{
+    CeremonyPrompter, EchoTarget, HolderSlot, HolderTurn, PrompterError, ShareCopyId, screens,
+};
 
 /// The inputs for a rehearsal.
-pub struct Rehearsal<'a> {
+pub struct RehearsalInputs<'a> {
     /// The real plan.
-    pub plan: &'a Plan,
+    pub plan: &'a CeremonyPlan,
     /// A client of a `dta hsm` with a throw-away token that has the plan's label.
     pub hsm: &'a HsmClient,
     /// A directory that is removed afterwards.
     pub directory: &'a Path,
     /// The security officer of the throw-away token.
-    pub officer: Option<FirstOfficer<'a>>,
+    pub officer: Option<InitialSecurityOfficer<'a>>,
     /// The real keys that a script has passed. The other holders get throw-away keys.
     pub keys: Vec<HolderSecrets>,
     /// Copies that are rehearsed on paper.
-    pub papers: Vec<CopyName>,
+    pub papers: Vec<ShareCopyId>,
     /// The terminal where the holders practise, if they are present.
-    pub practice: Option<Practice>,
+    pub practice: Option<PracticeTerminal>,
     pub tool: &'a str,
     /// Lets a signal end the rehearsal early.
-    pub interrupt: &'a Interrupt,
-    pub screen: Screen,
+    pub interrupt: &'a InterruptFlag,
+    pub screen: RehearsalDisplay,
 }
 
 /// The callbacks that display a rehearsal.
 #[derive(Clone, Copy)]
-pub struct Screen {
+pub struct RehearsalDisplay {
     /// The machine's clock.
     pub now: fn() -> Timestamp,
     /// Called after each step.
     pub report: fn(&StepRecord, u32),
     /// Called when a holder's turn begins.
-    pub turn: fn(Seat<'_>),
+    pub turn: fn(HolderSlot<'_>),
     /// Called for a page that the real ceremony would print and read back.
-    pub page: fn(&PageFiles),
+    pub page: fn(&PaperShareFiles),
 }
 
 /// The inputs for rehearsing the initial ceremony, before a token exists.
-struct Founding<'a> {
+struct InitRehearsal<'a> {
     directory: &'a Path,
-    plan: &'a Plan,
+    plan: &'a CeremonyPlan,
     keys: Vec<HolderSecrets>,
-    papers: Vec<CopyName>,
-    practice: Option<Practice>,
-    interrupt: &'a Interrupt,
+    papers: Vec<ShareCopyId>,
+    practice: Option<PracticeTerminal>,
+    interrupt: &'a InterruptFlag,
     json: bool,
 }
 
-impl Founding<'_> {
+impl InitRehearsal<'_> {
     /// Rehearses on a token of its own. Its processes have ended when this returns.
-    fn hold(self) -> Result {
+    fn run(self) -> Result {
         let Self {
             directory,
             plan,
@@ -91,7 +93,7 @@ impl Founding<'_> {
             ..
         } = self;
 
-        let token = Token::make(directory, "softhsm", &plan.token.label)?;
+        let token = RehearsalToken::create(directory, "softhsm", &plan.token.label)?;
         let child = token.serve()?;
         interrupt.check()?;
         let hsm = child.client();
@@ -100,14 +102,14 @@ impl Founding<'_> {
             None => None,
         };
 
-        rehearse(Rehearsal {
+        rehearse(RehearsalInputs {
             plan,
             hsm: &hsm,
             directory,
-            officer: officer.as_ref().map(|(hsm, pin)| FirstOfficer {
+            officer: officer.as_ref().map(|(hsm, pin)| InitialSecurityOfficer {
                 hsm,
                 pin,
-                last_try: LastTry::Spare,
+                last_attempt: LastPinAttemptPolicy::Spare,
             }),
             keys: self.keys,
             papers: self.papers,
@@ -119,17 +121,17 @@ impl Founding<'_> {
     }
 }
 
-fn screen(json: bool) -> Screen {
+fn screen(json: bool) -> RehearsalDisplay {
     let now = screens::wall_clock;
     if json {
-        Screen {
+        RehearsalDisplay {
             now,
             report: |_, _| {},
             turn: |_| {},
             page: |_| {},
         }
     } else {
-        Screen {
+        RehearsalDisplay {
             now,
             report: screens::print_rehearsed_step,
             turn: screens::print_rehearsed_turn,
@@ -141,9 +143,9 @@ fn screen(json: bool) -> Screen {
 /// Runs every step of the ceremony, then a drill in which M holders open the result.
 ///
 /// # Errors
-/// The error that would have stopped the ceremony, or [`cli_support::console::ConsoleError::Signalled`] after a signal.
-pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result {
-    let Rehearsal {
+/// The error that would have stopped the ceremony, or [`cli_support::terminal_io::PromptError::Signalled`] after a signal.
+pub fn rehearse(mut rehearsal: RehearsalInputs<'_>) -> Result {
+    let RehearsalInputs {
         plan,
         hsm,
         directory,
@@ -164,45 +166,45 @@ pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result {
         interrupt,
         screen,
         total: u32::try_from(total).unwrap_or(u32::MAX),
-        steps: Steps::default(),
+        steps: CompletedSteps::default(),
     };
 
     let state_dir = directory.join("state");
     let out_dir = directory.join("ceremony");
-    let order = Init {
+    let request = InitInputs {
         plan: &rehearsed,
-        approved: &Approved::by_nobody(),
-        purpose: Purpose::Rehearse,
+        approved: &VerifiedApprovals::none(),
+        purpose: InitPurpose::Rehearse,
         hsm,
         state_dir: &state_dir,
         out_dir: &out_dir,
         tool,
         officer,
     };
-    let report = found::run(order, &mut prompter).map_err(|failure| failure.error)?;
+    let report = init::run(request, &mut prompter).map_err(|failure| failure.error)?;
     prompter.steps = report.steps;
 
-    let made = Made {
+    let inputs = DrillInputs {
         hsm,
         officer,
         state_dir: &state_dir,
         shares: &report.shares,
     };
-    drill(&rehearsed, &mut prompter, &made).map_err(found::of_own_process)
+    drill(&rehearsed, &mut prompter, &inputs).map_err(init::with_child_hsm_remedy)
 }
 
 const CANNOT_OPEN_STATE: &str = "the drill cannot open the new state directory";
 
 /// What the ceremony left for the drill.
-struct Made<'a> {
+struct DrillInputs<'a> {
     hsm: &'a HsmClient,
-    officer: Option<FirstOfficer<'a>>,
+    officer: Option<InitialSecurityOfficer<'a>>,
     state_dir: &'a Path,
     shares: &'a [PathBuf],
 }
 
 /// Returns the plan with a usable key for each holder: the holder's own, or a throw-away key that is added to `keys`.
-fn with_keys(plan: &Plan, keys: &mut Vec<HolderSecrets>) -> Result<Plan> {
+fn with_keys(plan: &CeremonyPlan, keys: &mut Vec<HolderSecrets>) -> Result<CeremonyPlan> {
     let mut rehearsed = plan.clone();
     let further = [&mut rehearsed.admin, &mut rehearsed.domain];
     let sets = [&mut rehearsed.unlock]
@@ -214,9 +216,9 @@ fn with_keys(plan: &Plan, keys: &mut Vec<HolderSecrets>) -> Result<Plan> {
     for holder in sets.flat_map(|set| &mut set.holders) {
         if let Some(stand_in) = replaced.get(&holder.sign_key) {
             *holder = PlannedHolder::clone(stand_in);
-        } else if !keys.iter().any(|key| is_of(key, holder)) {
-            let stand_in = found::stand_in(&holder.name)?;
-            let own = std::mem::replace(holder, PlannedHolder::of(stand_in.public()));
+        } else if !keys.iter().any(|key| belongs_to(key, holder)) {
+            let stand_in = init::generate_throwaway_key(&holder.name)?;
+            let own = std::mem::replace(holder, PlannedHolder::from_public(stand_in.public()));
             replaced.insert(own.sign_key, holder.clone());
             keys.push(stand_in);
         }
@@ -224,57 +226,62 @@ fn with_keys(plan: &Plan, keys: &mut Vec<HolderSecrets>) -> Result<Plan> {
     Ok(rehearsed)
 }
 
-fn is_of(key: &HolderSecrets, holder: &PlannedHolder) -> bool {
+fn belongs_to(key: &HolderSecrets, holder: &PlannedHolder) -> bool {
     key.public().sign_key == holder.sign_key
 }
 
 /// M holders unlock the state directory as after a restart. M holders of each other set open what that set protects:
 /// for example, the admin holders log in with the SO PIN.
-fn drill(plan: &Plan, prompter: &mut RehearsalPrompter<'_>, made: &Made<'_>) -> Result {
-    let state_dir = made.state_dir;
-    let shares = made.shares;
+fn drill(
+    plan: &CeremonyPlan,
+    prompter: &mut RehearsalPrompter<'_>,
+    inputs: &DrillInputs<'_>,
+) -> Result {
+    let state_dir = inputs.state_dir;
+    let shares = inputs.shares;
     let state = StateDir::open(state_dir).context(CANNOT_OPEN_STATE)?;
     let chain = state.chain();
     let secret = open_set(plan, prompter, (chain, SetKind::Unlock, shares))?;
-    prompter.drilled(steps::drill_shares(plan));
+    prompter.record_drill_step(steps::drill_shares(plan));
 
-    let context = SealContext::of(chain);
+    let context = SealContext::from_chain(chain);
     let wrap = state.wraps().first().ok_or_else(|| {
         failed("the new state directory has no wrapped copy of the HSM's half of the lock")
     })?;
-    let k_hsm = found::reopen(made.hsm, wrap, &context, chain.current())?;
+    let k_hsm = init::verify_wrap(inputs.hsm, wrap, &context, chain.current())?;
     let set_id = chain.current().unlock.set_id();
     let key = SealingKey::derive(&k_hsm, &secret.k_quorum(&set_id), context)?;
     state.unlock(&key).context(CANNOT_OPEN_STATE)?;
-    prompter.drilled(steps::drill_open());
+    prompter.record_drill_step(steps::drill_open());
 
-    for (set, _) in plan.further() {
+    for (set, _) in plan.additional_sets() {
         let secret = open_set(plan, prompter, (chain, set, shares))?;
         if let (SetKind::Domain, Some(domain)) = (set, state.domain()) {
-            let key = found::domain_key(&secret, domain)?;
+            let key = init::derive_domain_key(&secret, domain)?;
             state.check_domain_key(&key).context(CANNOT_OPEN_STATE)?;
         }
 
         if set == SetKind::Admin {
-            let officer = FirstOfficer::needed(made.officer)?;
+            let officer = InitialSecurityOfficer::require(inputs.officer)?;
             let description = chain.current().set(set).ok_or_else(|| no_set(set))?;
             officer
                 .hsm
                 .borrow_mut()
-                .check_set((&secret, description), officer.last_try)?;
+                .check_set((&secret, description), officer.last_attempt)?;
         }
-        prompter.drilled(steps::drill_set(plan, set));
+        prompter.record_drill_step(steps::drill_set(plan, set));
     }
     Ok(())
 }
 
 /// M holders of a set open their share files, and the set.
 fn open_set(
-    plan: &Plan,
+    plan: &CeremonyPlan,
     prompter: &mut RehearsalPrompter<'_>,
     (chain, kind, shares): (&ManifestChain, SetKind, &[PathBuf]),
 ) -> Result<QuorumSecret> {
-    let (Some(planned), Some(mut collector)) = (plan.set(kind), Collector::of_kind(chain, kind))
+    let (Some(planned), Some(mut collector)) =
+        (plan.set(kind), ShareCollector::for_kind(chain, kind))
     else {
         return Err(no_set(kind));
     };
@@ -282,25 +289,26 @@ fn open_set(
     let threshold = planned.threshold;
 
     // Use the last M holders: a drill that always used the first M would never test the others.
-    let seats: Vec<_> = threshold.indexes().zip(&planned.holders).collect();
-    for (index, holder) in seats.into_iter().rev() {
+    let slots: Vec<_> = threshold.indexes().zip(&planned.holders).collect();
+    for (index, holder) in slots.into_iter().rev() {
         if collector.is_complete() {
             break;
         }
 
-        let seat = Seat {
+        let slot = HolderSlot {
             set: kind,
             index,
             threshold,
             holder,
         };
-        let Some(opened) = prompter.open_again(seat, first_copy((set_id, index), shares)?)? else {
+        let Some(opened) = prompter.open_for_drill(slot, first_copy((set_id, index), shares)?)?
+        else {
             continue;
         };
-        found::offer(&mut collector, opened.share().index(), opened.encoded())?;
+        init::add_share(&mut collector, opened.share().index(), opened.encoded())?;
     }
 
-    found::combine(&collector)
+    init::combine(&collector)
 }
 
 fn no_set(kind: SetKind) -> Error {
@@ -311,19 +319,19 @@ fn no_set(kind: SetKind) -> Error {
 fn first_copy((set_id, index): (SetId, ShareIndex), files: &[PathBuf]) -> Result<&Path> {
     let first = |path: &&PathBuf| {
         let name = path.file_name().and_then(|name| name.to_str());
-        name.and_then(paper::copy_of)
+        name.and_then(paper::parse_file_name)
             .is_some_and(|name| name.set_id == set_id && name.index == index && name.copy == 1)
     };
     let path = files.iter().find(first);
     path.map(PathBuf::as_path)
-        .ok_or_else(|| found::no_such_share(index))
+        .ok_or_else(|| init::no_such_share(index))
 }
 
 /// Opens a copy that has no PIN.
-fn open_copy(index: ShareIndex, path: &Path, key: &HolderSecrets) -> Result<OpenedShare> {
+fn open_copy(index: ShareIndex, path: &Path, key: &HolderSecrets) -> Result<DecryptedShare> {
     let [page_ending, _] = PAGE_ENDINGS;
     if path.to_string_lossy().ends_with(page_ending) {
-        let opened = paper::read(path).and_then(|page| Ok(page.unseal(key)?.without_pin()?));
+        let opened = paper::read(path).and_then(|page| Ok(page.decrypt(key)?.without_pin()?));
         return opened.context(format!("the drill cannot open the page of share {index}"));
     }
     sharefile::open(path, key).context(format!("the drill cannot open share {index}"))
@@ -331,42 +339,46 @@ fn open_copy(index: ShareIndex, path: &Path, key: &HolderSecrets) -> Result<Open
 
 struct RehearsalPrompter<'a> {
     /// The real plan.
-    plan: &'a Plan,
+    plan: &'a CeremonyPlan,
     /// A script's keys, and the throw-away keys.
     keys: &'a [HolderSecrets],
-    papers: &'a [CopyName],
-    practice: Option<Practice>,
-    interrupt: &'a Interrupt,
-    screen: Screen,
+    papers: &'a [ShareCopyId],
+    practice: Option<PracticeTerminal>,
+    interrupt: &'a InterruptFlag,
+    screen: RehearsalDisplay,
     total: u32,
     /// The drill continues the steps of the ceremony.
-    steps: Steps,
+    steps: CompletedSteps,
 }
 
 impl<'a> RehearsalPrompter<'a> {
     /// The key of the holder being called. Fails if the rehearsal was interrupted.
     fn key_of(&self, holder: &PlannedHolder) -> Result<&'a HolderSecrets, PrompterError> {
         self.interrupt.check()?;
-        let key = self.keys.iter().find(|key| is_of(key, holder));
+        let key = self.keys.iter().find(|key| belongs_to(key, holder));
         key.ok_or_else(|| PrompterError::Absent(holder.name.clone()))
     }
 
     /// Opens a dealt share for the drill. `None` when its holder does not take part.
-    fn open_again(&mut self, seat: Seat<'_>, file: &Path) -> Result<Option<OpenedShare>> {
-        let key = self.key_of(seat.holder)?;
+    fn open_for_drill(
+        &mut self,
+        slot: HolderSlot<'_>,
+        file: &Path,
+    ) -> Result<Option<DecryptedShare>> {
+        let key = self.key_of(slot.holder)?;
         match &mut self.practice {
-            Some(practice) => Ok(practice.enter(seat, key, file)?),
-            None => open_copy(seat.index, file, key).map(Some),
+            Some(practice) => Ok(practice.enter_share(slot, key, file)?),
+            None => open_copy(slot.index, file, key).map(Some),
         }
     }
 
-    fn drilled(&mut self, step: Step) {
-        let record = self.steps.note(step, (self.screen.now)());
+    fn record_drill_step(&mut self, step: CeremonyStep) {
+        let record = self.steps.record_step(step, (self.screen.now)());
         (self.screen.report)(record, self.total);
     }
 }
 
-impl Prompter for RehearsalPrompter<'_> {
+impl CeremonyPrompter for RehearsalPrompter<'_> {
     fn now(&self) -> Timestamp {
         (self.screen.now)()
     }
@@ -375,65 +387,70 @@ impl Prompter for RehearsalPrompter<'_> {
         (self.screen.report)(step, self.total);
     }
 
-    fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
-        let key = self.key_of(seat.holder)?;
+    fn call_holder(&mut self, slot: HolderSlot<'_>) -> Result<HolderSecrets, PrompterError> {
+        let key = self.key_of(slot.holder)?;
         match &mut self.practice {
-            Some(practice) => practice.call(seat)?,
-            None => (self.screen.turn)(seat),
+            Some(practice) => practice.call(slot)?,
+            None => (self.screen.turn)(slot),
         }
-        Ok(key.twin())
+        Ok(key.duplicate())
     }
 
-    fn turn(&mut self) -> Turn {
-        self.practice
-            .as_mut()
-            .map_or(Turn::Scripted(Echo::Nowhere), Practice::turn)
+    fn turn(&mut self) -> HolderTurn {
+        self.practice.as_mut().map_or(
+            HolderTurn::Scripted(EchoTarget::Nowhere),
+            PracticeTerminal::turn,
+        )
     }
 
-    fn go_on_to(&mut self, seat: Seat<'_>) {
+    fn announce_next_share(&mut self, slot: HolderSlot<'_>) {
         if let Some(practice) = &mut self.practice {
-            practice.go_on_to(seat);
+            practice.announce_next_share(slot);
         }
     }
 
-    fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, PrompterError> {
+    fn pin(&mut self, slot: HolderSlot<'_>, copy: u8) -> Result<Option<SharePin>, PrompterError> {
         match &mut self.practice {
-            Some(practice) => practice.pin(seat, copy),
+            Some(practice) => practice.pin(slot, copy),
             None => Ok(None),
         }
     }
 
-    fn medium(&mut self, seat: Seat<'_>, copy: u8) -> Result<Medium, PrompterError> {
+    fn medium(&mut self, slot: HolderSlot<'_>, copy: u8) -> Result<ShareMedium, PrompterError> {
         // The real ceremony offers no paper to such a holder, whatever key stands in today.
-        let set = self.plan.set(seat.set);
-        if set.is_some_and(|set| set.has_hardware_key(&seat.holder.name)) {
-            return Ok(Medium::File);
+        let set = self.plan.set(slot.set);
+        if set.is_some_and(|set| set.has_hardware_key(&slot.holder.name)) {
+            return Ok(ShareMedium::File);
         }
 
         match &mut self.practice {
-            _ if self.papers.contains(&seat.copy(copy)) => Ok(Medium::Paper),
-            Some(practice) => practice.medium(seat, copy),
-            None => Ok(Medium::File),
+            _ if self.papers.contains(&slot.copy(copy)) => Ok(ShareMedium::Paper),
+            Some(practice) => practice.medium(slot, copy),
+            None => Ok(ShareMedium::File),
         }
     }
 
     /// If nobody is practising, nothing is printed and the page is read back from its file.
-    fn read_page(&mut self, seat: Seat<'_>, printed: Printed<'_>) -> Result<Page, PrompterError> {
+    fn read_page(
+        &mut self,
+        slot: HolderSlot<'_>,
+        printed: PrintedSharePage<'_>,
+    ) -> Result<PaperShare, PrompterError> {
         if let Some(practice) = &mut self.practice {
-            return practice.read_page(seat, printed);
+            return practice.read_page(slot, printed);
         }
 
         (self.screen.page)(printed.files);
         paper::read(&printed.files.text).map_err(|source| PrompterError::Page {
-            holder: seat.holder.name.to_string(),
+            holder: slot.holder.name.to_string(),
             copy: printed.page.copy(),
             source: Box::new(source.into()),
         })
     }
 
-    fn thank(&mut self, seat: Seat<'_>, files: &[PathBuf]) {
+    fn finish_turn(&mut self, slot: HolderSlot<'_>, files: &[PathBuf]) {
         if let Some(practice) = &mut self.practice {
-            practice.thank(seat, files);
+            practice.finish_turn(slot, files);
         }
     }
 }

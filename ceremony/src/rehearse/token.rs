@@ -5,31 +5,34 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use base::error::failed;
-use base::{Error, Exit, Result};
+use base::{Error, ExitKind, Result};
 use hsm::harness::SoftHsm;
-use hsm::{HsmChild, HsmClient, LastTry, Pin, PinSource};
+use hsm::{HsmChildProcess, HsmClient, HsmPin, HsmPinSource, LastPinAttemptPolicy};
 
 use crate::admin::AdminHsm;
-use crate::cli::spawn::{spawn_hsm_in, spawn_officer};
+use crate::cli::spawn_hsm::{spawn_hsm_in, spawn_officer};
 
 /// The token. It lasts as long as the rehearsal's directory.
-pub(super) struct Token {
+pub(super) struct RehearsalToken {
     /// The directory for sockets.
-    place: PathBuf,
+    socket_dir: PathBuf,
     directory: PathBuf,
 }
 
-impl Token {
-    pub(super) fn make(place: &Path, name: &str, label: &str) -> Result<Self> {
+impl RehearsalToken {
+    pub(super) fn create(place: &Path, name: &str, label: &str) -> Result<Self> {
         let directory = place.join(name);
         std::fs::create_dir(&directory).map_err(failed)?;
         SoftHsm::provision(&directory, label).map_err(|error| {
-            Error::new(Exit::Hsm, error).remedy_is(
+            Error::new(ExitKind::Hsm, error).remedy_is(
                 "install SoftHSM2 (Debian: apt install softhsm2; RHEL: dnf install softhsm); a rehearsal needs libsofthsm2.so and softhsm2-util",
             )
         })?;
         let place = place.to_owned();
-        Ok(Self { place, directory })
+        Ok(Self {
+            socket_dir: place,
+            directory,
+        })
     }
 
     /// The path of the token's `hsm.toml`.
@@ -44,17 +47,23 @@ impl Token {
     }
 
     /// Starts a `dta hsm` for the token.
-    pub(super) fn serve(&self) -> Result<HsmChild> {
+    pub(super) fn serve(&self) -> Result<HsmChildProcess> {
         let environment = vec![self.environment()];
-        spawn_hsm_in(&self.place, &self.config(), environment, LastTry::Spare).map_err(Error::from)
+        spawn_hsm_in(
+            &self.socket_dir,
+            &self.config(),
+            environment,
+            LastPinAttemptPolicy::Spare,
+        )
+        .map_err(Error::from)
     }
 
     /// The token's security officer and its initial SO PIN.
-    pub(super) fn officer(&self, hsm: &HsmClient) -> Result<(RefCell<AdminHsm>, Pin)> {
+    pub(super) fn officer(&self, hsm: &HsmClient) -> Result<(RefCell<AdminHsm>, HsmPin)> {
         let token = hsm.token_info()?.id();
         let environment = vec![self.environment()];
         let officer = spawn_officer(&self.config(), &token, environment)?;
-        let pin = PinSource::File(self.directory.join("so-pin")).read();
+        let pin = HsmPinSource::File(self.directory.join("so-pin")).read();
         Ok((RefCell::new(AdminHsm::new(officer)), pin?))
     }
 }

@@ -3,16 +3,19 @@
 use std::path::PathBuf;
 
 use base::Result;
-use cli_support::console::{print_complaint, print_wrapped};
 use cli_support::output::{is_json, print_json};
-use operator_protocol::steps::Steps;
+use cli_support::terminal_io::{print_diagnostic, print_wrapped};
+use operator_protocol::steps::CompletedSteps;
 use serde_json::json;
-use server_support::owner::GiveBack;
+use server_support::file_ownership::ChownOnDrop;
 
-use super::{LaterChanges, LogFate, MOVE_CHECKPOINT_FILES, Restore, Restored, steps};
+use super::{
+    AuditLogSurvival, LaterChangesPolicy, MOVE_CHECKPOINT_FILES, RestoreInputs, RestoreReport,
+    steps,
+};
 use crate::cli::STATE_ENTRIES;
 use crate::cli::backup::read_backup;
-use crate::cli::spawn::spawn_hsm;
+use crate::cli::spawn_hsm::spawn_hsm;
 use crate::restore;
 use crate::terminal::screens;
 
@@ -31,7 +34,7 @@ use crate::terminal::screens;
         dta ceremony restore --backup east.backup --state-dir /var/lib/dta --hsm-config hsm.toml \
         --log-is-lost --anchor-dir /var/lib/dta-anchor"
 )]
-pub struct RestoreArgs {
+pub struct RestoreStateArgs {
     /// The backup that `dta backup` wrote.
     #[arg(long, value_name = "FILE")]
     backup: PathBuf,
@@ -56,30 +59,30 @@ pub struct RestoreArgs {
     accept_older: bool,
 }
 
-pub(crate) fn run(args: RestoreArgs) -> Result {
-    let _owner = GiveBack::of(&args.state_dir, &STATE_ENTRIES);
+pub(crate) fn run(args: RestoreStateArgs) -> Result {
+    let _owner = ChownOnDrop::for_entries(&args.state_dir, &STATE_ENTRIES);
     let backup = read_backup(&args.backup)?;
     let child = spawn_hsm(&args.hsm_config)?;
     let hsm = child.client();
 
-    let order = Restore {
+    let request = RestoreInputs {
         backup: &backup,
         hsm: &hsm,
         state_dir: &args.state_dir,
         log: match &args.audit {
-            Some(audit) => LogFate::Survives(audit),
-            None => LogFate::Lost,
+            Some(audit) => AuditLogSurvival::Survives(audit),
+            None => AuditLogSurvival::Lost,
         },
         anchor_dir: args.anchor_dir.as_deref(),
         later_changes: match args.accept_older {
-            true => LaterChanges::GiveUp,
-            false => LaterChanges::Keep,
+            true => LaterChangesPolicy::Discard,
+            false => LaterChangesPolicy::Keep,
         },
     };
 
-    let mut done = Steps::default();
+    let mut done = CompletedSteps::default();
     let mut report = |step| {
-        let step = done.note(step, screens::wall_clock());
+        let step = done.record_step(step, screens::wall_clock());
         if !is_json() {
             print_wrapped(
                 &format!("[{}/{}] ", step.number, steps::COUNT),
@@ -88,23 +91,23 @@ pub(crate) fn run(args: RestoreArgs) -> Result {
         }
     };
 
-    let restored = restore::run(order, &mut report).map_err(|failure| {
-        for line in failure.aftermath {
+    let restored = restore::run(request, &mut report).map_err(|failure| {
+        for line in failure.cleanup_report {
             eprintln!("{line}");
         }
         failure.error
     })?;
-    announce(&args, &restored)
+    print_report(&args, &restored)
 }
 
-fn announce(args: &RestoreArgs, restored: &Restored) -> Result {
+fn print_report(args: &RestoreStateArgs, restored: &RestoreReport) -> Result {
     if restored.undoes_hsm_change {
         let warning = format!(
             "the D-TA has the HSMs of the backup again. Holders who have signed the later change {MOVE_CHECKPOINT_FILES}. \
              Keep the `dta hsm` of every other HSM stopped until the unlock, and then run `dta hsm reclaim`. Remove again \
              any HSM that you had removed. Then reshare, because an HSM that was added since still has its keys."
         );
-        print_complaint("warning: ", &warning);
+        print_diagnostic("warning: ", &warning);
     }
 
     if is_json() {
@@ -112,8 +115,8 @@ fn announce(args: &RestoreArgs, restored: &Restored) -> Result {
             "state_dir": args.state_dir,
             "generation": restored.generation,
             "lost": restored.lost,
-            "revocations_lost": revocations(restored).is_some(),
-            "before": restored.before.map(|head| json!({
+            "revocations_lost": revocation_notice(restored).is_some(),
+            "before": restored.lost_log_head.map(|head| json!({
                 "size": head.size,
                 "root": head.root,
             })),
@@ -127,7 +130,7 @@ fn announce(args: &RestoreArgs, restored: &Restored) -> Result {
             println!("  {change}");
         }
     }
-    if let Some(warning) = revocations(restored) {
+    if let Some(warning) = revocation_notice(restored) {
         print_wrapped("Revoked identities: ", warning);
     }
     println!("Start the authority; M holders unlock it with their shares.");
@@ -135,9 +138,9 @@ fn announce(args: &RestoreArgs, restored: &Restored) -> Result {
 }
 
 /// The notice about identities revoked after the backup, if there can be any.
-fn revocations(restored: &Restored) -> Option<&'static str> {
+fn revocation_notice(restored: &RestoreReport) -> Option<&'static str> {
     let revoked = |change: &String| change.contains(" identity-revoked ");
-    match restored.before {
+    match restored.lost_log_head {
         Some(_) => Some(crate::cli::backup::REVOCATIONS_LOST),
         None if restored.lost.iter().any(revoked) => Some(
             "the revocations among the lost changes above still apply. The D-TA recovers them from the audit log \

@@ -15,24 +15,27 @@ use std::path::{Path, PathBuf};
 
 use audit::files::anchor_path;
 use audit::{
-    AppendError, Checkpoint, CheckpointError, Event, EventName, Log, OpenError, Options, TreeHead,
-    VerifierKey,
+    AppendError, AuditEvent, AuditLog, Checkpoint, CheckpointError, EventName, LogOptions,
+    OpenLogError, TreeHead, VerifierKey,
 };
-use auditor::{Filter, VerifyOptions, anchored_checkpoint, copy_log};
-use base::error::{Context, conflict, failed, refused};
-use base::files::raw::{self, Owner};
+use auditor::{EntryFilter, LogVerifyOptions, anchored_checkpoint, copy_log};
+use base::error::{ErrorContext, conflict, failed, refused};
+use base::files::low_level::{self, NewFileOwner};
 use base::{Error, Hex, Result};
 use hsm::{HsmClient, HsmError};
-use operator_protocol::change::hsms::node_on;
-use operator_protocol::logbook::{AUDIT_DIR, audit_set, check_kept, verifier_of_all};
-use operator_protocol::steps::Step;
+use operator_protocol::change::hsms::node_on_hsm;
+use operator_protocol::log_names::{
+    AUDIT_DIR, audit_set, check_hsm_checkpoint, verifier_for_all_nodes,
+};
+use operator_protocol::steps::CeremonyStep;
 use quorum::{Epoch, HsmKey, ManifestChain, Name, NodeKey};
-use state::backup::Backup;
+use state::backup::StateBackup;
 use state::{
-    AnchorError, AnchorObject, SealContext, StateDir, checkpoint_label, compare_anchor, open_k_hsm,
+    AnchorError, AnchorObject, SealContext, StateDir, checkpoint_label, compare_anchor,
+    unwrap_k_hsm,
 };
 
-use crate::failure::{Failure, Leftovers};
+use crate::failure::{CeremonyFailure, CleanupList};
 
 const NOT_VERIFIED: &str = "the audit log does not verify";
 const CHECK_TOKEN: &str = "check that hsm.toml points to this D-TA's token";
@@ -46,23 +49,23 @@ const FIX_DISK: &str = "fix the disk that holds the state directory, then run th
 
 /// The inputs of a restore.
 #[derive(Clone, Copy, Debug)]
-pub struct Restore<'a> {
-    pub backup: &'a Backup,
+pub struct RestoreInputs<'a> {
+    pub backup: &'a StateBackup,
     /// A client of the private `dta hsm` process.
     pub hsm: &'a HsmClient,
     /// The state directory to create. It must be missing or empty.
     pub state_dir: &'a Path,
     /// Whether the audit log survived.
-    pub log: LogFate<'a>,
+    pub log: AuditLogSurvival<'a>,
     /// The directory with the copy of the log's last checkpoint.
     pub anchor_dir: Option<&'a Path>,
     /// Whether to accept losing changes that the log or the token shows, and the backup lacks.
-    pub later_changes: LaterChanges,
+    pub later_changes: LaterChangesPolicy,
 }
 
 /// Whether the audit log survived.
 #[derive(Clone, Copy, Debug)]
-pub enum LogFate<'a> {
+pub enum AuditLogSurvival<'a> {
     /// The log is in this directory.
     Survives(&'a Path),
     /// The log was lost with the disk.
@@ -71,41 +74,44 @@ pub enum LogFate<'a> {
 
 /// What to do about changes made after the backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LaterChanges {
+pub enum LaterChangesPolicy {
     /// Refuse to restore if there are any.
     Keep,
-    GiveUp,
+    Discard,
 }
 
 /// The result of a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Restored {
+pub struct RestoreReport {
     /// The registry's generation.
     pub generation: u64,
     /// The lost changes, one per line, oldest first.
     pub lost: Vec<String>,
     /// The last known checkpoint of the log, if the log was lost.
-    pub before: Option<TreeHead>,
+    pub lost_log_head: Option<TreeHead>,
     /// Whether an HSM was added or removed after the backup.
     pub undoes_hsm_change: bool,
 }
 
 /// Runs the restore, and calls `report` after each step.
-pub fn run(restore: Restore<'_>, report: &mut dyn FnMut(Step)) -> Result<Restored, Failure> {
-    let leftovers = Leftovers::default();
-    let mut run = Run { restore, leftovers };
+pub fn run(
+    request: RestoreInputs<'_>,
+    report: &mut dyn FnMut(CeremonyStep),
+) -> Result<RestoreReport, CeremonyFailure> {
+    let cleanup = CleanupList::default();
+    let mut run = RestoreRun { request, cleanup };
     let outcome = run.perform(report);
-    outcome.map_err(|error| run.leftovers.remove(restore.hsm, error))
+    outcome.map_err(|error| run.cleanup.roll_back(request.hsm, error))
 }
 
-struct Run<'a> {
-    restore: Restore<'a>,
-    leftovers: Leftovers,
+struct RestoreRun<'a> {
+    request: RestoreInputs<'a>,
+    cleanup: CleanupList,
 }
 
 /// What the `restored` entry records about the earlier log.
 #[derive(Default)]
-struct Before {
+struct EarlierLog {
     /// How many entries the log had when the backup was made.
     since: Option<u64>,
     /// The log's last generation, if the backup lacks changes.
@@ -115,25 +121,25 @@ struct Before {
 }
 
 /// The node whose token is connected.
-struct Signer<'a> {
+struct SigningNode<'a> {
     node: &'a Name,
     /// This node's key first, then the other nodes' keys.
     verifier: VerifierKey,
 }
 
-impl Run<'_> {
-    fn perform(&mut self, done: &mut dyn FnMut(Step)) -> Result<Restored> {
-        let Restore {
+impl RestoreRun<'_> {
+    fn perform(&mut self, done: &mut dyn FnMut(CeremonyStep)) -> Result<RestoreReport> {
+        let RestoreInputs {
             backup, state_dir, ..
-        } = self.restore;
+        } = self.request;
         let chain = backup.chain();
-        let at_backup = checkpoint_of(backup)?;
+        let at_backup = backup_checkpoint(backup)?;
         let authority = &chain.current().authority;
         done(steps::backup(authority, backup.created(), backup.node()));
 
-        refuse_used(state_dir)?;
-        self.leftovers
-            .make_directory(state_dir)
+        ensure_empty(state_dir)?;
+        self.cleanup
+            .create_directory(state_dir)
             .context("cannot create a directory")?;
         done(steps::directory(state_dir.display()));
 
@@ -144,20 +150,20 @@ impl Run<'_> {
         self.check_wrap(key)?;
         done(steps::seal_key(&key.key_label));
 
-        let own = Signer {
+        let signer = SigningNode {
             node: &node.node,
             // All nodes share one log, whichever of them made the backup or ran since.
-            verifier: verifier_of_all(chain, node),
+            verifier: verifier_for_all_nodes(chain, node),
         };
-        let (mut restored, step) = self.place_log(&own, at_backup)?;
+        let (mut restored, step) = self.install_log(&signer, at_backup)?;
         done(step);
 
         // No authority would start from a manifest that is older than the token's anchor.
         if undoes_hsm_change {
             let label = AnchorObject::label(&chain.authority_id());
-            self.restore
+            self.request
                 .hsm
-                .put_data(&label, &AnchorObject::of(chain).encode())?;
+                .put_data(&label, &AnchorObject::from_chain(chain).encode())?;
             restored.undoes_hsm_change = true;
         }
 
@@ -168,15 +174,15 @@ impl Run<'_> {
 
     /// Finds the token's seal key and node in the manifest. That node need not be the one that made the backup.
     fn check_token<'c>(&self, chain: &'c ManifestChain) -> Result<(&'c HsmKey, &'c NodeKey)> {
-        let hsm = self.restore.hsm;
+        let hsm = self.request.hsm;
         let token = hsm.token_info()?.id();
         let other_token = |message: String| refused(message).remedy_is(CHECK_TOKEN);
         let mut keys = chain.current().hsm_keys.iter();
         let key = keys
             .find(|key| key.hsm.as_str() == token.serial)
-            .ok_or_else(|| self.not_listed(&token, chain))?;
+            .ok_or_else(|| self.unlisted_token_error(&token, chain))?;
 
-        let node = node_on(chain.current(), &key.hsm).ok_or_else(|| {
+        let node = node_on_hsm(chain.current(), &key.hsm).ok_or_else(|| {
             other_token(format!(
                 "the backup's manifest lists no node key for the token with serial {}",
                 key.hsm
@@ -188,20 +194,20 @@ impl Run<'_> {
     /// Refuses a token that records a later manifest, unless only the HSMs have changed and the operator accepts that.
     /// Returns whether they have.
     fn check_anchor(&self, chain: &ManifestChain, key: &HsmKey) -> Result<bool> {
-        let accepts_older = self.restore.later_changes == LaterChanges::GiveUp;
-        match compare_anchor(self.restore.hsm, chain, key)? {
+        let accepts_older = self.request.later_changes == LaterChangesPolicy::Discard;
+        match compare_anchor(self.request.hsm, chain, key)? {
             Ok(_) => Ok(false),
             Err(AnchorError::RolledBack { token, disk }) if token == disk && accepts_older => {
                 Ok(true)
             }
-            Err(AnchorError::RolledBack { token, disk }) => Err(outdated(disk, token)),
+            Err(AnchorError::RolledBack { token, disk }) => Err(outdated_backup_error(disk, token)),
             Err(error) => Err(error.into()),
         }
     }
 
     fn check_node_key(&self, node: &NodeKey) -> Result {
         if self
-            .restore
+            .request
             .hsm
             .find_node_key(node.node.as_str())?
             .public_key
@@ -218,18 +224,18 @@ impl Run<'_> {
     }
 
     /// The refusal of an unknown serial number. A token that has a listed node key holds a vendor's backup.
-    fn not_listed(&self, token: &hsm::TokenId, chain: &ManifestChain) -> base::Error {
+    fn unlisted_token_error(&self, token: &hsm::HsmTokenId, chain: &ManifestChain) -> base::Error {
         let error = refused(format!(
             "token {token} is not listed in the backup's manifest"
         ));
 
         let manifest = chain.current();
         let is_on_token = |node: &NodeKey| {
-            let found = self.restore.hsm.find_node_key(node.node.as_str());
+            let found = self.request.hsm.find_node_key(node.node.as_str());
             found.is_ok_and(|found| found.public_key == node.public_key())
         };
         let mut keys = manifest.hsm_keys.iter();
-        match keys.find(|key| node_on(manifest, &key.hsm).is_some_and(is_on_token)) {
+        match keys.find(|key| node_on_hsm(manifest, &key.hsm).is_some_and(is_on_token)) {
             None => error.remedy_is(CHECK_TOKEN),
             Some(HsmKey { hsm: old, .. }) => error.remedy_is(format!(
                 "this token has the node key of HSM {old}. If it replaces that device, wipe the old one, put \
@@ -242,7 +248,7 @@ impl Run<'_> {
 
     /// Tests the wrap by opening it as every unlock will.
     fn check_wrap(&self, key: &HsmKey) -> Result {
-        let Restore { backup, hsm, .. } = self.restore;
+        let RestoreInputs { backup, hsm, .. } = self.request;
         let mut wraps = backup.wraps().iter();
         let wrap = wraps
             .find(|wrap| wrap.key == *key)
@@ -250,76 +256,85 @@ impl Run<'_> {
 
         let chain = backup.chain();
         let check = &chain.current().check_value;
-        open_k_hsm(hsm, wrap, &SealContext::of(chain), check)
+        unwrap_k_hsm(hsm, wrap, &SealContext::from_chain(chain), check)
             .map(drop)
             .context("cannot open the HSM's half of the lock")
     }
 
     fn write_state(&mut self) -> Result {
-        let Restore {
+        let RestoreInputs {
             backup, state_dir, ..
-        } = self.restore;
-        let made = StateDir::restore(state_dir, backup).inspect_err(|error| {
+        } = self.request;
+        let created = StateDir::restore(state_dir, backup).inspect_err(|error| {
             // After a conflict, the existing files are not ours to clean up.
             if !error.is_conflict() {
-                self.leftovers.state(state_dir);
+                self.cleanup.add_state_files(state_dir);
             }
         });
-        made.map(drop).context("cannot create the state directory")
+        created
+            .map(drop)
+            .context("cannot create the state directory")
     }
 
     /// Puts the log in the state directory and records the restore in it.
-    fn place_log(&mut self, own: &Signer<'_>, at_backup: Checkpoint) -> Result<(Restored, Step)> {
-        let directory = self.restore.state_dir.join(AUDIT_DIR);
-        let anchored = match self.restore.anchor_dir {
-            Some(anchor) => anchored_checkpoint(anchor, &own.verifier).map_err(not_placed)?,
+    fn install_log(
+        &mut self,
+        signer: &SigningNode<'_>,
+        at_backup: Checkpoint,
+    ) -> Result<(RestoreReport, CeremonyStep)> {
+        let directory = self.request.state_dir.join(AUDIT_DIR);
+        let anchored = match self.request.anchor_dir {
+            Some(anchor) => anchored_checkpoint(anchor, &signer.verifier).map_err(install_error)?,
             None => None,
         };
 
-        match self.restore.log {
-            LogFate::Survives(from) => self.take_over(from, &directory, own, at_backup, anchored),
-            LogFate::Lost => self.begin_anew(&directory, own, at_backup, anchored),
+        match self.request.log {
+            AuditLogSurvival::Survives(from) => {
+                self.continue_log(from, &directory, signer, at_backup, anchored)
+            }
+            AuditLogSurvival::Lost => self.start_new_log(&directory, signer, at_backup, anchored),
         }
     }
 
     /// Continues the surviving log. It must be intact and contain the checkpoints from the backup, the anchor and the
     /// token.
-    fn take_over(
+    fn continue_log(
         &mut self,
         from: &Path,
         to: &Path,
-        own: &Signer<'_>,
+        signer: &SigningNode<'_>,
         at_backup: Checkpoint,
         anchored: Option<Checkpoint>,
-    ) -> Result<(Restored, Step)> {
+    ) -> Result<(RestoreReport, CeremonyStep)> {
         let copied = copy_log(from, to);
-        self.leftovers.log(to, &copied);
-        copied.map_err(not_placed)?;
+        self.cleanup.add_log(to, &copied);
+        copied.map_err(install_error)?;
 
         let mut known = vec![(PathBuf::from("the backup's checkpoint"), at_backup)];
-        let empty_anchor = self.restore.anchor_dir.filter(|_| anchored.is_none());
+        let empty_anchor = self.request.anchor_dir.filter(|_| anchored.is_none());
         if let Some(anchored) = anchored {
             known.push((PathBuf::from("the copy in the anchor directory"), anchored));
         }
-        let options = VerifyOptions {
+        let options = LogVerifyOptions {
             known,
-            ..VerifyOptions::default()
+            ..LogVerifyOptions::default()
         };
         let since = options.known[0].1.head().size;
-        let report = auditor::verify(to, &own.verifier, options).context(NOT_VERIFIED)?;
-        expect_entries_since(since, report.begin)?;
+        let report = auditor::verify(to, &signer.verifier, options).context(NOT_VERIFIED)?;
+        ensure_entries_since(since, report.begin)?;
 
         // The log must also contain the checkpoint that is stored on the token, if there is one.
         let (log, recovered) =
-            Log::open(to, &own.verifier, Options::default()).map_err(not_placed)?;
-        let label = checkpoint_label(&self.restore.backup.chain().authority_id());
-        match self.restore.hsm.get_data(&label) {
+            AuditLog::open(to, &signer.verifier, LogOptions::default()).map_err(install_error)?;
+        let label = checkpoint_label(&self.request.backup.chain().authority_id());
+        match self.request.hsm.get_data(&label) {
             Err(HsmError::KeyMissing { .. }) => {}
-            kept => check_kept(&log, self.restore.backup.chain(), &kept?).map_err(not_placed)?,
+            stored => check_hsm_checkpoint(&log, self.request.backup.chain(), &stored?)
+                .map_err(install_error)?,
         }
-        log.name_unsigned().map_err(not_written)?;
+        log.report_unsigned().map_err(append_error)?;
 
-        let generation = self.restore.backup.generation();
+        let generation = self.request.backup.generation();
         let in_log = recovered.registry.latest.unwrap_or(0);
         if in_log < generation {
             let message = format!(
@@ -331,10 +346,10 @@ impl Run<'_> {
 
         let lost = changes_after(to, generation, since)?;
         // After an earlier restore, one number can stand for two registries.
-        let root = Hex(self.restore.backup.root());
+        let root = Hex(self.request.backup.root());
         let is_other = recovered.registry.root != Some(root) && !lost.is_empty();
         let loses = in_log > generation || is_other;
-        if loses && self.restore.later_changes == LaterChanges::Keep {
+        if loses && self.request.later_changes == LaterChangesPolicy::Keep {
             let message = format!(
                 "the backup is at generation {generation}, but the audit log is at {in_log}; these later changes \
                  would be lost:\n  {}",
@@ -345,75 +360,80 @@ impl Run<'_> {
             ));
         }
 
-        ensure_no_key_in_force_was_destroyed(to, self.restore.backup.chain(), since)?;
+        ensure_no_key_in_force_was_destroyed(to, self.request.backup.chain(), since)?;
 
         // An authority refuses an empty anchor directory at a path that its log has used. The checkpoint is the original
         // log's, so that a restore which stops after this can be repeated.
         if let Some(directory) = empty_anchor {
-            let path = anchor_path(directory, own.verifier.origin());
-            raw::rewrite(
+            let path = anchor_path(directory, signer.verifier.origin());
+            low_level::rewrite(
                 &path,
                 log.last_checkpoint().note().as_bytes(),
-                Owner::OfDirectory,
+                NewFileOwner::DirectoryOwner,
             )
-            .map_err(cli_support::files::at(&path))?;
+            .map_err(cli_support::instance_files::create_error(&path))?;
         }
 
-        let before = Before {
+        let before = EarlierLog {
             since: Some(since),
             lost: loses.then_some(in_log),
             note: None,
         };
-        self.say(own, &log, before)?;
+        self.record_restore(signer, &log, before)?;
 
-        let restored = Restored {
+        let restored = RestoreReport {
             generation,
             lost,
-            before: None,
+            lost_log_head: None,
             undoes_hsm_change: false,
         };
-        Ok((restored, steps::log_goes_on(report.size)))
+        Ok((restored, steps::log_continued(report.size)))
     }
 
     /// Starts a new log, whose first entry commits to the latest available checkpoint.
-    fn begin_anew(
+    fn start_new_log(
         &mut self,
         directory: &Path,
-        own: &Signer<'_>,
+        signer: &SigningNode<'_>,
         at_backup: Checkpoint,
         anchored: Option<Checkpoint>,
-    ) -> Result<(Restored, Step)> {
+    ) -> Result<(RestoreReport, CeremonyStep)> {
         let last = anchored
             .filter(|anchored| anchored.head().size >= at_backup.head().size)
             .unwrap_or(at_backup);
 
-        let sign = |bytes: &[u8]| self.sign(own, bytes);
-        let log = Log::create(directory, &own.verifier, Options::default(), sign);
-        self.leftovers.log(directory, &log);
-        let log = log.map_err(not_placed)?;
+        let sign = |bytes: &[u8]| self.sign(signer, bytes);
+        let log = AuditLog::create(directory, &signer.verifier, LogOptions::default(), sign);
+        self.cleanup.add_log(directory, &log);
+        let log = log.map_err(install_error)?;
 
-        let before = Before {
+        let before = EarlierLog {
             note: Some(last.note().to_owned()),
-            ..Before::default()
+            ..EarlierLog::default()
         };
-        self.say(own, &log, before)?;
+        self.record_restore(signer, &log, before)?;
 
         let head = last.head();
-        let restored = Restored {
-            generation: self.restore.backup.generation(),
+        let restored = RestoreReport {
+            generation: self.request.backup.generation(),
             lost: Vec::new(),
-            before: Some(head),
+            lost_log_head: Some(head),
             undoes_hsm_change: false,
         };
-        Ok((restored, steps::log_begins(head.size)))
+        Ok((restored, steps::log_started(head.size)))
     }
 
     /// Writes the `restored` entry and a checkpoint over it. The entry does not count without the checkpoint.
-    fn say(&self, own: &Signer<'_>, log: &Log, before: Before) -> Result {
-        let backup = self.restore.backup;
+    fn record_restore(
+        &self,
+        signer: &SigningNode<'_>,
+        log: &AuditLog,
+        before: EarlierLog,
+    ) -> Result {
+        let backup = self.request.backup;
         let manifest = backup.chain().current();
         let unlock = &manifest.unlock;
-        log.append_blocking(Event::Restored {
+        log.append_blocking(AuditEvent::Restored {
             backup: Hex(backup.sha256()),
             made: backup.created().unix_seconds(),
             manifest: Hex(*manifest.hash().as_bytes()),
@@ -424,15 +444,15 @@ impl Run<'_> {
             lost: before.lost,
             before: before.note,
         })
-        .map_err(not_written)?;
+        .map_err(append_error)?;
 
-        log.checkpoint(|bytes| self.sign(own, bytes))
-            .map_err(not_signed)?;
+        log.checkpoint(|bytes| self.sign(signer, bytes))
+            .map_err(checkpoint_error)?;
         Ok(())
     }
 
-    fn sign(&self, own: &Signer<'_>, bytes: &[u8]) -> Result<Vec<u8>, HsmError> {
-        self.restore.hsm.sign(own.node.as_str(), bytes)
+    fn sign(&self, signer: &SigningNode<'_>, bytes: &[u8]) -> Result<Vec<u8>, HsmError> {
+        self.request.hsm.sign(signer.node.as_str(), bytes)
     }
 }
 
@@ -440,12 +460,12 @@ impl Run<'_> {
 /// The backup was made when the log had `since` entries.
 fn ensure_no_key_in_force_was_destroyed(log: &Path, chain: &ManifestChain, since: u64) -> Result {
     let mut destroyed_on = None;
-    auditor::show(log, &Filter::default(), |entry| {
+    auditor::show(log, &EntryFilter::default(), |entry| {
         if entry.index >= since
             && entry.event == Some(EventName::SealKeyDestroyed)
-            && let Ok(Event::SealKeyDestroyed { hsm, key, .. }) = entry.event()
+            && let Ok(AuditEvent::SealKeyDestroyed { hsm, key, .. }) = entry.event()
             && (chain.current().hsm_keys.iter())
-                .any(|own| own.hsm.as_str() == hsm && own.key_label.as_str() == key)
+                .any(|signer| signer.hsm.as_str() == hsm && signer.key_label.as_str() == key)
         {
             destroyed_on = Some(hsm);
         }
@@ -464,7 +484,7 @@ fn ensure_no_key_in_force_was_destroyed(log: &Path, chain: &ManifestChain, since
 }
 
 /// Refuses a log whose entries `begin` after the backup, which was made when the log had `since` entries.
-pub fn expect_entries_since(since: u64, begin: u64) -> Result {
+pub fn ensure_entries_since(since: u64, begin: u64) -> Result {
     // Without those entries, anything revoked since the backup would be served again.
     if begin > since {
         let message = format!(
@@ -480,17 +500,17 @@ pub fn expect_entries_since(since: u64, begin: u64) -> Result {
 }
 
 /// The log's checkpoint from when the backup was made.
-pub fn checkpoint_of(backup: &Backup) -> Result<Checkpoint> {
-    let verifier = verifier_of_all(backup.chain(), backup.node_key());
-    Checkpoint::open(backup.checkpoint(), &verifier).map_err(|fault| {
+pub fn backup_checkpoint(backup: &StateBackup) -> Result<Checkpoint> {
+    let verifier = verifier_for_all_nodes(backup.chain(), backup.node_key());
+    Checkpoint::open(backup.checkpoint(), &verifier).map_err(|error| {
         refused("the backup's checkpoint does not belong to this D-TA's audit log")
-            .because(fault)
+            .because(error)
             .remedy_is("do not use this file; use another copy, or an earlier backup")
     })
 }
 
 /// The token records a later manifest than the backup has.
-fn outdated(backup: Epoch, token: Epoch) -> Error {
+fn outdated_backup_error(backup: Epoch, token: Epoch) -> Error {
     if backup == token {
         let message = format!(
             "the backup and the token are both at epoch {token}, but the token records a later manifest: the backup \
@@ -509,11 +529,11 @@ fn outdated(backup: Epoch, token: Epoch) -> Error {
     refused(message).remedy_is("use a backup made after the last reshare")
 }
 
-fn not_placed(error: OpenError) -> Error {
+fn install_error(error: OpenLogError) -> Error {
     let remedy = match error {
-        OpenError::Shorter { .. } | OpenError::Differs { .. } => Some(FIND_LOG),
-        OpenError::FirstCheckpoint(CheckpointError::Signer(_)) => Some(FIX_HSM),
-        OpenError::Append(AppendError::Blocked { .. }) => Some(FIX_DISK),
+        OpenLogError::Shorter { .. } | OpenLogError::Differs { .. } => Some(FIND_LOG),
+        OpenLogError::FirstCheckpoint(CheckpointError::Signer(_)) => Some(FIX_HSM),
+        OpenLogError::Append(AppendError::Blocked { .. }) => Some(FIX_DISK),
         _ => error.remedy(),
     };
     Error::from(error)
@@ -521,7 +541,7 @@ fn not_placed(error: OpenError) -> Error {
         .with_remedy(remedy)
 }
 
-fn not_written(error: AppendError) -> Error {
+fn append_error(error: AppendError) -> Error {
     let remedy = match error {
         AppendError::Blocked { .. } => Some(FIX_DISK),
         _ => error.remedy(),
@@ -531,7 +551,7 @@ fn not_written(error: AppendError) -> Error {
         .with_remedy(remedy)
 }
 
-fn not_signed(error: CheckpointError) -> Error {
+fn checkpoint_error(error: CheckpointError) -> Error {
     let remedy = match error {
         CheckpointError::Signer(_) => Some(FIX_HSM),
         _ => error.remedy(),
@@ -542,9 +562,9 @@ fn not_signed(error: CheckpointError) -> Error {
 }
 
 /// Refuses a directory that is not empty. A missing directory is fine.
-fn refuse_used(directory: &Path) -> Result {
+fn ensure_empty(directory: &Path) -> Result {
     let shown = directory.display();
-    match base::files::raw::entries(directory) {
+    match base::files::low_level::entries(directory) {
         Ok(entries) if entries.is_empty() => Ok(()),
         Err(error) => Err(failed(format!("cannot read {shown}")).because(error)),
         Ok(_) => {
@@ -562,7 +582,7 @@ fn refuse_used(directory: &Path) -> Result {
 pub fn changes_after(log: &Path, generation: u64, since: u64) -> Result<Vec<String>> {
     let mut changes = Vec::new();
     let mut renumbered = false;
-    auditor::show(log, &Filter::default(), |entry| {
+    auditor::show(log, &EntryFilter::default(), |entry| {
         renumbered |= entry.event == Some(EventName::Restored) && entry.index >= since;
         let change = !entry.is_one_of(&[
             EventName::Start,

@@ -1,22 +1,22 @@
 //! The script for a restore. Its lines come from its steps, as the command's output does.
 
-use base::words::agreeing;
+use base::plural::pluralise_with;
 use quorum::Manifest;
 
 use super::steps;
-use crate::script::Script;
-use crate::script::page::{Section, to_do};
-use crate::script::parts::{self, numbered, whoever_comes};
+use crate::script::CeremonyScript;
+use crate::script::common_sections::{self, current_holders, numbered};
+use crate::script::render::{ScriptSection, task};
 
-impl Script {
+impl CeremonyScript {
     /// The script for restoring the D-TA whose backup has this manifest.
     #[must_use]
-    pub fn of_restore(in_backup: &Manifest) -> Self {
+    pub fn for_restore(in_backup: &Manifest) -> Self {
         Self::without_plan("Restore script", in_backup, sections(in_backup))
     }
 }
 
-fn sections(in_backup: &Manifest) -> Vec<Section> {
+fn sections(in_backup: &Manifest) -> Vec<ScriptSection> {
     vec![
         roles(in_backup),
         materials(in_backup),
@@ -27,18 +27,18 @@ fn sections(in_backup: &Manifest) -> Vec<Section> {
     ]
 }
 
-fn roles(in_backup: &Manifest) -> Section {
+fn roles(in_backup: &Manifest) -> ScriptSection {
     let threshold = in_backup.unlock.threshold();
-    let told = format!(
+    let attendance = format!(
         "The disk is lost, but the HSM and the holders are still available. The restore needs no shares. Afterwards, \
          any {} of the {} holders unlock, with share and key.",
         threshold.m(),
         threshold.n()
     );
-    parts::roles(told, whoever_comes("holder", &in_backup.unlock))
+    common_sections::roles(attendance, current_holders("holder", &in_backup.unlock))
 }
 
-fn materials(in_backup: &Manifest) -> Section {
+fn materials(in_backup: &Manifest) -> ScriptSection {
     let tokens: Vec<String> = in_backup
         .hsm_keys
         .iter()
@@ -46,69 +46,69 @@ fn materials(in_backup: &Manifest) -> Section {
         .collect();
 
     let own = vec![
-        to_do("the authority's machine with a new disk and dta; the HSM's PIN, and the TLS key"),
-        to_do(format!(
+        task("the authority's machine with a new disk and dta; the HSM's PIN, and the TLS key"),
+        task(format!(
             "the HSM that the authority uses: {}",
             tokens.join(", or ")
         )),
-        to_do(
+        task(
             "the backup folder; if the log survives, the backup's SHA-256 matches the log's backup-made entry",
         ),
-        to_do("the audit log, if it survives: the directory with journal and checkpoint"),
-        to_do("the anchor_dir, which is on another disk"),
-        to_do("each holder: share file, key file, your passphrase"),
+        task("the audit log, if it survives: the directory with journal and checkpoint"),
+        task("the anchor_dir, which is on another disk"),
+        task("each holder: share file, key file, your passphrase"),
     ];
-    parts::materials(own, None)
+    common_sections::materials(own, None)
 }
 
-fn before() -> Section {
-    Section {
+fn before() -> ScriptSection {
+    ScriptSection {
         title: "Before the restore",
         entries: vec![
-            to_do("the authority is stopped, and so is every dta hsm on this token"),
-            to_do(
+            task("the authority is stopped, and so is every dta hsm on this token"),
+            task(
                 "command: dta backup inspect FILE --json - its manifest_hash matches the hash on the first page",
             ),
-            to_do("the people who keep the backups confirm that there is no later one"),
+            task("the people who keep the backups confirm that there is no later one"),
         ],
     }
 }
 
-fn steps(in_backup: &Manifest) -> Section {
+fn steps(in_backup: &Manifest) -> ScriptSection {
     let sequence = steps::sequence(in_backup);
-    let mut entries = vec![to_do(
+    let mut entries = vec![task(
         "command: dta restore FOLDER --audit DIR - the lines below follow once the operator has agreed (if the log is \
          lost, pass --log-is-lost instead of --audit; step 5 then reports a new log)",
     )];
     entries.extend(numbered(sequence.into_iter().map(|step| (None, step.line))));
-    Section {
+    ScriptSection {
         title: "The restore: each line as the screen shows it",
         entries,
     }
 }
 
-fn after(in_backup: &Manifest) -> Section {
+fn after(in_backup: &Manifest) -> ScriptSection {
     let m = in_backup.unlock.threshold().m();
-    Section {
+    ScriptSection {
         title: "Afterwards",
         entries: vec![
-            to_do(
+            task(
                 "if the log is lost, two minutes have passed, because the record of spent nonces is lost with it",
             ),
-            to_do(format!(
+            task(format!(
                 "{} unlocked, alone, when the command called them",
-                agreeing(m, "holder has", "holders have each")
+                pluralise_with(m, "holder has", "holders have each")
             )),
-            to_do("command: dta status - it says: unlocked"),
-            to_do("every change that the screen reported as lost is made again, revocations first"),
-            to_do("if the log is lost, the auditors are told"),
-            to_do("command: dta doctor - the backup and its copy are ok"),
+            task("command: dta status - it says: unlocked"),
+            task("every change that the screen reported as lost is made again, revocations first"),
+            task("if the log is lost, the auditors are told"),
+            task("command: dta doctor - the backup and its copy are ok"),
         ],
     }
 }
 
-fn exceptions() -> Section {
-    parts::exceptions([
+fn exceptions() -> ScriptSection {
+    common_sections::exceptions([
         (
             "The log records changes that are not in the backup",
             "The command refuses and lists each change. Find a later backup. If there is none, the people who decide \
@@ -124,7 +124,7 @@ fn exceptions() -> Section {
             "The log does not verify, or does not belong to the backup",
             "Stop. Keep the log as it is: somebody may have tampered with it. Ask the auditors before you start a new log.".to_owned(),
         ),
-        parts::holder_elsewhere(
+        common_sections::remote_holder_sheet(
             "After the restore, run dta session open and dta session request, and enter each answer with dta session \
              submit",
         ),

@@ -2,14 +2,14 @@
 
 use std::fmt::Display;
 
-use cli_support::words::BLANK;
-use operator_protocol::steps::Step;
+use cli_support::fingerprint::BLANK;
+use operator_protocol::steps::CeremonyStep;
 use quorum::Manifest;
 
 pub(crate) const COUNT: usize = 6;
 
 /// Every step of a restore with a surviving log, in order. Facts known only during the restore are blank.
-pub(crate) fn sequence(in_backup: &Manifest) -> [Step; COUNT] {
+pub(crate) fn sequence(in_backup: &Manifest) -> [CeremonyStep; COUNT] {
     // With several HSMs any one of them will do.
     let [label, serial, key] = match &in_backup.hsm_keys[..] {
         [only] => [&only.token_label, &only.hsm, &only.key_label].map(|name| name.as_str()),
@@ -25,45 +25,49 @@ pub(crate) fn sequence(in_backup: &Manifest) -> [Step; COUNT] {
         directory(BLANK),
         token(label, serial),
         seal_key(key),
-        log_goes_on(BLANK),
+        log_continued(BLANK),
         done(BLANK, BLANK),
     ]
 }
 
-pub(super) fn backup(authority: impl Display, made: impl Display, node: impl Display) -> Step {
+pub(super) fn backup(
+    authority: impl Display,
+    made: impl Display,
+    node: impl Display,
+) -> CeremonyStep {
     let line = format!("backup of {authority} from {made} is intact and signed by {node}");
-    Step::new("backup", line)
+    CeremonyStep::new("backup", line)
 }
 
-pub(super) fn directory(directory: impl Display) -> Step {
-    Step::new("directory", format!("{directory} is empty or new"))
+pub(super) fn directory(directory: impl Display) -> CeremonyStep {
+    CeremonyStep::new("directory", format!("{directory} is empty or new"))
 }
 
-pub(super) fn token(label: impl Display, serial: impl Display) -> Step {
+pub(super) fn token(label: impl Display, serial: impl Display) -> CeremonyStep {
     let line = format!("token {label}, serial {serial}, has the node key and no later manifest");
-    Step::new("token", line)
+    CeremonyStep::new("token", line)
 }
 
-pub(super) fn seal_key(key: impl Display) -> Step {
+pub(super) fn seal_key(key: impl Display) -> CeremonyStep {
     let line = format!("seal key {key} opens the HSM's half of the lock");
-    Step::new("seal-key", line)
+    CeremonyStep::new("seal-key", line)
 }
 
-pub(super) fn log_goes_on(entries: impl Display) -> Step {
+pub(super) fn log_continued(entries: impl Display) -> CeremonyStep {
     let line =
         format!("continued the audit log ({entries} valid entries) with a signed `restored` entry");
-    Step::new("log", line)
+    CeremonyStep::new("log", line)
 }
 
-pub(super) fn log_begins(entries: u64) -> Step {
+pub(super) fn log_started(entries: u64) -> CeremonyStep {
     let line = format!(
         "started a new audit log; its first entry, `restored`, names the lost log's last known checkpoint: {entries} \
          entries"
     );
-    Step::new("log", line)
+    CeremonyStep::new("log", line)
 }
 
-pub(super) fn done(directory: impl Display, generation: impl Display) -> Step {
+pub(super) fn done(directory: impl Display, generation: impl Display) -> CeremonyStep {
     let line = format!("restored the D-TA in {directory} at generation {generation}, sealed");
-    Step::new("done", line)
+    CeremonyStep::new("done", line)
 }

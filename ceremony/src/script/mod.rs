@@ -3,32 +3,32 @@
 //! The steps and screen lines come from the definitions that the ceremonies follow, so a script has no step that does
 //! not happen. Dots stand for values that are known only during the ceremony.
 
-pub(crate) mod page;
-pub(crate) mod parts;
+pub(crate) mod common_sections;
+pub(crate) mod render;
 
-use cli_support::words;
-use operator_protocol::plan::Plan;
+use cli_support::fingerprint;
+use operator_protocol::plan::CeremonyPlan;
 use quorum::{Manifest, Name, SetKind};
 
-use self::page::Section;
+use self::render::ScriptSection;
 
 /// The label of the hash on the first page, when there is a plan.
 pub(crate) const PLAN: &str = "plan sha256";
 
 /// A script, which can be printed as text or HTML.
 #[derive(Clone, Debug)]
-pub struct Script {
+pub struct CeremonyScript {
     title: String,
     /// The label of the hash on the first page.
-    hash_of: &'static str,
+    hash_label: &'static str,
     hash: String,
-    hash_words: Vec<String>,
-    pub(crate) sections: Vec<Section>,
+    fingerprint: Vec<String>,
+    pub(crate) sections: Vec<ScriptSection>,
 }
 
 /// Why a script cannot be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoScript {
+pub enum CeremonyScriptError {
     #[error("the plan and the manifest belong to different D-TAs")]
     OtherAuthority,
     #[error("this D-TA has no {0} set")]
@@ -38,9 +38,9 @@ pub enum NoScript {
     NoAdminTable,
 }
 
-base::into_error!(NoScript => |_| base::Exit::Refused);
+base::into_error!(CeremonyScriptError => |_| base::ExitKind::Refused);
 
-impl NoScript {
+impl CeremonyScriptError {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
@@ -55,9 +55,9 @@ impl NoScript {
     }
 }
 
-impl Script {
-    pub(crate) fn new(what: &str, plan: &Plan, sections: Vec<Section>) -> Self {
-        Self::about(
+impl CeremonyScript {
+    pub(crate) fn new(what: &str, plan: &CeremonyPlan, sections: Vec<ScriptSection>) -> Self {
+        Self::with_hash(
             (what, &plan.authority),
             PLAN,
             plan.hash.as_bytes(),
@@ -65,9 +65,13 @@ impl Script {
         )
     }
 
-    pub(crate) fn without_plan(what: &str, manifest: &Manifest, sections: Vec<Section>) -> Self {
+    pub(crate) fn without_plan(
+        what: &str,
+        manifest: &Manifest,
+        sections: Vec<ScriptSection>,
+    ) -> Self {
         let hash = manifest.hash();
-        Self::about(
+        Self::with_hash(
             (what, &manifest.authority),
             "manifest sha256",
             hash.as_bytes(),
@@ -75,17 +79,17 @@ impl Script {
         )
     }
 
-    pub(crate) fn about(
+    pub(crate) fn with_hash(
         (what, authority): (&str, &Name),
-        hash_of: &'static str,
+        hash_label: &'static str,
         hash: &[u8; 32],
-        sections: Vec<Section>,
+        sections: Vec<ScriptSection>,
     ) -> Self {
         Self {
             title: format!("{what}: {authority}"),
-            hash_of,
+            hash_label,
             hash: hex::encode(hash),
-            hash_words: words::lines_of_hash(hash),
+            fingerprint: fingerprint::lines_from_hash(hash),
             sections,
         }
     }

@@ -2,15 +2,15 @@
 
 use std::path::PathBuf;
 
-use base::Exit;
-use base::words::counted;
-use cli_support::console::ConsoleError;
+use base::ExitKind;
+use base::plural::pluralise;
+use cli_support::terminal_io::PromptError;
 use operator_protocol::holder::HolderName;
 
 use crate::keys::HolderSecretsError;
-use crate::keys::paper::PaperError;
+use crate::keys::paper::PaperShareError;
 use crate::keys::passphrase::PassphraseError;
-use crate::keys::pin::PinError;
+use crate::keys::share_pin::SharePinError;
 use crate::keys::sharefile::ShareFileError;
 
 /// Why a holder's key was not opened.
@@ -36,51 +36,53 @@ pub enum PrompterError {
         holder: String,
         copy: u8,
         #[source]
-        source: Box<AskError>,
+        source: Box<ShareInputError>,
     },
     #[error(
         "{} did not appear within {}",
         path.display(),
-        counted(minutes, "minute")
+        pluralise(minutes, "minute")
     )]
     NoScan { path: PathBuf, minutes: u64 },
     #[error("this key belongs to {have}; it is not the key that the plan lists for {want}")]
     OtherKey { have: HolderName, want: HolderName },
     /// A valid key, but the ceremony is not waiting for its holder.
     #[error("the key of {have} was opened, but {why}")]
-    NotAwaited { have: HolderName, why: String },
+    UnexpectedHolder { have: HolderName, why: String },
     #[error("{0:?} is not a valid medium for a copy")]
     NoMedium(String),
     /// The holder lets the others go first, and is called again afterwards.
     #[error("the holder is not ready")]
-    Later,
+    Postponed,
     /// The holder has answered "no".
     #[error("you did not agree; your key signed nothing, and you gave no share")]
     Declined,
     #[error("cannot show what is asked")]
     NotShown(#[source] std::io::Error),
     #[error(transparent)]
-    Console(#[from] ConsoleError),
+    Console(#[from] PromptError),
 }
 
 base::into_error!(PrompterError => PrompterError::exit);
 
 impl PrompterError {
-    fn exit(&self) -> Exit {
+    fn exit(&self) -> ExitKind {
         match self {
             Self::Key { source, .. } => source.exit(),
             Self::Passphrase { source, .. } => source.exit(),
             Self::Page { source, .. } => source.exit(),
             Self::Console(error) => error.exit(),
-            Self::Absent(_) => Exit::Usage,
-            Self::OtherKey { .. } | Self::NotAwaited { .. } | Self::Declined => Exit::Refused,
-            _ => Exit::Failed,
+            Self::Absent(_) => ExitKind::Usage,
+            Self::OtherKey { .. } | Self::UnexpectedHolder { .. } | Self::Declined => {
+                ExitKind::Refused
+            }
+            _ => ExitKind::Failed,
         }
     }
 
     /// Whether prompting is now impossible for every holder, not just this one.
     #[must_use]
-    pub fn leaves_nobody_to_ask(&self) -> bool {
+    pub fn is_fatal(&self) -> bool {
         matches!(self, Self::Console(_) | Self::NotShown(_))
     }
 
@@ -98,9 +100,11 @@ impl PrompterError {
             }
             Self::Console(error) => error.remedy(),
             Self::OtherKey { .. } => Some("use the key file that matches the plan"),
-            Self::NotAwaited { .. } => Some("use the key file of a holder who is being called"),
+            Self::UnexpectedHolder { .. } => {
+                Some("use the key file of a holder who is being called")
+            }
             Self::NoMedium(_) => Some("type file or paper"),
-            Self::Later => Some("run this command again when everybody is ready"),
+            Self::Postponed => Some("run this command again when everybody is ready"),
             Self::Declined | Self::NotShown(_) => None,
         }
     }
@@ -109,50 +113,50 @@ impl PrompterError {
 /// Why a share could not be opened, although the holder's key was.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum AskError {
+pub enum ShareInputError {
     #[error(transparent)]
     Share(#[from] ShareFileError),
     #[error(transparent)]
-    Page(#[from] PaperError),
+    Page(#[from] PaperShareError),
     /// The PIN file is unusable, or the new PIN is not allowed.
     #[error("cannot use the PIN")]
-    Pin(#[source] PinError),
+    Pin(#[source] SharePinError),
     #[error("the two PIN entries differ")]
-    Differ,
+    PinMismatch,
     #[error(transparent)]
     Prompter(#[from] PrompterError),
 }
 
-base::into_error!(AskError => AskError::exit);
+base::into_error!(ShareInputError => ShareInputError::exit);
 
-impl From<ConsoleError> for AskError {
-    fn from(error: ConsoleError) -> Self {
+impl From<PromptError> for ShareInputError {
+    fn from(error: PromptError) -> Self {
         Self::Prompter(error.into())
     }
 }
 
 /// The reason why a question got no answer, if that is what `error` is about.
-pub(crate) fn unanswered(error: &base::Error) -> Option<&ConsoleError> {
+pub(crate) fn console_error(error: &base::Error) -> Option<&PromptError> {
     match (error.downcast_ref(), error.downcast_ref()) {
-        (Some(AskError::Prompter(PrompterError::Console(reason))), _)
+        (Some(ShareInputError::Prompter(PrompterError::Console(reason))), _)
         | (_, Some(PrompterError::Console(reason))) => Some(reason),
         _ => error.downcast_ref(),
     }
 }
 
-impl AskError {
-    fn exit(&self) -> Exit {
+impl ShareInputError {
+    fn exit(&self) -> ExitKind {
         match self {
             Self::Share(error) => error.exit(),
             Self::Page(error) => error.exit(),
             Self::Pin(error) => error.exit(),
             Self::Prompter(error) => error.exit(),
-            Self::Differ => Exit::Refused,
+            Self::PinMismatch => ExitKind::Refused,
         }
     }
 
     /// Converts this into the error for a page that `holder` failed to read back.
-    pub(crate) fn of_page(self, holder: &HolderName, copy: u8) -> PrompterError {
+    pub(crate) fn into_page_error(self, holder: &HolderName, copy: u8) -> PrompterError {
         match self {
             Self::Prompter(error) => error,
             source => PrompterError::Page {
@@ -169,15 +173,15 @@ impl AskError {
             Self::Share(error) => error.remedy(),
             Self::Page(error) => error.remedy(),
             Self::Pin(error) => error.remedy(),
-            Self::Differ => Some("enter it again, twice"),
+            Self::PinMismatch => Some("enter it again, twice"),
             Self::Prompter(error) => error.remedy(),
         }
     }
 
     /// Whether prompting is now impossible for every holder, not just this one.
     #[must_use]
-    pub fn leaves_nobody_to_ask(&self) -> bool {
-        matches!(self, Self::Prompter(error) if error.leaves_nobody_to_ask())
+    pub fn is_fatal(&self) -> bool {
+        matches!(self, Self::Prompter(error) if error.is_fatal())
     }
 
     /// Whether the share or page is encrypted to another holder's key.
@@ -185,7 +189,7 @@ impl AskError {
         matches!(
             self,
             Self::Share(ShareFileError::NotForThisHolder { .. })
-                | Self::Page(PaperError::NotForThisHolder(_))
+                | Self::Page(PaperShareError::NotForThisHolder(_))
         )
     }
 

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use cli_support::console::{ConsoleError, Held};
+use cli_support::terminal_io::{PromptError, SignalGuard};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::flag;
 
@@ -15,37 +15,37 @@ use super::error::PrompterError;
 
 /// Whether a stop was requested. The default value never requests one.
 #[derive(Debug, Default)]
-pub struct Interrupt {
-    given: Arc<AtomicBool>,
+pub struct InterruptFlag {
+    requested: Arc<AtomicBool>,
     /// Keeps the first signal from ending the process between prompts, too.
-    _held: Option<Held>,
+    _held: Option<SignalGuard>,
 }
 
-impl Interrupt {
+impl InterruptFlag {
     /// Records the signals from now until the process exits.
     ///
     /// # Errors
     /// When the handlers cannot be installed.
     pub fn listen() -> io::Result<Self> {
-        let given = Arc::new(AtomicBool::new(false));
+        let requested = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM, SIGQUIT] {
             // Register this before the handler that sets the flag, or the first signal would count as the second.
-            flag::register_conditional_default(signal, Arc::clone(&given))?;
-            flag::register(signal, Arc::clone(&given))?;
+            flag::register_conditional_default(signal, Arc::clone(&requested))?;
+            flag::register(signal, Arc::clone(&requested))?;
         }
         // A dropped line may send more than one hang-up.
-        flag::register(SIGHUP, Arc::clone(&given))?;
+        flag::register(SIGHUP, Arc::clone(&requested))?;
 
         Ok(Self {
-            given,
-            _held: Some(Held::begin()),
+            requested,
+            _held: Some(SignalGuard::begin()),
         })
     }
 
     /// Fails once a stop has been requested.
     pub fn check(&self) -> Result<(), PrompterError> {
-        match self.given.load(Ordering::Relaxed) {
-            true => Err(ConsoleError::Signalled.into()),
+        match self.requested.load(Ordering::Relaxed) {
+            true => Err(PromptError::Signalled.into()),
             false => Ok(()),
         }
     }

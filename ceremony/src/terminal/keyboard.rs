@@ -6,39 +6,39 @@
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use base::words::agreeing;
-use cli_support::console::{self, Needed, print_wrapped};
+use base::plural::pluralise_with;
+use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
 use operator_protocol::holder::HolderName;
 use quorum::{HolderKey, ShareIndex};
 
-use super::bring::{Asked, Brought};
-use super::error::AskError;
-use super::{PrompterError, Seat, Turn, prompts, screens};
-use crate::cli::dealt_shares::{BRING_OWN_COPY, may_drill};
+use super::error::ShareInputError;
+use super::share_request::{HolderShareRequest, SuppliedShare};
+use super::{HolderSlot, HolderTurn, PrompterError, prompts, screens};
+use crate::cli::dealt_shares::{OWN_COPY_REMEDY, may_drill};
 use crate::keys::HolderSecrets;
-use crate::keys::paper::place_of;
-use crate::keys::sharefile::OpenedShare;
+use crate::keys::paper::parse_path;
+use crate::keys::sharefile::DecryptedShare;
 
 /// The keyboard that the holders share. It tracks whether somebody is at it, and which key files were used.
 #[derive(Debug, Default)]
-pub(crate) struct Keyboard {
+pub(crate) struct SharedKeyboard {
     is_taken: bool,
-    pub(super) is_for_a_drill: bool,
-    named: Named,
+    pub(super) is_drill: bool,
+    named: NamedHolderFiles,
     /// The key files that were opened in earlier turns, each with the name of its holder.
     opened: Vec<(PathBuf, HolderName)>,
 }
 
 /// The files that the operator has named for holders who come to the keyboard. None is opened before its holder's turn.
 #[derive(Debug, Default)]
-pub struct Named {
+pub struct NamedHolderFiles {
     pub keys: Vec<PathBuf>,
     /// Each share file or page, with the file of its PIN.
     pub shares: Vec<(PathBuf, Option<PathBuf>)>,
 }
 
-impl Keyboard {
-    pub(super) fn with(named: Named) -> Self {
+impl SharedKeyboard {
+    pub(super) fn with_files(named: NamedHolderFiles) -> Self {
         Self {
             named,
             ..Self::default()
@@ -46,84 +46,87 @@ impl Keyboard {
     }
 
     /// Notes that somebody has sat down.
-    pub(crate) fn take(&mut self) {
+    pub(crate) fn occupy(&mut self) {
         self.is_taken = true;
     }
 
     /// The turn of the holder who has sat down.
-    pub(super) fn turn(&mut self) -> Turn {
-        self.take();
-        Turn::AtTerminal
+    pub(super) fn turn(&mut self) -> HolderTurn {
+        self.occupy();
+        HolderTurn::AtTerminal
     }
 
     /// Waits until whoever is there has left, and clears the screen.
-    pub(crate) fn free(&mut self) -> Result<(), PrompterError> {
+    pub(crate) fn vacate(&mut self) -> Result<(), PrompterError> {
         if std::mem::take(&mut self.is_taken) {
-            leave()?;
+            wait_for_leave()?;
         }
         Ok(())
     }
 
     /// Frees the keyboard, and calls the next holder with these words.
     pub(crate) fn call(&mut self, words: &str) -> Result<(), PrompterError> {
-        self.free()?;
-        console::say("");
+        self.vacate()?;
+        terminal_io::print_line("");
         print_wrapped("", words);
         Ok(())
     }
 
     /// Calls this holder, who opens the key or lets the others go first.
-    pub(super) fn call_to(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
-        self.free()?;
-        screens::print_turn(seat);
+    pub(super) fn call_holder(
+        &mut self,
+        slot: HolderSlot<'_>,
+    ) -> Result<HolderSecrets, PrompterError> {
+        self.vacate()?;
+        screens::print_turn(slot);
         screens::offer_later();
 
-        let name = seat.holder.name.as_str();
+        let name = slot.holder.name.as_str();
         let file = self
             .key_to_offer(Some(name))
             .unwrap_or_else(|| format!("{name}.holder"));
         let prompt = format!("Key file [{file}]: ");
-        let opened = screens::ask_for_key(&prompt, Some(&file), |key| seat.check(key))?;
+        let opened = screens::ask_for_key(&prompt, Some(&file), |key| slot.check(key))?;
 
-        let (path, key) = opened.ok_or(PrompterError::Later)?;
+        let (path, key) = opened.ok_or(PrompterError::Postponed)?;
         self.opened.push((path, key.name().clone()));
         Ok(key)
     }
 
     /// Asks which holders of a new set attend, until at least M do. Returns the indexes of the others. A holder counts as
     /// here if one of the named key files is called after that holder.
-    pub(super) fn call_the_roll(
+    pub(super) fn ask_who_is_absent(
         &self,
-        seats: &[Seat<'_>],
+        slots: &[HolderSlot<'_>],
     ) -> Result<Vec<ShareIndex>, PrompterError> {
-        let need = seats.first().map_or(0, |seat| seat.threshold.m());
+        let need = slots.first().map_or(0, |slot| slot.threshold.m());
         loop {
             let mut absent = Vec::new();
-            for Seat {
+            for HolderSlot {
                 set, index, holder, ..
-            } in seats
+            } in slots
             {
                 let name = holder.name.as_str();
                 let question = format!("Is {name} here, holder {index} of the new {set} set?");
-                if self.named.key_of(name).is_none() && !console::ask_yes(&question)? {
+                if self.named.key_of(name).is_none() && !terminal_io::ask_yes(&question)? {
                     absent.push(*index);
                 }
             }
 
-            let have = seats.len() - absent.len();
+            let have = slots.len() - absent.len();
             if have >= need.into() {
                 return Ok(absent);
             }
 
             let too_few = format!(
                 "only {} here; {need} are needed",
-                agreeing(
+                pluralise_with(
                     have,
                     "holder of the new set is",
                     "holders of the new set are"
                 )
             );
-            console::complain(
+            terminal_io::print_error(
                 &too_few,
                 Some("answer again when they have come, or end with Ctrl-C"),
             );
@@ -132,35 +135,39 @@ impl Keyboard {
 
     /// The next holder with key and share, or `None` when no more come. A holder whose share was refused may try again.
     /// `set` is the set's display name.
-    pub(super) fn bring(
+    pub(super) fn request_share(
         &mut self,
         set: &str,
-        asked: Asked<'_>,
-    ) -> Result<Option<Brought>, AskError> {
-        self.call(&next_holder(set, &asked.have, asked.set.threshold().m()))?;
-        if let Some((share, pin_file)) = self.named.share_for(asked) {
-            console::say(&format!("Share file: {}", share.display()));
+        request: HolderShareRequest<'_>,
+    ) -> Result<Option<SuppliedShare>, ShareInputError> {
+        self.call(&next_holder(
+            set,
+            &request.have,
+            request.set.threshold().m(),
+        ))?;
+        if let Some((share, pin_file)) = self.named.take_share(request) {
+            terminal_io::print_line(&format!("Share file: {}", share.display()));
             let open_share = |key: &HolderSecrets| {
-                prompts::open_share(prompts::unseal(&share, key)?, pin_file.as_deref())
+                prompts::open_share(prompts::decrypt(&share, key)?, pin_file.as_deref())
             };
-            if let Some(brought) = self.open(owner_of(&share, asked), open_share)? {
-                return Ok(Some(brought));
+            if let Some(supplied) = self.open(owner_of(&share, request), open_share)? {
+                return Ok(Some(supplied));
             }
         }
 
         loop {
             let prompt = "Share file, or paper (Enter: no more holders): ";
-            let share = console::ask_path(prompt, Needed::SHARE)?;
+            let share = terminal_io::ask_path(prompt, RequiredInput::SHARE)?;
             if share.is_empty() {
-                if console::is_ended_on_purpose()? {
+                if terminal_io::confirm_abort()? {
                     return Ok(None);
                 }
-            } else if self.is_for_a_drill && !may_drill(share.as_ref(), Turn::AtTerminal)? {
-                console::print_complaint("try: ", BRING_OWN_COPY);
-            } else if let Some(brought) = self.open(owner_of(share.as_ref(), asked), |key| {
+            } else if self.is_drill && !may_drill(share.as_ref(), HolderTurn::AtTerminal)? {
+                terminal_io::print_diagnostic("try: ", OWN_COPY_REMEDY);
+            } else if let Some(supplied) = self.open(owner_of(share.as_ref(), request), |key| {
                 prompts::open_answer(&share, key)
             })? {
-                return Ok(Some(brought));
+                return Ok(Some(supplied));
             }
         }
     }
@@ -170,20 +177,20 @@ impl Keyboard {
     fn open(
         &mut self,
         owner: Option<&str>,
-        open_share: impl FnOnce(&HolderSecrets) -> Result<OpenedShare, AskError>,
-    ) -> Result<Option<Brought>, PrompterError> {
+        open_share: impl FnOnce(&HolderSecrets) -> Result<DecryptedShare, ShareInputError>,
+    ) -> Result<Option<SuppliedShare>, PrompterError> {
         let default = self.key_to_offer(owner);
         let offered = default.as_ref().map(|file| format!(" [{file}]"));
         let prompt = format!("Key file{}: ", offered.unwrap_or_default());
-        let typed = console::ask_path(&prompt, Needed::KEY_FILE)?;
+        let typed = terminal_io::ask_path(&prompt, RequiredInput::KEY_FILE)?;
         let path = PathBuf::from(default.filter(|_| typed.is_empty()).unwrap_or(typed));
 
         let Some(key) = screens::open_named_key(&path)? else {
             return Ok(None);
         };
         self.opened.push((path, key.name().clone()));
-        let share = screens::forgive(open_share(&key))?;
-        Ok(share.map(|share| Brought { key, share }))
+        let share = screens::allow_retry(open_share(&key))?;
+        Ok(share.map(|share| SuppliedShare { key, share }))
     }
 
     /// Which of the named key files to offer to this holder: the one that the holder has opened before, or the one that
@@ -208,7 +215,7 @@ impl Keyboard {
     }
 }
 
-impl Named {
+impl NamedHolderFiles {
     /// The key file that is called after this holder. Only its passphrase can tell whose key it really is.
     fn key_of(&self, holder: &str) -> Option<&PathBuf> {
         let is_it = |file: &&PathBuf| file.file_stem().is_some_and(|stem| stem == holder);
@@ -216,34 +223,41 @@ impl Named {
     }
 
     /// Takes the next share, except one whose file is called after another set. A ceremony may ask for that set later.
-    fn share_for(&mut self, asked: Asked<'_>) -> Option<(PathBuf, Option<PathBuf>)> {
-        let is_due = |share| place_of(share).is_none_or(|name| name.set_id == asked.set.set_id());
+    fn take_share(
+        &mut self,
+        request: HolderShareRequest<'_>,
+    ) -> Option<(PathBuf, Option<PathBuf>)> {
+        let is_due =
+            |share| parse_path(share).is_none_or(|name| name.set_id == request.set.set_id());
         let at = self.shares.iter().position(|(share, _)| is_due(share))?;
         Some(self.shares.remove(at))
     }
 }
 
 /// The holder to whom a share belongs, if the name of its file tells.
-fn owner_of<'a>(share: &Path, asked: Asked<'a>) -> Option<&'a str> {
-    Some(asked.set.holder(place_of(share)?.index)?.name.as_str())
+fn owner_of<'a>(share: &Path, request: HolderShareRequest<'a>) -> Option<&'a str> {
+    Some(request.set.holder(parse_path(share)?.index)?.name.as_str())
 }
 
-fn leave() -> Result<(), PrompterError> {
-    console::guard_finished_work();
-    let left = console::ask("Press Enter, then leave the keyboard. ", Needed::KEY_FILE);
-    console::clear();
+fn wait_for_leave() -> Result<(), PrompterError> {
+    terminal_io::require_abort_confirmation();
+    let left = terminal_io::ask(
+        "Press Enter, then leave the keyboard. ",
+        RequiredInput::KEY_FILE,
+    );
+    terminal_io::clear();
     Ok(left.map(drop)?)
 }
 
 /// Asks for a key file until one opens whose signing key `fits`. `wrong` explains why another does not.
-pub(crate) fn ask_for_key_that(
+pub(crate) fn ask_for_matching_key(
     prompt: &str,
     fits: impl Fn(&HolderKey) -> bool,
     wrong: &str,
 ) -> Result<Option<(PathBuf, HolderSecrets)>, PrompterError> {
     screens::ask_for_key(prompt, None, |key| match fits(&key.public().sign_key) {
         true => Ok(()),
-        false => Err(PrompterError::NotAwaited {
+        false => Err(PrompterError::UnexpectedHolder {
             have: key.name().clone(),
             why: wrong.to_owned(),
         }),

@@ -1,39 +1,39 @@
 //! Where a ceremony gets its answers: from people at a terminal, or from files on the command line.
 //!
-//! A ceremony sees only a [`Prompter`]. Nothing here depends on a particular ceremony.
+//! A ceremony sees only a [`CeremonyPrompter`]. Nothing here depends on a particular ceremony.
 //!
 //! | module | what |
 //! |---|---|
-//! | [`Turn`] | a holder sees what is asked and agrees, and only then does the key sign |
+//! | [`HolderTurn`] | a holder sees what is asked and agrees, and only then does the key sign |
 //! | [`screens`], [`prompts`] | show steps and hashes; ask for passphrases, PINs and pages |
 //! | `keyboard` | calls the holders of every ceremony, one after another |
-//! | [`Terminal`], [`AdminTerminal`], [`KeysAtHand`] | the prompters |
+//! | [`TerminalPrompter`], [`AdminTerminalPrompter`], [`ScriptedPrompter`] | the prompters |
 //! | [`practice`] | holders who rehearse |
 //! | [`interrupt`] | a clean stop on a signal |
 
-mod admin;
-mod at_hand;
-mod bring;
+mod admin_prompter;
 mod error;
-mod founding;
+mod holder_turn;
+mod interactive;
 pub mod interrupt;
 pub(crate) mod keyboard;
-mod on_paper;
+mod paper_copies;
 pub mod practice;
 mod prompter;
 pub mod prompts;
 pub mod screens;
-mod turn;
+mod scripted;
+mod share_request;
 
-pub use admin::AdminTerminal;
-pub use at_hand::{KeysAtHand, PinAtHand};
-pub use bring::{Asked, Brought, Judgement};
-pub(crate) use error::unanswered;
-pub use error::{AskError, PrompterError};
-pub use founding::Terminal;
-pub use holder::{Agreed, Line, Matter};
-pub use keyboard::Named;
-pub use on_paper::{OnPaper, PaperAtHand, wait_for_scan};
-pub use prompter::{CopyName, Prompter, Seat, collect};
-pub(crate) use turn::forgive_no;
-pub use turn::{Echo, Turn};
+pub use admin_prompter::AdminTerminalPrompter;
+pub(crate) use error::console_error;
+pub use error::{PrompterError, ShareInputError};
+pub use holder::{HolderAgreement, ReviewLine, Signable};
+pub(crate) use holder_turn::allow_decline;
+pub use holder_turn::{EchoTarget, HolderTurn};
+pub use interactive::TerminalPrompter;
+pub use keyboard::NamedHolderFiles;
+pub use paper_copies::{PaperCopies, PaperCopyScan, wait_for_scan};
+pub use prompter::{CeremonyPrompter, HolderSlot, ShareCopyId, collect_shares};
+pub use scripted::{ScriptedPrompter, ShareCopyPin};
+pub use share_request::{HolderShareRequest, ShareCheckOutcome, SuppliedShare};

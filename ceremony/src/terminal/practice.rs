@@ -5,139 +5,150 @@
 
 use std::path::{Path, PathBuf};
 
-use cli_support::console::{self, Needed, print_wrapped};
+use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
 use operator_protocol::holder::HolderName;
 use zeroize::Zeroizing;
 
-use super::error::{AskError, PrompterError};
-use super::prompter::{Prompter, Seat};
-use super::{Terminal, Turn, prompts, screens};
+use super::error::{PrompterError, ShareInputError};
+use super::prompter::{CeremonyPrompter, HolderSlot};
+use super::{HolderTurn, TerminalPrompter, prompts, screens};
 use crate::keys::HolderSecrets;
-use crate::keys::hand_over::{Medium, Printed};
-use crate::keys::paper::Page;
-use crate::keys::pin::SharePin;
-use crate::keys::sharefile::{OpenedShare, Unsealed};
+use crate::keys::paper::PaperShare;
+use crate::keys::share_copy::{PrintedSharePage, ShareMedium};
+use crate::keys::share_pin::SharePin;
+use crate::keys::sharefile::{DecryptedShare, ShareFileContents};
 
 /// The passphrase of every throw-away key.
 pub const PASSPHRASE: &str = "rehearsal";
 
 /// The terminal at which holders rehearse.
 #[derive(Debug)]
-pub struct Practice {
-    terminal: Terminal,
+pub struct PracticeTerminal {
+    terminal: TerminalPrompter,
 }
 
-impl Practice {
+impl PracticeTerminal {
     /// Takes over the terminal for the rehearsal.
     ///
     /// # Errors
     /// When there is no terminal, or prompts are not allowed.
     pub fn begin() -> Result<Self, PrompterError> {
         Ok(Self {
-            terminal: Terminal::begin()?,
+            terminal: TerminalPrompter::begin()?,
         })
     }
 
     /// Asks the holder for a key file and its passphrase.
-    pub(crate) fn call(&mut self, seat: Seat<'_>) -> Result<(), PrompterError> {
-        self.terminal.keyboard.free()?;
-        self.terminal.keyboard.take();
-        say_that_it_is_a_rehearsal();
-        screens::print_turn(seat);
+    pub(crate) fn call(&mut self, slot: HolderSlot<'_>) -> Result<(), PrompterError> {
+        self.terminal.keyboard.vacate()?;
+        self.terminal.keyboard.occupy();
+        print_rehearsal_notice();
+        screens::print_turn(slot);
 
-        let name = &seat.holder.name;
+        let name = &slot.holder.name;
         let file = format!("{name}.holder");
         screens::offer_later();
-        let typed = console::ask(&format!("Key file [{file}]: "), Needed::KEY_FILE)?;
+        let typed = terminal_io::ask(&format!("Key file [{file}]: "), RequiredInput::KEY_FILE)?;
         if typed.eq_ignore_ascii_case(screens::LATER) {
-            return Err(PrompterError::Later);
+            return Err(PrompterError::Postponed);
         }
         ask_for_passphrase(if typed.is_empty() { &file } else { &typed })
     }
 
-    pub(crate) fn turn(&mut self) -> Turn {
+    pub(crate) fn turn(&mut self) -> HolderTurn {
         self.terminal.turn()
     }
 
-    pub(crate) fn go_on_to(&mut self, seat: Seat<'_>) {
-        self.terminal.go_on_to(seat);
+    pub(crate) fn announce_next_share(&mut self, slot: HolderSlot<'_>) {
+        self.terminal.announce_next_share(slot);
     }
 
     pub(crate) fn pin(
         &mut self,
-        seat: Seat<'_>,
+        slot: HolderSlot<'_>,
         copy: u8,
     ) -> Result<Option<SharePin>, PrompterError> {
-        note("use a throw-away PIN, not your real one. The drill asks for it.");
-        self.terminal.pin(seat, copy)
+        print_note("use a throw-away PIN, not your real one. The drill asks for it.");
+        self.terminal.pin(slot, copy)
     }
 
-    pub(crate) fn medium(&mut self, seat: Seat<'_>, copy: u8) -> Result<Medium, PrompterError> {
-        self.terminal.medium(seat, copy)
+    pub(crate) fn medium(
+        &mut self,
+        slot: HolderSlot<'_>,
+        copy: u8,
+    ) -> Result<ShareMedium, PrompterError> {
+        self.terminal.medium(slot, copy)
     }
 
-    /// Like [`Prompter::read_page`], from a printout marked as a rehearsal.
+    /// Like [`CeremonyPrompter::read_page`], from a printout marked as a rehearsal.
     pub(crate) fn read_page(
         &mut self,
-        seat: Seat<'_>,
-        printed: Printed<'_>,
-    ) -> Result<Page, PrompterError> {
+        slot: HolderSlot<'_>,
+        printed: PrintedSharePage<'_>,
+    ) -> Result<PaperShare, PrompterError> {
         let marked = printed.files.mark_as_rehearsed();
         marked.map_err(|error| {
-            AskError::from(error).of_page(&seat.holder.name, printed.page.copy())
+            ShareInputError::from(error).into_page_error(&slot.holder.name, printed.page.copy())
         })?;
-        self.terminal.read_page(seat, printed)
+        self.terminal.read_page(slot, printed)
     }
 
-    /// As [`Prompter::thank`].
-    pub(crate) fn thank(&mut self, seat: Seat<'_>, files: &[PathBuf]) {
-        self.terminal.thank(seat, files);
-        note("leave it here today. The drill opens it, and then it is deleted.");
+    /// As [`CeremonyPrompter::finish_turn`].
+    pub(crate) fn finish_turn(&mut self, slot: HolderSlot<'_>, files: &[PathBuf]) {
+        self.terminal.finish_turn(slot, files);
+        print_note("leave it here today. The drill opens it, and then it is deleted.");
     }
 
     /// The drill: the holder enters the share in `file` as after a restart. `None` when the holder gives up on its PIN, and
     /// another holder may come.
-    pub(crate) fn enter(
+    pub(crate) fn enter_share(
         &mut self,
-        seat: Seat<'_>,
+        slot: HolderSlot<'_>,
         key: &HolderSecrets,
         file: &Path,
-    ) -> Result<Option<OpenedShare>, PrompterError> {
-        self.terminal.keyboard.free()?;
-        self.terminal.keyboard.take();
-        say_that_it_is_a_rehearsal();
+    ) -> Result<Option<DecryptedShare>, PrompterError> {
+        self.terminal.keyboard.vacate()?;
+        self.terminal.keyboard.occupy();
+        print_rehearsal_notice();
 
-        console::say("");
-        let name = &seat.holder.name;
+        terminal_io::print_line("");
+        let name = &slot.holder.name;
         let text = format!(
             "Drill, as after a restart. It is {name}'s turn, with share {} of the {} set.",
-            seat.index, seat.set
+            slot.index, slot.set
         );
         print_wrapped("", &text);
 
-        let unsealed = loop {
-            if let Some(unsealed) = screens::forgive(take_once(name, key, file))? {
-                break unsealed;
+        let decrypted = loop {
+            if let Some(decrypted) = screens::allow_retry(ask_for_share(name, key, file))? {
+                break decrypted;
             }
         };
 
-        let opened = screens::forgive(prompts::open_share(unsealed, None))?;
+        let opened = screens::allow_retry(prompts::open_share(decrypted, None))?;
         if opened.is_none() {
-            note("in the real ceremony, too, another holder would take over.");
+            print_note("in the real ceremony, too, another holder would take over.");
         }
         Ok(opened)
     }
 }
 
 /// Asks the holder for a share, and opens it except for any PIN layer.
-fn take_once(name: &HolderName, key: &HolderSecrets, file: &Path) -> Result<Unsealed, AskError> {
-    let typed = console::ask_path("Share file, or paper [your first copy]: ", Needed::SHARE)?;
+fn ask_for_share(
+    name: &HolderName,
+    key: &HolderSecrets,
+    file: &Path,
+) -> Result<ShareFileContents, ShareInputError> {
+    let typed = terminal_io::ask_path(
+        "Share file, or paper [your first copy]: ",
+        RequiredInput::SHARE,
+    )?;
     ask_for_passphrase(&format!("{name}.holder"))?;
     match typed.as_str() {
-        "" => prompts::unseal(file, key),
-        prompts::ON_PAPER => prompts::unseal_answer(&typed, key),
+        "" => prompts::decrypt(file, key),
+        prompts::ON_PAPER => prompts::decrypt_answer(&typed, key),
         // The file name is enough, because all shares are in one directory.
-        path => prompts::unseal(&file.with_file_name(path), key),
+        path => prompts::decrypt(&file.with_file_name(path), key),
     }
 }
 
@@ -146,11 +157,11 @@ fn ask_for_passphrase(key_file: &str) -> Result<(), PrompterError> {
     let prompt = format!("Passphrase for {key_file}: ");
     loop {
         // The holder may type their real passphrase out of habit.
-        let typed = Zeroizing::new(console::ask_secret(&prompt, Needed::PASSPHRASE)?);
+        let typed = Zeroizing::new(terminal_io::ask_secret(&prompt, RequiredInput::PASSPHRASE)?);
         if *typed == PASSPHRASE {
             return Ok(());
         }
-        console::complain(
+        terminal_io::print_error(
             &"this passphrase does not open the throw-away key",
             Some("type the word rehearsal; your own passphrase is not needed today"),
         );
@@ -158,14 +169,14 @@ fn ask_for_passphrase(key_file: &str) -> Result<(), PrompterError> {
 }
 
 /// Prints the notice at the top of every holder's screen.
-fn say_that_it_is_a_rehearsal() {
-    console::say("");
-    note(
+fn print_rehearsal_notice() {
+    terminal_io::print_line("");
+    print_note(
         "nothing here is kept, and you need nothing of your own. A throw-away key replaces yours; its passphrase is \
          the word rehearsal.",
     );
 }
 
-fn note(text: &str) {
+fn print_note(text: &str) {
     print_wrapped("REHEARSAL: ", text);
 }

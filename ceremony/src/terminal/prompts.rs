@@ -4,85 +4,90 @@
 use std::io::{self, BufRead, IsTerminal};
 use std::path::Path;
 
-use cli_support::console::{self, ConsoleError, Needed, Quiet};
+use cli_support::terminal_io::{self, EchoOffGuard, PromptError, RequiredInput};
 
-use super::bring::Brought;
-use super::error::{AskError, PrompterError};
-use super::screens::forgive;
-use crate::keys::paper::{self, Entry, Page, PaperError};
-use crate::keys::pin::SharePin;
-use crate::keys::sharefile::{self, OpenedShare, ShareFileError, Unsealed};
-use crate::keys::{HolderSecrets, PluginDialogue};
+use super::error::{PrompterError, ShareInputError};
+use super::screens::allow_retry;
+use super::share_request::SuppliedShare;
+use crate::keys::paper::{self, PaperShare, PaperShareError, PaperShareInput};
+use crate::keys::share_pin::SharePin;
+use crate::keys::sharefile::{self, DecryptedShare, ShareFileContents, ShareFileError};
+use crate::keys::{AgePluginPrompts, HolderSecrets};
 
 /// What a holder with a paper share types instead of a file name.
 pub const ON_PAPER: &str = "paper";
 
 /// Lets a hardware key's plugin prompt at the terminal.
-pub const PLUGIN_DIALOGUE: PluginDialogue = PluginDialogue {
-    say: console::note,
-    ask: |prompt| console::ask(prompt, Needed::PLUGIN).ok(),
-    ask_secret: |prompt| console::ask_secret(prompt, Needed::PLUGIN).ok(),
+pub const PLUGIN_DIALOGUE: AgePluginPrompts = AgePluginPrompts {
+    print: terminal_io::print_stderr,
+    ask: |prompt| terminal_io::ask(prompt, RequiredInput::PLUGIN).ok(),
+    ask_secret: |prompt| terminal_io::ask_secret(prompt, RequiredInput::PLUGIN).ok(),
 };
 
 /// Opens the share. Its PIN, if any, comes from `pin_file` or the terminal. At the terminal an empty line gives up.
 ///
 /// # Errors
-/// [`AskError`]. The share is unchanged.
-pub fn open_share(unsealed: Unsealed, pin_file: Option<&Path>) -> Result<OpenedShare, AskError> {
-    let closed = match unsealed {
-        Unsealed::Plain(opened) => return Ok(opened),
-        Unsealed::UnderPin(closed) => closed,
+/// [`ShareInputError`]. The share is unchanged.
+pub fn open_share(
+    decrypted: ShareFileContents,
+    pin_file: Option<&Path>,
+) -> Result<DecryptedShare, ShareInputError> {
+    let closed = match decrypted {
+        ShareFileContents::Plain(opened) => return Ok(opened),
+        ShareFileContents::PinProtected(closed) => closed,
     };
 
     if let Some(file) = pin_file {
-        let pin = SharePin::from_file(file).map_err(AskError::Pin)?;
-        return Ok(closed.open(&pin)?);
+        let pin = SharePin::from_file(file).map_err(ShareInputError::Pin)?;
+        return Ok(closed.decrypt(&pin)?);
     }
 
-    if !console::can_ask() {
-        Needed::PIN.check().map_err(|error| match error {
-            ConsoleError::NoTerminal(_) => closed.pin_needed().into(),
-            forbidden => AskError::from(forbidden),
-        })?;
+    if !terminal_io::can_ask() {
+        RequiredInput::PIN
+            .ensure_can_ask()
+            .map_err(|error| match error {
+                PromptError::NoTerminal(_) => closed.pin_needed().into(),
+                forbidden => ShareInputError::from(forbidden),
+            })?;
     }
 
-    let _quiet = Quiet::begin();
+    let _quiet = EchoOffGuard::begin();
     loop {
-        let pin = SharePin::entered(console::ask_secret_as_typed(
+        let pin = SharePin::existing(terminal_io::ask_secret_raw(
             "PIN of this copy: ",
-            Needed::PIN,
+            RequiredInput::PIN,
         )?);
-        if let Some(share) = forgive(closed.open(&pin.map_err(AskError::Pin)?))? {
+        if let Some(share) = allow_retry(closed.decrypt(&pin.map_err(ShareInputError::Pin)?))? {
             return Ok(share);
         }
-        console::note("Press Enter to skip this copy.\n");
+        terminal_io::print_stderr("Press Enter to skip this copy.\n");
     }
 }
 
 /// A new PIN for a copy, asked for twice; `None` when the holder presses Enter without typing.
 pub fn choose_pin(copy: u8, holder: &str) -> Result<Option<SharePin>, PrompterError> {
-    Needed::NEW_PIN.check()?;
-    console::say(&format!(
+    RequiredInput::NEW_PIN.ensure_can_ask()?;
+    terminal_io::print_line(&format!(
         "A PIN for copy {copy}? 4 to 48 digits or a passphrase; Enter for none."
     ));
-    let _quiet = Quiet::begin();
+    let _quiet = EchoOffGuard::begin();
 
     loop {
-        let first = console::ask_secret("PIN: ", Needed::NEW_PIN)?;
+        let first = terminal_io::ask_secret("PIN: ", RequiredInput::NEW_PIN)?;
         if first.is_empty() {
             return Ok(None);
         }
 
-        let chosen = SharePin::chosen(first, holder).map_err(AskError::Pin);
+        let chosen = SharePin::validate_new(first, holder).map_err(ShareInputError::Pin);
         let agreed = chosen.and_then(|pin| {
-            let again = console::ask_secret("Type it again: ", Needed::NEW_PIN)?;
-            let again = SharePin::entered(again);
+            let again = terminal_io::ask_secret("Type it again: ", RequiredInput::NEW_PIN)?;
+            let again = SharePin::existing(again);
             match again.is_ok_and(|again| again.is_same_as(&pin)) {
                 true => Ok(pin),
-                false => Err(AskError::Differ),
+                false => Err(ShareInputError::PinMismatch),
             }
         });
-        if let Some(pin) = forgive(agreed)? {
+        if let Some(pin) = allow_retry(agreed)? {
             return Ok(Some(pin));
         }
     }
@@ -90,33 +95,36 @@ pub fn choose_pin(copy: u8, holder: &str) -> Result<Option<SharePin>, PrompterEr
 
 /// Opens the share at `path` with its holder's key, except for any PIN layer. The file is a share file, a page's words,
 /// or a page's scanned QR code.
-pub fn unseal(path: &Path, key: &HolderSecrets) -> Result<Unsealed, AskError> {
-    match sharefile::unseal(path, key) {
+pub fn decrypt(path: &Path, key: &HolderSecrets) -> Result<ShareFileContents, ShareInputError> {
+    match sharefile::decrypt_file(path, key) {
         Err(ShareFileError::NotAShareFile(named)) => match paper::read(path) {
-            Err(PaperError::NotAPage) => Err(ShareFileError::NotAShareFile(named).into()),
-            page => Ok(page?.unseal(key)?),
+            Err(PaperShareError::NotAPage) => Err(ShareFileError::NotAShareFile(named).into()),
+            page => Ok(page?.decrypt(key)?),
         },
-        unsealed => Ok(unsealed?),
+        decrypted => Ok(decrypted?),
     }
 }
 
-/// As [`unseal`], for the answer to a share prompt. If the answer is [`ON_PAPER`], asks for the words of a page.
+/// As [`decrypt`], for the answer to a share prompt. If the answer is [`ON_PAPER`], asks for the words of a page.
 ///
 /// # Errors
-/// As [`unseal`] and [`type_page`].
-pub fn unseal_answer(answer: &str, key: &HolderSecrets) -> Result<Unsealed, AskError> {
+/// As [`decrypt`] and [`type_page`].
+pub fn decrypt_answer(
+    answer: &str,
+    key: &HolderSecrets,
+) -> Result<ShareFileContents, ShareInputError> {
     match answer {
-        ON_PAPER => Ok(type_page()?.unseal(key)?),
-        path => unseal(path.as_ref(), key),
+        ON_PAPER => Ok(type_page()?.decrypt(key)?),
+        path => decrypt(path.as_ref(), key),
     }
 }
 
-/// Like [`unseal_answer`], then asks for the PIN if there is one.
-pub fn open_answer(answer: &str, key: &HolderSecrets) -> Result<OpenedShare, AskError> {
-    open_share(unseal_answer(answer, key)?, None)
+/// Like [`decrypt_answer`], then asks for the PIN if there is one.
+pub fn open_answer(answer: &str, key: &HolderSecrets) -> Result<DecryptedShare, ShareInputError> {
+    open_share(decrypt_answer(answer, key)?, None)
 }
 
-/// Like [`unseal`], with whichever of these keys opens the share. `pin_file` holds its PIN, if any.
+/// Like [`decrypt`], with whichever of these keys opens the share. `pin_file` holds its PIN, if any.
 ///
 /// # Errors
 /// When no key opens the share, or the PIN is wrong.
@@ -124,14 +132,14 @@ pub(crate) fn open_with_any(
     path: &Path,
     pin_file: Option<&Path>,
     keys: &[HolderSecrets],
-) -> Result<Brought, AskError> {
-    let (at, unsealed) = try_keys(keys, |key| unseal(path, key))?;
-    let share = open_share(unsealed, pin_file)?;
-    let key = keys[at].twin();
-    Ok(Brought { key, share })
+) -> Result<SuppliedShare, ShareInputError> {
+    let (at, decrypted) = try_keys(keys, |key| decrypt(path, key))?;
+    let share = open_share(decrypted, pin_file)?;
+    let key = keys[at].duplicate();
+    Ok(SuppliedShare { key, share })
 }
 
-/// Finds the key with which `unseal` succeeds, and returns its position.
+/// Finds the key with which `decrypt` succeeds, and returns its position.
 ///
 /// Hardware keys come last, and a plugin that fails does not end the search. So one holder's hardware need not be
 /// plugged in for another holder's share.
@@ -140,19 +148,21 @@ pub(crate) fn open_with_any(
 /// The first failure of a plugin, or else why the last key does not fit.
 pub fn try_keys<'k>(
     keys: impl IntoIterator<Item = &'k HolderSecrets>,
-    unseal: impl Fn(&HolderSecrets) -> Result<Unsealed, AskError>,
-) -> Result<(usize, Unsealed), AskError> {
+    decrypt: impl Fn(&HolderSecrets) -> Result<ShareFileContents, ShareInputError>,
+) -> Result<(usize, ShareFileContents), ShareInputError> {
     let mut keys: Vec<_> = keys.into_iter().enumerate().collect();
     keys.sort_by_key(|(_, key)| key.public().recipient.is_hardware());
 
-    let mut refusal = AskError::from(ConsoleError::NoTerminal(Needed::KEY_FILE));
+    let mut refusal = ShareInputError::from(PromptError::NoTerminal(RequiredInput::KEY_FILE));
     let mut failure = None;
     for (at, key) in keys {
-        match unseal(key) {
-            Ok(unsealed) => return Ok((at, unsealed)),
+        match decrypt(key) {
+            Ok(decrypted) => return Ok((at, decrypted)),
             Err(error) if error.is_for_another_key() => refusal = error,
             Err(
-                error @ AskError::Share(ShareFileError::NoPlugin(_) | ShareFileError::Plugin(_)),
+                error @ ShareInputError::Share(
+                    ShareFileError::NoPlugin(_) | ShareFileError::Plugin(_),
+                ),
             ) => {
                 failure.get_or_insert(error);
             }
@@ -167,8 +177,8 @@ pub fn try_keys<'k>(
 /// keeps the earlier ones.
 ///
 /// # Errors
-/// [`AskError::Page`] names line and word; [`AskError::Prompter`] when the input ends.
-pub fn type_page() -> Result<Page, AskError> {
+/// [`ShareInputError::Page`] names line and word; [`ShareInputError::Prompter`] when the input ends.
+pub fn type_page() -> Result<PaperShare, ShareInputError> {
     if io::stdin().is_terminal() {
         type_lines()
     } else {
@@ -176,38 +186,40 @@ pub fn type_page() -> Result<Page, AskError> {
     }
 }
 
-fn type_lines() -> Result<Page, AskError> {
-    Needed::PAGE.check()?;
-    console::note("The first four letters of each word are enough.\n");
+fn type_lines() -> Result<PaperShare, ShareInputError> {
+    RequiredInput::PAPER_SHARE.ensure_can_ask()?;
+    terminal_io::print_stderr("The first four letters of each word are enough.\n");
 
-    let mut entry = Entry::default();
-    while let Some(line) = entry.next_line() {
-        let of = entry.of().map_or(String::new(), |of| format!(" of {of}"));
-        let typed = console::ask(&format!("line {line}{of}: "), Needed::PAGE)?;
-        if let Err(error) = entry.enter(&typed) {
-            console::complain(&error, error.remedy());
+    let mut input = PaperShareInput::default();
+    while let Some(line) = input.next_line() {
+        let of = input
+            .total_lines()
+            .map_or(String::new(), |of| format!(" of {of}"));
+        let typed = terminal_io::ask(&format!("line {line}{of}: "), RequiredInput::PAPER_SHARE)?;
+        if let Err(error) = input.enter(&typed) {
+            terminal_io::print_error(&error, error.remedy());
         }
     }
-    Ok(entry.finish()?)
+    Ok(input.finish()?)
 }
 
 /// Stops reading at the end of the page, because another page may follow.
-fn read_lines() -> Result<Page, AskError> {
-    let mut entry = Entry::default();
-    while let Some(line) = entry.next_line() {
+fn read_lines() -> Result<PaperShare, ShareInputError> {
+    let mut input = PaperShareInput::default();
+    while let Some(line) = input.next_line() {
         let mut typed = String::new();
         if io::stdin()
             .lock()
             .read_line(&mut typed)
-            .map_err(ConsoleError::from)?
+            .map_err(PromptError::from)?
             == 0
         {
-            return Err(PaperError::Missing { line }.into());
+            return Err(PaperShareError::MissingLine { line }.into());
         }
 
         if !typed.trim().is_empty() {
-            entry.enter(&typed)?;
+            input.enter(&typed)?;
         }
     }
-    Ok(entry.finish()?)
+    Ok(input.finish()?)
 }

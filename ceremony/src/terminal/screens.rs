@@ -6,19 +6,21 @@
 use std::error::Error;
 use std::path::{Path, PathBuf};
 
-use cli_support::console::{self, Needed, Quiet, complain, print_wrapped, wrapped};
-use cli_support::words::{hash_lines, print_hash};
-use holder::Line;
+use cli_support::fingerprint::{hash_lines, print_hash};
+use cli_support::terminal_io::{
+    self, EchoOffGuard, RequiredInput, print_error, print_wrapped, wrap_lines,
+};
+use holder::ReviewLine;
 use operator_protocol::holder::HolderName;
 use operator_protocol::transcript::StepRecord;
 use quorum::{SetKind, Timestamp};
 use zeroize::Zeroizing;
 
-use super::AskError;
-use super::bring::Judgement;
+use super::ShareInputError;
 use super::error::PrompterError;
-use super::prompter::Seat;
-use crate::keys::paper::PageFiles;
+use super::prompter::HolderSlot;
+use super::share_request::ShareCheckOutcome;
+use crate::keys::paper::PaperShareFiles;
 use crate::keys::passphrase::{Passphrase, PassphraseError};
 use crate::keys::{HolderSecrets, HolderSecretsError};
 
@@ -50,38 +52,38 @@ pub fn open_key(
             .map_err(|source| PrompterError::Key { holder, source });
     }
 
-    let _quiet = Quiet::begin();
+    let _quiet = EchoOffGuard::begin();
     loop {
-        match try_key(path, "")? {
+        match ask_passphrase(path, "")? {
             Some(key) => return Ok(key),
-            None => complain(&PassphraseError::Empty, PassphraseError::Empty.remedy()),
+            None => print_error(&PassphraseError::Empty, PassphraseError::Empty.remedy()),
         }
     }
 }
 
 /// Asks until the passphrase is right. Returns `None` for an empty answer. `way_out` is shown after each mistake to
 /// explain what an empty answer does.
-fn try_key(path: &Path, way_out: &str) -> Result<Option<HolderSecrets>, PrompterError> {
+fn ask_passphrase(path: &Path, way_out: &str) -> Result<Option<HolderSecrets>, PrompterError> {
     let refused = |source| PrompterError::Key {
         holder: path.display().to_string(),
         source,
     };
-    Needed::PASSPHRASE.check()?;
+    RequiredInput::PASSPHRASE.ensure_can_ask()?;
     // Check the path first, so that nobody types a passphrase for nothing.
-    HolderSecrets::look_at(path).map_err(refused)?;
+    HolderSecrets::check_path(path).map_err(refused)?;
 
-    let _quiet = Quiet::begin();
+    let _quiet = EchoOffGuard::begin();
     loop {
-        let typed = console::ask_secret_as_typed(
+        let typed = terminal_io::ask_secret_raw(
             &format!("Passphrase for {}: ", path.display()),
-            Needed::PASSPHRASE,
+            RequiredInput::PASSPHRASE,
         )?;
-        let Ok(passphrase) = Passphrase::entered(typed) else {
+        let Ok(passphrase) = Passphrase::existing(typed) else {
             return Ok(None);
         };
 
         match HolderSecrets::open(path, &passphrase) {
-            Err(error @ HolderSecretsError::WrongPassphrase(_)) => complain(
+            Err(error @ HolderSecretsError::WrongPassphrase(_)) => print_error(
                 &error,
                 Some(&format!("{}{way_out}", error.remedy().unwrap_or_default())),
             ),
@@ -93,7 +95,7 @@ fn try_key(path: &Path, way_out: &str) -> Result<Option<HolderSecrets>, Prompter
 /// Opens the key file that a holder named. After a mistake, explains it and returns `None`, so that the caller asks for
 /// a file again.
 pub fn open_named_key(path: &Path) -> Result<Option<HolderSecrets>, PrompterError> {
-    Ok(forgive(try_key(path, ". Press Enter to go back"))?.flatten())
+    Ok(allow_retry(ask_passphrase(path, ". Press Enter to go back"))?.flatten())
 }
 
 /// Asks for a key file until one opens and passes `check`. `None` for [`LATER`], or for an empty answer when there is
@@ -104,7 +106,7 @@ pub fn ask_for_key(
     check: impl Fn(&HolderSecrets) -> Result<(), PrompterError>,
 ) -> Result<Option<(PathBuf, HolderSecrets)>, PrompterError> {
     loop {
-        let typed = console::ask_path(prompt, Needed::KEY_FILE)?;
+        let typed = terminal_io::ask_path(prompt, RequiredInput::KEY_FILE)?;
         let path = match (typed.as_str(), default) {
             ("", None) => return Ok(None),
             (word, _) if word.eq_ignore_ascii_case(LATER) => return Ok(None),
@@ -112,7 +114,7 @@ pub fn ask_for_key(
         };
 
         if let Some(key) = open_named_key(&path)?
-            && forgive(check(&key))?.is_some()
+            && allow_retry(check(&key))?.is_some()
         {
             return Ok(Some((path, key)));
         }
@@ -121,21 +123,23 @@ pub fn ask_for_key(
 
 /// Tells a holder who is not ready how to let somebody else go first.
 pub fn offer_later() {
-    console::say(&format!(
+    terminal_io::print_line(&format!(
         "Not ready? Type {LATER} to call somebody else first."
     ));
 }
 
 /// Explains a mistake and returns `None`, so that the caller asks again. Fails only when prompting is no longer
 /// possible.
-pub fn forgive<T>(outcome: Result<T, impl Into<AskError>>) -> Result<Option<T>, PrompterError> {
+pub fn allow_retry<T>(
+    outcome: Result<T, impl Into<ShareInputError>>,
+) -> Result<Option<T>, PrompterError> {
     match outcome.map_err(Into::into) {
         Ok(answer) => Ok(Some(answer)),
-        Err(AskError::Prompter(error)) if error.leaves_nobody_to_ask() => Err(error),
+        Err(ShareInputError::Prompter(error)) if error.is_fatal() => Err(error),
         Err(error) => {
             let root = std::iter::successors(error.source(), |&cause| cause.source()).last();
             let why = root.map(|root| format!(": {root}")).unwrap_or_default();
-            complain(&format!("{error}{why}"), error.remedy());
+            print_error(&format!("{error}{why}"), error.remedy());
             Ok(None)
         }
     }
@@ -145,56 +149,56 @@ pub fn forgive<T>(outcome: Result<T, impl Into<AskError>>) -> Result<Option<T>, 
 /// few wrong PINs.
 pub fn ask_so_pin(token: &str) -> Result<Zeroizing<String>, PrompterError> {
     let prompt = format!("Current SO PIN of token {token}, tried once: ");
-    Ok(console::ask_token_pin(&prompt, Needed::SO_PIN)?)
+    Ok(terminal_io::ask_token_pin(&prompt, RequiredInput::SO_PIN)?)
 }
 
 /// Asks twice for a new passphrase, until it is strong enough and both entries match.
 pub fn choose_passphrase(name: &HolderName) -> Result<Passphrase, PrompterError> {
-    let _quiet = Quiet::begin();
+    let _quiet = EchoOffGuard::begin();
     loop {
-        let first = console::ask_secret(
+        let first = terminal_io::ask_secret(
             &format!("New passphrase for the key of {name}: "),
-            Needed::PASSPHRASE,
+            RequiredInput::PASSPHRASE,
         )?;
-        let error = match Passphrase::chosen(first, name.as_str()) {
-            Ok(first) => match Passphrase::entered(console::ask_secret(
+        let error = match Passphrase::validate_new(first, name.as_str()) {
+            Ok(first) => match Passphrase::existing(terminal_io::ask_secret(
                 "Type it again: ",
-                Needed::PASSPHRASE,
+                RequiredInput::PASSPHRASE,
             )?) {
                 Ok(again) if again.is_same_as(&first) => return Ok(first),
-                _ => PassphraseError::Differ,
+                _ => PassphraseError::EntriesDiffer,
             },
             Err(weak) => weak,
         };
-        complain(&error, error.remedy());
+        print_error(&error, error.remedy());
     }
 }
 
 /// Prints the verdict on an old share. A refusal goes to standard error.
-pub fn print_judgement(judgement: &Judgement) {
-    if judgement.is_accepted() {
-        print_wrapped("", &judgement.to_string());
+pub fn print_verdict(share_check: &ShareCheckOutcome) {
+    if share_check.is_accepted() {
+        print_wrapped("", &share_check.to_string());
     } else {
-        complain(judgement, judgement.remedy());
+        print_error(share_check, share_check.remedy());
     }
 }
 
 /// Prints the verdict on one of several old shares, and names the holder of a refused share.
-pub fn print_judgement_of(judgement: &Judgement, holder: &HolderName) {
-    match judgement {
-        Judgement::Verdict(verdict) if !verdict.is_accepted() => {
-            complain(
+pub fn print_holder_verdict(share_check: &ShareCheckOutcome, holder: &HolderName) {
+    match share_check {
+        ShareCheckOutcome::Verdict(verdict) if !verdict.is_accepted() => {
+            print_error(
                 &format!("the share of {holder}: {verdict}"),
                 verdict.remedy(),
             );
         }
-        _ => print_judgement(judgement),
+        _ => print_verdict(share_check),
     }
 }
 
 /// Prints a step's number and result, wrapped to 80 columns.
 pub fn print_step(step: &StepRecord, total: u32) {
-    if console::is_rehearsed() {
+    if terminal_io::is_rehearsal() {
         return print_rehearsed_step(step, total);
     }
     print_wrapped(&format!("[{:>2}/{total}] ", step.number), &step.detail);
@@ -207,64 +211,72 @@ pub fn print_rehearsed_step(step: &StepRecord, total: u32) {
 }
 
 /// Marks the point in a rehearsal where a holder would be asked for their key.
-pub fn print_rehearsed_turn(seat: Seat<'_>) {
-    print_turn(seat);
-    console::say("REHEARSAL: the real ceremony asks for the key file and its passphrase here.");
+pub fn print_rehearsed_turn(slot: HolderSlot<'_>) {
+    print_turn(slot);
+    terminal_io::print_line(
+        "REHEARSAL: the real ceremony asks for the key file and its passphrase here.",
+    );
 }
 
 /// Marks the point in a rehearsal where a page would be printed.
-pub fn print_rehearsed_page(_: &PageFiles) {
-    console::say("REHEARSAL: in the real ceremony, you print the page here and read it back.");
+pub fn print_rehearsed_page(_: &PaperShareFiles) {
+    terminal_io::print_line(
+        "REHEARSAL: in the real ceremony, you print the page here and read it back.",
+    );
 }
 
 /// Shows the files of a page to print and read back.
-pub fn print_page(files: &PageFiles) {
-    console::say("Print one of these, then read the printout back:");
+pub fn print_page(files: &PaperShareFiles) {
+    terminal_io::print_line("Print one of these, then read the printout back:");
     for path in files.paths() {
-        console::say(&format!("  {}", path.display()));
+        terminal_io::print_line(&format!("  {}", path.display()));
     }
 }
 
-pub(crate) fn print_turn(seat: Seat<'_>) {
-    let set = match seat.set {
+pub(crate) fn print_turn(slot: HolderSlot<'_>) {
+    let set = match slot.set {
         SetKind::Unlock => "Share",
         SetKind::Admin => "Admin share",
         SetKind::Domain => "Domain share",
     };
 
-    console::say("");
+    terminal_io::print_line("");
     print_wrapped(
         "",
         &format!(
             "{set} {} of {}. It is {}'s turn.",
-            seat.index,
-            seat.threshold.n(),
-            seat.holder.name
+            slot.index,
+            slot.threshold.n(),
+            slot.holder.name
         ),
     );
 }
 
 /// Prints a ceremony's two hashes last, so that they do not scroll away.
-pub fn read_out(hashes: [(&str, &[u8; 32]); 2]) {
-    console::say("Read both out and write them down:");
+pub fn print_fingerprints(hashes: [(&str, &[u8; 32]); 2]) {
+    terminal_io::print_line("Read both out and write them down:");
     for (label, hash) in hashes {
         print_hash(label, hash);
     }
 }
 
 /// The lines that describe something to be signed, with their details, in rows of 80 columns.
-pub(crate) fn rows(lines: &[Line]) -> Vec<String> {
-    let rows_of = |line: &Line| match line {
-        Line::Text { label, text } | Line::Detail { label, text } => wrapped(label, text),
-        Line::Note { text } => wrapped("note: ", text),
-        Line::Hash { label, hash } => hash_lines(label, &hash.0),
+pub(crate) fn rows(lines: &[ReviewLine]) -> Vec<String> {
+    let rows_of = |line: &ReviewLine| match line {
+        ReviewLine::Text { label, text } | ReviewLine::Detail { label, text } => {
+            wrap_lines(label, text)
+        }
+        ReviewLine::Note { text } => wrap_lines("note: ", text),
+        ReviewLine::Hash { label, hash } => hash_lines(label, &hash.0),
     };
     lines.iter().flat_map(rows_of).collect()
 }
 
 /// Prints the [`rows`] of these lines.
-pub(crate) fn print(lines: &[Line]) {
-    rows(lines).iter().for_each(|row| console::say(row));
+pub(crate) fn print(lines: &[ReviewLine]) {
+    rows(lines)
+        .iter()
+        .for_each(|row| terminal_io::print_line(row));
 }
 
 #[cfg(test)]
@@ -278,7 +290,7 @@ mod tests {
             "token found: {} and some more words that do not fit on it",
             "0123456789 ".repeat(5)
         );
-        let lines = wrapped("[ 3/14] ", &text);
+        let lines = wrap_lines("[ 3/14] ", &text);
         assert!(
             lines[0].starts_with("[ 3/14] token found: 0123456789"),
             "{lines:#?}"
@@ -288,12 +300,12 @@ mod tests {
             lines.iter().all(|line| line.chars().count() <= 80),
             "{lines:#?}"
         );
-        assert_eq!(wrapped("", "one two"), ["one two"]);
+        assert_eq!(wrap_lines("", "one two"), ["one two"]);
     }
 
     #[test]
     fn without_a_terminal_nobody_is_asked() {
-        if console::can_ask() {
+        if terminal_io::can_ask() {
             return;
         }
         let error = open_key(Path::new("alice.holder"), None).unwrap_err();

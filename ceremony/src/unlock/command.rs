@@ -4,24 +4,26 @@
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use base::{Error, Exit, Result, files};
+use base::{Error, ExitKind, Result, files};
 use clap::builder::Resettable;
-use cli_support::console::{self, print_wrapped};
+use cli_support::operator_client::{
+    OperatorSocketArgs, manifest_chain, problem_error, share_refused,
+};
 use cli_support::output::{is_json, print_json};
-use cli_support::socket::{SocketArgs, manifest_chain, problem_error, share_refused};
-use operator_protocol::operator::{AuthorityState, Op, ShareReply};
-use operator_protocol::session::{Envelope, SessionPurpose, SessionRequest};
+use cli_support::terminal_io::{self, print_wrapped};
+use operator_protocol::operator::{AuthorityState, OperatorOp, ShareSubmitReply};
+use operator_protocol::session::{SessionPurpose, SessionRequest, ShareEnvelope};
 use quorum::Name;
 use serde_json::{Value, json};
 use wire::Problem;
 
-use super::answering::{Outbox, ShareHolder};
-use super::watch::{self, WaitArgs};
-use super::{SeenFile, asking, restored};
-use crate::cli::share_args::ShareArgs;
+use super::holder_answer::{AnswerOutput, HolderWithShare};
+use super::watch::{self, UnlockWaitArgs};
+use super::{HolderCheckpointStore, fetch_request, restore_warning};
+use crate::cli::share_args::HolderShareArgs;
 use crate::keys::HolderSecrets;
-use crate::keys::sharefile::{OpenedShare, ShareFileError, ShareFileName};
-use crate::terminal::{AskError, Brought, Echo, Turn, screens};
+use crate::keys::sharefile::{DecryptedShare, ShareFileError, ShareFileName};
+use crate::terminal::{EchoTarget, HolderTurn, ShareInputError, SuppliedShare, screens};
 
 /// Give one holder's share to a sealed authority.
 ///
@@ -33,12 +35,12 @@ use crate::terminal::{AskError, Brought, Echo, Turn, screens};
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta unlock east\n  dta unlock --share east-unlock-alice-...share --holder-key alice.holder",
-    arg = cli_support::name_argument(cli_support::ONE_DTA),
+    arg = cli_support::name_argument(cli_support::DTA_NAME_HELP),
     mut_arg("share", |share| share.required_unless_present(Resettable::Reset))
 )]
 pub struct UnlockArgs {
     #[command(flatten)]
-    pub(crate) source: ShareArgs,
+    pub(crate) source: HolderShareArgs,
     /// The holder's key file.
     #[arg(long, value_name = "FILE")]
     pub(crate) holder_key: Option<PathBuf>,
@@ -61,25 +63,25 @@ pub struct UnlockArgs {
     #[arg(long, hide = true)]
     confirmed: bool,
     #[command(flatten)]
-    pub(crate) socket: SocketArgs,
+    pub(crate) socket: OperatorSocketArgs,
     #[command(flatten)]
-    wait: WaitArgs,
+    wait: UnlockWaitArgs,
 }
 
 /// A holder who gives a share to an unlock or a drill.
-pub(crate) struct Giver<'a> {
+pub(crate) struct ShareResponder<'a> {
     /// The holder's checkpoint file, if `--seen` names one.
-    pub(crate) seen: Option<&'a Path>,
+    pub(crate) checkpoint_file: Option<&'a Path>,
     pub(crate) key_file: &'a Path,
     pub(crate) passphrase_file: Option<&'a Path>,
     pub(crate) purpose: SessionPurpose,
-    pub(crate) asker: Asker<'a>,
-    pub(crate) outbox: Outbox<'a>,
+    pub(crate) source: SessionRequestSource<'a>,
+    pub(crate) output: AnswerOutput<'a>,
 }
 
 /// Where the request comes from.
-pub(crate) enum Asker<'a> {
-    Socket(&'a SocketArgs),
+pub(crate) enum SessionRequestSource<'a> {
+    Socket(&'a OperatorSocketArgs),
     Text(&'a SessionRequest),
 }
 
@@ -88,67 +90,78 @@ pub fn run_unlock(args: UnlockArgs) -> Result {
     let remote = args
         .remote
         .as_deref()
-        .map(asking::read_request)
+        .map(fetch_request::read_request)
         .transpose()?;
 
     // A later step says what is wrong with an authority that does not answer.
     if remote.is_none()
-        && let Ok(Ok(status)) = args.socket.ask(Op::Status {})
+        && let Ok(Ok(status)) = args.socket.try_call(OperatorOp::Status {})
     {
-        restored::tell_of_restore(&status);
+        restore_warning::print_restore_notice(&status);
         if !args.confirmed {
-            restored::ask_before_taking(&status, args.yes || args.passphrase_file.is_some())?;
+            restore_warning::confirm_hsm_takeover(
+                &status,
+                args.yes || args.passphrase_file.is_some(),
+            )?;
         }
     }
 
     match (&args.holder_key, args.source.is_named(), &remote) {
         (Some(key_file), true, Some(request)) => args
-            .giver(key_file, Asker::Text(request))
+            .share_responder(key_file, SessionRequestSource::Text(request))
             .write_answer(&args.source),
         (Some(key_file), true, None) => {
-            let giver = args.giver(key_file, Asker::Socket(&args.socket));
-            args.give(&giver, giver.open(&args.source)?)
+            let responder =
+                args.share_responder(key_file, SessionRequestSource::Socket(&args.socket));
+            args.submit_share(&responder, responder.open(&args.source)?)
         }
         (.., Some(_)) => Err(Error::new(
-            Exit::Usage,
+            ExitKind::Usage,
             "--remote needs --share and --holder-key",
         )),
         (.., None) => {
-            let (key_file, brought) = super::dialogue::hold(&args)?;
-            args.give(&args.giver(&key_file, Asker::Socket(&args.socket)), brought)
+            let (key_file, supplied) = super::interactive::ask_for_key_and_share(&args)?;
+            args.submit_share(
+                &args.share_responder(&key_file, SessionRequestSource::Socket(&args.socket)),
+                supplied,
+            )
         }
     }
 }
 
 impl UnlockArgs {
-    fn giver<'a>(&'a self, key_file: &'a Path, asker: Asker<'a>) -> Giver<'a> {
-        Giver {
-            seen: self.seen.as_deref(),
+    fn share_responder<'a>(
+        &'a self,
+        key_file: &'a Path,
+        source: SessionRequestSource<'a>,
+    ) -> ShareResponder<'a> {
+        ShareResponder {
+            checkpoint_file: self.seen.as_deref(),
             key_file,
             passphrase_file: self.passphrase_file.as_deref(),
             purpose: SessionPurpose::Unlock,
-            asker,
-            outbox: Outbox {
+            source,
+            output: AnswerOutput {
                 file: self.out.as_deref(),
                 json: is_json(),
             },
         }
     }
 
-    fn give(&self, giver: &Giver<'_>, brought: Brought) -> Result {
-        let (request, envelope, asked) = giver.answer(&brought.key, &brought.share)?;
+    fn submit_share(&self, responder: &ShareResponder<'_>, supplied: SuppliedShare) -> Result {
+        let (request, envelope, asked) = responder.answer(&supplied.key, &supplied.share)?;
         // Wipe the key and the share before the wait for other holders.
-        drop(brought);
-        let reply = asking::give(&self.socket, &request.session, &envelope)?;
+        drop(supplied);
+        let reply = fetch_request::submit_share(&self.socket, &request.session, &envelope)?;
         let reply = reply.map_err(refusal)?;
         report(self, &request, (&reply, &asked))
     }
 }
 
-impl Giver<'_> {
+impl ShareResponder<'_> {
     /// Writes the answer as armoured text, for any channel.
-    pub(crate) fn write_answer(&self, source: &ShareArgs) -> Result {
-        let Brought { key, share } = &self.open(source)?;
+    pub(crate) fn write_answer(&self, source: &HolderShareArgs) -> Result {
+        let SuppliedShare { key, share } = &self.open(source)?;
         self.write_answer_with(key, share).map(drop)
     }
 
@@ -156,68 +169,78 @@ impl Giver<'_> {
     pub(crate) fn write_answer_with(
         &self,
         key: &HolderSecrets,
-        share: &OpenedShare,
+        share: &DecryptedShare,
     ) -> Result<Value> {
         let (_, envelope, asked) = self.answer(key, share)?;
-        self.outbox.deliver(&envelope.to_armour(), json!({ "asked": asked }), |file| vec![format!(
+        self.output.deliver(&envelope.to_armour(), json!({ "asked": asked }), |file| vec![format!(
             "Wrote {file}. Only this authority's session can read the share in it. Send it to the operator over any \
              channel before the session ends."
         )])
     }
 
-    fn open(&self, source: &ShareArgs) -> Result<Brought> {
-        let unusable = |error| unusable(self, source, error);
+    fn open(&self, source: &HolderShareArgs) -> Result<SuppliedShare> {
+        let unusable = |error| unusable_share_error(self, source, error);
         // Nobody should type a passphrase and only then learn that it was for nothing.
         if self.passphrase_file.is_none() {
-            source.look_at().map_err(unusable)?;
-            self.outbox.file.map(files::refuse_existing).transpose()?;
-            if let Asker::Socket(socket) = self.asker
-                && console::can_ask()
+            source.precheck().map_err(unusable)?;
+            self.output.file.map(files::ensure_absent).transpose()?;
+            if let SessionRequestSource::Socket(socket) = self.source
+                && terminal_io::can_ask()
             {
-                super::dialogue::sealed(socket)?;
+                super::interactive::ensure_sealed(socket)?;
             }
         }
 
         let key = screens::open_key(self.key_file, self.passphrase_file)?;
         let share = source.open(&key).map_err(unusable)?;
-        Ok(Brought { key, share })
+        Ok(SuppliedShare { key, share })
     }
 
     fn answer(
         &self,
         key: &HolderSecrets,
-        share: &OpenedShare,
-    ) -> Result<(SessionRequest, Envelope, Value)> {
-        let request = match self.asker {
-            Asker::Text(request) => request.clone(),
-            Asker::Socket(socket) => asking::open_or_join(socket)?,
+        share: &DecryptedShare,
+    ) -> Result<(SessionRequest, ShareEnvelope, Value)> {
+        let request = match self.source {
+            SessionRequestSource::Text(request) => request.clone(),
+            SessionRequestSource::Socket(socket) => fetch_request::open_or_join(socket)?,
         };
 
         // Standard output may carry the answer or JSON.
-        let is_taken = matches!(self.asker, Asker::Text(_)) || self.outbox.json;
-        let echo = if is_taken { Echo::Stderr } else { Echo::Stdout };
-        let holder = ShareHolder {
-            seen: SeenFile::of(self.key_file, self.seen),
+        let is_stdout_taken =
+            matches!(self.source, SessionRequestSource::Text(_)) || self.output.json;
+        let echo = if is_stdout_taken {
+            EchoTarget::Stderr
+        } else {
+            EchoTarget::Stdout
+        };
+        let holder = HolderWithShare {
+            checkpoint_file: HolderCheckpointStore::for_key(self.key_file, self.checkpoint_file),
             key,
             share,
-            turn: Turn::of(self.passphrase_file.is_some(), echo),
+            turn: HolderTurn::new(self.passphrase_file.is_some(), echo),
         };
 
-        let (envelope, asked) = holder.seal_for(&request, self.purpose, |verdict, why| {
-            refused(self, verdict, why)
-        })?;
+        let (envelope, asked) =
+            holder.encrypt_share_for(&request, self.purpose, |verdict, why| {
+                refused(self, verdict, why)
+            })?;
         Ok((request, envelope, asked))
     }
 }
 
 /// The error for a share that cannot be opened.
-fn unusable(args: &Giver<'_>, source: &ShareArgs, error: AskError) -> Error {
+fn unusable_share_error(
+    args: &ShareResponder<'_>,
+    source: &HolderShareArgs,
+    error: ShareInputError,
+) -> Error {
     let Some(verdict) = error.verdict() else {
         return Error::from(error);
     };
 
     let owner = match error {
-        AskError::Share(ShareFileError::NotForThisHolder { .. }) => owner(args, source),
+        ShareInputError::Share(ShareFileError::NotForThisHolder { .. }) => owner(args, source),
         _ => None,
     };
     let why = match owner {
@@ -228,26 +251,26 @@ fn unusable(args: &Giver<'_>, source: &ShareArgs, error: AskError) -> Error {
 }
 
 /// The share's holder, going by the set and index in the file name.
-fn owner(args: &Giver<'_>, source: &ShareArgs) -> Option<Name> {
+fn owner(args: &ShareResponder<'_>, source: &HolderShareArgs) -> Option<Name> {
     let file = source.file()?.file_name()?;
     let name: ShareFileName = file.to_str()?.parse().ok()?;
-    let chain = match args.asker {
-        Asker::Text(request) => &request.chain,
-        Asker::Socket(socket) => &manifest_chain(socket).ok()?,
+    let chain = match args.source {
+        SessionRequestSource::Text(request) => &request.chain,
+        SessionRequestSource::Socket(socket) => &manifest_chain(socket).ok()?,
     };
     let (_, set) = chain.find_set(&name.set_id)?;
     Some(set.holder(name.index)?.name.clone())
 }
 
 /// The error for a refused share. With `--json` it also prints the verdict, which is the command's result.
-fn refused(args: &Giver<'_>, verdict: &str, why: impl Display) -> Error {
-    match say_verdict(args.outbox.json, verdict) {
+fn refused(args: &ShareResponder<'_>, verdict: &str, why: impl Display) -> Error {
+    match print_verdict(args.output.json, verdict) {
         Ok(()) => share_refused(verdict, why),
         Err(unprintable) => unprintable,
     }
 }
 
-fn say_verdict(json: bool, verdict: &str) -> Result {
+fn print_verdict(json: bool, verdict: &str) -> Result {
     if json {
         print_json(&json!({ "verdict": verdict }))
     } else {
@@ -258,7 +281,7 @@ fn say_verdict(json: bool, verdict: &str) -> Result {
 /// The authority's refusal of an answer.
 pub(crate) fn refusal(problem: Problem) -> Error {
     let verdict = problem.extension("verdict").and_then(|word| word.as_str());
-    match verdict.map_or(Ok(()), |verdict| say_verdict(is_json(), verdict)) {
+    match verdict.map_or(Ok(()), |verdict| print_verdict(is_json(), verdict)) {
         Ok(()) => problem_error(problem),
         Err(unprintable) => unprintable,
     }
@@ -267,21 +290,21 @@ pub(crate) fn refusal(problem: Problem) -> Error {
 fn report(
     args: &UnlockArgs,
     request: &SessionRequest,
-    (reply, asked): (&ShareReply, &Value),
+    (reply, asked): (&ShareSubmitReply, &Value),
 ) -> Result {
     if is_json() {
         let mut reply = json!(reply);
         reply["asked"] = asked.clone();
         print_json(&reply)?;
     } else {
-        say_reply(reply);
+        print_reply(reply);
     }
 
     let done = reply.status.state == AuthorityState::Unlocked;
     let wanted = if is_json() {
-        args.wait.explicit()
+        args.wait.is_explicit()
     } else {
-        args.wait.wanted()
+        args.wait.should_wait()
     };
     if done || !wanted {
         return Ok(());
@@ -291,12 +314,12 @@ fn report(
 }
 
 /// Prints the verdict on a share, and the authority's state.
-pub(super) fn say_reply(reply: &ShareReply) {
-    let judged = format!(
+pub(super) fn print_reply(reply: &ShareSubmitReply) {
+    let line = format!(
         "share {} of {} is {}",
         reply.share.index, reply.share.holder, reply.verdict
     );
-    print_wrapped("", &judged);
+    print_wrapped("", &line);
 
     let status = &reply.status;
     match status.state {

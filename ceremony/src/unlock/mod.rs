@@ -2,26 +2,26 @@
 //!
 //! The crate `holder` has the holder's checks. This module adds the terminal and the files.
 
-pub(crate) mod answering;
-pub(crate) mod asking;
+mod checkpoint_file;
+pub mod checkpoint_history;
 pub(crate) mod command;
-pub(crate) mod dialogue;
-pub mod history;
-pub mod restored;
-pub(crate) mod search;
-mod seen;
+pub(crate) mod fetch_request;
+pub(crate) mod file_search;
+pub(crate) mod holder_answer;
+pub(crate) mod interactive;
+pub mod restore_warning;
 mod session;
-pub(crate) mod submitting;
+pub(crate) mod share_lookup;
+pub(crate) mod submit_answers;
+#[cfg(test)]
+pub(crate) mod testing;
 #[cfg(test)]
 mod testpage;
 #[cfg(test)]
-pub(crate) mod testroom;
-#[cfg(test)]
 mod tests;
-pub(crate) mod vouching;
 mod watch;
 
+pub use checkpoint_file::{HolderCheckpointFileError, HolderCheckpointStore};
 pub use command::{UnlockArgs, run_unlock};
 pub use holder::session::*;
-pub use seen::{SeenError, SeenFile};
 pub use session::{SessionCommand, run_session};

@@ -2,36 +2,38 @@
 
 use std::path::{Path, PathBuf};
 
-use base::files::{self, Privacy};
-use base::{Error, Exit, Result};
-use cli_support::console::print_wrapped;
+use base::files::{self, FileVisibility};
+use base::{Error, ExitKind, Result};
+use cli_support::operator_client::{OperatorSocketArgs, problem_error};
 use cli_support::output::{is_json, print_json};
-use cli_support::socket::{SocketArgs, problem_error};
-use operator_protocol::operator::{AuthorityState, Op, SessionReply, ShareReply, StatusReport};
-use operator_protocol::session::{Envelope, SessionRequest};
+use cli_support::terminal_io::print_wrapped;
+use operator_protocol::operator::{
+    AuthorityState, OperatorOp, SessionReply, ShareSubmitReply, StatusReport,
+};
+use operator_protocol::session::{SessionRequest, ShareEnvelope};
 use quorum::Name;
 use serde_json::json;
 use wire::Problem;
 
-use super::asking::{self, read_text};
-use super::command::{refusal, say_reply};
-use super::submitting::submit_several;
-use super::watch::{self, WaitArgs};
+use super::command::{print_reply, refusal};
+use super::fetch_request::{self, read_text};
+use super::submit_answers::submit_several;
+use super::watch::{self, UnlockWaitArgs};
 
 /// `dta session ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum SessionCommand {
     /// Open a session that collects the holders' shares.
-    Open(OpenArgs),
-    Extend(ExtendArgs),
+    Open(SessionOpenArgs),
+    Extend(SessionExtendArgs),
     /// Show the open session, and who has answered.
-    Show(ShowArgs),
+    Show(SessionShowArgs),
     /// Write the open session as a request for remote holders.
-    Request(RequestArgs),
+    Request(SessionRequestArgs),
     /// Submit remote holders' answers to the authority.
-    Submit(SubmitArgs),
+    Submit(SessionSubmitArgs),
     /// Close the open session and wipe its shares.
-    Close(CloseArgs),
+    Close(SessionCloseArgs),
 }
 
 /// Open a session that collects the holders' shares.
@@ -40,7 +42,7 @@ pub enum SessionCommand {
 /// open, and nobody can replace it; `dta session close` ends it.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta session open --minutes 120")]
-pub struct OpenArgs {
+pub struct SessionOpenArgs {
     /// How long it stays open, 1 to 1440 minutes [default: session_minutes of authority.toml].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1440))]
     minutes: Option<u16>,
@@ -48,7 +50,7 @@ pub struct OpenArgs {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
 /// Give the open session more time.
@@ -56,12 +58,12 @@ pub struct OpenArgs {
 /// Accepted shares are kept, and answers in transit still count. A session lasts at most 24 hours in total.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta session extend --minutes 60")]
-pub struct ExtendArgs {
+pub struct SessionExtendArgs {
     /// How many minutes to add [default: session_minutes of authority.toml].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1440))]
     minutes: Option<u16>,
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
 /// Show the open session, and who has answered.
@@ -69,11 +71,11 @@ pub struct ExtendArgs {
 /// Exits with 0 when a session is open and with 4 when none is.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta session show --wait")]
-pub struct ShowArgs {
+pub struct SessionShowArgs {
     #[command(flatten)]
-    wait: WaitArgs,
+    wait: UnlockWaitArgs,
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
 /// Write the open session as a request for remote holders.
@@ -82,12 +84,12 @@ pub struct ShowArgs {
 /// answer`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta session request --out request.txt")]
-pub struct RequestArgs {
+pub struct SessionRequestArgs {
     /// Write it to this new file instead of standard output.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
 /// Submit remote holders' answers to the authority.
@@ -101,20 +103,20 @@ pub struct RequestArgs {
 #[command(
     after_help = "Examples:\n  dta session submit answer.txt\n  dta session submit alice.txt bob.txt"
 )]
-pub struct SubmitArgs {
+pub struct SessionSubmitArgs {
     /// The answer that a holder's tool wrote (`-`: standard input), or several.
     #[arg(value_name = "FILE", required = true)]
     answers: Vec<PathBuf>,
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
 /// Close the open session and wipe its shares.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta session close")]
-pub struct CloseArgs {
+pub struct SessionCloseArgs {
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
 pub fn run_session(command: SessionCommand) -> Result {
@@ -128,24 +130,24 @@ pub fn run_session(command: SessionCommand) -> Result {
     }
 }
 
-fn open(args: &OpenArgs) -> Result {
+fn open(args: &SessionOpenArgs) -> Result {
     let socket = &args.socket;
-    super::restored::announce(&socket.call(Op::Status {})?, args.yes)?;
+    super::restore_warning::notify_and_confirm(&socket.call(OperatorOp::Status {})?, args.yes)?;
 
-    let reply = socket.ask(asking::open(args.minutes))?;
+    let reply = socket.try_call(fetch_request::open_op(args.minutes))?;
     let reply: SessionReply = reply.map_err(problem_error)?;
-    let request = asking::read(socket, reply)?;
+    let request = fetch_request::complete_request(socket, reply)?;
 
     if is_json() {
         return print_json(&request.session);
     }
-    describe(&request);
+    print_session(&request);
     println!("Holders here: `dta unlock`. Remote holders: `dta session request`.");
     Ok(())
 }
 
-fn extend(args: &ExtendArgs) -> Result {
-    let reply: SessionReply = args.socket.call(Op::SessionExtend {
+fn extend(args: &SessionExtendArgs) -> Result {
+    let reply: SessionReply = args.socket.call(OperatorOp::SessionExtend {
         minutes: args.minutes,
     })?;
 
@@ -161,7 +163,7 @@ fn extend(args: &ExtendArgs) -> Result {
 }
 
 /// Explains why there is no session for an answer, with a remedy.
-fn too_late(socket: &SocketArgs, holder: &Name) -> Option<Error> {
+fn late_answer_error(socket: &OperatorSocketArgs, holder: &Name) -> Option<Error> {
     let (why, remedy) = match socket.status().ok()?.state {
         AuthorityState::Unlocking => return None,
         AuthorityState::Unlocked => ("the authority is already unlocked", "nothing is left to do"),
@@ -174,17 +176,17 @@ fn too_late(socket: &SocketArgs, holder: &Name) -> Option<Error> {
 
     Some(
         Error::new(
-            Exit::Refused,
+            ExitKind::Refused,
             format!("the answer from {holder} came too late: {why}"),
         )
         .remedy_is(remedy),
     )
 }
 
-fn show(args: &ShowArgs) -> Result {
+fn show(args: &SessionShowArgs) -> Result {
     let socket = &args.socket;
-    let request = asking::join(socket)?;
-    let report: StatusReport = socket.call(Op::Status {})?;
+    let request = fetch_request::join(socket)?;
+    let report: StatusReport = socket.call(OperatorOp::Status {})?;
     let names = watch::roster(&request);
 
     if is_json() {
@@ -194,10 +196,10 @@ fn show(args: &ShowArgs) -> Result {
             "left": report.session.map_or(0, |session| session.left),
         }))?;
     } else {
-        describe(&request);
+        print_session(&request);
     }
 
-    if args.wait.explicit() || (args.wait.wanted() && !is_json()) {
+    if args.wait.is_explicit() || (args.wait.should_wait() && !is_json()) {
         return watch::watch(socket, &request);
     }
 
@@ -211,8 +213,8 @@ fn show(args: &ShowArgs) -> Result {
     Ok(())
 }
 
-fn request(args: &RequestArgs) -> Result {
-    let request = asking::join(&args.socket)?;
+fn request(args: &SessionRequestArgs) -> Result {
+    let request = fetch_request::join(&args.socket)?;
     let text = request.to_armour();
     let Some(path) = &args.out else {
         if is_json() {
@@ -222,7 +224,7 @@ fn request(args: &RequestArgs) -> Result {
         return Ok(());
     };
 
-    files::create(path, text.as_bytes(), Privacy::Public)?;
+    files::create(path, text.as_bytes(), FileVisibility::Public)?;
     let expires = request.session.session.expires;
     if is_json() {
         return print_json(&json!({ "request_file": path, "expires": expires }));
@@ -232,37 +234,40 @@ fn request(args: &RequestArgs) -> Result {
     Ok(())
 }
 
-fn submit(args: &SubmitArgs) -> Result {
+fn submit(args: &SessionSubmitArgs) -> Result {
     let [answer] = &args.answers[..] else {
         return submit_several(
             &args.answers,
-            |file| give(&args.socket, file)?.map_err(problem_error),
-            |reply: &ShareReply| reply.status.state == AuthorityState::Unlocked,
-            |replies: &[ShareReply]| {
-                replies.iter().for_each(say_reply);
+            |file| submit_file(&args.socket, file)?.map_err(problem_error),
+            |reply: &ShareSubmitReply| reply.status.state == AuthorityState::Unlocked,
+            |replies: &[ShareSubmitReply]| {
+                replies.iter().for_each(print_reply);
                 Ok(())
             },
         );
     };
 
-    let reply = give(&args.socket, answer)?.map_err(refusal)?;
+    let reply = submit_file(&args.socket, answer)?.map_err(refusal)?;
     if is_json() {
         return print_json(&reply);
     }
-    say_reply(&reply);
+    print_reply(&reply);
     Ok(())
 }
 
 /// Hands the answer in `file` to the open session. The inner error is the authority's refusal.
-fn give(socket: &SocketArgs, file: &Path) -> Result<Result<ShareReply, Problem>> {
-    let envelope = Envelope::from_armour(&read_text(file)?)?;
-    let request = asking::join(socket)
-        .map_err(|error| too_late(socket, &envelope.holder).unwrap_or(error))?;
-    asking::give(socket, &request.session, &envelope)
+fn submit_file(
+    socket: &OperatorSocketArgs,
+    file: &Path,
+) -> Result<Result<ShareSubmitReply, Problem>> {
+    let envelope = ShareEnvelope::from_armour(&read_text(file)?)?;
+    let request = fetch_request::join(socket)
+        .map_err(|error| late_answer_error(socket, &envelope.holder).unwrap_or(error))?;
+    fetch_request::submit_share(socket, &request.session, &envelope)
 }
 
-fn close(args: &CloseArgs) -> Result {
-    let report: StatusReport = args.socket.call(Op::SessionClose {})?;
+fn close(args: &SessionCloseArgs) -> Result {
+    let report: StatusReport = args.socket.call(OperatorOp::SessionClose {})?;
     if is_json() {
         return print_json(&report);
     }
@@ -270,7 +275,7 @@ fn close(args: &CloseArgs) -> Result {
     Ok(())
 }
 
-fn describe(request: &SessionRequest) {
+fn print_session(request: &SessionRequest) {
     let session = &request.session.session;
     println!("session   {}", session.session);
     println!("authority {}", request.chain.current().authority);

@@ -4,27 +4,31 @@
 use std::fs;
 use std::path::Path;
 
-use holder::session::Answerable;
-use holder_page::{Form, Value, Visit};
+use holder::session::AnswerableSession;
+use holder_page::{FormValue, HolderPageSession, ScreenForm};
 use operator_protocol::session::SessionRequest;
 
-use super::{AnswerError, Question};
+use super::{IncomingSessionWithShare, SessionRefusal};
 use crate::keys::passphrase::Passphrase;
-use crate::keys::sharefile::ShareCopy;
+use crate::keys::sharefile::ShareCopyOptions;
 
 const PASSPHRASE: &str = "a horse that counts to seven";
 
 /// [`super::examine`], which fails the test if it refuses a session that the page would show to the holder.
-pub(super) fn examine(question: Question<'_>) -> Result<Answerable<'_>, AnswerError> {
-    super::examine(question).inspect_err(|error| {
-        let mut visit = Visit::default();
+pub(super) fn examine(
+    question: IncomingSessionWithShare<'_>,
+) -> Result<AnswerableSession<'_>, SessionRefusal> {
+    super::verify_with_share(question).inspect_err(|error| {
+        let mut visit = HolderPageSession::default();
         let outcome = forms(question)
             .iter()
             .try_for_each(|form| visit.submit(form));
 
         match error {
             // The page reads no `.seen.dealt`. It asks for the manifest's words instead.
-            AnswerError::DealtElsewhere(_) => assert_eq!(visit.screen().fields[0].name, "words"),
+            SessionRefusal::DealtManifestMissing(_) => {
+                assert_eq!(visit.screen().fields[0].name, "words")
+            }
             // A problem without a field is about the request, and not about how this file has packed it.
             _ => assert!(
                 outcome.is_err_and(|problem| problem.field.is_none()),
@@ -35,24 +39,25 @@ pub(super) fn examine(question: Question<'_>) -> Result<Answerable<'_>, AnswerEr
 }
 
 /// Steps 1 to 3 of the page.
-fn forms(question: Question<'_>) -> [Form; 3] {
+fn forms(question: IncomingSessionWithShare<'_>) -> [ScreenForm; 3] {
     let request = SessionRequest {
         session: question.session.clone(),
         chain: question.chain.clone(),
     };
     let folder = tempfile::tempdir().unwrap();
-    let passphrase = Passphrase::entered(PASSPHRASE.to_owned()).unwrap();
+    let passphrase = Passphrase::existing(PASSPHRASE.to_owned()).unwrap();
     let (key, _) = question
         .holder
-        .write_weakly(folder.path(), &passphrase)
+        .write_with_cheap_kdf(folder.path(), &passphrase)
         .unwrap();
     let recipient = &question.holder.public().recipient;
-    let share = ShareCopy::from(1).seal(question.share.share(), recipient, Path::new("share"));
+    let share =
+        ShareCopyOptions::from(1).encrypt(question.share.share(), recipient, Path::new("share"));
 
-    let text = |field: &str, text: &str| (field.to_owned(), Value::Text(text.to_owned()));
+    let text = |field: &str, text: &str| (field.to_owned(), FormValue::Text(text.to_owned()));
     let file = |field: &str, bytes| {
         let name = field.to_owned();
-        (name.clone(), Value::File { name, bytes })
+        (name.clone(), FormValue::File { name, bytes })
     };
     let steps = [
         vec![text("task", question.purpose.as_str())],
@@ -60,11 +65,11 @@ fn forms(question: Question<'_>) -> [Form; 3] {
             text("pasted", &request.to_armour()),
             file("key", fs::read(key).unwrap()),
             file("share", share.unwrap().into_bytes()),
-            file("history", question.seen.to_json()),
+            file("history", question.checkpoint_file.to_json()),
         ],
         vec![text("passphrase", PASSPHRASE)],
     ];
-    steps.map(|values| Form {
+    steps.map(|values| ScreenForm {
         now: question.now,
         values: values.into_iter().collect(),
     })

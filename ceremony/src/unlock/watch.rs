@@ -6,19 +6,19 @@
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
-use base::{Error, Exit, Result};
-use cli_support::console;
-use cli_support::socket::SocketArgs;
-use operator_protocol::operator::{AuthorityState, Op, StatusReport};
+use base::{Error, ExitKind, Result};
+use cli_support::operator_client::OperatorSocketArgs;
+use cli_support::terminal_io;
+use operator_protocol::operator::{AuthorityState, OperatorOp, StatusReport};
 use operator_protocol::session::SessionRequest;
 
-const PERIOD: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Seconds between reminders while a session is quiet.
-const REMINDER: u64 = 60;
+const REMINDER_INTERVAL: u64 = 60;
 
 /// `--wait` and `--no-wait`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct WaitArgs {
+pub(crate) struct UnlockWaitArgs {
     /// Show all holders' shares as they arrive, until the authority is unlocked or the session ends.
     ///
     /// The default on a terminal. Ctrl-C ends only the display.
@@ -29,14 +29,14 @@ pub(crate) struct WaitArgs {
     no_wait: bool,
 }
 
-impl WaitArgs {
+impl UnlockWaitArgs {
     /// Whether to wait for the other holders' shares.
-    pub(crate) fn wanted(&self) -> bool {
+    pub(crate) fn should_wait(&self) -> bool {
         self.wait || (!self.no_wait && std::io::stdout().is_terminal())
     }
 
     /// Whether `--wait` was passed explicitly.
-    pub(crate) fn explicit(&self) -> bool {
+    pub(crate) fn is_explicit(&self) -> bool {
         self.wait
     }
 }
@@ -51,74 +51,80 @@ pub(crate) fn roster(request: &SessionRequest) -> Vec<String> {
 ///
 /// # Errors
 /// `sealed` when the session ended and nothing was unlocked.
-pub(crate) fn watch(socket: &SocketArgs, request: &SessionRequest) -> Result {
+pub(crate) fn watch(socket: &OperatorSocketArgs, request: &SessionRequest) -> Result {
     let id = request.session.session.session.to_string();
     let roster = roster(request);
-    let mut progress = Progress::new(&id, &roster);
-    say("Waiting for the other holders. Ctrl-C ends only this display.")?;
+    let mut progress = UnlockProgressTracker::new(&id, &roster);
+    print_line("Waiting for the other holders. Ctrl-C ends only this display.")?;
 
     loop {
-        let report: StatusReport = socket.call(Op::Status {})?;
-        let (lines, end) = progress.take(&report);
-        for line in lines.iter().flat_map(|line| console::wrapped("", line)) {
-            say(&line)?;
+        let report: StatusReport = socket.call(OperatorOp::Status {})?;
+        let (lines, end) = progress.update(&report);
+        for line in lines
+            .iter()
+            .flat_map(|line| terminal_io::wrap_lines("", line))
+        {
+            print_line(&line)?;
         }
 
         match end {
-            Some(End::Unlocked) => return Ok(()),
-            Some(End::Over) => {
+            Some(UnlockSessionEnd::Unlocked) => return Ok(()),
+            Some(UnlockSessionEnd::Closed) => {
                 return Err(Error::new(
-                    Exit::Sealed,
+                    ExitKind::Sealed,
                     "the session ended without unlocking; its shares were wiped",
                 )
                 .remedy_is("begin again with `dta unlock`"));
             }
-            None => std::thread::sleep(PERIOD),
+            None => std::thread::sleep(POLL_INTERVAL),
         }
     }
 }
 
 /// Prints a line and flushes it, even into a pipe.
-fn say(line: &str) -> Result {
+fn print_line(line: &str) -> Result {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{line}")
         .and_then(|()| out.flush())
-        .map_err(|error| Error::new(Exit::Failed, error))
+        .map_err(|error| Error::new(ExitKind::Failed, error))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
+enum UnlockSessionEnd {
     Unlocked,
-    Over,
+    Closed,
 }
 
 /// The progress shown so far.
-struct Progress<'a> {
+struct UnlockProgressTracker<'a> {
     id: &'a str,
     roster: &'a [String],
     shown: Vec<u8>,
     /// The seconds that were left at the last output.
-    said: Option<u64>,
+    left_at_last_output: Option<u64>,
 }
 
-impl<'a> Progress<'a> {
+impl<'a> UnlockProgressTracker<'a> {
     fn new(id: &'a str, roster: &'a [String]) -> Self {
         Self {
             id,
             roster,
             shown: Vec::new(),
-            said: None,
+            left_at_last_output: None,
         }
     }
 
     /// Returns the new lines for a status report, and whether the session has ended.
-    fn take(&mut self, report: &StatusReport) -> (Vec<String>, Option<End>) {
+    fn update(&mut self, report: &StatusReport) -> (Vec<String>, Option<UnlockSessionEnd>) {
         let session = match (&report.state, &report.session) {
             (AuthorityState::Unlocked, _) => {
-                return (vec!["unlocked".to_owned()], Some(End::Unlocked));
+                return (
+                    vec!["unlocked".to_owned()],
+                    Some(UnlockSessionEnd::Unlocked),
+                );
             }
             (AuthorityState::Unlocking, Some(session)) if session.id == self.id => session,
-            _ => return (Vec::new(), Some(End::Over)),
+            _ => return (Vec::new(), Some(UnlockSessionEnd::Closed)),
         };
 
         let mut lines = Vec::new();
@@ -132,9 +138,9 @@ impl<'a> Progress<'a> {
             }
         }
 
-        let due = |said: u64| session.left + REMINDER <= said;
-        if !lines.is_empty() || self.said.is_none_or(due) {
-            self.said = Some(session.left);
+        let due = |last: u64| session.left + REMINDER_INTERVAL <= last;
+        if !lines.is_empty() || self.left_at_last_output.is_none_or(due) {
+            self.left_at_last_output = Some(session.left);
             lines.push(self.summary(report, session.left));
         }
         (lines, None)
@@ -191,9 +197,9 @@ mod tests {
     #[test]
     fn every_share_is_a_line_and_silence_is_broken_once_a_minute() {
         let roster = ["alice", "bob", "carol"].map(String::from);
-        let mut progress = Progress::new("abcd", &roster);
+        let mut progress = UnlockProgressTracker::new("abcd", &roster);
         assert_eq!(
-            progress.take(&report("unlocking", &[(1, "alice")], 600)),
+            progress.update(&report("unlocking", &[(1, "alice")], 600)),
             (
                 vec![
                     "share 1 of alice is accepted".to_owned(),
@@ -203,30 +209,30 @@ mod tests {
             )
         );
         for left in (541..600).rev() {
-            let (lines, end) = progress.take(&report("unlocking", &[(1, "alice")], left));
+            let (lines, end) = progress.update(&report("unlocking", &[(1, "alice")], left));
             assert!(lines.is_empty() && end.is_none(), "{left}: {lines:?}");
         }
-        let (lines, _) = progress.take(&report("unlocking", &[(1, "alice")], 540));
+        let (lines, _) = progress.update(&report("unlocking", &[(1, "alice")], 540));
         assert_eq!(
             lines,
             ["sealed, 1 of 2, 9:00 left; waiting for: bob, carol"]
         );
-        let (lines, end) = progress.take(&report("unlocked", &[], 0));
+        let (lines, end) = progress.update(&report("unlocked", &[], 0));
         assert_eq!(
             (lines.join("; "), end),
-            ("unlocked".into(), Some(End::Unlocked))
+            ("unlocked".into(), Some(UnlockSessionEnd::Unlocked))
         );
     }
 
     #[test]
     fn the_end_of_the_session_is_noticed_also_when_another_follows_it() {
-        let mut progress = Progress::new("abcd", &[]);
+        let mut progress = UnlockProgressTracker::new("abcd", &[]);
         assert_eq!(
-            progress.take(&report("sealed", &[], 0)),
-            (vec![], Some(End::Over))
+            progress.update(&report("sealed", &[], 0)),
+            (vec![], Some(UnlockSessionEnd::Closed))
         );
-        let mut progress = Progress::new("other", &[]);
-        let (_, end) = progress.take(&report("unlocking", &[], 600));
-        assert_eq!(end, Some(End::Over));
+        let mut progress = UnlockProgressTracker::new("other", &[]);
+        let (_, end) = progress.update(&report("unlocking", &[], 600));
+        assert_eq!(end, Some(UnlockSessionEnd::Closed));
     }
 }

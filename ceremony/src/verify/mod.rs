@@ -5,10 +5,10 @@
 //! and the witnesses.
 
 pub(crate) mod checks;
-mod misfit;
+mod mismatch;
 
-pub use self::misfit::Misfit;
+pub use self::mismatch::TranscriptMismatch;
 
 /// The facts proven, in order, one sentence each.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Proven(pub Vec<String>);
+pub struct ProvenFacts(pub Vec<String>);

@@ -1,133 +1,163 @@
 //! The admin set on SoftHSM2: who holds the SO PIN, how it is used and renewed, and what a crash leaves.
 
-use base::Exit;
-use ceremony::admin::AdminUse;
-use ceremony::terminal::KeysAtHand;
+use base::ExitKind;
+use ceremony::admin::AdminAction;
+use ceremony::terminal::ScriptedPrompter;
 use ceremony::terminal::screens::wall_clock;
 use hsm::harness::SoftHsm;
-use hsm::{HsmError, LastTry, Pin};
-use operator_protocol::apart::{keep_from_admin, keep_from_approvers};
-use operator_protocol::plan::{ApprovalPlan, Approver, PlannedHolder, SetPlan};
+use hsm::{HsmError, HsmPin, LastPinAttemptPolicy};
+use operator_protocol::plan::{ApprovalPlan, Approver, HolderSetPlan, PlannedHolder};
+use operator_protocol::role_separation::{check_planned_unlock_set, ensure_no_admin_approves};
 use quorum::Threshold;
 use test_ceremony::refusal::assert_refused;
 use zeroize::Zeroizing;
 
-use crate::admin_room::{self, Room};
-use crate::exits::assert_is;
+use crate::admin_fixture::{self, AdminSetFixture};
+use crate::exit_codes::assert_error;
 use crate::machine;
 
 #[test]
 fn after_a_founding_only_the_admin_set_has_the_so_pin() {
-    let room = Room::new();
-    let mut officer = room.machine.hsm.officer();
-    let first = room.machine.hsm.so_pin();
-    let refused = officer.log_in(&first, LastTry::Spare).unwrap_err();
+    let fixture = AdminSetFixture::new();
+    let mut officer = fixture.machine.hsm.officer();
+    let first = fixture.machine.hsm.so_pin();
+    let refused = officer
+        .log_in(&first, LastPinAttemptPolicy::Spare)
+        .unwrap_err();
     assert!(matches!(refused, HsmError::WrongSoPin { .. }), "{refused}");
-    drop(officer.log_in(&room.so_pin(), LastTry::Spare).unwrap());
-    assert_eq!(room.in_force(), 1);
-    let log = room.log_text();
+    drop(
+        officer
+            .log_in(&fixture.so_pin(), LastPinAttemptPolicy::Spare)
+            .unwrap(),
+    );
+    assert_eq!(fixture.current_set_number(), 1);
+    let log = fixture.log_text();
     assert!(log.contains(r#""event":"admin-renewed""#), "{log}");
 }
 
 #[test]
 fn a_rehearsal_gives_the_so_pin_of_its_token_to_the_rehearsed_admin_set() {
-    let room = Room::unfounded();
-    let first = room.machine.hsm.so_pin();
-    room.rehearse().unwrap();
-    let mut officer = room.machine.hsm.officer();
-    let refused = officer.log_in(&first, LastTry::Spare).unwrap_err();
+    let fixture = AdminSetFixture::uninitialised();
+    let first = fixture.machine.hsm.so_pin();
+    fixture.rehearse().unwrap();
+    let mut officer = fixture.machine.hsm.officer();
+    let refused = officer
+        .log_in(&first, LastPinAttemptPolicy::Spare)
+        .unwrap_err();
     assert!(matches!(refused, HsmError::WrongSoPin { .. }), "{refused}");
-    drop(officer.log_in(&room.so_pin(), LastTry::Spare).unwrap());
+    drop(
+        officer
+            .log_in(&fixture.so_pin(), LastPinAttemptPolicy::Spare)
+            .unwrap(),
+    );
 }
 
 #[test]
 fn a_wrong_so_pin_stops_a_founding_before_anything_is_dealt() {
-    let room = Room::unfounded();
-    let hsm = &room.machine.hsm;
+    let fixture = AdminSetFixture::uninitialised();
+    let hsm = &fixture.machine.hsm;
     std::fs::write(hsm.so_pin_path(), "00000000").unwrap();
-    let mut prompter = KeysAtHand::new(room.machine.keys(), wall_clock, |_, _| {});
-    let failure = room.machine.run_at(&mut prompter, "dta").unwrap_err();
-    assert_is(
+    let mut prompter = ScriptedPrompter::new(fixture.machine.keys(), wall_clock, |_, _| {});
+    let failure = fixture
+        .machine
+        .initialise_with(&mut prompter, "dta")
+        .unwrap_err();
+    assert_error(
         &failure.error,
-        Exit::Hsm,
+        ExitKind::Hsm,
         "refused the security officer's PIN",
     );
-    room.machine.assert_clean(&failure, "dta");
+    fixture.machine.assert_clean(&failure, "dta");
 }
 
 #[test]
 fn a_founding_leaves_the_so_pin_of_another_d_tas_token_alone() {
-    let room = Room::unfounded();
-    let hsm = &room.machine.hsm;
+    let fixture = AdminSetFixture::uninitialised();
+    let hsm = &fixture.machine.hsm;
     hsm.client().put_data("dta-log-07", b"{}").unwrap();
 
-    let failure = room.machine.run("dta").unwrap_err();
-    assert_is(
+    let failure = fixture.machine.initialise("dta").unwrap_err();
+    assert_error(
         &failure.error,
-        Exit::Conflict,
+        ExitKind::Conflict,
         "another D-TA's checkpoint, dta-log-07",
     );
-    room.machine.assert_clean(&failure, "dta");
+    fixture.machine.assert_clean(&failure, "dta");
     assert!(hsm.client().list_keys("dta-").unwrap().is_empty());
-    drop(hsm.officer().log_in(&hsm.so_pin(), LastTry::Spare).unwrap());
+    drop(
+        hsm.officer()
+            .log_in(&hsm.so_pin(), LastPinAttemptPolicy::Spare)
+            .unwrap(),
+    );
 }
 
 #[test]
 fn a_plan_with_an_admin_set_is_not_carried_out_without_the_so_pin() {
-    let room = Room::unfounded();
-    let failure = room.found_without_officer().unwrap_err();
+    let fixture = AdminSetFixture::uninitialised();
+    let failure = fixture.initialise_without_officer().unwrap_err();
     assert_eq!(
         failure.error.to_string(),
         "the plan has an admin set, but the token's current SO PIN was not given"
     );
     assert!(failure.error.remedy().unwrap().contains("--so-pin-file"));
-    room.machine.assert_clean(&failure, "dta");
+    fixture.machine.assert_clean(&failure, "dta");
 }
 
 #[test]
 fn a_renewal_replaces_the_set_and_old_shares_are_refused_before_the_hsm_sees_a_pin() {
-    let mut room = Room::new();
-    let before = room.so_pin();
-    let report = room.renew(&["ann", "bea"], "two").unwrap();
+    let mut fixture = AdminSetFixture::new();
+    let before = fixture.so_pin();
+    let report = fixture.renew(&["ann", "bea"], "two").unwrap();
     assert_eq!((report.number, report.waived.len()), (2, 1));
     assert_eq!(report.shares.len(), 3);
-    assert_eq!(room.in_force(), 2);
-    let mut officer = room.machine.hsm.officer();
-    let refused = officer.log_in(&before, LastTry::Spare).unwrap_err();
+    assert_eq!(fixture.current_set_number(), 2);
+    let mut officer = fixture.machine.hsm.officer();
+    let refused = officer
+        .log_in(&before, LastPinAttemptPolicy::Spare)
+        .unwrap_err();
     assert!(matches!(refused, HsmError::WrongSoPin { .. }), "{refused}");
-    drop(officer.log_in(&room.so_pin(), LastTry::Spare).unwrap());
+    drop(
+        officer
+            .log_in(&fixture.so_pin(), LastPinAttemptPolicy::Spare)
+            .unwrap(),
+    );
     drop(officer);
 
-    let entries = room.log_text().matches("admin-pin-used").count();
-    let error = room.use_with(&["ann", "bea"], "dta", "three").unwrap_err();
+    let entries = fixture.log_text().matches("admin-pin-used").count();
+    let error = fixture
+        .use_with(&["ann", "bea"], "dta", "three")
+        .unwrap_err();
     assert_eq!(
         error.to_string(),
         "only 0 of the 2 shares needed for admin set 2 were entered; no PIN was sent to any HSM"
     );
     assert_eq!(
-        room.judged(),
+        fixture.share_verdicts(),
         ["this share is from epoch 1, which epoch 2 has replaced"; 2]
     );
-    assert_eq!(room.log_text().matches("admin-pin-used").count(), entries);
     assert_eq!(
-        room.machine.hsm.officer().look().unwrap().so_pin,
-        hsm::PinState::Normal
+        fixture.log_text().matches("admin-pin-used").count(),
+        entries
     );
-    assert_eq!(room.in_force(), 2);
+    assert_eq!(
+        fixture.machine.hsm.officer().pin_info().unwrap().so_pin,
+        hsm::HsmPinState::Normal
+    );
+    assert_eq!(fixture.current_set_number(), 2);
 }
 
 #[test]
 fn a_wrong_share_is_named_and_the_others_are_kept() {
-    let mut room = Room::new();
-    let own = room.share_of("ann", "dta");
-    let copy = room.path("copy.share");
+    let mut fixture = AdminSetFixture::new();
+    let own = fixture.share_of("ann", "dta");
+    let copy = fixture.path("copy.share");
     std::fs::copy(&own, &copy).unwrap();
-    let other = room.share_of("bea", "dta");
-    let report = room
+    let other = fixture.share_of("bea", "dta");
+    let report = fixture
         .use_files(&["ann", "bea"], &[own, copy, other], "two")
         .unwrap();
     assert_eq!(report.number, 2);
-    let judged = room.judged();
+    let judged = fixture.share_verdicts();
     assert_eq!(judged.len(), 3, "{judged:?}");
     assert_eq!(judged[0], "share 1 of ann is accepted");
     assert_eq!(
@@ -139,38 +169,38 @@ fn a_wrong_share_is_named_and_the_others_are_kept() {
 
 #[test]
 fn a_holder_of_another_set_is_told_that_the_key_is_not_of_this_one() {
-    let mut room = Room::new();
-    let unlock = room.share_of("uma", "dta");
-    let error = room.use_files(&["uma"], &[unlock], "two").unwrap_err();
-    assert_is(
+    let mut fixture = AdminSetFixture::new();
+    let unlock = fixture.share_of("uma", "dta");
+    let error = fixture.use_files(&["uma"], &[unlock], "two").unwrap_err();
+    assert_error(
         &error,
-        Exit::Refused,
+        ExitKind::Refused,
         "only 0 of the 2 shares needed for admin set 1 were entered; no PIN was sent to any HSM",
     );
     assert_eq!(
-        room.judged(),
+        fixture.share_verdicts(),
         ["the key of uma does not belong to any holder of this admin set"]
     );
 }
 
 #[test]
 fn the_user_pin_is_reset_without_knowing_the_old_one_and_the_set_is_renewed() {
-    let mut room = Room::new();
-    let pin = Pin::from(Zeroizing::new("another user PIN".to_owned()));
-    let report = room
-        .use_pin(AdminUse::ResetPin(pin), &["ann", "cleo"], "dta", "two")
+    let mut fixture = AdminSetFixture::new();
+    let pin = HsmPin::from(Zeroizing::new("another user PIN".to_owned()));
+    let report = fixture
+        .use_pin(AdminAction::ResetPin(pin), &["ann", "cleo"], "dta", "two")
         .unwrap();
     assert_eq!(report.number, 2);
-    let log = room.log_text();
+    let log = fixture.log_text();
     for event in ["admin-pin-used", "user-pin-reset", "admin-renewed"] {
         assert!(log.contains(event), "{event}: {log}");
     }
-    room.machine.hsm.restart();
-    let client = room.machine.hsm.client();
+    fixture.machine.hsm.restart();
+    let client = fixture.machine.hsm.client();
     let refused = client.token_info().unwrap_err();
     assert!(matches!(refused, HsmError::WrongPin { .. }), "{refused}");
     std::fs::write(
-        room.machine.hsm.directory().join("pin"),
+        fixture.machine.hsm.directory().join("pin"),
         "another user PIN\n",
     )
     .unwrap();
@@ -179,11 +209,11 @@ fn the_user_pin_is_reset_without_knowing_the_old_one_and_the_set_is_renewed() {
 
 #[test]
 fn a_new_set_whose_holders_are_not_here_is_not_put_in_force() {
-    let mut room = Room::new();
-    let error = room.renew_to_strangers("two").unwrap_err();
-    assert_is(
+    let mut fixture = AdminSetFixture::new();
+    let error = fixture.renew_to_new_holders("two").unwrap_err();
+    assert_error(
         &error,
-        Exit::Refused,
+        ExitKind::Refused,
         "the SO PIN of admin set 1 was reconstructed, but no new set was dealt",
     );
     let source = std::error::Error::source(&error).unwrap();
@@ -191,45 +221,48 @@ fn a_new_set_whose_holders_are_not_here_is_not_put_in_force() {
         source.to_string(),
         "only 0 holders of the new admin set opened their shares; 2 are needed"
     );
-    let left = std::fs::read_dir(room.path("two")).unwrap().count();
+    let left = std::fs::read_dir(fixture.path("two")).unwrap().count();
     assert_eq!(left, 0, "the shares that were written are removed");
-    assert_eq!(room.in_force(), 1);
+    assert_eq!(fixture.current_set_number(), 1);
     drop(
-        room.machine
+        fixture
+            .machine
             .hsm
             .officer()
-            .log_in(&room.so_pin(), LastTry::Spare)
+            .log_in(&fixture.so_pin(), LastPinAttemptPolicy::Spare)
             .unwrap(),
     );
 }
 
 #[test]
 fn a_so_pin_changed_by_other_means_is_found_out_with_one_try_and_nothing_is_dealt() {
-    let mut room = Room::new();
-    let mut officer = room.machine.hsm.officer();
-    let mut session = officer.log_in(&room.so_pin(), LastTry::Spare).unwrap();
-    let other = Pin::from(Zeroizing::new("set by the vendor's tool".to_owned()));
+    let mut fixture = AdminSetFixture::new();
+    let mut officer = fixture.machine.hsm.officer();
+    let mut session = officer
+        .log_in(&fixture.so_pin(), LastPinAttemptPolicy::Spare)
+        .unwrap();
+    let other = HsmPin::from(Zeroizing::new("set by the vendor's tool".to_owned()));
     session.set_so_pin(&other).unwrap();
     drop(session);
-    let error = room.renew(&["ann", "bea"], "two").unwrap_err();
+    let error = fixture.renew(&["ann", "bea"], "two").unwrap_err();
     assert!(
         matches!(error.downcast_ref(), Some(HsmError::WrongSoPin { .. })),
         "{error}"
     );
-    assert_is(&error, Exit::Hsm, "refused the security officer's PIN");
-    assert_eq!(std::fs::read_dir(room.path("two")).unwrap().count(), 0);
+    assert_error(&error, ExitKind::Hsm, "refused the security officer's PIN");
+    assert_eq!(std::fs::read_dir(fixture.path("two")).unwrap().count(), 0);
 }
 
 #[test]
 fn what_was_interrupted_is_refused_for_use_and_finished_with_the_shares_of_both_sets() {
-    let mut room = Room::new();
-    room.renew(&["ann", "bea"], "two").unwrap();
+    let mut fixture = AdminSetFixture::new();
+    fixture.renew(&["ann", "bea"], "two").unwrap();
     // Simulate a disk that missed the change.
-    room.forget_on_disk(1);
-    let error = room.renew(&["ann", "bea"], "three").unwrap_err();
-    assert_is(
+    fixture.record_set_on_disk(1);
+    let error = fixture.renew(&["ann", "bea"], "three").unwrap_err();
+    assert_error(
         &error,
-        Exit::Conflict,
+        ExitKind::Conflict,
         "is not settled: a change of the admin set was interrupted",
     );
     assert!(
@@ -238,83 +271,94 @@ fn what_was_interrupted_is_refused_for_use_and_finished_with_the_shares_of_both_
             .unwrap()
             .contains("dta ceremony admin finish")
     );
-    assert_eq!(room.finish(&["ann", "bea"], &["two"]).unwrap().len(), 1);
-    assert_eq!(room.in_force(), 2);
-    assert!(room.finish(&["ann", "bea"], &["two"]).unwrap().is_empty());
+    assert_eq!(fixture.finish(&["ann", "bea"], &["two"]).unwrap().len(), 1);
+    assert_eq!(fixture.current_set_number(), 2);
+    assert!(
+        fixture
+            .finish(&["ann", "bea"], &["two"])
+            .unwrap()
+            .is_empty()
+    );
 
     // Simulate a PIN change that never happened: both sets' shares are needed.
-    room.renew(&["ann", "bea"], "three").unwrap();
-    room.put_back(2, "two");
-    let error = room.finish(&["ann", "bea"], &["three"]).unwrap_err();
+    fixture.renew(&["ann", "bea"], "three").unwrap();
+    fixture.roll_back_so_pin(2, "two");
+    let error = fixture.finish(&["ann", "bea"], &["three"]).unwrap_err();
     assert_eq!(
         error.to_string(),
         "only 0 of the 2 shares needed for admin set 2 were entered, so its SO PIN cannot be replaced; nothing was changed"
     );
-    room.finish(&["ann", "bea"], &["three", "two"]).unwrap();
-    assert_eq!(room.in_force(), 3);
+    fixture.finish(&["ann", "bea"], &["three", "two"]).unwrap();
+    assert_eq!(fixture.current_set_number(), 3);
 }
 
 #[test]
 fn an_interrupted_founding_is_finished_with_the_first_so_pin() {
-    let room = Room::new();
-    room.put_back_first();
-    let error = room.finish(&["ann", "bea"], &["dta"]).unwrap_err();
-    assert_is(
+    let fixture = AdminSetFixture::new();
+    fixture.roll_back_to_first_so_pin();
+    let error = fixture.finish(&["ann", "bea"], &["dta"]).unwrap_err();
+    assert_error(
         &error,
-        Exit::Usage,
+        ExitKind::Usage,
         "the first admin set never took effect, and the original SO PIN was not given",
     );
-    room.finish_with_first(&["ann", "bea"], &["dta"]).unwrap();
-    assert_eq!(room.in_force(), 1);
+    fixture
+        .finish_with_first(&["ann", "bea"], &["dta"])
+        .unwrap();
+    assert_eq!(fixture.current_set_number(), 1);
 }
 
 #[test]
 fn records_that_an_older_disk_lacks_come_back_from_the_token() {
-    let mut room = Room::new();
-    let copy = room.copy_of_state();
-    room.renew(&["ann", "bea"], "two").unwrap();
-    room.restore_state(copy);
-    assert!(room.renew(&["ann", "bea"], "three").is_err());
-    room.finish(&["ann", "bea"], &["two"]).unwrap();
-    assert_eq!(room.in_force(), 2);
-    room.renew_from(&["ann", "bea"], "two", "three").unwrap();
-    assert_eq!(room.in_force(), 3);
+    let mut fixture = AdminSetFixture::new();
+    let copy = fixture.copy_of_state();
+    fixture.renew(&["ann", "bea"], "two").unwrap();
+    fixture.restore_state(copy);
+    assert!(fixture.renew(&["ann", "bea"], "three").is_err());
+    fixture.finish(&["ann", "bea"], &["two"]).unwrap();
+    assert_eq!(fixture.current_set_number(), 2);
+    fixture.renew_from(&["ann", "bea"], "two", "three").unwrap();
+    assert_eq!(fixture.current_set_number(), 3);
 }
 
 #[test]
 fn one_set_serves_two_hsms_each_with_a_pin_of_its_own() {
-    let mut room = Room::new();
+    let mut fixture = AdminSetFixture::new();
     let second = SoftHsm::start();
-    room.renew(&["ann", "bea"], "two").unwrap();
+    fixture.renew(&["ann", "bea"], "two").unwrap();
     // An HSM that is new to the D-TA still has its initial SO PIN.
-    let taken_in = room.take_in(&second, &["ann", "bea"], "two").unwrap();
+    let taken_in = fixture.adopt_hsm(&second, &["ann", "bea"], "two").unwrap();
     assert_eq!(taken_in.len(), 1);
     let mut officer = second.officer();
-    let refused = officer.log_in(&room.so_pin(), LastTry::Spare).unwrap_err();
+    let refused = officer
+        .log_in(&fixture.so_pin(), LastPinAttemptPolicy::Spare)
+        .unwrap_err();
     assert!(matches!(refused, HsmError::WrongSoPin { .. }), "{refused}");
     drop(
         officer
-            .log_in(&room.so_pin_at(&second), LastTry::Spare)
+            .log_in(&fixture.so_pin_at(&second), LastPinAttemptPolicy::Spare)
             .unwrap(),
     );
 
-    let report = room.renew_both(&second, &["ann", "cleo"], "three").unwrap();
+    let report = fixture
+        .renew_both(&second, &["ann", "cleo"], "three")
+        .unwrap();
     assert_eq!(report.number, 3);
-    assert_eq!(room.in_force(), 3);
+    assert_eq!(fixture.current_set_number(), 3);
     // SoftHSM2 reads the PINs of a token once in each process.
     let mut officer = second.officer();
     drop(
         officer
-            .log_in(&room.so_pin_at(&second), LastTry::Spare)
+            .log_in(&fixture.so_pin_at(&second), LastPinAttemptPolicy::Spare)
             .unwrap(),
     );
 
-    let error = room
+    let error = fixture
         .renew_without_first(&second, &["ann", "bea"], "four")
         .unwrap_err();
-    assert_is(
+    assert_error(
         &error,
-        Exit::Conflict,
+        ExitKind::Conflict,
         "belongs to this D-TA but was not passed",
     );
     assert!(error.remedy().unwrap().contains("--leave-behind"));
@@ -322,28 +366,28 @@ fn one_set_serves_two_hsms_each_with_a_pin_of_its_own() {
 
 #[test]
 fn notes_that_somebody_destroyed_on_the_token_do_not_ask_for_shares_that_are_gone() {
-    let mut room = Room::new();
-    room.spoil_notes();
-    room.finish(&["ann", "bea"], &["dta"]).unwrap();
-    assert_eq!(room.in_force(), 1);
+    let mut fixture = AdminSetFixture::new();
+    fixture.corrupt_notes();
+    fixture.finish(&["ann", "bea"], &["dta"]).unwrap();
+    assert_eq!(fixture.current_set_number(), 1);
 
     // The disk records which set is current.
-    room.renew(&["ann", "bea"], "two").unwrap();
-    room.spoil_notes();
-    room.finish(&["ann", "bea"], &["two"]).unwrap();
-    assert_eq!(room.in_force(), 2);
+    fixture.renew(&["ann", "bea"], "two").unwrap();
+    fixture.corrupt_notes();
+    fixture.finish(&["ann", "bea"], &["two"]).unwrap();
+    assert_eq!(fixture.current_set_number(), 2);
 
     // Nothing records the current set.
-    room.spoil_notes();
-    room.forget_hsms_on_disk();
-    room.finish(&["ann", "bea"], &["two"]).unwrap();
-    assert_eq!(room.in_force(), 2);
+    fixture.corrupt_notes();
+    fixture.forget_hsms_on_disk();
+    fixture.finish(&["ann", "bea"], &["two"]).unwrap();
+    assert_eq!(fixture.current_set_number(), 2);
 }
 
 #[test]
 fn a_disk_that_fails_while_the_record_is_kept_leaves_the_shares_that_finish_it() {
-    let room = Room::new();
-    let error = room.renew_on_a_failing_disk("two").unwrap_err();
+    let fixture = AdminSetFixture::new();
+    let error = fixture.renew_on_a_failing_disk("two").unwrap_err();
     assert_eq!(
         error.to_string(),
         "the new admin set was dealt, but its record may not have been stored; no HSM was changed"
@@ -354,27 +398,32 @@ fn a_disk_that_fails_while_the_record_is_kept_leaves_the_shares_that_finish_it()
             .unwrap()
             .contains("keep the shares of both the new and the previous set")
     );
-    let left = admin_room::share_files(&room.path("two")).len();
+    let left = admin_fixture::share_files(&fixture.path("two")).len();
     assert_eq!(left, 3, "they would be needed if it was kept");
 }
 
 #[test]
 fn who_the_next_set_is_for_is_said_before_anybody_gives_a_share_for_it() {
-    let mut room = Room::new();
-    let key = |name| room.machine.key(name);
+    let mut fixture = AdminSetFixture::new();
+    let key = |name| fixture.machine.key(name);
     let other = machine::holder("bea");
-    room.renew_to(1, &[key("ann"), &other], "two").unwrap();
+    fixture.renew_to(1, &[key("ann"), &other], "two").unwrap();
     let told = "holds the SO PIN; the next one is for ann, bea (new), without bea, cleo, 1 of 2";
-    assert!(room.reported()[0].ends_with(told), "{:?}", room.reported());
-    room.newest_is("two");
-    room.use_files(&["ann"], &[room.share_of("ann", "two")], "three")
+    assert!(
+        fixture.reported_steps()[0].ends_with(told),
+        "{:?}",
+        fixture.reported_steps()
+    );
+    fixture.set_newest_dir("two");
+    fixture
+        .use_files(&["ann"], &[fixture.share_of("ann", "two")], "three")
         .unwrap();
 }
 
 #[test]
 fn an_admin_set_of_people_who_unlock_as_well_is_refused() {
-    let room = Room::new();
-    let error = room.renew_to(1, &[room.machine.key("uma")], "two");
+    let fixture = AdminSetFixture::new();
+    let error = fixture.renew_to(1, &[fixture.machine.key("uma")], "two");
     let error = error.unwrap_err();
     assert_eq!(
         error.to_string(),
@@ -382,21 +431,25 @@ fn an_admin_set_of_people_who_unlock_as_well_is_refused() {
          both sets alone, which is never allowed"
     );
     assert!(error.remedy().unwrap().contains("higher M"));
-    assert_eq!(room.judged().len(), 0, "nobody was asked for a share");
+    assert_eq!(
+        fixture.share_verdicts().len(),
+        0,
+        "nobody was asked for a share"
+    );
 }
 
 #[test]
 fn an_unlock_set_of_people_who_have_the_so_pin_is_refused_and_of_an_hsm_that_was_left_behind_too() {
-    let room = Room::new();
+    let fixture = AdminSetFixture::new();
     let refused = |names: [&str; 2]| {
-        let unlock = SetPlan {
+        let unlock = HolderSetPlan {
             threshold: Threshold::new(2, 2).unwrap(),
             holders: names
-                .map(|name| PlannedHolder::of(room.machine.key(name).public()))
+                .map(|name| PlannedHolder::from_public(fixture.machine.key(name).public()))
                 .to_vec(),
             copies: 1,
         };
-        let checked = keep_from_admin(&unlock, &room.state());
+        let checked = check_planned_unlock_set(&unlock, &fixture.state());
         checked.map_err(|error| error.to_string())
     };
     let of_set_one = "2 of the planned unlock holders are in admin set 1, which holds the SO PIN: with unlock M \
@@ -404,25 +457,25 @@ fn an_unlock_set_of_people_who_have_the_so_pin_is_refused_and_of_an_hsm_that_was
     assert_eq!(refused(["bea", "cleo"]).unwrap_err(), of_set_one);
     refused(["uma", "cleo"]).unwrap();
 
-    let ann = room.machine.key("ann");
-    let bea = room.machine.key("bea");
-    room.renew_to(2, &[ann, bea], "two").unwrap();
+    let ann = fixture.machine.key("ann");
+    let bea = fixture.machine.key("bea");
+    fixture.renew_to(2, &[ann, bea], "two").unwrap();
     assert!(refused(["ann", "bea"]).unwrap_err().contains("admin set 2"));
     refused(["bea", "cleo"]).unwrap();
     // An HSM that was unreachable still has the SO PIN of set 1.
-    room.forget_on_disk(1);
+    fixture.record_set_on_disk(1);
     assert_eq!(refused(["bea", "cleo"]).unwrap_err(), of_set_one);
     // The SO PIN is also unknown for an HSM with no record, as after a restore.
-    room.forget_hsms_on_disk();
+    fixture.forget_hsms_on_disk();
     assert_eq!(refused(["bea", "cleo"]).unwrap_err(), of_set_one);
 }
 
 #[test]
 fn who_holds_the_so_pin_now_approves_only_if_the_plan_says_so() {
-    let room = Room::new();
+    let fixture = AdminSetFixture::new();
     let approved_by = |names: [&str; 2], holders_approve| {
         let approvers = names.map(|name| {
-            let key = room.machine.key(name).public();
+            let key = fixture.machine.key(name).public();
             Approver {
                 name: key.name.clone(),
                 sign_key: key.sign_key,
@@ -433,51 +486,51 @@ fn who_holds_the_so_pin_now_approves_only_if_the_plan_says_so() {
             approvers: approvers.to_vec(),
             holders_approve,
         };
-        let checked = keep_from_approvers(Some(&approval), &room.state());
+        let checked = ensure_no_admin_approves(Some(&approval), &fixture.state());
         checked.map_err(|error| error.to_string())
     };
     let cleo = "cleo is both an approver of this plan and a holder of the current admin set";
     assert_eq!(approved_by(["uma", "cleo"], false).unwrap_err(), cleo);
     approved_by(["uma", "cleo"], true).unwrap();
     // The SO PIN now belongs to another set, which no manifest lists.
-    let ann = room.machine.key("ann");
-    let bea = room.machine.key("bea");
-    room.renew_to(2, &[ann, bea], "two").unwrap();
+    let ann = fixture.machine.key("ann");
+    let bea = fixture.machine.key("bea");
+    fixture.renew_to(2, &[ann, bea], "two").unwrap();
     approved_by(["uma", "cleo"], false).unwrap();
 }
 
 #[test]
 fn no_so_pin_is_put_together_on_a_machine_that_does_not_own_the_hsm() {
-    let mut room = Room::new();
-    room.check_owner = || Err(base::error::refused("not the owner"));
-    assert_refused(room.renew(&["ann", "bea"], "two"), "not the owner");
+    let mut fixture = AdminSetFixture::new();
+    fixture.check_owner = || Err(base::error::refused("not the owner"));
+    assert_refused(fixture.renew(&["ann", "bea"], "two"), "not the owner");
 
-    room.forget_hsms_on_disk();
-    assert_refused(room.finish(&["ann", "bea"], &["dta"]), "not the owner");
-    assert!(!room.log_text().contains("admin-pin-used"));
+    fixture.forget_hsms_on_disk();
+    assert_refused(fixture.finish(&["ann", "bea"], &["dta"]), "not the owner");
+    assert!(!fixture.log_text().contains("admin-pin-used"));
 }
 
 #[test]
 fn a_record_on_the_token_that_too_few_holders_signed_is_ignored() {
-    let mut room = Room::new();
-    let older = room.copy_of_state();
-    room.renew(&["ann", "bea"], "two").unwrap();
+    let mut fixture = AdminSetFixture::new();
+    let older = fixture.copy_of_state();
+    fixture.renew(&["ann", "bea"], "two").unwrap();
 
-    let chain = room.state().admin_chain().unwrap().unwrap();
+    let chain = fixture.state().admin_chain().unwrap().unwrap();
     let mut record = chain.records()[0].clone();
     record.signatures.truncate(1);
     let label = state::admin_record_label(&chain.authority(), 2);
-    let mut officer = room.machine.hsm.officer();
+    let mut officer = fixture.machine.hsm.officer();
     officer
-        .log_in(&room.so_pin(), LastTry::Spare)
+        .log_in(&fixture.so_pin(), LastPinAttemptPolicy::Spare)
         .unwrap()
         .put_note(&label, &record.to_json())
         .unwrap();
 
     // The token's note names set 2, but no valid record backs that number.
-    room.restore_state(older);
+    fixture.restore_state(older);
     let (chain, standings) =
-        ceremony::admin::standing(&room.state(), &mut [room.admin_hsm()]).unwrap();
+        ceremony::admin::read_so_pin_status(&fixture.state(), &mut [fixture.admin_hsm()]).unwrap();
     assert_eq!(chain.number(), 1);
     assert_eq!(standings[0].token, None);
 }

@@ -10,18 +10,18 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
-use audit::{Log, Options, VerifierKey};
-use ceremony::admin::{AdminHsm, AdminUse, Order, perform, standing};
+use audit::{AuditLog, LogOptions, VerifierKey};
+use ceremony::admin::{AdminAction, AdminHsm, AdminInputs, perform, read_so_pin_status};
 use ceremony::keys::{HolderSecrets, Passphrase};
-use ceremony::terminal::KeysAtHand;
+use ceremony::terminal::ScriptedPrompter;
 use ceremony::terminal::screens::wall_clock;
-use hsm::LastTry;
-use operator_protocol::logbook::AUDIT_DIR;
+use hsm::LastPinAttemptPolicy;
+use operator_protocol::log_names::AUDIT_DIR;
 use rustix::process::{Pid, test_kill_process};
 use state::StateDir;
-use test_support::kills::{KILLS_OF_ONE, Kills, kill_after};
+use test_support::kills::{KillSchedule, MAX_KILLS_PER_DTA, kill_after};
 
-use crate::admin_room::{Room, share_files};
+use crate::admin_fixture::{AdminSetFixture, share_files};
 
 const DIRECTORY: &str = "DTA_ADMIN_TEST_DIRECTORY";
 const PASSPHRASE: &str = "a passphrase for tests";
@@ -35,7 +35,7 @@ fn renewal() {
     let read = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap();
     let from = read("from");
     let out = read("out");
-    let passphrase = Passphrase::entered(PASSPHRASE.into()).unwrap();
+    let passphrase = Passphrase::existing(PASSPHRASE.into()).unwrap();
     let keys: Vec<_> = ["ann", "bea"]
         .map(|name| directory.join(format!("keys/{name}.holder")))
         .iter()
@@ -45,42 +45,42 @@ fn renewal() {
     let serial = state.chain().current().hsm_keys[0].hsm.to_string();
     let config = PathBuf::from(read("config"));
     let label = state.chain().current().hsm_keys[0].token_label.to_string();
-    let token = hsm::TokenId { label, serial };
+    let token = hsm::HsmTokenId { label, serial };
     let officer = hsm::harness::officer(&config, &token, &[]).unwrap();
-    say(&format!("officer {}", officer.id()));
+    print_flushed(&format!("officer {}", officer.id()));
     let key: VerifierKey = read("dta/authority.vkey").trim().parse().unwrap();
     let log = directory.join("dta-state").join(AUDIT_DIR);
-    let mut prompter = KeysAtHand::new(keys, wall_clock, |_, _| {});
+    let mut prompter = ScriptedPrompter::new(keys, wall_clock, |_, _| {});
     for share in share_files(&directory.join(from)) {
         // No key opens an absent holder's share.
         let _ = prompter.add_share(&share, None);
     }
-    let order = Order {
+    let inputs = AdminInputs {
         state: &mut state,
-        log: &Log::open(&log, &key, Options::default()).unwrap().0,
+        log: &AuditLog::open(&log, &key, LogOptions::default()).unwrap().0,
         hsms: &mut [AdminHsm::new(officer)],
         check_owner: &|_, _| Ok(()),
         left_behind: &[],
-        action: AdminUse::Renew,
+        action: AdminAction::Renew,
         planned: None,
         copies: 1,
         out_dir: &directory.join(out),
-        last_try: LastTry::Spare,
+        last_attempt: LastPinAttemptPolicy::Spare,
     };
-    perform(order, &mut prompter).unwrap();
+    perform(inputs, &mut prompter).unwrap();
 }
 
-struct Renewal {
+struct RenewalProcess {
     child: Child,
     officer: Pid,
     /// Kept open so that the child's writes do not fail.
-    _said: Lines<BufReader<ChildStdout>>,
+    _stdout: Lines<BufReader<ChildStdout>>,
 }
 
-impl Renewal {
-    fn start(room: &Room, from: &str, out: &str) -> Self {
-        let hsm = &room.machine.hsm;
-        let write = |name: &str, text: &str| std::fs::write(room.path(name), text).unwrap();
+impl RenewalProcess {
+    fn start(fixture: &AdminSetFixture, from: &str, out: &str) -> Self {
+        let hsm = &fixture.machine.hsm;
+        let write = |name: &str, text: &str| std::fs::write(fixture.path(name), text).unwrap();
         write("from", from);
         write("out", out);
         write("config", hsm.config_path().to_str().unwrap());
@@ -88,7 +88,7 @@ impl Renewal {
             .args(["admin_kills::renewal", "--exact", "--nocapture"])
             .arg("--test-threads=1")
             .envs([hsm.environment()])
-            .env(DIRECTORY, room.path(""))
+            .env(DIRECTORY, fixture.path(""))
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
@@ -100,7 +100,7 @@ impl Renewal {
         Self {
             child,
             officer: Pid::from_raw(id.expect("it names its officer")).unwrap(),
-            _said: lines,
+            _stdout: lines,
         }
     }
 
@@ -122,19 +122,20 @@ fn is_zombie(process: Pid) -> bool {
         .is_none_or(|(_, state)| state.starts_with('Z'))
 }
 
-fn write_keys(room: &Room) {
-    let directory = room.path("keys");
+fn write_keys(fixture: &AdminSetFixture) {
+    let directory = fixture.path("keys");
     std::fs::create_dir(&directory).unwrap();
-    let passphrase = Passphrase::entered(PASSPHRASE.into()).unwrap();
+    let passphrase = Passphrase::existing(PASSPHRASE.into()).unwrap();
     for name in ["ann", "bea"] {
-        room.machine
+        fixture
+            .machine
             .key(name)
-            .write_weakly(&directory, &passphrase)
+            .write_with_cheap_kdf(&directory, &passphrase)
             .unwrap();
     }
 }
 
-fn say(line: &str) {
+fn print_flushed(line: &str) {
     let mut out = std::io::stdout().lock();
     writeln!(out, "\n{line}").unwrap();
     out.flush().unwrap();
@@ -146,42 +147,47 @@ mod slow {
     #[test]
     fn a_renewal_killed_at_any_moment_is_not_done_or_can_be_finished() {
         let found = || {
-            let room = Room::new();
-            write_keys(&room);
-            (room, "dta".to_owned())
+            let fixture = AdminSetFixture::new();
+            write_keys(&fixture);
+            (fixture, "dta".to_owned())
         };
-        let (mut room, mut newest) = found();
-        let mut kills = Kills::within(Duration::from_millis(300));
+        let (mut fixture, mut newest) = found();
+        let mut kills = KillSchedule::within(Duration::from_millis(300));
         for round in 0.. {
             let Some(delay) = kills.next() else { break };
-            if round > 0 && round % KILLS_OF_ONE == 0 {
-                (room, newest) = found();
+            if round > 0 && round % MAX_KILLS_PER_DTA == 0 {
+                (fixture, newest) = found();
             }
 
-            let before = room.in_force();
+            let before = fixture.current_set_number();
             let out = format!("round-{round}");
-            std::fs::create_dir_all(room.path(&out)).unwrap();
-            Renewal::start(&room, &newest, &out).kill_after(delay);
+            std::fs::create_dir_all(fixture.path(&out)).unwrap();
+            RenewalProcess::start(&fixture, &newest, &out).kill_after(delay);
 
             let seen = format!("round {round}, killed after {delay:?}");
-            let (chain, standings) = standing(&room.state(), &mut [room.admin_hsm()]).unwrap();
+            let (chain, standings) =
+                read_so_pin_status(&fixture.state(), &mut [fixture.admin_hsm()]).unwrap();
             if standings[0].is_settled() {
                 assert!(chain.number() - before <= 1, "{seen}: several new sets");
             } else {
                 assert_eq!(chain.number(), before + 1, "{seen}");
                 let shares = [out.as_str(), &newest];
-                let settled = room.finish(&["ann", "bea"], &shares);
+                let settled = fixture.finish(&["ann", "bea"], &shares);
                 settled.unwrap_or_else(|e| panic!("{seen}: {e} ({:?})", standings[0]));
             }
 
-            let is_renewed = room.in_force() == before + 1;
-            kills.fell(is_renewed);
+            let is_renewed = fixture.current_set_number() == before + 1;
+            kills.record_outcome(is_renewed);
             if is_renewed {
                 newest = out;
-                room.newest_is(&newest);
+                fixture.set_newest_dir(&newest);
             }
-            let mut officer = room.machine.hsm.officer();
-            drop(officer.log_in(&room.so_pin(), LastTry::Spare).unwrap());
+            let mut officer = fixture.machine.hsm.officer();
+            drop(
+                officer
+                    .log_in(&fixture.so_pin(), LastPinAttemptPolicy::Spare)
+                    .unwrap(),
+            );
         }
     }
 }

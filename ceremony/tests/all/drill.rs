@@ -1,56 +1,56 @@
 //! The domain drill: what it proves, what it refuses, and what makes a report valid.
 
-use ceremony::drill::{DomainDrill, SignedReport};
-use ceremony::found::Report;
-use ceremony::keys::sharefile::{self, OpenedShare};
-use ceremony::terminal::Judgement;
+use ceremony::drill::{DomainDrill, SignedDrillReport};
+use ceremony::init::InitReport;
+use ceremony::keys::sharefile::{self, DecryptedShare};
+use ceremony::terminal::ShareCheckOutcome;
 use ceremony::terminal::screens::wall_clock;
-use ceremony::terminal::{Echo, Turn};
+use ceremony::terminal::{EchoTarget, HolderTurn};
 use mpin::Suite;
-use quorum::{Collector, ManifestChain, SetDescription, SignedManifest};
-use state::backup::{Backup, BackupFacts};
-use state::{NewCustomer, Policy, SealContext, SealingKey, StateDir, open_k_hsm};
+use quorum::{HolderSet, ManifestChain, ShareCollector, SignedManifest};
+use state::backup::{BackupMetadata, StateBackup};
+use state::{CustomerPolicy, NewCustomer, SealContext, SealingKey, StateDir, unwrap_k_hsm};
 
-use crate::machine::Machine;
+use crate::machine::CeremonyMachine;
 
-struct Founded {
-    machine: Machine,
-    report: Report,
+struct DrillFixture {
+    machine: CeremonyMachine,
+    report: InitReport,
     chain: ManifestChain,
-    backup: Backup,
+    backup: StateBackup,
 }
 
 const UNLOCK: [&str; 2] = ["anna", "bert"];
 const DOMAIN: [&str; 3] = ["dora", "emil", "fred"];
 
 /// A D-TA with a domain set of 2 of 3 and one customer, backed up.
-fn founded() -> Founded {
+fn founded() -> DrillFixture {
     let admin = ["carl", "gina"];
-    let machine = Machine::with_sets((2, &UNLOCK), (2, &admin), (2, &DOMAIN));
-    let report = machine.run("a").unwrap();
+    let machine = CeremonyMachine::with_sets((2, &UNLOCK), (2, &admin), (2, &DOMAIN));
+    let report = machine.initialise("a").unwrap();
     let signed = SignedManifest::from_json(&std::fs::read(&report.manifest).unwrap()).unwrap();
     let chain = ManifestChain::verify(vec![signed]).unwrap();
-    let mut collector = Collector::new(&chain);
+    let mut collector = ShareCollector::new(&chain);
     for name in UNLOCK {
         let share = share(&machine, &chain.current().unlock, name);
         collector.offer(share.share().index(), share.encoded());
     }
     let mut state = StateDir::open(&machine.path("a-state")).unwrap();
-    let context = SealContext::of(&chain);
+    let context = SealContext::from_chain(&chain);
     let check = &chain.current().check_value;
-    let k_hsm = open_k_hsm(&machine.hsm.client(), &state.wraps()[0], &context, check).unwrap();
+    let k_hsm = unwrap_k_hsm(&machine.hsm.client(), &state.wraps()[0], &context, check).unwrap();
     let k_quorum = collector.combine().unwrap().k_quorum(&context.set_id);
     let key = SealingKey::derive(&k_hsm, &k_quorum, context).unwrap();
     let acme = NewCustomer {
         id: "acme".parse().unwrap(),
-        policy: Policy::default(),
+        policy: CustomerPolicy::default(),
         suite: Suite::Ro,
         signing_keys: Vec::new(),
         now: wall_clock(),
     };
     state.add_customer(&key, acme).unwrap();
     let node = &chain.current().node_keys[0].node;
-    let facts = BackupFacts {
+    let facts = BackupMetadata {
         node,
         tool: "dta test",
         checkpoint: "none",
@@ -58,7 +58,7 @@ fn founded() -> Founded {
     };
     let client = machine.hsm.client();
     let backup = state.backup(&key, facts, |bytes| client.sign(node.as_str(), bytes));
-    Founded {
+    DrillFixture {
         backup: backup.unwrap(),
         machine,
         report,
@@ -67,7 +67,7 @@ fn founded() -> Founded {
 }
 
 /// The share of a set that is sealed to this holder.
-fn share(machine: &Machine, set: &SetDescription, name: &str) -> OpenedShare {
+fn share(machine: &CeremonyMachine, set: &HolderSet, name: &str) -> DecryptedShare {
     let mut roster = set.roster().iter();
     let holder = roster.find(|holder| holder.name.as_str() == name).unwrap();
     let end = format!("{}-1-{}-1.share", set.set_id(), holder.index);
@@ -82,15 +82,15 @@ fn share(machine: &Machine, set: &SetDescription, name: &str) -> OpenedShare {
     sharefile::open(&file, machine.key(name)).unwrap()
 }
 
-const SCRIPTED: Turn = Turn::Scripted(Echo::Nowhere);
+const SCRIPTED: HolderTurn = HolderTurn::Scripted(EchoTarget::Nowhere);
 
-impl Founded {
-    fn domain(&self) -> &SetDescription {
+impl DrillFixture {
+    fn domain(&self) -> &HolderSet {
         &self.chain.current().domain.as_ref().unwrap().set
     }
 
     /// Runs a drill with these holders' shares of a set. Also returns the verdict on each share.
-    fn held(&self, names: &[&str], set: &SetDescription) -> (DomainDrill<'_>, Vec<Judgement>) {
+    fn held(&self, names: &[&str], set: &HolderSet) -> (DomainDrill<'_>, Vec<ShareCheckOutcome>) {
         let mut drill = DomainDrill::begin(&self.backup, wall_clock()).unwrap();
         let offer = |name: &&str| {
             let key = self.machine.key(name);
@@ -102,7 +102,7 @@ impl Founded {
         (drill, judgements)
     }
 
-    fn drill(&self, names: &[&str], set: &SetDescription) -> Result<SignedReport, String> {
+    fn drill(&self, names: &[&str], set: &HolderSet) -> Result<SignedDrillReport, String> {
         let (drill, _) = self.held(names, set);
         drill.finish().map_err(|error| error.to_string())
     }
@@ -110,21 +110,21 @@ impl Founded {
 
 #[test]
 fn a_report_counts_with_the_signatures_of_m_domain_holders_over_what_they_proved() {
-    let world = founded();
-    assert_eq!(world.report.authority_id, world.chain.authority_id());
-    let signed = world.drill(&["fred", "dora"], world.domain()).unwrap();
+    let fixture = founded();
+    assert_eq!(fixture.report.authority_id, fixture.chain.authority_id());
+    let signed = fixture.drill(&["fred", "dora"], fixture.domain()).unwrap();
     assert_eq!(signed.report.keys.len(), 1);
-    assert_eq!(signed.report.backup.0, world.backup.sha256());
-    let read = SignedReport::parse(&signed.to_bytes()).unwrap();
+    assert_eq!(signed.report.backup.0, fixture.backup.sha256());
+    let read = SignedDrillReport::parse(&signed.to_bytes()).unwrap();
     assert_eq!(read, signed);
-    let names: Vec<_> = read.check(&world.chain).unwrap();
+    let names: Vec<_> = read.check(&fixture.chain).unwrap();
     let names: Vec<_> = names.iter().map(|holder| holder.name.as_str()).collect();
     assert_eq!(names, ["fred", "dora"]);
 
-    let refused = |change: fn(&mut SignedReport)| {
+    let refused = |change: fn(&mut SignedDrillReport)| {
         let mut changed = signed.clone();
         change(&mut changed);
-        changed.check(&world.chain).unwrap_err().to_string()
+        changed.check(&fixture.chain).unwrap_err().to_string()
     };
     assert_eq!(
         refused(|signed| signed.report.generation += 1),
@@ -152,11 +152,11 @@ fn a_report_counts_with_the_signatures_of_m_domain_holders_over_what_they_proved
         error,
         format!(
             "the report is for a different authority, {}",
-            world.chain.authority_id()
+            fixture.chain.authority_id()
         )
     );
     for bytes in ["", "{}", "[]", r#"{"report":{},"signatures":[]}"#] {
-        let error = SignedReport::parse(bytes.as_bytes()).unwrap_err();
+        let error = SignedDrillReport::parse(bytes.as_bytes()).unwrap_err();
         assert!(error.to_string().starts_with("not a drill report: "));
         assert!(error.remedy().is_some());
     }
@@ -164,48 +164,48 @@ fn a_report_counts_with_the_signatures_of_m_domain_holders_over_what_they_proved
 
 #[test]
 fn too_few_shares_of_another_set_or_twice_the_same_prove_nothing() {
-    let world = founded();
+    let fixture = founded();
     assert_eq!(
-        world.drill(&["dora"], world.domain()).unwrap_err(),
+        fixture.drill(&["dora"], fixture.domain()).unwrap_err(),
         "1 of the 2 shares needed have been entered"
     );
-    let (drill, said) = world.held(&["dora", "dora"], world.domain());
+    let (drill, message) = fixture.held(&["dora", "dora"], fixture.domain());
     assert_eq!(
-        said[1].to_string(),
+        message[1].to_string(),
         "share 1 of dora was already entered and counts only once"
     );
     assert!(drill.finish().is_err());
-    let unlock = &world.chain.current().unlock;
-    let (drill, said) = world.held(&["anna", "bert"], unlock);
+    let unlock = &fixture.chain.current().unlock;
+    let (drill, message) = fixture.held(&["anna", "bert"], unlock);
     assert_eq!(
-        said[0].to_string(),
+        message[0].to_string(),
         "the key of anna does not belong to any holder of this domain set"
     );
-    assert_eq!(drill.have(), 0);
+    assert_eq!(drill.accepted_count(), 0);
 }
 
 #[test]
 fn a_share_that_is_refused_is_forgotten_and_those_accepted_stay() {
-    let world = founded();
-    let (mut drill, said) = world.held(&["dora"], world.domain());
-    assert!(said[0].is_accepted());
+    let fixture = founded();
+    let (mut drill, message) = fixture.held(&["dora"], fixture.domain());
+    assert!(message[0].is_accepted());
     // A colleague's share, under their own key.
-    let wrong = share(&world.machine, world.domain(), "emil");
+    let wrong = share(&fixture.machine, fixture.domain(), "emil");
     let refused = drill
-        .offer(SCRIPTED, world.machine.key("fred"), &wrong)
+        .offer(SCRIPTED, fixture.machine.key("fred"), &wrong)
         .unwrap();
     assert_eq!(
         refused.to_string(),
         "share 2 belongs to emil, not to the holder who entered it"
     );
     assert!(!drill.is_complete());
-    let right = share(&world.machine, world.domain(), "fred");
+    let right = share(&fixture.machine, fixture.domain(), "fred");
     assert!(
         drill
-            .offer(SCRIPTED, world.machine.key("fred"), &right)
+            .offer(SCRIPTED, fixture.machine.key("fred"), &right)
             .unwrap()
             .is_accepted()
     );
     let signed = drill.finish().unwrap();
-    assert_eq!(signed.check(&world.chain).unwrap().len(), 2);
+    assert_eq!(signed.check(&fixture.chain).unwrap().len(), 2);
 }

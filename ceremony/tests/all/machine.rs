@@ -4,34 +4,38 @@ use std::cell::RefCell;
 use std::path::PathBuf;
 
 use ceremony::admin::AdminHsm;
-use ceremony::failure::Failure;
-use ceremony::found::{self, FirstOfficer, Init, Report};
+use ceremony::failure::CeremonyFailure;
+use ceremony::init::{self, InitInputs, InitReport, InitialSecurityOfficer};
 use ceremony::keys::HolderSecrets;
 use ceremony::terminal::screens::wall_clock;
-use ceremony::terminal::{KeysAtHand, Prompter, PrompterError, Seat, Turn};
-use hsm::LastTry;
+use ceremony::terminal::{
+    CeremonyPrompter, HolderSlot, HolderTurn, PrompterError, ScriptedPrompter,
+};
+use hsm::LastPinAttemptPolicy;
 use hsm::harness::SoftHsm;
-use operator_protocol::plan::{self, Plan, TemplateInput, TemplateSet, TokenChoice};
+use operator_protocol::plan::{
+    self, CeremonyPlan, PlanTemplateInput, PlannedHsmToken, TemplateHolderSet,
+};
 use operator_protocol::transcript::StepRecord;
 use quorum::Timestamp;
 use test_ceremony::init_inputs;
 pub use test_ceremony::{holder, token_of};
 
 /// A machine with a token, holders with their key files, and a plan.
-pub struct Machine {
+pub struct CeremonyMachine {
     pub hsm: SoftHsm,
     pub holders: Vec<HolderSecrets>,
-    pub plan: Plan,
+    pub plan: CeremonyPlan,
     dir: tempfile::TempDir,
 }
 
-impl Machine {
+impl CeremonyMachine {
     pub fn new(m: u8, n: usize) -> Self {
         let hsm = SoftHsm::start();
         let holders: Vec<_> = (1..=n)
             .map(|number| holder(&format!("holder-{number}")))
             .collect();
-        let plan = plan::check(&plan_text(m, &holders, &token_of(&hsm.client()))).unwrap();
+        let plan = plan::parse_plan(&plan_text(m, &holders, &token_of(&hsm.client()))).unwrap();
         Self {
             hsm,
             dir: tempfile::tempdir().unwrap(),
@@ -63,25 +67,28 @@ impl Machine {
         };
         let admin = public(admin);
         let domain = public(domain);
-        let text = plan::template(TemplateInput {
+        let text = plan::template(PlanTemplateInput {
             authority: &"Test D-TA".parse().unwrap(),
             m,
             holders: &public(unlock),
-            admin: Some(TemplateSet {
+            admin: Some(TemplateHolderSet {
                 m: admin_m,
                 holders: &admin,
             }),
-            domain: Some(TemplateSet {
+            domain: Some(TemplateHolderSet {
                 m: domain_m,
                 holders: &domain,
             }),
             approvers: &[],
             token: &token_of(&hsm.client()),
         });
-        let some_hold_two = format!("plan = 1\nsome_hold_two = {:?}\n", plan::SOME_HOLD_TWO);
+        let some_hold_two = format!(
+            "plan = 1\nsome_hold_two = {:?}\n",
+            plan::SOME_HOLD_TWO_PHRASE
+        );
         let text = text.unwrap();
-        let plan = plan::check(&text)
-            .or_else(|_| plan::check(&text.replace("plan = 1\n", &some_hold_two)))
+        let plan = plan::parse_plan(&text)
+            .or_else(|_| plan::parse_plan(&text.replace("plan = 1\n", &some_hold_two)))
             .unwrap();
         Self {
             hsm,
@@ -101,53 +108,57 @@ impl Machine {
     }
 
     pub fn keys(&self) -> Vec<HolderSecrets> {
-        self.holders.iter().map(same_key).collect()
+        self.holders.iter().map(duplicate_key).collect()
     }
 
-    pub fn run(&self, name: &str) -> Result<Report, Failure> {
-        self.run_at(
-            &mut KeysAtHand::new(self.keys(), wall_clock, |_, _| {}),
+    pub fn initialise(&self, name: &str) -> Result<InitReport, CeremonyFailure> {
+        self.initialise_with(
+            &mut ScriptedPrompter::new(self.keys(), wall_clock, |_, _| {}),
             name,
         )
     }
 
-    pub fn run_at(&self, prompter: &mut dyn Prompter, name: &str) -> Result<Report, Failure> {
-        self.run_plan(&self.plan, prompter, name)
+    pub fn initialise_with(
+        &self,
+        prompter: &mut dyn CeremonyPrompter,
+        name: &str,
+    ) -> Result<InitReport, CeremonyFailure> {
+        self.initialise_with_plan(&self.plan, prompter, name)
     }
 
-    pub fn run_plan(
+    pub fn initialise_with_plan(
         &self,
-        plan: &Plan,
-        prompter: &mut dyn Prompter,
+        plan: &CeremonyPlan,
+        prompter: &mut dyn CeremonyPrompter,
         name: &str,
-    ) -> Result<Report, Failure> {
+    ) -> Result<InitReport, CeremonyFailure> {
         let hsm = self.hsm.client();
         let state_dir = self.path(&format!("{name}-state"));
         let out_dir = self.path(&format!("{name}-out"));
-        let init = Init {
-            officer: Some(FirstOfficer {
+        let init = InitInputs {
+            officer: Some(InitialSecurityOfficer {
                 hsm: &RefCell::new(AdminHsm::new(self.hsm.officer())),
                 pin: &self.hsm.so_pin(),
-                last_try: LastTry::Spare,
+                last_attempt: LastPinAttemptPolicy::Spare,
             }),
             ..init_inputs(plan, &hsm, &state_dir, &out_dir)
         };
-        found::run(init, prompter)
+        init::run(init, prompter)
     }
 
     /// Asserts that a failed run left nothing behind: no files, and none of the seal keys it reported.
-    pub fn assert_clean(&self, failure: &Failure, name: &str) {
+    pub fn assert_clean(&self, failure: &CeremonyFailure, name: &str) {
         assert!(
             !self.path(&format!("{name}-state")).exists(),
             "{:#?}",
-            failure.aftermath
+            failure.cleanup_report
         );
         assert!(
             !self.path(&format!("{name}-out")).exists(),
             "{:#?}",
-            failure.aftermath
+            failure.cleanup_report
         );
-        for line in &failure.aftermath {
+        for line in &failure.cleanup_report {
             if let Some(key) = line.strip_prefix("removed: key ") {
                 let label = key.split(' ').next().unwrap();
                 assert!(!self.hsm.client().seal_key_exists(label).unwrap(), "{line}");
@@ -158,20 +169,20 @@ impl Machine {
 
 /// A key cannot be cloned, so this writes it out and opens it again. The directory stays, or a recovery would put the
 /// key's `.seen` file into the home of whoever runs the tests.
-pub fn same_key(key: &HolderSecrets) -> HolderSecrets {
+pub fn duplicate_key(key: &HolderSecrets) -> HolderSecrets {
     let dir = tempfile::tempdir().unwrap().keep();
-    let passphrase = ceremony::keys::Passphrase::entered("a passphrase for tests".into()).unwrap();
-    let (path, _) = key.write_weakly(&dir, &passphrase).unwrap();
+    let passphrase = ceremony::keys::Passphrase::existing("a passphrase for tests".into()).unwrap();
+    let (path, _) = key.write_with_cheap_kdf(&dir, &passphrase).unwrap();
     HolderSecrets::open(&path, &passphrase).unwrap()
 }
 
-pub fn plan_text(m: u8, holders: &[HolderSecrets], token: &TokenChoice) -> String {
+pub fn plan_text(m: u8, holders: &[HolderSecrets], token: &PlannedHsmToken) -> String {
     let authority = "Test D-TA".parse().unwrap();
     let public: Vec<_> = holders
         .iter()
         .map(|holder| holder.public().clone())
         .collect();
-    plan::template(TemplateInput {
+    plan::template(PlanTemplateInput {
         authority: &authority,
         m,
         holders: &public,
@@ -184,13 +195,13 @@ pub fn plan_text(m: u8, holders: &[HolderSecrets], token: &TokenChoice) -> Strin
 }
 
 /// A prompter that runs a callback when a given holder is called.
-pub struct Eventful<F> {
-    pub keys: KeysAtHand<fn() -> Timestamp>,
+pub struct CallbackPrompter<F> {
+    pub keys: ScriptedPrompter<fn() -> Timestamp>,
     pub at: u8,
     pub event: F,
 }
 
-impl<F: FnMut()> Prompter for Eventful<F> {
+impl<F: FnMut()> CeremonyPrompter for CallbackPrompter<F> {
     fn now(&self) -> Timestamp {
         self.keys.now()
     }
@@ -199,18 +210,18 @@ impl<F: FnMut()> Prompter for Eventful<F> {
         self.keys.report(step, total);
     }
 
-    fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
-        if seat.index.get() == self.at {
+    fn call_holder(&mut self, slot: HolderSlot<'_>) -> Result<HolderSecrets, PrompterError> {
+        if slot.index.get() == self.at {
             (self.event)();
         }
-        self.keys.call(seat)
+        self.keys.call_holder(slot)
     }
 
-    fn turn(&mut self) -> Turn {
+    fn turn(&mut self) -> HolderTurn {
         self.keys.turn()
     }
 
-    fn thank(&mut self, seat: Seat<'_>, files: &[PathBuf]) {
-        self.keys.thank(seat, files);
+    fn finish_turn(&mut self, slot: HolderSlot<'_>, files: &[PathBuf]) {
+        self.keys.finish_turn(slot, files);
     }
 }

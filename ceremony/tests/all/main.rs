@@ -1,17 +1,17 @@
-//! The procedures, on a real token.
+//! Tests the ceremonies on a real token.
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
 mod admin;
+mod admin_fixture;
 mod admin_kills;
-mod admin_room;
 mod drill;
-mod exits;
-mod found;
-mod found_faults;
-mod found_moments;
-mod lost;
+mod exit_codes;
+mod init;
+mod init_crash_points;
+mod init_faults;
+mod lost_hsm_fixture;
 mod machine;
-mod misfits;
+mod mismatches;
 mod plans;
 mod recover;
 mod recover_kills;

@@ -3,40 +3,45 @@
 use std::os::unix::fs::symlink;
 
 use ceremony::recover::check_plan;
-use ceremony::terminal::KeysAtHand;
+use ceremony::terminal::ScriptedPrompter;
 use ceremony::terminal::screens::wall_clock;
-use operator_protocol::plan::{Plan, PlannedHolder};
+use operator_protocol::plan::{CeremonyPlan, PlannedHolder};
 use test_ceremony::refusal::{
-    Row, approval_by, assert_each_refused, assert_refused, other, other_hash, other_set, stranger,
+    RefusalCase, approval_by, assert_each_refused, assert_refused, other_hash, other_name,
+    other_set, unknown_holder,
 };
 
-use crate::admin_room::Room;
-use crate::lost::Lost;
-use crate::machine::Machine;
+use crate::admin_fixture::AdminSetFixture;
+use crate::lost_hsm_fixture::LostHsmFixture;
+use crate::machine::CeremonyMachine;
 
-const UNAPPROVED: Row<Plan> = ("*needs 1 approval", |plan| {
-    plan.approval = approval_by(&stranger())
+const UNAPPROVED: RefusalCase<CeremonyPlan> = ("*needs 1 approval", |plan| {
+    plan.approval = approval_by(&unknown_holder())
 });
 
 #[test]
 fn a_founding_takes_only_an_approved_plan_for_a_new_d_ta_on_this_token() {
-    let machine = Machine::new(2, 2);
-    let found = |plan: &Plan| {
-        let mut prompter = KeysAtHand::new(machine.keys(), wall_clock, |_, _| {});
+    let machine = CeremonyMachine::new(2, 2);
+    let found = |plan: &CeremonyPlan| {
+        let mut prompter = ScriptedPrompter::new(machine.keys(), wall_clock, |_, _| {});
         machine
-            .run_plan(plan, &mut prompter, "a")
+            .initialise_with_plan(plan, &mut prompter, "a")
             .map_err(|failure| failure.error)
     };
 
-    let rows: &[Row<Plan>] = &[
+    let rows: &[RefusalCase<CeremonyPlan>] = &[
         ("the plan has `succeeds`", |plan| {
             plan.succeeds = Some(other_hash())
         }),
         ("the plan has `follows`", |plan| {
             plan.follows = Some(other_set())
         }),
-        ("the plan names token", |plan| plan.token.label = other()),
-        ("the plan names token", |plan| plan.token.serial = other()),
+        ("the plan names token", |plan| {
+            plan.token.label = other_name()
+        }),
+        ("the plan names token", |plan| {
+            plan.token.serial = other_name()
+        }),
         UNAPPROVED,
     ];
     assert_each_refused(&machine.plan, found, rows);
@@ -44,16 +49,16 @@ fn a_founding_takes_only_an_approved_plan_for_a_new_d_ta_on_this_token() {
 
 #[test]
 fn a_founding_keeps_the_shares_apart_from_the_state_that_they_unlock() {
-    let machine = Machine::new(2, 2);
+    let machine = CeremonyMachine::new(2, 2);
 
     for (name, outer, inner) in [("a", "a-state", "a-out"), ("b", "b-out", "b-state")] {
         let within = machine.path(outer).join("within");
         std::fs::create_dir_all(&within).unwrap();
         symlink(within, machine.path(inner)).unwrap();
 
-        let founded = machine.run(name).map_err(|failure| failure.error);
+        let initialised = machine.initialise(name).map_err(|failure| failure.error);
         assert_refused(
-            founded,
+            initialised,
             "*overlap: the shares would be stored with the state",
         );
     }
@@ -61,19 +66,21 @@ fn a_founding_keeps_the_shares_apart_from_the_state_that_they_unlock() {
 
 #[test]
 fn a_recovery_takes_only_an_approved_plan_that_keeps_the_domain_set() {
-    let lost = Lost::new();
-    let recover = |plan: &Plan| {
-        let recovered = lost.recover_with("b", &mut lost.prompter(&[0, 1]), |order| {
-            order.plan = Box::leak(Box::new(plan.clone()));
+    let lost = LostHsmFixture::new();
+    let recover = |plan: &CeremonyPlan| {
+        let recovered = lost.recover_with("b", &mut lost.prompter(&[0, 1]), |inputs| {
+            inputs.plan = Box::leak(Box::new(plan.clone()));
         });
         recovered.map_err(|failure| failure.error)
     };
 
-    let rows: &[Row<Plan>] = &[
+    let rows: &[RefusalCase<CeremonyPlan>] = &[
         ("the plan has a [domain] table", |plan| {
             plan.domain = Some(plan.unlock.clone())
         }),
-        ("the plan names token", |plan| plan.token.serial = other()),
+        ("the plan names token", |plan| {
+            plan.token.serial = other_name()
+        }),
         UNAPPROVED,
     ];
     assert_each_refused(&lost.plan, recover, rows);
@@ -87,12 +94,12 @@ fn a_recovery_takes_only_an_approved_plan_that_keeps_the_domain_set() {
 
 #[test]
 fn a_renewal_takes_only_an_approved_plan_for_this_admin_set() {
-    let room = Room::new();
+    let fixture = AdminSetFixture::new();
 
-    let rows: &[Row<Plan>] = &[
+    let rows: &[RefusalCase<CeremonyPlan>] = &[
         ("the plan has no [admin] table", |plan| plan.admin = None),
         ("the plan is for another D-TA", |plan| {
-            plan.authority = other()
+            plan.authority = other_name()
         }),
         ("the plan does not follow", |plan| plan.follows = None),
         ("the plan does not follow", |plan| {
@@ -100,24 +107,28 @@ fn a_renewal_takes_only_an_approved_plan_for_this_admin_set() {
         }),
         UNAPPROVED,
     ];
-    assert_each_refused(&room.next_plan(), |plan| room.renew_by(plan, "two"), rows);
+    assert_each_refused(
+        &fixture.next_plan(),
+        |plan| fixture.renew_by(plan, "two"),
+        rows,
+    );
 }
 
 #[test]
 fn no_holder_approves_a_renewal_even_if_no_manifest_lists_that_holder() {
-    let mut room = Room::new();
-    let newcomer = stranger();
-    let mut plan = room.next_plan();
-    plan.admin.as_mut().unwrap().holders[2] = PlannedHolder::of(newcomer.public());
-    room.renew_by(&plan, "two").unwrap();
-    room.newest_is("two");
+    let mut fixture = AdminSetFixture::new();
+    let newcomer = unknown_holder();
+    let mut plan = fixture.next_plan();
+    plan.admin.as_mut().unwrap().holders[2] = PlannedHolder::from_public(newcomer.public());
+    fixture.renew_by(&plan, "two").unwrap();
+    fixture.set_newest_dir("two");
 
     for (approver, refusal) in [
-        (room.machine.key("uma"), "uma is both * a current holder"),
+        (fixture.machine.key("uma"), "uma is both * a current holder"),
         (&newcomer, "other is both * of the current admin set"),
     ] {
-        let mut plan = room.next_plan();
+        let mut plan = fixture.next_plan();
         plan.approval = approval_by(approver);
-        assert_refused(room.renew_by(&plan, "three"), refusal);
+        assert_refused(fixture.renew_by(&plan, "three"), refusal);
     }
 }

@@ -6,36 +6,38 @@ use std::process::Command;
 
 use audit::{Checkpoint, VerifierKey};
 use base::Hex;
-use ceremony::failure::Failure;
-use ceremony::recover::{Pins, RecoveryPapers, check_plan, verify_recovery};
-use ceremony::terminal::Judgement;
+use ceremony::failure::CeremonyFailure;
+use ceremony::recover::{PinnedCommitments, RecoveryDocuments, check_plan, verify_recovery};
+use ceremony::terminal::ShareCheckOutcome;
 use operator_protocol::change::ChangePlan;
 use operator_protocol::change::hsms::node_name;
 use operator_protocol::holder::HolderName;
-use operator_protocol::plan::{self, HOLDERS_APPROVE, Plan, SOME_HOLD_TWO};
-use operator_protocol::transcript::{Account, SignedTranscript, StepRecord, Transcript};
+use operator_protocol::plan::{self, CeremonyPlan, HOLDERS_APPROVE_PHRASE, SOME_HOLD_TWO_PHRASE};
+use operator_protocol::transcript::{SignableTranscript, SignedTranscript, StepRecord, Transcript};
 use quorum::SetKind;
 use state::{AnchorObject, StateDir, StateError};
 use test_ceremony::refusal::assert_refused;
 
-use crate::lost::{Lost, chain_of, commitments, plan_for, sealing_key, shares_of};
-use crate::machine::{holder, plan_text, same_key, token_of};
+use crate::lost_hsm_fixture::{
+    LostHsmFixture, chain_of, commitments, plan_for, sealing_key, shares_of,
+};
+use crate::machine::{duplicate_key, holder, plan_text, token_of};
 
 thread_local! {
-    static JUDGED: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+    static SHARE_CHECKS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
-fn judged(judgement: &Judgement, _: &HolderName) {
-    JUDGED.with_borrow_mut(|said| said.push(judgement.to_string()));
+fn record_share_check(share_check: &ShareCheckOutcome, _: &HolderName) {
+    SHARE_CHECKS.with_borrow_mut(|message| message.push(share_check.to_string()));
 }
 
 #[test]
 fn after_a_recovery_the_new_holders_open_the_same_secrets_with_the_new_token() {
-    let lost = Lost::new();
+    let lost = LostHsmFixture::new();
     let recovered = lost.recover("b").unwrap();
     assert_eq!(recovered.authority_id, lost.report.authority_id);
     assert_eq!((recovered.epoch.number(), recovered.master_keys), (2, 3));
-    assert_eq!(lost.opened("b"), lost.commitments);
+    assert_eq!(lost.recovered_commitments("b"), lost.commitments);
 
     let state = StateDir::open(&lost.path("b-state")).unwrap();
     assert_eq!(state.chain(), &chain_of(&recovered));
@@ -48,13 +50,13 @@ fn after_a_recovery_the_new_holders_open_the_same_secrets_with_the_new_token() {
         .parse()
         .unwrap();
     let log = lost.path("b-state/audit");
-    let (_, in_log) = audit::Log::open(&log, &verifier, audit::Options::default()).unwrap();
+    let (_, in_log) = audit::AuditLog::open(&log, &verifier, audit::LogOptions::default()).unwrap();
     assert_eq!(
         in_log.registry.generation,
         Some(state.generation().unwrap())
     );
     let mut entries = Vec::new();
-    auditor::show(&log, &auditor::Filter::default(), |entry| {
+    auditor::show(&log, &auditor::EntryFilter::default(), |entry| {
         entries.push(entry.fields().clone());
         std::ops::ControlFlow::Continue(())
     })
@@ -71,7 +73,7 @@ fn after_a_recovery_the_new_holders_open_the_same_secrets_with_the_new_token() {
 
 #[test]
 fn old_unlock_shares_and_the_old_token_open_nothing_of_what_was_recovered() {
-    let lost = Lost::new();
+    let lost = LostHsmFixture::new();
     lost.recover("b").unwrap();
     let old = StateDir::open(&lost.path("a-state")).unwrap();
     let old_key = sealing_key(
@@ -92,7 +94,7 @@ fn old_unlock_shares_and_the_old_token_open_nothing_of_what_was_recovered() {
     ));
     let share = &shares_of(&lost.report, SetKind::Unlock)[0];
     let share = ceremony::keys::sharefile::open(share, lost.machine.key("anna")).unwrap();
-    let mut collector = quorum::Collector::new(new.chain());
+    let mut collector = quorum::ShareCollector::new(new.chain());
     let verdict = collector.offer(share.share().index(), share.encoded());
     assert_eq!(verdict.as_str(), "stale-epoch", "{verdict}");
     let seal_key = &new.chain().current().hsm_keys[0].key_label;
@@ -102,7 +104,7 @@ fn old_unlock_shares_and_the_old_token_open_nothing_of_what_was_recovered() {
 
 #[test]
 fn a_wrong_share_is_named_and_the_others_are_kept() {
-    let lost = Lost::new();
+    let lost = LostHsmFixture::new();
     let [fred, anna, _] = &lost.domain_shares()[..] else {
         unreachable!("there are three domain shares")
     };
@@ -115,7 +117,9 @@ fn a_wrong_share_is_named_and_the_others_are_kept() {
         doras_admin_share,
         anna.clone(),
     ];
-    let mut prompter = lost.prompter_with(shares).telling(judged);
+    let mut prompter = lost
+        .prompter_with(shares)
+        .with_verdict_callback(record_share_check);
     let recovered = lost.recover_with("b", &mut prompter, |_| {}).unwrap();
     let names: Vec<_> = recovered
         .authorised
@@ -123,24 +127,27 @@ fn a_wrong_share_is_named_and_the_others_are_kept() {
         .map(|name| name.as_str())
         .collect();
     assert_eq!(names, ["fred", "anna"]);
-    JUDGED.with_borrow(|said| {
-        assert_eq!(said[0], "share 1 of fred is accepted");
+    SHARE_CHECKS.with_borrow(|message| {
+        assert_eq!(message[0], "share 1 of fred is accepted");
         assert_eq!(
-            said[1],
+            message[1],
             "share 1 of fred was already entered and counts only once"
         );
-        assert!(said[2].contains("this authority's unlock set"), "{said:#?}");
+        assert!(
+            message[2].contains("this authority's unlock set"),
+            "{message:#?}"
+        );
         assert_eq!(
-            said[3],
+            message[3],
             "the key of dora does not belong to any holder of this domain set"
         );
-        assert_eq!(said[4], "share 2 of anna is accepted");
+        assert_eq!(message[4], "share 2 of anna is accepted");
     });
 }
 
 #[test]
 fn too_few_domain_holders_recover_nothing_and_everything_is_taken_back() {
-    let lost = Lost::new();
+    let lost = LostHsmFixture::new();
     let failure = lost
         .recover_with("b", &mut lost.prompter(&[1]), |_| {})
         .unwrap_err();
@@ -148,26 +155,26 @@ fn too_few_domain_holders_recover_nothing_and_everything_is_taken_back() {
         failure.to_string(),
         "only 1 of the 2 domain shares needed were entered"
     );
-    assert_taken_back(&lost, &failure);
+    assert_rolled_back(&lost, &failure);
     lost.recover("b").unwrap();
 }
 
 #[test]
 fn a_plan_that_does_not_fit_the_backup_is_refused_before_anything_is_asked() {
-    let lost = Lost::new();
-    let refused = |plan: &plan::Plan| {
-        let failure = lost.recover_with("b", &mut lost.prompter(&[]), |order| {
+    let lost = LostHsmFixture::new();
+    let refused = |plan: &plan::CeremonyPlan| {
+        let failure = lost.recover_with("b", &mut lost.prompter(&[]), |inputs| {
             // Leak the plan, so that it outlives the order in every test.
-            order.plan = Box::leak(Box::new(plan.clone()));
+            inputs.plan = Box::leak(Box::new(plan.clone()));
         });
         let failure = failure.unwrap_err();
-        assert_taken_back(&lost, &failure);
+        assert_rolled_back(&lost, &failure);
         failure.to_string()
     };
     let holders = &lost.new_holders;
-    let founding = plan_text(2, holders, &token_of(&lost.spare.client()));
+    let init_plan = plan_text(2, holders, &token_of(&lost.spare.client()));
     assert_eq!(
-        refused(&plan::check(&founding).unwrap()),
+        refused(&plan::parse_plan(&init_plan).unwrap()),
         "the plan has no `succeeds`, so it is for a founding, not a recovery"
     );
     let hash = lost.backup.chain().current().hash().to_string();
@@ -189,14 +196,14 @@ fn a_plan_that_does_not_fit_the_backup_is_refused_before_anything_is_asked() {
 #[test]
 fn a_token_on_which_the_d_ta_lives_by_a_change_that_the_backup_does_not_know_is_not_recovered_onto()
 {
-    let lost = Lost::new();
+    let lost = LostHsmFixture::new();
     let authority = lost.backup.chain().authority_id();
     let client = lost.spare.client();
     let label = AnchorObject::label(&authority);
     let refused = |anchor: &str| {
         client.put_data(&label, anchor.as_bytes()).unwrap();
         let failure = lost.recover("b").unwrap_err();
-        assert_taken_back(&lost, &failure);
+        assert_rolled_back(&lost, &failure);
         assert_eq!(client.get_data(&label).unwrap(), anchor.as_bytes());
         failure.to_string()
     };
@@ -206,12 +213,12 @@ fn a_token_on_which_the_d_ta_lives_by_a_change_that_the_backup_does_not_know_is_
     };
     let serial = token_of(&client).serial;
     // It was added after the backup.
-    let said = format!("token {serial} belongs to this D-TA: it records a manifest of epoch");
-    assert!(refused(&anchor(1)).starts_with(&format!("{said} 1 that ")));
+    let message = format!("token {serial} belongs to this D-TA: it records a manifest of epoch");
+    assert!(refused(&anchor(1)).starts_with(&format!("{message} 1 that ")));
     // A later reshare then moved its anchor.
     let node = node_name(&authority, &serial.parse().unwrap()).unwrap();
     client.create_node_key(node.as_str()).unwrap();
-    assert!(refused(&anchor(2)).starts_with(&format!("{said} 2 that ")));
+    assert!(refused(&anchor(2)).starts_with(&format!("{message} 2 that ")));
     assert!(refused("?").contains("has an unusable anchor"));
     // The leftovers of an interrupted recovery do not block the next one.
     client.destroy_key(node.as_str()).unwrap();
@@ -221,14 +228,14 @@ fn a_token_on_which_the_d_ta_lives_by_a_change_that_the_backup_does_not_know_is_
 
 #[test]
 fn a_recovery_to_people_who_have_the_so_pin_is_refused() {
-    let lost = Lost::new();
-    let dora = [same_key(lost.machine.key("dora"))];
+    let lost = LostHsmFixture::new();
+    let dora = [duplicate_key(lost.machine.key("dora"))];
     let both = plan_for(&lost.backup, &dora, &lost.spare, |text| text);
-    let failure = lost.recover_with("b", &mut lost.prompter(&[0, 2]), |order| {
-        order.plan = Box::leak(Box::new(both.clone()));
+    let failure = lost.recover_with("b", &mut lost.prompter(&[0, 2]), |inputs| {
+        inputs.plan = Box::leak(Box::new(both.clone()));
     });
     let failure = failure.unwrap_err();
-    assert_taken_back(&lost, &failure);
+    assert_rolled_back(&lost, &failure);
     assert_eq!(
         failure.to_string(),
         "1 of the planned unlock holders are in admin set 1, which holds the SO PIN: with unlock M = 1 and admin \
@@ -238,37 +245,37 @@ fn a_recovery_to_people_who_have_the_so_pin_is_refused() {
 
 #[test]
 fn nobody_gets_shares_of_two_sets_by_a_later_plan_unless_it_says_so() {
-    let lost = Lost::new();
+    let lost = LostHsmFixture::new();
     let plan_with = |name: &str, change: fn(String) -> String| {
         let holders = [
-            same_key(lost.machine.key(name)),
-            same_key(&lost.new_holders[0]),
+            duplicate_key(lost.machine.key(name)),
+            duplicate_key(&lost.new_holders[0]),
         ];
         plan_for(&lost.backup, &holders, &lost.spare, change)
     };
     let say_so = |text: String| {
-        let head = format!("plan = 1\nsome_hold_two = {SOME_HOLD_TWO:?}\n");
+        let head = format!("plan = 1\nsome_hold_two = {SOME_HOLD_TWO_PHRASE:?}\n");
         text.replacen("plan = 1\n", &head, 1)
     };
     let in_force = lost.backup.chain().current();
-    let said = "gina would be in two sets: the planned unlock set and the current domain set";
+    let message = "gina would be in two sets: the planned unlock set and the current domain set";
     let gina = plan_with("gina", |text| text);
     let error = check_plan(&gina, in_force).unwrap_err();
-    assert_eq!(error.to_string(), said);
-    assert!(error.remedy().unwrap().contains(SOME_HOLD_TWO));
+    assert_eq!(error.to_string(), message);
+    assert!(error.remedy().unwrap().contains(SOME_HOLD_TWO_PHRASE));
     let error = gina.check_against(in_force).unwrap_err();
-    assert_eq!(error.to_string(), said);
+    assert_eq!(error.to_string(), message);
     let gina = plan_with("gina", say_so);
     check_plan(&gina, in_force).unwrap();
     gina.check_against(in_force).unwrap();
 
-    let recover_to = |plan: Plan, name: &str| {
-        lost.recover_with(name, &mut lost.prompter(&[0, 2]), |order| {
-            order.plan = Box::leak(Box::new(plan));
+    let recover_to = |plan: CeremonyPlan, name: &str| {
+        lost.recover_with(name, &mut lost.prompter(&[0, 2]), |inputs| {
+            inputs.plan = Box::leak(Box::new(plan));
         })
     };
     let failure = recover_to(plan_with("dora", |text| text), "b").unwrap_err();
-    assert_taken_back(&lost, &failure);
+    assert_rolled_back(&lost, &failure);
     assert_eq!(
         failure.to_string(),
         "dora would be in two sets: the planned unlock set and the current admin set"
@@ -278,7 +285,7 @@ fn nobody_gets_shares_of_two_sets_by_a_later_plan_unless_it_says_so() {
 
 #[test]
 fn a_holder_in_force_approves_a_recovery_only_if_its_plan_says_so() {
-    let lost = Lost::new();
+    let lost = LostHsmFixture::new();
     // She holds a share of the domain set that recovers it.
     let gina = lost.machine.key("gina").public();
     let yara = holder("yara");
@@ -302,13 +309,13 @@ fn a_holder_in_force_approves_a_recovery_only_if_its_plan_says_so() {
         "gina is both an approver of this plan and a current holder in the backup"
     );
     assert!(error.remedy().unwrap().contains("`holders_approve`"));
-    let word = format!("holders_approve = {HOLDERS_APPROVE:?}");
+    let word = format!("holders_approve = {HOLDERS_APPROVE_PHRASE:?}");
     check_plan(&with(&word), in_force).unwrap();
 }
 
 #[test]
 fn pins_and_checkpoints_that_do_not_fit_stop_a_recovery() {
-    let lost = Lost::new();
+    let lost = LostHsmFixture::new();
     let authority = lost.backup.chain().authority_id();
     let text = |key: &str, commitment: &str| {
         format!(
@@ -316,13 +323,13 @@ fn pins_and_checkpoints_that_do_not_fit_stop_a_recovery() {
         )
     };
     let known = hex::encode(lost.commitments[0].1);
-    let mut good = Pins::default();
+    let mut good = PinnedCommitments::default();
     good.add(&text("k1", &known), authority).unwrap();
-    let mut bad = Pins::default();
+    let mut bad = PinnedCommitments::default();
     bad.add(&text("k2", &known), authority).unwrap();
     let failure = lost
-        .recover_with("b", &mut lost.prompter(&[0, 1]), |order| {
-            order.pins = Box::leak(Box::new(bad.clone()));
+        .recover_with("b", &mut lost.prompter(&[0, 1]), |inputs| {
+            inputs.pins = Box::leak(Box::new(bad.clone()));
         })
         .unwrap_err();
     assert_eq!(
@@ -331,11 +338,11 @@ fn pins_and_checkpoints_that_do_not_fit_stop_a_recovery() {
             "the backup has no master key k2 with the commitment {known} that a customer has pinned"
         )
     );
-    assert_taken_back(&lost, &failure);
+    assert_rolled_back(&lost, &failure);
 
     let failure = lost
-        .recover_with("b", &mut lost.prompter(&[0, 1]), |order| {
-            order.checkpoint = Some("dta/other\n1\nAAAA\n");
+        .recover_with("b", &mut lost.prompter(&[0, 1]), |inputs| {
+            inputs.checkpoint = Some("dta/other\n1\nAAAA\n");
         })
         .unwrap_err();
     assert_eq!(
@@ -344,9 +351,9 @@ fn pins_and_checkpoints_that_do_not_fit_stop_a_recovery() {
     );
     let own = lost.backup.checkpoint();
     let recovered = lost
-        .recover_with("b", &mut lost.prompter(&[0, 1]), |order| {
-            order.pins = Box::leak(Box::new(good.clone()));
-            order.checkpoint = Some(Box::leak(own.to_owned().into_boxed_str()));
+        .recover_with("b", &mut lost.prompter(&[0, 1]), |inputs| {
+            inputs.pins = Box::leak(Box::new(good.clone()));
+            inputs.checkpoint = Some(Box::leak(own.to_owned().into_boxed_str()));
         })
         .unwrap();
     let key: VerifierKey = fs::read_to_string(&lost.report.verifier_key)
@@ -355,17 +362,17 @@ fn pins_and_checkpoints_that_do_not_fit_stop_a_recovery() {
         .parse()
         .unwrap();
     let head = Checkpoint::open(own, &key).unwrap().head();
-    assert_eq!(recovered.before, head);
+    assert_eq!(recovered.lost_log_head, head);
 }
 
 #[test]
 fn the_pin_of_a_retired_key_vouches_for_nothing_alone() {
-    let mut lost = Lost::new();
+    let mut lost = LostHsmFixture::new();
     let before = lost.commitments.clone();
     lost.retire();
     let authority = lost.backup.chain().authority_id();
     let pins = |keys: &[usize]| {
-        let mut pins = Pins::default();
+        let mut pins = PinnedCommitments::default();
         for at in keys {
             let (name, commitment) = &before[*at];
             let key = name.strip_prefix("bank ").unwrap();
@@ -379,9 +386,9 @@ fn the_pin_of_a_retired_key_vouches_for_nothing_alone() {
     };
     let retired = pins(&[0]);
     let both = pins(&[0, 1]);
-    let recover = |pins: &Pins| {
-        lost.recover_with("b", &mut lost.prompter(&[0, 1]), |order| {
-            order.pins = Box::leak(Box::new(pins.clone()));
+    let recover = |pins: &PinnedCommitments| {
+        lost.recover_with("b", &mut lost.prompter(&[0, 1]), |inputs| {
+            inputs.pins = Box::leak(Box::new(pins.clone()));
         })
     };
     let failure = recover(&retired).unwrap_err();
@@ -389,19 +396,19 @@ fn the_pin_of_a_retired_key_vouches_for_nothing_alone() {
         failure.to_string(),
         "every key that the customers have pinned is retired in the backup, so it has none of their secrets"
     );
-    assert_taken_back(&lost, &failure);
+    assert_rolled_back(&lost, &failure);
     recover(&both).unwrap();
-    assert_eq!(lost.opened("b"), lost.commitments);
+    assert_eq!(lost.recovered_commitments("b"), lost.commitments);
 }
 
 #[test]
 fn the_papers_of_a_recovery_fit_and_what_does_not_is_named() {
-    let lost = Lost::new();
+    let lost = LostHsmFixture::new();
     let recovered = lost.recover("b").unwrap();
     let chain = chain_of(&recovered);
     let good = SignedTranscript::parse(&fs::read(&recovered.transcript).unwrap()).unwrap();
     let check = |transcript: &SignedTranscript| {
-        verify_recovery(RecoveryPapers {
+        verify_recovery(RecoveryDocuments {
             transcript,
             chain: &chain,
             plan: &lost.plan,
@@ -415,30 +422,30 @@ fn the_papers_of_a_recovery_fit_and_what_does_not_is_named() {
     );
     assert!(proven[4].ends_with("was opened and matches its commitment, 3 in all"));
 
-    let misfit = |change: fn(&mut Transcript)| {
+    let mismatch = |change: fn(&mut Transcript)| {
         let mut changed = good.clone();
         change(&mut changed.transcript);
         let bytes = changed.transcript.signed_bytes();
         let client = lost.spare.client();
         let signature = client.sign(recovered.node.as_str(), &bytes).unwrap();
         changed.signature = Hex(signature.try_into().unwrap());
-        let misfit = check(&changed).unwrap_err();
-        assert!(misfit.remedy().is_some());
-        misfit.to_string()
+        let mismatch = check(&changed).unwrap_err();
+        assert!(mismatch.remedy().is_some());
+        mismatch.to_string()
     };
     assert!(
-        misfit(|t| drop(t.recovery.as_mut().unwrap().authorised.pop()))
+        mismatch(|t| drop(t.recovery.as_mut().unwrap().authorised.pop()))
             .starts_with("recovery.authorised: the transcript says 1 fred")
     );
     assert!(
-        misfit(|t| drop(t.recovery.as_mut().unwrap().confirmations.pop()))
+        mismatch(|t| drop(t.recovery.as_mut().unwrap().confirmations.pop()))
             .ends_with("at least one holder of the unlock set")
     );
     assert_eq!(
-        misfit(|t| t.recovery = None),
+        mismatch(|t| t.recovery = None),
         "the transcript or the manifest is not from a recovery"
     );
-    assert!(misfit(|t| drop(t.steps.pop())).contains("a ceremony for this plan has"));
+    assert!(mismatch(|t| drop(t.steps.pop())).contains("a ceremony for this plan has"));
     let mut unsigned = good.clone();
     unsigned.transcript.tool.push('x');
     assert!(
@@ -451,16 +458,16 @@ fn the_papers_of_a_recovery_fit_and_what_does_not_is_named() {
 
 #[test]
 fn a_new_holder_who_is_missing_ends_a_recovery_and_everything_is_taken_back() {
-    let mut lost = Lost::new();
+    let mut lost = LostHsmFixture::new();
     lost.new_holders[1] = holder("otto");
     let failure = lost.recover("b").unwrap_err();
     assert_eq!(failure.to_string(), "no key was passed for otto");
-    assert_taken_back(&lost, &failure);
+    assert_rolled_back(&lost, &failure);
 }
 
 #[test]
 fn nothing_is_recovered_over_anything() {
-    let lost = Lost::new();
+    let lost = LostHsmFixture::new();
     lost.recover("b").unwrap();
     let failure = lost.recover("b").unwrap_err();
     assert!(
@@ -469,9 +476,9 @@ fn nothing_is_recovered_over_anything() {
             .ends_with("already contains a D-TA, and a ceremony never overwrites anything"),
         "{failure}"
     );
-    let founded = format!("{} already contains a D-TA", lost.path("b-state").display());
-    assert!(failure.to_string().starts_with(&founded), "{failure}");
-    assert_eq!(lost.opened("b"), lost.commitments);
+    let initialised = format!("{} already contains a D-TA", lost.path("b-state").display());
+    assert!(failure.to_string().starts_with(&initialised), "{failure}");
+    assert_eq!(lost.recovered_commitments("b"), lost.commitments);
 }
 
 thread_local! {
@@ -489,13 +496,13 @@ fn unplug(step: &StepRecord, _: u32) {
     }
 }
 
-pub(crate) fn assert_taken_back(lost: &Lost, failure: &Failure) {
+pub(crate) fn assert_rolled_back(lost: &LostHsmFixture, failure: &CeremonyFailure) {
     assert!(failure.error.remedy().is_some(), "{failure}");
     for name in ["b-state", "b-out"] {
-        assert!(!lost.path(name).exists(), "{:#?}", failure.aftermath);
+        assert!(!lost.path(name).exists(), "{:#?}", failure.cleanup_report);
     }
     let left: Vec<_> = failure
-        .aftermath
+        .cleanup_report
         .iter()
         .filter(|line| line.starts_with("left: "))
         .collect();
@@ -504,17 +511,17 @@ pub(crate) fn assert_taken_back(lost: &Lost, failure: &Failure) {
 
 #[test]
 fn a_pin_with_another_commitment_stops_a_recovery_beside_one_that_fits() {
-    let lost = Lost::new();
+    let lost = LostHsmFixture::new();
     let authority = lost.report.authority_id;
-    let mut pins = Pins::default();
+    let mut pins = PinnedCommitments::default();
     for commitment in [lost.commitments[0].1, [7; 48]].map(hex::encode) {
         let text =
             format!("[[dta]]\nauthority = '{authority}'\nkeys.k1.commitment = '{commitment}'");
         pins.add(&text, authority).unwrap();
     }
 
-    let recovered = lost.recover_with("b", &mut lost.prompter(&[0, 1]), |order| {
-        order.pins = Box::leak(Box::new(pins));
+    let recovered = lost.recover_with("b", &mut lost.prompter(&[0, 1]), |inputs| {
+        inputs.pins = Box::leak(Box::new(pins));
     });
     assert_refused(
         recovered.map_err(|it| it.error),
@@ -527,7 +534,7 @@ mod slow {
 
     #[test]
     fn the_hsm_lost_after_any_step_leaves_no_d_ta_or_a_whole_one_and_the_next_run_works() {
-        let mut lost = Lost::new();
+        let mut lost = LostHsmFixture::new();
         let mut at = 0;
         let mut not_done = 0;
         loop {
@@ -542,12 +549,16 @@ mod slow {
             let state = lost.path(&format!("{name}-state"));
             match outcome {
                 Ok(_) => {
-                    assert_eq!(lost.opened(&name), lost.commitments, "step {at}");
+                    assert_eq!(
+                        lost.recovered_commitments(&name),
+                        lost.commitments,
+                        "step {at}"
+                    );
                     break;
                 }
                 Err(failure) => {
                     assert!(failure.error.remedy().is_some(), "step {at}: {failure}");
-                    assert!(!state.exists(), "step {at}: {:#?}", failure.aftermath);
+                    assert!(!state.exists(), "step {at}: {:#?}", failure.cleanup_report);
                     not_done += 1;
                 }
             }
@@ -557,6 +568,6 @@ mod slow {
             "the HSM is needed after {not_done} steps only"
         );
         lost.recover("b").unwrap();
-        assert_eq!(lost.opened("b"), lost.commitments);
+        assert_eq!(lost.recovered_commitments("b"), lost.commitments);
     }
 }

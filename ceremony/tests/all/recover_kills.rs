@@ -9,19 +9,19 @@ use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
 use ceremony::keys::{HolderSecrets, Passphrase};
-use ceremony::recover::{self, Pins, Recover};
-use ceremony::terminal::KeysAtHand;
+use ceremony::recover::{self, PinnedCommitments, RecoveryInputs};
+use ceremony::terminal::ScriptedPrompter;
 use ceremony::terminal::screens::wall_clock;
 use hsm::HsmClient;
 use hsm::harness::SoftHsm;
-use operator_protocol::approval::Approved;
+use operator_protocol::approval::VerifiedApprovals;
 use operator_protocol::plan;
-use state::backup::Backup;
+use state::backup::StateBackup;
 use state::{StateDir, StateError};
 use test_support::full_disk::{FullDisk, NEVER};
-use test_support::kills::{Kills, kill_after};
+use test_support::kills::{KillSchedule, kill_after};
 
-use crate::lost::{Lost, plan_for};
+use crate::lost_hsm_fixture::{LostHsmFixture, plan_for};
 
 const DIRECTORY: &str = "DTA_RECOVER_TEST_DIRECTORY";
 const PASSPHRASE: &str = "a passphrase for tests";
@@ -36,44 +36,44 @@ fn recovery() {
     };
     let read = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap();
     let name = read("name");
-    let passphrase = Passphrase::entered(PASSPHRASE.into()).unwrap();
+    let passphrase = Passphrase::existing(PASSPHRASE.into()).unwrap();
     let keys: Vec<_> = ["fred", "gina", "nina", "otto"]
         .map(|name| directory.join(format!("keys/{name}.holder")))
         .iter()
         .map(|path| HolderSecrets::open(path, &passphrase).unwrap())
         .collect();
-    let backup = Backup::parse(&std::fs::read(directory.join("backup")).unwrap()).unwrap();
-    let mut prompter = KeysAtHand::new(keys, wall_clock, |_, _| {});
+    let backup = StateBackup::parse(&std::fs::read(directory.join("backup")).unwrap()).unwrap();
+    let mut prompter = ScriptedPrompter::new(keys, wall_clock, |_, _| {});
     for share in read("shares").lines() {
         prompter.add_share(Path::new(share), None).unwrap();
     }
     let hsm = HsmClient::connect(Path::new(&read("socket"))).unwrap();
-    let order = Recover {
-        plan: &plan::check(&read("plan")).unwrap(),
-        approved: &Approved::by_nobody(),
+    let inputs = RecoveryInputs {
+        plan: &plan::parse_plan(&read("plan")).unwrap(),
+        approved: &VerifiedApprovals::none(),
         backup: &backup,
         checkpoint: None,
         log: None,
-        pins: &Pins::default(),
+        pins: &PinnedCommitments::default(),
         hsm: &hsm,
         state_dir: &directory.join(format!("{name}-state")),
         out_dir: &directory.join(format!("{name}-out")),
         tool: "dta test",
     };
-    say("start");
-    recover::run(order, &mut prompter).unwrap();
+    print_flushed("start");
+    recover::run(inputs, &mut prompter).unwrap();
 }
 
 /// Writes a child's inputs: keys, shares, plan, backup and the path to the token.
-fn write_for_children(lost: &Lost) {
+fn write_for_children(lost: &LostHsmFixture) {
     let write = |name: &str, bytes: &[u8]| std::fs::write(lost.path(name), bytes).unwrap();
     let keys = lost.path("keys");
     if !keys.exists() {
         std::fs::create_dir(&keys).unwrap();
-        let passphrase = Passphrase::entered(PASSPHRASE.into()).unwrap();
+        let passphrase = Passphrase::existing(PASSPHRASE.into()).unwrap();
         let old = ["fred", "gina"].map(|name| lost.machine.key(name));
         for key in old.into_iter().chain(&lost.new_holders) {
-            key.write_weakly(&keys, &passphrase).unwrap();
+            key.write_with_cheap_kdf(&keys, &passphrase).unwrap();
         }
         write("backup", lost.backup.to_bytes());
     }
@@ -89,7 +89,7 @@ fn write_for_children(lost: &Lost) {
     write("plan", text.as_bytes());
 }
 
-fn child(lost: &Lost, name: &str) -> Command {
+fn child(lost: &LostHsmFixture, name: &str) -> Command {
     std::fs::write(lost.path("name"), name).unwrap();
     let mut child = Command::new(std::env::current_exe().unwrap());
     child
@@ -99,7 +99,7 @@ fn child(lost: &Lost, name: &str) -> Command {
     child
 }
 
-fn start(lost: &Lost, name: &str) -> Child {
+fn start(lost: &LostHsmFixture, name: &str) -> Child {
     let mut child = child(lost, name).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.as_mut().unwrap()).lines();
     let started = lines.find(|line| line.as_ref().unwrap().ends_with("start"));
@@ -107,7 +107,7 @@ fn start(lost: &Lost, name: &str) -> Child {
     child
 }
 
-fn say(line: &str) {
+fn print_flushed(line: &str) {
     let mut out = std::io::stdout().lock();
     writeln!(out, "\n{line}").unwrap();
     out.flush().unwrap();
@@ -118,11 +118,11 @@ mod slow {
 
     #[test]
     fn a_recovery_killed_at_any_moment_is_not_done_or_done() {
-        let mut lost = Lost::new();
+        let mut lost = LostHsmFixture::new();
         write_for_children(&lost);
         let begun = Instant::now();
         assert!(start(&lost, "whole").wait().unwrap().success());
-        let mut kills = Kills::within(begun.elapsed());
+        let mut kills = KillSchedule::within(begun.elapsed());
         let mut round = 0;
         while let Some(delay) = kills.next() {
             round += 1;
@@ -135,59 +135,63 @@ mod slow {
             let done = match StateDir::open(&lost.path(&format!("{name}-state"))) {
                 Ok(state) => {
                     drop(state);
-                    let opened = lost.opened(&name);
+                    let opened = lost.recovered_commitments(&name);
                     assert_eq!(opened, lost.commitments, "killed after {delay:?}");
                     true
                 }
                 Err(StateError::Missing { .. }) => false,
                 Err(error) => panic!("round {round}, killed after {delay:?}: {error}"),
             };
-            kills.fell(done);
+            kills.record_outcome(done);
         }
         // The leftovers of the killed recoveries do not block a later one.
         lost.plan = plan_for(&lost.backup, &lost.new_holders, &lost.spare, |text| text);
         lost.recover("last").unwrap();
-        assert_eq!(lost.opened("last"), lost.commitments);
+        assert_eq!(lost.recovered_commitments("last"), lost.commitments);
     }
 
     #[test]
     fn a_disk_full_at_any_write_of_a_recovery_leaves_no_d_ta_and_nothing_half_done() {
-        let lost = Lost::new();
+        let lost = LostHsmFixture::new();
         write_for_children(&lost);
         let disk = FullDisk::new();
         let full = |at: usize| {
             let name = format!("full-{at}");
             let place = lost.path(&format!("{name}-"));
             disk.fill_at(at);
-            let ran = child(&lost, &name)
+            let output = child(&lost, &name)
                 .envs(disk.environment(place.to_str().unwrap()))
                 .output()
                 .unwrap();
-            (name, ran, disk.writes())
+            (name, output, disk.writes())
         };
-        let (name, ran, writes) = full(NEVER);
-        assert!(ran.status.success());
-        assert_eq!(lost.opened(&name), lost.commitments);
+        let (name, output, writes) = full(NEVER);
+        assert!(output.status.success());
+        assert_eq!(lost.recovered_commitments(&name), lost.commitments);
         assert!(writes > 20, "{writes} writes were seen");
         let step = match std::env::var_os("DTA_TEST_LONG") {
             Some(_) => 1,
             None => writes.div_ceil(12),
         };
-        say(&format!("{writes} writes, every {step}. fails"));
+        print_flushed(&format!("{writes} writes, every {step}. fails"));
         for at in (1..=writes).rev().step_by(step) {
-            let (name, ran, _) = full(at);
-            let said = String::from_utf8_lossy(&ran.stderr);
-            if ran.status.success() {
+            let (name, output, _) = full(at);
+            let message = String::from_utf8_lossy(&output.stderr);
+            if output.status.success() {
                 // A write that no longer matters may fail: SQLite checkpoints its journal when it closes.
-                assert_eq!(lost.opened(&name), lost.commitments, "write {at}");
+                assert_eq!(
+                    lost.recovered_commitments(&name),
+                    lost.commitments,
+                    "write {at}"
+                );
                 continue;
             }
             for left in ["state", "out"] {
                 let path = lost.path(&format!("{name}-{left}"));
-                assert!(!path.exists(), "write {at}: {left} is left; {said}");
+                assert!(!path.exists(), "write {at}: {left} is left; {message}");
             }
         }
         lost.recover("last").unwrap();
-        assert_eq!(lost.opened("last"), lost.commitments);
+        assert_eq!(lost.recovered_commitments("last"), lost.commitments);
     }
 }

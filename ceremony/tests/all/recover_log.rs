@@ -4,24 +4,24 @@
 use std::fs;
 use std::path::Path;
 
-use audit::{Checkpoint, Event, Log, Options, VerifierKey};
-use ceremony::failure::Failure;
-use ceremony::recover::Recovered;
-use ceremony::script::Script;
+use audit::{AuditEvent, AuditLog, Checkpoint, LogOptions, VerifierKey};
+use ceremony::failure::CeremonyFailure;
+use ceremony::recover::RecoveryReport;
+use ceremony::script::CeremonyScript;
 use test_ceremony::refusal::assert_refused;
 
-use crate::lost::Lost;
+use crate::lost_hsm_fixture::LostHsmFixture;
 
-fn verifier(lost: &Lost) -> VerifierKey {
+fn verifier(lost: &LostHsmFixture) -> VerifierKey {
     let text = fs::read_to_string(&lost.report.verifier_key).unwrap();
     text.trim().parse().unwrap()
 }
 
 /// Appends this many entries to the log in `directory`, signed by the D-TA's own node. Returns the checkpoint over
 /// them.
-fn grow(lost: &Lost, log: &Log, entries: u64, name: &str) -> String {
+fn grow(lost: &LostHsmFixture, log: &AuditLog, entries: u64, name: &str) -> String {
     for _ in 0..entries {
-        let event = Event::SessionClosed {
+        let event = AuditEvent::SessionClosed {
             session: name.to_owned(),
             reason: "expired".to_owned(),
         };
@@ -34,20 +34,20 @@ fn grow(lost: &Lost, log: &Log, entries: u64, name: &str) -> String {
 }
 
 fn recover(
-    lost: &Lost,
+    lost: &LostHsmFixture,
     name: &str,
     note: Option<&str>,
     copy: Option<&Path>,
-) -> Result<Recovered, Failure> {
-    lost.recover_with(name, &mut lost.prompter(&[0, 1]), |order| {
+) -> Result<RecoveryReport, CeremonyFailure> {
+    lost.recover_with(name, &mut lost.prompter(&[0, 1]), |inputs| {
         // Leak the inputs, so that they outlive the order in every test.
-        order.checkpoint = note.map(|note| &*Box::leak(note.to_owned().into_boxed_str()));
-        order.log = copy.map(|copy| &*Box::leak(copy.to_owned().into_boxed_path()));
+        inputs.checkpoint = note.map(|note| &*Box::leak(note.to_owned().into_boxed_str()));
+        inputs.log = copy.map(|copy| &*Box::leak(copy.to_owned().into_boxed_path()));
     })
 }
 
 /// The transcript's line for the comparison step.
-fn compared(recovered: &Recovered) -> String {
+fn compared(recovered: &RecoveryReport) -> String {
     let bytes = fs::read(&recovered.transcript).unwrap();
     let signed = operator_protocol::transcript::SignedTranscript::parse(&bytes).unwrap();
     let mut steps = signed.transcript.steps.into_iter();
@@ -56,10 +56,10 @@ fn compared(recovered: &Recovered) -> String {
 }
 
 /// A lost D-TA whose log grew after the backup, with a witness's checkpoint and the last one.
-fn gone_on() -> (Lost, String, String) {
-    let lost = Lost::new();
+fn gone_on() -> (LostHsmFixture, String, String) {
+    let lost = LostHsmFixture::new();
     let directory = lost.path("a-state/audit");
-    let (log, _) = Log::open(&directory, &verifier(&lost), Options::default()).unwrap();
+    let (log, _) = AuditLog::open(&directory, &verifier(&lost), LogOptions::default()).unwrap();
     let witnessed = grow(&lost, &log, 2, "bank");
     let last = grow(&lost, &log, 3, "bank");
     (lost, witnessed, last)
@@ -70,7 +70,7 @@ fn a_later_checkpoint_counts_but_nothing_shows_that_it_is_of_the_same_log() {
     let (lost, witnessed, _) = gone_on();
     let recovered = recover(&lost, "b", Some(&witnessed), None).unwrap();
     // Two entries from the founding and two after the backup.
-    assert_eq!(recovered.before.size, 4);
+    assert_eq!(recovered.lost_log_head.size, 4);
     assert_eq!(
         compared(&recovered),
         "compared with no pins of customers; the last known checkpoint shows 4 entries in the lost log; only a \
@@ -84,7 +84,7 @@ fn a_copy_of_the_log_shows_that_every_checkpoint_is_of_it_and_its_own_may_be_the
     let copy = lost.path("a-state/audit");
     let recovered = recover(&lost, "b", Some(&witnessed), Some(&copy)).unwrap();
     let head = Checkpoint::open(&last, &verifier(&lost)).unwrap().head();
-    assert_eq!(recovered.before, head);
+    assert_eq!(recovered.lost_log_head, head);
     assert_eq!(
         compared(&recovered),
         "compared with no pins of customers; a copy of the lost log, which matches every checkpoint; the last \
@@ -94,32 +94,32 @@ fn a_copy_of_the_log_shows_that_every_checkpoint_is_of_it_and_its_own_may_be_the
 
 #[test]
 fn a_checkpoint_that_the_node_key_signed_over_another_history_is_found_by_a_copy_of_the_log() {
-    let lost = Lost::new();
+    let lost = LostHsmFixture::new();
     let directory = lost.path("a-state/audit");
     let hsm = lost.machine.hsm.client();
     let sign = |bytes: &[u8]| hsm.sign(lost.report.node.as_str(), bytes);
-    let forked = Log::create(
+    let forked = AuditLog::create(
         &lost.path("fork"),
         &verifier(&lost),
-        Options::default(),
+        LogOptions::default(),
         sign,
     )
     .unwrap();
     let made_up = grow(&lost, &forked, 3, "nobody");
     let failure = recover(&lost, "b", Some(&made_up), Some(&directory)).unwrap_err();
-    let said = format!(
+    let message = format!(
         "{failure}: {}",
         std::error::Error::source(&failure.error).unwrap()
     );
     assert!(
-        said.ends_with(
+        message.ends_with(
             "is damaged or does not match the known checkpoints: the log ends after 2 entries, but the checkpoint that you passed covers 3: entry 2 is the first one missing"
         ),
-        "{said}"
+        "{message}"
     );
-    crate::recover::assert_taken_back(&lost, &failure);
+    crate::recover::assert_rolled_back(&lost, &failure);
 
-    let (log, _) = Log::open(&directory, &verifier(&lost), Options::default()).unwrap();
+    let (log, _) = AuditLog::open(&directory, &verifier(&lost), LogOptions::default()).unwrap();
     grow(&lost, &log, 4, "bank");
     drop(log);
     let failure = recover(&lost, "b", Some(&made_up), Some(&directory)).unwrap_err();
@@ -130,13 +130,13 @@ fn a_checkpoint_that_the_node_key_signed_over_another_history_is_found_by_a_copy
         why.starts_with("entries 0 to 2 are well formed but do not match"),
         "{why}"
     );
-    crate::recover::assert_taken_back(&lost, &failure);
+    crate::recover::assert_rolled_back(&lost, &failure);
 }
 
 #[test]
 fn the_script_of_a_recovery_numbers_its_steps_as_the_screen_does_and_names_the_domain_holders() {
-    let lost = Lost::new();
-    let script = Script::of_recovery(&lost.plan, lost.backup.chain().current()).unwrap();
+    let lost = LostHsmFixture::new();
+    let script = CeremonyScript::for_recovery(&lost.plan, lost.backup.chain().current()).unwrap();
     let text = script.to_text();
     let recovered = lost.recover("b").unwrap();
     let bytes = fs::read(&recovered.transcript).unwrap();
@@ -161,11 +161,11 @@ fn the_script_of_a_recovery_numbers_its_steps_as_the_screen_does_and_names_the_d
 
 #[test]
 fn a_checkpoint_or_a_copy_of_another_history_than_the_backups_is_refused() {
-    let lost = Lost::new();
+    let lost = LostHsmFixture::new();
     let hsm = lost.machine.hsm.client();
     let sign = |bytes: &[u8]| hsm.sign(lost.report.node.as_str(), bytes);
     let fork = lost.path("fork");
-    let log = Log::create(&fork, &verifier(&lost), Options::default(), sign).unwrap();
+    let log = AuditLog::create(&fork, &verifier(&lost), LogOptions::default(), sign).unwrap();
     let note = grow(&lost, &log, 2, "nobody");
     drop(log);
 

@@ -2,28 +2,30 @@
 
 use std::fs;
 
-use audit::{Event, Log, Options, VerifierKey};
+use audit::{AuditEvent, AuditLog, LogOptions, VerifierKey};
 use base::{Hex, Result};
 use ceremony::drill::DomainDrill;
-use ceremony::restore::{self, LaterChanges, LogFate, Restore, Restored, expect_entries_since};
+use ceremony::restore::{
+    self, AuditLogSurvival, LaterChangesPolicy, RestoreInputs, RestoreReport, ensure_entries_since,
+};
 use ceremony::terminal::screens::wall_clock;
-use cli_support::socket::SocketArgs;
-use operator_protocol::logbook::verifier_key;
+use cli_support::operator_client::OperatorSocketArgs;
+use operator_protocol::log_names::verifier_key;
 use quorum::Epoch;
 use serde_json::{Value, json};
-use state::backup::Backup;
+use state::backup::StateBackup;
 use state::{AnchorObject, checkpoint_label};
 use test_ceremony::refusal::{
-    Row, assert_each_refused, assert_refused, mock_authority, other_hash,
+    RefusalCase, assert_each_refused, assert_refused, mock_authority, other_hash,
 };
 
-use crate::lost::Lost;
+use crate::lost_hsm_fixture::LostHsmFixture;
 
 const OWN_LOG: &str = "a-state/audit";
 
 #[test]
 fn a_backup_goes_only_onto_a_token_with_its_anchor_and_its_keys() {
-    let mut lost = Lost::new();
+    let mut lost = LostHsmFixture::new();
     let hsm = lost.machine.hsm.client();
     let chain = lost.backup.chain().clone();
 
@@ -32,7 +34,7 @@ fn a_backup_goes_only_onto_a_token_with_its_anchor_and_its_keys() {
         hsm.put_data(&label, &anchor.encode()).unwrap();
         restore(&lost, None)
     };
-    let rows: &[Row<AnchorObject>] = &[
+    let rows: &[RefusalCase<AnchorObject>] = &[
         ("the token belongs to authority", |it| {
             it.authority = other_hash()
         }),
@@ -42,7 +44,7 @@ fn a_backup_goes_only_onto_a_token_with_its_anchor_and_its_keys() {
             it.epoch = Epoch::new(2);
         }),
     ];
-    assert_each_refused(&AnchorObject::of(&chain), with_anchor, rows);
+    assert_each_refused(&AnchorObject::from_chain(&chain), with_anchor, rows);
     assert_refused(restore(&lost, None), "*a restore never overwrites");
     fs::remove_dir_all(lost.path("b-state")).unwrap();
 
@@ -62,7 +64,7 @@ fn a_backup_goes_only_onto_a_token_with_its_anchor_and_its_keys() {
 
 #[test]
 fn a_backup_continues_only_a_log_of_its_own_generation() {
-    let lost = Lost::new();
+    let lost = LostHsmFixture::new();
     let generation = lost.backup.generation();
     let with_log_at = |generation| {
         extend(&lost, OWN_LOG, backup_made(generation));
@@ -77,16 +79,16 @@ fn a_backup_continues_only_a_log_of_its_own_generation() {
 
 #[test]
 fn a_backup_continues_only_a_log_that_has_every_known_checkpoint() {
-    let lost = Lost::new();
+    let lost = LostHsmFixture::new();
     let hsm = lost.machine.hsm.client();
     let entry = || backup_made(lost.backup.generation());
 
     // The backup's checkpoint reveals another history.
     let sign = |bytes: &[u8]| hsm.sign(lost.report.node.as_str(), bytes);
-    Log::create(
+    AuditLog::create(
         &lost.path("fork"),
         &verifier(&lost),
-        Options::default(),
+        LogOptions::default(),
         sign,
     )
     .unwrap();
@@ -99,7 +101,7 @@ fn a_backup_continues_only_a_log_that_has_every_known_checkpoint() {
     // The token and the anchor directory each reveal an older copy.
     extend(&lost, OWN_LOG, entry());
     auditor::copy_log(&lost.path(OWN_LOG), &lost.path("older")).unwrap();
-    let kept = extend(&lost, OWN_LOG, entry()).keepsake();
+    let kept = extend(&lost, OWN_LOG, entry()).hsm_checkpoint();
     hsm.put_data(&checkpoint_label(&lost.report.authority_id), &kept)
         .unwrap();
     assert_refused(restore(&lost, Some("older")), "*the checkpoint on the HSM");
@@ -114,13 +116,13 @@ fn a_backup_continues_only_a_log_that_has_every_known_checkpoint() {
 
 #[test]
 fn no_entry_after_the_backup_may_be_archived() {
-    expect_entries_since(5, 5).unwrap();
-    assert_refused(expect_entries_since(5, 6), "entries 5 to 5 * archived");
+    ensure_entries_since(5, 5).unwrap();
+    assert_refused(ensure_entries_since(5, 6), "entries 5 to 5 * archived");
 }
 
 #[test]
 fn a_backup_with_a_checkpoint_that_no_node_signed_is_not_used() {
-    let mut lost = Lost::new();
+    let mut lost = LostHsmFixture::new();
     let shorter = lost.backup.checkpoint().replace("\n2\n", "\n1\n");
     fs::write(lost.path(OWN_LOG).join("checkpoint"), shorter).unwrap();
     // This makes a new backup.
@@ -133,8 +135,8 @@ fn a_backup_with_a_checkpoint_that_no_node_signed_is_not_used() {
 
 #[test]
 fn a_backup_with_a_false_mac_passes_no_drill_and_no_recovery() {
-    let mut lost = Lost::new();
-    let drill = |lost: &Lost| {
+    let mut lost = LostHsmFixture::new();
+    let drill = |lost: &LostHsmFixture| {
         let mut drill = DomainDrill::begin(&lost.backup, wall_clock()).unwrap();
         drill.call_holders(&mut lost.prompter(&[0, 1])).unwrap();
         drill.finish()
@@ -144,7 +146,11 @@ fn a_backup_with_a_false_mac_passes_no_drill_and_no_recovery() {
     let (document, trailer) = lost.backup.lines();
     let mut trailer: Value = serde_json::from_slice(trailer).unwrap();
     trailer["mac"] = json!(Hex([7; 32]));
-    lost.backup = Backup::parse(&Backup::join(document, &base::json::canonical(&trailer))).unwrap();
+    lost.backup = StateBackup::parse(&StateBackup::join_lines(
+        document,
+        &base::json::canonical(&trailer),
+    ))
+    .unwrap();
 
     let refusal = format!("*{}", state::backup::BackupError::Forged);
     assert_refused(drill(&lost), &refusal);
@@ -153,7 +159,7 @@ fn a_backup_with_a_false_mac_passes_no_drill_and_no_recovery() {
 
 #[test]
 fn only_the_backup_that_the_authority_logged_is_stored() {
-    let lost = Lost::new();
+    let lost = LostHsmFixture::new();
     let (document, trailer) = lost.backup.lines();
     let parse = |line: &[u8]| serde_json::from_slice::<Value>(line).unwrap();
     let reply = |logged: [u8; 32]| json!({ "document": parse(document), "trailer": parse(trailer), "sha256": Hex(logged) });
@@ -162,32 +168,34 @@ fn only_the_backup_that_the_authority_logged_is_stored() {
         vec![reply([7; 32]), reply(lost.backup.sha256())],
     );
 
-    let socket = SocketArgs::at(lost.path("socket"));
-    let store = || ceremony::cli::backup::make(&socket, &lost.path("backup"));
+    let socket = OperatorSocketArgs::from_path(lost.path("socket"));
+    let store = || ceremony::cli::backup::create(&socket, &lost.path("backup"));
     assert_refused(store(), "*differs from the one it logged");
     store().unwrap();
 }
 
 /// Restores into `b-state`, with the log in this directory or without one.
-fn restore(lost: &Lost, log: Option<&str>) -> Result<Restored> {
+fn restore(lost: &LostHsmFixture, log: Option<&str>) -> Result<RestoreReport> {
     let log = log.map(|name| lost.path(name));
     let anchor_dir = lost.path("anchor");
     fs::create_dir_all(&anchor_dir).unwrap();
 
-    let order = Restore {
+    let inputs = RestoreInputs {
         backup: &lost.backup,
         hsm: &lost.machine.hsm.client(),
         state_dir: &lost.path("b-state"),
-        log: log.as_deref().map_or(LogFate::Lost, LogFate::Survives),
+        log: log
+            .as_deref()
+            .map_or(AuditLogSurvival::Lost, AuditLogSurvival::Survives),
         anchor_dir: Some(&anchor_dir),
-        later_changes: LaterChanges::Keep,
+        later_changes: LaterChangesPolicy::Keep,
     };
-    restore::run(order, &mut |_| {}).map_err(|failure| failure.error)
+    restore::run(inputs, &mut |_| {}).map_err(|failure| failure.error)
 }
 
 /// Appends an entry to the log in this directory, and signs a checkpoint.
-fn extend(lost: &Lost, log: &str, entry: Event) -> Log {
-    let (log, _) = Log::open(&lost.path(log), &verifier(lost), Options::default()).unwrap();
+fn extend(lost: &LostHsmFixture, log: &str, entry: AuditEvent) -> AuditLog {
+    let (log, _) = AuditLog::open(&lost.path(log), &verifier(lost), LogOptions::default()).unwrap();
     log.append_blocking(entry).unwrap();
 
     let hsm = lost.machine.hsm.client();
@@ -196,8 +204,8 @@ fn extend(lost: &Lost, log: &str, entry: Event) -> Log {
     log
 }
 
-fn backup_made(generation: u64) -> Event {
-    Event::BackupMade {
+fn backup_made(generation: u64) -> AuditEvent {
+    AuditEvent::BackupMade {
         backup: Hex([7; 32]),
         size: 1,
         generation,
@@ -205,6 +213,6 @@ fn backup_made(generation: u64) -> Event {
     }
 }
 
-fn verifier(lost: &Lost) -> VerifierKey {
+fn verifier(lost: &LostHsmFixture) -> VerifierKey {
     verifier_key(lost.report.authority_id, lost.backup.node_key())
 }

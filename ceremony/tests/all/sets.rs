@@ -1,32 +1,32 @@
-//! Founding a D-TA with all three sets on SoftHSM2.
+//! Initialising a D-TA with all three sets on SoftHSM2.
 
 use std::fs;
 use std::path::PathBuf;
 
 use base::Hex;
-use ceremony::found::{FoundingPapers, Report, verify};
+use ceremony::init::{InitDocuments, InitReport, verify};
 use ceremony::keys::sharefile;
-use operator_protocol::transcript::{Account, SignedTranscript, Transcript};
-use quorum::{Collector, ManifestChain, SetKind, SignedManifest, Threshold};
+use operator_protocol::transcript::{SignableTranscript, SignedTranscript, Transcript};
+use quorum::{ManifestChain, SetKind, ShareCollector, SignedManifest, Threshold};
 
-use crate::machine::Machine;
+use crate::machine::CeremonyMachine;
 
 /// Anna is in both the unlock set and the domain set.
-fn machine() -> Machine {
-    Machine::with_sets(
+fn machine() -> CeremonyMachine {
+    CeremonyMachine::with_sets(
         (2, &["anna", "bert", "cleo"]),
         (2, &["dora", "emil"]),
         (2, &["fred", "anna", "gina"]),
     )
 }
 
-fn chain_of(report: &Report) -> ManifestChain {
+fn chain_of(report: &InitReport) -> ManifestChain {
     let signed = SignedManifest::from_json(&fs::read(&report.manifest).unwrap()).unwrap();
     ManifestChain::verify(vec![signed]).unwrap()
 }
 
 /// The share files of a set.
-fn shares_of(report: &Report, kind: SetKind) -> Vec<&PathBuf> {
+fn shares_of(report: &InitReport, kind: SetKind) -> Vec<&PathBuf> {
     let (_, set_id) = report.sets.iter().find(|(set, _)| *set == kind).unwrap();
     let of_set = format!("{set_id}-");
     let name = |path: &&PathBuf| {
@@ -42,7 +42,7 @@ fn shares_of(report: &Report, kind: SetKind) -> Vec<&PathBuf> {
 #[test]
 fn every_set_is_dealt_handed_out_and_opens_and_no_share_counts_in_another_set() {
     let machine = machine();
-    let report = machine.run("a").unwrap();
+    let report = machine.initialise("a").unwrap();
     let chain = chain_of(&report);
     assert_eq!(report.shares.len(), 8);
     let domain = chain.current().domain.clone().unwrap();
@@ -57,7 +57,7 @@ fn every_set_is_dealt_handed_out_and_opens_and_no_share_counts_in_another_set() 
         "2 of 2"
     );
 
-    let mut collector = Collector::of_kind(&chain, SetKind::Domain).unwrap();
+    let mut collector = ShareCollector::for_kind(&chain, SetKind::Domain).unwrap();
     let files = shares_of(&report, SetKind::Domain);
     for (at, name) in [(1, "anna"), (2, "gina")] {
         let share = sharefile::open(files[at], machine.key(name)).unwrap();
@@ -70,7 +70,7 @@ fn every_set_is_dealt_handed_out_and_opens_and_no_share_counts_in_another_set() 
         domain.public_key
     );
 
-    let mut unlock = Collector::new(&chain);
+    let mut unlock = ShareCollector::new(&chain);
     let share = sharefile::open(files[1], machine.key("anna")).unwrap();
     let verdict = unlock.offer(share.share().index(), share.encoded());
     assert_eq!(verdict.as_str(), "other-set");
@@ -90,11 +90,11 @@ fn every_set_is_dealt_handed_out_and_opens_and_no_share_counts_in_another_set() 
 #[test]
 fn the_papers_of_a_ceremony_with_three_sets_fit_and_what_does_not_is_named() {
     let machine = machine();
-    let report = machine.run("a").unwrap();
+    let report = machine.initialise("a").unwrap();
     let manifest = SignedManifest::from_json(&fs::read(&report.manifest).unwrap()).unwrap();
     let good = SignedTranscript::parse(&fs::read(&report.transcript).unwrap()).unwrap();
     let check = |transcript: &SignedTranscript| {
-        verify(FoundingPapers {
+        verify(InitDocuments {
             transcript,
             manifest: &manifest,
             plan: &machine.plan,
@@ -107,7 +107,7 @@ fn the_papers_of_a_ceremony_with_three_sets_fit_and_what_does_not_is_named() {
         "the domain set is 2 of 3, and each of its holders has confirmed that their share opens: fred, anna, gina"
     );
 
-    let misfit = |change: fn(&mut Transcript)| {
+    let mismatch = |change: fn(&mut Transcript)| {
         let mut changed = good.clone();
         change(&mut changed.transcript);
         let bytes = changed.transcript.signed_bytes();
@@ -120,21 +120,24 @@ fn the_papers_of_a_ceremony_with_three_sets_fit_and_what_does_not_is_named() {
         check(&changed).unwrap_err().to_string()
     };
     assert_eq!(
-        misfit(|t| drop(t.sets.pop())),
+        mismatch(|t| drop(t.sets.pop())),
         "sets: the transcript says unlock, admin, the manifest says unlock, admin, domain"
     );
     let unconfirmed =
         "the transcript lacks a valid confirmation from at least one holder of the domain set";
-    assert_eq!(misfit(|t| drop(t.sets[1].confirmations.pop())), unconfirmed);
     assert_eq!(
-        misfit(|t| {
+        mismatch(|t| drop(t.sets[1].confirmations.pop())),
+        unconfirmed
+    );
+    assert_eq!(
+        mismatch(|t| {
             let another = t.sets[1].confirmations[0].signature;
             t.sets[1].confirmations[1].signature = another;
         }),
         unconfirmed
     );
     assert!(
-        misfit(|t| t.sets[0].confirmations = t.sets[1].confirmations[..2].to_vec())
+        mismatch(|t| t.sets[0].confirmations = t.sets[1].confirmations[..2].to_vec())
             .ends_with("at least one holder of the admin set")
     );
     // One holder more than was planned and approved.
@@ -142,7 +145,7 @@ fn the_papers_of_a_ceremony_with_three_sets_fit_and_what_does_not_is_named() {
     let domain = smaller.domain.as_mut().unwrap();
     domain.holders.pop();
     domain.threshold = Threshold::new(2, 2).unwrap();
-    let more = verify(FoundingPapers {
+    let more = verify(InitDocuments {
         transcript: &good,
         manifest: &manifest,
         plan: &smaller,
@@ -152,16 +155,17 @@ fn the_papers_of_a_ceremony_with_three_sets_fit_and_what_does_not_is_named() {
         more.unwrap_err().to_string(),
         "sets.n: the transcript says 3, the plan says 2"
     );
-    assert!(misfit(|t| t.sets[1].m = 1).starts_with("sets.m: the transcript says 1"));
+    assert!(mismatch(|t| t.sets[1].m = 1).starts_with("sets.m: the transcript says 1"));
     assert!(
-        misfit(|t| t.sets[1].present.swap(0, 1)).starts_with("present: the transcript says 2 anna")
+        mismatch(|t| t.sets[1].present.swap(0, 1))
+            .starts_with("present: the transcript says 2 anna")
     );
 }
 
 #[test]
 fn a_manifest_with_further_sets_is_read_again_as_it_was_written() {
     let machine = machine();
-    let report = machine.run("a").unwrap();
+    let report = machine.initialise("a").unwrap();
     let state = state::StateDir::open(&machine.path("a-state")).unwrap();
     assert_eq!(state.chain(), &chain_of(&report));
     let names: Vec<_> = state

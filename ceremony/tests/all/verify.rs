@@ -3,32 +3,34 @@
 use std::fs;
 
 use base::Hex;
-use ceremony::found::{self, FoundingPapers, Report, verify};
+use ceremony::init::{self, InitDocuments, InitReport, verify};
 use ceremony::keys::HolderSecrets;
-use ceremony::rehearse::{self, Rehearsal, Screen};
-use ceremony::terminal::CopyName;
-use ceremony::terminal::interrupt::Interrupt;
+use ceremony::rehearse::{self, RehearsalDisplay, RehearsalInputs};
+use ceremony::terminal::ShareCopyId;
+use ceremony::terminal::interrupt::InterruptFlag;
 use ceremony::terminal::screens::wall_clock;
-use ceremony::terminal::{Echo, Matter, Turn};
-use ceremony::verify::{Misfit, Proven};
-use operator_protocol::plan::{self, Plan};
-use operator_protocol::transcript::{Account, CeremonyKind, SignedTranscript, Transcript};
+use ceremony::terminal::{EchoTarget, HolderTurn, Signable};
+use ceremony::verify::{ProvenFacts, TranscriptMismatch};
+use operator_protocol::plan::{self, CeremonyPlan};
+use operator_protocol::transcript::{
+    CeremonyKind, SignableTranscript, SignedTranscript, Transcript,
+};
 use quorum::{HolderSignature, SetKind, SignedManifest};
 
-use crate::machine::{Machine, plan_text, token_of};
+use crate::machine::{CeremonyMachine, plan_text, token_of};
 
-struct Held {
-    machine: Machine,
+struct CompletedCeremony {
+    machine: CeremonyMachine,
     transcript: SignedTranscript,
     manifest: SignedManifest,
     verifier: audit::VerifierKey,
-    report: Report,
+    report: InitReport,
 }
 
-fn held() -> Held {
-    let machine = Machine::new(2, 3);
-    let report = machine.run("a").unwrap();
-    Held {
+fn held() -> CompletedCeremony {
+    let machine = CeremonyMachine::new(2, 3);
+    let report = machine.initialise("a").unwrap();
+    CompletedCeremony {
         transcript: SignedTranscript::parse(&fs::read(&report.transcript).unwrap()).unwrap(),
         manifest: SignedManifest::from_json(&fs::read(&report.manifest).unwrap()).unwrap(),
         verifier: audit::VerifierKey::from_file(&fs::read_to_string(&report.verifier_key).unwrap())
@@ -38,9 +40,13 @@ fn held() -> Held {
     }
 }
 
-impl Held {
-    fn verify(&self, transcript: &SignedTranscript, plan: &Plan) -> Result<Proven, Misfit> {
-        verify(FoundingPapers {
+impl CompletedCeremony {
+    fn verify(
+        &self,
+        transcript: &SignedTranscript,
+        plan: &CeremonyPlan,
+    ) -> Result<ProvenFacts, TranscriptMismatch> {
+        verify(InitDocuments {
             transcript,
             manifest: &self.manifest,
             plan,
@@ -56,9 +62,9 @@ impl Held {
         let client = self.machine.hsm.client();
         let signature = client.sign(self.report.node.as_str(), &bytes).unwrap();
         changed.signature = Hex(signature.try_into().unwrap());
-        let misfit = self.verify(&changed, &self.machine.plan).unwrap_err();
-        assert!(misfit.remedy().is_some());
-        misfit.to_string()
+        let mismatch = self.verify(&changed, &self.machine.plan).unwrap_err();
+        assert!(mismatch.remedy().is_some());
+        mismatch.to_string()
     }
 }
 
@@ -74,8 +80,11 @@ fn the_papers_of_a_ceremony_fit_and_the_first_thing_that_does_not_is_named() {
 
     let mut unsigned = held.transcript.clone();
     unsigned.transcript.steps[0].detail.push('x');
-    let misfit = held.verify(&unsigned, &held.machine.plan).unwrap_err();
-    assert!(matches!(misfit, Misfit::Signature), "{misfit}");
+    let mismatch = held.verify(&unsigned, &held.machine.plan).unwrap_err();
+    assert!(
+        matches!(mismatch, TranscriptMismatch::Signature),
+        "{mismatch}"
+    );
 
     assert!(
         held.misfit(|t| t.n = 4)
@@ -111,27 +120,35 @@ fn the_papers_of_a_ceremony_fit_and_the_first_thing_that_does_not_is_named() {
 fn another_plan_manifest_or_verifier_key_does_not_fit() {
     let one = held();
     let other = held();
-    let misfit = one
+    let mismatch = one
         .verify(&one.transcript, &other.machine.plan)
         .unwrap_err();
     assert!(
-        misfit.to_string().starts_with("plan: the transcript says"),
-        "{misfit}"
+        mismatch
+            .to_string()
+            .starts_with("plan: the transcript says"),
+        "{mismatch}"
     );
-    let papers = FoundingPapers {
+    let documents = InitDocuments {
         transcript: &one.transcript,
         manifest: &other.manifest,
         plan: &one.machine.plan,
         verifier: None,
     };
-    let misfit = verify(papers).unwrap_err();
-    assert!(matches!(misfit, Misfit::Node(_)), "{misfit}");
-    let papers = FoundingPapers {
+    let mismatch = verify(documents).unwrap_err();
+    assert!(
+        matches!(mismatch, TranscriptMismatch::Node(_)),
+        "{mismatch}"
+    );
+    let documents = InitDocuments {
         manifest: &one.manifest,
         verifier: Some(&other.verifier),
-        ..papers
+        ..documents
     };
-    assert!(matches!(verify(papers).unwrap_err(), Misfit::Verifier));
+    assert!(matches!(
+        verify(documents).unwrap_err(),
+        TranscriptMismatch::Verifier
+    ));
 }
 
 #[test]
@@ -154,28 +171,28 @@ fn a_clock_that_was_set_back_is_said_and_the_transcript_still_makes_sense() {
 
 #[test]
 fn a_rehearsal_needs_neither_the_plans_token_nor_its_holders() {
-    let machine = Machine::new(2, 3);
+    let machine = CeremonyMachine::new(2, 3);
     let client = machine.hsm.client();
     let mut token = token_of(&client);
     token.serial = "of the real token".into();
-    let plan = plan::check(&plan_text(2, &machine.holders, &token)).unwrap();
+    let plan = plan::parse_plan(&plan_text(2, &machine.holders, &token)).unwrap();
     let directory = tempfile::tempdir().unwrap();
-    rehearse::rehearse(Rehearsal {
+    rehearse::rehearse(RehearsalInputs {
         plan: &plan,
         hsm: &client,
         directory: directory.path(),
         keys: machine.keys().into_iter().take(1).collect(),
         // The drill uses the last holders, and one of their copies is on paper.
         practice: None,
-        papers: vec![CopyName {
+        papers: vec![ShareCopyId {
             holder: "holder-3".parse().unwrap(),
             set: SetKind::Unlock,
             number: 1,
         }],
         tool: "dta test",
         officer: None,
-        interrupt: &Interrupt::default(),
-        screen: Screen {
+        interrupt: &InterruptFlag::default(),
+        screen: RehearsalDisplay {
             now: wall_clock,
             report: |_, _| {},
             turn: |_| {},
@@ -187,7 +204,7 @@ fn a_rehearsal_needs_neither_the_plans_token_nor_its_holders() {
         directory
             .path()
             .join("ceremony")
-            .join(found::TRANSCRIPT_FILE),
+            .join(init::TRANSCRIPT_FILE),
     )
     .unwrap();
     let transcript = SignedTranscript::parse(&written).unwrap().transcript;
@@ -203,11 +220,11 @@ fn a_rehearsal_needs_neither_the_plans_token_nor_its_holders() {
     );
 }
 
-/// What holders agree to who sign a manifest that no ceremony has made.
+/// What holders agree to when they sign a manifest that no ceremony has produced.
 struct Forgery;
 
-impl Matter for Forgery {
-    fn lines(&self, _: &operator_protocol::holder::HolderPublic) -> Vec<holder::Line> {
+impl Signable for Forgery {
+    fn lines(&self, _: &operator_protocol::holder::HolderPublicKeys) -> Vec<holder::ReviewLine> {
         Vec::new()
     }
 }
@@ -223,7 +240,7 @@ fn a_genesis_with_one_token_more_than_the_ceremony_had_does_not_fit() {
     manifest.hsm_keys.push(another);
     let holders = held.machine.holders.iter();
     let sign = |holder: &HolderSecrets| {
-        let agreed = Turn::Scripted(Echo::Nowhere)
+        let agreed = HolderTurn::Scripted(EchoTarget::Nowhere)
             .take(holder, &Forgery)
             .unwrap();
         manifest.sign(&manifest.unlock, agreed.signing_key())
@@ -233,12 +250,12 @@ fn a_genesis_with_one_token_more_than_the_ceremony_had_does_not_fit() {
     let signature = HolderSignature::from_bytes(signed.try_into().unwrap());
     held.manifest.node_signature.as_mut().unwrap().signature = signature;
     let hash = held.manifest.manifest.hash();
-    let misfit = held.misfit(|transcript| {
+    let mismatch = held.misfit(|transcript| {
         transcript.manifest_hash = hash;
         transcript.authority_id = hash.into();
     });
     assert_eq!(
-        misfit,
+        mismatch,
         "number of tokens: the transcript says 1, the manifest says 2"
     );
 }

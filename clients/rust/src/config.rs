@@ -23,7 +23,7 @@
 //! ```
 //!
 //! Paths are relative to `customer.toml`. The operators supply the pins out of band. No two D-TAs may have the same
-//! authority id or commitment, except that the machines of one party in a [`Group`](crate::Group) share a commitment.
+//! authority id or commitment, except that the machines of one party in a [`DtaGroup`](crate::DtaGroup) share a commitment.
 
 mod error;
 mod file;
@@ -32,17 +32,17 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base::text::{self, Text};
-use file::{File, check_names};
+use base::text::{self, ZeroizingText};
+use file::{CustomerToml, check_names};
 use mpin::Commitment;
 use rustix::fs::{Access, access};
 use wire::api::{AuthorityIdHex, KeyVersion, MasterKeyInfo, Suite};
 use wire::import::import_signing_key;
 use wire::keys::{SigningKey, VerifyingKey};
 
-use crate::retry::Retry;
-use crate::tls::Roots;
-use crate::together::Together;
+use crate::key_combinations::KeyCombinations;
+use crate::retry::RetryPolicy;
+use crate::tls::TlsRoots;
 
 pub use error::ConfigError;
 pub use wire::address::Endpoint;
@@ -55,13 +55,13 @@ pub struct Config {
     /// How long one attempt may take.
     pub timeout: Duration,
     /// The number of attempts and the deadline for a call that gets no answer.
-    pub retry: Retry,
+    pub retry: RetryPolicy,
     /// Stores each D-TA's latest audit checkpoint and response key. Created on first use.
     pub seen_dir: PathBuf,
     /// The D-TAs, in the order of the file: at least one.
     pub dtas: Vec<DtaPins>,
     /// Which master keys of these D-TAs may be combined, and whether they form a group.
-    pub together: Together,
+    pub together: KeyCombinations,
 }
 
 /// One D-TA and its pinned values.
@@ -72,7 +72,7 @@ pub struct DtaPins {
     /// The address of the D-TA's proxy.
     pub endpoint: Endpoint,
     /// The root certificates trusted for the D-TA's TLS certificate.
-    pub roots: Roots,
+    pub roots: TlsRoots,
     /// The D-TA's authority id.
     pub authority: AuthorityIdHex,
     /// The customer's name at this D-TA, if configured.
@@ -121,11 +121,13 @@ impl Config {
     /// [`ConfigError`] names the key.
     pub fn parse(text: &str, directory: &Path) -> Result<Config, ConfigError> {
         let toml = |error: toml::de::Error| ConfigError::Toml(error.to_string().trim().to_owned());
-        let table: toml::Table = text::parse(text, |text| toml::from_str(text)).map_err(toml)?;
+        let table: toml::Table =
+            text::parse_or_tidy(text, |text| toml::from_str(text)).map_err(toml)?;
         check_names(&table)?;
 
         // Parse the text again, and not the table, because only then does an error have a line number.
-        let file: File = text::parse(text, |text| toml::from_str(text)).map_err(toml)?;
+        let file: CustomerToml =
+            text::parse_or_tidy(text, |text| toml::from_str(text)).map_err(toml)?;
         if file.dta.is_empty() {
             return Err(ConfigError::NoDta);
         }
@@ -144,7 +146,7 @@ impl Config {
         let dtas = file
             .dta
             .into_iter()
-            .map(|dta| dta.check(directory))
+            .map(|dta| dta.validate(directory))
             .collect::<Result<Vec<_>, _>>()?;
         check_distinct(&dtas, file.group.is_some())?;
 
@@ -155,14 +157,14 @@ impl Config {
                     "cannot be used with [group]",
                 ));
             }
-            Some(group) => Together::in_group(group.check(&dtas, &numbers)?),
+            Some(group) => KeyCombinations::in_group(group.validate(&dtas, &numbers)?),
             None if numbers.iter().any(Option::is_some) => {
                 return Err(ConfigError::value(
                     "group",
                     "is missing, but a D-TA has a `number`",
                 ));
             }
-            None => Together::check(file.together, &dtas)?,
+            None => KeyCombinations::validate(file.together, &dtas)?,
         };
 
         Ok(Config {
@@ -171,13 +173,14 @@ impl Config {
                 None => None,
             },
             timeout: Duration::from_secs(file.timeout_seconds),
-            retry: Retry {
+            retry: RetryPolicy {
                 attempts: file.attempts,
                 deadline: Duration::from_secs(file.deadline_seconds),
             },
-            seen_dir: file
-                .seen_dir
-                .map_or_else(|| usual_seen_dir(directory), |named| directory.join(named)),
+            seen_dir: file.seen_dir.map_or_else(
+                || default_seen_dir(directory),
+                |named| directory.join(named),
+            ),
             together,
             dtas,
         })
@@ -190,7 +193,7 @@ impl Config {
 /// # Errors
 /// [`ConfigError`] names the file.
 pub fn read_signing_key(path: &Path) -> Result<SigningKey, ConfigError> {
-    let bytes = text::read_bytes(path, text::LONGEST_FILE).map_err(|source| ConfigError::Read {
+    let bytes = text::read_bytes(path, text::MAX_FILE_LEN).map_err(|source| ConfigError::Read {
         path: path.to_owned(),
         source,
     })?;
@@ -199,7 +202,7 @@ pub fn read_signing_key(path: &Path) -> Result<SigningKey, ConfigError> {
         source,
     })?;
 
-    if base::files::check_secret(path).is_err() {
+    if base::files::check_secret_permissions(path).is_err() {
         return Err(ConfigError::OpenKeyFile {
             path: path.to_owned(),
         });
@@ -208,14 +211,14 @@ pub fn read_signing_key(path: &Path) -> Result<SigningKey, ConfigError> {
 }
 
 /// `seen` beside the configuration. If that is missing and cannot be created, `seen` in the user's state directory.
-fn usual_seen_dir(directory: &Path) -> PathBuf {
+fn default_seen_dir(directory: &Path) -> PathBuf {
     let beside = directory.join("seen");
     let is_read_only =
         directory.join(".").exists() && access(directory.join("."), Access::WRITE_OK).is_err();
 
     // A command with `sudo` may have created `seen` since this user began with the state directory.
     let is_another_users = |own: &Path| own.exists() && access(&beside, Access::EXEC_OK).is_err();
-    match base::paths::user_state().map(|state| state.join("seen")) {
+    match base::paths::user_state_dir().map(|state| state.join("seen")) {
         Some(own) if is_read_only && (!beside.exists() || is_another_users(&own)) => own,
         _ => beside,
     }
@@ -254,7 +257,7 @@ fn check_distinct(dtas: &[DtaPins], are_a_group: bool) -> Result<(), ConfigError
     Ok(())
 }
 
-fn read(path: &Path) -> Result<Text, ConfigError> {
+fn read(path: &Path) -> Result<ZeroizingText, ConfigError> {
     text::read(path).map_err(|source| ConfigError::Read {
         path: path.to_owned(),
         source,

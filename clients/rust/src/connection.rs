@@ -17,21 +17,21 @@ use tokio::sync::Mutex;
 use zeroize::Zeroizing;
 
 use crate::config::Endpoint;
-use crate::dial::{PRODUCT, dial};
+use crate::dial::{USER_AGENT_VALUE, dial};
 use crate::error::DtaError;
 
 /// The size limit for a reply, in bytes. 256 permits take a tenth of it.
-const MAX_REPLY: usize = 1024 * 1024;
+const MAX_REPLY_LEN: usize = 1024 * 1024;
 
 /// A complete reply.
-pub(crate) struct Reply {
+pub(crate) struct BufferedReply {
     pub(crate) status: u16,
     pub(crate) headers: http::HeaderMap,
     /// Secret: it may hold a share.
     pub(crate) body: Zeroizing<Vec<u8>>,
 }
 
-impl Reply {
+impl BufferedReply {
     /// The media type, or an empty string if the reply has none.
     pub(crate) fn content_type(&self) -> String {
         let field = self.headers.get(http::header::CONTENT_TYPE);
@@ -41,7 +41,7 @@ impl Reply {
 }
 
 /// A request to send. The host comes from the endpoint.
-pub(crate) struct Message {
+pub(crate) struct OutgoingRequest {
     pub(crate) method: Method,
     pub(crate) path: &'static str,
     /// Without the leading `?`.
@@ -51,45 +51,45 @@ pub(crate) struct Message {
 }
 
 /// The connection to one D-TA.
-pub(crate) struct Connection {
+pub(crate) struct DtaConnection {
     endpoint: Endpoint,
     tls: Arc<ClientConfig>,
-    shared: Mutex<Option<(http2::SendRequest<Full<Bytes>>, Silence)>>,
+    shared: Mutex<Option<(http2::SendRequest<Full<Bytes>>, TimeoutFlag)>>,
 }
 
 /// Set once a caller times out on a connection, so that others avoid it. A firewall that dropped it sends no reset.
 #[derive(Clone, Default)]
-struct Silence(Arc<AtomicBool>);
+struct TimeoutFlag(Arc<AtomicBool>);
 
-impl Silence {
+impl TimeoutFlag {
     /// Waits for `answer`. A time-out drops this future, which marks the connection.
     async fn watch<T>(&self, answer: impl Future<Output = T>) -> T {
-        struct Waiting<'a>(&'a AtomicBool);
-        impl Drop for Waiting<'_> {
+        struct SetOnDrop<'a>(&'a AtomicBool);
+        impl Drop for SetOnDrop<'_> {
             fn drop(&mut self) {
                 self.0.store(true, Ordering::Relaxed);
             }
         }
 
-        let waiting = Waiting(&self.0);
+        let guard = SetOnDrop(&self.0);
         let answer = answer.await;
-        std::mem::forget(waiting);
+        std::mem::forget(guard);
         answer
     }
 
-    fn was_met(&self) -> bool {
+    fn is_set(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-enum Sender {
+enum HttpSender {
     Http1(http1::SendRequest<Full<Bytes>>),
     Http2(http2::SendRequest<Full<Bytes>>),
 }
 
-impl Connection {
-    pub(crate) fn new(endpoint: Endpoint, tls: Arc<ClientConfig>) -> Connection {
-        Connection {
+impl DtaConnection {
+    pub(crate) fn new(endpoint: Endpoint, tls: Arc<ClientConfig>) -> DtaConnection {
+        DtaConnection {
             endpoint,
             tls,
             shared: Mutex::new(None),
@@ -97,27 +97,27 @@ impl Connection {
     }
 
     /// Sends one request and reads the whole reply.
-    pub(crate) async fn send(&self, message: Message) -> Result<Reply, DtaError> {
-        self.open(message).await?.whole().await
+    pub(crate) async fn send(&self, message: OutgoingRequest) -> Result<BufferedReply, DtaError> {
+        self.open(message).await?.read_body().await
     }
 
     /// Sends one request and reads the head of its reply.
-    pub(crate) async fn open(&self, message: Message) -> Result<Opened, DtaError> {
+    pub(crate) async fn open(&self, message: OutgoingRequest) -> Result<StreamingReply, DtaError> {
         let target = match &message.query {
             Some(query) => format!("{}?{query}", message.path),
             None => message.path.to_owned(),
         };
 
-        let (sender, silence) = self.sender().await?;
+        let (sender, timeout_flag) = self.sender().await?;
         let response = match sender {
-            Sender::Http2(mut sender) => {
+            HttpSender::Http2(mut sender) => {
                 let uri = format!("https://{}{}", self.endpoint.public_authority, target);
-                silence
-                    .watch(sender.send_request(request(message, &uri)?))
+                timeout_flag
+                    .watch(sender.send_request(build_request(message, &uri)?))
                     .await
             }
-            Sender::Http1(mut sender) => {
-                let mut request = request(message, &target)?;
+            HttpSender::Http1(mut sender) => {
+                let mut request = build_request(message, &target)?;
                 let host = self.endpoint.public_authority.parse();
                 let host = host.map_err(|_| DtaError::Request)?;
                 request.headers_mut().insert(http::header::HOST, host);
@@ -125,28 +125,31 @@ impl Connection {
             }
         };
 
-        Ok(Opened(response.map_err(DtaError::Http)?, silence))
+        Ok(StreamingReply(
+            response.map_err(DtaError::Http)?,
+            timeout_flag,
+        ))
     }
 
     /// Reuses the open connection if it is still alive, otherwise opens a new one.
-    async fn sender(&self) -> Result<(Sender, Silence), DtaError> {
+    async fn sender(&self) -> Result<(HttpSender, TimeoutFlag), DtaError> {
         let mut shared = self.shared.lock().await;
-        if let Some((sender, silence)) = shared.as_mut() {
-            if !silence.was_met() && silence.watch(sender.ready()).await.is_ok() {
-                return Ok((Sender::Http2(sender.clone()), silence.clone()));
+        if let Some((sender, timeout_flag)) = shared.as_mut() {
+            if !timeout_flag.is_set() && timeout_flag.watch(sender.ready()).await.is_ok() {
+                return Ok((HttpSender::Http2(sender.clone()), timeout_flag.clone()));
             }
             *shared = None;
         }
 
         let sender = self.connect().await?;
-        let silence = Silence::default();
-        if let Sender::Http2(sender) = &sender {
-            *shared = Some((sender.clone(), silence.clone()));
+        let timeout_flag = TimeoutFlag::default();
+        if let HttpSender::Http2(sender) = &sender {
+            *shared = Some((sender.clone(), timeout_flag.clone()));
         }
-        Ok((sender, silence))
+        Ok((sender, timeout_flag))
     }
 
-    async fn connect(&self) -> Result<Sender, DtaError> {
+    async fn connect(&self) -> Result<HttpSender, DtaError> {
         let tls = dial(&self.endpoint, &self.tls).await?;
         let http2 = tls.get_ref().1.alpn_protocol() == Some(b"h2");
         let io = TokioIo::new(tls);
@@ -156,21 +159,21 @@ impl Connection {
             let (sender, connection) = handshake.map_err(DtaError::Http)?;
             // Safe to ignore: the waiting request gets the same error.
             tokio::spawn(async move { connection.await.ok() });
-            Ok(Sender::Http2(sender))
+            Ok(HttpSender::Http2(sender))
         } else {
             let (sender, connection) = http1::handshake(io).await.map_err(DtaError::Http)?;
             tokio::spawn(async move { connection.await.ok() });
-            Ok(Sender::Http1(sender))
+            Ok(HttpSender::Http1(sender))
         }
     }
 }
 
-fn request(message: Message, uri: &str) -> Result<Request<Full<Bytes>>, DtaError> {
+fn build_request(message: OutgoingRequest, uri: &str) -> Result<Request<Full<Bytes>>, DtaError> {
     let uri: Uri = uri.parse().map_err(|_| DtaError::Request)?;
     let mut builder = Request::builder()
         .method(message.method)
         .uri(uri)
-        .header(http::header::USER_AGENT, PRODUCT);
+        .header(http::header::USER_AGENT, USER_AGENT_VALUE);
     for (name, value) in &message.headers {
         builder = builder.header(*name, value);
     }
@@ -180,28 +183,30 @@ fn request(message: Message, uri: &str) -> Result<Request<Full<Bytes>>, DtaError
 }
 
 /// A reply whose body has not been read yet.
-pub(crate) struct Opened(Response<Incoming>, Silence);
+pub(crate) struct StreamingReply(Response<Incoming>, TimeoutFlag);
 
-impl Opened {
+impl StreamingReply {
     /// The media type, if the reply is a success.
-    pub(crate) fn positive_type(&self) -> Option<&str> {
+    pub(crate) fn success_media_type(&self) -> Option<&str> {
         let media_type = self.0.headers().get(http::header::CONTENT_TYPE)?;
         (self.0.status() == 200).then(|| media_type.to_str().ok())?
     }
 
     /// Reads the whole body.
-    pub(crate) async fn whole(self) -> Result<Reply, DtaError> {
+    pub(crate) async fn read_body(self) -> Result<BufferedReply, DtaError> {
         let (head, body) = self.0.into_parts();
         let collected = self
             .1
-            .watch(Limited::new(body, MAX_REPLY).collect())
+            .watch(Limited::new(body, MAX_REPLY_LEN).collect())
             .await
             .map_err(|error| match error.downcast::<hyper::Error>() {
                 Ok(error) => DtaError::Http(*error),
-                Err(_) => DtaError::TooLong { most: MAX_REPLY },
+                Err(_) => DtaError::TooLong {
+                    most: MAX_REPLY_LEN,
+                },
             })?;
 
-        Ok(Reply {
+        Ok(BufferedReply {
             status: head.status.as_u16(),
             headers: head.headers,
             body: Zeroizing::new(collected.to_bytes().to_vec()),
@@ -209,48 +214,50 @@ impl Opened {
     }
 
     /// Reads the body line by line.
-    pub(crate) fn lines(self) -> Lines {
-        Lines {
+    pub(crate) fn lines(self) -> BodyLines {
+        BodyLines {
             body: self.0.into_body(),
-            silence: self.1,
-            read: Zeroizing::default(),
+            timeout_flag: self.1,
+            buffer: Zeroizing::default(),
         }
     }
 }
 
 /// The lines of a body, read on demand.
-pub(crate) struct Lines {
+pub(crate) struct BodyLines {
     body: Incoming,
-    silence: Silence,
+    timeout_flag: TimeoutFlag,
     /// Bytes received but not yet returned. Secret.
-    read: Zeroizing<Vec<u8>>,
+    buffer: Zeroizing<Vec<u8>>,
 }
 
-impl Lines {
+impl BodyLines {
     /// The next line without its line feed, or `None` at the end of the body. Discards an incomplete last line.
     pub(crate) async fn next(&mut self) -> Result<Option<Zeroizing<Vec<u8>>>, DtaError> {
         let mut searched = 0;
         loop {
-            let mut fresh = self.read[searched..].iter();
+            let mut fresh = self.buffer[searched..].iter();
             if let Some(end) = fresh.position(|byte| *byte == b'\n') {
                 let end = searched + end;
-                let line = Zeroizing::new(self.read[..end].to_vec());
-                self.read = Zeroizing::new(self.read[end + 1..].to_vec());
+                let line = Zeroizing::new(self.buffer[..end].to_vec());
+                self.buffer = Zeroizing::new(self.buffer[end + 1..].to_vec());
                 return Ok(Some(line));
             }
 
-            searched = self.read.len();
-            if searched > MAX_REPLY {
-                return Err(DtaError::TooLong { most: MAX_REPLY });
+            searched = self.buffer.len();
+            if searched > MAX_REPLY_LEN {
+                return Err(DtaError::TooLong {
+                    most: MAX_REPLY_LEN,
+                });
             }
 
-            let Some(frame) = self.silence.watch(self.body.frame()).await else {
+            let Some(frame) = self.timeout_flag.watch(self.body.frame()).await else {
                 return Ok(None);
             };
             if let Ok(data) = frame.map_err(DtaError::Http)?.into_data() {
                 // Allocate a new vector: growing the old one would leave copies of shares in memory.
-                let read = [&self.read[..], &data[..]].concat();
-                self.read = Zeroizing::new(read);
+                let read = [&self.buffer[..], &data[..]].concat();
+                self.buffer = Zeroizing::new(read);
             }
         }
     }

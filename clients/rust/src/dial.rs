@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::error::causes;
+use base::error::error_chain;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
@@ -23,11 +23,11 @@ use tokio_rustls::client::TlsStream;
 
 use crate::config::Endpoint;
 use crate::error::DtaError;
-use crate::outbound::Outbound;
-use crate::tls::Roots;
+use crate::outbound::OutboundProxy;
+use crate::tls::TlsRoots;
 
 /// The `User-Agent` of every request. Common firewall rules refuse a request without one.
-pub(crate) const PRODUCT: &str = "dta-client";
+pub(crate) const USER_AGENT_VALUE: &str = "dta-client";
 
 /// How long to wait for one address before also trying the next.
 const HEAD_START: Duration = Duration::from_secs(2);
@@ -39,8 +39,8 @@ pub async fn dial_http1(
     ca: Option<&str>,
 ) -> Result<TlsStream<TcpStream>, Box<dyn std::error::Error + Send + Sync>> {
     let mut tls = ca
-        .map_or_else(|| Ok(Roots::system()), Roots::from_pem)?
-        .tls()?;
+        .map_or_else(|| Ok(TlsRoots::system()), TlsRoots::from_pem)?
+        .client_config()?;
     Arc::make_mut(&mut tls).alpn_protocols.clear();
     Ok(dial(&Endpoint::parse(url)?, &tls).await?)
 }
@@ -118,7 +118,7 @@ async fn first_to_answer<T>(
 /// unnoticed.
 fn proxy_for(endpoint: &Endpoint) -> Result<Option<Intercept>, DtaError> {
     let unusable = |why: String| DtaError::Connect(io::Error::other(why));
-    let proxy = Outbound::in_force().map_err(|error| unusable(causes(&error)))?;
+    let proxy = OutboundProxy::current().map_err(|error| unusable(error_chain(&error)))?;
     let Some(proxy) = proxy.filter(|proxy| proxy.carries(endpoint)) else {
         return Ok(None);
     };
@@ -140,7 +140,7 @@ async fn tunnel(tcp: TcpStream, proxy: &Intercept, endpoint: &Endpoint) -> io::R
     };
     let mut request = http::Request::connect(&target)
         .header(HOST, &target)
-        .header(USER_AGENT, PRODUCT);
+        .header(USER_AGENT, USER_AGENT_VALUE);
     if let Some(credentials) = proxy.basic_auth() {
         request = request.header(PROXY_AUTHORIZATION, credentials);
     }

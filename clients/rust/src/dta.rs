@@ -11,73 +11,73 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use base::time::unix_seconds;
-use exchange::Ask;
+use exchange::DtaCall;
 use mpin::{
     ClientShare, Commitment, Identity, IdentityPoint, KeyContext, KnowledgeProof, ProofVersion,
-    ServerShare, ShareProof, Statement,
+    ServerShare, ShareProof, ShareStatement,
 };
 use tokio::sync::{Mutex, OnceCell, watch};
 use wire::api::{
-    AUTHORITY_PATH, AuthorityIdHex, CLIENT_SHARES_PATH, ClientShareReply, ClientShareRequest,
-    CommitmentHex, IdentityHex, Introduction, KeyVersion, MasterKeyInfo, PartInfo, ProofHex,
+    AUTHORITY_PATH, AuthorityIdHex, AuthorityReply, CLIENT_SHARES_PATH, ClientShareReply,
+    ClientShareRequest, CommitmentHex, IdentityHex, KeyVersion, MasterKeyInfo, ProofHex,
     RecipientHex, SERVER_SHARES_PATH, SPLITS_PATH, ServerShareReply, ServerShareRequest, Suite,
-    share_proof_context,
+    ThresholdShareInfo, share_proof_context,
 };
 use wire::keys::{SigningKey, VerifyingKey};
 use wire::sealed::{ReplyContext, SealedReply};
 use wire::signature::Nonce;
-use wire::ticket::{Confirmation, Grant, Thumbprint, Ticket};
+use wire::ticket::{ConfirmationClaim, Thumbprint, Ticket, TicketGrant};
 
 use crate::config::{DtaPins, KeyPin};
-use crate::connection::Connection;
+use crate::connection::DtaConnection;
 use crate::error::{ClientError, DtaError};
-use crate::notes::{Note, Notes};
-use crate::race::Standing;
-use crate::retry::Retry;
-use crate::seen::{SeenLog, SeenResponseKey};
-use crate::tickets::TicketOrder;
+use crate::group_call::MemberHealth;
+use crate::request_records::{RequestRecord, RequestRecorder};
+use crate::retry::RetryPolicy;
+use crate::rollback_detection::{CheckpointTracker, ResponseKeyTracker};
+use crate::tickets::TicketRequest;
 
-pub(crate) use exchange::By;
+pub(crate) use exchange::CallAuth;
 pub(crate) use log::fetch_proofs;
 #[cfg(test)]
 pub(crate) use permits::VerifiedPermit;
-pub(crate) use permits::{PermitStream, SharedPoints, VerifiedChunk};
+pub(crate) use permits::{PermitPointCache, PermitStream, VerifiedChunk};
 
 /// The client for one configured D-TA.
-pub(crate) struct Dta {
+pub(crate) struct DtaClient {
     pins: DtaPins,
-    connection: Connection,
+    connection: DtaConnection,
     timeout: Duration,
-    retry: Retry,
+    retry: RetryPolicy,
     /// A handle to this value, for the rounds of proofs that run in the background.
-    this: Weak<Dta>,
+    this: Weak<DtaClient>,
     signer: Option<Arc<SigningKey>>,
-    notes: Arc<Notes>,
-    log: Arc<SeenLog>,
+    recorder: Arc<RequestRecorder>,
+    log: Arc<CheckpointTracker>,
     /// Held during a round of proofs.
     proving: Mutex<()>,
-    seen_key: SeenResponseKey,
+    seen_key: ResponseKeyTracker,
     response_key: Mutex<Option<VerifyingKey>>,
-    parts: OnceCell<Vec<PartInfo>>,
+    threshold_shares: OnceCell<Vec<ThresholdShareInfo>>,
     /// The D-TA's recent failures and running calls. Tracked only for a member of a group.
-    pub(crate) standing: watch::Sender<Standing>,
+    pub(crate) health: watch::Sender<MemberHealth>,
 }
 
 /// Call settings common to all D-TAs.
-pub(crate) struct Manner<'a> {
+pub(crate) struct DtaClientOptions<'a> {
     /// How long one attempt may take.
     pub(crate) timeout: Duration,
-    pub(crate) retry: Retry,
+    pub(crate) retry: RetryPolicy,
     /// Stores the checkpoints and response keys that the D-TAs have sent.
     pub(crate) seen_dir: &'a Path,
     pub(crate) signer: Option<&'a Arc<SigningKey>>,
-    pub(crate) notes: &'a Arc<Notes>,
+    pub(crate) recorder: &'a Arc<RequestRecorder>,
 }
 
 /// One D-TA's encrypted reply, whose signature is verified. Only the device can decrypt it, and must then check the
 /// proof inside.
 #[derive(Debug)]
-pub struct SealedShare {
+pub struct EncryptedClientShare {
     /// The D-TA's name.
     pub dta: String,
     /// The reply to a request for a client share with a proof.
@@ -91,72 +91,75 @@ pub struct SealedShare {
 }
 
 /// A verified share or permit, and the master key that issued it.
-pub(crate) struct Verified<T> {
+pub(crate) struct VerifiedIssuance<T> {
     pub(crate) value: T,
     pub(crate) key: KeyVersion,
     pub(crate) pin: KeyPin,
     /// Whether the D-TA says that this key is a threshold share.
-    pub(crate) is_part: bool,
+    pub(crate) is_threshold_share: bool,
 }
 
-impl Dta {
-    pub(crate) fn new(pins: DtaPins, manner: &Manner<'_>) -> Result<Arc<Dta>, rustls::Error> {
-        let log = SeenLog::new(manner.seen_dir, &pins);
-        let seen_key = SeenResponseKey::new(manner.seen_dir, &pins);
-        Self::with_memory(pins, manner, log, seen_key)
+impl DtaClient {
+    pub(crate) fn new(
+        pins: DtaPins,
+        options: &DtaClientOptions<'_>,
+    ) -> Result<Arc<DtaClient>, rustls::Error> {
+        let log = CheckpointTracker::new(options.seen_dir, &pins);
+        let seen_key = ResponseKeyTracker::new(options.seen_dir, &pins);
+        Self::with_seen_state(pins, options, log, seen_key)
     }
 
     /// Another handle to this D-TA, with a connection of its own and without the stored checkpoints of its log.
-    pub(crate) fn without_memory(&self) -> Result<Arc<Dta>, rustls::Error> {
-        let manner = Manner {
+    pub(crate) fn probe(&self) -> Result<Arc<DtaClient>, rustls::Error> {
+        let options = DtaClientOptions {
             timeout: self.timeout,
             retry: self.retry,
             seen_dir: Path::new(""),
             signer: self.signer.as_ref(),
-            notes: &self.notes,
+            recorder: &self.recorder,
         };
 
-        Self::with_memory(
+        Self::with_seen_state(
             self.pins.clone(),
-            &manner,
+            &options,
             self.log.probe(),
             self.seen_key.clone(),
         )
     }
 
-    fn with_memory(
+    fn with_seen_state(
         pins: DtaPins,
-        manner: &Manner<'_>,
-        log: Arc<SeenLog>,
-        seen_key: SeenResponseKey,
-    ) -> Result<Arc<Dta>, rustls::Error> {
-        let tls = pins.roots.tls()?;
-        Ok(Arc::new_cyclic(|this| Dta {
-            connection: Connection::new(pins.endpoint.clone(), tls),
+        options: &DtaClientOptions<'_>,
+        log: Arc<CheckpointTracker>,
+        seen_key: ResponseKeyTracker,
+    ) -> Result<Arc<DtaClient>, rustls::Error> {
+        let tls = pins.roots.client_config()?;
+        Ok(Arc::new_cyclic(|this| DtaClient {
+            connection: DtaConnection::new(pins.endpoint.clone(), tls),
             this: Weak::clone(this),
-            signer: manner.signer.cloned(),
-            notes: Arc::clone(manner.notes),
+            signer: options.signer.cloned(),
+            recorder: Arc::clone(options.recorder),
             log,
             proving: Mutex::new(()),
             seen_key,
             pins,
-            timeout: manner.timeout,
-            retry: manner.retry,
+            timeout: options.timeout,
+            retry: options.retry,
             response_key: Mutex::new(None),
-            parts: OnceCell::new(),
-            standing: watch::Sender::default(),
+            threshold_shares: OnceCell::new(),
+            health: watch::Sender::default(),
         }))
     }
 
-    pub(crate) fn log(&self) -> &SeenLog {
+    pub(crate) fn log(&self) -> &CheckpointTracker {
         &self.log
     }
 
     /// Signs a ticket for one of this customer's devices.
-    pub(crate) fn ticket(
+    pub(crate) fn sign_ticket(
         &self,
         signer: &SigningKey,
-        order: &TicketOrder,
+        request: &TicketRequest,
     ) -> Result<String, ClientError> {
         let customer = self.pins.customer.as_ref();
         let issuer = customer.ok_or_else(|| ClientError::NoCustomerName {
@@ -171,18 +174,18 @@ impl Dta {
         getrandom::fill(&mut random).map_err(|_| failed(DtaError::Random))?;
         let ticket = Ticket {
             audience: self.pins.authority,
-            confirmation: Confirmation {
-                jkt: Thumbprint::of(&order.recipient),
+            confirmation: ConfirmationClaim {
+                jkt: Thumbprint::of(&request.recipient),
             },
-            expires: unix_seconds() + order.seconds,
+            expires: unix_seconds() + request.seconds,
             issuer: issuer.clone(),
             id: Nonce::from_random(random),
-            grant: order.grant,
-            subject: order.identity,
+            grant: request.grant,
+            subject: request.identity,
         };
 
-        if order.grant == Grant::ClientShare {
-            self.notes.take(Note {
+        if request.grant == TicketGrant::ClientShare {
+            self.recorder.record(RequestRecord {
                 authority: self.pins.authority,
                 keyid: signer.verifying_key().keyid(),
                 nonce: ticket.id.to_string(),
@@ -216,9 +219,13 @@ impl Dta {
     }
 
     /// Sends one round of a split, which may be repeated. Returns the body of the verified reply.
-    pub(crate) async fn split_round(&self, by: &By, body: Vec<u8>) -> Result<Vec<u8>, DtaError> {
+    pub(crate) async fn split_round(
+        &self,
+        auth: &CallAuth,
+        body: Vec<u8>,
+    ) -> Result<Vec<u8>, DtaError> {
         Ok(self
-            .call(by, Ask::post(SPLITS_PATH, body))
+            .call(auth, DtaCall::post(SPLITS_PATH, body))
             .await?
             .body
             .to_vec())
@@ -232,10 +239,10 @@ impl Dta {
     /// Fetches a client share and verifies its proof against the pinned commitment.
     pub(crate) async fn client_share(
         &self,
-        by: &By,
+        auth: &CallAuth,
         identity: &IdentityHex,
         key: Option<KeyVersion>,
-    ) -> Result<Verified<ClientShare>, DtaError> {
+    ) -> Result<VerifiedIssuance<ClientShare>, DtaError> {
         let request = |recipient| ClientShareRequest {
             identity: *identity,
             key,
@@ -244,35 +251,35 @@ impl Dta {
             proof: true,
         };
         let body = self
-            .post(by, CLIENT_SHARES_PATH, |to| request(to).to_json())
+            .post(auth, CLIENT_SHARES_PATH, |to| request(to).to_json())
             .await?;
 
         let reply = ClientShareReply::parse(&body)?;
-        let pin = self.pin(key, reply.key, &reply.commitment)?;
+        let pin = self.matching_pin(key, reply.key, &reply.commitment)?;
         let share = ClientShare::from_compressed(reply.share.as_bytes())?;
 
         let point = IdentityPoint::hash(
-            suite(pin.suite),
+            mpin_suite(pin.suite),
             &Identity::from_bytes(*identity.as_bytes()),
         );
-        let statement = [Statement::client_share(&point, &share)];
+        let statement = [ShareStatement::client_share(&point, &share)];
         self.check_proof(reply.proof.as_ref(), reply.key, &pin, &statement)?;
 
-        Ok(Verified {
+        Ok(VerifiedIssuance {
             value: share,
             key: reply.key,
             pin,
-            is_part: reply.part,
+            is_threshold_share: reply.part,
         })
     }
 
-    pub(crate) async fn sealed_client_share(
+    pub(crate) async fn encrypted_client_share(
         &self,
-        by: &By,
+        auth: &CallAuth,
         identity: &IdentityHex,
         recipient: RecipientHex,
         proof: ProofVersion,
-    ) -> Result<SealedShare, DtaError> {
+    ) -> Result<EncryptedClientShare, DtaError> {
         let (key, pin) = self.pins.keys.last_key_value().ok_or(DtaError::Request)?;
         let request = ClientShareRequest {
             identity: *identity,
@@ -284,12 +291,12 @@ impl Dta {
 
         let answer = self
             .call(
-                by,
-                Ask::proven(CLIENT_SHARES_PATH, request.to_json(), proof),
+                auth,
+                DtaCall::post_with_proof(CLIENT_SHARES_PATH, request.to_json(), proof),
             )
             .await?;
 
-        Ok(SealedShare {
+        Ok(EncryptedClientShare {
             dta: self.name().to_owned(),
             reply: SealedReply::parse(&answer.body)?,
             context: answer.context,
@@ -301,20 +308,20 @@ impl Dta {
     /// Fetches a server share and checks it against the pinned commitment with a pairing.
     pub(crate) async fn server_share(
         &self,
-        by: &By,
+        auth: &CallAuth,
         key: Option<KeyVersion>,
-    ) -> Result<Verified<ServerShare>, DtaError> {
+    ) -> Result<VerifiedIssuance<ServerShare>, DtaError> {
         let request = |recipient| ServerShareRequest {
             key,
             recipient: Some(recipient),
             encoding: None,
         };
         let body = self
-            .post(by, SERVER_SHARES_PATH, |to| request(to).to_json())
+            .post(auth, SERVER_SHARES_PATH, |to| request(to).to_json())
             .await?;
 
         let reply = ServerShareReply::parse(&body)?;
-        let pin = self.pin(key, reply.key, &reply.commitment)?;
+        let pin = self.matching_pin(key, reply.key, &reply.commitment)?;
         let share = ServerShare::from_compressed(reply.share.as_bytes())?;
         share
             .verify(&pin.commitment)
@@ -323,38 +330,41 @@ impl Dta {
                 source,
             })?;
 
-        Ok(Verified {
+        Ok(VerifiedIssuance {
             value: share,
             key: reply.key,
             pin,
-            is_part: reply.part,
+            is_threshold_share: reply.part,
         })
     }
 
     /// Fetches the D-TA's information about itself and the caller. Verifies the proof of knowledge of every commitment.
-    pub(crate) async fn introduction(&self, by: &By) -> Result<Introduction, DtaError> {
-        let answer = self.call(by, Ask::get(AUTHORITY_PATH)).await?;
-        let introduction = Introduction::parse(&answer.body)?;
-        if let Some(customer) = &introduction.info.customer {
+    pub(crate) async fn fetch_authority(
+        &self,
+        auth: &CallAuth,
+    ) -> Result<AuthorityReply, DtaError> {
+        let answer = self.call(auth, DtaCall::get(AUTHORITY_PATH)).await?;
+        let reply = AuthorityReply::parse(&answer.body)?;
+        if let Some(customer) = &reply.info.customer {
             for key in &customer.keys {
                 self.check_knowledge(&customer.id, key)?;
             }
         }
-        Ok(introduction)
+        Ok(reply)
     }
 
     /// The last pinned key, if it is a threshold share. The client cannot read that from a reply that only a device can
     /// decrypt, so it asks the D-TA once.
-    pub(crate) async fn pins_a_part(&self, by: &By) -> Option<KeyVersion> {
-        let ask = || async { self.introduction(by).await.map(|said| said.parts) };
-        let parts = self.parts.get_or_try_init(ask).await.ok()?;
+    pub(crate) async fn pinned_threshold_share(&self, auth: &CallAuth) -> Option<KeyVersion> {
+        let ask = || async { self.fetch_authority(auth).await.map(|reply| reply.parts) };
+        let shares = self.threshold_shares.get_or_try_init(ask).await.ok()?;
         let (key, _) = self.pins.keys.last_key_value()?;
-        parts.iter().any(|part| part.key == *key).then_some(*key)
+        shares.iter().any(|share| share.key == *key).then_some(*key)
     }
 
     /// Looks up the pin for the key that a reply names. The reply's own commitment is only compared with the pin, never
     /// used.
-    fn pin(
+    fn matching_pin(
         &self,
         asked: Option<KeyVersion>,
         named: KeyVersion,
@@ -384,7 +394,7 @@ impl Dta {
         proof: Option<&ProofHex>,
         key: KeyVersion,
         pin: &KeyPin,
-        statements: &[Statement<'_>],
+        statements: &[ShareStatement<'_>],
     ) -> Result<(), DtaError> {
         let context = share_proof_context(&self.pins.authority, key, pin.suite);
         let proof = proof.ok_or(DtaError::NoProof)?;
@@ -402,7 +412,7 @@ impl Dta {
             authority: self.pins.authority.as_bytes(),
             customer,
             key: &key.key.to_string(),
-            suite: suite(key.suite),
+            suite: mpin_suite(key.suite),
         };
 
         let commitment: Commitment = Commitment::from_compressed(key.commitment.as_bytes())?;
@@ -417,7 +427,7 @@ impl Dta {
 }
 
 /// Converts a suite from `wire` to `mpin`.
-fn suite(suite: Suite) -> mpin::Suite {
+fn mpin_suite(suite: Suite) -> mpin::Suite {
     match suite {
         Suite::Ro => mpin::Suite::Ro,
         Suite::Nu => mpin::Suite::Nu,

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use crate::failure::is_outage;
-use crate::seen::{LogError, ResponseKeyError};
-use base::words::counted;
+use crate::rollback_detection::{LogConsistencyError, ResponseKeyError};
+use base::plural::pluralise;
 use mpin::{CombineError, DecodeError, ProofError, ShareMismatch};
 use wire::api::{CommitmentHex, FieldError, IdentityHex, KeyVersion, PermitDate, Suite};
 use wire::chunk_line::ChunkError;
 use wire::keys::KeyError;
 use wire::problem::Problem;
-use wire::sealed::DoesNotOpen;
+use wire::sealed::ReplyDecryptionError;
 use wire::signature::{CertificateError, ResponseError};
 
 /// A call failed.
@@ -169,8 +169,10 @@ impl ClientError {
             ClientError::Dta { source, .. } if self.is_crowded_out() => format!(
                 "{source}; if your own programs do not send that many requests, somebody else has your signing key"
             ),
-            ClientError::Dta { source, .. } => crate::seen::why_missing(source),
-            other => base::error::causes(other),
+            ClientError::Dta { source, .. } => {
+                crate::rollback_detection::describe_log_failure(source)
+            }
+            other => base::error::error_chain(other),
         }
     }
 
@@ -200,7 +202,7 @@ pub enum DtaError {
     #[error("the HTTP exchange failed")]
     Http(#[source] hyper::Error),
     /// The call timed out.
-    #[error("{}", late(*.0))]
+    #[error("{}", describe_timeout(*.0))]
     Timeout(Duration),
     /// The reply exceeds the size limit.
     #[error("the reply is longer than {most} bytes")]
@@ -218,7 +220,7 @@ pub enum DtaError {
     #[error("cannot get random bytes from the system")]
     Random,
     /// The reply has no valid signature, so anybody may have written it.
-    #[error("{}", unverified(source, *status, claim.as_ref()))]
+    #[error("{}", describe_unverified(source, *status, claim.as_ref()))]
     Unverified {
         /// What is wrong with the signature.
         source: ResponseError,
@@ -235,7 +237,7 @@ pub enum DtaError {
     ResponseKey(Box<ResponseKeyError>),
     /// The audit checkpoint is invalid, conflicts with an earlier one, or cannot be saved.
     #[error(transparent)]
-    Log(Box<LogError>),
+    Log(Box<LogConsistencyError>),
     /// No response key: the authority is sealed.
     #[error("it is locked (sealed): it has no response key")]
     NoResponseKey,
@@ -243,11 +245,11 @@ pub enum DtaError {
     #[error("{0}")]
     Refused(Problem),
     /// A signed reply that does not have the documented form, or that has `part` though there is no group.
-    #[error("{}", misshapen(.0))]
+    #[error("{}", describe_malformed(.0))]
     Form(#[from] FieldError),
     /// A signed reply that is sealed to another key, or for another request.
     #[error("its reply cannot be opened")]
-    Sealed(#[from] DoesNotOpen),
+    Sealed(#[from] ReplyDecryptionError),
     /// A signed reply whose status or media type indicates neither a success nor a problem.
     #[error("its reply has status {status} and type {content_type:?}")]
     Status {
@@ -333,21 +335,21 @@ impl From<ResponseKeyError> for DtaError {
     }
 }
 
-impl From<LogError> for DtaError {
-    fn from(error: LogError) -> Self {
+impl From<LogConsistencyError> for DtaError {
+    fn from(error: LogConsistencyError) -> Self {
         DtaError::Log(Box::new(error))
     }
 }
 
 /// The member of a reply that marks its key as a threshold share.
-const PART: &str = "part";
+const THRESHOLD_SHARE_FIELD: &str = "part";
 
 impl DtaError {
     /// The error for a key that is a threshold share, but whose shares were about to be added. Customers' programs
     /// match on every variant, so this error has no variant of its own.
     pub fn stray_part(key: KeyVersion) -> Self {
         DtaError::Form(FieldError {
-            field: PART.to_owned(),
+            field: THRESHOLD_SHARE_FIELD.to_owned(),
             reason: format!("master key {key} is one party's part of a group's key"),
         })
     }
@@ -364,7 +366,7 @@ impl DtaError {
             DtaError::Log(error) => return Some(error.remedy()),
             DtaError::ResponseKey(error) => return Some(error.remedy()),
             DtaError::Refused(problem) => problem.remedy(),
-            DtaError::Form(error) if error.field == PART => Some(
+            DtaError::Form(error) if error.field == THRESHOLD_SHARE_FIELD => Some(
                 "use customer.toml as `dta request split` wrote it, with [group] and each `number`",
             ),
             DtaError::Unverified {
@@ -410,21 +412,21 @@ impl DtaError {
     }
 }
 
-fn late(waited: Duration) -> String {
+fn describe_timeout(waited: Duration) -> String {
     match waited.as_secs() {
         0 => "has not answered yet".to_owned(),
-        seconds => format!("did not answer within {}", counted(seconds, "second")),
+        seconds => format!("did not answer within {}", pluralise(seconds, "second")),
     }
 }
 
-fn misshapen(error: &FieldError) -> &'static str {
+fn describe_malformed(error: &FieldError) -> &'static str {
     match error.field.as_str() {
-        PART => "it is a member of a group, but customer.toml has no [group]",
+        THRESHOLD_SHARE_FIELD => "it is a member of a group, but customer.toml has no [group]",
         _ => "its reply does not have the documented form",
     }
 }
 
-fn unverified(source: &ResponseError, status: u16, claim: Option<&Problem>) -> String {
+fn describe_unverified(source: &ResponseError, status: u16, claim: Option<&Problem>) -> String {
     match claim {
         // A sealed D-TA has no key to sign with. We only report this claim and never act on it.
         Some(claim) if claim.kind() == wire::ProblemType::Sealed => {

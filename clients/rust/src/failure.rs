@@ -1,19 +1,19 @@
 //! Maps a failed request to an exit code, for the program's own commands.
 
-use base::{Error, Exit};
+use base::{Error, ExitKind};
 use wire::ProblemType;
 
 use crate::config::ConfigError;
-use crate::{ClientError, DtaError, LogError};
+use crate::{ClientError, DtaError, LogConsistencyError};
 
 /// A configuration that cannot be used.
-pub fn config(error: ConfigError) -> Error {
+pub fn from_config_error(error: ConfigError) -> Error {
     let remedy = error.remedy();
-    Error::new(Exit::Usage, error).with_remedy(remedy)
+    Error::new(ExitKind::Usage, error).with_remedy(remedy)
 }
 
 /// A call that failed.
-pub fn client(error: ClientError) -> Error {
+pub fn from_client_error(error: ClientError) -> Error {
     let remedy = match error.problem().map(|problem| problem.kind()) {
         Some(ProblemType::KeyUnknown) => Some(
             "`dta request key` lists the keys in service; after a split or a rotation, use the new customer.toml".into(),
@@ -21,11 +21,12 @@ pub fn client(error: ClientError) -> Error {
         _ => error.remedy(),
     };
 
-    match (exit(&error), &error) {
+    match (exit_code(&error), &error) {
         // Neither a locked D-TA nor a load balancer can sign its reply, so leave that cause out.
         (exit, ClientError::Dta { source, .. })
             if source.is_balancer_outage()
-                || (exit == Exit::Sealed && matches!(**source, DtaError::Unverified { .. })) =>
+                || (exit == ExitKind::Sealed
+                    && matches!(**source, DtaError::Unverified { .. })) =>
         {
             Error::new(exit, format!("{error} {source}"))
         }
@@ -45,14 +46,14 @@ pub fn is_outage(status: u16) -> bool {
     matches!(status, 408 | 429 | 500..)
 }
 
-fn exit(error: &ClientError) -> Exit {
+fn exit_code(error: &ClientError) -> ExitKind {
     if let Some(problem) = error.problem() {
         return match problem.kind() {
-            ProblemType::Sealed => Exit::Sealed,
-            ProblemType::HsmUnavailable => Exit::Hsm,
-            ProblemType::AuditUnavailable => Exit::AuditBlocked,
-            kind if kind.is_failure() => Exit::Failed,
-            _ => Exit::Refused,
+            ProblemType::Sealed => ExitKind::Sealed,
+            ProblemType::HsmUnavailable => ExitKind::Hsm,
+            ProblemType::AuditUnavailable => ExitKind::AuditBlocked,
+            kind if kind.is_failure() => ExitKind::Failed,
+            _ => ExitKind::Refused,
         };
     }
 
@@ -62,17 +63,19 @@ fn exit(error: &ClientError) -> Exit {
         | ClientError::NoKey
         | ClientError::NoCustomerName { .. }
         | ClientError::NoTicket { .. }
-        | ClientError::NotATicket { .. } => Exit::Usage,
-        ClientError::Tls(_) => Exit::Failed,
+        | ClientError::NotATicket { .. } => ExitKind::Usage,
+        ClientError::Tls(_) => ExitKind::Failed,
         ClientError::Suites { .. }
         | ClientError::NotTogether { .. }
         | ClientError::Combine(_)
         | ClientError::Revoked { .. }
-        | ClientError::Permits => Exit::Refused,
+        | ClientError::Permits => ExitKind::Refused,
         ClientError::Dta { source, .. } => match &**source {
-            DtaError::NoResponseKey => Exit::Sealed,
-            DtaError::Log(error) if matches!(**error, LogError::Keep { .. }) => Exit::Failed,
-            _ if source.is_balancer_outage() => Exit::Failed,
+            DtaError::NoResponseKey => ExitKind::Sealed,
+            DtaError::Log(error) if matches!(**error, LogConsistencyError::Keep { .. }) => {
+                ExitKind::Failed
+            }
+            _ if source.is_balancer_outage() => ExitKind::Failed,
             DtaError::Connect(_)
             | DtaError::Tls(_)
             | DtaError::Http(_)
@@ -82,8 +85,8 @@ fn exit(error: &ClientError) -> Exit {
             | DtaError::TooLong { .. }
             | DtaError::Request
             | DtaError::Sign(_)
-            | DtaError::Random => Exit::Failed,
-            _ => Exit::Refused,
+            | DtaError::Random => ExitKind::Failed,
+            _ => ExitKind::Refused,
         },
     }
 }

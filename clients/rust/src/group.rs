@@ -16,20 +16,20 @@ use mpin::group::check_group;
 use wire::api::{PermitDate, RevocationInfo, Suite};
 
 use crate::config::{ConfigError, DtaPins, KeyPin};
-use crate::revoke::Answered;
+use crate::revoke::DtaAnswer;
 
 /// The `[group]` of a `customer.toml`, with each member's number. The commitments of any `threshold` parties
 /// interpolate to the group's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Group {
+pub struct DtaGroup {
     threshold: u8,
-    whole: KeyPin,
+    whole_key: KeyPin,
     numbers: BTreeMap<String, u8>,
 }
 
-impl Group {
+impl DtaGroup {
     /// Validates a group's configuration. `numbers` has the party of each of `dtas`, in the same order.
-    pub(crate) fn check(
+    pub(crate) fn validate(
         threshold: u8,
         commitment: Commitment,
         dtas: &[DtaPins],
@@ -60,7 +60,7 @@ impl Group {
         let names = dtas.iter().map(|dta| dta.name.clone());
         Ok(Self {
             threshold,
-            whole: KeyPin {
+            whole_key: KeyPin {
                 suite: suite.expect("a group has members"),
                 commitment,
             },
@@ -82,12 +82,12 @@ impl Group {
 
     /// The commitment to the whole key. No split changes it.
     pub fn commitment(&self) -> Commitment {
-        self.whole.commitment
+        self.whole_key.commitment
     }
 
     /// The suite of the key.
     pub fn suite(&self) -> Suite {
-        self.whole.suite
+        self.whole_key.suite
     }
 
     /// The number of the member with this name.
@@ -104,7 +104,7 @@ impl Group {
 
     /// The first day on which no t parties give a permit, by the members' answers to a revocation. `None` while some t
     /// parties still would.
-    pub fn in_force(&self, answers: &[Answered<RevocationInfo>]) -> Option<PermitDate> {
+    pub fn in_force(&self, answers: &[DtaAnswer<RevocationInfo>]) -> Option<PermitDate> {
         self.in_force_by(|dta| {
             let (_, answer) = answers.iter().find(|(name, _)| name == dta)?;
             Some(answer.as_ref().ok()?.effective_from)

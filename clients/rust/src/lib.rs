@@ -5,8 +5,8 @@
 //! | [`config`] | `customer.toml`: each D-TA's address and pins |
 //! | [`mpin_id`] | a salted `mpin_id`; a D-TA sees only its hash |
 //! | [`Client`] | asks one or all D-TAs for shares and permits |
-//! | [`Group`] | D-TAs of which any t parties serve |
-//! | [`Survey`] | which members serve, and the limits of their group |
+//! | [`DtaGroup`] | D-TAs of which any t parties serve |
+//! | [`CapabilitySurvey`] | which members serve, and the limits of their group |
 //!
 //! The client trusts nothing from the network without checking it. The TLS certificate only determines who can read the
 //! request.
@@ -17,22 +17,22 @@
 //! - The audit log must contain all that earlier replies have shown of it, and the response key must not be older. The
 //!   client keeps its evidence in [`Config::seen_dir`], and has each D-TA prove that once a minute.
 //!
-//! The client also [records](Note) each request for a share, a revocation or a split there, so that `dta request log`
+//! The client also [records](RequestRecord) each request for a share, a revocation or a split there, so that `dta request log`
 //! can detect whether somebody else has used the signing key.
 //!
 //! Of this workspace's crates, it may use only `audit`, `auditor`, `base`, `mpin` and `wire`.
 //!
-//! If a call gets no answer, the client signs it again and retries ([`Retry`]). It does not retry a refusal. An error
+//! If a call gets no answer, the client signs it again and retries ([`RetryPolicy`]). It does not retry a refusal. An error
 //! names the D-TA, its source gives the cause, and `remedy()` suggests what to do.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use client::{Client, Config, Source};
+//! use client::{Client, Config, DtaSelection};
 //!
 //! let config = Config::load("customer.toml".as_ref())?;
 //! let client = Client::new(config)?;
 //! let device = client::mpin_id::MpinId::new("alice@example.com")?;
-//! let share = client.client_share(&device.identity(), None, Source::All).await?;
+//! let share = client.client_share(&device.identity(), None, DtaSelection::All).await?;
 //! # let _ = share.share;
 //! # Ok(())
 //! # }
@@ -41,50 +41,69 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
-mod call;
-mod chunks;
+mod capabilities;
+mod client;
 pub mod config;
 mod connection;
+mod customer_log;
 mod dial;
 mod dta;
 mod error;
 #[doc(hidden)]
 pub mod failure;
-mod follower;
 mod group;
+mod group_call;
+mod key_combinations;
+mod log_acceptance;
+mod log_follower;
 pub mod mpin_id;
-mod new_log;
-mod notes;
 #[doc(hidden)]
 pub mod outbound;
-mod race;
+mod permit_chunks;
+mod request_records;
 mod retry;
+mod revocation_sync;
 mod revoke;
-mod seen;
-mod statement;
-mod survey;
-mod sync;
+mod rollback_detection;
 mod tickets;
 mod tls;
-mod together;
 
-pub use call::{Client, DayRange, ForDevice, Issued, KeyOf, Permit, Source};
-pub use chunks::{Chunk, PermitChunks, Revoked};
+pub use capabilities::{CapabilitySurvey, DtaCapabilities, SurveyWait};
+pub use client::{
+    Client, DayRange, DeviceShareOptions, DtaKeyVersion, DtaSelection, IssuedShare, Permit,
+};
 pub use config::{Config, Endpoint};
+pub use customer_log::{CustomerChangeNotice, CustomerLogPage, LoggedRequest};
 #[doc(hidden)]
 pub use dial::dial_http1;
-pub use dta::SealedShare;
+pub use dta::EncryptedClientShare;
 pub use error::{ClientError, DtaError};
-pub use follower::Follower;
-pub use group::Group;
-pub use new_log::{AcceptedLog, LogReview};
-pub use notes::{Note, NoteFiles, NoteIndex, Notebook};
-pub use retry::Retry;
-pub use revoke::{Answered, Revocations};
-pub use seen::{LogError, ResponseKeyError, Unproved, checkpoints_in};
-pub use statement::{LoggedRequest, News, Page};
-pub use survey::{Offer, Survey, Wait};
-pub use sync::{MOST_SYNCED, Synced};
-pub use tickets::{TicketOrder, Tickets};
-pub use together::{Together, Which};
-pub use wire::api::{IdentityHex, KeyVersion, PermitDate, Role, Suite};
+pub use group::DtaGroup;
+pub use key_combinations::{KeyCombinations, KeySelection};
+pub use log_acceptance::{AcceptedLog, LogReview};
+pub use log_follower::LogFollower;
+pub use permit_chunks::{CombinedPermitChunk, PermitChunks, RevocationNotice};
+pub use request_records::{
+    RequestRecord, RequestRecordFiles, RequestRecordIndex, RequestRecordStore,
+};
+pub use retry::RetryPolicy;
+pub use revocation_sync::{MAX_SYNCED, RevocationSyncReport};
+pub use revoke::{DtaAnswer, DtaRevocations};
+pub use rollback_detection::{LogConsistencyError, MissingProof, ResponseKeyError, checkpoints_in};
+pub use tickets::{DeviceTickets, TicketRequest};
+pub use wire::api::{IdentityHex, KeyRole, KeyVersion, PermitDate, Suite};
+
+// Former names, which customers' programs may still use.
+#[doc(hidden)]
+pub use self::{
+    CapabilitySurvey as Survey, CombinedPermitChunk as Chunk, CustomerChangeNotice as News,
+    CustomerLogPage as Page, DeviceShareOptions as ForDevice, DeviceTickets as Tickets,
+    DtaAnswer as Answered, DtaCapabilities as Offer, DtaGroup as Group, DtaKeyVersion as KeyOf,
+    DtaRevocations as Revocations, DtaSelection as Source, EncryptedClientShare as SealedShare,
+    IssuedShare as Issued, KeyCombinations as Together, KeyRole as Role, KeySelection as Which,
+    LogConsistencyError as LogError, LogFollower as Follower, MAX_SYNCED as MOST_SYNCED,
+    MissingProof as Unproved, RequestRecord as Note, RequestRecordFiles as NoteFiles,
+    RequestRecordIndex as NoteIndex, RequestRecordStore as Notebook, RetryPolicy as Retry,
+    RevocationNotice as Revoked, RevocationSyncReport as Synced, SurveyWait as Wait,
+    TicketRequest as TicketOrder,
+};

@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 use wire::api::IdentityHex;
 
 /// The maximum length of a user name, in bytes.
-pub const MAX_NAME: usize = 256;
+pub const MAX_NAME_LEN: usize = 256;
 
 /// An `mpin_id`. Knowing it does not help to log in; it is private, not secret.
 #[derive(Clone, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl MpinId {
     /// [`MpinIdError`] for an unusable name.
     pub fn with_salt(name: &str, salt: &[u8; 16]) -> Result<MpinId, MpinIdError> {
         check_name(name)?;
-        let members = Members {
+        let members = MpinIdJson {
             v: 1,
             id: name.to_owned(),
             salt: hex::encode(salt),
@@ -52,7 +52,7 @@ impl MpinId {
     /// # Errors
     /// [`MpinIdError::Format`] unless the text has exactly the canonical form.
     pub fn parse(text: &str) -> Result<MpinId, MpinIdError> {
-        let members: Members = serde_json::from_str(text).map_err(|_| MpinIdError::Format)?;
+        let members: MpinIdJson = serde_json::from_str(text).map_err(|_| MpinIdError::Format)?;
         let mut salt = [0; 16];
         hex::decode_to_slice(&members.salt, &mut salt).map_err(|_| MpinIdError::Format)?;
 
@@ -84,7 +84,7 @@ impl fmt::Debug for MpinId {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MpinIdError {
     /// The name is empty or too long.
-    #[error("a user's name must have 1 to {MAX_NAME} bytes, got {0}")]
+    #[error("a user's name must have 1 to {MAX_NAME_LEN} bytes, got {0}")]
     Length(usize),
     /// The name contains control characters.
     #[error("a user's name must not contain control characters")]
@@ -99,14 +99,14 @@ pub enum MpinIdError {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Members {
+struct MpinIdJson {
     v: u8,
     id: String,
     salt: String,
 }
 
 fn check_name(name: &str) -> Result<(), MpinIdError> {
-    if name.is_empty() || name.len() > MAX_NAME {
+    if name.is_empty() || name.len() > MAX_NAME_LEN {
         return Err(MpinIdError::Length(name.len()));
     }
     if name.chars().any(char::is_control) {
@@ -114,6 +114,10 @@ fn check_name(name: &str) -> Result<(), MpinIdError> {
     }
     Ok(())
 }
+
+// Former names, which customers' programs may still use.
+#[doc(hidden)]
+pub use self::MAX_NAME_LEN as MAX_NAME;
 
 #[cfg(test)]
 mod tests {

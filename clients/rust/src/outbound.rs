@@ -9,7 +9,7 @@ use std::sync::Mutex;
 
 use base::error::failed;
 use base::sync::lock;
-use base::text::{self, Text};
+use base::text::{self, ZeroizingText};
 use base::{Result, files};
 use http::Uri;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
@@ -17,69 +17,69 @@ use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use crate::config::Endpoint;
 
 /// This public file sets `https_proxy` and `no_proxy`.
-pub const SETTINGS: &str = "outbound.env";
+pub const SETTINGS_FILE: &str = "outbound.env";
 /// This secret file holds `USER:PASSWORD`. A unit's credential has the same name.
-pub const PASSWORD: &str = "outbound.password";
-const LONGEST_FILE: u64 = 64 << 10;
+pub const PASSWORD_FILE: &str = "outbound.password";
+const MAX_FILE_LEN: u64 = 64 << 10;
 
 /// The directory with the proxy's files. Like the environment that it stands in for, it applies to the whole process.
-static SITE: Mutex<Option<PathBuf>> = Mutex::new(None);
+static INSTANCE_DIR: Mutex<Option<PathBuf>> = Mutex::new(None);
 
 /// From now on, each new connection of this process obeys the files in `directory`, if they exist.
-pub fn follow(directory: &Path) {
-    *lock(&SITE) = Some(directory.to_owned());
+pub fn use_settings_in(directory: &Path) {
+    *lock(&INSTANCE_DIR) = Some(directory.to_owned());
 }
 
 /// A proxy, and the hosts that are reached without it.
-pub struct Outbound {
+pub struct OutboundProxy {
     /// The proxy's URL, without a user or a password.
     url: String,
     /// The value of `no_proxy`.
     pub exceptions: String,
     /// `USER:PASSWORD`, in which `%` begins an escape.
-    pub password: Option<Text>,
+    pub password: Option<ZeroizingText>,
 }
 
-impl Outbound {
-    pub(crate) fn in_force() -> Result<Option<Self>> {
-        let directory = lock(&SITE).clone();
+impl OutboundProxy {
+    pub(crate) fn current() -> Result<Option<Self>> {
+        let directory = lock(&INSTANCE_DIR).clone();
         // A unit gets a copy of the password, because the instance's file belongs to one user.
         let credential = std::env::var_os("CREDENTIALS_DIRECTORY")
             .map(PathBuf::from)
-            .filter(|place| place.join(PASSWORD).exists());
+            .filter(|password_dir| password_dir.join(PASSWORD_FILE).exists());
 
-        let of_site = directory.as_deref().map(Self::read).transpose()?.flatten();
-        let place = credential.or(directory.filter(|_| of_site.is_some()));
-        let Some(mut proxy) = of_site.or_else(Self::of_environment) else {
+        let from_instance = directory.as_deref().map(Self::read).transpose()?.flatten();
+        let password_dir = credential.or(directory.filter(|_| from_instance.is_some()));
+        let Some(mut proxy) = from_instance.or_else(Self::of_environment) else {
             return Ok(None);
         };
 
-        if let Some(place) = place.filter(|_| proxy.password.is_none()) {
-            proxy.password = read_password(&place)?;
+        if let Some(password_dir) = password_dir.filter(|_| proxy.password.is_none()) {
+            proxy.password = read_password(&password_dir)?;
         }
         Ok(Some(proxy))
     }
 
     /// The proxy that the variables of this process name.
     pub fn of_environment() -> Option<Self> {
-        Self::of_variables(|name| std::env::var(name).ok())
+        Self::from_variables(|name| std::env::var(name).ok())
     }
 
     /// The proxy that an instance's directory names, without its password.
     pub fn read(directory: &Path) -> Result<Option<Self>> {
-        let file = directory.join(SETTINGS);
+        let file = directory.join(SETTINGS_FILE);
         if !file.exists() {
             return Ok(None);
         }
 
-        let parsed = Self::parse(&files::read_text(&file, LONGEST_FILE)?);
+        let parsed = Self::parse(&files::read_text(&file, MAX_FILE_LEN)?);
         parsed.map(Some).map_err(|why| {
             failed(format!("{}: {why}", file.display()))
                 .remedy_is("correct that file, or remove it to use no proxy")
         })
     }
 
-    /// Parses the text of [`SETTINGS`]. No error quotes the text, which may hold a password by mistake.
+    /// Parses the text of [`SETTINGS_FILE`]. No error quotes the text, which may hold a password by mistake.
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text::tidy(text);
         let mut variables = Vec::new();
@@ -97,7 +97,7 @@ impl Outbound {
             }
             if value.contains('@') {
                 return Err(format!(
-                    "everybody can read this file, so move USER:PASSWORD from line {number} to {PASSWORD}"
+                    "everybody can read this file, so move USER:PASSWORD from line {number} to {PASSWORD_FILE}"
                 ));
             }
 
@@ -108,24 +108,24 @@ impl Outbound {
             let (_, value) = variables.iter().rfind(|(name, _)| *name == wanted)?;
             Some((*value).to_owned())
         };
-        Self::of_variables(last)
+        Self::from_variables(last)
             .filter(|proxy| proxy.intercept().is_some())
             .ok_or_else(|| "expected a line https_proxy=http://HOST:PORT".to_owned())
     }
 
-    fn of_variables(value_of: impl Fn(&str) -> Option<String>) -> Option<Self> {
+    fn from_variables(value_of: impl Fn(&str) -> Option<String>) -> Option<Self> {
         let first = |names: [&str; 2]| {
             let mut values = names.into_iter().filter_map(&value_of);
             values.find(|value| !value.is_empty())
         };
-        let named = Text::new(first(["https_proxy", "HTTPS_PROXY"])?);
+        let named = ZeroizingText::new(first(["https_proxy", "HTTPS_PROXY"])?);
 
         let (scheme, rest) = named.split_once("://").unwrap_or(("http", &named));
         let (password, host) = rest.rsplit_once('@').unzip();
         Some(Self {
             url: format!("{scheme}://{}", host.unwrap_or(rest)),
             exceptions: first(["no_proxy", "NO_PROXY"]).unwrap_or_default(),
-            password: password.map(|text| Text::new(text.to_owned())),
+            password: password.map(|text| ZeroizingText::new(text.to_owned())),
         })
     }
 
@@ -158,8 +158,8 @@ impl Outbound {
     /// The proxy's address and credentials. `None` if it is no HTTP proxy.
     pub(crate) fn intercept(&self) -> Option<Intercept> {
         let (scheme, host) = self.url.split_once("://")?;
-        let named = Text::new(match &self.password {
-            Some(password) => [scheme, "://", &escaped(password), "@", host].concat(),
+        let named = ZeroizingText::new(match &self.password {
+            Some(password) => [scheme, "://", &percent_encode(password), "@", host].concat(),
             None => self.url.clone(),
         });
         let matcher = Matcher::builder().https(named.as_str()).build();
@@ -172,9 +172,9 @@ impl Outbound {
     }
 }
 
-/// Reads [`PASSWORD`] in `directory`. A unit's credential is empty if its instance has no such file.
-pub fn read_password(directory: &Path) -> Result<Option<Text>> {
-    let file = directory.join(PASSWORD);
+/// Reads [`PASSWORD_FILE`] in `directory`. A unit's credential is empty if its instance has no such file.
+pub fn read_password(directory: &Path) -> Result<Option<ZeroizingText>> {
+    let file = directory.join(PASSWORD_FILE);
     if !file.exists() {
         return Ok(None);
     }
@@ -187,17 +187,17 @@ pub fn read_password(directory: &Path) -> Result<Option<Text>> {
         .remedy_is("correct that file, or remove it if the proxy needs no password")
     };
 
-    let text = text::decode(&files::read_secret(&file, LONGEST_FILE)?).map_err(|_| malformed())?;
+    let text = text::decode(&files::read_secret(&file, MAX_FILE_LEN)?).map_err(|_| malformed())?;
     match text.trim() {
         "" => Ok(None),
         line if !line.contains(':') || line.contains(char::is_control) => Err(malformed()),
-        line => Ok(Some(Text::new(line.to_owned()))),
+        line => Ok(Some(ZeroizingText::new(line.to_owned()))),
     }
 }
 
 /// Percent-encodes a password. Otherwise `Matcher` would cut it at its first `@` or `/`, and refuse `DOMAIN\user`.
-fn escaped(password: &str) -> Text {
-    let mut text = Text::new(String::with_capacity(3 * password.len()));
+fn percent_encode(password: &str) -> ZeroizingText {
+    let mut text = ZeroizingText::new(String::with_capacity(3 * password.len()));
     for byte in password.bytes() {
         if byte.is_ascii_alphanumeric() || b"%:".contains(&byte) {
             text.push(byte.into());

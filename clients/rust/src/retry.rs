@@ -8,7 +8,7 @@
 //! because an attacker on the path would interfere again.
 //!
 //! The wait doubles with each attempt. Half of it is random, so that clients do not all return at once. If the D-TA
-//! names a wait, the client waits at least that long. A wait from an unsigned reply is capped at [`LONGEST_UNSIGNED`].
+//! names a wait, the client waits at least that long. A wait from an unsigned reply is capped at [`MAX_UNSIGNED_WAIT`].
 
 use std::future::Future;
 use std::time::Duration;
@@ -21,17 +21,17 @@ use crate::error::DtaError;
 
 /// The number of attempts and the deadline for a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Retry {
+pub struct RetryPolicy {
     /// The maximum number of attempts, including the first. At least 1.
     pub attempts: u32,
     /// The time limit for all attempts together, including waits.
     pub deadline: Duration,
 }
 
-impl Default for Retry {
+impl Default for RetryPolicy {
     /// Three attempts within one minute.
     fn default() -> Self {
-        Retry {
+        RetryPolicy {
             attempts: 3,
             deadline: Duration::from_secs(60),
         }
@@ -41,25 +41,25 @@ impl Default for Retry {
 /// The wait before the second attempt. It doubles for each later one.
 const FIRST_WAIT: Duration = Duration::from_millis(250);
 /// The longest wait if the D-TA names none.
-const LONGEST_WAIT: Duration = Duration::from_secs(8);
+const MAX_WAIT: Duration = Duration::from_secs(8);
 /// The longest wait that an unsigned reply can ask for.
-const LONGEST_UNSIGNED: Duration = Duration::from_secs(10);
+const MAX_UNSIGNED_WAIT: Duration = Duration::from_secs(10);
 
 /// Which failures allow a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Repeat {
+pub(crate) enum RetryMode {
     /// Retry after any failure, because the request is idempotent.
-    Freely,
+    Idempotent,
     /// Retry only if the request certainly had no effect, because a duplicate would be refused.
     IfNotDone,
 }
 
-impl Retry {
+impl RetryPolicy {
     /// Repeats a call until it gets an answer, or until another attempt would be pointless or too late. Each attempt
     /// may take up to `timeout`.
     pub(crate) async fn run<T, F>(
         &self,
-        repeat: Repeat,
+        repeat: RetryMode,
         timeout: Duration,
         mut attempt: impl FnMut() -> F,
     ) -> Result<T, DtaError>
@@ -95,7 +95,7 @@ impl Retry {
 }
 
 /// How long to wait before the next attempt, or `None` to give up.
-fn wait_after(error: &DtaError, repeat: Repeat, number: u32) -> Option<Duration> {
+fn wait_after(error: &DtaError, repeat: RetryMode, number: u32) -> Option<Duration> {
     let own = backoff(number);
     match error {
         DtaError::Connect(_) => Some(own),
@@ -104,13 +104,13 @@ fn wait_after(error: &DtaError, repeat: Repeat, number: u32) -> Option<Duration>
         DtaError::Refused(problem) => {
             let temporary = is_temporary(problem.kind());
             let too_fast = problem.kind() == ProblemType::RateLimited;
-            (temporary || too_fast).then(|| own + asked_for(problem))
+            (temporary || too_fast).then(|| own + requested_wait(problem))
         }
-        _ if repeat == Repeat::IfNotDone => None,
+        _ if repeat == RetryMode::IfNotDone => None,
         DtaError::Http(_) | DtaError::Timeout(_) => Some(own),
         DtaError::Unverified {
             claim: Some(claim), ..
-        } => is_temporary(claim.kind()).then(|| own + asked_for(claim).min(LONGEST_UNSIGNED)),
+        } => is_temporary(claim.kind()).then(|| own + requested_wait(claim).min(MAX_UNSIGNED_WAIT)),
         _ if error.is_balancer_outage() => Some(own),
         _ => None,
     }
@@ -121,18 +121,18 @@ fn is_temporary(kind: ProblemType) -> bool {
     kind.is_failure() && !matches!(kind, ProblemType::Sealed | ProblemType::HsmUnavailable)
 }
 
-fn asked_for(problem: &Problem) -> Duration {
+fn requested_wait(problem: &Problem) -> Duration {
     Duration::from_secs(problem.retry_after().unwrap_or(0).into())
 }
 
 /// A random wait between half and all of the exponential delay.
 fn backoff(number: u32) -> Duration {
     let doubled = FIRST_WAIT.saturating_mul(1 << (number - 1).min(16));
-    let most = doubled.min(LONGEST_WAIT);
+    let max = doubled.min(MAX_WAIT);
     let mut random = [0; 1];
     // Safe to ignore: without random bytes, signing the request fails anyway.
     let _ = getrandom::fill(&mut random);
-    most / 2 + most / 2 * u32::from(random[0]) / 255
+    max / 2 + max / 2 * u32::from(random[0]) / 255
 }
 
 #[cfg(test)]
@@ -154,7 +154,7 @@ mod tests {
 
     fn repeats(error: &DtaError) -> (bool, bool) {
         let wait = |repeat| wait_after(error, repeat, 1).is_some();
-        (wait(Repeat::Freely), wait(Repeat::IfNotDone))
+        (wait(RetryMode::Idempotent), wait(RetryMode::IfNotDone))
     }
 
     #[test]
@@ -199,37 +199,44 @@ mod tests {
 
     #[test]
     fn the_wait_doubles_is_random_by_half_and_never_shorter_than_was_asked_for() {
-        let own = |number| wait_after(&refused(ProblemType::Overloaded), Repeat::Freely, number);
-        for (number, most) in [(1, 250), (2, 500), (3, 1_000), (6, 8_000), (40, 8_000)] {
-            let most = Duration::from_millis(most);
+        let own = |number| {
+            wait_after(
+                &refused(ProblemType::Overloaded),
+                RetryMode::Idempotent,
+                number,
+            )
+        };
+        for (number, max) in [(1, 250), (2, 500), (3, 1_000), (6, 8_000), (40, 8_000)] {
+            let max = Duration::from_millis(max);
             let waits: Vec<_> = (0..64).map(|_| own(number).unwrap()).collect();
-            assert!(waits.iter().all(|wait| *wait >= most / 2 && *wait <= most));
+            assert!(waits.iter().all(|wait| *wait >= max / 2 && *wait <= max));
             assert!(waits.iter().any(|wait| *wait != waits[0]), "{waits:?}");
         }
         let later =
             |seconds| Problem::new(ProblemType::Overloaded, "busy").with_retry_after(seconds);
-        let signed = wait_after(&DtaError::Refused(later(3_600)), Repeat::Freely, 1).unwrap();
+        let signed =
+            wait_after(&DtaError::Refused(later(3_600)), RetryMode::Idempotent, 1).unwrap();
         assert!(signed >= Duration::from_secs(3_600));
-        let unsigned = wait_after(&claimed(later(3_600)), Repeat::Freely, 1).unwrap();
-        assert!(unsigned >= LONGEST_UNSIGNED && unsigned < LONGEST_UNSIGNED * 2);
+        let unsigned = wait_after(&claimed(later(3_600)), RetryMode::Idempotent, 1).unwrap();
+        assert!(unsigned >= MAX_UNSIGNED_WAIT && unsigned < MAX_UNSIGNED_WAIT * 2);
     }
 
     #[tokio::test]
     async fn attempts_end_by_number_and_a_wait_that_would_end_too_late_is_not_begun() {
-        let count = |retry: Retry, error: fn() -> DtaError| async move {
+        let count = |retry: RetryPolicy, error: fn() -> DtaError| async move {
             let mut calls = 0;
             let attempt = || {
                 calls += 1;
                 std::future::ready(Err::<(), _>(error()))
             };
-            let run = retry.run(Repeat::Freely, Duration::from_secs(5), attempt);
+            let run = retry.run(RetryMode::Idempotent, Duration::from_secs(5), attempt);
             run.await.unwrap_err();
             calls
         };
         let busy = || refused(ProblemType::Overloaded);
-        let retry = Retry {
+        let retry = RetryPolicy {
             attempts: 2,
-            ..Retry::default()
+            ..RetryPolicy::default()
         };
         assert_eq!(count(retry, busy).await, 2);
         assert_eq!(count(retry, || refused(ProblemType::Revoked)).await, 1);

@@ -1,7 +1,7 @@
 //! Revokes identities at D-TAs, and lifts revocations.
 //!
 //! Without a group, a login needs the permits of all D-TAs, so a revocation takes effect as soon as one of them enforces
-//! it. In a group it takes k - t + 1 parties: see [`Group::in_force`](crate::Group::in_force). Each D-TA is asked
+//! it. In a group it takes k - t + 1 parties: see [`DtaGroup::in_force`](crate::DtaGroup::in_force). Each D-TA is asked
 //! separately, so one that is down does not stop the others.
 
 use std::collections::BTreeMap;
@@ -12,22 +12,22 @@ use futures_util::stream::{FuturesUnordered, Stream, StreamExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use wire::api::{
-    FieldError, IdentityHex, LiftRequest, MAX_REVOCATIONS, PermitDate, RevocationInfo,
+    FieldError, IdentityHex, LiftRevocationRequest, MAX_REVOCATIONS, PermitDate, RevocationInfo,
     RevocationList, RevokeRequest,
 };
 
-use crate::call::{Asked, Client, Question, Source, answered};
+use crate::client::{CallPlan, CallTarget, Client, DtaSelection, named_result};
 use crate::error::{ClientError, DtaError};
-use crate::race::{Errand, Race};
-use crate::together::Which;
+use crate::group_call::{CallHealthCategory, GroupCall};
+use crate::key_combinations::KeySelection;
 
 /// How long the other members of a group get once a revocation is in force. Each must write it to disk and have its
 /// HSM sign.
-const FOR_THE_REST: Duration = Duration::from_secs(2);
+const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The revocations of one D-TA.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Revocations {
+pub struct DtaRevocations {
     /// The revocations whose identities the D-TA knows, sorted by identity.
     pub named: Vec<RevocationInfo>,
     /// How many more it enforces. After a restore, these come from its log, which holds no identities.
@@ -35,7 +35,7 @@ pub struct Revocations {
 }
 
 /// A D-TA's name, with its answer or error.
-pub type Answered<T> = (String, Result<T, ClientError>);
+pub type DtaAnswer<T> = (String, Result<T, ClientError>);
 
 impl Client {
     /// Stops permits for this identity from the given day on, by default today. Each D-TA returns the effective day:
@@ -50,29 +50,29 @@ impl Client {
         &self,
         identity: &IdentityHex,
         from: Option<PermitDate>,
-        source: Source<'_>,
-    ) -> Result<Vec<Answered<RevocationInfo>>, ClientError> {
-        let question = self.signed(source, Which::Only)?;
+        source: DtaSelection<'_>,
+    ) -> Result<Vec<DtaAnswer<RevocationInfo>>, ClientError> {
+        let call_plan = self.plan_signed(source, KeySelection::Only)?;
         let identity = *identity;
-        let call = |Asked { dta, by, .. }| async move {
-            dta.revoke(&by, &RevokeRequest { identity, from }).await
+        let call = |CallTarget { dta, auth, .. }| async move {
+            dta.revoke(&auth, &RevokeRequest { identity, from }).await
         };
 
-        let Some(group) = question.group else {
-            return Ok(question.each(call).await);
+        let Some(group) = call_plan.group else {
+            return Ok(call_plan.call_all(call).await);
         };
 
-        let mut race = Race::start(group, &question, Errand::Other, call);
+        let mut group_call = GroupCall::start(group, &call_plan, CallHealthCategory::Other, call);
         let begun = Instant::now();
-        race.ask_everyone();
+        group_call.ask_everyone();
         while group
-            .in_force_by(|dta| Some(race.answer_of(dta)?.effective_from))
+            .in_force_by(|dta| Some(group_call.answer_of(dta)?.effective_from))
             .is_none()
-            && race.advance().await
+            && group_call.advance().await
         {}
 
-        race.linger(FOR_THE_REST).await;
-        Ok(race.answered(begun.elapsed()))
+        group_call.wait_for_stragglers(STRAGGLER_TIMEOUT).await;
+        Ok(group_call.into_results(begun.elapsed()))
     }
 
     /// Lifts a revocation, so that this identity gets permits again. In a group, every member must lift it, or the
@@ -83,13 +83,16 @@ impl Client {
     pub async fn lift(
         &self,
         identity: &IdentityHex,
-        source: Source<'_>,
-    ) -> Result<Vec<Answered<RevocationInfo>>, ClientError> {
-        let request = &LiftRequest {
+        source: DtaSelection<'_>,
+    ) -> Result<Vec<DtaAnswer<RevocationInfo>>, ClientError> {
+        let request = &LiftRevocationRequest {
             identity: *identity,
         };
-        let call = |Asked { dta, by, .. }| async move { dta.lift(&by, request).await };
-        Ok(self.signed(source, Which::Only)?.each(call).await)
+        let call = |CallTarget { dta, auth, .. }| async move { dta.lift(&auth, request).await };
+        Ok(self
+            .plan_signed(source, KeySelection::Only)?
+            .call_all(call)
+            .await)
     }
 
     /// Lists the revoked identities at each D-TA. Once t parties of a group have answered, a member that takes more than
@@ -99,25 +102,27 @@ impl Client {
     /// As [`Client::revoke`].
     pub async fn revocations(
         &self,
-        source: Source<'_>,
-    ) -> Result<Vec<Answered<Revocations>>, ClientError> {
-        let question = self.signed(source, Which::Only)?;
-        let lists: BTreeMap<_, _> = question.lists().collect().await;
-        let dtas = question.asked.iter().map(|one| &*one.dta);
-        Ok(dtas.zip(lists.into_values()).map(answered).collect())
+        source: DtaSelection<'_>,
+    ) -> Result<Vec<DtaAnswer<DtaRevocations>>, ClientError> {
+        let call_plan = self.plan_signed(source, KeySelection::Only)?;
+        let lists: BTreeMap<_, _> = call_plan.revocation_lists().collect().await;
+        let dtas = call_plan.targets.iter().map(|one| &*one.dta);
+        Ok(dtas.zip(lists.into_values()).map(named_result).collect())
     }
 }
 
-impl Question<'_> {
+impl CallPlan<'_> {
     /// Asks each D-TA for its list, and yields the answers as they come. Once t parties of a group have given theirs, a
-    /// member gets [`Question::patience`] for each further page, and the deadline of one call for all of them.
-    pub(crate) fn lists(&self) -> impl Stream<Item = (usize, Result<Revocations, DtaError>)> {
+    /// member gets [`CallPlan::straggler_timeout`] for each further page, and the deadline of one call for all of them.
+    pub(crate) fn revocation_lists(
+        &self,
+    ) -> impl Stream<Item = (usize, Result<DtaRevocations, DtaError>)> {
         let listed = Arc::new(watch::Sender::new(Vec::<&str>::new()));
         let each = self
-            .asked
+            .targets
             .iter()
             .enumerate()
-            .map(|(at, Asked { dta, by, .. })| {
+            .map(|(at, CallTarget { dta, auth, .. })| {
                 let listed = Arc::clone(&listed);
                 async move {
                     let after_the_others = |time| {
@@ -133,7 +138,7 @@ impl Question<'_> {
 
                     let list = tokio::select! {
                         biased;
-                        list = dta.revocations(by, || after_the_others(self.patience())) => list,
+                        list = dta.revocations(auth, || after_the_others(self.straggler_timeout())) => list,
                         late = after_the_others(dta.deadline()) => Err(late),
                     };
 
@@ -149,7 +154,7 @@ impl Question<'_> {
 }
 
 /// Twice the pages that the 50,000 revocations of one customer fill.
-const MOST_PAGES: usize = 100;
+const MAX_PAGES: usize = 100;
 
 /// The identity after which the next page begins, or `None` after the last page. A page must start where the request
 /// asked, and its cursor must be its own last entry. Otherwise a D-TA could keep the client asking for ever, or pass
@@ -159,10 +164,10 @@ pub(crate) fn next_page(
     asked_after: Option<IdentityHex>,
     page: &RevocationList,
 ) -> Result<Option<IdentityHex>, FieldError> {
-    if page.revocations.len() > MAX_REVOCATIONS || number >= MOST_PAGES && page.next.is_some() {
+    if page.revocations.len() > MAX_REVOCATIONS || number >= MAX_PAGES && page.next.is_some() {
         return Err(FieldError {
             field: "revocations".to_owned(),
-            reason: format!("expected at most {MOST_PAGES} pages of {MAX_REVOCATIONS}"),
+            reason: format!("expected at most {MAX_PAGES} pages of {MAX_REVOCATIONS}"),
         });
     }
 
@@ -236,9 +241,9 @@ mod tests {
 
     #[test]
     fn a_list_that_is_longer_than_any_d_ta_holds_is_refused() {
-        assert_eq!(next_page(MOST_PAGES, None, &page(&[1], None)), Ok(None));
+        assert_eq!(next_page(MAX_PAGES, None, &page(&[1], None)), Ok(None));
         for (number, page) in [
-            (MOST_PAGES, page(&[1], Some(1))),
+            (MAX_PAGES, page(&[1], Some(1))),
             (1, page(&[1; 1001], None)),
         ] {
             let error = next_page(number, None, &page).unwrap_err();

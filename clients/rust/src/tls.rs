@@ -10,22 +10,22 @@ use rustls_pki_types::pem::PemObject as _;
 
 /// The root certificates that a D-TA's TLS certificate must chain to.
 #[derive(Clone)]
-pub struct Roots(Arc<RootCertStore>);
+pub struct TlsRoots(Arc<RootCertStore>);
 
-impl Roots {
+impl TlsRoots {
     /// The public web roots.
-    pub fn web() -> Roots {
+    pub fn web() -> TlsRoots {
         let mut store = RootCertStore::empty();
         store.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-        Roots(Arc::new(store))
+        TlsRoots(Arc::new(store))
     }
 
     /// The public web roots, and the CAs that this system trusts. A process reads the system's CAs only once.
     ///
     /// `SSL_CERT_FILE` and `SSL_CERT_DIR` name other places than the system's. What cannot be read is left out.
-    pub fn system() -> Roots {
-        static SYSTEM: LazyLock<Roots> = LazyLock::new(|| {
-            let mut roots = Roots::web();
+    pub fn system() -> TlsRoots {
+        static SYSTEM: LazyLock<TlsRoots> = LazyLock::new(|| {
+            let mut roots = TlsRoots::web();
             let found = rustls_native_certs::load_native_certs();
             Arc::make_mut(&mut roots.0).add_parsable_certificates(found.certs);
             roots
@@ -37,10 +37,10 @@ impl Roots {
     ///
     /// # Errors
     /// A message that describes what was expected.
-    pub fn from_pem(pem: &str) -> Result<Roots, String> {
+    pub fn from_pem(pem: &str) -> Result<TlsRoots, String> {
         let mut store = RootCertStore::empty();
         // The library passes over a block that does not begin a line, as after a file without a last line break.
-        let blocks = base::text::blocks(pem).into_iter();
+        let blocks = base::text::find_blocks(pem).into_iter();
         let blocks = blocks.filter(|block| block.label == "CERTIFICATE");
         for block in blocks {
             let certificate = CertificateDer::from_pem_slice(block.to_pem().as_bytes());
@@ -53,11 +53,11 @@ impl Roots {
         if store.is_empty() {
             return Err("expected at least one PEM certificate".to_owned());
         }
-        Ok(Roots(Arc::new(store)))
+        Ok(TlsRoots(Arc::new(store)))
     }
 
     /// The TLS configuration: 1.3 only, HTTP/2 preferred, no client certificate.
-    pub(crate) fn tls(&self) -> Result<Arc<ClientConfig>, rustls::Error> {
+    pub(crate) fn client_config(&self) -> Result<Arc<ClientConfig>, rustls::Error> {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])?
@@ -68,7 +68,7 @@ impl Roots {
     }
 }
 
-impl fmt::Debug for Roots {
+impl fmt::Debug for TlsRoots {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Roots({})", self.0.len())
     }

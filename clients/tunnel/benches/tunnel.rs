@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base::files::{self, Privacy};
+use base::files::{self, FileVisibility};
 use mpin::pass::SUITE;
 use mpin::{Day, IdentityPoint, MasterSecret, PermitPoint};
 use rustls::server::WebPkiClientVerifier;
@@ -14,9 +14,9 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional_with_sizes};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
-use tunnel::pass::{Name, Pass, today};
+use tunnel::pass::{MachineName, TunnelPass, today};
 use wire::api::PermitDate;
-use wire::keys::{Algorithm, SigningKey};
+use wire::keys::{SignatureAlgorithm, SigningKey};
 
 const ROUNDS: usize = 7;
 const MEBIBYTES: usize = 512;
@@ -135,17 +135,17 @@ async fn tunnel(
     to: SocketAddr,
     monitor: SocketAddr,
 ) -> SocketAddr {
-    let name = side.parse::<Name>().unwrap();
-    let key = SigningKey::generate(Algorithm::Ed25519).unwrap();
+    let name = side.parse::<MachineName>().unwrap();
+    let key = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
     let day = today() + 1;
     let identity = name.identity(key.verifying_key());
     let share = master.client_share(&IdentityPoint::hash(SUITE, &identity));
-    let point = mpin::pass::Pass::new(
+    let point = mpin::pass::MachinePass::new(
         &share,
         &master.time_permit(&PermitPoint::hash(SUITE, Day::new(day), &identity)),
     )
     .to_compressed();
-    let pass = Pass {
+    let pass = TunnelPass {
         name,
         last_day: PermitDate::from_day_number(day).unwrap(),
         point,
@@ -162,7 +162,7 @@ async fn tunnel(
         ("pass", pass.to_string()),
         ("toml", config),
     ] {
-        files::create(&file(extension), text.as_bytes(), Privacy::Secret).unwrap();
+        files::create(&file(extension), text.as_bytes(), FileVisibility::Secret).unwrap();
     }
     let file = file("toml");
     tokio::spawn(async move { tunnel::serve(&file, &Default::default()).await.unwrap() });

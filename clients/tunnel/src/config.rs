@@ -7,58 +7,58 @@ use base::Result;
 use base::error::usage;
 use mpin::ServerShare;
 use serde::Deserialize;
-use server_support::config::{HostPort, Loopback, UpTo};
-use server_support::reload::Reloadable;
+use server_support::config::{HostPort, LoopbackAddr, UpTo};
+use server_support::config_reload::ReloadableConfig;
 use url::Url;
 use wire::keys::{KEYID_LEN, VerifyingKey};
 
-use crate::pass::Name;
+use crate::pass::MachineName;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
     pub(crate) listen: SocketAddr,
     pub(crate) to: HostPort,
-    pub(crate) tls: Side,
-    allow: Vec<Names>,
+    pub(crate) tls: TlsSide,
+    allow: Vec<MachineNamePattern>,
     #[serde(default)]
-    deny: Vec<Denied>,
+    deny: Vec<DenyRule>,
     public: String,
     pub(crate) key: PathBuf,
-    pub(crate) pass: Source,
+    pub(crate) pass: PassSource,
     pub(crate) ca_file: Option<PathBuf>,
     #[serde(default)]
     anybody_may_connect: bool,
     #[serde(default = "UpTo::usual::<4096>")]
     pub(crate) max_connections: UpTo<1_000_000>,
     max_connections_per_peer: Option<UpTo<1_000_000>>,
-    pub(crate) monitor_listen: Option<Loopback>,
+    pub(crate) monitor_listen: Option<LoopbackAddr>,
 }
 
 /// Who may be at the other end, and with how many connections. A reload changes it.
 #[derive(Debug)]
-pub(crate) struct Peers {
-    pub(crate) allow: Vec<Names>,
-    pub(crate) deny: Vec<Denied>,
-    pub(crate) most_connections: u32,
+pub(crate) struct PeerPolicy {
+    pub(crate) allow: Vec<MachineNamePattern>,
+    pub(crate) deny: Vec<DenyRule>,
+    pub(crate) max_connections: u32,
 }
 
 /// Which side speaks TLS, and so faces the other tunnel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Side {
+pub(crate) enum TlsSide {
     Listen,
     To,
 }
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(from = "String")]
-pub(crate) enum Source {
+pub(crate) enum PassSource {
     File(PathBuf),
     Web(Url),
 }
 
-impl From<String> for Source {
+impl From<String> for PassSource {
     fn from(text: String) -> Self {
         let url = Url::parse(&text)
             .ok()
@@ -70,13 +70,13 @@ impl From<String> for Source {
 /// A machine's name, or `*.` and a suffix of names.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) enum Names {
-    One(Name),
-    Below(Name),
+pub(crate) enum MachineNamePattern {
+    One(MachineName),
+    Below(MachineName),
 }
 
-impl Names {
-    pub(crate) fn covers(&self, name: &Name) -> bool {
+impl MachineNamePattern {
+    pub(crate) fn covers(&self, name: &MachineName) -> bool {
         match self {
             Self::One(one) => one == name,
             Self::Below(end) => name
@@ -87,7 +87,7 @@ impl Names {
     }
 }
 
-impl TryFrom<String> for Names {
+impl TryFrom<String> for MachineNamePattern {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -101,13 +101,13 @@ impl TryFrom<String> for Names {
 /// An entry of `deny`: a pattern of names, or `key:` and a key's id.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) enum Denied {
-    Names(Names),
+pub(crate) enum DenyRule {
+    Names(MachineNamePattern),
     Key(String),
 }
 
-impl Denied {
-    pub(crate) fn covers(&self, name: &Name, key: &VerifyingKey) -> bool {
+impl DenyRule {
+    pub(crate) fn covers(&self, name: &MachineName, key: &VerifyingKey) -> bool {
         match self {
             Self::Names(names) => names.covers(name),
             Self::Key(keyid) => *keyid == key.keyid(),
@@ -115,7 +115,7 @@ impl Denied {
     }
 }
 
-impl TryFrom<String> for Denied {
+impl TryFrom<String> for DenyRule {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -127,7 +127,7 @@ impl TryFrom<String> for Denied {
 
         match text.strip_prefix("key:") {
             Some(keyid) if is_keyid(keyid) => Ok(Self::Key(keyid.to_owned())),
-            None if !is_hex => Names::try_from(text)
+            None if !is_hex => MachineNamePattern::try_from(text)
                 .map(Self::Names)
                 .map_err(|why| format!("{why}; or {expected}")),
             _ => Err(format!("expected a name, or {expected}")),
@@ -135,8 +135,8 @@ impl TryFrom<String> for Denied {
     }
 }
 
-impl Reloadable for Config {
-    const RELOADED: &[&str] = &[
+impl ReloadableConfig for Config {
+    const RELOADABLE_KEYS: &[&str] = &[
         "allow",
         "deny",
         "max_connections_per_peer",
@@ -147,8 +147,8 @@ impl Reloadable for Config {
 
     fn complete(mut self, file: &Path) -> Result<Self> {
         let pass = match &mut self.pass {
-            Source::File(path) => Some(path),
-            Source::Web(_) => None,
+            PassSource::File(path) => Some(path),
+            PassSource::Web(_) => None,
         };
         for path in [&mut self.key]
             .into_iter()
@@ -158,7 +158,7 @@ impl Reloadable for Config {
             *path = file.with_file_name("").join(&*path);
         }
 
-        if self.tls == Side::To && !self.listen.ip().is_loopback() && !self.anybody_may_connect {
+        if self.tls == TlsSide::To && !self.listen.ip().is_loopback() && !self.anybody_may_connect {
             return Err(usage(format!("whoever reaches {} would speak in this machine's name", self.listen))
                 .remedy_is("set `listen` to a loopback address; if a firewall guards it, set `anybody_may_connect = true`"));
         }
@@ -170,12 +170,12 @@ impl Reloadable for Config {
 }
 
 impl Config {
-    pub(crate) fn peers(&self) -> Peers {
-        let most = self.max_connections_per_peer;
-        Peers {
+    pub(crate) fn peers(&self) -> PeerPolicy {
+        let max = self.max_connections_per_peer;
+        PeerPolicy {
             allow: self.allow.clone(),
             deny: self.deny.clone(),
-            most_connections: most.map_or(u32::MAX, UpTo::get),
+            max_connections: max.map_or(u32::MAX, UpTo::get),
         }
     }
 

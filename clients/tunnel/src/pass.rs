@@ -9,13 +9,13 @@ use wire::api::PermitDate;
 use wire::keys::VerifyingKey;
 
 pub(crate) const SCHEME: &str = "dta-machine:";
-const LONGEST_NAME: usize = 200;
+const MAX_NAME_LEN: usize = 200;
 
 /// A machine's name, which is safe in a file name, a URL and a log line.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Name(String);
+pub struct MachineName(String);
 
-impl Name {
+impl MachineName {
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -28,24 +28,24 @@ impl Name {
     }
 }
 
-impl FromStr for Name {
+impl FromStr for MachineName {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-        match text.len() <= LONGEST_NAME
+        match text.len() <= MAX_NAME_LEN
             && text.starts_with(is_plain)
             && text.chars().all(|c| is_plain(c) || ".-".contains(c))
         {
             true => Ok(Self(text.to_owned())),
             false => Err(format!(
-                "expected a name such as sensor-7.plant: at most {LONGEST_NAME} of a-z, 0-9, and after the first also . and -"
+                "expected a name such as sensor-7.plant: at most {MAX_NAME_LEN} of a-z, 0-9, and after the first also . and -"
             )),
         }
     }
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for MachineName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
@@ -53,24 +53,24 @@ impl fmt::Display for Name {
 
 /// A machine's pass, which is not yet checked. A pass is not secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pass {
-    pub name: Name,
+pub struct TunnelPass {
+    pub name: MachineName,
     /// The last day of the pass, in UTC.
     pub last_day: PermitDate,
-    /// See [`mpin::pass::Pass`].
+    /// See [`mpin::pass::MachinePass`].
     pub point: [u8; 48],
 }
 
-impl Pass {
+impl TunnelPass {
     /// Whether the D-TAs have issued this pass to this identity. The check costs two pairings.
     pub fn is_genuine(&self, identity: &Identity, public: &ServerShare) -> bool {
         let day = Day::new(self.last_day.day_number());
-        mpin::pass::Pass::from_compressed(&self.point)
+        mpin::pass::MachinePass::from_compressed(&self.point)
             .is_ok_and(|pass| pass.is_for(identity, day, public))
     }
 }
 
-impl FromStr for Pass {
+impl FromStr for TunnelPass {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, &'static str> {
@@ -87,7 +87,7 @@ impl FromStr for Pass {
     }
 }
 
-impl fmt::Display for Pass {
+impl fmt::Display for TunnelPass {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,

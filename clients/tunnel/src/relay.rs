@@ -10,9 +10,9 @@ use prometheus::IntCounterVec;
 use rustix::net::sockopt;
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, CommonState};
-use server_support::listen::Listeners;
-use server_support::monitor::{Scrape, counter};
-use server_support::seldom::Seldom;
+use server_support::log_throttle::LogThrottle;
+use server_support::monitoring::{MetricsScrape, counter};
+use server_support::tcp_listeners::TcpListeners;
 use tokio::io::{
     AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy_bidirectional_with_sizes,
 };
@@ -22,22 +22,22 @@ use tokio::task::AbortHandle;
 use tokio_rustls::client::TlsStream;
 
 use crate::Tunnel;
-use crate::config::Side;
-use crate::judge::{Claim, Refusal};
-use crate::own::{CARRY, SHOW};
+use crate::config::TlsSide;
+use crate::credentials::{ALPN_PASS_EXCHANGE, ALPN_RELAY};
+use crate::pass_verifier::{PeerClaim, PeerRefusal};
 
 /// A further handshake aborts the oldest, so that idle unauthenticated connections lock nobody out.
-pub(crate) const MOST_OPENING: usize = 1_024;
-const OPENED_WITHIN: Duration = Duration::from_secs(10);
+pub(crate) const MAX_PENDING_HANDSHAKES: usize = 1_024;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A peer that has vanished is noticed after about this long, plus the system's probes.
-const IDLE: Duration = Duration::from_secs(120);
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(120);
 /// For each direction: two TLS records.
-const BUFFER: usize = 32 << 10;
+const BUFFER_LEN: usize = 32 << 10;
 
 #[derive(Debug, thiserror::Error)]
-enum Trouble {
+enum RelayError {
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] PeerRefusal),
     #[error("`max_connections` is reached")]
     Full,
     #[error("cannot reach `to`: {0}")]
@@ -46,10 +46,10 @@ enum Trouble {
     Broken(#[from] io::Error),
 }
 
-impl Trouble {
+impl RelayError {
     /// The error's metric label and its log message. `None` if a connection has merely been cut.
-    fn told(&self) -> Option<(&'static str, String)> {
-        let refused = |refusal: &Refusal| (refusal.into(), refusal.to_string());
+    fn label_and_message(&self) -> Option<(&'static str, String)> {
+        let refused = |refusal: &PeerRefusal| (refusal.into(), refusal.to_string());
         Some(match self {
             Self::Refused(refusal) => refused(refusal),
             Self::Full => ("full", self.to_string()),
@@ -73,16 +73,16 @@ impl Trouble {
     }
 }
 
-pub(crate) struct Meters {
-    carried: IntCounterVec,
+pub(crate) struct RelayMetrics {
+    relayed: IntCounterVec,
     refused: IntCounterVec,
-    complaints: [Seldom; 2],
+    log_throttles: [LogThrottle; 2],
 }
 
-impl Default for Meters {
+impl Default for RelayMetrics {
     fn default() -> Self {
         Self {
-            carried: counter(
+            relayed: counter(
                 "dta_tunnel_connections_total",
                 "Connections that were let through.",
                 &[],
@@ -92,25 +92,25 @@ impl Default for Meters {
                 "Connections that were refused or closed here.",
                 &["reason"],
             ),
-            complaints: Default::default(),
+            log_throttles: Default::default(),
         }
     }
 }
 
-impl Meters {
-    pub(crate) fn measure(&self, scrape: &mut Scrape) {
-        scrape.add(&self.carried);
-        scrape.add(&self.refused);
+impl RelayMetrics {
+    pub(crate) fn measure(&self, scrape: &mut MetricsScrape) {
+        scrape.register(&self.relayed);
+        scrape.register(&self.refused);
     }
 
-    fn note(&self, from: Option<SocketAddr>, outcome: Result<(), Trouble>) {
-        let Some((reason, why)) = outcome.err().and_then(|trouble| trouble.told()) else {
+    fn record_outcome(&self, from: Option<SocketAddr>, outcome: Result<(), RelayError>) {
+        let Some((reason, why)) = outcome.err().and_then(|error| error.label_and_message()) else {
             return;
         };
 
         self.refused.with_label_values(&[reason]).inc();
         // TLS errors are throttled separately, so that scanners do not drown out a real peer's errors.
-        if let Some(times) = self.complaints[usize::from(reason == "tls")].count() {
+        if let Some(times) = self.log_throttles[usize::from(reason == "tls")].count() {
             tracing::warn!(
                 from = from.map(tracing::field::display),
                 times,
@@ -121,27 +121,27 @@ impl Meters {
 }
 
 impl Tunnel {
-    pub(crate) async fn accept(self: &Arc<Self>, mut listeners: Listeners) {
+    pub(crate) async fn accept(self: &Arc<Self>, mut listeners: TcpListeners) {
         let mut opening = VecDeque::<AbortHandle>::new();
         loop {
             let (stream, from) = listeners.accept().await;
             let tunnel = Arc::clone(self);
-            tune(&stream);
+            set_socket_options(&stream);
 
-            if self.config.tls == Side::To {
-                let plain = Plain::new(stream);
+            if self.config.tls == TlsSide::To {
+                let plain = PlaintextStream::new(stream);
                 tokio::spawn(async move {
-                    let outcome = tunnel.carry_out(plain, from).await;
-                    tunnel.meters.note(Some(from), outcome);
+                    let outcome = tunnel.relay_outbound(plain, from).await;
+                    tunnel.metrics.record_outcome(Some(from), outcome);
                 });
                 continue;
             }
 
-            let handshake = tokio::spawn(in_time(self.own().acceptor.accept(stream)));
-            if opening.len() >= MOST_OPENING {
+            let handshake = tokio::spawn(with_timeout(self.credentials().acceptor.accept(stream)));
+            if opening.len() >= MAX_PENDING_HANDSHAKES {
                 opening.retain(|handshake| !handshake.is_finished());
             }
-            if opening.len() >= MOST_OPENING
+            if opening.len() >= MAX_PENDING_HANDSHAKES
                 && let Some(oldest) = opening.pop_front()
             {
                 oldest.abort();
@@ -151,57 +151,64 @@ impl Tunnel {
             tokio::spawn(async move {
                 let carrying = async {
                     tunnel
-                        .carry_in(handshake.await.map_err(io::Error::other)??, from)
+                        .relay_inbound(handshake.await.map_err(io::Error::other)??, from)
                         .await
                 };
-                tunnel.meters.note(Some(from), carrying.await);
+                tunnel.metrics.record_outcome(Some(from), carrying.await);
             });
         }
     }
 
     /// A handshake that carries nothing. From it both ends learn of renewed passes, and so keep their connections.
-    pub(crate) async fn show_passes(&self) {
+    pub(crate) async fn exchange_passes(&self) {
         let showing = async {
-            in_time(self.dial(SHOW).await?.read(&mut [0])).await?;
+            with_timeout(self.dial(ALPN_PASS_EXCHANGE).await?.read(&mut [0])).await?;
             Ok(())
         };
-        if self.config.tls == Side::To && self.open_connections() > 0 {
-            self.meters.note(None, showing.await);
+        if self.config.tls == TlsSide::To && self.open_connections() > 0 {
+            self.metrics.record_outcome(None, showing.await);
         }
     }
 
-    async fn carry_out(&self, plain: Plain, from: SocketAddr) -> Result<(), Trouble> {
-        let _place = self.place()?;
-        let tls = self.dial(CARRY).await?;
-        let peer = peer_of(tls.get_ref().1)?;
-        let _seat = self.judge.seat(&peer.pass.name)?;
-        self.carry(&peer, from, tls, plain).await
+    async fn relay_outbound(
+        &self,
+        plain: PlaintextStream,
+        from: SocketAddr,
+    ) -> Result<(), RelayError> {
+        let _slot = self.reserve_slot()?;
+        let tls = self.dial(ALPN_RELAY).await?;
+        let peer = peer_claim(tls.get_ref().1)?;
+        let _peer_guard = self.verifier.reserve_connection(&peer.pass.name)?;
+        self.relay(&peer, from, tls, plain).await
     }
 
-    async fn carry_in(
+    async fn relay_inbound(
         &self,
         mut tls: tokio_rustls::server::TlsStream<TcpStream>,
         from: SocketAddr,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RelayError> {
         let state = tls.get_ref().1;
-        if state.alpn_protocol() != Some(CARRY) {
-            return Ok(in_time(tls.shutdown()).await?);
+        if state.alpn_protocol() != Some(ALPN_RELAY) {
+            return Ok(with_timeout(tls.shutdown()).await?);
         }
 
-        let peer = peer_of(state)?;
-        let _room = (self.judge.seat(&peer.pass.name)?, self.place()?);
-        let plain = Plain::new(self.connect().await?);
-        self.carry(&peer, from, tls, plain).await
+        let peer = peer_claim(state)?;
+        let _guards = (
+            self.verifier.reserve_connection(&peer.pass.name)?,
+            self.reserve_slot()?,
+        );
+        let plain = PlaintextStream::new(self.connect().await?);
+        self.relay(&peer, from, tls, plain).await
     }
 
-    async fn carry(
+    async fn relay(
         &self,
-        peer: &Claim,
+        peer: &PeerClaim,
         from: SocketAddr,
         mut tls: impl AsyncRead + AsyncWrite + Unpin,
-        mut plain: Plain,
-    ) -> Result<(), Trouble> {
-        self.meters.carried.with_label_values::<&str>(&[]).inc();
+        mut plain: PlaintextStream,
+    ) -> Result<(), RelayError> {
+        self.metrics.relayed.with_label_values::<&str>(&[]).inc();
         // The program behind `plain` sees only `via`, so this line alone ties its log to a peer.
         let key = peer.key.keyid();
         let via = plain.0.local_addr()?;
@@ -209,43 +216,46 @@ impl Tunnel {
 
         tokio::select! {
             biased;
-            refusal = self.judge.dismissal(peer) => return Err(refusal.into()),
-            copied = copy_bidirectional_with_sizes(&mut tls, &mut plain.0, BUFFER, BUFFER) => copied?,
+            refusal = self.verifier.wait_until_refused(peer) => return Err(refusal.into()),
+            copied = copy_bidirectional_with_sizes(&mut tls, &mut plain.0, BUFFER_LEN, BUFFER_LEN) => copied?,
         };
         Ok(plain.close()?)
     }
 
-    fn place(&self) -> Result<OwnedSemaphorePermit, Trouble> {
-        Arc::clone(&self.places)
+    fn reserve_slot(&self) -> Result<OwnedSemaphorePermit, RelayError> {
+        Arc::clone(&self.connection_slots)
             .try_acquire_owned()
-            .map_err(|_| Trouble::Full)
+            .map_err(|_| RelayError::Full)
     }
 
-    async fn dial(&self, protocol: &[u8]) -> Result<TlsStream<TcpStream>, Trouble> {
+    async fn dial(&self, protocol: &[u8]) -> Result<TlsStream<TcpStream>, RelayError> {
         let stream = self.connect().await?;
-        let own = self.own();
+        let credentials = self.credentials();
         // rustls needs a server name, which the verifier ignores.
         let name = ServerName::from(stream.peer_addr()?.ip());
-        Ok(in_time(
-            own.connector
+        Ok(with_timeout(
+            credentials
+                .connector
                 .with_alpn(vec![protocol.to_vec()])
                 .connect(name, stream),
         )
         .await?)
     }
 
-    async fn connect(&self) -> Result<TcpStream, Trouble> {
+    async fn connect(&self) -> Result<TcpStream, RelayError> {
         let to = &self.config.to;
-        let stream = in_time(TcpStream::connect((to.host.as_str(), to.port))).await;
-        stream.inspect(tune).map_err(Trouble::Unreachable)
+        let stream = with_timeout(TcpStream::connect((to.host.as_str(), to.port))).await;
+        stream
+            .inspect(set_socket_options)
+            .map_err(RelayError::Unreachable)
     }
 }
 
 /// A connection to a program on this side. Unless it is closed, it ends with a reset, even if this process is killed. So
 /// the program cannot take a stream that was cut for a whole one. Between the tunnels, TLS tells the two apart.
-struct Plain(TcpStream);
+struct PlaintextStream(TcpStream);
 
-impl Plain {
+impl PlaintextStream {
     fn new(stream: TcpStream) -> Self {
         // This fails only for a connection that is closed already.
         let _ = sockopt::set_socket_linger(&stream, Some(Duration::ZERO));
@@ -258,24 +268,24 @@ impl Plain {
     }
 }
 
-fn peer_of(state: &CommonState) -> Result<Claim, Refusal> {
-    Claim::of(
+fn peer_claim(state: &CommonState) -> Result<PeerClaim, PeerRefusal> {
+    PeerClaim::from_certificate(
         state
             .peer_certificates()
             .and_then(<[_]>::first)
-            .ok_or(Refusal::NoPass)?,
+            .ok_or(PeerRefusal::NoPass)?,
     )
 }
 
 /// Sets no-delay and keepalive. Errors are ignored, because they mean that the connection is closed already.
-fn tune(stream: &TcpStream) {
+fn set_socket_options(stream: &TcpStream) {
     let _ = (
         stream.set_nodelay(true),
         sockopt::set_socket_keepalive(stream, true),
-        sockopt::set_tcp_keepidle(stream, IDLE),
+        sockopt::set_tcp_keepidle(stream, KEEPALIVE_IDLE),
     );
 }
 
-async fn in_time<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    tokio::time::timeout(OPENED_WITHIN, work).await?
+async fn with_timeout<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    tokio::time::timeout(CONNECT_TIMEOUT, work).await?
 }

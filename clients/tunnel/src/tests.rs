@@ -1,31 +1,33 @@
 use std::sync::{Arc, Mutex};
 
-use base::files::{self, Privacy};
+use base::files::{self, FileVisibility};
 use mpin::{Day, IdentityPoint, MasterSecret, PermitPoint};
 use rustls::pki_types::ServerName;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use server_support::listen::Inherited;
-use server_support::reload::ConfigFile;
+use server_support::config_reload::ServerConfigFile;
+use server_support::tcp_listeners::InheritedListeners;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsConnector;
 use wire::api::PermitDate;
-use wire::keys::{Algorithm, SigningKey};
+use wire::keys::{SignatureAlgorithm, SigningKey};
 
-use crate::config::{Denied, Peers};
-use crate::judge::{Claim, Judge, Refusal};
-use crate::own::{CARRY, LastPass, Own, SHOW, self_signed};
-use crate::pass::{Name, Pass, today};
+use crate::config::{DenyRule, PeerPolicy};
+use crate::credentials::{
+    ALPN_PASS_EXCHANGE, ALPN_RELAY, PassCache, TunnelCredentials, self_signed,
+};
+use crate::pass::{MachineName, TunnelPass, today};
+use crate::pass_verifier::{PassVerifier, PeerClaim, PeerRefusal};
 use crate::{Config, Tunnel};
 
 fn new_key() -> SigningKey {
-    SigningKey::generate(Algorithm::Ed25519).unwrap()
+    SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap()
 }
 
-fn pass_of(master: &MasterSecret, name: &str, key: &SigningKey, day: u32) -> Pass {
-    let name: Name = name.parse().unwrap();
+fn pass_of(master: &MasterSecret, name: &str, key: &SigningKey, day: u32) -> TunnelPass {
+    let name: MachineName = name.parse().unwrap();
     let identity = name.identity(key.verifying_key());
     let share = master.client_share(&IdentityPoint::hash(mpin::pass::SUITE, &identity));
     let permit = master.time_permit(&PermitPoint::hash(
@@ -33,21 +35,21 @@ fn pass_of(master: &MasterSecret, name: &str, key: &SigningKey, day: u32) -> Pas
         Day::new(day),
         &identity,
     ));
-    Pass {
+    TunnelPass {
         name,
         last_day: PermitDate::from_day_number(day).unwrap(),
-        point: mpin::pass::Pass::new(&share, &permit).to_compressed(),
+        point: mpin::pass::MachinePass::new(&share, &permit).to_compressed(),
     }
 }
 
-fn judge_of(master: &MasterSecret) -> Arc<Judge> {
+fn pass_verifier_for(master: &MasterSecret) -> Arc<PassVerifier> {
     let allowed = ["broker", "*.plant"].map(|name| name.to_owned().try_into().unwrap());
-    let peers = Peers {
+    let peers = PeerPolicy {
         allow: allowed.into(),
         deny: Vec::new(),
-        most_connections: 2,
+        max_connections: 2,
     };
-    Arc::new(Judge::new(master.server_share(), peers))
+    Arc::new(PassVerifier::new(master.server_share(), peers))
 }
 
 #[test]
@@ -55,10 +57,10 @@ fn a_pass_is_for_one_name_key_day_and_master_key() {
     let master = MasterSecret::random().unwrap();
     let key = new_key();
     let day = 20_000;
-    let judge = judge_of(&master);
-    let verdict = |pass: &Pass, key: &SigningKey, today| {
-        let claim = Claim::of(&self_signed(pass, key).unwrap().0).unwrap();
-        judge
+    let verifier = pass_verifier_for(&master);
+    let verdict = |pass: &TunnelPass, key: &SigningKey, today| {
+        let claim = PeerClaim::from_certificate(&self_signed(pass, key).unwrap().0).unwrap();
+        verifier
             .admit(&claim, today)
             .map_err(|refusal| <&str>::from(&refusal))
             .err()
@@ -72,19 +74,19 @@ fn a_pass_is_for_one_name_key_day_and_master_key() {
         ))
         .to_compressed();
     for forged in [
-        Pass {
+        TunnelPass {
             name: "b.plant".parse().unwrap(),
             ..good.clone()
         },
-        Pass {
+        TunnelPass {
             last_day: good.last_day.plus_days(1).unwrap(),
             ..good.clone()
         },
-        Pass {
+        TunnelPass {
             point: only_the_permit,
             ..good.clone()
         },
-        Pass {
+        TunnelPass {
             point: [0xc0; 48],
             ..good.clone()
         },
@@ -93,7 +95,7 @@ fn a_pass_is_for_one_name_key_day_and_master_key() {
         assert_eq!(verdict(&forged, &key, day), Some("not-genuine"), "{forged}");
     }
     assert_eq!(verdict(&good, &key, day), None);
-    let checks = judge.checks.with_label_values::<&str>(&[]);
+    let checks = verifier.checks.with_label_values::<&str>(&[]);
     let before = checks.get();
     assert_eq!(
         [day - 32, day - 31, day, day + 1].map(|today| verdict(&good, &key, today)),
@@ -113,7 +115,7 @@ fn a_pass_is_for_one_name_key_day_and_master_key() {
     assert_eq!(verdict(&good, &new_key(), day), Some("not-genuine"));
     // A known pass vouches for no other, not even for a shorter one.
     for last_day in [day, day - 1].map(|day| PermitDate::from_day_number(day).unwrap()) {
-        let damaged = Pass {
+        let damaged = TunnelPass {
             point: only_the_permit,
             last_day,
             ..good.clone()
@@ -128,7 +130,7 @@ fn deny_takes_names_and_keyids_and_nothing_that_only_looks_like_a_key() {
     let other = new_key();
     let key = key.verifying_key();
     let other = other.verifying_key();
-    let denied = |text: &str| Denied::try_from(text.to_owned());
+    let denied = |text: &str| DenyRule::try_from(text.to_owned());
     let covers =
         |text: &str, name: &str, key| denied(text).unwrap().covers(&name.parse().unwrap(), key);
     let by_key = format!("key:{}", key.keyid());
@@ -142,14 +144,18 @@ fn deny_takes_names_and_keyids_and_nothing_that_only_looks_like_a_key() {
 
 #[test]
 fn each_peer_has_its_own_seats_and_gets_them_back() {
-    let judge = judge_of(&MasterSecret::random().unwrap());
-    let [a, b] = ["a.plant", "b.plant"].map(|name| name.parse::<Name>().unwrap());
+    let verifier = pass_verifier_for(&MasterSecret::random().unwrap());
+    let [a, b] = ["a.plant", "b.plant"].map(|name| name.parse::<MachineName>().unwrap());
     for _ in 0..2 {
-        let [first, _second, _others] = [&a, &a, &b].map(|name| judge.seat(name).unwrap());
-        assert_eq!(judge.seat(&a).err(), Some(Refusal::PeerFull(a.clone())));
+        let [first, _second, _others] =
+            [&a, &a, &b].map(|name| verifier.reserve_connection(name).unwrap());
+        assert_eq!(
+            verifier.reserve_connection(&a).err(),
+            Some(PeerRefusal::PeerFull(a.clone()))
+        );
         drop(first);
-        let _again = judge.seat(&a).unwrap();
-        assert!(judge.seat(&a).is_err());
+        let _again = verifier.reserve_connection(&a).unwrap();
+        assert!(verifier.reserve_connection(&a).is_err());
     }
 }
 
@@ -165,30 +171,35 @@ fn only_whole_passes_are_read() {
     assert!(text.starts_with("dta-machine:a-1.plant/2024-10-04/"));
     assert_eq!(text.parse(), Ok(pass.clone()));
     for cut in 0..text.len() {
-        assert!(text[..cut].parse::<Pass>().is_err());
+        assert!(text[..cut].parse::<TunnelPass>().is_err());
     }
     for name in ["", "A", "..", "-a", "a/b", "a b", "ä", &"a".repeat(201)] {
         assert!(
-            text.replace("a-1.plant", name).parse::<Pass>().is_err(),
+            text.replace("a-1.plant", name)
+                .parse::<TunnelPass>()
+                .is_err(),
             "{name}"
         );
     }
     let of_p256 = self_signed(
         &pass,
-        &SigningKey::generate(Algorithm::EcdsaP256Sha256).unwrap(),
+        &SigningKey::generate(SignatureAlgorithm::EcdsaP256Sha256).unwrap(),
     )
     .unwrap()
     .0;
-    assert_eq!(Claim::of(&of_p256).err(), Some(Refusal::NoPass));
+    assert_eq!(
+        PeerClaim::from_certificate(&of_p256).err(),
+        Some(PeerRefusal::NoPass)
+    );
 }
 
 #[tokio::test]
 async fn a_copied_certificate_is_of_no_use_without_its_key_and_no_session_is_resumed() {
     let master = MasterSecret::random().unwrap();
     let key = new_key();
-    let judge = judge_of(&master);
+    let verifier = pass_verifier_for(&master);
     let pass = pass_of(&master, "broker", &key, today() + 1);
-    let own = Own::new(pass.clone(), &key, &judge).unwrap();
+    let own = TunnelCredentials::new(pass.clone(), &key, &verifier).unwrap();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let connector = |signer: &SigningKey| {
         let signer = provider
@@ -201,7 +212,7 @@ async fn a_copied_certificate_is_of_no_use_without_its_key_and_no_session_is_res
             .unwrap();
         let config = config
             .dangerous()
-            .with_custom_certificate_verifier(judge.clone());
+            .with_custom_certificate_verifier(verifier.clone());
         TlsConnector::from(Arc::new(
             config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(shown))),
         ))
@@ -230,23 +241,23 @@ async fn a_copied_certificate_is_of_no_use_without_its_key_and_no_session_is_res
 }
 
 /// A machine with a new key, whose pass is from `master`.
-fn machine(master: &MasterSecret, name: &str, judge: &Arc<Judge>) -> Own {
+fn machine(master: &MasterSecret, name: &str, verifier: &Arc<PassVerifier>) -> TunnelCredentials {
     let key = new_key();
-    Own::new(pass_of(master, name, &key, today() + 1), &key, judge).unwrap()
+    TunnelCredentials::new(pass_of(master, name, &key, today() + 1), &key, verifier).unwrap()
 }
 
 #[tokio::test]
 async fn each_end_demands_a_genuine_pass_of_the_other_over_tls_1_3() {
     let [master, forger] = [(); 2].map(|()| MasterSecret::random().unwrap());
-    let judge = judge_of(&master);
-    let [genuine, forged] = [&master, &forger].map(|by| machine(by, "broker", &judge));
+    let verifier = pass_verifier_for(&master);
+    let [genuine, forged] = [&master, &forger].map(|by| machine(by, "broker", &verifier));
     let [anonymous, old] = [&rustls::version::TLS13, &rustls::version::TLS12].map(|version| {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let config = rustls::ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[version])
             .unwrap()
             .dangerous()
-            .with_custom_certificate_verifier(judge.clone())
+            .with_custom_certificate_verifier(verifier.clone())
             .with_no_client_auth();
         TlsConnector::from(Arc::new(config))
     });
@@ -273,12 +284,12 @@ fn a_certificate_with_two_passes_has_none() {
     let pass = pass_of(&MasterSecret::random().unwrap(), "broker", &key, 20_000);
     let signer = rcgen::KeyPair::from_pem(&key.to_pem().unwrap()).unwrap();
 
-    for (count, refusal) in [(1, None), (2, Some(Refusal::NoPass))] {
+    for (count, refusal) in [(1, None), (2, Some(PeerRefusal::NoPass))] {
         let mut content = rcgen::CertificateParams::default();
         content.subject_alt_names =
             vec![rcgen::SanType::URI(pass.to_string().try_into().unwrap()); count];
         assert_eq!(
-            Claim::of(content.self_signed(&signer).unwrap().der()).err(),
+            PeerClaim::from_certificate(content.self_signed(&signer).unwrap().der()).err(),
             refusal
         );
     }
@@ -287,41 +298,44 @@ fn a_certificate_with_two_passes_has_none() {
 #[tokio::test]
 async fn an_admitted_peer_is_dismissed_once_it_has_expired_or_is_denied() {
     let master = MasterSecret::random().unwrap();
-    let judge = judge_of(&master);
+    let verifier = pass_verifier_for(&master);
     let [expired, current] = [today() - 1, today() + 1].map(|day| {
         let key = new_key();
-        let claim = Claim {
+        let claim = PeerClaim {
             pass: pass_of(&master, "broker", &key, day),
             key: key.verifying_key().clone(),
         };
-        judge.admit(&claim, day).unwrap();
+        verifier.admit(&claim, day).unwrap();
         claim
     });
-    let dismissal = async |claim: &Claim| {
-        let at_once = tokio::time::timeout(std::time::Duration::ZERO, judge.dismissal(claim));
+    let dismissal = async |claim: &PeerClaim| {
+        let at_once = tokio::time::timeout(
+            std::time::Duration::ZERO,
+            verifier.wait_until_refused(claim),
+        );
         at_once.await.ok()
     };
 
     assert_eq!(dismissal(&current).await, None);
     assert!(matches!(
         dismissal(&expired).await,
-        Some(Refusal::Expired(..))
+        Some(PeerRefusal::Expired(..))
     ));
 
-    judge.set_identity(current.identity());
+    verifier.set_identity(current.identity());
     assert!(matches!(
-        judge.admit(&current, today()),
-        Err(Refusal::Itself(_))
+        verifier.admit(&current, today()),
+        Err(PeerRefusal::Itself(_))
     ));
 
-    judge.set_peers(Peers {
+    verifier.set_peers(PeerPolicy {
         allow: vec!["broker".to_owned().try_into().unwrap()],
-        deny: vec![Denied::Key(current.key.keyid())],
-        most_connections: 2,
+        deny: vec![DenyRule::Key(current.key.keyid())],
+        max_connections: 2,
     });
     assert!(matches!(
         dismissal(&current).await,
-        Some(Refusal::Denied(_))
+        Some(PeerRefusal::Denied(_))
     ));
 }
 
@@ -329,19 +343,19 @@ async fn an_admitted_peer_is_dismissed_once_it_has_expired_or_is_denied() {
 fn tunnel_in(folder: &TempDir, master: &MasterSecret, settings: &str) -> base::Result<Arc<Tunnel>> {
     let path = folder.path().join("tunnel.toml");
     let text = format!("allow = ['broker']\npublic = ''\nkey = 'key'\npass = 'pass'\n{settings}");
-    files::replace(&path, text.as_bytes(), Privacy::Public).unwrap();
-    let (file, config) = ConfigFile::<Config>::open(path)?;
+    files::replace(&path, text.as_bytes(), FileVisibility::Public).unwrap();
+    let (file, config) = ServerConfigFile::<Config>::open(path)?;
 
-    let judge = judge_of(master);
+    let verifier = pass_verifier_for(master);
     Ok(Arc::new(Tunnel {
-        own: Mutex::new(Arc::new(machine(master, "broker", &judge))),
-        last_pass: LastPass::of(file.path()),
-        places: Arc::new(Semaphore::new(1)),
-        meters: Default::default(),
+        credentials: Mutex::new(Arc::new(machine(master, "broker", &verifier))),
+        last_pass: PassCache::for_config(file.path()),
+        connection_slots: Arc::new(Semaphore::new(1)),
+        metrics: Default::default(),
         is_stale: false.into(),
         file,
         config,
-        judge,
+        verifier,
     }))
 }
 
@@ -371,18 +385,18 @@ fn an_older_pass_does_not_replace_a_newer_one() {
 
     for (offered, kept) in [(20_001, 20_001), (20_000, 20_001), (20_002, 20_002)] {
         let pass = pass_of(&master, "broker", &key, offered);
-        tunnel.adopt(Own::new(pass, &key, &tunnel.judge).unwrap());
-        assert_eq!(tunnel.own().pass.last_day.day_number(), kept);
+        tunnel.update_credentials(TunnelCredentials::new(pass, &key, &tunnel.verifier).unwrap());
+        assert_eq!(tunnel.credentials().pass.last_day.day_number(), kept);
     }
 
     // The tunnel now knows itself by the new key.
-    let own = Claim {
-        pass: tunnel.own().pass.clone(),
+    let own = PeerClaim {
+        pass: tunnel.credentials().pass.clone(),
         key: key.verifying_key().clone(),
     };
     assert!(matches!(
-        tunnel.judge.admit(&own, 20_000),
-        Err(Refusal::Itself(_))
+        tunnel.verifier.admit(&own, 20_000),
+        Err(PeerRefusal::Itself(_))
     ));
 }
 
@@ -400,16 +414,20 @@ async fn a_peer_reaches_the_service_only_if_it_asks_to_and_there_is_room() {
     let master = MasterSecret::random().unwrap();
     let settings = format!("tls = 'listen'\nto = '{to}'\nlisten = '127.0.0.1:0'");
     let tunnel = tunnel_in(&folder, &master, &settings).unwrap();
-    let listeners = Inherited::default()
+    let listeners = InheritedListeners::default()
         .or_bind(Some(tunnel.config.listen))
         .await
         .unwrap();
     let address = listeners.addresses().next().unwrap();
     tokio::spawn(async move { tunnel.accept(listeners).await });
 
-    let peer = machine(&master, "a.plant", &judge_of(&master));
+    let peer = machine(&master, "a.plant", &pass_verifier_for(&master));
     let mut open = Vec::new();
-    for (protocol, is_carried) in [(SHOW, false), (CARRY, true), (CARRY, false)] {
+    for (protocol, is_carried) in [
+        (ALPN_PASS_EXCHANGE, false),
+        (ALPN_RELAY, true),
+        (ALPN_RELAY, false),
+    ] {
         let tcp = TcpStream::connect(address).await.unwrap();
         let connector = peer.connector.with_alpn(vec![protocol.to_vec()]);
         let mut tls = connector

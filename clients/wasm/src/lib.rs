@@ -27,7 +27,7 @@ use page as requests;
 use zeroize::{Zeroize, Zeroizing};
 
 /// More bytes of stack than any request uses. A login uses 22 KiB, and blst takes up to 45 KiB more for a long sum.
-const USED_STACK: usize = 128 * 1024;
+const STACK_WIPE_LEN: usize = 128 * 1024;
 
 thread_local! {
     static BUFFER: RefCell<Zeroizing<Vec<u8>>> = RefCell::default();
@@ -55,7 +55,7 @@ pub extern "C" fn run() -> usize {
 #[inline(never)]
 fn answer_in_place() -> usize {
     BUFFER.with_borrow_mut(|buffer| {
-        let answer = match requests::answer(buffer) {
+        let answer = match requests::handle_request(buffer) {
             Ok(bytes) => ["ok ", &Zeroizing::new(hex::encode(bytes))].concat(),
             Err(reason) => format!("no {reason}"),
         };
@@ -67,6 +67,6 @@ fn answer_in_place() -> usize {
 /// blst leaves copies of shares in its frames, and a server keeps its instance of the module.
 #[inline(never)]
 fn wipe_stack() {
-    let mut frames = [0_u64; USED_STACK / 8];
+    let mut frames = [0_u64; STACK_WIPE_LEN / 8];
     frames.zeroize();
 }

@@ -16,36 +16,43 @@
 //! | `check-pin SERVER-SHARE ANSWER` | 1 if the PIN is right, or 0 |
 //! | `device JSON` | what the crate `page` answers to that request; this is for the devices in tests |
 
-use base::hpke::PrivateKey;
+use base::hpke::HpkePrivateKey;
 use base::text;
 use mpin::group::{Combine, check_group};
 use mpin::{
-    ClientShare, Commitment, Day, IdentityPoint, PermitPoint, ServerShare, ShareProof, Statement,
-    Suite, TimePermit,
+    ClientShare, Commitment, Day, IdentityPoint, PermitPoint, ServerShare, ShareProof,
+    ShareStatement, Suite, TimePermit,
 };
 use zeroize::Zeroizing;
 
 use crate::login;
 
-pub(crate) type Bytes = Zeroizing<Vec<u8>>;
-pub(crate) type Outcome<T = Bytes> = Result<T, Box<dyn std::error::Error>>;
+pub(crate) type ZeroizingBytes = Zeroizing<Vec<u8>>;
+pub(crate) type HostResult<T = ZeroizingBytes> = Result<T, Box<dyn std::error::Error>>;
 
-pub(crate) fn answer(request: &[u8]) -> Outcome {
+pub(crate) fn handle_request(request: &[u8]) -> HostResult {
     let words: Vec<_> = std::str::from_utf8(request)?.split(' ').collect();
     match words.as_slice() {
-        ["text", file] => Ok(text::trimmed(&text::decode(&bytes(file)?)?)
+        ["text", file] => Ok(text::tidy_and_trim(&text::decode(&decode_hex(file)?)?)
             .as_bytes()
             .to_vec()
             .into()),
         ["toml", file] => {
-            let table = text::parse(&text::decode(&bytes(file)?)?, str::parse::<toml::Table>)?;
+            let table = text::parse_or_tidy(
+                &text::decode(&decode_hex(file)?)?,
+                str::parse::<toml::Table>,
+            )?;
             Ok(serde_json::to_vec(&table)?.into())
         }
 
-        ["recipient", seed] => Ok(recipient(seed)?.public().to_vec().into()),
+        ["recipient", seed] => Ok(derive_recipient(seed)?.public().to_vec().into()),
         ["open", seed, info, enc, ciphertext] => {
-            let opened =
-                recipient(seed)?.open(&bytes(enc)?, &bytes(info)?, &bytes(ciphertext)?, &[]);
+            let opened = derive_recipient(seed)?.open(
+                &decode_hex(enc)?,
+                &decode_hex(info)?,
+                &decode_hex(ciphertext)?,
+                &[],
+            );
             Ok(opened.ok_or("it is sealed to another key or for another request")?)
         }
 
@@ -59,85 +66,92 @@ pub(crate) fn answer(request: &[u8]) -> Outcome {
             share,
         ] => {
             let point = IdentityPoint::hash(suite.parse()?, &identity.parse()?);
-            check(
+            verify_proof(
                 pin,
                 context,
                 proof,
-                &[Statement::client_share(&point, &g1(share)?)],
+                &[ShareStatement::client_share(&point, &parse_g1(share)?)],
             )
         }
         ["check-permits", suite, pin, context, proof, rest @ ..] => {
             let permits = rest
                 .chunks(3)
-                .map(|words| permit(suite.parse()?, words))
-                .collect::<Outcome<Vec<_>>>()?;
+                .map(|words| parse_permit(suite.parse()?, words))
+                .collect::<HostResult<Vec<_>>>()?;
             let statements: Vec<_> = permits
                 .iter()
-                .map(|(point, permit)| Statement::time_permit(point, permit))
+                .map(|(point, permit)| ShareStatement::time_permit(point, permit))
                 .collect();
-            check(pin, context, proof, &statements)
+            verify_proof(pin, context, proof, &statements)
         }
         ["check-server-share", pin, share] => {
-            g2(share)?.verify(&commitment(pin)?)?;
-            Ok(Bytes::default())
+            parse_g2(share)?.verify(&parse_commitment(pin)?)?;
+            Ok(ZeroizingBytes::default())
         }
 
         ["add-g1", encoding, points @ ..] => {
             let points = points
                 .iter()
                 .copied()
-                .map(g1)
-                .collect::<Outcome<Vec<_>>>()?;
+                .map(parse_g1)
+                .collect::<HostResult<Vec<_>>>()?;
             Ok(ClientShare::combine(&points)?.encode(encoding.parse()?))
         }
         ["add-g2", encoding, points @ ..] => {
             let points = points
                 .iter()
                 .copied()
-                .map(g2)
-                .collect::<Outcome<Vec<_>>>()?;
+                .map(parse_g2)
+                .collect::<HostResult<Vec<_>>>()?;
             Ok(ServerShare::combine(&points)?.encode(encoding.parse()?))
         }
         ["interpolate-g1", encoding, rest @ ..] => {
-            Ok(ClientShare::interpolate(&numbered(rest, g1)?)?.encode(encoding.parse()?))
+            Ok(ClientShare::interpolate(&parse_numbered(rest, parse_g1)?)?
+                .encode(encoding.parse()?))
         }
         ["interpolate-g2", encoding, rest @ ..] => {
-            Ok(ServerShare::interpolate(&numbered(rest, g2)?)?.encode(encoding.parse()?))
+            Ok(ServerShare::interpolate(&parse_numbered(rest, parse_g2)?)?
+                .encode(encoding.parse()?))
         }
 
         ["check-group", threshold, whole, rest @ ..] => {
-            let members = numbered(rest, commitment)?;
-            check_group(threshold.parse()?, &commitment(whole)?, &members)?;
-            Ok(Bytes::default())
+            let members = parse_numbered(rest, parse_commitment)?;
+            check_group(threshold.parse()?, &parse_commitment(whole)?, &members)?;
+            Ok(ZeroizingBytes::default())
         }
 
         ["check-answer", share, rest @ ..] => login::check_answer(share, rest),
         ["check-pin", share, rest @ ..] => login::check_pin(share, rest),
-        ["device", json] => page::answer(&bytes(json)?).map_err(|error| error as _),
+        ["device", json] => page::handle_request(&decode_hex(json)?).map_err(|error| error as _),
 
         _ => Err("unknown request, or the wrong number of words".into()),
     }
 }
 
-fn check(pin: &str, context: &str, proof: &str, statements: &[Statement<'_>]) -> Outcome {
-    ShareProof::from_bytes(&bytes(proof)?)?.verify(
-        &commitment(pin)?,
+fn verify_proof(
+    pin: &str,
+    context: &str,
+    proof: &str,
+    statements: &[ShareStatement<'_>],
+) -> HostResult {
+    ShareProof::from_bytes(&decode_hex(proof)?)?.verify(
+        &parse_commitment(pin)?,
         statements,
-        &bytes(context)?,
+        &decode_hex(context)?,
     )?;
-    Ok(Bytes::default())
+    Ok(ZeroizingBytes::default())
 }
 
-fn permit(suite: Suite, words: &[&str]) -> Outcome<(PermitPoint, TimePermit)> {
+fn parse_permit(suite: Suite, words: &[&str]) -> HostResult<(PermitPoint, TimePermit)> {
     let [identity, day, share] = words else {
         return Err("a permit has three words".into());
     };
     let point = PermitPoint::hash(suite, Day::new(day.parse()?), &identity.parse()?);
-    Ok((point, TimePermit::from_compressed(&bytes(share)?)?))
+    Ok((point, TimePermit::from_compressed(&decode_hex(share)?)?))
 }
 
 /// Reads pairs of a party's number and a point.
-fn numbered<T>(words: &[&str], point: fn(&str) -> Outcome<T>) -> Outcome<Vec<(u8, T)>> {
+fn parse_numbered<T>(words: &[&str], point: fn(&str) -> HostResult<T>) -> HostResult<Vec<(u8, T)>> {
     let pair = |words: &[&str]| match words {
         [number, word] => Ok((number.parse()?, point(word)?)),
         _ => Err("each number needs a point".into()),
@@ -145,23 +159,25 @@ fn numbered<T>(words: &[&str], point: fn(&str) -> Outcome<T>) -> Outcome<Vec<(u8
     words.chunks(2).map(pair).collect()
 }
 
-fn recipient(seed: &str) -> Outcome<PrivateKey> {
-    Ok(PrivateKey::derive(bytes(seed)?.as_slice().try_into()?))
+fn derive_recipient(seed: &str) -> HostResult<HpkePrivateKey> {
+    Ok(HpkePrivateKey::derive(
+        decode_hex(seed)?.as_slice().try_into()?,
+    ))
 }
 
-fn commitment(word: &str) -> Outcome<Commitment> {
-    Ok(Commitment::from_compressed(&bytes(word)?)?)
+fn parse_commitment(word: &str) -> HostResult<Commitment> {
+    Ok(Commitment::from_compressed(&decode_hex(word)?)?)
 }
 
-fn g1(word: &str) -> Outcome<ClientShare> {
-    Ok(ClientShare::from_compressed(&bytes(word)?)?)
+fn parse_g1(word: &str) -> HostResult<ClientShare> {
+    Ok(ClientShare::from_compressed(&decode_hex(word)?)?)
 }
 
-fn g2(word: &str) -> Outcome<ServerShare> {
-    Ok(ServerShare::from_compressed(&bytes(word)?)?)
+fn parse_g2(word: &str) -> HostResult<ServerShare> {
+    Ok(ServerShare::from_compressed(&decode_hex(word)?)?)
 }
 
-pub(crate) fn bytes(word: &str) -> Outcome {
+pub(crate) fn decode_hex(word: &str) -> HostResult {
     let mut bytes = Zeroizing::new(vec![0; word.len() / 2]);
     hex::decode_to_slice(word, &mut bytes).map_err(|_| "expected hex digits")?;
     Ok(bytes)
@@ -187,7 +203,7 @@ mod tests {
             ("check-permits RO 00 00 00 00", "three words"),
             ("check-client-share BN 00 00 00 00 00", "is not a suite"),
         ] {
-            let error = answer(request.as_bytes()).unwrap_err().to_string();
+            let error = handle_request(request.as_bytes()).unwrap_err().to_string();
             assert!(error.contains(reason), "{request}: {error}");
         }
     }

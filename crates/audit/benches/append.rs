@@ -25,17 +25,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use audit::{Log, Options};
+use audit::{AuditLog, LogOptions};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
-use common::{Node, RECORD, cpu_seconds, event, options};
+use common::{BenchNodeKey, RECORD_LEN, cpu_seconds, event, options};
 
 /// How many requests are in flight at once under maximum load.
-const UNDER_WAY: usize = 64;
+const MAX_IN_FLIGHT: usize = 64;
 
 /// How long the maximum load lasts.
-const HARDEST: Duration = Duration::from_secs(2);
+const MAX_LOAD_DURATION: Duration = Duration::from_secs(2);
 
 /// How often the bare disk and the log take turns, and how long each turn lasts. Turns are short, so that most windows
 /// are undisturbed.
@@ -43,18 +43,18 @@ const TURNS: usize = 150;
 const WINDOW: Duration = Duration::from_millis(100);
 
 /// A run counts if other machines stole less than this fraction of the processor time. The bench repeats the half-load
-/// run until one counts, at most `MOST_RUNS` times unless `DTA_BENCH_RUNS` overrides that.
-const UNDISTURBED: f64 = 0.0005;
-const MOST_RUNS: usize = 6;
+/// run until one counts, at most `MAX_RUNS` times unless `DTA_BENCH_RUNS` overrides that.
+const MAX_STOLEN_FRACTION: f64 = 0.0005;
+const MAX_RUNS: usize = 6;
 
 fn main() {
     // Use the build directory, which is on a real disk. /tmp may be in memory.
     let root = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let node = Node::new();
+    let node = BenchNodeKey::new();
     let sign = |text: &[u8]| node.sign(text);
-    let log = Log::create(&root.path().join("log"), &node.key, options(), sign).unwrap();
+    let log = AuditLog::create(&root.path().join("log"), &node.key, options(), sign).unwrap();
     let log = Arc::new(log);
-    let mut disk = Disk::new(&root.path().join("raw"));
+    let mut disk = BaselineFile::new(&root.path().join("raw"));
     let cores = std::thread::available_parallelism().unwrap().get();
     let runtime = Builder::new_multi_thread()
         .worker_threads(2 * cores)
@@ -62,7 +62,7 @@ fn main() {
         .build()
         .unwrap();
 
-    let runs = std::env::var("DTA_BENCH_RUNS").map_or(MOST_RUNS, |text| text.parse().unwrap());
+    let runs = std::env::var("DTA_BENCH_RUNS").map_or(MAX_RUNS, |text| text.parse().unwrap());
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -78,7 +78,7 @@ fn main() {
         for _ in 0..runs {
             let stolen = at_rate(&runtime, &log, &mut disk, 5_000.0, "half of 10,000/s");
             println!();
-            if stolen < UNDISTURBED {
+            if stolen < MAX_STOLEN_FRACTION {
                 break;
             }
         }
@@ -88,18 +88,18 @@ fn main() {
     });
 }
 
-/// Measures the maximum throughput in entries per second, with `UNDER_WAY` appends in flight.
-fn hardest(runtime: &Runtime, log: &Arc<Log>, disk: &mut Disk) -> f64 {
-    let limit = disk.batches(UNDER_WAY, 500);
+/// Measures the maximum throughput in entries per second, with `MAX_IN_FLIGHT` appends in flight.
+fn hardest(runtime: &Runtime, log: &Arc<AuditLog>, disk: &mut BaselineFile) -> f64 {
+    let limit = disk.batches(MAX_IN_FLIGHT, 500);
     let cpu = cpu_seconds();
     let before = log.statistics();
     let began = Instant::now();
     runtime.block_on(async {
         let mut requests = JoinSet::new();
-        for _ in 0..UNDER_WAY {
+        for _ in 0..MAX_IN_FLIGHT {
             let log = Arc::clone(log);
             requests.spawn(async move {
-                while began.elapsed() < HARDEST {
+                while began.elapsed() < MAX_LOAD_DURATION {
                     log.append(event()).await.unwrap();
                 }
             });
@@ -110,7 +110,7 @@ fn hardest(runtime: &Runtime, log: &Arc<Log>, disk: &mut Disk) -> f64 {
     let took = began.elapsed().as_secs_f64();
     let count = (after.entries - before.entries) as f64;
     println!(
-        "durable entries        {:>8.0} /s with {UNDER_WAY} under way; the disk alone, batches of {UNDER_WAY}: {limit:.0} /s",
+        "durable entries        {:>8.0} /s with {MAX_IN_FLIGHT} under way; the disk alone, batches of {MAX_IN_FLIGHT}: {limit:.0} /s",
         count / took
     );
     println!(
@@ -123,11 +123,17 @@ fn hardest(runtime: &Runtime, log: &Arc<Log>, disk: &mut Disk) -> f64 {
 }
 
 /// Measures latency at this rate. Returns the fraction of processor time that other machines stole meanwhile.
-fn at_rate(runtime: &Runtime, log: &Log, disk: &mut Disk, rate: f64, name: &str) -> f64 {
-    let mut syncs = Figures::default();
-    let mut disk_waits = Figures::default();
-    let mut waits = Figures::default();
-    let mut late = Figures::default();
+fn at_rate(
+    runtime: &Runtime,
+    log: &AuditLog,
+    disk: &mut BaselineFile,
+    rate: f64,
+    name: &str,
+) -> f64 {
+    let mut syncs = WindowLatencies::default();
+    let mut disk_waits = WindowLatencies::default();
+    let mut waits = WindowLatencies::default();
+    let mut late = WindowLatencies::default();
     let began = Instant::now();
     let stolen = stolen_seconds();
     for _ in 0..TURNS {
@@ -183,9 +189,9 @@ fn at_rate(runtime: &Runtime, log: &Log, disk: &mut Disk, rate: f64, name: &str)
 
 /// The sorted measurements of each window.
 #[derive(Default)]
-struct Figures(Vec<Vec<Duration>>);
+struct WindowLatencies(Vec<Vec<Duration>>);
 
-impl Figures {
+impl WindowLatencies {
     fn add(&mut self, mut window: Vec<Duration>) {
         window.sort();
         self.0.push(window);
@@ -215,7 +221,7 @@ fn stolen_seconds() -> f64 {
 
 /// Appends at this rate for one window. Returns how long each entry waited and how late it arrived. If a stalled disk
 /// fills the queue, each refused entry counts as the longest possible wait.
-fn open_load(runtime: &Runtime, log: &Log, rate: f64) -> (Vec<Duration>, Vec<Duration>) {
+fn open_load(runtime: &Runtime, log: &AuditLog, rate: f64) -> (Vec<Duration>, Vec<Duration>) {
     let (sender, receiver) = mpsc::channel();
     let mut late = Vec::new();
     let schedule = Schedule::new(rate);
@@ -227,7 +233,7 @@ fn open_load(runtime: &Runtime, log: &Log, rate: f64) -> (Vec<Duration>, Vec<Dur
         let sender = sender.clone();
         runtime.spawn(async move {
             let outcome = append.await;
-            let waited = outcome.map_or(Options::default().max_wait, |_| came.elapsed());
+            let waited = outcome.map_or(LogOptions::default().max_wait, |_| came.elapsed());
             sender.send(waited).unwrap();
         });
     }
@@ -264,12 +270,12 @@ impl Schedule {
 }
 
 /// A plain file that grows like the journal, without the log's overhead.
-struct Disk {
+struct BaselineFile {
     file: File,
     length: u64,
 }
 
-impl Disk {
+impl BaselineFile {
     fn new(path: &Path) -> Self {
         let file = File::create(path).unwrap();
         Self { file, length: 0 }
@@ -277,7 +283,7 @@ impl Disk {
 
     /// Writes this many records and syncs. Returns how long the sync took.
     fn append(&mut self, records: usize) -> Duration {
-        let bytes = vec![0x61; RECORD * records];
+        let bytes = vec![0x61; RECORD_LEN * records];
         self.file.write_all_at(&bytes, self.length).unwrap();
         self.length += bytes.len() as u64;
         let began = Instant::now();

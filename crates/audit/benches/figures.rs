@@ -12,10 +12,10 @@ use std::io::{BufWriter, Read, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use audit::{Checkpoint, Log, Timestamp};
-use auditor::{InclusionProof, VerifyOptions, verify};
+use audit::{AuditLog, Checkpoint, Timestamp};
+use auditor::{InclusionProof, LogVerifyOptions, verify};
 use aws_lc_rs::digest::{Context, SHA256};
-use common::{Node, event, options};
+use common::{BenchNodeKey, event, options};
 
 /// The size of the small log. Like the large one, it spans more than the hour of nonces that startup reads back.
 const SMALL: u64 = 100_000;
@@ -41,12 +41,12 @@ fn main() {
 
 /// Measures the authority's work: opening the log, deriving its tiles, and appending.
 fn in_use(directory: &Path, entries: u64) -> Checkpoint {
-    let node = Node::new();
-    drop(Log::create(directory, &node.key, options(), |text| node.sign(text)).unwrap());
+    let node = BenchNodeKey::new();
+    drop(AuditLog::create(directory, &node.key, options(), |text| node.sign(text)).unwrap());
     write_journal(&directory.join("journal"), entries);
     forget_peak();
     let began = Instant::now();
-    let (log, _) = Log::open(directory, &node.key, options()).unwrap();
+    let (log, _) = AuditLog::open(directory, &node.key, options()).unwrap();
     let opened = began.elapsed().as_secs_f64();
     log.checkpoint(|text| node.sign(text)).unwrap();
     assert!(log.wait_for_tiles(Duration::from_secs(3_600)));
@@ -63,7 +63,7 @@ fn in_use(directory: &Path, entries: u64) -> Checkpoint {
 
 /// Measures an auditor's work.
 fn reading(directory: &Path, entries: u64) {
-    let key = Node::new().key;
+    let key = BenchNodeKey::new().key;
     let size = fs::metadata(directory.join("journal")).unwrap().len() as f64 / 1e6;
     // A log too large for the page cache is read from disk every time, so one round is enough.
     let rounds = if entries > 2_000_000 { 1 } else { 3 };
@@ -82,7 +82,7 @@ fn reading(directory: &Path, entries: u64) {
     println!("  SHA-256 alone           {:>10.0} MB/s", size / alone);
     forget_peak();
     let verified = seconds(rounds, || {
-        verify(directory, &key, VerifyOptions::default()).unwrap();
+        verify(directory, &key, LogVerifyOptions::default()).unwrap();
     });
     // The tiles hold a second copy of every entry, and its hash.
     let all = size + bytes_in(&directory.join("tile")) as f64 / 1e6;
@@ -96,7 +96,7 @@ fn reading(directory: &Path, entries: u64) {
     let hidden = directory.with_extension("tile");
     fs::rename(directory.join("tile"), &hidden).unwrap();
     let verified = seconds(rounds, || {
-        verify(directory, &key, VerifyOptions::default()).unwrap();
+        verify(directory, &key, LogVerifyOptions::default()).unwrap();
     });
     println!(
         "  verify, the journal     {:>10.0} MB/s: {:.2} x",
@@ -125,7 +125,7 @@ fn prove(directory: &Path, checkpoint: &Checkpoint) {
         .map(|number| {
             let index = number * 7_919 * 1_009 % entries;
             let began = Instant::now();
-            let proof = InclusionProof::make(directory, checkpoint, index).unwrap();
+            let proof = InclusionProof::build(directory, checkpoint, index).unwrap();
             assert!(proof.index() == index);
             began.elapsed().as_secs_f64() * 1e3
         })

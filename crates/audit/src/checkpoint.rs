@@ -3,12 +3,12 @@
 use std::io;
 use std::path::Path;
 
-use base::files::raw;
+use base::files::low_level;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-use crate::note::{MAX_NOTE_BYTES, NoteError};
-use crate::{Hash, Origin, TreeHead, VerifierKey};
+use crate::note::{MAX_NOTE_BYTES, SignedNoteError};
+use crate::{Hash, LogOrigin, TreeHead, VerifierKey};
 
 /// A tree head signed by the log's key, with its signed note.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,17 +19,17 @@ pub struct Checkpoint {
 
 impl Checkpoint {
     /// Reads a signed note and checks its signature and its origin.
-    pub fn open(note: &str, key: &VerifierKey) -> Result<Self, CheckpointFault> {
+    pub fn open(note: &str, key: &VerifierKey) -> Result<Self, InvalidCheckpointError> {
         // Compare the origin first: "wrong log" is a more helpful error than "wrong key".
-        let first = note.lines().next().ok_or(CheckpointFault::Empty)?;
+        let first = note.lines().next().ok_or(InvalidCheckpointError::Empty)?;
         if first != key.origin().as_str() {
-            return Err(CheckpointFault::OtherOrigin {
+            return Err(InvalidCheckpointError::OtherOrigin {
                 found: first.chars().take(255).collect(),
                 expected: key.origin().to_string(),
             });
         }
 
-        let head = parse_body(key.open(note)?).ok_or(CheckpointFault::Body)?;
+        let head = parse_body(key.open(note)?).ok_or(InvalidCheckpointError::Body)?;
         Ok(Self {
             head,
             note: note.to_owned(),
@@ -41,9 +41,9 @@ impl Checkpoint {
     /// # Errors
     /// When the file does not exist, or does not hold a checkpoint of this key's log.
     pub fn read(path: &Path, key: &VerifierKey) -> Result<Self, ReadCheckpointError> {
-        let note = raw::read_regular(path, MAX_NOTE_BYTES as u64)?;
-        let note =
-            std::str::from_utf8(&note).map_err(|_| CheckpointFault::from(NoteError::Form))?;
+        let note = low_level::read_regular(path, MAX_NOTE_BYTES as u64)?;
+        let note = std::str::from_utf8(&note)
+            .map_err(|_| InvalidCheckpointError::from(SignedNoteError::Form))?;
         Ok(Self::open(note, key)?)
     }
 
@@ -61,14 +61,14 @@ impl Checkpoint {
     }
 
     /// Builds a checkpoint from a tree head and its signature, which it checks against the public key.
-    pub(crate) fn seal(
+    pub(crate) fn from_signature(
         head: TreeHead,
         key: &VerifierKey,
         signature: &[u8],
-    ) -> Result<Self, NoteError> {
+    ) -> Result<Self, SignedNoteError> {
         Ok(Self {
             head,
-            note: key.seal(&body(key.origin(), &head), signature)?,
+            note: key.attach_signature(&body(key.origin(), &head), signature)?,
         })
     }
 
@@ -92,7 +92,7 @@ impl Checkpoint {
 }
 
 /// The text to sign: origin, size and base64 root, one per line.
-pub fn body(origin: &Origin, head: &TreeHead) -> String {
+pub fn body(origin: &LogOrigin, head: &TreeHead) -> String {
     format!(
         "{origin}\n{}\n{}\n",
         head.size,
@@ -124,12 +124,12 @@ pub enum ReadCheckpointError {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]
-    Fault(#[from] CheckpointFault),
+    Fault(#[from] InvalidCheckpointError),
 }
 
 /// Why a checkpoint is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum CheckpointFault {
+pub enum InvalidCheckpointError {
     #[error("it is empty")]
     Empty,
     #[error("it belongs to the log {found:?}, expected {expected:?}")]
@@ -139,8 +139,12 @@ pub enum CheckpointFault {
         expected: String,
     },
     #[error(transparent)]
-    Note(#[from] NoteError),
+    Note(#[from] SignedNoteError),
     /// The signed text is not a tree head.
     #[error("its text does not consist of an origin, a size and a root")]
     Body,
 }
+
+// Former names, which customers' programs may still use.
+#[doc(hidden)]
+pub use self::InvalidCheckpointError as CheckpointFault;

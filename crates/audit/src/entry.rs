@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use serde_json::{Map, Value};
 
-use crate::canonical::{self, NotCanonical, NotRepresentable};
-use crate::shape::Shapes;
-use crate::{BurntNonce, Event, EventName, Hash, IdentityTag, Timestamp, issuance};
+use crate::canonical_json::{self, CanonicalJsonError, UnrepresentableValue};
+use crate::entry_shape_cache::EntryShapeCache;
+use crate::{AuditEvent, BurntNonce, EventName, Hash, IdentityTag, Timestamp, issuance_entry};
 
 /// The longest entry, in bytes: tiles store the length in 16 bits.
 pub const MAX_ENTRY_BYTES: usize = 65_535;
@@ -17,7 +17,7 @@ pub(crate) const VERSION: u64 = 1;
 
 /// An entry as stored in the journal, with its framing and canonical form checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Entry<'a> {
+pub struct LogEntry<'a> {
     /// The entry's position in the log, from 0.
     pub index: u64,
     /// Where its record starts in the journal, in bytes.
@@ -28,7 +28,7 @@ pub struct Entry<'a> {
     pub event: Option<EventName>,
     /// The entry's bytes: the leaf of the tree.
     pub bytes: &'a [u8],
-    pub envelope: Envelope<'a>,
+    pub envelope: EntryEnvelope<'a>,
 }
 
 /// The permits that one entry records.
@@ -56,15 +56,15 @@ impl LoggedPermits<'_> {
     }
 }
 
-impl<'a> Entry<'a> {
+impl<'a> LogEntry<'a> {
     /// Checks that bytes have the form of an entry: canonical JSON with version, index, time and event.
-    pub fn check(bytes: &[u8]) -> Result<(), EntryFault> {
+    pub fn check(bytes: &[u8]) -> Result<(), EntryFormatError> {
         decode(bytes).map(|_| ())
     }
 
     /// The event's name for display, even if this version does not know the event.
     pub fn event_text(&self) -> &'a str {
-        quoted(self.envelope.get(Field::Event)).expect("the entry was checked")
+        unquote(self.envelope.get(EntryField::Event)).expect("the entry was checked")
     }
 
     /// Whether the entry records one of these events.
@@ -72,41 +72,41 @@ impl<'a> Entry<'a> {
         self.event.is_some_and(|event| events.contains(&event))
     }
 
-    /// When the entry was really written. This equals [`Entry::time`], except while the log's time is frozen after the
+    /// When the entry was really written. This equals [`LogEntry::time`], except while the log's time is frozen after the
     /// clock went back.
-    pub fn wall(&self) -> Timestamp {
+    pub fn wall_time(&self) -> Timestamp {
         // In a `clock-fault` entry, `wall` is the rejected reading.
-        let wall = quoted(self.envelope.get(Field::Wall))
+        let wall = unquote(self.envelope.get(EntryField::Wall))
             .filter(|_| self.event != Some(EventName::ClockFault));
         wall.and_then(|text| text.parse().ok()).unwrap_or(self.time)
     }
 
     /// The registry's generation, on entries that have one.
     pub fn generation(&self) -> Option<u64> {
-        self.envelope.get(Field::Generation)?.parse().ok()
+        self.envelope.get(EntryField::Generation)?.parse().ok()
     }
 
     /// The registry's root, on entries that record it: either after a change, or as found on disk.
     pub fn registry(&self) -> Option<Hash> {
-        serde_json::from_str(self.envelope.get(Field::Registry)?).ok()
+        serde_json::from_str(self.envelope.get(EntryField::Registry)?).ok()
     }
 
-    /// The customer that the entry is about. Much quicker than [`Entry::event`].
+    /// The customer that the entry is about. Much quicker than [`LogEntry::event`].
     pub fn customer(&self) -> Option<&'a str> {
-        quoted(self.envelope.get(Field::Customer))
+        unquote(self.envelope.get(EntryField::Customer))
     }
 
-    /// The master key that a customer's entry is about. Much quicker than [`Entry::event`].
+    /// The master key that a customer's entry is about. Much quicker than [`LogEntry::event`].
     pub fn key(&self) -> Option<&'a str> {
-        quoted(self.envelope.get(Field::Key))
+        unquote(self.envelope.get(EntryField::Key))
     }
 
-    /// The permits of a `time-permits` entry. Much quicker than [`Entry::event`].
+    /// The permits of a `time-permits` entry. Much quicker than [`LogEntry::event`].
     pub fn permits(&self) -> Option<LoggedPermits<'a>> {
         Some(LoggedPermits {
-            from: quoted(self.envelope.get(Field::From))?,
-            days: self.envelope.get(Field::Days)?.parse().ok()?,
-            identities: self.envelope.get(Field::Identities)?,
+            from: unquote(self.envelope.get(EntryField::From))?,
+            days: self.envelope.get(EntryField::Days)?.parse().ok()?,
+            identities: self.envelope.get(EntryField::Identities)?,
         })
     }
 
@@ -118,21 +118,21 @@ impl<'a> Entry<'a> {
 
     /// The nonce, if it expires at `since` (Unix seconds) or later. Older ones are not even copied.
     pub(crate) fn nonce_since(&self, since: u64) -> Option<BurntNonce> {
-        let expires = self.envelope.get(Field::Expires)?.parse().ok()?;
-        let is_refused_ticket =
-            self.event == Some(EventName::Refused) && self.envelope.get(Field::Ticket).is_some();
+        let expires = self.envelope.get(EntryField::Expires)?.parse().ok()?;
+        let is_refused_ticket = self.event == Some(EventName::Refused)
+            && self.envelope.get(EntryField::Ticket).is_some();
         if expires < since || is_refused_ticket {
             return None;
         }
 
         let text = |field: Option<&str>| serde_json::from_str(field?).ok();
         Some(BurntNonce {
-            keyid: text(self.envelope.get(Field::KeyId))?,
-            nonce: text(self.envelope.get(Field::Nonce))?,
+            keyid: text(self.envelope.get(EntryField::KeyId))?,
+            nonce: text(self.envelope.get(EntryField::Nonce))?,
             expires,
             ticket: self
                 .envelope
-                .get(Field::Ticket)
+                .get(EntryField::Ticket)
                 .and_then(|text| serde_json::from_str(text).ok()),
         })
     }
@@ -141,8 +141,8 @@ impl<'a> Entry<'a> {
     ///
     /// # Errors
     /// When the event comes from a newer version and is unknown to this one.
-    pub fn event(&self) -> Result<Event, serde_json::Error> {
-        event(self.bytes)
+    pub fn event(&self) -> Result<AuditEvent, serde_json::Error> {
+        parse_event(self.bytes)
     }
 
     /// The entry as a JSON object, for display.
@@ -152,7 +152,7 @@ impl<'a> Entry<'a> {
 }
 
 /// An entry's bytes as a typed event.
-pub fn event(bytes: &[u8]) -> Result<Event, serde_json::Error> {
+pub fn parse_event(bytes: &[u8]) -> Result<AuditEvent, serde_json::Error> {
     let mut fields: Map<String, Value> = serde_json::from_slice(bytes)?;
     for own in ["v", "index", "time"] {
         fields.remove(own);
@@ -163,7 +163,7 @@ pub fn event(bytes: &[u8]) -> Result<Event, serde_json::Error> {
 /// An event serialized as an entry, except for index and time. The appending caller serializes it, to spare the single
 /// writer thread.
 #[derive(Debug)]
-pub(crate) struct Draft {
+pub(crate) struct DraftEntry {
     text: Vec<u8>,
     /// Where the index goes. The time comes after it.
     index: Range<usize>,
@@ -174,22 +174,22 @@ pub(crate) struct Draft {
 
 /// An entry would have this many bytes, more than [`MAX_ENTRY_BYTES`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct TooLong(pub(crate) usize);
+pub(crate) struct EntryTooLong(pub(crate) usize);
 
-impl Draft {
+impl DraftEntry {
     /// Serialises an event, unless a reader would reject the resulting entry.
-    pub(crate) fn of(event: &Event) -> Result<Self, NotRepresentable> {
-        let text = issuance::write(event).map_or_else(|| write_any(event), Ok)?;
+    pub(crate) fn from_event(event: &AuditEvent) -> Result<Self, UnrepresentableValue> {
+        let text = issuance_entry::write(event).map_or_else(|| write_any(event), Ok)?;
 
         let mut index = 0..0;
         let mut time = 0..0;
         let mut takes_wall = true;
-        canonical::check_and_see(&text, |key, at| match key {
+        canonical_json::check_and_visit(&text, |key, at| match key {
             "index" => index = at,
             "time" => time = at,
             _ => takes_wall &= key < "wall",
         })
-        .map_err(|_| NotRepresentable)?;
+        .map_err(|_| UnrepresentableValue)?;
 
         Ok(Self {
             text,
@@ -200,17 +200,17 @@ impl Draft {
     }
 
     /// The bytes of the entry with this index and time.
-    pub(crate) fn entry(&self, index: u64, time: Timestamp) -> Result<Vec<u8>, TooLong> {
-        self.entry_with(index, time, None)
+    pub(crate) fn encode(&self, index: u64, time: Timestamp) -> Result<Vec<u8>, EntryTooLong> {
+        self.encode_with_wall(index, time, None)
     }
 
     /// Builds the entry, and adds the true time as `wall` while `time` is frozen.
-    pub(crate) fn entry_with(
+    pub(crate) fn encode_with_wall(
         &self,
         index: u64,
         time: Timestamp,
         wall: Option<Timestamp>,
-    ) -> Result<Vec<u8>, TooLong> {
+    ) -> Result<Vec<u8>, EntryTooLong> {
         let mut bytes = Vec::with_capacity(self.text.len() + 48);
         bytes.extend_from_slice(&self.text[..self.index.start]);
         write!(bytes, "{index}").expect(TO_MEMORY);
@@ -225,43 +225,43 @@ impl Draft {
 
         match bytes.len() {
             0..=MAX_ENTRY_BYTES => Ok(bytes),
-            length => Err(TooLong(length)),
+            length => Err(EntryTooLong(length)),
         }
     }
 }
 
 /// The entry of any event, with 0 as its index and time.
-pub(crate) fn write_any(event: &Event) -> Result<Vec<u8>, NotRepresentable> {
+pub(crate) fn write_any(event: &AuditEvent) -> Result<Vec<u8>, UnrepresentableValue> {
     let Ok(Value::Object(mut fields)) = serde_json::to_value(event) else {
-        return Err(NotRepresentable);
+        return Err(UnrepresentableValue);
     };
 
     for (name, value) in [("v", VERSION), ("index", 0), ("time", 0)] {
         // Refuse an event that would lose a field of its own.
         if fields.insert(name.to_owned(), value.into()).is_some() {
-            return Err(NotRepresentable);
+            return Err(UnrepresentableValue);
         }
     }
 
-    canonical::write(&fields)
+    canonical_json::write(&fields)
 }
 
 const TO_MEMORY: &str = "writing to memory does not fail";
 
 /// The fields that every entry has.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Head<'a> {
+pub struct EntryHeader<'a> {
     pub index: u64,
     pub time: Timestamp,
     /// The event's name, or `None` if only a newer version knows the event.
     pub event: Option<EventName>,
-    pub envelope: Envelope<'a>,
+    pub envelope: EntryEnvelope<'a>,
 }
 
-impl<'a> Head<'a> {
+impl<'a> EntryHeader<'a> {
     /// The entry whose record starts at `offset` in the journal.
-    pub fn at(self, offset: u64) -> Entry<'a> {
-        Entry {
+    pub fn into_entry(self, offset: u64) -> LogEntry<'a> {
+        LogEntry {
             index: self.index,
             offset,
             time: self.time,
@@ -273,16 +273,16 @@ impl<'a> Head<'a> {
 }
 
 /// A checked entry without its bytes, so that it can go to another thread with the block that holds them.
-pub(crate) struct Detached {
+pub(crate) struct DetachedEntry {
     index: u64,
     offset: u64,
     time: Timestamp,
     event: Option<EventName>,
-    spans: Spans,
+    spans: FieldSpans,
 }
 
-impl Detached {
-    pub(crate) fn of(entry: &Entry<'_>) -> Self {
+impl DetachedEntry {
+    pub(crate) fn from_entry(entry: &LogEntry<'_>) -> Self {
         Self {
             index: entry.index,
             offset: entry.offset,
@@ -293,57 +293,57 @@ impl Detached {
     }
 
     /// Rebuilds the entry. `bytes` must be the ones that were checked.
-    pub(crate) fn with<'a>(&self, bytes: &'a [u8]) -> Entry<'a> {
+    pub(crate) fn attach<'a>(&self, bytes: &'a [u8]) -> LogEntry<'a> {
         const CHECKED: &str = "the entry was checked";
-        let envelope = Envelope {
+        let envelope = EntryEnvelope {
             text: std::str::from_utf8(bytes).expect(CHECKED),
             spans: self.spans,
         };
-        let head = Head {
+        let head = EntryHeader {
             index: self.index,
             time: self.time,
             event: self.event,
             envelope,
         };
-        head.at(self.offset)
+        head.into_entry(self.offset)
     }
 }
 
 /// Checks the form of an entry's bytes and reads the fields that every entry has.
-pub fn decode(bytes: &[u8]) -> Result<Head<'_>, EntryFault> {
-    head(canonical::check(bytes)?)
+pub fn decode(bytes: &[u8]) -> Result<EntryHeader<'_>, EntryFormatError> {
+    parse_header(canonical_json::check(bytes)?)
 }
 
 /// Decodes one entry of a sequence. Faster when it has the same shape as a recent one.
 pub(crate) fn decode_next<'a>(
     bytes: &'a [u8],
-    shapes: &mut Shapes,
-) -> Result<Head<'a>, EntryFault> {
-    head(shapes.check(bytes)?)
+    shapes: &mut EntryShapeCache,
+) -> Result<EntryHeader<'a>, EntryFormatError> {
+    parse_header(shapes.check(bytes)?)
 }
 
-fn head(envelope: Envelope<'_>) -> Result<Head<'_>, EntryFault> {
-    if envelope.get(Field::Version) != Some("1") {
-        return Err(EntryFault::Version);
+fn parse_header(envelope: EntryEnvelope<'_>) -> Result<EntryHeader<'_>, EntryFormatError> {
+    if envelope.get(EntryField::Version) != Some("1") {
+        return Err(EntryFormatError::Version);
     }
 
     let index = envelope
-        .get(Field::Index)
+        .get(EntryField::Index)
         .and_then(|text| text.parse().ok())
-        .ok_or(EntryFault::Index)?;
-    let time = quoted(envelope.get(Field::Time))
+        .ok_or(EntryFormatError::Index)?;
+    let time = unquote(envelope.get(EntryField::Time))
         .and_then(|text| text.parse().ok())
-        .ok_or(EntryFault::Time)?;
-    let event = quoted(envelope.get(Field::Event))
+        .ok_or(EntryFormatError::Time)?;
+    let event = unquote(envelope.get(EntryField::Event))
         .filter(|name| {
             !name.is_empty()
                 && name
                     .bytes()
                     .all(|byte| byte.is_ascii_lowercase() || byte == b'-')
         })
-        .ok_or(EntryFault::Event)?;
+        .ok_or(EntryFormatError::Event)?;
 
-    Ok(Head {
+    Ok(EntryHeader {
         index,
         time,
         event: EventName::parse(event),
@@ -351,16 +351,16 @@ fn head(envelope: Envelope<'_>) -> Result<Head<'_>, EntryFault> {
     })
 }
 
-fn quoted(text: Option<&str>) -> Option<&str> {
+fn unquote(text: Option<&str>) -> Option<&str> {
     text?.strip_prefix('"')?.strip_suffix('"')
 }
 
 /// Why some bytes are not a valid entry for this version.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum EntryFault {
+pub enum EntryFormatError {
     /// Not canonical JSON.
     #[error(transparent)]
-    NotCanonical(#[from] NotCanonical),
+    NotCanonical(#[from] CanonicalJsonError),
     /// `v` is missing or not 1.
     #[error("its version is not 1")]
     Version,
@@ -377,7 +377,7 @@ pub enum EntryFault {
 
 /// The top-level fields that the log itself reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Field {
+pub enum EntryField {
     Version,
     Index,
     Time,
@@ -397,9 +397,9 @@ pub enum Field {
     Key,
 }
 
-impl Field {
+impl EntryField {
     /// Returns `None` for a field that the log does not read.
-    pub fn named(key: &str) -> Option<Self> {
+    pub fn from_key(key: &str) -> Option<Self> {
         Some(match key {
             "v" => Self::Version,
             "index" => Self::Index,
@@ -423,34 +423,38 @@ impl Field {
     }
 }
 
-/// Start and end of each [`Field`]'s value. A missing field ends at 0.
-type Spans = [(u32, u32); 17];
+/// Start and end of each [`EntryField`]'s value. A missing field ends at 0.
+type FieldSpans = [(u32, u32); 17];
 
-/// An entry's text, with the position of each [`Field`] in it.
+/// An entry's text, with the position of each [`EntryField`] in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Envelope<'a> {
+pub struct EntryEnvelope<'a> {
     text: &'a str,
-    spans: Spans,
+    spans: FieldSpans,
 }
 
-impl<'a> Envelope<'a> {
-    pub(crate) fn of(text: &'a str) -> Self {
-        let spans = Spans::default();
+impl<'a> EntryEnvelope<'a> {
+    pub(crate) fn new(text: &'a str) -> Self {
+        let spans = FieldSpans::default();
         Self { text, spans }
     }
 
     /// The raw JSON text of a field's value.
-    pub fn get(&self, field: Field) -> Option<&'a str> {
+    pub fn get(&self, field: EntryField) -> Option<&'a str> {
         let (start, end) = self.spans[field as usize];
         (end > 0).then(|| &self.text[start as usize..end as usize])
     }
 
-    pub(crate) fn set(&mut self, field: Option<Field>, at: Range<usize>) {
+    pub(crate) fn set(&mut self, field: Option<EntryField>, at: Range<usize>) {
         if let (Some(field), Ok(start), Ok(end)) = (field, at.start.try_into(), at.end.try_into()) {
             self.spans[field as usize] = (start, end);
         }
     }
 }
+
+// Former names, which customers' programs may still use.
+#[doc(hidden)]
+pub use self::EntryFormatError as EntryFault;
 
 #[cfg(test)]
 mod tests {
@@ -459,8 +463,8 @@ mod tests {
     #[test]
     fn an_entry_without_its_own_fields_is_refused() {
         let good = br#"{"event":"stop","index":0,"time":"2026-11-20T18:48:00.123Z","v":1}"#;
-        assert_eq!(Entry::check(good), Ok(()));
-        let said = |text: &str| Entry::check(text.as_bytes()).map_err(|fault| fault.to_string());
+        assert_eq!(LogEntry::check(good), Ok(()));
+        let said = |text: &str| LogEntry::check(text.as_bytes()).map_err(|fault| fault.to_string());
         let cases = [
             (
                 r#"{"event":"stop","index":0,"time":"2026-11-20T18:48:00.123Z","v":2}"#,

@@ -6,18 +6,20 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::Exit;
-use base::words::{agreeing, counted};
+use base::ExitKind;
+use base::plural::{pluralise, pluralise_with};
 
-use crate::checkpoint::CheckpointFault;
-use crate::note::NoteError;
-use crate::pipeline::Unreadable;
-use crate::reader::ReadError;
-use crate::shards::PathError;
-use crate::{BadEntry, Hash, HeaderFault, Latch, ShardGap, TileError, Timestamp};
+use crate::checkpoint::InvalidCheckpointError;
+use crate::journal_reader::JournalReadError;
+use crate::note::SignedNoteError;
+use crate::parallel_read::FromReadError;
+use crate::shards::ShardReadError;
+use crate::{
+    BadEntryError, FailureLatch, Hash, JournalHeaderError, ShardGap, TileError, Timestamp,
+};
 
 /// The remedy for an `anchor_dir` that has lost its checkpoint.
-pub const MOUNT_THE_ANCHOR: &str = "mount the disk that holds `anchor_dir`. If you have replaced that disk, see docs/reference/dta/repair.md";
+pub const MISSING_ANCHOR_REMEDY: &str = "mount the disk that holds `anchor_dir`. If you have replaced that disk, see docs/reference/dta/repair.md";
 
 /// An event was not logged, so the caller must not do what it records.
 ///
@@ -65,14 +67,14 @@ pub enum AppendError {
     Closed,
 }
 
-base::into_error!(AppendError => |_| Exit::AuditBlocked);
+base::into_error!(AppendError => |_| ExitKind::AuditBlocked);
 
 impl AppendError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Blocked {
                 operation, source, ..
-            } if shows_itself(operation, source) => {
+            } if stays_observable(operation, source) => {
                 Some("free up space on the audit log's disk; the log then resumes automatically")
             }
             Self::Blocked { .. } => Some(
@@ -97,7 +99,7 @@ pub enum CheckpointError {
     Signer(#[source] Box<dyn Error + Send + Sync>),
     /// The signature does not belong to the node key of this log.
     #[error("the audit checkpoint was not signed by this log's node key")]
-    Signature(#[source] NoteError),
+    Signature(#[source] SignedNoteError),
     #[error("cannot write the audit checkpoint to {}", path.display())]
     Write {
         path: PathBuf,
@@ -108,9 +110,9 @@ pub enum CheckpointError {
     AnchorMissing { path: PathBuf },
     /// The log was opened with unsigned entries, and appending the entry that reports them failed.
     #[error("cannot mark the audit log's unsigned entries")]
-    Unnamed(#[source] AppendError),
+    MarkUnsigned(#[source] AppendError),
     #[error("the HSM did not sign the audit checkpoint in time")]
-    Busy,
+    SignerTimedOut,
     #[error("the disk that holds {} did not store the audit checkpoint in time", path.display())]
     Stalled { path: PathBuf },
     /// The copy in the anchor directory differs from the one that this log last wrote.
@@ -121,10 +123,10 @@ pub enum CheckpointError {
 base::into_error!(CheckpointError => CheckpointError::exit);
 
 impl CheckpointError {
-    fn exit(&self) -> Exit {
+    fn exit(&self) -> ExitKind {
         match self {
-            Self::Signer(_) => Exit::Hsm,
-            _ => Exit::Failed,
+            Self::Signer(_) => ExitKind::Hsm,
+            _ => ExitKind::Failed,
         }
     }
 
@@ -132,15 +134,15 @@ impl CheckpointError {
         match self {
             Self::Signer(_) => Some("check the HSM with `dta status`"),
             Self::Signature(_) => Some("check that the token belongs to this authority"),
-            Self::Unnamed(error) => error.remedy(),
-            Self::Busy => Some("check the HSM with `dta status`"),
+            Self::MarkUnsigned(error) => error.remedy(),
+            Self::SignerTimedOut => Some("check the HSM with `dta status`"),
             Self::Stalled { .. } => {
                 Some("check that disk; checkpoints resume automatically once it responds")
             }
             Self::Write { .. } => {
                 Some("check that the directory exists, is mounted and has free space")
             }
-            Self::AnchorMissing { .. } => Some(MOUNT_THE_ANCHOR),
+            Self::AnchorMissing { .. } => Some(MISSING_ANCHOR_REMEDY),
             Self::AnchorChanged { .. } => {
                 Some("find out whether a second copy of this authority is running")
             }
@@ -150,13 +152,13 @@ impl CheckpointError {
 
 /// Why creating or opening a log failed. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
-pub enum OpenError {
+pub enum OpenLogError {
     #[error("there is already an audit log in {}", path.display())]
     Exists { path: PathBuf },
     #[error("the audit log {} is missing", path.display())]
     Missing { path: PathBuf },
     #[error("the audit log is blocked; {} reports: {latch}", path.display())]
-    Latched { path: PathBuf, latch: Latch },
+    Latched { path: PathBuf, latch: FailureLatch },
     #[error("the audit log {} is in use by another process", path.display())]
     InUse { path: PathBuf },
     #[error("cannot access {}", path.display())]
@@ -169,7 +171,7 @@ pub enum OpenError {
     Header {
         path: PathBuf,
         #[source]
-        source: HeaderFault,
+        source: JournalHeaderError,
     },
     #[error("the journal belongs to the log {found:?}, expected {expected:?}")]
     OtherOrigin { found: String, expected: String },
@@ -180,21 +182,21 @@ pub enum OpenError {
         source: ShardGap,
     },
     #[error("the audit log was changed or damaged: {0}")]
-    BadEntry(#[source] BadEntry),
+    BadEntry(#[source] BadEntryError),
     /// An entry after the last checkpoint is in a position where no authority writes it.
     #[error("somebody wrote to the audit log after its last checkpoint")]
-    OutOfPlace(#[source] BadEntry),
+    OutOfPlace(#[source] BadEntryError),
     #[error("the checkpoint {} was rejected", path.display())]
     Checkpoint {
         path: PathBuf,
         #[source]
-        source: CheckpointFault,
+        source: InvalidCheckpointError,
     },
     /// The journal has fewer entries than were signed.
     #[error(
         "the audit log has {}, but {} covers {signed}: the log was truncated, or replaced with an older \
          copy",
-        counted(found, "entry"),
+        pluralise(found, "entry"),
         path.display()
     )]
     Shorter {
@@ -206,7 +208,7 @@ pub enum OpenError {
     #[error(
         "the first {} not match {}: their root is {found}, but the signed root is \
          {signed}",
-        agreeing(size, "entry of the audit log does", "entries of the audit log do"),
+        pluralise_with(size, "entry of the audit log does", "entries of the audit log do"),
         path.display()
     )]
     Differs {
@@ -260,15 +262,15 @@ pub enum OpenError {
 pub const MISNAMED_REMEDY: &str = "a shard's folder must be named after the index of its first entry, in 12 \
  digits; move any other copy out of `shards`, and compare it with the one that remains";
 
-base::into_error!(OpenError => OpenError::exit);
+base::into_error!(OpenLogError => OpenLogError::exit);
 
-impl OpenError {
-    fn exit(&self) -> Exit {
+impl OpenLogError {
+    fn exit(&self) -> ExitKind {
         match self {
-            Self::InUse { .. } => Exit::Conflict,
+            Self::InUse { .. } => ExitKind::Conflict,
             Self::FirstCheckpoint(error) => error.exit(),
-            Self::Io { .. } | Self::Append(_) => Exit::Failed,
-            _ => Exit::Refused,
+            Self::Io { .. } | Self::Append(_) => ExitKind::Failed,
+            _ => ExitKind::Refused,
         }
     }
 
@@ -313,7 +315,7 @@ impl OpenError {
             Self::UnsignedRestore { .. } | Self::UnsignedShard { .. } => Some(
                 "somebody wrote to the log: find out who, and run `dta restore` with the newest copy of the log",
             ),
-            Self::AnchorMissing { .. } => Some(MOUNT_THE_ANCHOR),
+            Self::AnchorMissing { .. } => Some(MISSING_ANCHOR_REMEDY),
             Self::FirstCheckpoint(error) => error.remedy(),
             Self::Append(error) => error.remedy(),
         }
@@ -331,28 +333,30 @@ impl OpenError {
         }
     }
 
-    pub fn read(path: impl Into<PathBuf>) -> impl FnOnce(ReadError) -> Self {
+    pub fn read(path: impl Into<PathBuf>) -> impl FnOnce(JournalReadError) -> Self {
         move |error| match error {
-            ReadError::Io(source) => Self::Io {
+            JournalReadError::Io(source) => Self::Io {
                 path: path.into(),
                 source,
             },
-            ReadError::Header(source) => Self::Header {
+            JournalReadError::Header(source) => Self::Header {
                 path: path.into(),
                 source,
             },
-            ReadError::BadEntry(bad) => Self::BadEntry(bad),
-            ReadError::Gap(source) => Self::Gap {
+            JournalReadError::BadEntry(bad) => Self::BadEntry(bad),
+            JournalReadError::Gap(source) => Self::Gap {
                 path: path.into(),
                 source,
             },
-            ReadError::OtherOrigin { found, expected } => Self::OtherOrigin { found, expected },
-            ReadError::Misnamed { first } => Self::Misnamed {
+            JournalReadError::OtherOrigin { found, expected } => {
+                Self::OtherOrigin { found, expected }
+            }
+            JournalReadError::Misnamed { first } => Self::Misnamed {
                 path: path.into(),
                 first,
             },
             // Opening a log never involves shards from elsewhere.
-            ReadError::OtherShard { .. } => Self::Io {
+            JournalReadError::OtherShard { .. } => Self::Io {
                 path: path.into(),
                 source: io::Error::other(error),
             },
@@ -360,21 +364,21 @@ impl OpenError {
     }
 }
 
-impl OpenError {
-    pub fn at((path, error): PathError) -> Self {
+impl OpenLogError {
+    pub fn from_path_error((path, error): ShardReadError) -> Self {
         Self::read(path)(error)
     }
 }
 
-impl Unreadable for OpenError {
-    fn unreadable(error: PathError) -> Self {
-        Self::at(error)
+impl FromReadError for OpenLogError {
+    fn from_read_error(error: ShardReadError) -> Self {
+        Self::from_path_error(error)
     }
 }
 
 /// Whether the failure stays visible for as long as it lasts, as when a write finds the disk full. A failed sync never
 /// does: the kernel reports it only once.
-pub(crate) fn shows_itself(operation: &str, source: &io::Error) -> bool {
+pub(crate) fn stays_observable(operation: &str, source: &io::Error) -> bool {
     operation == "writing" && is_disk_full(source)
 }
 

@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use strum::{EnumDiscriminants, EnumString, IntoStaticStr, VariantNames};
 
-pub use crate::event_parts::{
-    CustomerChange, DestroyedKey, GoneKey, HsmEvent, Operator, Participant, RefusedRequest,
-    Request, Roots, Set, SignedRequest,
+pub use crate::event_fields::{
+    CustomerChange, DestroyedSealKey, HsmEvent, IssuanceRequestFields, LoggedHolder, LostSealKey,
+    OperatorIdentity, RefusedRequestFields, RegistryRoots, ShareSetInfo, SignedRequestFields,
 };
 use crate::{Hash, Hex, IdentityTag, Timestamp};
 
@@ -28,7 +28,7 @@ use crate::{Hash, Hex, IdentityTag, Timestamp};
     derive(EnumString, IntoStaticStr, VariantNames),
     strum(serialize_all = "kebab-case")
 )]
-pub enum Event {
+pub enum AuditEvent {
     /// A ceremony created this D-TA and its log.
     CeremonyInit {
         /// The hash of the genesis manifest, which is the authority id.
@@ -37,9 +37,9 @@ pub enum Event {
         name: String,
         /// The set, its epoch and its threshold.
         #[serde(flatten)]
-        set: Set,
+        set: ShareSetInfo,
         /// The whole roster.
-        holders: Vec<Participant>,
+        holders: Vec<LoggedHolder>,
         /// SHA-256 of the ceremony's transcript.
         #[serde(skip_serializing_if = "Option::is_none")]
         transcript: Option<Hash>,
@@ -52,11 +52,11 @@ pub enum Event {
         name: String,
         /// The new unlock set, its epoch and its threshold.
         #[serde(flatten)]
-        set: Set,
+        set: ShareSetInfo,
         /// The new set's whole roster.
-        holders: Vec<Participant>,
+        holders: Vec<LoggedHolder>,
         /// The domain holders who authorised it.
-        domain: Vec<Participant>,
+        domain: Vec<LoggedHolder>,
         /// The hash of the new current manifest.
         manifest: Hash,
         /// SHA-256 of the backup.
@@ -83,7 +83,7 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         unsigned: Option<u64>,
     },
-    /// A ceremony opened the log and found entries that no checkpoint covered. See [`Event::Start`].
+    /// A ceremony opened the log and found entries that no checkpoint covered. See [`AuditEvent::Start`].
     UnsignedFound {
         first: u64,
     },
@@ -111,7 +111,7 @@ pub enum Event {
         purpose: String,
         /// The set whose shares the session collects.
         #[serde(flatten)]
-        set: Set,
+        set: ShareSetInfo,
         /// When the session expires, in Unix seconds.
         expires: u64,
         /// SHA-256 of the session's manifest.
@@ -143,9 +143,9 @@ pub enum Event {
     Unlocked {
         session: String,
         #[serde(flatten)]
-        set: Set,
+        set: ShareSetInfo,
         /// The holders whose shares were used.
-        holders: Vec<Participant>,
+        holders: Vec<LoggedHolder>,
         /// The registry's generation that was found and checked.
         generation: u64,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -165,7 +165,7 @@ pub enum Event {
         /// Why: `operator`, `stop`.
         reason: String,
         #[serde(flatten)]
-        operator: Option<Operator>,
+        operator: Option<OperatorIdentity>,
     },
     CustomerAdded(CustomerChange),
     /// A customer was suspended. The authority refuses every request signed with its keys.
@@ -221,7 +221,7 @@ pub enum Event {
     /// A customer revoked an identity, which gets no more permits.
     IdentityRevoked {
         #[serde(flatten)]
-        request: SignedRequest,
+        request: SignedRequestFields,
         /// The tags of the points `A` under the suites `RO`, `NU` and `MILAGRO`.
         identities: Vec<IdentityTag>,
         /// The requested day, `YYYY-MM-DD` in UTC.
@@ -232,18 +232,18 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
         #[serde(flatten)]
-        roots: Roots,
+        roots: RegistryRoots,
     },
     /// A customer lifted a revocation.
     RevocationLifted {
         #[serde(flatten)]
-        request: SignedRequest,
+        request: SignedRequestFields,
         /// The tags of the points `A` under the suites `RO`, `NU` and `MILAGRO`.
         identities: Vec<IdentityTag>,
         /// The registry's new generation.
         generation: u64,
         #[serde(flatten)]
-        roots: Roots,
+        roots: RegistryRoots,
     },
     /// A customer's master secret was generated and sealed.
     MasterKeyCreated {
@@ -295,7 +295,7 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         session: Option<String>,
         #[serde(flatten)]
-        operator: Operator,
+        operator: OperatorIdentity,
     },
     /// A holder agreed that this D-TA deals its key to the members of a split.
     SplitSigned {
@@ -318,7 +318,7 @@ pub enum Event {
     /// A master key was dealt. Any t parties of the split can now compute it.
     SplitDealt {
         #[serde(flatten)]
-        request: SignedRequest,
+        request: SignedRequestFields,
         split: Hash,
         /// The version of the key.
         key: String,
@@ -344,18 +344,18 @@ pub enum Event {
         /// The registry's generation in the backup.
         generation: u64,
         #[serde(flatten)]
-        operator: Operator,
+        operator: OperatorIdentity,
     },
     /// A drill tested whether a set can decrypt a backup.
     Drill {
         /// The kind of set: `unlock` or `domain`.
         kind: String,
         #[serde(flatten)]
-        set: Set,
+        set: ShareSetInfo,
         /// SHA-256 of the backup.
         backup: Hash,
         /// Who took part.
-        holders: Vec<Participant>,
+        holders: Vec<LoggedHolder>,
         /// How many master keys were decrypted and compared with their commitments.
         keys: u64,
         /// `good` or `failed`.
@@ -385,7 +385,7 @@ pub enum Event {
         manifest: Hash,
         /// The current set.
         #[serde(flatten)]
-        set: Set,
+        set: ShareSetInfo,
         /// The registry's generation in the backup.
         generation: u64,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -408,7 +408,7 @@ pub enum Event {
         generation: u64,
         /// The registry's roots.
         #[serde(flatten)]
-        roots: Roots,
+        roots: RegistryRoots,
     },
     /// A reshare was opened: new holders are proposed, and a seal key is made for them.
     ReshareOpened {
@@ -420,9 +420,9 @@ pub enum Event {
         manifest: Hash,
         /// The proposed set.
         #[serde(flatten)]
-        set: Set,
+        set: ShareSetInfo,
         #[serde(flatten)]
-        operator: Operator,
+        operator: OperatorIdentity,
     },
     /// An old holder signed the proposed manifest and proved possession of the old share.
     ReshareConsent {
@@ -456,7 +456,7 @@ pub enum Event {
         /// The holder of that slot.
         holder: String,
         /// The old holder who signed.
-        signer: Participant,
+        signer: LoggedHolder,
     },
     /// A reshare ended without effect. The old set remains current.
     ReshareClosed {
@@ -471,19 +471,19 @@ pub enum Event {
         manifest: Hash,
         /// The new current set.
         #[serde(flatten)]
-        set: Set,
+        set: ShareSetInfo,
         /// The old holders who consented.
-        consented: Vec<Participant>,
+        consented: Vec<LoggedHolder>,
         /// The new holders who did not confirm and were waived.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        waived: Vec<Participant>,
+        waived: Vec<LoggedHolder>,
         /// SHA-256 of the reshare's transcript.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         transcript: Option<Hash>,
         /// The registry's new generation.
         generation: u64,
         #[serde(flatten)]
-        roots: Roots,
+        roots: RegistryRoots,
     },
     /// An HSM change was opened: a manifest is proposed to the holders. If an HSM is being added, its keys are
     /// generated.
@@ -499,7 +499,7 @@ pub enum Event {
         /// The hash of the proposed manifest.
         manifest: Hash,
         #[serde(flatten)]
-        operator: Operator,
+        operator: OperatorIdentity,
     },
     /// A holder signed the proposed manifest.
     HsmChangeSigned {
@@ -529,14 +529,14 @@ pub enum Event {
         /// Each socket that was searched for the HSM, and what was found there instead.
         tried: Vec<String>,
         #[serde(flatten)]
-        operator: Operator,
+        operator: OperatorIdentity,
     },
     /// Root took the HSMs back for this machine after another machine had taken them. The authority may be stopped.
     HsmReclaimed {
         /// The serial numbers of the HSMs.
         hsms: Vec<String>,
         #[serde(flatten)]
-        operator: Operator,
+        operator: OperatorIdentity,
     },
     /// A seal key was destroyed, and a second query confirmed that the HSM has no key with that label.
     SealKeyDestroyed {
@@ -553,11 +553,11 @@ pub enum Event {
         purpose: String,
         /// The admin set that holds the PIN. Its epoch is its sequence number.
         #[serde(flatten)]
-        set: Set,
+        set: ShareSetInfo,
         /// The serial numbers of the HSMs.
         hsms: Vec<String>,
         /// The holders whose shares were used.
-        holders: Vec<Participant>,
+        holders: Vec<LoggedHolder>,
         /// SHA-256 of the plan that names the next set's holders. Absent if the holders stay the same.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         plan: Option<Hash>,
@@ -569,7 +569,7 @@ pub enum Event {
     AdminRenewed {
         /// The admin set. Its epoch is its sequence number, 1 for the genesis set.
         #[serde(flatten)]
-        set: Set,
+        set: ShareSetInfo,
         /// The serial numbers of the HSMs.
         hsms: Vec<String>,
         /// The hash of the set's record. The genesis set has none.
@@ -577,7 +577,7 @@ pub enum Event {
         record: Option<Hash>,
         /// The holders who did not confirm their new shares and were waived.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        waived: Vec<Participant>,
+        waived: Vec<LoggedHolder>,
     },
     /// The security officer reset the user PIN of an HSM.
     UserPinReset {
@@ -587,24 +587,24 @@ pub enum Event {
     /// The log key was exported. Anyone who has it can test whether an identity is in the log.
     LogKeyExported {
         #[serde(flatten)]
-        operator: Operator,
+        operator: OperatorIdentity,
     },
     /// A client share was issued.
     ClientShare {
         #[serde(flatten)]
-        request: Request,
+        request: IssuanceRequestFields,
         /// The tag of the point `A`.
         identity: IdentityTag,
     },
     /// A server share was issued.
     ServerShare {
         #[serde(flatten)]
-        request: Request,
+        request: IssuanceRequestFields,
     },
     /// One chunk of time permits was issued, at most 256 of them.
     TimePermits {
         #[serde(flatten)]
-        request: Request,
+        request: IssuanceRequestFields,
         /// The tags of the points `A`, in the chunk's order.
         identities: Vec<IdentityTag>,
         /// The tags of requested identities that got no permits because they are revoked.
@@ -621,7 +621,7 @@ pub enum Event {
     Refused {
         /// The request. `key` is absent if it named no existing key.
         #[serde(flatten)]
-        request: RefusedRequest,
+        request: RefusedRequestFields,
         /// `client-share`, `server-share`, `time-permits`, ...
         op: String,
         /// The problem type's name, such as `suspended`.
@@ -676,10 +676,10 @@ pub enum Event {
         /// The time of each set's last successful drill, in Unix seconds, by set id.
         drills: BTreeMap<String, u64>,
         /// The seal keys that were destroyed.
-        destroyed: Vec<DestroyedKey>,
+        destroyed: Vec<DestroyedSealKey>,
         /// The seal keys on all HSMs declared gone so far.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        gone: Vec<GoneKey>,
+        gone: Vec<LostSealKey>,
         /// The log key's check value at the last unlock.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         log_key_check: Option<Hash>,
@@ -697,7 +697,7 @@ pub enum Event {
         error: String,
         failed: Timestamp,
         #[serde(flatten)]
-        operator: Operator,
+        operator: OperatorIdentity,
     },
     /// The wall clock cannot be right. Nothing is issued until that is resolved.
     ClockFault {
@@ -714,7 +714,7 @@ pub enum Event {
         /// The time that the log had expected.
         expected: Timestamp,
         #[serde(flatten)]
-        operator: Operator,
+        operator: OperatorIdentity,
     },
     /// The authority could not issue for a while, then resumed automatically.
     Outage {
@@ -739,7 +739,7 @@ impl EventName {
 
 /// How the log treats an event during a clock fault or on a full disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Class {
+pub(crate) enum EventClass {
     /// Something leaves the D-TA. Refused during a clock fault.
     Issuing,
     /// Refused when the disk is full.
@@ -748,7 +748,7 @@ pub(crate) enum Class {
     Reserved,
 }
 
-impl Event {
+impl AuditEvent {
     /// The names of all events, in the order of their definition.
     pub const NAMES: &[&str] = EventName::VARIANTS;
 
@@ -758,14 +758,14 @@ impl Event {
     }
 
     /// How the log treats this event during a clock fault or on a full disk.
-    pub(crate) fn class(&self) -> Class {
+    pub(crate) fn class(&self) -> EventClass {
         use EventName::*;
 
         match EventName::from(self) {
-            ClientShare | ServerShare | TimePermits => Class::Issuing,
+            ClientShare | ServerShare | TimePermits => EventClass::Issuing,
             Start | UnsignedFound | StartRefused | ConfigReloaded | Stop | SessionOpened
             | SessionExtended | SessionClosed | UnlockShare | Unlocked | UnlockFailed | Locked
-            | ClockConfirmed | ClockFault => Class::Reserved,
+            | ClockConfirmed | ClockFault => EventClass::Reserved,
             CeremonyInit | CeremonyRecover | CustomerAdded | CustomerSuspended
             | CustomerResumed | PolicyChanged | KeyAdded | KeyRevoked | IdentityRevoked
             | RevocationLifted | MasterKeyCreated | MasterKeyRetired | SplitJoined
@@ -775,7 +775,7 @@ impl Event {
             | HsmChangeOpened | HsmChangeSigned | HsmChangeClosed | HsmAdded | HsmRemoved
             | HsmDeclaredGone | HsmReclaimed | SealKeyDestroyed | AdminPinUsed | AdminRenewed
             | UserPinReset | LogKeyExported | Refused | RefusalCounts | AnchorAdded
-            | LogRepaired | ShardOpened | LogUnblocked | Outage => Class::Ordinary,
+            | LogRepaired | ShardOpened | LogUnblocked | Outage => EventClass::Ordinary,
         }
     }
 }
@@ -787,12 +787,12 @@ mod tests {
 
     #[test]
     fn the_list_of_names_is_that_of_all_events() {
-        let said = serde_json::from_str::<Event>(r#"{"event":"none"}"#).unwrap_err();
+        let said = serde_json::from_str::<AuditEvent>(r#"{"event":"none"}"#).unwrap_err();
         let said = said.to_string();
         let (_, expected) = said.split_once("expected one of ").unwrap();
         let (expected, _) = expected.rsplit_once('`').unwrap();
         let names: Vec<_> = expected.trim_matches('`').split("`, `").collect();
-        assert_eq!(names, Event::NAMES);
+        assert_eq!(names, AuditEvent::NAMES);
 
         for name in names {
             assert_eq!(EventName::parse(name).map(EventName::as_str), Some(name));

@@ -5,10 +5,10 @@ use std::io::{self, BufReader, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use base::files::raw::{self, Owner};
+use base::files::low_level::{self, NewFileOwner};
 
 use crate::note::MAX_NOTE_BYTES;
-use crate::{Checkpoint, CheckpointError, Origin};
+use crate::{Checkpoint, CheckpointError, LogOrigin};
 
 /// The journal's name in the log's directory.
 pub const JOURNAL: &str = "journal";
@@ -20,22 +20,22 @@ pub const CHECKPOINT: &str = "checkpoint";
 pub const RESERVE: &str = "reserve";
 
 /// The path of a log's checkpoint in an anchor directory. Several logs may share the directory.
-pub fn anchor_path(directory: &Path, origin: &Origin) -> PathBuf {
+pub fn anchor_path(directory: &Path, origin: &LogOrigin) -> PathBuf {
     directory.join(format!("{}.checkpoint", origin.as_str().replace('/', "-")))
 }
 
 /// Replaces a file atomically and durably. The draft's ending `.new` is part of the log's format.
 pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
-    raw::rewrite(path, content, Owner::OfDirectory)
+    low_level::rewrite(path, content, NewFileOwner::DirectoryOwner)
 }
 
 /// Writes a file that can be regenerated. After a power cut it may be old, new or damaged.
 pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
-    raw::rewrite_unsynced(path, content, Owner::OfDirectory)
+    low_level::rewrite_unsynced(path, content, NewFileOwner::DirectoryOwner)
 }
 
 /// Makes an untrusted path safe to print. On a terminal, some characters could rewrite the message.
-pub fn shown(path: &Path) -> String {
+pub fn printable_path(path: &Path) -> String {
     let is_plain = |c: char| {
         !c.is_control() && !matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
     };
@@ -51,8 +51,8 @@ pub fn shown(path: &Path) -> String {
 }
 
 /// Reads a small text file, or returns `None` if it does not exist.
-pub fn read_if_there(path: &Path) -> io::Result<Option<String>> {
-    match raw::read_regular(path, MAX_NOTE_BYTES as u64) {
+pub fn read_if_exists(path: &Path) -> io::Result<Option<String>> {
+    match low_level::read_regular(path, MAX_NOTE_BYTES as u64) {
         Ok(bytes) => String::from_utf8(bytes)
             .map(Some)
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.utf8_error())),
@@ -62,9 +62,9 @@ pub fn read_if_there(path: &Path) -> io::Result<Option<String>> {
 }
 
 /// Whether one file is a prefix of another.
-pub fn is_beginning(part: File, whole: &Path) -> io::Result<bool> {
+pub fn is_prefix_of(part: File, whole: &Path) -> io::Result<bool> {
     let mut part = BufReader::new(part);
-    let mut whole = BufReader::new(raw::open_regular(whole)?);
+    let mut whole = BufReader::new(low_level::open_regular(whole)?);
     let mut one = vec![0; 1 << 16];
     let mut other = vec![0; 1 << 16];
 
@@ -92,8 +92,8 @@ pub(crate) fn fill_reserve(path: &Path, bytes: u64) -> io::Result<()> {
     }
 
     // Recreate the file, so as not to follow a link that somebody planted.
-    raw::remove_if_there(path)?;
-    let mut file = raw::create_private(path)?;
+    low_level::remove_if_exists(path)?;
+    let mut file = low_level::create_private(path)?;
     io::copy(&mut io::Read::take(io::repeat(0), bytes), &mut file)?;
     file.flush()?;
     file.sync_all()
@@ -103,24 +103,24 @@ pub(crate) fn fill_reserve(path: &Path, bytes: u64) -> io::Result<()> {
 #[derive(Debug)]
 pub(crate) struct CheckpointFiles {
     own: PathBuf,
-    anchor: Option<Anchor>,
+    anchor: Option<AnchorFile>,
 }
 
 #[derive(Debug)]
-struct Anchor {
+struct AnchorFile {
     path: PathBuf,
     content: String,
     /// The content of the last attempted write. Even a failed write may have reached the disk.
-    tried: Option<String>,
+    last_attempt: Option<String>,
 }
 
 impl CheckpointFiles {
     /// Starts from the files as found. `anchored` is the anchor copy's path and content.
     pub(crate) fn new(own: PathBuf, anchored: Option<(PathBuf, String)>) -> Self {
-        let anchor = anchored.map(|(path, content)| Anchor {
+        let anchor = anchored.map(|(path, content)| AnchorFile {
             path,
             content,
-            tried: None,
+            last_attempt: None,
         });
         Self { own, anchor }
     }
@@ -130,7 +130,7 @@ impl CheckpointFiles {
     pub(crate) fn store(
         &mut self,
         checkpoint: &Checkpoint,
-        turn_to: impl Fn(&Path),
+        before_access: impl Fn(&Path),
     ) -> Result<(), CheckpointError> {
         let failed = |path: &Path| {
             let path = path.to_owned();
@@ -138,13 +138,13 @@ impl CheckpointFiles {
         };
 
         if let Some(anchor) = &self.anchor {
-            turn_to(&anchor.path);
-            let found = read_if_there(&anchor.path).map_err(failed(&anchor.path))?;
+            before_access(&anchor.path);
+            let found = read_if_exists(&anchor.path).map_err(failed(&anchor.path))?;
             let Some(found) = found else {
                 let path = anchor.path.clone();
                 return Err(CheckpointError::AnchorMissing { path });
             };
-            if found != anchor.content && Some(found) != anchor.tried {
+            if found != anchor.content && Some(found) != anchor.last_attempt {
                 return Err(CheckpointError::AnchorChanged {
                     path: anchor.path.clone(),
                 });
@@ -152,12 +152,12 @@ impl CheckpointFiles {
         }
 
         let note = checkpoint.note();
-        turn_to(&self.own);
+        before_access(&self.own);
         write_atomically(&self.own, note.as_bytes()).map_err(failed(&self.own))?;
 
         if let Some(anchor) = &mut self.anchor {
-            turn_to(&anchor.path);
-            anchor.tried = Some(note.to_owned());
+            before_access(&anchor.path);
+            anchor.last_attempt = Some(note.to_owned());
             write_atomically(&anchor.path, note.as_bytes()).map_err(failed(&anchor.path))?;
             note.clone_into(&mut anchor.content);
         }

@@ -5,42 +5,42 @@ use std::io::{self, Read, Seek};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use base::files::raw;
+use base::files::low_level;
 use rustix::fs::FlockOperation;
 #[cfg(target_os = "linux")]
 use rustix::{fs::FallocateFlags, io::Errno};
 
 use crate::files::{JOURNAL, RESCUED};
+use crate::journal_reader::{JournalItem, JournalReader};
 use crate::lock::lock_journal;
-use crate::reader::{JournalReader, Step};
-use crate::tree::Tree;
+use crate::tree::MerkleTree;
 
 /// Space is preallocated in steps of this size: one system call for about 700 entries.
-pub(crate) const CLAIM_BYTES: u64 = 256 << 10;
+pub(crate) const PREALLOCATION_BYTES: u64 = 256 << 10;
 
 /// The locked journal of the current shard.
 #[derive(Debug)]
-pub(crate) struct Journal {
+pub(crate) struct JournalFile {
     file: File,
     path: PathBuf,
     /// Device and inode.
     identity: (u64, u64),
     /// Where the last durable entry ends.
     pub(crate) length: u64,
-    claimed: u64,
+    allocated: u64,
     /// The inode and change time of a file at `path` that was already checked and rejected.
     refused: Option<(u64, i64, i64)>,
     rescue_tried: bool,
 }
 
-impl Journal {
+impl JournalFile {
     pub(crate) fn new(directory: &Path, file: File, length: u64) -> io::Result<Self> {
         Ok(Self {
             identity: identity(&file.metadata()?),
             file,
             path: directory.join(JOURNAL),
             length,
-            claimed: length,
+            allocated: length,
             refused: None,
             rescue_tried: false,
         })
@@ -49,16 +49,16 @@ impl Journal {
     /// Writes after the last durable entry.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         let needed = bytes.len() as u64;
-        if self.length + needed > self.claimed {
-            self.claim(needed + CLAIM_BYTES)
-                .or_else(|_| self.claim(needed))?;
+        if self.length + needed > self.allocated {
+            self.preallocate(needed + PREALLOCATION_BYTES)
+                .or_else(|_| self.preallocate(needed))?;
         }
         self.file.write_all_at(bytes, self.length)
     }
 
     /// Preallocates space. Otherwise a full disk might show up only at the sync, and a failed sync leaves the file's
     /// contents unknown.
-    pub(crate) fn claim(&mut self, bytes: u64) -> io::Result<()> {
+    pub(crate) fn preallocate(&mut self, bytes: u64) -> io::Result<()> {
         // On other systems, `fallocate` would also lengthen the journal.
         #[cfg(target_os = "linux")]
         if let Err(error @ (Errno::NOSPC | Errno::DQUOT)) =
@@ -68,7 +68,7 @@ impl Journal {
         }
 
         // Some file systems cannot preallocate. Any other problem shows up at the write.
-        self.claimed = self.length + bytes;
+        self.allocated = self.length + bytes;
         Ok(())
     }
 
@@ -77,8 +77,8 @@ impl Journal {
     }
 
     /// Truncates the file at `end`, which also releases preallocated space.
-    pub(crate) fn cut(&mut self, end: u64) -> io::Result<()> {
-        self.claimed = end;
+    pub(crate) fn truncate(&mut self, end: u64) -> io::Result<()> {
+        self.allocated = end;
         self.file.set_len(end)
     }
 
@@ -128,11 +128,11 @@ impl Journal {
         copy.sync_all()?;
 
         fs::rename(draft, path)?;
-        raw::sync_parent(path)
+        low_level::sync_parent(path)
     }
 
     /// Switches to the file now at the journal's path, if it has exactly the entries of `tree`.
-    pub(crate) fn take_back(&mut self, tree: &Tree) -> bool {
+    pub(crate) fn try_reattach(&mut self, tree: &MerkleTree) -> bool {
         let Ok(found) = fs::symlink_metadata(&self.path) else {
             return false;
         };
@@ -141,15 +141,19 @@ impl Journal {
             return false;
         }
 
-        let taken = self.reopen(&found, tree);
-        if let Err(error) = &taken {
+        let reopened = self.reopen(&found, tree);
+        if let Err(error) = &reopened {
             tracing::warn!(%error, "rejected the file at the journal's path");
             self.refused = stamp;
         }
-        taken.is_ok()
+        reopened.is_ok()
     }
 
-    fn reopen(&mut self, found: &Metadata, tree: &Tree) -> Result<(), Box<dyn std::error::Error>> {
+    fn reopen(
+        &mut self,
+        found: &Metadata,
+        tree: &MerkleTree,
+    ) -> Result<(), Box<dyn std::error::Error>> {
         let copy = (identity(found) != self.identity)
             .then(|| lock_journal(&self.path))
             .transpose()?;
@@ -160,8 +164,8 @@ impl Journal {
         file.rewind()?;
 
         let mut reader = JournalReader::new(self.path.clone(), file.try_clone()?)?;
-        let mut read = reader.before().clone();
-        while let Step::Entry(entry) = reader.step()? {
+        let mut read = reader.tree_before().clone();
+        while let JournalItem::Entry(entry) = reader.read_next()? {
             read.push(entry.bytes);
         }
         if read != *tree {
@@ -169,18 +173,18 @@ impl Journal {
         }
 
         file.sync_all()?;
-        raw::sync_parent(&self.path)?;
+        low_level::sync_parent(&self.path)?;
 
         self.identity = identity(&file.metadata()?);
         if let Some(copy) = copy {
-            self.file = copy.keep();
+            self.file = copy.into_file();
         }
-        (self.claimed, self.rescue_tried) = (self.length, false);
+        (self.allocated, self.rescue_tried) = (self.length, false);
         Ok(())
     }
 }
 
-impl Drop for Journal {
+impl Drop for JournalFile {
     /// Closing the file is not enough while a child process that is being spawned still holds it.
     fn drop(&mut self) {
         if let Err(error) = rustix::fs::flock(&self.file, FlockOperation::Unlock) {

@@ -2,7 +2,7 @@
 //!
 //! The source of truth is an append-only **journal** of canonical JSON **entries**. The entries are the leaves of an
 //! RFC 6962 Merkle tree. A **checkpoint** is that tree's head in a note signed by the node key. It is kept beside the
-//! journal and in an anchor directory on another disk. An entry is durable before [`Log::append`] resolves, and all
+//! journal and in an anchor directory on another disk. An entry is durable before [`AuditLog::append`] resolves, and all
 //! appends in flight share one `fdatasync`.
 //!
 //! The crate `auditor` verifies, copies and archives a log. The public modules here are the readers that both share.
@@ -15,23 +15,26 @@
 //! - store a share, a proof or a digest of an unsealed reply.
 #![forbid(unsafe_code)]
 
-mod canonical;
-mod carried;
+mod canonical_json;
 pub mod checkpoint;
-mod clock_watch;
-mod earlier;
+mod clock_monitor;
+mod earlier_shards;
 pub mod entry;
+pub mod entry_order;
+mod entry_shape_cache;
+pub mod entry_trust;
 pub mod error;
 mod event;
-mod event_parts;
-mod excerpt;
+mod event_fields;
+pub mod failure_latch;
 pub mod files;
-mod frame;
-mod generation;
-mod issuance;
+mod hsm_checkpoint;
+mod identity_tag;
+mod issuance_entry;
 mod journal;
-mod keepsake;
-pub mod latch;
+mod journal_format;
+pub mod journal_reader;
+mod live_reader;
 pub mod lock;
 mod log;
 pub mod merkle;
@@ -39,52 +42,60 @@ mod nonces;
 pub mod note;
 mod open;
 mod origin;
-pub mod pipeline;
-pub mod reader;
-mod restore;
-mod shape;
+pub mod parallel_read;
+mod pending_restore;
+mod registry_generation;
 pub mod shards;
-pub mod story;
-mod tag;
+mod summary;
 pub mod tile;
 pub mod tile_check;
 pub mod tile_reader;
+mod tile_thread;
 pub mod tile_writer;
-mod tiler;
 pub mod tree;
-mod vkey;
-pub mod weight;
+mod verifier_key;
 mod writer;
 
-pub use base::clock::{Clock, Reading, SystemClock};
+pub use base::clock::{Clock, ClockReading, SystemClock};
 pub use base::time::{Timestamp, TimestampError};
 pub use base::{Hash, Hex, HexError};
-pub use canonical::NotCanonical;
-pub use checkpoint::{Checkpoint, CheckpointFault, ReadCheckpointError};
-pub use entry::{Entry, EntryFault, LoggedPermits, MAX_ENTRY_BYTES};
-pub use error::{AppendError, CheckpointError, MOUNT_THE_ANCHOR, OpenError};
+pub use canonical_json::CanonicalJsonError;
+pub use checkpoint::{Checkpoint, InvalidCheckpointError, ReadCheckpointError};
+pub use entry::{EntryFormatError, LogEntry, LoggedPermits, MAX_ENTRY_BYTES};
+pub use entry_trust::EntryTrust;
+pub use error::{AppendError, CheckpointError, MISSING_ANCHOR_REMEDY, OpenLogError};
 pub use event::{
-    CustomerChange, DestroyedKey, Event, EventName, GoneKey, HsmEvent, Operator, Participant,
-    RefusedRequest, Request, Roots, Set, SignedRequest,
+    AuditEvent, CustomerChange, DestroyedSealKey, EventName, HsmEvent, IssuanceRequestFields,
+    LoggedHolder, LostSealKey, OperatorIdentity, RefusedRequestFields, RegistryRoots, ShareSetInfo,
+    SignedRequestFields,
 };
-pub use excerpt::{Excerpt, Read};
-pub use frame::{FrameFault, HeaderFault};
-pub use generation::LoggedRegistry;
-pub use latch::Latch;
+pub use failure_latch::FailureLatch;
+pub use identity_tag::{IdentityTag, LogKey};
+pub use journal_format::{JournalHeaderError, RecordFramingError};
+pub use journal_reader::{BadEntryError, JournalRecordError, ShardGap};
+pub use live_reader::{LogSnapshot, SnapshotReadOutcome};
 pub use log::{
-    Handed, Log, LogState, Options, Period, Receipt, RotateError, ShardPolicy, Statistics,
+    AppendReceipt, AuditLog, LogOptions, LogState, LogStatistics, PendingAppend, RotationPeriod,
+    ShardPolicy, ShardRotationError,
 };
 pub use nonces::BurntNonce;
-pub use note::NoteError;
-pub use open::{Recovered, Repair};
-pub use origin::Origin;
-pub use pipeline::Progress;
-pub use reader::{BadEntry, Fault, ShardGap};
-pub use restore::PendingRestore;
-pub use shards::{SHARD_STAYS_DAYS, first_entry};
-pub use tag::{IdentityTag, LogKey};
+pub use note::SignedNoteError;
+pub use open::{OpenLogReport, TornTailRepair};
+pub use origin::LogOrigin;
+pub use parallel_read::ReadProgress;
+pub use pending_restore::PendingRestore;
+pub use registry_generation::LoggedRegistry;
+pub use shards::{SHARD_RETENTION_DAYS, first_entry};
 pub use tile_reader::TileError;
 pub use tree::TreeHead;
-pub use vkey::{VerifierKey, VerifierKeyError};
-pub use weight::Weight;
-pub use writer::PATIENCE;
+pub use verifier_key::{VerifierKey, VerifierKeyError};
+pub use writer::BATCH_TIMEOUT;
+
+// Former names, which customers' programs may still use.
+#[doc(hidden)]
+pub use self::{
+    BadEntryError as BadEntry, CanonicalJsonError as NotCanonical, EntryFormatError as EntryFault,
+    InvalidCheckpointError as CheckpointFault, JournalHeaderError as HeaderFault,
+    JournalRecordError as Fault, LogOrigin as Origin, RecordFramingError as FrameFault,
+    SignedNoteError as NoteError, journal_reader as reader,
+};

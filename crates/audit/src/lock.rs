@@ -7,23 +7,23 @@ use std::path::Path;
 
 use rustix::fs::{FlockOperation, OFlags};
 
-use crate::OpenError;
+use crate::OpenLogError;
 
-/// The locked journal. Dropping it releases the lock, but [`Self::keep`] does not.
-pub struct Locked(Option<File>);
+/// The locked journal. Dropping it releases the lock, but [`Self::into_file`] does not.
+pub struct LockedJournal(Option<File>);
 
-impl Locked {
+impl LockedJournal {
     pub fn file(&self) -> &File {
         self.0.as_ref().expect("it is there until it is kept")
     }
 
     /// Returns the file, which stays locked.
-    pub fn keep(mut self) -> File {
+    pub fn into_file(mut self) -> File {
         self.0.take().expect("it is kept once")
     }
 }
 
-impl Drop for Locked {
+impl Drop for LockedJournal {
     /// Unlocks explicitly. Closing the file is not enough, because a child process that is just starting has a copy of
     /// the descriptor. A failure here is harmless.
     fn drop(&mut self) {
@@ -34,7 +34,7 @@ impl Drop for Locked {
 }
 
 /// Locks the journal at `path`, which must exist.
-pub fn lock_journal(path: &Path) -> Result<Locked, OpenError> {
+pub fn lock_journal(path: &Path) -> Result<LockedJournal, OpenLogError> {
     let mut options = OpenOptions::new();
     let options = options.read(true).write(true);
     let journal = match options
@@ -43,28 +43,28 @@ pub fn lock_journal(path: &Path) -> Result<Locked, OpenError> {
     {
         Ok(journal) => journal,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Err(OpenError::Missing {
+            return Err(OpenLogError::Missing {
                 path: path.to_owned(),
             });
         }
-        Err(error) => return Err(OpenError::io(path)(error)),
+        Err(error) => return Err(OpenLogError::io(path)(error)),
     };
 
-    let in_use = || OpenError::InUse {
+    let in_use = || OpenLogError::InUse {
         path: path.to_owned(),
     };
     match take_lock(&journal) {
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Err(in_use()),
-        Err(error) => return Err(OpenError::io(path)(error)),
+        Err(error) => return Err(OpenLogError::io(path)(error)),
     }
 
-    let journal = Locked(Some(journal));
+    let journal = LockedJournal(Some(journal));
     match is_at(journal.file(), path) {
         Ok(true) => Ok(journal),
         // The process that has the log open has just closed this shard.
         Ok(false) => Err(in_use()),
-        Err(error) => Err(OpenError::io(path)(error)),
+        Err(error) => Err(OpenLogError::io(path)(error)),
     }
 }
 

@@ -23,39 +23,42 @@ use std::sync::{Arc, Mutex, TryLockError, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use base::files::raw;
+use base::files::low_level;
 use base::sync::lock;
 use tokio::sync::oneshot;
 
-use crate::carried::Carried;
 use crate::checkpoint::body;
-use crate::clock_watch::ClockFault;
-use crate::entry::Draft;
+use crate::clock_monitor::ClockFault;
+use crate::entry::DraftEntry;
+use crate::entry_trust::{EntryTrustMap, JournalPrescan};
 use crate::error::is_disk_full;
 use crate::files::{self, CHECKPOINT, CheckpointFiles, JOURNAL};
-use crate::journal::Journal;
+use crate::journal::JournalFile;
+use crate::journal_reader::{JournalItem, JournalReadError, JournalReader};
 use crate::lock::take_lock;
-use crate::reader::{JournalReader, ReadError, Step};
 use crate::shards::shard_directory;
-use crate::tiler::Tiler;
-use crate::tree::Tree;
-use crate::weight::{Outline, Weights};
-use crate::writer::{Answer, Gate, Inspection, NextShard, PATIENCE, PAUSE, Pause, Shared, Then};
+use crate::summary::LogSummary;
+use crate::tile_thread::TileThread;
+use crate::tree::MerkleTree;
+use crate::writer::{
+    BATCH_TIMEOUT, InspectionReason, MAX_PAUSE, NextEntryHint, NextShard, ReceiptSender,
+    RotationGate, SharedWriterState, WriterPauseRequest,
+};
 use crate::{
-    AppendError, Checkpoint, CheckpointError, Clock, Event, Operator, SystemClock, Timestamp,
-    TreeHead, VerifierKey, frame,
+    AppendError, AuditEvent, Checkpoint, CheckpointError, Clock, OperatorIdentity, SystemClock,
+    Timestamp, TreeHead, VerifierKey, journal_format,
 };
 
 /// How long a checkpoint waits for its tiles.
-const TILES_WAIT: Duration = Duration::from_millis(500);
+const TILES_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the checkpoint that closes a shard waits for its tiles. The writer is paused meanwhile.
-const CLOSING_TILES_WAIT: Duration = Duration::from_millis(100);
+const CLOSING_TILES_TIMEOUT: Duration = Duration::from_millis(100);
 /// How often a caller polls while another caller makes a checkpoint.
-const LOOK_AGAIN: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// How a log behaves. [`Options::default`] is what production uses, with an `anchor_dir` added.
+/// How a log behaves. [`LogOptions::default`] is what production uses, with an `anchor_dir` added.
 #[derive(Clone)]
-pub struct Options {
+pub struct LogOptions {
     /// A directory on another disk where the last checkpoint is kept too.
     pub anchor_dir: Option<PathBuf>,
     /// How long an append waits for the disk: 2 seconds.
@@ -63,7 +66,7 @@ pub struct Options {
     /// How many events may wait for the disk at once: 1,024.
     pub max_waiting: usize,
     /// The minimum interval between periodic checkpoints: 1 second.
-    pub checkpoint_every: Duration,
+    pub checkpoint_interval: Duration,
     /// The size of the file that reserves space for the last entries on a full disk: 1 MiB.
     pub reserve_bytes: u64,
     /// When to close the current shard and start the next: monthly, and at 1 GiB.
@@ -75,13 +78,13 @@ pub struct Options {
     pub clock: Arc<dyn Clock>,
 }
 
-impl Default for Options {
+impl Default for LogOptions {
     fn default() -> Self {
         Self {
             anchor_dir: None,
             max_wait: Duration::from_secs(2),
             max_waiting: 1024,
-            checkpoint_every: Duration::from_secs(1),
+            checkpoint_interval: Duration::from_secs(1),
             reserve_bytes: 1 << 20,
             shards: ShardPolicy::default(),
 
@@ -93,7 +96,7 @@ impl Default for Options {
 
 /// Confirms that an event is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Receipt {
+pub struct AppendReceipt {
     /// The entry's position in the log, from 0.
     pub index: u64,
     /// The entry's time.
@@ -102,16 +105,16 @@ pub struct Receipt {
 
 /// An event that is queued for the writer.
 #[derive(Debug)]
-pub struct Handed {
-    answer: mpsc::Receiver<Result<Receipt, AppendError>>,
-    after: Duration,
+pub struct PendingAppend {
+    answer: mpsc::Receiver<Result<AppendReceipt, AppendError>>,
+    timeout: Duration,
 }
 
-impl Handed {
+impl PendingAppend {
     /// Waits until the entry is durable. After [`AppendError::TimedOut`] the entry is still pending, and the caller can
     /// wait again.
-    pub fn wait(&self) -> Result<Receipt, AppendError> {
-        let after = self.after;
+    pub fn wait(&self) -> Result<AppendReceipt, AppendError> {
+        let after = self.timeout;
         self.answer
             .recv_timeout(after)
             .unwrap_or_else(|error| match error {
@@ -153,7 +156,7 @@ impl LogState {
 
 /// Counters since the log was opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Statistics {
+pub struct LogStatistics {
     /// How many entries the log holds.
     pub entries: u64,
     /// How many times the disk was synced for them.
@@ -164,43 +167,43 @@ pub struct Statistics {
     pub checkpoint_age: Duration,
 }
 
-/// The audit log of a running authority, from [`Log::create`] or [`Log::open`]. Only one process can have it open.
+/// The audit log of a running authority, from [`AuditLog::create`] or [`AuditLog::open`]. Only one process can have it open.
 /// Dropping it writes the queued entries and closes the log.
-pub struct Log {
-    pub(crate) shared: Arc<Shared>,
+pub struct AuditLog {
+    pub(crate) shared: Arc<SharedWriterState>,
     pub(crate) writer: Option<JoinHandle<()>>,
     /// Held while a checkpoint is signed and written.
     pub(crate) files: Mutex<CheckpointFiles>,
     /// Held only briefly, because requests read it while the HSM signs.
-    pub(crate) latest: Mutex<Latest>,
-    pub(crate) tiler: Tiler,
+    pub(crate) latest: Mutex<LatestCheckpoint>,
+    pub(crate) tiler: TileThread,
     pub(crate) directory: PathBuf,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) policy: Mutex<ShardPolicy>,
     pub(crate) key: VerifierKey,
     pub(crate) max_wait: Duration,
-    pub(crate) checkpoint_every: Duration,
+    pub(crate) checkpoint_interval: Duration,
     /// How many entries a checkpoint covered when the log was opened.
     pub(crate) signed_at_start: u64,
     /// The first entry that was unsigned at opening, until a new entry reports it. The log signs nothing before then.
-    pub(crate) unnamed: Mutex<Option<u64>>,
+    pub(crate) unreported_unsigned: Mutex<Option<u64>>,
     /// When this log replaced a lost one.
-    pub(crate) begun_anew: Option<Timestamp>,
+    pub(crate) replaced_lost_log_at: Option<Timestamp>,
     /// The heads that tokens' checkpoints were last compared with, newest first.
-    pub(crate) known_heads: Mutex<Vec<TreeHead>>,
+    pub(crate) cached_heads: Mutex<Vec<TreeHead>>,
 }
 
 /// The latest stored checkpoint, and the time of the last attempt.
 #[derive(Debug)]
-pub(crate) struct Latest {
+pub(crate) struct LatestCheckpoint {
     pub(crate) checkpoint: Checkpoint,
-    pub(crate) tried: Option<Instant>,
-    pub(crate) kept: Instant,
-    /// See [`Log::pending_checkpoint_path`].
-    pub(crate) unstored: Option<PathBuf>,
+    pub(crate) last_attempt: Option<Instant>,
+    pub(crate) stored_at: Instant,
+    /// See [`AuditLog::pending_checkpoint_path`].
+    pub(crate) pending_path: Option<PathBuf>,
 }
 
-impl Log {
+impl AuditLog {
     /// Appends an event. The event is queued at once. The future resolves when the entry is durable, together with all
     /// others in flight. Needs a tokio runtime with timers.
     ///
@@ -208,29 +211,29 @@ impl Log {
     /// On any error, the caller must not do what the event records. See [`AppendError`].
     pub fn append(
         &self,
-        event: Event,
-    ) -> impl Future<Output = Result<Receipt, AppendError>> + Send + use<> {
-        self.append_among(event, false, PATIENCE)
+        event: AuditEvent,
+    ) -> impl Future<Output = Result<AppendReceipt, AppendError>> + Send + use<> {
+        self.append_batched(event, false, BATCH_TIMEOUT)
     }
 
-    /// As [`Log::append`]. With `more_follow`, the entry waits for the next one, so that both share a sync. It waits no
+    /// As [`AuditLog::append`]. With `more_follow`, the entry waits for the next one, so that both share a sync. It waits no
     /// longer than `max_delay` for that, whatever later entries ask for.
-    pub fn append_among(
+    pub fn append_batched(
         &self,
-        event: Event,
+        event: AuditEvent,
         more_follow: bool,
-        patience: Duration,
-    ) -> impl Future<Output = Result<Receipt, AppendError>> + Send + use<> {
+        max_delay: Duration,
+    ) -> impl Future<Output = Result<AppendReceipt, AppendError>> + Send + use<> {
         let (sender, answer) = oneshot::channel();
         let then = if more_follow {
-            Then::More
+            NextEntryHint::More
         } else {
-            Then::Unknown
+            NextEntryHint::Unknown
         };
 
         let queued = self
             .shared
-            .push(&event, Answer::Future(sender), then, patience);
+            .push(&event, ReceiptSender::Future(sender), then, max_delay);
         let after = self.max_wait;
 
         async move {
@@ -243,57 +246,72 @@ impl Log {
         }
     }
 
-    /// Takes back the `more_follow` of [`Log::append_among`], so that the waiting entries are written now.
-    pub fn none_follows(&self) {
+    /// Takes back the `more_follow` of [`AuditLog::append_batched`], so that the waiting entries are written now.
+    pub fn flush_batch(&self) {
         self.shared.stop_gathering();
     }
 
     /// Appends an event and waits for it, on a thread that may block.
-    pub fn append_blocking(&self, event: Event) -> Result<Receipt, AppendError> {
-        self.hand_over(&event)?.wait()
+    pub fn append_blocking(&self, event: AuditEvent) -> Result<AppendReceipt, AppendError> {
+        self.enqueue(&event)?.wait()
     }
 
     /// Queues an event that must be logged however long the disk takes.
     ///
     /// # Errors
-    /// As [`Log::append`], when the event was not queued.
-    pub fn hand_over(&self, event: &Event) -> Result<Handed, AppendError> {
+    /// As [`AuditLog::append`], when the event was not queued.
+    pub fn enqueue(&self, event: &AuditEvent) -> Result<PendingAppend, AppendError> {
         let (sender, answer) = mpsc::sync_channel(1);
-        self.shared
-            .push(event, Answer::Thread(sender), Then::Unknown, PATIENCE)?;
+        self.shared.push(
+            event,
+            ReceiptSender::Thread(sender),
+            NextEntryHint::Unknown,
+            BATCH_TIMEOUT,
+        )?;
         let after = self.max_wait;
-        Ok(Handed { answer, after })
+        Ok(PendingAppend {
+            answer,
+            timeout: after,
+        })
     }
 
     /// Logs the start of an authority. `start` gets the first entry that no checkpoint covered when the log was opened.
     pub fn append_start(
         &self,
-        start: impl FnOnce(Option<u64>) -> Event,
+        start: impl FnOnce(Option<u64>) -> AuditEvent,
     ) -> Result<(), AppendError> {
-        let mut unnamed = lock(&self.unnamed);
-        self.append_blocking(start(*unnamed))?;
-        *unnamed = None;
+        let mut unreported = lock(&self.unreported_unsigned);
+        self.append_blocking(start(*unreported))?;
+        *unreported = None;
         Ok(())
     }
 
     /// Logs which entries no checkpoint covered when the log was opened, unless a `start` entry already did. A ceremony
     /// calls this first, so its own entries are not among them. Otherwise the log does it before the first signature.
-    pub fn name_unsigned(&self) -> Result<(), AppendError> {
-        let mut unnamed = lock(&self.unnamed);
-        if let Some(first) = *unnamed {
-            self.append_blocking(Event::UnsignedFound { first })?;
+    pub fn report_unsigned(&self) -> Result<(), AppendError> {
+        let mut unreported = lock(&self.unreported_unsigned);
+        if let Some(first) = *unreported {
+            self.append_blocking(AuditEvent::UnsignedFound { first })?;
         }
-        *unnamed = None;
+        *unreported = None;
         Ok(())
     }
 
     /// Appends this process's last entry. Later appends get [`AppendError::Closed`].
-    pub fn append_last(&self, event: &Event) -> Result<Receipt, AppendError> {
+    pub fn append_last(&self, event: &AuditEvent) -> Result<AppendReceipt, AppendError> {
         let (sender, answer) = mpsc::sync_channel(1);
-        self.shared
-            .push(event, Answer::Thread(sender), Then::End, PATIENCE)?;
+        self.shared.push(
+            event,
+            ReceiptSender::Thread(sender),
+            NextEntryHint::End,
+            BATCH_TIMEOUT,
+        )?;
         let after = self.max_wait;
-        Handed { answer, after }.wait()
+        PendingAppend {
+            answer,
+            timeout: after,
+        }
+        .wait()
     }
 
     /// The head of the tree over all durable entries.
@@ -306,8 +324,8 @@ impl Log {
     pub fn checkpoint_due(&self) -> Option<TreeHead> {
         let latest = lock(&self.latest);
         let waited = latest
-            .tried
-            .is_none_or(|tried| tried.elapsed() >= self.checkpoint_every);
+            .last_attempt
+            .is_none_or(|tried| tried.elapsed() >= self.checkpoint_interval);
         let signed = latest.checkpoint.head().size;
         let head = self.tree_head();
         (waited && head.size > signed).then_some(head)
@@ -328,15 +346,15 @@ impl Log {
     where
         E: Into<Box<dyn Error + Send + Sync>>,
     {
-        self.sign_into(&mut lock(&self.files), sign)
+        self.sign_and_store(&mut lock(&self.files), sign)
     }
 
     /// Makes a checkpoint, unless one already covers the first `size` entries. Concurrent callers share one signature.
     /// Waits until `deadline` for another caller's checkpoint.
     ///
     /// # Errors
-    /// As [`Log::checkpoint`], [`CheckpointError::Busy`] and [`CheckpointError::Stalled`].
-    pub fn cover<E>(
+    /// As [`AuditLog::checkpoint`], [`CheckpointError::SignerTimedOut`] and [`CheckpointError::Stalled`].
+    pub fn ensure_checkpoint_covers<E>(
         &self,
         size: u64,
         deadline: Instant,
@@ -350,21 +368,23 @@ impl Log {
         while !is_covered() {
             match self.files.try_lock() {
                 Ok(_) if is_covered() => return Ok(()),
-                Ok(mut files) => return self.sign_into(&mut files, sign).map(drop),
+                Ok(mut files) => return self.sign_and_store(&mut files, sign).map(drop),
                 Err(TryLockError::Poisoned(files)) => {
-                    return self.sign_into(&mut files.into_inner(), sign).map(drop);
+                    return self.sign_and_store(&mut files.into_inner(), sign).map(drop);
                 }
                 Err(TryLockError::WouldBlock) if Instant::now() >= deadline => {
                     let stalled = |path| CheckpointError::Stalled { path };
-                    return Err(self.unstored().map_or(CheckpointError::Busy, stalled));
+                    return Err(self
+                        .pending_checkpoint_path()
+                        .map_or(CheckpointError::SignerTimedOut, stalled));
                 }
-                Err(TryLockError::WouldBlock) => std::thread::sleep(LOOK_AGAIN),
+                Err(TryLockError::WouldBlock) => std::thread::sleep(POLL_INTERVAL),
             }
         }
         Ok(())
     }
 
-    fn sign_into<E>(
+    fn sign_and_store<E>(
         &self,
         files: &mut CheckpointFiles,
         sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
@@ -372,24 +392,25 @@ impl Log {
     where
         E: Into<Box<dyn Error + Send + Sync>>,
     {
-        self.name_unsigned().map_err(CheckpointError::Unnamed)?;
+        self.report_unsigned()
+            .map_err(CheckpointError::MarkUnsigned)?;
 
         let now = Instant::now();
-        lock(&self.latest).tried = Some(now);
-        let checkpoint = seal_checkpoint(self.tree_head(), &self.key, sign)
-            .inspect_err(|_| lock(&self.latest).unstored = None)?;
+        lock(&self.latest).last_attempt = Some(now);
+        let checkpoint = sign_checkpoint(self.tree_head(), &self.key, sign)
+            .inspect_err(|_| lock(&self.latest).pending_path = None)?;
 
         // Wait briefly, so that readers of the checkpoint find its tiles unless there is a large backlog.
         let size = checkpoint.head().size;
-        self.tiler.want(size);
-        self.tiler.wait(size, TILES_WAIT);
+        self.tiler.request(size);
+        self.tiler.wait(size, TILES_TIMEOUT);
 
         self.store(files, &checkpoint).inspect_err(|error| {
             if let CheckpointError::Write { path, source } = error
                 && is_disk_full(source)
                 && *path == self.directory.join(CHECKPOINT)
             {
-                self.shared.inspect(Inspection::DiskFull);
+                self.shared.inspect(InspectionReason::DiskFull);
             }
         })?;
 
@@ -403,22 +424,22 @@ impl Log {
         checkpoint: &Checkpoint,
     ) -> Result<(), CheckpointError> {
         files.store(checkpoint, |path| {
-            lock(&self.latest).unstored = Some(path.to_owned())
+            lock(&self.latest).pending_path = Some(path.to_owned())
         })?;
-        lock(&self.latest).unstored = None;
+        lock(&self.latest).pending_path = None;
         Ok(())
     }
 
     /// The file to which the newest signed checkpoint is still being written, or could not be written. While there is
     /// such a file, a missing checkpoint is caused by that file's disk, and not by the signer.
-    pub fn unstored(&self) -> Option<PathBuf> {
-        lock(&self.latest).unstored.clone()
+    pub fn pending_checkpoint_path(&self) -> Option<PathBuf> {
+        lock(&self.latest).pending_path.clone()
     }
 
     /// Records a stored checkpoint as the latest. Any entry that it does not cover came after `signed_at`.
     pub(crate) fn set_latest(&self, checkpoint: &Checkpoint, signed_at: Instant) {
         let mut latest = lock(&self.latest);
-        (latest.checkpoint, latest.kept) = (checkpoint.clone(), signed_at);
+        (latest.checkpoint, latest.stored_at) = (checkpoint.clone(), signed_at);
         drop(latest);
 
         let mut committed = self.shared.committed();
@@ -427,8 +448,8 @@ impl Log {
     }
 
     /// Waits until the latest checkpoint's tiles are derived. Returns `false` on timeout.
-    pub fn wait_for_tiles(&self, at_most: Duration) -> bool {
-        self.tiler.wait(self.last_checkpoint().head().size, at_most)
+    pub fn wait_for_tiles(&self, timeout: Duration) -> bool {
+        self.tiler.wait(self.last_checkpoint().head().size, timeout)
     }
 
     /// The latest checkpoint, which replies and unlock sessions refer to.
@@ -444,7 +465,7 @@ impl Log {
             .map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// The log's state: the clock as of now, and the disk as of the last append or [`Log::inspect`].
+    /// The log's state: the clock as of now, and the disk as of the last append or [`AuditLog::inspect`].
     pub fn state(&self) -> LogState {
         let (_, fault) = self.shared.read_clock();
         let committed = self.shared.committed();
@@ -465,54 +486,57 @@ impl Log {
 
     /// Asks the writer to check the journal, disk and clock, and to resume if the problem is fixed. Does not wait.
     pub fn inspect(&self) {
-        self.shared.inspect(Inspection::Routine);
+        self.shared.inspect(InspectionReason::Routine);
     }
 
     /// Trusts the wall clock from now on, and logs who confirmed it. Returns the time that the log expected, or `None`
     /// if the clock was not in doubt.
     ///
     /// # Errors
-    /// As [`Log::append`]. The clock then stays in doubt.
-    pub fn confirm_clock(&self, operator: Operator) -> Result<Option<Timestamp>, AppendError> {
+    /// As [`AuditLog::append`]. The clock then stays in doubt.
+    pub fn confirm_clock(
+        &self,
+        operator: OperatorIdentity,
+    ) -> Result<Option<Timestamp>, AppendError> {
         let (reading, Some(ClockFault { expected, .. })) = self.shared.read_clock() else {
             return Ok(None);
         };
 
-        self.append_blocking(Event::ClockConfirmed {
+        self.append_blocking(AuditEvent::ClockConfirmed {
             wall: reading.wall,
             expected,
             operator,
         })?;
 
-        self.shared.believe_clock(reading);
+        self.shared.trust_clock(reading);
         Ok(Some(expected))
     }
 
     /// Counters since the log was opened.
-    pub fn statistics(&self) -> Statistics {
+    pub fn statistics(&self) -> LogStatistics {
         let latest = lock(&self.latest);
         let committed = self.shared.committed();
-        Statistics {
+        LogStatistics {
             entries: committed.tree.size(),
             syncs: committed.syncs,
             unsigned: committed
                 .tree
                 .size()
                 .saturating_sub(latest.checkpoint.head().size),
-            checkpoint_age: latest.kept.elapsed(),
+            checkpoint_age: latest.stored_at.elapsed(),
         }
     }
 }
 
-impl fmt::Debug for Log {
+impl fmt::Debug for AuditLog {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut log = formatter.debug_struct("Log");
+        let mut log = formatter.debug_struct("AuditLog");
         log.field("directory", &self.directory)
             .finish_non_exhaustive()
     }
 }
 
-impl Drop for Log {
+impl Drop for AuditLog {
     fn drop(&mut self) {
         self.shared.close();
         if let Some(writer) = self.writer.take()
@@ -524,7 +548,7 @@ impl Drop for Log {
 }
 
 /// Signs a tree head and checks the signature.
-pub(crate) fn seal_checkpoint<E>(
+pub(crate) fn sign_checkpoint<E>(
     head: TreeHead,
     key: &VerifierKey,
     sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
@@ -534,21 +558,21 @@ where
 {
     let signature = sign(body(key.origin(), &head).as_bytes())
         .map_err(|error| CheckpointError::Signer(error.into()))?;
-    Checkpoint::seal(head, key, &signature).map_err(CheckpointError::Signature)
+    Checkpoint::from_signature(head, key, &signature).map_err(CheckpointError::Signature)
 }
 
 /// When to close a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardPolicy {
     /// At the first checkpoint of a new period.
-    pub period: Period,
+    pub period: RotationPeriod,
     /// At the first checkpoint after the journal reaches this many bytes.
     pub bytes: u64,
 }
 
 /// A calendar period, in UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Period {
+pub enum RotationPeriod {
     /// A new shard every day.
     Day,
     /// A new shard every month.
@@ -559,7 +583,7 @@ pub enum Period {
     Never,
 }
 
-impl Period {
+impl RotationPeriod {
     /// Whether two moments are in different periods.
     fn differ(self, one: Timestamp, other: Timestamp) -> bool {
         // The length of the prefix of `2026-11-20T...` that identifies the period.
@@ -583,7 +607,7 @@ impl ShardPolicy {
 impl Default for ShardPolicy {
     fn default() -> Self {
         Self {
-            period: Period::Month,
+            period: RotationPeriod::Month,
             bytes: 1 << 30,
         }
     }
@@ -591,13 +615,13 @@ impl Default for ShardPolicy {
 
 /// Why closing a shard failed. The log continues in the same shard.
 #[derive(Debug, thiserror::Error)]
-pub enum RotateError {
+pub enum ShardRotationError {
     #[error("cannot create the shard's closing checkpoint")]
     Checkpoint(#[from] CheckpointError),
     #[error("cannot read the journal back: {0}")]
     Read(String),
     #[error("the facts to carry into the next shard do not fit in one entry")]
-    TooMuchToCarry,
+    SummaryTooLarge,
     #[error("cannot access {}", path.display())]
     Io {
         path: PathBuf,
@@ -608,22 +632,22 @@ pub enum RotateError {
     Occupied { path: PathBuf },
     /// The log is blocked, closed, or its clock is wrong.
     #[error("the log is blocked or closed, or its clock is wrong")]
-    NotNow,
-    #[error("closing the shard took longer than {} ms", PAUSE.as_millis())]
+    LogUnavailable,
+    #[error("closing the shard took longer than {} ms", MAX_PAUSE.as_millis())]
     TooSlow,
 }
 
-impl RotateError {
+impl ShardRotationError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Checkpoint(error) => error.remedy(),
             Self::Read(_) => Some("run `dta audit verify`"),
-            Self::TooMuchToCarry => None,
+            Self::SummaryTooLarge => None,
             Self::Io { .. } => {
                 Some("check that the audit log's disk is writable and has free space")
             }
             Self::Occupied { .. } => Some("find out where it came from, and move it away"),
-            Self::NotNow => Some("check `dta status`; the authority will retry"),
+            Self::LogUnavailable => Some("check `dta status`; the authority will retry"),
             Self::TooSlow => Some("check the HSM and the disk; the authority will retry"),
         }
     }
@@ -634,8 +658,8 @@ impl RotateError {
     }
 }
 
-impl Log {
-    /// Whether the shard is due to be closed, according to [`Options::shards`](crate::Options::shards).
+impl AuditLog {
+    /// Whether the shard is due to be closed, according to [`LogOptions::shards`](crate::LogOptions::shards).
     pub fn rotation_due(&self) -> bool {
         let committed = self.shared.committed();
         let first = committed.shard_began;
@@ -651,7 +675,7 @@ impl Log {
         )
     }
 
-    /// Replaces [`Options::shards`](crate::Options::shards).
+    /// Replaces [`LogOptions::shards`](crate::LogOptions::shards).
     pub fn set_shard_policy(&self, policy: ShardPolicy) {
         *base::sync::lock(&self.policy) = policy;
     }
@@ -659,56 +683,59 @@ impl Log {
     /// Closes the current shard and starts the next. Blocks on the signer and on the disk. Appends wait for at most a
     /// second; after that the rotation is abandoned.
     ///
-    /// `sign` is as for [`Log::checkpoint`].
+    /// `sign` is as for [`AuditLog::checkpoint`].
     ///
     /// # Errors
     /// When the shard was not closed. Nothing is lost, and the caller can retry.
     pub fn rotate<E>(
         &self,
         sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
-    ) -> Result<Checkpoint, RotateError>
+    ) -> Result<Checkpoint, ShardRotationError>
     where
         E: Into<Box<dyn Error + Send + Sync>>,
     {
-        let mut kept = lock(&self.files);
-        self.name_unsigned().map_err(CheckpointError::Unnamed)?;
-        let mut closing = Closing::read(&self.directory)?;
-        clear(&self.directory, closing.first())?;
+        let mut stored = lock(&self.files);
+        self.report_unsigned()
+            .map_err(CheckpointError::MarkUnsigned)?;
+        let mut closing = ClosingShard::read(&self.directory)?;
+        remove_leftovers(&self.directory, closing.first())?;
 
         // Pause the writer, so that the shard ends exactly at the checkpoint.
         let (ready, paused) = mpsc::sync_channel(1);
-        let (answer, order) = mpsc::sync_channel(1);
-        let gate = Arc::new(Gate::default());
-        self.shared.pause(Pause {
+        let (answer, next_shard) = mpsc::sync_channel(1);
+        let gate = Arc::new(RotationGate::default());
+        self.shared.pause(WriterPauseRequest {
             ready,
-            order,
+            next_shard,
             gate: Arc::clone(&gate),
         });
-        let (tree, time) = paused.recv().map_err(|_| RotateError::NotNow)?;
+        let (tree, time) = paused
+            .recv()
+            .map_err(|_| ShardRotationError::LogUnavailable)?;
         let stopped = Instant::now();
 
-        let checkpoint = seal_checkpoint(tree.head(), &self.key, sign)?;
+        let checkpoint = sign_checkpoint(tree.head(), &self.key, sign)?;
         // Readers get this checkpoint and need its tiles, even if a later step fails.
-        self.tiler.want(tree.size());
-        self.tiler.wait(tree.size(), CLOSING_TILES_WAIT);
-        self.store(&mut kept, &checkpoint)?;
+        self.tiler.request(tree.size());
+        self.tiler.wait(tree.size(), CLOSING_TILES_TIMEOUT);
+        self.store(&mut stored, &checkpoint)?;
         // The writer may have timed out and resumed without this rotation.
         self.set_latest(&checkpoint, stopped);
 
-        closing.read_on()?;
-        let shard = closing.keep(&self.directory, &checkpoint)?;
-        let next = begin(&self.directory, closing, &tree, time, &checkpoint)?;
+        closing.read_rest()?;
+        let shard = closing.store(&self.directory, &checkpoint)?;
+        let next = create_next_journal(&self.directory, closing, &tree, time, &checkpoint)?;
 
         if !gate.close() {
             // If this fails, the next rotation clears the leftovers.
-            discard(&shard).map_err(RotateError::io(&shard))?;
-            return Err(RotateError::TooSlow);
+            discard(&shard).map_err(ShardRotationError::io(&shard))?;
+            return Err(ShardRotationError::TooSlow);
         }
 
         // The rename commits the rotation.
         let journal = self.directory.join(JOURNAL);
-        let renamed = fs::rename(self.directory.join(DRAFT), &journal);
-        let durable = renamed.and_then(|()| raw::sync_parent(&journal));
+        let renamed = fs::rename(self.directory.join(DRAFT_JOURNAL), &journal);
+        let durable = renamed.and_then(|()| low_level::sync_parent(&journal));
         let outcome = durable.map(|()| next);
         let failed = outcome
             .as_ref()
@@ -721,83 +748,88 @@ impl Log {
         let _ = paused.recv();
 
         match failed {
-            Some(source) => Err(RotateError::io(&journal)(source)),
+            Some(source) => Err(ShardRotationError::io(&journal)(source)),
             None => Ok(checkpoint),
         }
     }
 }
 
 /// The next journal's name until it replaces the old one.
-const DRAFT: &str = "journal.new";
+const DRAFT_JOURNAL: &str = "journal.new";
 
 /// The shard that is being closed, read back.
-struct Closing {
+struct ClosingShard {
     path: PathBuf,
     reader: JournalReader,
-    weights: Weights,
-    carried: Carried,
+    trust_map: EntryTrustMap,
+    summary: LogSummary,
 }
 
-impl Closing {
+impl ClosingShard {
     /// Reads most of the shard while the writer is still running.
-    fn read(directory: &Path) -> Result<Self, RotateError> {
+    fn read(directory: &Path) -> Result<Self, ShardRotationError> {
         let path = directory.join(JOURNAL);
         let open = || {
-            let file = File::open(&path).map_err(RotateError::io(&path))?;
+            let file = File::open(&path).map_err(ShardRotationError::io(&path))?;
             JournalReader::new(path.clone(), file)
-                .map_err(|error| RotateError::Read(error.to_string()))
+                .map_err(|error| ShardRotationError::Read(error.to_string()))
         };
 
         let mut outline = open()?;
-        let outline = Outline::read(|block| outline.fill(block)).map_err(RotateError::io(&path))?;
+        let outline = JournalPrescan::read(|block| outline.fill(block))
+            .map_err(ShardRotationError::io(&path))?;
         let mut closing = Self {
             reader: open()?,
             path,
             // The checkpoint that closes the shard covers the rest.
-            weights: outline.weights(u64::MAX),
-            carried: Carried::default(),
+            trust_map: outline.trust_map(u64::MAX),
+            summary: LogSummary::default(),
         };
 
         // Entries being written right now are read once the writer has paused.
         closing
-            .go_on()
-            .map_err(|error| RotateError::Read(error.to_string()))?;
+            .read_available()
+            .map_err(|error| ShardRotationError::Read(error.to_string()))?;
         Ok(closing)
     }
 
     /// Reads the rest.
-    fn read_on(&mut self) -> Result<(), RotateError> {
+    fn read_rest(&mut self) -> Result<(), ShardRotationError> {
         self.reader
-            .look_again()
-            .map_err(RotateError::io(&self.path))?;
-        self.go_on()
-            .map_err(|error| RotateError::Read(error.to_string()))?;
+            .refresh_length()
+            .map_err(ShardRotationError::io(&self.path))?;
+        self.read_available()
+            .map_err(|error| ShardRotationError::Read(error.to_string()))?;
 
         match self.reader.is_at_end() {
             true => Ok(()),
-            false => Err(RotateError::Read(
+            false => Err(ShardRotationError::Read(
                 "it does not end with a complete entry".to_owned(),
             )),
         }
     }
 
-    fn go_on(&mut self) -> Result<(), ReadError> {
-        while let Step::Entry(entry) = self.reader.step()? {
-            let weight = self.weights.of(entry.index);
-            self.carried.note(&entry, weight);
+    fn read_available(&mut self) -> Result<(), JournalReadError> {
+        while let JournalItem::Entry(entry) = self.reader.read_next()? {
+            let trust = self.trust_map.get(entry.index);
+            self.summary.apply(&entry, trust);
         }
         Ok(())
     }
 
     fn first(&self) -> u64 {
-        self.reader.before().size()
+        self.reader.tree_before().size()
     }
 
     /// Stores the shard and its closing checkpoint in the folder of closed shards.
-    fn keep(&self, directory: &Path, checkpoint: &Checkpoint) -> Result<PathBuf, RotateError> {
-        let place = shard_directory(directory, self.first());
-        let draft = draft_of(&place);
-        let folder = place.parent().expect("it lies in `shards`");
+    fn store(
+        &self,
+        directory: &Path,
+        checkpoint: &Checkpoint,
+    ) -> Result<PathBuf, ShardRotationError> {
+        let shard_dir = shard_directory(directory, self.first());
+        let draft = draft_path(&shard_dir);
+        let folder = shard_dir.parent().expect("it lies in `shards`");
 
         let put = || {
             DirBuilder::new()
@@ -806,32 +838,32 @@ impl Closing {
                 .create(&draft)?;
             fs::hard_link(&self.path, draft.join(JOURNAL))?;
             files::write_atomically(&draft.join(CHECKPOINT), checkpoint.note().as_bytes())?;
-            fs::rename(&draft, &place)?;
-            raw::sync_parent(&place)?;
-            raw::sync_parent(folder)
+            fs::rename(&draft, &shard_dir)?;
+            low_level::sync_parent(&shard_dir)?;
+            low_level::sync_parent(folder)
         };
 
-        put().map_err(RotateError::io(&place))?;
-        Ok(place)
+        put().map_err(ShardRotationError::io(&shard_dir))?;
+        Ok(shard_dir)
     }
 }
 
 /// Removes the leftovers of an interrupted rotation. Their journal must be a prefix of the current one.
-fn clear(directory: &Path, first: u64) -> Result<(), RotateError> {
-    let place = shard_directory(directory, first);
-    for folder in [draft_of(&place), place] {
-        let kept = folder.join(JOURNAL);
-        let is_ours = match File::open(&kept) {
-            Ok(kept) => files::is_beginning(kept, &directory.join(JOURNAL))
-                .map_err(RotateError::io(&folder))?,
+fn remove_leftovers(directory: &Path, first: u64) -> Result<(), ShardRotationError> {
+    let shard_dir = shard_directory(directory, first);
+    for folder in [draft_path(&shard_dir), shard_dir] {
+        let stored = folder.join(JOURNAL);
+        let is_ours = match File::open(&stored) {
+            Ok(stored) => files::is_prefix_of(stored, &directory.join(JOURNAL))
+                .map_err(ShardRotationError::io(&folder))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => true,
-            Err(error) => return Err(RotateError::io(&kept)(error)),
+            Err(error) => return Err(ShardRotationError::io(&stored)(error)),
         };
         if !is_ours {
-            return Err(RotateError::Occupied { path: folder });
+            return Err(ShardRotationError::Occupied { path: folder });
         }
 
-        discard(&folder).map_err(RotateError::io(&folder))?;
+        discard(&folder).map_err(ShardRotationError::io(&folder))?;
     }
     Ok(())
 }
@@ -839,7 +871,7 @@ fn clear(directory: &Path, first: u64) -> Result<(), RotateError> {
 /// Removes a shard's folder if it exists. Renames it to a draft first, which readers ignore, so they never see it half
 /// deleted.
 fn discard(folder: &Path) -> io::Result<()> {
-    let draft = draft_of(folder);
+    let draft = draft_path(folder);
     let gone = |outcome: io::Result<()>| match outcome {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
@@ -848,28 +880,28 @@ fn discard(folder: &Path) -> io::Result<()> {
     gone(fs::remove_dir_all(&draft))
 }
 
-fn draft_of(folder: &Path) -> PathBuf {
+fn draft_path(folder: &Path) -> PathBuf {
     folder.with_extension("new")
 }
 
 /// Durably writes the next journal with its first entry, under the draft name, and locks it.
-fn begin(
+fn create_next_journal(
     directory: &Path,
-    closing: Closing,
-    before: &Tree,
+    closing: ClosingShard,
+    before: &MerkleTree,
     time: Timestamp,
     checkpoint: &Checkpoint,
-) -> Result<NextShard, RotateError> {
-    let path = directory.join(DRAFT);
-    let event = closing.carried.into_event(checkpoint);
-    let draft = Draft::of(&event).ok();
+) -> Result<NextShard, ShardRotationError> {
+    let path = directory.join(DRAFT_JOURNAL);
+    let event = closing.summary.into_event(checkpoint);
+    let draft = DraftEntry::from_event(&event).ok();
     let entry = draft
-        .and_then(|draft| draft.entry(before.size(), time).ok())
-        .ok_or(RotateError::TooMuchToCarry)?;
+        .and_then(|draft| draft.encode(before.size(), time).ok())
+        .ok_or(ShardRotationError::SummaryTooLarge)?;
 
-    let mut bytes = frame::file_header(closing.reader.origin(), before);
+    let mut bytes = journal_format::file_header(closing.reader.origin(), before);
     let synced = bytes.len() as u64;
-    frame::push_record(&mut bytes, synced, &entry);
+    journal_format::push_record(&mut bytes, synced, &entry);
     let mut tree = before.clone();
     tree.push(&entry);
 
@@ -888,11 +920,11 @@ fn begin(
         take_lock(&journal)?;
         journal.write_all(&bytes)?;
         journal.sync_all()?;
-        Journal::new(directory, journal, bytes.len() as u64)
+        JournalFile::new(directory, journal, bytes.len() as u64)
     };
 
     Ok(NextShard {
-        journal: write().map_err(RotateError::io(&path))?,
+        journal: write().map_err(ShardRotationError::io(&path))?,
 
         tree,
         time,

@@ -1,16 +1,20 @@
 //! RFC 6962 inclusion and consistency proofs, built from tiles and checked with the algorithms of RFC 9162.
 
-use crate::tile_reader::{TileError, TileReader, split};
+use crate::tile_reader::{TileError, TileReader, split_point};
 use crate::tree::node_hash;
 use crate::{Hash, TreeHead};
 
 /// The hashes that lead from the leaf of entry `index` to the root over `size` entries, from the leaf up.
-pub fn inclusion(tiles: &mut TileReader, index: u64, size: u64) -> Result<Vec<Hash>, TileError> {
+pub fn inclusion_proof(
+    tiles: &mut TileReader,
+    index: u64,
+    size: u64,
+) -> Result<Vec<Hash>, TileError> {
     let mut proof = Vec::new();
     let mut from = 0;
     let mut to = size;
     while to - from > 1 {
-        let middle = from + split(to - from);
+        let middle = from + split_point(to - from);
         let sibling = if index < middle {
             let right = tiles.root(middle, to)?;
             to = middle;
@@ -28,7 +32,11 @@ pub fn inclusion(tiles: &mut TileReader, index: u64, size: u64) -> Result<Vec<Ha
 }
 
 /// The hashes that prove that the tree of size `new` extends the tree of size `old`. Requires `old <= new`.
-pub fn consistency(tiles: &mut TileReader, old: u64, new: u64) -> Result<Vec<Hash>, TileError> {
+pub fn consistency_proof(
+    tiles: &mut TileReader,
+    old: u64,
+    new: u64,
+) -> Result<Vec<Hash>, TileError> {
     let mut proof = Vec::new();
     if old == 0 || old == new {
         return Ok(proof);
@@ -38,7 +46,7 @@ pub fn consistency(tiles: &mut TileReader, old: u64, new: u64) -> Result<Vec<Has
     let mut to = new;
     // The verifier already knows the old root, as long as nothing was cut off on the left.
     while old != to {
-        let middle = from + split(to - from);
+        let middle = from + split_point(to - from);
         let sibling = if old <= middle {
             let right = tiles.root(middle, to)?;
             to = middle;
@@ -87,7 +95,7 @@ pub fn root_of_inclusion(leaf: [u8; 32], index: u64, size: u64, proof: &[Hash]) 
 /// empty one.
 pub fn is_consistent(old: TreeHead, new: TreeHead, proof: &[Hash]) -> bool {
     if old.size == 0 || old.size == new.size {
-        let empty = TreeHead::of_nothing();
+        let empty = TreeHead::empty();
         return proof.is_empty() && (old == new || old == empty);
     }
     if old.size > new.size {
@@ -166,7 +174,7 @@ mod tests {
         let four = head(4, node(ab, node(C, D)));
         assert!(is_consistent(three, four, &[C, D, ab]));
         assert!(is_consistent(four, four, &[]));
-        assert!(is_consistent(TreeHead::of_nothing(), four, &[]));
+        assert!(is_consistent(TreeHead::empty(), four, &[]));
 
         // Where the length or a size is wrong, the hashes still lead to both roots.
         let taller = |tree: TreeHead| head(tree.size, node(X, tree.root));

@@ -1,7 +1,7 @@
 //! Collects the recently used nonces from a log. Memory use does not grow with the log.
 
-use crate::reader::Step;
-use crate::{Entry, Hash, Log, OpenError, Timestamp, shards};
+use crate::journal_reader::JournalItem;
+use crate::{AuditLog, Hash, LogEntry, OpenLogError, Timestamp, shards};
 
 /// A nonce is kept if it expires no earlier than this many seconds before the last entry.
 const MARGIN_SECONDS: u64 = 600;
@@ -40,9 +40,9 @@ impl RecentNonces {
     }
 
     /// Records an entry's nonce, if it has one.
-    pub(crate) fn note(&mut self, entry: &Entry<'_>) {
+    pub(crate) fn apply(&mut self, entry: &LogEntry<'_>) {
         self.nonces
-            .extend(entry.nonce_since(self.since(entry.time)));
+            .extend(entry.nonce_since(self.cutoff(entry.time)));
         if self.nonces.len() >= self.prune_at {
             self.prune(entry.time);
             self.prune_at = FIRST_PRUNING.max(2 * self.nonces.len());
@@ -56,35 +56,37 @@ impl RecentNonces {
     }
 
     fn prune(&mut self, last: Timestamp) {
-        let since = self.since(last);
+        let since = self.cutoff(last);
         self.nonces.retain(|nonce| nonce.expires >= since);
     }
 
     /// The earliest expiry that still matters. It is based on the earlier of the clock and the log's time, so that
     /// setting the clock back does not make burnt nonces usable.
-    fn since(&self, last: Timestamp) -> u64 {
+    fn cutoff(&self, last: Timestamp) -> u64 {
         let earlier = self.now.min(last).unix_seconds();
         earlier.saturating_sub(MARGIN_SECONDS)
     }
 }
 
-impl Log {
+impl AuditLog {
     /// Passes to `burn` every logged nonce that expires at `since` (unix seconds) or later. If the clock goes back,
     /// their requests look fresh again.
     pub fn visit_nonces(
         &self,
         since: u64,
         mut burn: impl FnMut(&BurntNonce),
-    ) -> Result<(), OpenError> {
+    ) -> Result<(), OpenLogError> {
         for shard in shards::find(&self.directory, &[])
-            .map_err(OpenError::at)?
+            .map_err(OpenLogError::from_path_error)?
             .into_iter()
             .rev()
         {
             let path = shard.path();
-            let began = shard.first_time().map_err(OpenError::at)?;
-            let mut reader = shard.read().map_err(OpenError::at)?;
-            while let Step::Entry(entry) = reader.step().map_err(OpenError::read(&path))? {
+            let began = shard.first_time().map_err(OpenLogError::from_path_error)?;
+            let mut reader = shard.into_reader().map_err(OpenLogError::from_path_error)?;
+            while let JournalItem::Entry(entry) =
+                reader.read_next().map_err(OpenLogError::read(&path))?
+            {
                 if let Some(nonce) = entry.nonce_since(since) {
                     burn(&nonce);
                 }

@@ -13,33 +13,34 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use base::files::raw;
+use base::files::low_level;
 
-use crate::carried::Carried;
-use crate::clock_watch::ClockWatch;
-use crate::earlier::{earlier_heads, visit_earlier};
+use crate::clock_monitor::ClockMonitor;
+use crate::earlier_shards::{earlier_heads, visit_earlier_shards};
+use crate::entry_order::{EntryOrderChecker, EventPlacement};
+use crate::entry_trust::JournalPrescan;
+use crate::failure_latch::FailureLatch;
 use crate::files::{self, CHECKPOINT, CheckpointFiles, JOURNAL, RESERVE};
-use crate::journal::Journal;
-use crate::latch::Latch;
+use crate::journal::JournalFile;
+use crate::journal_reader::JournalItem;
 use crate::lock::lock_journal;
-use crate::log::{Latest, seal_checkpoint};
+use crate::log::{LatestCheckpoint, sign_checkpoint};
 use crate::nonces::RecentNonces;
-use crate::pipeline;
-use crate::reader::Step;
-use crate::shards::{self, LogReader, Shard, check_first};
-use crate::story::{Place, Story};
-use crate::tiler::Tiler;
-use crate::tree::Tree;
-use crate::weight::Outline;
-use crate::writer::{Committed, Shared, Trouble, Writer};
+use crate::parallel_read;
+use crate::shards::{self, LogReader, LogShard, check_first_entry};
+use crate::summary::LogSummary;
+use crate::tile_thread::TileThread;
+use crate::tree::MerkleTree;
+use crate::writer::{DurableLogState, JournalWriter, SharedWriterState, WriterHealth};
 use crate::{
-    BadEntry, BurntNonce, Checkpoint, Entry, Event, EventName, Fault, Log, LogState,
-    LoggedRegistry, OpenError, Options, Timestamp, TreeHead, VerifierKey, Weight, frame,
+    AuditEvent, AuditLog, BadEntryError, BurntNonce, Checkpoint, EntryTrust, EventName,
+    JournalRecordError, LogEntry, LogOptions, LogState, LoggedRegistry, OpenLogError, Timestamp,
+    TreeHead, VerifierKey, journal_format,
 };
 
 /// The findings from opening a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Recovered {
+pub struct OpenLogReport {
     /// How many entries there were.
     pub size: u64,
     /// The registry as the log records it. A different one on the disk was swapped in.
@@ -47,20 +48,20 @@ pub struct Recovered {
     /// The first entry that no checkpoint covered. This entry and all later ones may be forged.
     pub unsigned: Option<u64>,
     /// The torn tail that was cut off.
-    pub repaired: Option<Repair>,
+    pub repaired: Option<TornTailRepair>,
     nonces: Vec<BurntNonce>,
 }
 
 /// A torn tail that was cut off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Repair {
+pub struct TornTailRepair {
     /// The journal's length after the repair, in bytes.
     pub offset: u64,
     /// How many bytes were removed.
     pub removed: u64,
 }
 
-impl Recovered {
+impl OpenLogReport {
     /// The nonces of logged requests that expire at `since` (unix seconds) or later. Nonces that
     /// expired more than ten minutes before the last entry are not kept.
     pub fn recent_nonces(&self, since: u64) -> impl Iterator<Item = &BurntNonce> {
@@ -70,20 +71,20 @@ impl Recovered {
     }
 }
 
-impl Log {
+impl AuditLog {
     /// Creates a new authority's log: an empty journal and a first checkpoint, so that a missing checkpoint is never
     /// normal. The directory may exist, but must not contain a log.
     ///
-    /// `sign` is as for [`Log::checkpoint`].
+    /// `sign` is as for [`AuditLog::checkpoint`].
     ///
     /// # Errors
     /// When a log already exists, the first checkpoint cannot be signed, or a file cannot be written.
     pub fn create<E>(
         directory: &Path,
         key: &VerifierKey,
-        options: Options,
+        options: LogOptions,
         sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
-    ) -> Result<Self, OpenError>
+    ) -> Result<Self, OpenLogError>
     where
         E: Into<Box<dyn Error + Send + Sync>>,
     {
@@ -91,26 +92,26 @@ impl Log {
             .recursive(true)
             .mode(0o700)
             .create(directory)
-            .map_err(OpenError::io(directory))?;
+            .map_err(OpenLogError::io(directory))?;
 
         let journal = directory.join(JOURNAL);
         let checkpoint = directory.join(CHECKPOINT);
         for path in [&journal, &checkpoint] {
-            if path.try_exists().map_err(OpenError::io(path))? {
-                return Err(OpenError::Exists {
+            if path.try_exists().map_err(OpenLogError::io(path))? {
+                return Err(OpenLogError::Exists {
                     path: directory.to_owned(),
                 });
             }
         }
 
-        let first = seal_checkpoint(Tree::default().head(), key, sign)
-            .map_err(OpenError::FirstCheckpoint)?;
+        let first = sign_checkpoint(MerkleTree::default().head(), key, sign)
+            .map_err(OpenLogError::FirstCheckpoint)?;
         files::write_atomically(&checkpoint, first.note().as_bytes())
-            .map_err(OpenError::io(&checkpoint))?;
+            .map_err(OpenLogError::io(&checkpoint))?;
 
-        let header = frame::file_header(key.origin().as_str(), &Tree::default());
-        files::write_atomically(&journal, &header).map_err(OpenError::io(&journal))?;
-        raw::sync_parent(directory).map_err(OpenError::io(directory))?;
+        let header = journal_format::file_header(key.origin().as_str(), &MerkleTree::default());
+        files::write_atomically(&journal, &header).map_err(OpenLogError::io(&journal))?;
+        low_level::sync_parent(directory).map_err(OpenLogError::io(directory))?;
 
         Self::open(directory, key, options).map(|(log, _)| log)
     }
@@ -118,26 +119,26 @@ impl Log {
     /// Opens the log of this authority and takes its exclusive lock.
     ///
     /// # Errors
-    /// [`OpenError`] describes the problem. The log is left unchanged.
+    /// [`OpenLogError`] describes the problem. The log is left unchanged.
     pub fn open(
         directory: &Path,
         key: &VerifierKey,
-        options: Options,
-    ) -> Result<(Self, Recovered), OpenError> {
+        options: LogOptions,
+    ) -> Result<(Self, OpenLogReport), OpenLogError> {
         Self::open_with(directory, key, options, |_, _| ())
     }
 
-    /// Opens the log and passes entries to `visit` in order, each with its `Weight`. The closed shards within
-    /// [`Options::look_back`] come first, then the current shard. The log is checked against its checkpoints only after
+    /// Opens the log and passes entries to `visit` in order, each with its `EntryTrust`. The closed shards within
+    /// [`LogOptions::look_back`] come first, then the current shard. The log is checked against its checkpoints only after
     /// the last entry.
     pub fn open_with(
         directory: &Path,
         key: &VerifierKey,
-        options: Options,
-        visit: impl FnMut(&Entry<'_>, Weight),
-    ) -> Result<(Self, Recovered), OpenError> {
-        Latch::refuse(&Latch::paths(directory, key, &options))?;
-        Self::open_anyway(directory, key, options, false, visit)
+        options: LogOptions,
+        visit: impl FnMut(&LogEntry<'_>, EntryTrust),
+    ) -> Result<(Self, OpenLogReport), OpenLogError> {
+        FailureLatch::ensure_clear(&FailureLatch::paths(directory, key, &options))?;
+        Self::open_ignoring_latch(directory, key, options, false, visit)
     }
 
     /// Opens the log although its latch is set, and rewrites the last batch. After a failed sync the kernel treats
@@ -145,90 +146,91 @@ impl Log {
     pub(crate) fn open_latched(
         directory: &Path,
         key: &VerifierKey,
-        options: Options,
-    ) -> Result<(Self, Recovered), OpenError> {
-        Self::open_anyway(directory, key, options, true, |_, _| ())
+        options: LogOptions,
+    ) -> Result<(Self, OpenLogReport), OpenLogError> {
+        Self::open_ignoring_latch(directory, key, options, true, |_, _| ())
     }
 
-    fn open_anyway(
+    fn open_ignoring_latch(
         directory: &Path,
         key: &VerifierKey,
-        options: Options,
+        options: LogOptions,
         is_latched: bool,
-        visit: impl FnMut(&Entry<'_>, Weight),
-    ) -> Result<(Self, Recovered), OpenError> {
+        visit: impl FnMut(&LogEntry<'_>, EntryTrust),
+    ) -> Result<(Self, OpenLogReport), OpenLogError> {
         let path = directory.join(JOURNAL);
         let journal = lock_journal(&path)?;
-        let mut kept = Kept::read(directory, key, &options)?;
+        let mut stored = StoredCheckpoints::read(directory, key, &options)?;
 
         // A killed process may have left unsynced bytes. Make them durable before relying on them.
         if let Err(error) = journal.file().sync_data() {
             // The kernel reports a failed sync only once, so the next start would assume that the bytes are durable.
-            Latch {
+            FailureLatch {
                 operation: "syncing".to_owned(),
-                entry: kept.signed(),
+                entry: stored.signed(),
                 error: error.to_string(),
                 failed: options.clock.now().wall,
             }
-            .set(&Latch::paths(directory, key, &options));
-            return Err(OpenError::io(&path)(error));
+            .set(&FailureLatch::paths(directory, key, &options));
+            return Err(OpenLogError::io(&path)(error));
         }
 
-        let outline = Shard::open(directory)
-            .and_then(Shard::outline)
-            .map_err(OpenError::at)?;
-        kept.forget_lost(&outline);
-        let found = Found::read(directory, key, &kept, &outline, &options, visit)?;
-        kept.compare(&found)?;
-        check_opening(directory, key, kept.signed())?;
+        let outline = LogShard::open(directory)
+            .and_then(LogShard::outline)
+            .map_err(OpenLogError::from_path_error)?;
+        stored.forget_lost(&outline);
+        let scan = JournalScan::read(directory, key, &stored, &outline, &options, visit)?;
+        stored.check_journal(&scan)?;
+        check_shard_opening(directory, key, stored.signed())?;
 
         if is_latched {
-            write_again(journal.file(), found.synced..found.good).map_err(OpenError::io(&path))?;
+            rewrite_range(journal.file(), scan.synced..scan.valid_length)
+                .map_err(OpenLogError::io(&path))?;
         }
-        let repaired = found.repair();
+        let repaired = scan.repair();
         let reserve = directory.join(RESERVE);
-        files::fill_reserve(&reserve, options.reserve_bytes).map_err(OpenError::io(&reserve))?;
-        let new_anchor = kept.new_anchor(&found)?;
+        files::fill_reserve(&reserve, options.reserve_bytes).map_err(OpenLogError::io(&reserve))?;
+        let new_anchor = stored.initialise_anchor(&scan)?;
 
-        let recovered = Recovered {
-            size: found.tree.size(),
-            registry: found.carried.changes.known(),
-            unsigned: found.unsigned(),
+        let report = OpenLogReport {
+            size: scan.tree.size(),
+            registry: scan.summary.changes.logged_registry(),
+            unsigned: scan.unsigned(),
             repaired,
-            nonces: found.nonces.clone(),
+            nonces: scan.nonces.clone(),
         };
-        let log = start(directory, journal.keep(), &found, kept, key, &options)?;
+        let log = start(directory, journal.into_file(), &scan, stored, key, &options)?;
 
-        if let Some(Repair { offset, removed }) = repaired {
-            log.append_blocking(Event::LogRepaired { offset, removed })
-                .map_err(OpenError::Append)?;
+        if let Some(TornTailRepair { offset, removed }) = repaired {
+            log.append_blocking(AuditEvent::LogRepaired { offset, removed })
+                .map_err(OpenLogError::Append)?;
         }
         if let Some(directory) = new_anchor {
-            log.append_blocking(Event::AnchorAdded { directory })
-                .map_err(OpenError::Append)?;
+            log.append_blocking(AuditEvent::AnchorAdded { directory })
+                .map_err(OpenLogError::Append)?;
         }
 
-        Ok((log, recovered))
+        Ok((log, report))
     }
 }
 
 /// The findings from one pass over the journal.
-struct Found {
-    tree: Tree,
+struct JournalScan {
+    tree: MerkleTree,
     /// The tree heads at the sizes of the checkpoints.
     heads: Vec<TreeHead>,
     /// The length of the good part, and of the whole file.
-    good: u64,
+    valid_length: u64,
     length: u64,
     /// Where the last batch begins.
     synced: u64,
-    torn: Option<BadEntry>,
+    torn: Option<BadEntryError>,
     last: Timestamp,
     /// The wall-clock time of the last entry. Only a signed entry's `wall` field is trusted.
     last_wall: Timestamp,
     /// The time of the first entry of the shard.
     first: Option<Timestamp>,
-    carried: Carried,
+    summary: LogSummary,
     /// The last entry that records a restore of the state directory.
     restored: Option<u64>,
     /// How many entries a checkpoint covers, or are otherwise verified.
@@ -236,98 +238,99 @@ struct Found {
     nonces: Vec<BurntNonce>,
 }
 
-impl Found {
+impl JournalScan {
     fn read(
         directory: &Path,
         key: &VerifierKey,
-        kept: &Kept,
-        outline: &Outline,
-        options: &Options,
-        mut visit: impl FnMut(&Entry<'_>, Weight),
-    ) -> Result<Self, OpenError> {
+        stored: &StoredCheckpoints,
+        outline: &JournalPrescan,
+        options: &LogOptions,
+        mut visit: impl FnMut(&LogEntry<'_>, EntryTrust),
+    ) -> Result<Self, OpenLogError> {
         let now = options.clock.now().wall;
         let mut nonces = RecentNonces::new(now);
         let millis = u64::try_from(options.look_back.as_millis()).unwrap_or(u64::MAX);
         let since = Timestamp::from_unix_millis(now.unix_millis().saturating_sub(millis));
 
-        let mut entries = LogReader::of_journal(directory).map_err(OpenError::at)?;
+        let mut entries =
+            LogReader::from_journal(directory).map_err(OpenLogError::from_path_error)?;
         let reader = entries.journal();
         if reader.origin() != key.origin().as_str() {
-            return Err(OpenError::OtherOrigin {
+            return Err(OpenLogError::OtherOrigin {
                 found: reader.origin().to_owned(),
                 expected: key.origin().to_string(),
             });
         }
 
-        if reader.before().size() > 0 {
-            visit_earlier(directory, Some(since), |entry, weight| {
-                nonces.note(entry);
-                visit(entry, weight);
+        if reader.tree_before().size() > 0 {
+            visit_earlier_shards(directory, Some(since), |entry, trust| {
+                nonces.apply(entry);
+                visit(entry, trust);
             })?;
         }
 
-        let sizes: Vec<u64> = kept
+        let sizes: Vec<u64> = stored
             .all()
             .map(|(_, checkpoint)| checkpoint.head().size)
             .collect();
-        let mut tree = reader.before().clone();
+        let mut tree = reader.tree_before().clone();
         let mut heads = earlier_heads(directory, &tree, &sizes)?;
-        let mut carried = Carried::default();
+        let mut summary = LogSummary::default();
         let mut restored = None;
 
-        // The first entry of a later shard counts as signed, because [`check_opening`] checks it against the previous
+        // The first entry of a later shard counts as signed, because [`check_shard_opening`] checks it against the previous
         // shard.
         let signed = match tree.size() {
-            0 => kept.signed(),
-            before => kept.signed().max(before + 1),
+            0 => stored.signed(),
+            before => stored.signed().max(before + 1),
         };
-        let weights = outline.weights(signed);
+        let trust_map = outline.trust_map(signed);
 
-        let mut story = Story::default();
+        let mut entry_order = EntryOrderChecker::default();
         let shard = tree.size();
         let mut previous = reader.last_time();
         let mut last_wall = reader.last_time();
-        let mut note_head = |tree: &Tree| {
+        let mut record_head = |tree: &MerkleTree| {
             if sizes.contains(&tree.size()) {
                 heads.push(tree.head());
             }
         };
-        note_head(&tree);
+        record_head(&tree);
 
-        let read = pipeline::each(&mut entries, |leaf| {
+        let read = parallel_read::for_each_entry(&mut entries, |leaf| {
             let entry = &leaf.entry;
             if entry.index == shard {
-                check_first(entry.bytes, &tree)
-                    .map_err(|fault| OpenError::BadEntry(leaf.bad(fault)))?;
+                check_first_entry(entry.bytes, &tree)
+                    .map_err(|fault| OpenLogError::BadEntry(leaf.bad_entry(fault)))?;
             }
 
             let begins = shard > 0 && entry.index == shard;
-            match story.next(Place::of(entry.event), begins) {
+            match entry_order.check_next(EventPlacement::from_event(entry.event), begins) {
                 Err(fault) if entry.index >= signed => {
-                    return Err(OpenError::OutOfPlace(leaf.bad(fault)));
+                    return Err(OpenLogError::OutOfPlace(leaf.bad_entry(fault)));
                 }
                 // In an earlier release a late thread could write after `stop`. Such a log must still open.
-                Ok(()) | Err(Fault::AfterStop) => {}
-                Err(fault) => return Err(OpenError::BadEntry(leaf.bad(fault))),
+                Ok(()) | Err(JournalRecordError::AfterStop) => {}
+                Err(fault) => return Err(OpenLogError::BadEntry(leaf.bad_entry(fault))),
             }
 
             tree.push_leaf(leaf.hash);
-            note_head(&tree);
+            record_head(&tree);
 
-            let weight = weights.of(entry.index);
-            if weight.is_signed() && !begins {
-                last_wall = entry.wall();
+            let trust = trust_map.get(entry.index);
+            if trust.is_signed() && !begins {
+                last_wall = entry.wall_time();
             } else if entry.time > previous {
                 last_wall = entry.time;
             }
             previous = entry.time;
 
-            carried.note(entry, weight);
-            nonces.note(entry);
+            summary.apply(entry, trust);
+            nonces.apply(entry);
             if entry.event == Some(EventName::Restored) {
                 restored = Some(entry.index);
             }
-            visit(entry, weight);
+            visit(entry, trust);
             Ok(())
         })?;
 
@@ -338,14 +341,14 @@ impl Found {
         Ok(Self {
             tree,
             heads,
-            good,
+            valid_length: good,
             length,
             synced: read.last_batch.unwrap_or(good),
             torn: read.torn,
             last,
             last_wall,
             first: read.first,
-            carried,
+            summary,
             restored,
             signed,
             nonces: nonces.finish(last),
@@ -358,11 +361,11 @@ impl Found {
     }
 
     /// The torn tail to remove, if any.
-    fn repair(&self) -> Option<Repair> {
+    fn repair(&self) -> Option<TornTailRepair> {
         let bad = self.torn.as_ref()?;
-        let repair = Repair {
-            offset: self.good,
-            removed: self.length - self.good,
+        let repair = TornTailRepair {
+            offset: self.valid_length,
+            removed: self.length - self.valid_length,
         };
         tracing::warn!(%bad, removed = repair.removed, "the audit log ended in an incomplete entry");
         Some(repair)
@@ -370,7 +373,7 @@ impl Found {
 }
 
 /// Rewrites this range of a file with the same bytes, and syncs it.
-fn write_again(file: &File, bytes: Range<u64>) -> io::Result<()> {
+fn rewrite_range(file: &File, bytes: Range<u64>) -> io::Result<()> {
     let mut chunk = vec![0; 1 << 20];
     for at in bytes.clone().step_by(chunk.len()) {
         let length = (bytes.end - at).min(chunk.len() as u64) as usize;
@@ -383,26 +386,26 @@ fn write_again(file: &File, bytes: Range<u64>) -> io::Result<()> {
 fn start(
     directory: &Path,
     journal: File,
-    found: &Found,
-    kept: Kept,
+    scan: &JournalScan,
+    stored: StoredCheckpoints,
     key: &VerifierKey,
-    options: &Options,
-) -> Result<Log, OpenError> {
-    let (files, checkpoint) = kept.into_files();
-    let unsigned = found.tree.size() > checkpoint.head().size;
-    let committed = Committed {
-        tree: found.tree.clone(),
+    options: &LogOptions,
+) -> Result<AuditLog, OpenLogError> {
+    let (files, checkpoint) = stored.into_files();
+    let unsigned = scan.tree.size() > checkpoint.head().size;
+    let committed = DurableLogState {
+        tree: scan.tree.clone(),
         unsigned_since: unsigned.then(Instant::now),
         state: LogState::Good,
         syncs: 0,
-        last: found.last,
+        last: scan.last,
         writing_since: None,
-        length: found.good,
-        shard_began: found.first,
+        length: scan.valid_length,
+        shard_began: scan.first,
     };
 
-    let watch = ClockWatch::new(options.clock.now(), found.last_wall);
-    let shared = Arc::new(Shared::new(
+    let watch = ClockMonitor::new(options.clock.now(), scan.last_wall);
+    let shared = Arc::new(SharedWriterState::new(
         committed,
         options.max_waiting,
         Arc::clone(&options.clock),
@@ -414,36 +417,37 @@ fn start(
         let shared = Arc::clone(&shared);
         move || shared.committed().state == LogState::Good
     };
-    let tiler = Tiler::start(directory, has_space).map_err(OpenError::io(directory))?;
+    let tiler = TileThread::start(directory, has_space).map_err(OpenLogError::io(directory))?;
 
-    let writer = Writer {
+    let writer = JournalWriter {
         shared: Arc::clone(&shared),
-        journal: Journal::new(directory, journal, found.good).map_err(OpenError::io(directory))?,
-        tree: found.tree.clone(),
-        last: found.last,
+        journal: JournalFile::new(directory, journal, scan.valid_length)
+            .map_err(OpenLogError::io(directory))?,
+        tree: scan.tree.clone(),
+        last: scan.last,
         reserve_bytes: options.reserve_bytes,
         reserve: directory.join(RESERVE),
-        trouble: Trouble::default(),
-        tiles: tiler.orders(),
-        latches: Latch::paths(directory, key, options),
-        torn: found.torn.is_some(),
+        health: WriterHealth::default(),
+        tiles: tiler.queue(),
+        latches: FailureLatch::paths(directory, key, options),
+        torn: scan.torn.is_some(),
     };
 
     let writer = std::thread::Builder::new()
         .name("audit-log".to_owned())
         .spawn(move || writer.run())
-        .map_err(OpenError::io(directory))?;
+        .map_err(OpenLogError::io(directory))?;
 
-    tiler.want(checkpoint.head().size);
-    Ok(Log {
+    tiler.request(checkpoint.head().size);
+    Ok(AuditLog {
         shared,
         writer: Some(writer),
         files: Mutex::new(files),
-        latest: Mutex::new(Latest {
+        latest: Mutex::new(LatestCheckpoint {
             checkpoint,
-            tried: None,
-            kept: Instant::now(),
-            unstored: None,
+            last_attempt: None,
+            stored_at: Instant::now(),
+            pending_path: None,
         }),
         tiler,
         directory: directory.to_owned(),
@@ -451,40 +455,44 @@ fn start(
         policy: Mutex::new(options.shards),
         key: key.clone(),
         max_wait: options.max_wait,
-        checkpoint_every: options.checkpoint_every,
-        signed_at_start: found.signed,
-        unnamed: Mutex::new(found.unsigned()),
-        begun_anew: found.carried.begun_anew,
-        known_heads: Mutex::default(),
+        checkpoint_interval: options.checkpoint_interval,
+        signed_at_start: scan.signed,
+        unreported_unsigned: Mutex::new(scan.unsigned()),
+        replaced_lost_log_at: scan.summary.replaced_lost_log_at,
+        cached_heads: Mutex::default(),
     })
 }
 
 /// This log's stored checkpoints.
-struct Kept {
+struct StoredCheckpoints {
     own: (PathBuf, Checkpoint),
-    anchor: Option<KeptAnchor>,
+    anchor: Option<AnchorCheckpoint>,
 }
 
-struct KeptAnchor {
+struct AnchorCheckpoint {
     /// The directory as recorded in entries.
     directory: String,
     path: PathBuf,
     checkpoint: Option<Checkpoint>,
 }
 
-impl Kept {
+impl StoredCheckpoints {
     /// Reads the checkpoints and verifies their signatures.
-    fn read(directory: &Path, key: &VerifierKey, options: &Options) -> Result<Self, OpenError> {
+    fn read(
+        directory: &Path,
+        key: &VerifierKey,
+        options: &LogOptions,
+    ) -> Result<Self, OpenLogError> {
         let path = directory.join(CHECKPOINT);
         let own = read_checkpoint(&path, key)?
-            .ok_or_else(|| OpenError::Missing { path: path.clone() })?;
+            .ok_or_else(|| OpenLogError::Missing { path: path.clone() })?;
 
         let anchor = options.anchor_dir.as_ref().map(|directory| {
-            let absolute = fs::canonicalize(directory).map_err(OpenError::io(directory))?;
+            let absolute = fs::canonicalize(directory).map_err(OpenLogError::io(directory))?;
             let path = files::anchor_path(directory, key.origin());
             let checkpoint = read_checkpoint(&path, key)?;
             let directory = absolute.to_string_lossy().into_owned();
-            Ok(KeptAnchor {
+            Ok(AnchorCheckpoint {
                 directory,
                 path,
                 checkpoint,
@@ -513,8 +521,8 @@ impl Kept {
     }
 
     /// Ignores the anchor directory's copy if this log's first entry names it as the last checkpoint of a lost log.
-    /// [`Kept::compare`] requires a checkpoint to cover that entry.
-    fn forget_lost(&mut self, outline: &Outline) {
+    /// [`StoredCheckpoints::check_journal`] requires a checkpoint to cover that entry.
+    fn forget_lost(&mut self, outline: &JournalPrescan) {
         if let Some(anchor) = &mut self.anchor {
             let lost = |checkpoint: &mut Checkpoint| Some(checkpoint.head()) == outline.lost;
             anchor.checkpoint.take_if(lost);
@@ -522,12 +530,12 @@ impl Kept {
     }
 
     /// Refuses a journal that lacks what the stored checkpoints cover, and an anchor directory that has lost its copy.
-    fn compare(&self, found: &Found) -> Result<(), OpenError> {
+    fn check_journal(&self, scan: &JournalScan) -> Result<(), OpenLogError> {
         if let Some(anchor) = &self.anchor
             && anchor.checkpoint.is_none()
-            && found.carried.anchors.contains(&anchor.directory)
+            && scan.summary.anchors.contains(&anchor.directory)
         {
-            return Err(OpenError::AnchorMissing {
+            return Err(OpenLogError::AnchorMissing {
                 path: anchor.path.clone(),
             });
         }
@@ -535,28 +543,28 @@ impl Kept {
         for (path, checkpoint) in self.all() {
             let path = path.to_owned();
             let TreeHead { size, root: signed } = checkpoint.head();
-            if size > found.tree.size() {
-                return Err(match &found.torn {
-                    Some(bad) => OpenError::BadEntry(bad.clone()),
-                    None => OpenError::Shorter {
+            if size > scan.tree.size() {
+                return Err(match &scan.torn {
+                    Some(bad) => OpenLogError::BadEntry(bad.clone()),
+                    None => OpenLogError::Shorter {
                         path,
-                        found: found.tree.size(),
+                        found: scan.tree.size(),
                         signed: size,
                     },
                 });
             }
 
-            let root = found
+            let root = scan
                 .heads
                 .iter()
                 .find(|head| head.size == size)
                 .map(|head| head.root);
             match root {
-                Some(found) if found != signed => {
-                    return Err(OpenError::Differs {
+                Some(scan) if scan != signed => {
+                    return Err(OpenLogError::Differs {
                         path,
                         size,
-                        found,
+                        found: scan,
                         signed,
                     });
                 }
@@ -566,29 +574,29 @@ impl Kept {
 
         // An attacker who can write to the disk could append a `restored` entry, then roll back to any older state
         // directory.
-        if let Some(index) = found.restored
+        if let Some(index) = scan.restored
             && self
                 .all()
                 .all(|(_, checkpoint)| checkpoint.head().size <= index)
         {
-            return Err(OpenError::UnsignedRestore { index });
+            return Err(OpenLogError::UnsignedRestore { index });
         }
         Ok(())
     }
 
     /// Copies the checkpoint into an anchor directory on its first use. Returns the directory if that must be logged.
-    fn new_anchor(&self, found: &Found) -> Result<Option<String>, OpenError> {
+    fn initialise_anchor(&self, scan: &JournalScan) -> Result<Option<String>, OpenLogError> {
         let Some(anchor) = &self.anchor else {
             return Ok(None);
         };
 
         if anchor.checkpoint.is_none() {
             files::write_atomically(&anchor.path, self.own.1.note().as_bytes())
-                .map_err(OpenError::io(&anchor.path))?;
+                .map_err(OpenLogError::io(&anchor.path))?;
         }
 
-        let said = found.carried.anchors.contains(&anchor.directory);
-        Ok((!said).then(|| anchor.directory.clone()))
+        let logged = scan.summary.anchors.contains(&anchor.directory);
+        Ok((!logged).then(|| anchor.directory.clone()))
     }
 
     /// Returns the checkpoint files and the checkpoint that the open log starts from.
@@ -602,11 +610,11 @@ impl Kept {
     }
 }
 
-fn read_checkpoint(path: &Path, key: &VerifierKey) -> Result<Option<Checkpoint>, OpenError> {
-    let note = files::read_if_there(path).map_err(OpenError::io(path))?;
+fn read_checkpoint(path: &Path, key: &VerifierKey) -> Result<Option<Checkpoint>, OpenLogError> {
+    let note = files::read_if_exists(path).map_err(OpenLogError::io(path))?;
     note.map(|note| Checkpoint::open(&note, key))
         .transpose()
-        .map_err(|source| OpenError::Checkpoint {
+        .map_err(|source| OpenLogError::Checkpoint {
             path: path.to_owned(),
             source,
         })
@@ -616,56 +624,60 @@ fn read_checkpoint(path: &Path, key: &VerifierKey) -> Result<Option<Checkpoint>,
 ///
 /// Anybody could have written that entry until a checkpoint covers it. So unless it is among the `signed` entries, it
 /// must agree with the previous shard, as signed by that shard's closing checkpoint.
-fn check_opening(directory: &Path, key: &VerifierKey, signed: u64) -> Result<(), OpenError> {
-    let mut shards = shards::find(directory, &[]).map_err(OpenError::at)?;
+fn check_shard_opening(
+    directory: &Path,
+    key: &VerifierKey,
+    signed: u64,
+) -> Result<(), OpenLogError> {
+    let mut shards = shards::find(directory, &[]).map_err(OpenLogError::from_path_error)?;
     let open = shards.pop().expect("a log has a journal");
     if open.first == 0 || signed > open.first {
         return Ok(());
     }
     let path = open.path();
     let first = open.first;
-    let before = open.before.clone();
-    let made_up = || OpenError::UnsignedShard { index: first };
+    let before = open.tree_before.clone();
+    let forged = || OpenLogError::UnsignedShard { index: first };
 
-    let mut reader = open.read().map_err(OpenError::at)?;
-    let Step::Entry(entry) = reader.step().map_err(OpenError::read(&path))? else {
-        return Err(made_up());
+    let mut reader = open.into_reader().map_err(OpenLogError::from_path_error)?;
+    let JournalItem::Entry(entry) = reader.read_next().map_err(OpenLogError::read(&path))? else {
+        return Err(forged());
     };
-    let note = check_first(entry.bytes, &before).ok().flatten();
+    let note = check_first_entry(entry.bytes, &before).ok().flatten();
     let closing = note.and_then(|note| Checkpoint::open(&note, key).ok());
-    let closing = closing.ok_or_else(made_up)?;
-    let said = entry.event().map_err(|_| made_up())?;
+    let closing = closing.ok_or_else(forged)?;
+    let logged = entry.event().map_err(|_| forged())?;
 
     let closed = shards
         .pop()
-        .ok_or(OpenError::ShardMissing { path, first })?;
+        .ok_or(OpenLogError::ShardMissing { path, first })?;
     // Check its time too, because that determines how far back startup reads closed shards.
-    match carried_on(closed, &closing)? {
-        Some((event, last)) if event == said && entry.time >= last => Ok(()),
-        _ => Err(made_up()),
+    match expected_shard_opening(closed, &closing)? {
+        Some((event, last)) if event == logged && entry.time >= last => Ok(()),
+        _ => Err(forged()),
     }
 }
 
 /// The entry that must begin the next shard, and its earliest possible time. `None` if this shard does not match its
 /// closing checkpoint.
-fn carried_on(
-    closed: Shard,
+fn expected_shard_opening(
+    closed: LogShard,
     closing: &Checkpoint,
-) -> Result<Option<(Event, Timestamp)>, OpenError> {
-    let mut tree = closed.before.clone();
-    let mut carried = Carried::default();
-    let weights = Shard::open(&closed.directory)
-        .and_then(Shard::outline)
-        .map_err(OpenError::at)?
-        .weights(closing.head().size);
+) -> Result<Option<(AuditEvent, Timestamp)>, OpenLogError> {
+    let mut tree = closed.tree_before.clone();
+    let mut summary = LogSummary::default();
+    let trust_map = LogShard::open(&closed.directory)
+        .and_then(LogShard::outline)
+        .map_err(OpenLogError::from_path_error)?
+        .trust_map(closing.head().size);
 
-    let mut reader = LogReader::of(vec![closed]).map_err(OpenError::at)?;
-    pipeline::each::<OpenError>(&mut reader, |leaf| {
+    let mut reader = LogReader::from_shards(vec![closed]).map_err(OpenLogError::from_path_error)?;
+    parallel_read::for_each_entry::<OpenLogError>(&mut reader, |leaf| {
         tree.push_leaf(leaf.hash);
-        carried.note(&leaf.entry, weights.of(leaf.entry.index));
+        summary.apply(&leaf.entry, trust_map.get(leaf.entry.index));
         Ok(())
     })?;
 
     let last = reader.journal().last_time();
-    Ok((tree.head() == closing.head()).then(|| (carried.into_event(closing), last)))
+    Ok((tree.head() == closing.head()).then(|| (summary.into_event(closing), last)))
 }

@@ -10,9 +10,9 @@ use crate::VerifierKeyError;
 /// Every text that the node key signs for the log starts with the origin, so a checkpoint cannot be mistaken for an
 /// unlock session or a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Origin(String);
+pub struct LogOrigin(String);
 
-impl Origin {
+impl LogOrigin {
     /// The origin of an authority's log.
     pub fn of_authority(id: &[u8; 32]) -> Self {
         Self(format!("dta/{}", hex::encode(id)))
@@ -23,13 +23,13 @@ impl Origin {
     }
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for LogOrigin {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&self.0)
     }
 }
 
-impl FromStr for Origin {
+impl FromStr for LogOrigin {
     type Err = VerifierKeyError;
 
     /// Any key name of 1 to 255 bytes that the note format allows.

@@ -8,25 +8,25 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use base::files::raw;
+use base::files::low_level;
 
 use crate::checkpoint::unchecked_head;
+use crate::entry_trust::JournalPrescan;
 use crate::files::{self, JOURNAL};
-use crate::reader::{Block, JournalReader, ReadError, Step};
-use crate::tree::Tree;
-use crate::weight::Outline;
-use crate::{Event, Fault, Timestamp, entry, frame};
+use crate::journal_reader::{JournalItem, JournalReadError, JournalReader, RecordBlock};
+use crate::tree::MerkleTree;
+use crate::{AuditEvent, JournalRecordError, Timestamp, entry, journal_format};
 
 /// The folder of the closed shards in the log's directory.
 pub const SHARDS: &str = "shards";
 
 /// One of a log's journals, opened, with the facts from its header.
 #[derive(Debug)]
-pub struct Shard {
+pub struct LogShard {
     /// The index of the shard's first entry.
     pub first: u64,
     /// The tree over the entries before this shard.
-    pub before: Tree,
+    pub tree_before: MerkleTree,
     /// The log that the shard claims to belong to.
     pub origin: String,
     /// The directory that holds the journal and its checkpoint.
@@ -35,24 +35,25 @@ pub struct Shard {
 }
 
 /// A read error, with the journal's path.
-pub type PathError = (PathBuf, ReadError);
+pub type ShardReadError = (PathBuf, JournalReadError);
 
-impl Shard {
-    pub fn open(directory: &Path) -> Result<Self, PathError> {
+impl LogShard {
+    pub fn open(directory: &Path) -> Result<Self, ShardReadError> {
         let path = directory.join(JOURNAL);
-        let failed = |error: ReadError| (path.clone(), error);
-        let mut file = raw::open_regular(&path).map_err(|error| failed(error.into()))?;
+        let failed = |error: JournalReadError| (path.clone(), error);
+        let mut file = low_level::open_regular(&path).map_err(|error| failed(error.into()))?;
 
         let mut head = Vec::new();
         (&mut file)
-            .take(frame::MAX_FILE_HEADER as u64)
+            .take(journal_format::MAX_FILE_HEADER_LEN as u64)
             .read_to_end(&mut head)
             .map_err(|error| failed(error.into()))?;
-        let header = frame::parse_file_header(&head).map_err(|error| failed(error.into()))?;
+        let header =
+            journal_format::parse_file_header(&head).map_err(|error| failed(error.into()))?;
 
         Ok(Self {
             first: header.before.size(),
-            before: header.before,
+            tree_before: header.before,
             origin: header.origin.to_owned(),
             directory: directory.to_owned(),
             file,
@@ -64,43 +65,48 @@ impl Shard {
     }
 
     /// Fails unless this journal is a prefix of `other`.
-    fn is_part_of(&self, other: &Self) -> Result<(), PathError> {
+    fn ensure_prefix_of(&self, other: &Self) -> Result<(), ShardReadError> {
         let path = self.path();
         let failed = |error: io::Error| (path.clone(), error.into());
-        let part = raw::open_regular(&path).map_err(failed)?;
-        match files::is_beginning(part, &other.path()).map_err(failed)? {
+        let part = low_level::open_regular(&path).map_err(failed)?;
+        match files::is_prefix_of(part, &other.path()).map_err(failed)? {
             true => Ok(()),
-            false => Err((path, ReadError::OtherShard { than: other.path() })),
+            false => Err((path, JournalReadError::OtherShard { than: other.path() })),
         }
     }
 
     /// The time of the shard's first entry; 1970 when it has none yet.
-    pub fn first_time(&self) -> Result<Timestamp, PathError> {
-        let mut reader = Self::open(&self.directory)?.read()?;
-        match reader.step().map_err(|error| (self.path(), error))? {
-            Step::Entry(entry) => Ok(entry.time),
-            Step::Torn(_) | Step::End => Ok(Timestamp::from_unix_millis(0)),
+    pub fn first_time(&self) -> Result<Timestamp, ShardReadError> {
+        let mut reader = Self::open(&self.directory)?.into_reader()?;
+        match reader.read_next().map_err(|error| (self.path(), error))? {
+            JournalItem::Entry(entry) => Ok(entry.time),
+            JournalItem::Torn(_) | JournalItem::End => Ok(Timestamp::from_unix_millis(0)),
         }
     }
 
     /// Makes a quick first pass over the journal's records.
-    pub fn outline(self) -> Result<Outline, PathError> {
+    pub fn outline(self) -> Result<JournalPrescan, ShardReadError> {
         let path = self.path();
-        let mut reader = self.read()?;
-        Outline::read(|block| reader.fill(block)).map_err(|error| (path, error.into()))
+        let mut reader = self.into_reader()?;
+        JournalPrescan::read(|block| reader.fill(block)).map_err(|error| (path, error.into()))
     }
 
-    pub fn read(self) -> Result<JournalReader, PathError> {
+    pub fn into_reader(self) -> Result<JournalReader, ShardReadError> {
         let path = self.path();
         JournalReader::new(path.clone(), self.file).map_err(|error| (path, error))
     }
 }
 
 /// The time and the event of the log's very first entry. `None` once its shard has been archived.
-pub fn first_entry(directory: &Path) -> Option<(Timestamp, Event)> {
-    let mut reader = find(directory, &[]).ok()?.into_iter().next()?.read().ok()?;
-    match reader.step().ok()? {
-        Step::Entry(entry) if entry.index == 0 => Some((entry.time, entry.event().ok()?)),
+pub fn first_entry(directory: &Path) -> Option<(Timestamp, AuditEvent)> {
+    let mut reader = find(directory, &[])
+        .ok()?
+        .into_iter()
+        .next()?
+        .into_reader()
+        .ok()?;
+    match reader.read_next().ok()? {
+        JournalItem::Entry(entry) if entry.index == 0 => Some((entry.time, entry.event().ok()?)),
         _ => None,
     }
 }
@@ -113,13 +119,13 @@ pub fn shard_directory(log: &Path, first: u64) -> PathBuf {
 /// Lists the journals in `directory` and `elsewhere`, oldest first. The last is the current one. The caller must check
 /// that they are contiguous. A shard from `elsewhere` is never ignored: it is listed, is a copy of a listed one, or is
 /// refused.
-pub fn find(directory: &Path, elsewhere: &[PathBuf]) -> Result<Vec<Shard>, PathError> {
+pub fn find(directory: &Path, elsewhere: &[PathBuf]) -> Result<Vec<LogShard>, ShardReadError> {
     // Open the current journal first. If its shard is closed meanwhile, the code below finds it again and skips it.
-    let journal = Shard::open(directory)?;
+    let journal = LogShard::open(directory)?;
 
-    let mut shards: Vec<Shard> = Vec::new();
+    let mut shards: Vec<LogShard> = Vec::new();
     for folder in &folders(&directory.join(SHARDS))? {
-        let shard = match Shard::open(folder) {
+        let shard = match LogShard::open(folder) {
             // A rotation that gives up removes its folder again, perhaps just after the listing.
             Err(_) if *folder == shard_directory(directory, journal.first) && !folder.exists() => {
                 continue;
@@ -127,7 +133,7 @@ pub fn find(directory: &Path, elsewhere: &[PathBuf]) -> Result<Vec<Shard>, PathE
             shard => shard?,
         };
         if *folder != shard_directory(directory, shard.first) {
-            let misnamed = ReadError::Misnamed { first: shard.first };
+            let misnamed = JournalReadError::Misnamed { first: shard.first };
             return Err((shard.path(), misnamed));
         }
         // A shard that begins where the current journal does is left over from an interrupted rotation.
@@ -137,17 +143,20 @@ pub fn find(directory: &Path, elsewhere: &[PathBuf]) -> Result<Vec<Shard>, PathE
     }
 
     for folder in elsewhere {
-        let shard = Shard::open(folder)?;
+        let shard = LogShard::open(folder)?;
         if shard.origin != journal.origin {
             let found = shard.origin.clone();
             let expected = journal.origin.clone();
-            return Err((shard.path(), ReadError::OtherOrigin { found, expected }));
+            return Err((
+                shard.path(),
+                JournalReadError::OtherOrigin { found, expected },
+            ));
         }
         if shard.first >= journal.first {
-            shard.is_part_of(&journal)?;
+            shard.ensure_prefix_of(&journal)?;
         } else if let Some(same) = shards.iter().find(|other| other.first == shard.first) {
-            shard.is_part_of(same)?;
-            same.is_part_of(&shard)?;
+            shard.ensure_prefix_of(same)?;
+            same.ensure_prefix_of(&shard)?;
         } else {
             shards.push(shard);
         }
@@ -159,7 +168,7 @@ pub fn find(directory: &Path, elsewhere: &[PathBuf]) -> Result<Vec<Shard>, PathE
 }
 
 /// The shards' folders, except drafts, whose names end in `.new`.
-fn folders(directory: &Path) -> Result<Vec<PathBuf>, PathError> {
+fn folders(directory: &Path) -> Result<Vec<PathBuf>, ShardReadError> {
     let failed = |error: io::Error| (directory.to_owned(), error.into());
     let listing = match fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -181,8 +190,8 @@ fn folders(directory: &Path) -> Result<Vec<PathBuf>, PathError> {
 }
 
 /// The total size of these journals.
-pub fn total_bytes(shards: &[Shard]) -> Result<u64, PathError> {
-    let length = |shard: &Shard| match shard.file.metadata() {
+pub fn total_bytes(shards: &[LogShard]) -> Result<u64, ShardReadError> {
+    let length = |shard: &LogShard| match shard.file.metadata() {
         Ok(found) => Ok(found.len()),
         Err(error) => Err((shard.path(), error.into())),
     };
@@ -195,27 +204,27 @@ pub struct LogReader {
     current: JournalReader,
     path: PathBuf,
     /// The remaining shards, in reverse order.
-    rest: Vec<Shard>,
+    rest: Vec<LogShard>,
     /// The total size of the journals already read, in bytes.
-    before: u64,
+    finished_bytes: u64,
 }
 
 impl LogReader {
     /// Reads these journals, one after another.
-    pub fn of(mut shards: Vec<Shard>) -> Result<Self, PathError> {
+    pub fn from_shards(mut shards: Vec<LogShard>) -> Result<Self, ShardReadError> {
         shards.reverse();
         let first = shards.pop().expect("a log has a journal");
         Ok(Self {
             path: first.path(),
-            current: first.read()?,
+            current: first.into_reader()?,
             rest: shards,
-            before: 0,
+            finished_bytes: 0,
         })
     }
 
     /// Reads only the journal in this directory.
-    pub(crate) fn of_journal(directory: &Path) -> Result<Self, PathError> {
-        Self::of(vec![Shard::open(directory)?])
+    pub(crate) fn from_journal(directory: &Path) -> Result<Self, ShardReadError> {
+        Self::from_shards(vec![LogShard::open(directory)?])
     }
 
     /// The journal that is being read.
@@ -224,18 +233,18 @@ impl LogReader {
     }
 
     /// How many bytes were read.
-    pub fn done(&self) -> u64 {
-        self.before + self.current.offset()
+    pub fn bytes_read(&self) -> u64 {
+        self.finished_bytes + self.current.offset()
     }
 
     /// Checks whether the journal has grown. Returns `true` if there is still nothing more to read.
-    pub fn look_again(&mut self) -> Result<bool, PathError> {
+    pub fn refresh_length(&mut self) -> Result<bool, ShardReadError> {
         if !self.rest.is_empty() {
             return Ok(false);
         }
 
-        let failed = |error: io::Error| -> PathError { (self.path.clone(), error.into()) };
-        self.current.look_again().map_err(failed)?;
+        let failed = |error: io::Error| -> ShardReadError { (self.path.clone(), error.into()) };
+        self.current.refresh_length().map_err(failed)?;
         if self.current.length() < self.current.offset() {
             return Err(failed(io::Error::other(
                 "it was truncated while being read",
@@ -245,8 +254,8 @@ impl LogReader {
     }
 
     /// Continues with the journals in `found` that follow the finished one.
-    pub fn go_on_with(&mut self, found: Vec<Shard>) {
-        let first = self.current.before().size();
+    pub fn continue_with(&mut self, found: Vec<LogShard>) {
+        let first = self.current.tree_before().size();
         let next = self.current.index();
         // An empty journal would be its own successor.
         if next == first || !found.iter().any(|shard| shard.first == next) {
@@ -265,7 +274,7 @@ impl LogReader {
     }
 
     /// Skips the entries before `index` without checking them.
-    pub fn skip_to(&mut self, index: u64) -> Result<(), PathError> {
+    pub fn skip_to(&mut self, index: u64) -> Result<(), ShardReadError> {
         let skipped = self.current.skip_to(index);
         skipped.map_err(|error| (self.path.clone(), error))
     }
@@ -276,30 +285,35 @@ impl LogReader {
     }
 
     /// Fills the block with the next records, as [`JournalReader::fill`].
-    pub fn fill(&mut self, block: &mut Block) -> Result<(), PathError> {
+    pub fn fill(&mut self, block: &mut RecordBlock) -> Result<(), ShardReadError> {
         self.next_journal()?;
         let filled = self.current.fill(block);
         filled.map_err(|error| (self.path.clone(), error.into()))
     }
 
-    /// Goes back to a record of the journal that is being read, as [`JournalReader::go_to`].
-    pub fn go_to(&mut self, index: u64, offset: u64, last: Timestamp) -> Result<(), PathError> {
-        let gone = self.current.go_to(index, offset, last);
+    /// Goes back to a record of the journal that is being read, as [`JournalReader::seek_to`].
+    pub fn seek_to(
+        &mut self,
+        index: u64,
+        offset: u64,
+        last: Timestamp,
+    ) -> Result<(), ShardReadError> {
+        let gone = self.current.seek_to(index, offset, last);
         gone.map_err(|error| (self.path.clone(), error.into()))
     }
 
     /// Moves to the next journal if the current one is finished.
-    fn next_journal(&mut self) -> Result<(), PathError> {
+    fn next_journal(&mut self) -> Result<(), ShardReadError> {
         while self.current.is_at_end() {
             let Some(next) = self.rest.pop() else {
                 break;
             };
 
             let path = next.path();
-            let next = next.read()?;
-            self.before += self.current.length();
+            let next = next.into_reader()?;
+            self.finished_bytes += self.current.length();
             self.current = next
-                .following(&self.current)
+                .continue_from(&self.current)
                 .map_err(|error| (path.clone(), error))?;
             self.path = path;
         }
@@ -307,13 +321,13 @@ impl LogReader {
     }
 
     /// Reads and checks the next entry.
-    pub fn step(&mut self) -> Result<Step<'_>, PathError> {
+    pub fn read_next(&mut self) -> Result<JournalItem<'_>, ShardReadError> {
         self.next_journal()?;
         let path = &self.path;
         let is_last = self.rest.is_empty();
-        match self.current.step() {
+        match self.current.read_next() {
             // Only the journal that is being written can have a torn end.
-            Ok(Step::Torn(bad)) if !is_last => Err((path.clone(), bad.into())),
+            Ok(JournalItem::Torn(bad)) if !is_last => Err((path.clone(), bad.into())),
             outcome => outcome.map_err(|error| (path.clone(), error)),
         }
     }
@@ -321,19 +335,22 @@ impl LogReader {
 
 /// Checks that a shard's first entry continues the tree `before`. The first shard may begin with any entry. Returns the
 /// note that closed the previous shard.
-pub fn check_first(entry: &[u8], before: &Tree) -> Result<Option<String>, Fault> {
+pub fn check_first_entry(
+    entry: &[u8],
+    before: &MerkleTree,
+) -> Result<Option<String>, JournalRecordError> {
     if before.size() == 0 {
         return Ok(None);
     }
-    match entry::event(entry) {
-        Ok(Event::ShardOpened { checkpoint, .. })
+    match entry::parse_event(entry) {
+        Ok(AuditEvent::ShardOpened { checkpoint, .. })
             if unchecked_head(&checkpoint) == Some(before.head()) =>
         {
             Ok(Some(checkpoint))
         }
-        _ => Err(Fault::NotContinued),
+        _ => Err(JournalRecordError::NotContinued),
     }
 }
 
 /// How many days a closed shard stays in its log. Startup reads the last 33 days of nonces and permits from the shards.
-pub const SHARD_STAYS_DAYS: u64 = 34;
+pub const SHARD_RETENTION_DAYS: u64 = 34;

@@ -10,17 +10,17 @@ use std::path::{Path, PathBuf};
 use crate::MAX_ENTRY_BYTES;
 
 /// The number of hashes in a full tile, and of entries in a full bundle.
-pub const WIDTH: u64 = 256;
+pub const TILE_WIDTH: u64 = 256;
 
 /// The maximum size of a tile or bundle: a full bundle of the longest entries, each with its length prefix.
-pub(crate) const MAX_TILE_BYTES: u64 = WIDTH * (2 + MAX_ENTRY_BYTES as u64);
+pub(crate) const MAX_TILE_BYTES: u64 = TILE_WIDTH * (2 + MAX_ENTRY_BYTES as u64);
 
 /// The folder of all tiles in the log's directory.
 pub const TILES: &str = "tile";
 
 /// What a tile holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Content {
+pub enum TileContent {
     /// Hashes of this level, 0 to 7: level 7 covers more entries than there can be.
     Hashes(u8),
     /// Entries, each prefixed with its 16-bit big-endian length.
@@ -29,8 +29,8 @@ pub enum Content {
 
 /// One file of the tree: a tile or an entry bundle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Tile {
-    pub content: Content,
+pub struct TileId {
+    pub content: TileContent,
     /// The tile's index within its level.
     pub index: u64,
     /// How many hashes or entries it holds, 1 to 256.
@@ -40,37 +40,40 @@ pub struct Tile {
 /// The highest level that is read.
 pub(crate) const MAX_LEVEL: u8 = 7;
 
-impl Tile {
+impl TileId {
     /// The full tile, 256 wide, that begins with `self`.
     fn full(self) -> Self {
         Self {
-            width: WIDTH,
+            width: TILE_WIDTH,
             ..self
         }
     }
 
     /// The entries covered by this tile's hash or entry number `at`.
     pub fn covers(self, at: u64) -> Range<u64> {
-        let before = Self { width: at, ..self }.needs();
+        let before = Self { width: at, ..self }.min_log_size();
         before..Self {
             width: at + 1,
             ..self
         }
-        .needs()
+        .min_log_size()
     }
 
     /// How many entries a log needs for this tile to exist.
-    pub fn needs(self) -> u64 {
+    pub fn min_log_size(self) -> u64 {
         let level = match self.content {
-            Content::Hashes(level) => level,
-            Content::Entries => 0,
+            TileContent::Hashes(level) => level,
+            TileContent::Entries => 0,
         };
-        let hashes = self.index.saturating_mul(WIDTH).saturating_add(self.width);
-        hashes.saturating_mul(WIDTH.saturating_pow(level.into()))
+        let hashes = self
+            .index
+            .saturating_mul(TILE_WIDTH)
+            .saturating_add(self.width);
+        hashes.saturating_mul(TILE_WIDTH.saturating_pow(level.into()))
     }
 
     /// The folder of its partial tiles, relative to the log's directory.
-    pub fn partials(self) -> PathBuf {
+    pub fn partials_dir(self) -> PathBuf {
         format!("{}.p", self.full()).into()
     }
 
@@ -80,20 +83,20 @@ impl Tile {
     }
 
     /// The tile at a path relative to the log's directory, or `None` if no tile has that path.
-    pub fn at(path: &Path) -> Option<Self> {
+    pub fn from_path(path: &Path) -> Option<Self> {
         let text = path.to_str()?;
         let (content, rest) = text
             .strip_prefix(TILES)?
             .strip_prefix('/')?
             .split_once('/')?;
         let content = match content {
-            "entries" => Content::Entries,
-            level => Content::Hashes(level.parse().ok().filter(|level| *level <= MAX_LEVEL)?),
+            "entries" => TileContent::Entries,
+            level => TileContent::Hashes(level.parse().ok().filter(|level| *level <= MAX_LEVEL)?),
         };
 
         let (index, width) = match rest.split_once(".p/") {
             Some((index, width)) => (index, width.parse().ok()?),
-            None => (rest, WIDTH),
+            None => (rest, TILE_WIDTH),
         };
         let index = index.replace(['/', 'x'], "").parse().ok()?;
 
@@ -103,16 +106,16 @@ impl Tile {
             width,
         };
         // Each tile has exactly one name. This catches whatever the lenient parsing above let through.
-        (tile.to_string() == text && (1..=WIDTH).contains(&width)).then_some(tile)
+        (tile.to_string() == text && (1..=TILE_WIDTH).contains(&width)).then_some(tile)
     }
 }
 
-impl fmt::Display for Tile {
+impl fmt::Display for TileId {
     /// The path relative to the log's directory, such as `tile/0/x001/234.p/5`.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.content {
-            Content::Hashes(level) => write!(formatter, "{TILES}/{level}")?,
-            Content::Entries => write!(formatter, "{TILES}/entries")?,
+            TileContent::Hashes(level) => write!(formatter, "{TILES}/{level}")?,
+            TileContent::Entries => write!(formatter, "{TILES}/entries")?,
         }
 
         let digits = self.index.to_string();
@@ -126,7 +129,7 @@ impl fmt::Display for Tile {
         }
 
         match self.width {
-            WIDTH => Ok(()),
+            TILE_WIDTH => Ok(()),
             width => write!(formatter, ".p/{width}"),
         }
     }
@@ -136,9 +139,9 @@ impl fmt::Display for Tile {
 mod tests {
     use super::*;
 
-    fn hashes(level: u8, index: u64, width: u64) -> Tile {
-        Tile {
-            content: Content::Hashes(level),
+    fn hashes(level: u8, index: u64, width: u64) -> TileId {
+        TileId {
+            content: TileContent::Hashes(level),
             index,
             width,
         }
@@ -146,8 +149,8 @@ mod tests {
 
     #[test]
     fn the_names_are_those_of_the_specification() {
-        let bundle = |index, width| Tile {
-            content: Content::Entries,
+        let bundle = |index, width| TileId {
+            content: TileContent::Entries,
             index,
             width,
         };
@@ -161,9 +164,12 @@ mod tests {
         ];
         for (tile, name) in named {
             assert_eq!(tile.to_string(), name);
-            assert_eq!(Tile::at(Path::new(name)), Some(tile));
+            assert_eq!(TileId::from_path(Path::new(name)), Some(tile));
         }
-        assert_eq!(hashes(0, 273, 112).partials(), Path::new("tile/0/273.p"));
+        assert_eq!(
+            hashes(0, 273, 112).partials_dir(),
+            Path::new("tile/0/273.p")
+        );
     }
 
     #[test]
@@ -196,7 +202,7 @@ mod tests {
             "\u{442}ile/0/000",
         ];
         for name in wrong {
-            assert_eq!(Tile::at(Path::new(name)), None, "{name}");
+            assert_eq!(TileId::from_path(Path::new(name)), None, "{name}");
         }
     }
 
@@ -204,7 +210,7 @@ mod tests {
     fn a_tile_says_how_large_a_log_it_needs() {
         // The example of the specification: a tree of 70,000 entries.
         let of_70000 = [hashes(0, 273, 112), hashes(1, 1, 17), hashes(2, 0, 1)];
-        assert_eq!(of_70000.map(Tile::needs), [70_000, 69_888, 65_536]);
-        assert_eq!(hashes(7, u64::MAX, 1).needs(), u64::MAX);
+        assert_eq!(of_70000.map(TileId::min_log_size), [70_000, 69_888, 65_536]);
+        assert_eq!(hashes(7, u64::MAX, 1).min_log_size(), u64::MAX);
     }
 }

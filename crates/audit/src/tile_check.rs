@@ -5,17 +5,17 @@ use std::io;
 use std::iter;
 use std::path::{Path, PathBuf};
 
-use base::files::raw;
+use base::files::low_level;
 
 use crate::TileError;
-use crate::tile::{Content, MAX_TILE_BYTES, TILES, Tile, WIDTH};
+use crate::tile::{MAX_TILE_BYTES, TILE_WIDTH, TILES, TileContent, TileId};
 
 /// How many times to look for a tile. In a growing log, one file can replace another during the search.
-pub(crate) const LOOKS: usize = 3;
+pub(crate) const MAX_LOOKUPS: usize = 3;
 
 /// Compares a log's tiles with its entries. It holds the expected right edge of the tiles.
 #[derive(Debug)]
-pub struct TileCheck {
+pub struct TileChecker {
     directory: PathBuf,
     /// The tiles for a log of this size must exist. Tiles for a larger log may exist too.
     signed: u64,
@@ -26,12 +26,12 @@ pub struct TileCheck {
     /// The last bundle, and where each of its entries ends. `None` if its first entries are unknown.
     bundle: Option<Vec<u8>>,
     ends: Vec<usize>,
-    tiles: Tiles,
+    report: TileReport,
 }
 
 /// The report on a log's tiles when none is wrong.
 #[derive(Debug, Default)]
-pub struct Tiles {
+pub struct TileReport {
     /// How many files were compared with the entries.
     pub checked: u64,
     /// The first missing tile that the authority can derive from the journals at startup.
@@ -42,7 +42,7 @@ pub struct Tiles {
     pub strays: Vec<PathBuf>,
 }
 
-impl TileCheck {
+impl TileChecker {
     /// Starts at the first entry of the log in `directory`. Returns `None` if the log has no tiles.
     pub fn new(directory: &Path, signed: u64, bundles_from: u64) -> Option<Self> {
         directory.join(TILES).is_dir().then(|| Self {
@@ -53,12 +53,12 @@ impl TileCheck {
             levels: Vec::new(),
             bundle: Some(Vec::new()),
             ends: Vec::new(),
-            tiles: Tiles::default(),
+            report: TileReport::default(),
         })
     }
 
     /// Adds the next leaf, with its entry if known, and checks the tiles that it completes. `whole` is what
-    /// [`Tree::push_leaf`](crate::tree::Tree::push_leaf) returned for the leaf.
+    /// [`MerkleTree::push_leaf`](crate::tree::MerkleTree::push_leaf) returned for the leaf.
     pub fn push(
         &mut self,
         leaf: [u8; 32],
@@ -69,8 +69,8 @@ impl TileCheck {
         self.size += 1;
 
         self.add_to_bundle(entry);
-        if self.size.is_multiple_of(WIDTH) {
-            self.compare_bundle(index / WIDTH)?;
+        if self.size.is_multiple_of(TILE_WIDTH) {
+            self.compare_bundle(index / TILE_WIDTH)?;
             self.bundle.get_or_insert_default().clear();
             self.ends.clear();
         }
@@ -80,13 +80,17 @@ impl TileCheck {
                 self.levels.push(Vec::new());
             }
             self.levels[level].push(*hash);
-            if (self.levels[level].len() as u64) < WIDTH {
+            if (self.levels[level].len() as u64) < TILE_WIDTH {
                 break;
             }
 
             let mut full = std::mem::take(&mut self.levels[level]);
-            index /= WIDTH;
-            self.compare(Content::Hashes(level as u8), index, &Known::Hashes(&full))?;
+            index /= TILE_WIDTH;
+            self.compare(
+                TileContent::Hashes(level as u8),
+                index,
+                &ExpectedTile::Hashes(&full),
+            )?;
             full.clear();
             self.levels[level] = full;
         }
@@ -99,27 +103,31 @@ impl TileCheck {
         mut self,
         size: u64,
         has_grown: impl FnOnce() -> bool,
-    ) -> Result<Tiles, TileError> {
+    ) -> Result<TileReport, TileError> {
         if !self.ends.is_empty() {
-            self.compare_bundle(self.size / WIDTH)?;
+            self.compare_bundle(self.size / TILE_WIDTH)?;
         }
 
         let mut index = self.size;
         for level in 0..self.levels.len() {
-            index /= WIDTH;
+            index /= TILE_WIDTH;
             let edge = std::mem::take(&mut self.levels[level]);
             if !edge.is_empty() {
-                self.compare(Content::Hashes(level as u8), index, &Known::Hashes(&edge))?;
+                self.compare(
+                    TileContent::Hashes(level as u8),
+                    index,
+                    &ExpectedTile::Hashes(&edge),
+                )?;
             }
         }
 
-        self.tiles.largest = largest(&self.directory, &mut self.tiles.strays)?;
-        match &self.tiles.largest {
+        self.report.largest = find_largest_tile(&self.directory, &mut self.report.strays)?;
+        match &self.report.largest {
             Some((path, needed)) if *needed > size && !has_grown() => Err(TileError::Stray {
                 path: path.clone(),
                 size,
             }),
-            _ => Ok(self.tiles),
+            _ => Ok(self.report),
         }
     }
 
@@ -139,7 +147,11 @@ impl TileCheck {
             return Ok(());
         };
         let ends = std::mem::take(&mut self.ends);
-        let compared = self.compare(Content::Entries, index, &Known::Entries(&bundle, &ends));
+        let compared = self.compare(
+            TileContent::Entries,
+            index,
+            &ExpectedTile::Entries(&bundle, &ends),
+        );
         (self.bundle, self.ends) = (Some(bundle), ends);
         compared
     }
@@ -147,75 +159,80 @@ impl TileCheck {
     /// Compares a tile and its partial tiles with the known content.
     fn compare(
         &mut self,
-        content: Content,
+        content: TileContent,
         index: u64,
-        known: &Known<'_>,
+        known: &ExpectedTile<'_>,
     ) -> Result<(), TileError> {
-        let width = WIDTH;
-        let full = Tile {
+        let width = TILE_WIDTH;
+        let full = TileId {
             content,
             index,
             width,
         };
         let needed = self.needed(full);
-        let archived = content == Content::Entries && (index + 1) * WIDTH <= self.bundles_from;
+        let archived =
+            content == TileContent::Entries && (index + 1) * TILE_WIDTH <= self.bundles_from;
 
-        for _ in 0..LOOKS {
+        for _ in 0..MAX_LOOKUPS {
             if self.compare_files(full, needed, known)? || archived || needed.width == 0 {
                 return Ok(());
             }
         }
 
         let path = self.directory.join(needed.path());
-        if needed.needs() <= self.bundles_from {
+        if needed.min_log_size() <= self.bundles_from {
             return Err(TileError::Missing { path });
         }
         // The disk was full, or the log was copied while in use. The available journals are enough to derive the tile.
-        self.tiles.underived.get_or_insert(path);
+        self.report.underived.get_or_insert(path);
         Ok(())
     }
 
     /// Compares the full and partial tiles. Returns whether one of them covers `needed`.
     fn compare_files(
         &mut self,
-        full: Tile,
-        needed: Tile,
-        known: &Known<'_>,
+        full: TileId,
+        needed: TileId,
+        known: &ExpectedTile<'_>,
     ) -> Result<bool, TileError> {
-        let mut there = self.compare_file(full, known)?;
-        let mut widths = widths(&self.directory.join(full.partials()))?;
+        let mut is_covered = self.compare_file(full, known)?;
+        let mut widths = partial_widths(&self.directory.join(full.partials_dir()))?;
         widths.sort_unstable();
         for width in widths {
             // A tile wider than the known content replaced a narrower one when the log grew.
-            if width <= known.count() || !there {
-                let found = self.compare_file(Tile { width, ..full }, known)?;
-                there |= found && width >= needed.width;
+            if width <= known.count() || !is_covered {
+                let found = self.compare_file(TileId { width, ..full }, known)?;
+                is_covered |= found && width >= needed.width;
             }
         }
-        Ok(there)
+        Ok(is_covered)
     }
 
     /// The part of a tile that a log of the signed size has.
-    fn needed(&self, full: Tile) -> Tile {
+    fn needed(&self, full: TileId) -> TileId {
         let level = match full.content {
-            Content::Hashes(level) => level,
-            Content::Entries => 0,
+            TileContent::Hashes(level) => level,
+            TileContent::Entries => 0,
         };
-        let hashes = self.signed / WIDTH.pow(level.into());
-        let width = hashes.saturating_sub(full.index * WIDTH).min(WIDTH);
-        Tile { width, ..full }
+        let hashes = self.signed / TILE_WIDTH.pow(level.into());
+        let width = hashes
+            .saturating_sub(full.index * TILE_WIDTH)
+            .min(TILE_WIDTH);
+        TileId { width, ..full }
     }
 
     /// Returns whether the file exists. Fails if it does not match the known content.
-    fn compare_file(&mut self, tile: Tile, known: &Known<'_>) -> Result<bool, TileError> {
+    fn compare_file(&mut self, tile: TileId, known: &ExpectedTile<'_>) -> Result<bool, TileError> {
         let path = self.directory.join(tile.path());
-        match raw::read_regular(&path, MAX_TILE_BYTES) {
-            Ok(found) if known.fits(&found, tile.width) => {
-                self.tiles.checked += 1;
+        match low_level::read_regular(&path, MAX_TILE_BYTES) {
+            Ok(found) if known.matches(&found, tile.width) => {
+                self.report.checked += 1;
                 Ok(true)
             }
             Ok(found) => {
-                let other = known.first_other(&found).map_or(0..0, |at| tile.covers(at));
+                let other = known
+                    .first_mismatch(&found)
+                    .map_or(0..0, |at| tile.covers(at));
                 Err(TileError::Wrong { path, other })
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -234,13 +251,13 @@ impl TileCheck {
 }
 
 /// The expected beginning of a tile.
-enum Known<'a> {
+enum ExpectedTile<'a> {
     Hashes(&'a [[u8; 32]]),
     /// A bundle, and where its entries end.
     Entries(&'a [u8], &'a [usize]),
 }
 
-impl Known<'_> {
+impl ExpectedTile<'_> {
     fn count(&self) -> u64 {
         match self {
             Self::Hashes(hashes) => hashes.len() as u64,
@@ -250,7 +267,7 @@ impl Known<'_> {
 
     /// The position of the first hash or entry that differs in the file. `None` if the file only has too few or too
     /// many.
-    fn first_other(&self, found: &[u8]) -> Option<u64> {
+    fn first_mismatch(&self, found: &[u8]) -> Option<u64> {
         let (bytes, ends) = match self {
             Self::Hashes(hashes) => (hashes.as_flattened(), None),
             Self::Entries(bundle, ends) => (*bundle, Some(ends)),
@@ -263,7 +280,7 @@ impl Known<'_> {
     }
 
     /// Whether a file of this width can be right. One that is wider than what is known belongs to a log that has grown since.
-    fn fits(&self, found: &[u8], width: u64) -> bool {
+    fn matches(&self, found: &[u8], width: u64) -> bool {
         let (bytes, end) = match self {
             Self::Hashes(hashes) => (hashes.as_flattened(), 32 * width as usize),
             Self::Entries(bundle, ends) => {
@@ -280,25 +297,25 @@ impl Known<'_> {
 }
 
 /// The widths of the partial tiles in a folder.
-pub(crate) fn widths(folder: &Path) -> Result<Vec<u64>, TileError> {
-    let width = |item: &Item| {
+pub(crate) fn partial_widths(folder: &Path) -> Result<Vec<u64>, TileError> {
+    let width = |item: &FolderItem| {
         item.name
             .parse()
             .ok()
-            .filter(|width| (1..WIDTH).contains(width))
+            .filter(|width| (1..TILE_WIDTH).contains(width))
     };
-    Ok(items(folder)?.iter().filter_map(width).collect())
+    Ok(list_folder(folder)?.iter().filter_map(width).collect())
 }
 
 /// The tile that needs the most entries, and that number. Adds files that are not tiles to `strays`.
-fn largest(
+fn find_largest_tile(
     directory: &Path,
     strays: &mut Vec<PathBuf>,
 ) -> Result<Option<(PathBuf, u64)>, TileError> {
     let mut folders = vec![directory.join(TILES)];
     let mut largest: Option<(PathBuf, u64)> = None;
     while let Some(folder) = folders.pop() {
-        for item in items(&folder)? {
+        for item in list_folder(&folder)? {
             let path = folder.join(&item.name);
             if item.is_folder {
                 folders.push(path);
@@ -309,11 +326,15 @@ fn largest(
                 continue;
             }
 
-            let Some(tile) = path.strip_prefix(directory).ok().and_then(Tile::at) else {
+            let Some(tile) = path
+                .strip_prefix(directory)
+                .ok()
+                .and_then(TileId::from_path)
+            else {
                 strays.push(path);
                 continue;
             };
-            let needed = tile.needs();
+            let needed = tile.min_log_size();
             if largest.as_ref().is_none_or(|(_, most)| needed > *most) {
                 largest = Some((path, needed));
             }
@@ -323,13 +344,13 @@ fn largest(
     Ok(largest)
 }
 
-struct Item {
+struct FolderItem {
     name: String,
     is_folder: bool,
 }
 
 /// Lists a folder. A missing folder counts as empty.
-fn items(folder: &Path) -> Result<Vec<Item>, TileError> {
+fn list_folder(folder: &Path) -> Result<Vec<FolderItem>, TileError> {
     let failed = |source| TileError::Io {
         path: folder.to_owned(),
         source,
@@ -341,7 +362,7 @@ fn items(folder: &Path) -> Result<Vec<Item>, TileError> {
 
     let item = |item: io::Result<fs::DirEntry>| {
         let item = item?;
-        Ok(Item {
+        Ok(FolderItem {
             name: item.file_name().to_string_lossy().into_owned(),
             is_folder: item.file_type()?.is_dir(),
         })

@@ -7,20 +7,20 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use base::files::raw;
-use base::words::counted;
+use base::files::low_level;
+use base::plural::pluralise;
 
 use crate::files;
-use crate::tile::{Content, MAX_TILE_BYTES, Tile, WIDTH};
-use crate::tile_check::{LOOKS, widths};
-use crate::tree::{Tree, leaf_hash, node_hash, subtree_hash};
+use crate::tile::{MAX_TILE_BYTES, TILE_WIDTH, TileContent, TileId};
+use crate::tile_check::{MAX_LOOKUPS, partial_widths};
+use crate::tree::{MerkleTree, leaf_hash, node_hash, subtree_hash};
 
 /// The tiles of a tree of a certain size.
 #[derive(Debug)]
 pub struct TileReader {
     directory: PathBuf,
     size: u64,
-    known: HashMap<Tile, Vec<[u8; 32]>>,
+    cache: HashMap<TileId, Vec<[u8; 32]>>,
 }
 
 /// A tile cannot be used.
@@ -50,15 +50,15 @@ pub enum TileError {
     },
     #[error(
         "{} is not a valid tile for a log of {}",
-        files::shown(path),
-        counted(size, "entry")
+        files::printable_path(path),
+        pluralise(size, "entry")
     )]
     Stray { path: PathBuf, size: u64 },
     /// The tiles do not match the known tree.
     #[error(
         "the tiles in {} do not match the first {}",
         directory.display(),
-        counted(size, "entry")
+        pluralise(size, "entry")
     )]
     Differ { directory: PathBuf, size: u64 },
 }
@@ -84,12 +84,12 @@ impl TileReader {
         Self {
             directory: directory.to_owned(),
             size,
-            known: HashMap::new(),
+            cache: HashMap::new(),
         }
     }
 
     /// Compares the tiles with a tree of this reader's size.
-    pub fn check(&mut self, tree: &Tree) -> Result<(), TileError> {
+    pub fn check(&mut self, tree: &MerkleTree) -> Result<(), TileError> {
         let mut at = 0;
         for peak in tree.peaks() {
             let height = (self.size - at).ilog2();
@@ -107,15 +107,15 @@ impl TileReader {
     /// The leaf hash of an entry.
     pub fn leaf(&mut self, index: u64) -> Result<[u8; 32], TileError> {
         // Leaves are read in order, so keep only one tile in memory.
-        if index.is_multiple_of(WIDTH) {
-            self.known.clear();
+        if index.is_multiple_of(TILE_WIDTH) {
+            self.cache.clear();
         }
         self.node(0, index)
     }
 
     /// The file that holds an entry's leaf hash.
     pub fn leaf_path(&self, index: u64) -> Result<PathBuf, TileError> {
-        let tile = self.tile(Content::Hashes(0), index / WIDTH);
+        let tile = self.tile(TileContent::Hashes(0), index / TILE_WIDTH);
         self.file(tile).map(|file| file.path)
     }
 
@@ -126,7 +126,7 @@ impl TileReader {
             let height = count.ilog2();
             return self.node(height, from >> height);
         }
-        let split = from + split(count);
+        let split = from + split_point(count);
         Ok(node_hash(&self.root(from, split)?, &self.root(split, to)?))
     }
 
@@ -135,19 +135,19 @@ impl TileReader {
         let level = height / 8;
         let above = height % 8;
         let first = index << above;
-        let tile = self.tile(Content::Hashes(level as u8), first / WIDTH);
-        let from = (first % WIDTH) as usize;
+        let tile = self.tile(TileContent::Hashes(level as u8), first / TILE_WIDTH);
+        let from = (first % TILE_WIDTH) as usize;
         let hashes = self.hashes(tile)?;
         Ok(subtree_hash(&hashes[from..from + (1 << above)]))
     }
 
     /// The hashes of the last tile of a level, if it is a partial one.
     pub(crate) fn edge(&mut self, level: u8) -> Result<Vec<[u8; 32]>, TileError> {
-        let hashes = self.size / WIDTH.pow(level.into());
-        match hashes % WIDTH {
+        let hashes = self.size / TILE_WIDTH.pow(level.into());
+        match hashes % TILE_WIDTH {
             0 => Ok(Vec::new()),
             _ => {
-                let tile = self.tile(Content::Hashes(level), hashes / WIDTH);
+                let tile = self.tile(TileContent::Hashes(level), hashes / TILE_WIDTH);
                 self.hashes(tile).map(<[_]>::to_vec)
             }
         }
@@ -155,11 +155,14 @@ impl TileReader {
 
     /// Reads an entry from its bundle and checks it against its hash in the tree.
     pub fn entry(&mut self, index: u64) -> Result<Vec<u8>, TileError> {
-        let tile = self.tile(Content::Entries, index / WIDTH);
-        let File { path, bytes, .. } = self.file(tile)?;
+        let tile = self.tile(TileContent::Entries, index / TILE_WIDTH);
+        let TileFile { path, bytes, .. } = self.file(tile)?;
         let damaged = || TileError::Damaged { path: path.clone() };
-        let at = usize::try_from(index % WIDTH).expect("a bundle has 256 entries");
-        let entry = entries(&bytes).nth(at).flatten().ok_or_else(damaged)?;
+        let at = usize::try_from(index % TILE_WIDTH).expect("a bundle has 256 entries");
+        let entry = bundle_entries(&bytes)
+            .nth(at)
+            .flatten()
+            .ok_or_else(damaged)?;
 
         let leaf = self.root(index, index + 1)?;
         match leaf_hash(entry) == leaf {
@@ -170,17 +173,18 @@ impl TileReader {
 
     /// The file of the bundle that holds an entry, and its unchecked bytes.
     pub fn bundle(&self, index: u64) -> Result<(PathBuf, Vec<u8>), TileError> {
-        let File { path, bytes, .. } = self.file(self.tile(Content::Entries, index / WIDTH))?;
+        let TileFile { path, bytes, .. } =
+            self.file(self.tile(TileContent::Entries, index / TILE_WIDTH))?;
         Ok((path, bytes))
     }
 
-    fn tile(&self, content: Content, index: u64) -> Tile {
+    fn tile(&self, content: TileContent, index: u64) -> TileId {
         let hashes = match content {
-            Content::Hashes(level) => self.size / WIDTH.pow(level.into()),
-            Content::Entries => self.size,
+            TileContent::Hashes(level) => self.size / TILE_WIDTH.pow(level.into()),
+            TileContent::Entries => self.size,
         };
-        let width = (hashes - index * WIDTH).min(WIDTH);
-        Tile {
+        let width = (hashes - index * TILE_WIDTH).min(TILE_WIDTH);
+        TileId {
             content,
             index,
             width,
@@ -188,28 +192,28 @@ impl TileReader {
     }
 
     /// A tile's hashes, cut to its width if they come from a wider tile.
-    fn hashes(&mut self, tile: Tile) -> Result<&[[u8; 32]], TileError> {
-        if !self.known.contains_key(&tile) {
-            let File { width, path, bytes } = self.file(tile)?;
+    fn hashes(&mut self, tile: TileId) -> Result<&[[u8; 32]], TileError> {
+        if !self.cache.contains_key(&tile) {
+            let TileFile { width, path, bytes } = self.file(tile)?;
             let (hashes, rest) = bytes.as_chunks();
             if hashes.len() as u64 != width || !rest.is_empty() {
                 return Err(TileError::Damaged { path });
             }
             let hashes = hashes[..tile.width as usize].to_vec();
-            self.known.insert(tile, hashes);
+            self.cache.insert(tile, hashes);
         }
-        Ok(&self.known[&tile])
+        Ok(&self.cache[&tile])
     }
 
     /// Opens a tile's file, or else the next wider one. Rebuilt tiles have only the widths of the current size, and a
     /// full tile replaces all partial ones.
-    fn file(&self, tile: Tile) -> Result<File, TileError> {
-        for _ in 0..LOOKS {
-            let mut wider = widths(&self.directory.join(tile.partials()))?;
+    fn file(&self, tile: TileId) -> Result<TileFile, TileError> {
+        for _ in 0..MAX_LOOKUPS {
+            let mut wider = partial_widths(&self.directory.join(tile.partials_dir()))?;
             wider.retain(|width| *width > tile.width);
             wider.sort_unstable();
-            for width in [tile.width].into_iter().chain(wider).chain([WIDTH]) {
-                if let Some(file) = self.read(Tile { width, ..tile })? {
+            for width in [tile.width].into_iter().chain(wider).chain([TILE_WIDTH]) {
+                if let Some(file) = self.read(TileId { width, ..tile })? {
                     return Ok(file);
                 }
             }
@@ -221,10 +225,10 @@ impl TileReader {
     }
 
     /// Reads exactly this tile's file, or returns `None` if it does not exist.
-    fn read(&self, tile: Tile) -> Result<Option<File>, TileError> {
+    fn read(&self, tile: TileId) -> Result<Option<TileFile>, TileError> {
         let path = self.directory.join(tile.path());
-        match raw::read_regular(&path, MAX_TILE_BYTES) {
-            Ok(bytes) => Ok(Some(File {
+        match low_level::read_regular(&path, MAX_TILE_BYTES) {
+            Ok(bytes) => Ok(Some(TileFile {
                 width: tile.width,
                 path,
                 bytes,
@@ -236,7 +240,7 @@ impl TileReader {
 }
 
 /// A tile's file, as read from disk.
-struct File {
+struct TileFile {
     /// How many hashes or entries the file holds.
     width: u64,
     path: PathBuf,
@@ -244,7 +248,7 @@ struct File {
 }
 
 /// The entries of a bundle. The last item is `None` if the bundle ends in the middle of an entry.
-pub fn entries(bundle: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
+pub fn bundle_entries(bundle: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     let mut rest = bundle;
     std::iter::from_fn(move || {
         if rest.is_empty() {
@@ -262,6 +266,6 @@ pub fn entries(bundle: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
 }
 
 /// Where RFC 6962 splits a tree of `count` entries, 2 or more: the largest power of two below it.
-pub fn split(count: u64) -> u64 {
+pub fn split_point(count: u64) -> u64 {
     1 << (count - 1).ilog2()
 }

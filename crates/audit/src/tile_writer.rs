@@ -9,10 +9,10 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use crate::files;
-use crate::tile::{Content, MAX_LEVEL, Tile, WIDTH};
-use crate::tile_check::widths;
+use crate::tile::{MAX_LEVEL, TILE_WIDTH, TileContent, TileId};
+use crate::tile_check::partial_widths;
 use crate::tile_reader::{TileError, TileReader};
-use crate::tree::{Tree, leaf_hash, subtree_hash};
+use crate::tree::{MerkleTree, leaf_hash, subtree_hash};
 
 /// The right edge of the tiles, and the folder they are written to.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub struct TileWriter {
     /// How many files differed from the journal.
     pub(crate) corrected: u64,
     /// Whether the existing partial tiles have been checked.
-    mended: bool,
+    partials_checked: bool,
 }
 
 impl TileWriter {
@@ -41,7 +41,7 @@ impl TileWriter {
             bundle: Vec::new(),
             bundles_from: 0,
             corrected: 0,
-            mended: false,
+            partials_checked: false,
         }
     }
 
@@ -52,7 +52,7 @@ impl TileWriter {
     }
 
     /// Resumes after the entries of `before`, whose tiles must exist. Checks their right edge against that tree.
-    pub(crate) fn resume(directory: &Path, before: &Tree) -> Result<Self, TileError> {
+    pub(crate) fn resume(directory: &Path, before: &MerkleTree) -> Result<Self, TileError> {
         let mut writer = Self::new(directory);
         let mut reader = TileReader::new(directory, before.size());
         reader.check(before)?;
@@ -63,10 +63,10 @@ impl TileWriter {
                 break;
             }
             writer.levels.push(reader.edge(level)?);
-            hashes /= WIDTH;
+            hashes /= TILE_WIDTH;
         }
 
-        let first = before.size() / WIDTH * WIDTH;
+        let first = before.size() / TILE_WIDTH * TILE_WIDTH;
         for index in first..before.size() {
             writer.push_to_bundle(&reader.entry(index)?);
         }
@@ -86,26 +86,30 @@ impl TileWriter {
         let mut hash = leaf_hash(entry);
         self.push_to_bundle(entry);
         self.size += 1;
-        if self.size.is_multiple_of(WIDTH) {
+        if self.size.is_multiple_of(TILE_WIDTH) {
             let bundle = std::mem::take(&mut self.bundle);
-            if self.has_bundle(index / WIDTH) {
-                self.put_full(Content::Entries, index / WIDTH, &bundle)?;
+            if self.has_bundle(index / TILE_WIDTH) {
+                self.write_full(TileContent::Entries, index / TILE_WIDTH, &bundle)?;
             }
         }
 
-        let mut place = index;
+        let mut tile_index = index;
         for level in 0.. {
             if level == self.levels.len() {
                 self.levels.push(Vec::new());
             }
             self.levels[level].push(hash);
-            if (self.levels[level].len() as u64) < WIDTH {
+            if (self.levels[level].len() as u64) < TILE_WIDTH {
                 break;
             }
 
             let full = std::mem::take(&mut self.levels[level]);
-            place /= WIDTH;
-            self.put_full(Content::Hashes(level as u8), place, full.as_flattened())?;
+            tile_index /= TILE_WIDTH;
+            self.write_full(
+                TileContent::Hashes(level as u8),
+                tile_index,
+                full.as_flattened(),
+            )?;
             hash = subtree_hash(&full);
         }
         Ok(())
@@ -114,8 +118,8 @@ impl TileWriter {
     /// Writes the partial tiles of the latest checkpoint. Its `size` must not exceed the entries covered so far. The
     /// first call also repairs existing partial tiles.
     pub fn finish(&mut self, size: u64) -> io::Result<()> {
-        if !std::mem::replace(&mut self.mended, true) {
-            self.mend_partials()?;
+        if !std::mem::replace(&mut self.partials_checked, true) {
+            self.fix_all_partials()?;
         }
         self.write_partials(size)?;
         self.remove_old_bundles(size)
@@ -124,20 +128,21 @@ impl TileWriter {
     /// Removes the partial bundles that this one supersedes, because one per checkpoint would fill the disk. Keeps the
     /// previous one, which somebody may be reading.
     fn remove_old_bundles(&self, size: u64) -> io::Result<()> {
-        let index = size / WIDTH;
-        let width = size % WIDTH;
-        let full = Tile {
-            content: Content::Entries,
+        let index = size / TILE_WIDTH;
+        let width = size % TILE_WIDTH;
+        let full = TileId {
+            content: TileContent::Entries,
             index,
-            width: WIDTH,
+            width: TILE_WIDTH,
         };
-        let mut old = widths(&self.directory.join(full.partials())).map_err(io::Error::other)?;
+        let mut old =
+            partial_widths(&self.directory.join(full.partials_dir())).map_err(io::Error::other)?;
         old.retain(|found| *found < width);
         old.sort_unstable();
         old.pop();
 
         for width in old {
-            fs::remove_file(self.directory.join(Tile { width, ..full }.path()))?;
+            fs::remove_file(self.directory.join(TileId { width, ..full }.path()))?;
         }
         Ok(())
     }
@@ -147,27 +152,27 @@ impl TileWriter {
         let mut hashes = size;
         let mut known = self.size;
         for level in 0..self.levels.len() {
-            let index = hashes / WIDTH;
-            let width = hashes % WIDTH;
-            (hashes, known) = (index, known / WIDTH);
+            let index = hashes / TILE_WIDTH;
+            let width = hashes % TILE_WIDTH;
+            (hashes, known) = (index, known / TILE_WIDTH);
             if width == 0 || index < known {
                 continue;
             }
 
-            let content = Content::Hashes(level as u8);
-            let tile = Tile {
+            let content = TileContent::Hashes(level as u8);
+            let tile = TileId {
                 content,
                 index,
                 width,
             };
             let hashes = &self.levels[level][..width as usize];
-            self.corrected += put(&self.directory, tile, hashes.as_flattened())?;
+            self.corrected += write_tile(&self.directory, tile, hashes.as_flattened())?;
 
             if level == 0 && self.has_bundle(index) {
-                let content = Content::Entries;
+                let content = TileContent::Entries;
                 let entries =
                     first_entries(&self.bundle, width).expect("as many as there are hashes");
-                self.corrected += put(&self.directory, Tile { content, ..tile }, entries)?;
+                self.corrected += write_tile(&self.directory, TileId { content, ..tile }, entries)?;
             }
         }
         Ok(())
@@ -175,23 +180,29 @@ impl TileWriter {
 
     /// Compares the partial tiles of earlier checkpoints with the entries. Removes larger ones that have no checkpoint,
     /// because the log may continue with different entries.
-    fn mend_partials(&mut self) -> io::Result<()> {
+    fn fix_all_partials(&mut self) -> io::Result<()> {
         let mut hashes = self.size;
         for level in 0..=MAX_LEVEL {
-            hashes /= WIDTH;
+            hashes /= TILE_WIDTH;
             let edge = self.levels.get(usize::from(level));
             let edge = edge.map_or([].as_slice(), |edge| edge.as_flattened());
             let begins = |width| edge.get(..32 * width as usize);
-            self.corrected += mend(&self.directory, Content::Hashes(level), hashes, begins)?;
+            self.corrected +=
+                fix_partials(&self.directory, TileContent::Hashes(level), hashes, begins)?;
         }
 
         let begins = |width| first_entries(&self.bundle, width);
-        self.corrected += mend(&self.directory, Content::Entries, self.size / WIDTH, begins)?;
+        self.corrected += fix_partials(
+            &self.directory,
+            TileContent::Entries,
+            self.size / TILE_WIDTH,
+            begins,
+        )?;
         Ok(())
     }
 
     fn has_bundle(&self, index: u64) -> bool {
-        (index + 1) * WIDTH > self.bundles_from
+        (index + 1) * TILE_WIDTH > self.bundles_from
     }
 
     fn push_to_bundle(&mut self, entry: &[u8]) {
@@ -201,16 +212,16 @@ impl TileWriter {
     }
 
     /// Writes a full tile, which makes its partial tiles obsolete.
-    fn put_full(&mut self, content: Content, index: u64, bytes: &[u8]) -> io::Result<()> {
-        let width = WIDTH;
-        let tile = Tile {
+    fn write_full(&mut self, content: TileContent, index: u64, bytes: &[u8]) -> io::Result<()> {
+        let width = TILE_WIDTH;
+        let tile = TileId {
             content,
             index,
             width,
         };
-        self.corrected += put(&self.directory, tile, bytes)?;
+        self.corrected += write_tile(&self.directory, tile, bytes)?;
 
-        match fs::remove_dir_all(self.directory.join(tile.partials())) {
+        match fs::remove_dir_all(self.directory.join(tile.partials_dir())) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
@@ -219,24 +230,24 @@ impl TileWriter {
 
 /// Ensures that each existing partial tile holds the bytes that `begins` gives for its width, and that none is wider
 /// than the known data. Returns how many were wrong.
-fn mend<'a>(
+fn fix_partials<'a>(
     directory: &Path,
-    content: Content,
+    content: TileContent,
     index: u64,
     begins: impl Fn(u64) -> Option<&'a [u8]>,
 ) -> io::Result<u64> {
     let mut differed = 0;
-    let width = WIDTH;
-    let full = Tile {
+    let width = TILE_WIDTH;
+    let full = TileId {
         content,
         index,
         width,
     };
 
-    for width in widths(&directory.join(full.partials())).map_err(io::Error::other)? {
-        let tile = Tile { width, ..full };
+    for width in partial_widths(&directory.join(full.partials_dir())).map_err(io::Error::other)? {
+        let tile = TileId { width, ..full };
         match begins(width) {
-            Some(bytes) => differed += put(directory, tile, bytes)?,
+            Some(bytes) => differed += write_tile(directory, tile, bytes)?,
             None => {
                 tracing::warn!(%tile, "removing a tile that extends past the signed entries");
                 fs::remove_file(directory.join(tile.path()))?;
@@ -258,7 +269,7 @@ fn first_entries(bundle: &[u8], count: u64) -> Option<&[u8]> {
 }
 
 /// Ensures that a tile's file holds these bytes. Returns 1 if it held different bytes, otherwise 0.
-fn put(directory: &Path, tile: Tile, bytes: &[u8]) -> io::Result<u64> {
+fn write_tile(directory: &Path, tile: TileId, bytes: &[u8]) -> io::Result<u64> {
     let path = directory.join(tile.path());
     let differed = match fs::read(&path) {
         Ok(found) if found == bytes => return Ok(0),

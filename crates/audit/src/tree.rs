@@ -20,20 +20,20 @@ impl TreeHead {
     }
 
     /// The head of the empty tree. Its root is the SHA-256 of the empty string.
-    pub(crate) fn of_nothing() -> Self {
-        Tree::default().head()
+    pub(crate) fn empty() -> Self {
+        MerkleTree::default().head()
     }
 }
 
 /// The roots of the perfect subtrees that cover the entries so far, largest first. There is one for each set bit of the
 /// size.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tree {
+pub struct MerkleTree {
     size: u64,
     peaks: Vec<[u8; 32]>,
 }
 
-impl Tree {
+impl MerkleTree {
     /// Rebuilds the tree of `size` entries from the roots of its perfect subtrees, largest first. Returns `None` unless
     /// there is one root for each set bit of `size`.
     pub(crate) fn resume(size: u64, peaks: Vec<[u8; 32]>) -> Option<Self> {
@@ -101,7 +101,7 @@ pub fn leaf_hash(entry: &[u8]) -> [u8; 32] {
 }
 
 /// The leaf hash of an entry preceded by one spare byte, which it overwrites. Contiguous input hashes faster.
-pub(crate) fn leaf_hash_behind(spare_byte_and_entry: &mut [u8]) -> [u8; 32] {
+pub(crate) fn leaf_hash_in_place(spare_byte_and_entry: &mut [u8]) -> [u8; 32] {
     spare_byte_and_entry[0] = 0;
     sha256(spare_byte_and_entry)
 }
@@ -157,7 +157,7 @@ mod tests {
     #[test]
     fn the_compact_range_agrees_with_the_recursive_definition() {
         let entries: Vec<Vec<u8>> = (0..130_u8).map(|i| vec![i; usize::from(i)]).collect();
-        let mut tree = Tree::default();
+        let mut tree = MerkleTree::default();
         for size in 0..=entries.len() {
             let head = tree.head();
             assert_eq!(head.size, size as u64);
@@ -185,7 +185,7 @@ mod tests {
             "5051525354555657",
             "606162636465666768696a6b6c6d6e6f",
         ];
-        let mut tree = Tree::default();
+        let mut tree = MerkleTree::default();
         assert_eq!(
             tree.head().root.to_string(),
             "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"

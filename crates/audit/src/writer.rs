@@ -15,31 +15,34 @@ use base::sync::lock;
 use rustix::fs::StatVfs;
 use tokio::sync::oneshot;
 
-use crate::clock_watch::{ClockFault, ClockWatch};
-use crate::entry::{Draft, TooLong};
-use crate::error::shows_itself;
-use crate::event::Class;
-use crate::journal::{CLAIM_BYTES, Journal};
-use crate::latch::Latch;
-use crate::tiler::Orders;
-use crate::tree::Tree;
-use crate::{AppendError, Clock, Event, LogState, Reading, Receipt, Timestamp, files, frame};
+use crate::clock_monitor::{ClockFault, ClockMonitor};
+use crate::entry::{DraftEntry, EntryTooLong};
+use crate::error::stays_observable;
+use crate::event::EventClass;
+use crate::failure_latch::FailureLatch;
+use crate::journal::{JournalFile, PREALLOCATION_BYTES};
+use crate::tile_thread::TileQueue;
+use crate::tree::MerkleTree;
+use crate::{
+    AppendError, AppendReceipt, AuditEvent, Clock, ClockReading, LogState, Timestamp, files,
+    journal_format,
+};
 
 /// The state shared between the writer and the log's callers.
-pub(crate) struct Shared {
-    queue: Mutex<Queue>,
+pub(crate) struct SharedWriterState {
+    queue: Mutex<WriterQueue>,
     wake: Condvar,
     capacity: usize,
-    committed: Mutex<Committed>,
+    committed: Mutex<DurableLogState>,
     clock: Arc<dyn Clock>,
-    watch: Mutex<ClockWatch>,
+    monitor: Mutex<ClockMonitor>,
 }
 
 #[derive(Debug, Default)]
-struct Queue {
-    waiting: Vec<Pending>,
-    pause: Option<Pause>,
-    inspection: Option<Inspection>,
+struct WriterQueue {
+    waiting: Vec<QueuedEntry>,
+    pause: Option<WriterPauseRequest>,
+    inspection: Option<InspectionReason>,
     closed: bool,
     /// Whether this process's last event has been queued.
     ended: bool,
@@ -49,7 +52,7 @@ struct Queue {
     due: Option<Instant>,
 }
 
-impl Queue {
+impl WriterQueue {
     /// Whether the writer should wait briefly for more entries to join the batch.
     fn is_gathering(&self) -> bool {
         self.more_follow && self.waiting.len() < FULL_BATCH && !self.closed
@@ -58,7 +61,7 @@ impl Queue {
 
 /// What follows an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Then {
+pub(crate) enum NextEntryHint {
     /// Another entry, within moments.
     More,
     /// The caller does not know whether more will follow.
@@ -68,53 +71,53 @@ pub(crate) enum Then {
 }
 
 /// What the writer does next.
-enum Work {
-    Batch(Vec<Pending>),
-    Pause(Pause),
-    Inspect(Inspection),
+enum WriterJob {
+    Batch(Vec<QueuedEntry>),
+    Pause(WriterPauseRequest),
+    Inspect(InspectionReason),
 }
 
 /// Why the writer should check its file, its disk and the clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Inspection {
+pub(crate) enum InspectionReason {
     Routine,
     /// Writing the checkpoint found the disk full. The journal would notice only once its preallocated space ran out.
     DiskFull,
 }
 
 /// The longest that the writer pauses for the HSM and the disk.
-pub(crate) const PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// The usual time that an entry waits for announced ones, so that they share one sync and one wake-up.
-pub const PATIENCE: Duration = Duration::from_millis(2);
+pub const BATCH_TIMEOUT: Duration = Duration::from_millis(2);
 /// A batch this large does not wait for more entries. Its sync costs each of them little, and the cores have the next
 /// requests to compute meanwhile.
 const FULL_BATCH: usize = 24;
 
 /// Asks the writer to pause between two batches.
 #[derive(Debug)]
-pub(crate) struct Pause {
+pub(crate) struct WriterPauseRequest {
     /// The writer reports here that it has paused, with the tree and the time that a new entry would get. It sends
     /// nothing if the log is unhealthy.
-    pub(crate) ready: mpsc::SyncSender<(Tree, Timestamp)>,
+    pub(crate) ready: mpsc::SyncSender<(MerkleTree, Timestamp)>,
     /// The shard to continue in. If none arrives in time, the writer stays in the current one.
-    pub(crate) order: mpsc::Receiver<io::Result<NextShard>>,
-    pub(crate) gate: Arc<Gate>,
+    pub(crate) next_shard: mpsc::Receiver<io::Result<NextShard>>,
+    pub(crate) gate: Arc<RotationGate>,
 }
 
 /// The next journal, with its first entry.
 #[derive(Debug)]
 pub(crate) struct NextShard {
-    pub(crate) journal: Journal,
-    pub(crate) tree: Tree,
+    pub(crate) journal: JournalFile,
+    pub(crate) tree: MerkleTree,
     pub(crate) time: Timestamp,
 }
 
 /// Decides the race between the writer timing out and the caller being ready.
 #[derive(Debug, Default)]
-pub(crate) struct Gate(AtomicBool);
+pub(crate) struct RotationGate(AtomicBool);
 
-impl Gate {
+impl RotationGate {
     /// Returns whether this call won the race.
     pub(crate) fn close(&self) -> bool {
         !self.0.swap(true, Ordering::SeqCst)
@@ -123,8 +126,8 @@ impl Gate {
 
 /// The log's durable state.
 #[derive(Debug)]
-pub(crate) struct Committed {
-    pub(crate) tree: Tree,
+pub(crate) struct DurableLogState {
+    pub(crate) tree: MerkleTree,
     /// When the oldest entry that no checkpoint covers became durable.
     pub(crate) unsigned_since: Option<Instant>,
     pub(crate) state: LogState,
@@ -140,16 +143,16 @@ pub(crate) struct Committed {
 }
 
 #[derive(Debug)]
-struct Pending {
-    draft: Draft,
-    class: Class,
-    answer: Answer,
+struct QueuedEntry {
+    draft: DraftEntry,
+    class: EventClass,
+    answer: ReceiptSender,
 }
 
-impl Pending {
-    fn new(event: &Event, answer: Answer) -> Result<Self, AppendError> {
+impl QueuedEntry {
+    fn new(event: &AuditEvent, answer: ReceiptSender) -> Result<Self, AppendError> {
         Ok(Self {
-            draft: Draft::of(event).map_err(|_| AppendError::NotRepresentable)?,
+            draft: DraftEntry::from_event(event).map_err(|_| AppendError::NotRepresentable)?,
             class: event.class(),
             answer,
         })
@@ -158,16 +161,16 @@ impl Pending {
 
 /// Where the outcome goes.
 #[derive(Debug)]
-pub(crate) enum Answer {
-    Future(oneshot::Sender<Result<Receipt, AppendError>>),
-    Thread(mpsc::SyncSender<Result<Receipt, AppendError>>),
+pub(crate) enum ReceiptSender {
+    Future(oneshot::Sender<Result<AppendReceipt, AppendError>>),
+    Thread(mpsc::SyncSender<Result<AppendReceipt, AppendError>>),
     /// The log's own event: nobody waits.
     Nobody,
 }
 
-impl Answer {
+impl ReceiptSender {
     // It is fine if the caller is no longer waiting: it gave up and sent no reply.
-    fn give(self, outcome: Result<Receipt, AppendError>) {
+    fn send(self, outcome: Result<AppendReceipt, AppendError>) {
         match self {
             Self::Future(sender) => drop(sender.send(outcome)),
             Self::Thread(sender) => drop(sender.send(outcome)),
@@ -176,12 +179,12 @@ impl Answer {
     }
 }
 
-impl Shared {
+impl SharedWriterState {
     pub(crate) fn new(
-        committed: Committed,
+        committed: DurableLogState,
         capacity: usize,
         clock: Arc<dyn Clock>,
-        watch: ClockWatch,
+        monitor: ClockMonitor,
     ) -> Self {
         Self {
             queue: Mutex::default(),
@@ -189,19 +192,19 @@ impl Shared {
             capacity,
             committed: Mutex::new(committed),
             clock,
-            watch: Mutex::new(watch),
+            monitor: Mutex::new(monitor),
         }
     }
 
     /// Hands an event to the writer.
     pub(crate) fn push(
         &self,
-        event: &Event,
-        answer: Answer,
-        then: Then,
-        patience: Duration,
+        event: &AuditEvent,
+        answer: ReceiptSender,
+        then: NextEntryHint,
+        max_delay: Duration,
     ) -> Result<(), AppendError> {
-        let pending = Pending::new(event, answer)?;
+        let pending = QueuedEntry::new(event, answer)?;
 
         let mut queue = lock(&self.queue);
         if queue.closed || queue.ended {
@@ -215,8 +218,9 @@ impl Shared {
 
         queue.waiting.push(pending);
         let was_gathering = queue.more_follow;
-        let due = Instant::now() + patience;
-        (queue.ended, queue.more_follow) = (then == Then::End, then == Then::More);
+        let due = Instant::now() + max_delay;
+        (queue.ended, queue.more_follow) =
+            (then == NextEntryHint::End, then == NextEntryHint::More);
 
         // The writer sleeps only while there are no entries, or while it gathers.
         let is_sooner = queue.due.is_none_or(|before| due < before);
@@ -241,7 +245,7 @@ impl Shared {
     }
 
     /// Asks the writer to pause.
-    pub(crate) fn pause(&self, pause: Pause) {
+    pub(crate) fn pause(&self, pause: WriterPauseRequest) {
         let mut queue = lock(&self.queue);
         if !queue.closed {
             queue.pause = Some(pause);
@@ -250,7 +254,7 @@ impl Shared {
         self.wake.notify_one();
     }
 
-    pub(crate) fn inspect(&self, why: Inspection) {
+    pub(crate) fn inspect(&self, why: InspectionReason) {
         let mut queue = lock(&self.queue);
         queue.inspection = queue.inspection.max(Some(why));
         drop(queue);
@@ -258,17 +262,17 @@ impl Shared {
     }
 
     /// Reads the clock and returns any fault with the reading.
-    pub(crate) fn read_clock(&self) -> (Reading, Option<ClockFault>) {
+    pub(crate) fn read_clock(&self) -> (ClockReading, Option<ClockFault>) {
         let mut reading = self.clock.now();
-        let mut watch = lock(&self.watch);
-        if watch.has_seen_later(reading) {
+        let mut monitor = lock(&self.monitor);
+        if monitor.has_seen_later(reading) {
             reading = self.clock.now();
         }
-        (reading, watch.judge(reading))
+        (reading, monitor.validate(reading))
     }
 
-    pub(crate) fn believe_clock(&self, reading: Reading) {
-        *lock(&self.watch) = ClockWatch::believing(reading);
+    pub(crate) fn trust_clock(&self, reading: ClockReading) {
+        *lock(&self.monitor) = ClockMonitor::from_confirmed(reading);
     }
 
     /// Tells the writer to finish the queued entries and exit.
@@ -277,12 +281,12 @@ impl Shared {
         self.wake.notify_one();
     }
 
-    pub(crate) fn committed(&self) -> MutexGuard<'_, Committed> {
+    pub(crate) fn committed(&self) -> MutexGuard<'_, DurableLogState> {
         lock(&self.committed)
     }
 
     /// Waits for work; `None` when the log was closed and nothing is left.
-    fn next(&self) -> Option<Work> {
+    fn next_job(&self) -> Option<WriterJob> {
         let mut queue = self
             .wake
             .wait_while(lock(&self.queue), |queue| {
@@ -298,10 +302,10 @@ impl Shared {
             .unwrap_or_else(PoisonError::into_inner);
 
         if let Some(pause) = queue.pause.take() {
-            return Some(Work::Pause(pause));
+            return Some(WriterJob::Pause(pause));
         }
         if let Some(why) = queue.inspection.take() {
-            return Some(Work::Inspect(why));
+            return Some(WriterJob::Inspect(why));
         }
 
         while queue.is_gathering()
@@ -314,21 +318,21 @@ impl Shared {
 
         queue.due = None;
         let batch = std::mem::take(&mut queue.waiting);
-        (!batch.is_empty()).then_some(Work::Batch(batch))
+        (!batch.is_empty()).then_some(WriterJob::Batch(batch))
     }
 }
 
 /// The writer's own view of the journal, up to the last durable entry.
-pub(crate) struct Writer {
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) journal: Journal,
-    pub(crate) tree: Tree,
+pub(crate) struct JournalWriter {
+    pub(crate) shared: Arc<SharedWriterState>,
+    pub(crate) journal: JournalFile,
+    pub(crate) tree: MerkleTree,
     pub(crate) last: Timestamp,
     pub(crate) reserve: PathBuf,
     pub(crate) reserve_bytes: u64,
-    pub(crate) trouble: Trouble,
+    pub(crate) health: WriterHealth,
     /// The queue of the thread that derives the tiles.
-    pub(crate) tiles: Arc<Orders>,
+    pub(crate) tiles: Arc<TileQueue>,
     /// The paths of the latch files.
     pub(crate) latches: Vec<PathBuf>,
     /// Whether a torn tail follows the last entry. The tail stays until the entry that records it has durably replaced
@@ -338,36 +342,36 @@ pub(crate) struct Writer {
 
 /// The problems that make the writer refuse some or all events.
 #[derive(Default)]
-pub(crate) struct Trouble {
-    block: Option<Block>,
+pub(crate) struct WriterHealth {
+    outage: Option<WriterOutage>,
     /// Whether the current clock fault has been logged.
     clock_fault_logged: bool,
 }
 
-struct Block {
+struct WriterOutage {
     error: AppendError,
     state: LogState,
-    since: Reading,
+    since: ClockReading,
 }
 
 /// The times of an entry.
 #[derive(Clone, Copy)]
-struct Stamp {
+struct EntryTimes {
     time: Timestamp,
     /// The wall-clock time, if it is trusted and earlier than `time`.
     wall: Option<Timestamp>,
 }
 
 /// A batch being assembled. None of it takes effect until it is durable.
-struct Batch {
+struct EntryBatch {
     bytes: Vec<u8>,
-    tree: Tree,
+    tree: MerkleTree,
     last: Timestamp,
-    staged: Vec<(Pending, Receipt)>,
+    staged: Vec<(QueuedEntry, AppendReceipt)>,
 }
 
 /// Closes the queue when the writer exits, even by panic, so that no caller is left waiting.
-struct CloseOnDrop(Arc<Shared>);
+struct CloseOnDrop(Arc<SharedWriterState>);
 
 impl Drop for CloseOnDrop {
     fn drop(&mut self) {
@@ -379,36 +383,36 @@ impl Drop for CloseOnDrop {
     }
 }
 
-impl Writer {
+impl JournalWriter {
     /// Writes until the log is closed.
     pub(crate) fn run(mut self) {
         let shared = CloseOnDrop(Arc::clone(&self.shared));
-        while let Some(work) = shared.0.next() {
+        while let Some(work) = shared.0.next_job() {
             match work {
-                Work::Batch(pending) => self.commit(pending),
-                Work::Pause(pause) => self.stand_still(pause),
-                Work::Inspect(why) => self.inspect(why),
+                WriterJob::Batch(pending) => self.commit(pending),
+                WriterJob::Pause(pause) => self.pause_for_rotation(pause),
+                WriterJob::Inspect(why) => self.inspect(why),
             }
         }
     }
 
-    fn commit(&mut self, pending: Vec<Pending>) {
+    fn commit(&mut self, pending: Vec<QueuedEntry>) {
         self.shared.committed().writing_since = Some(Instant::now());
-        self.check_place();
+        self.check_journal_in_place();
 
         let (reading, fault) = self.shared.read_clock();
         let stamp = self.stamp(reading, fault);
         let mut batch = self.new_batch();
 
         // Log a clock fault only once, when it first appears.
-        let was_logged = std::mem::replace(&mut self.trouble.clock_fault_logged, fault.is_some());
-        let news = fault
+        let was_logged = std::mem::replace(&mut self.health.clock_fault_logged, fault.is_some());
+        let fault_entry = fault
             .filter(|_| !was_logged)
-            .and_then(|fault| Pending::new(&fault.event(), Answer::Nobody).ok());
+            .and_then(|fault| QueuedEntry::new(&fault.event(), ReceiptSender::Nobody).ok());
 
-        for pending in news.into_iter().chain(pending) {
+        for pending in fault_entry.into_iter().chain(pending) {
             match self.refusal(pending.class, fault) {
-                Some(error) => pending.answer.give(Err(error)),
+                Some(error) => pending.answer.send(Err(error)),
                 None => self.stage(&mut batch, pending, stamp),
             }
         }
@@ -417,8 +421,8 @@ impl Writer {
         self.shared.committed().writing_since = None;
     }
 
-    fn new_batch(&self) -> Batch {
-        Batch {
+    fn new_batch(&self) -> EntryBatch {
+        EntryBatch {
             bytes: Vec::with_capacity(4096),
             tree: self.tree.clone(),
             last: self.last,
@@ -428,37 +432,44 @@ impl Writer {
 
     /// Picks an entry's time, never before the last entry's. Ignores a wall clock that jumped, because the log's time
     /// would then freeze until real time caught up.
-    fn stamp(&self, reading: Reading, fault: Option<ClockFault>) -> Stamp {
+    fn stamp(&self, reading: ClockReading, fault: Option<ClockFault>) -> EntryTimes {
         let time = fault
             .map_or(reading.wall, |fault| fault.expected)
             .max(self.last);
         let wall = (fault.is_none() && reading.wall < time).then_some(reading.wall);
-        Stamp { time, wall }
+        EntryTimes { time, wall }
     }
 
-    fn refusal(&self, class: Class, clock: Option<ClockFault>) -> Option<AppendError> {
-        match &self.trouble.block {
-            Some(block) if block.state == LogState::DiskFull && class == Class::Reserved => None,
-            Some(block) => Some(block.error.clone()),
-            None if class == Class::Issuing => clock.map(ClockFault::error),
+    fn refusal(&self, class: EventClass, clock: Option<ClockFault>) -> Option<AppendError> {
+        match &self.health.outage {
+            Some(outage) if outage.state == LogState::DiskFull && class == EventClass::Reserved => {
+                None
+            }
+            Some(outage) => Some(outage.error.clone()),
+            None if class == EventClass::Issuing => clock.map(ClockFault::error),
             None => None,
         }
     }
 
-    fn stage(&self, batch: &mut Batch, pending: Pending, Stamp { time, wall }: Stamp) {
+    fn stage(
+        &self,
+        batch: &mut EntryBatch,
+        pending: QueuedEntry,
+        EntryTimes { time, wall }: EntryTimes,
+    ) {
         let index = batch.tree.size();
-        match pending.draft.entry_with(index, time, wall) {
+        match pending.draft.encode_with_wall(index, time, wall) {
             Ok(bytes) => {
-                frame::push_record(&mut batch.bytes, self.journal.length, &bytes);
+                journal_format::push_record(&mut batch.bytes, self.journal.length, &bytes);
                 batch.tree.push(&bytes);
                 batch.last = time;
-                batch.staged.push((pending, Receipt { index, time }));
+                batch.staged.push((pending, AppendReceipt { index, time }));
             }
-            Err(TooLong(length)) => pending.answer.give(Err(AppendError::TooLong { length })),
+            Err(EntryTooLong(length)) => pending.answer.send(Err(AppendError::TooLong { length })),
         }
     }
 
-    fn write(&mut self, batch: Batch, stamp: Stamp) {
+    fn write(&mut self, batch: EntryBatch, stamp: EntryTimes) {
         if batch.staged.is_empty() {
             return;
         }
@@ -486,15 +497,15 @@ impl Writer {
         drop(committed);
 
         for (pending, receipt) in batch.staged {
-            pending.answer.give(Ok(receipt));
+            pending.answer.send(Ok(receipt));
         }
-        self.tiles.grown(before, self.tree.size());
+        self.tiles.notify_growth(before, self.tree.size());
     }
 
     /// Removes the rest of a torn tail after the durable entry that records the repair. That entry ends at `end`.
     fn cut_torn_tail(&mut self, end: u64) -> io::Result<()> {
         if self.torn {
-            self.journal.cut(end)?;
+            self.journal.truncate(end)?;
             self.journal.sync()?;
             self.torn = false;
         }
@@ -502,24 +513,24 @@ impl Writer {
     }
 
     /// On a full disk the reserve makes room for the events that lock, unlock and stop.
-    fn write_failed(&mut self, batch: Batch, stamp: Stamp, error: io::Error) {
+    fn write_failed(&mut self, batch: EntryBatch, stamp: EntryTimes, error: io::Error) {
         let error = self.fail("writing", error);
-        if !self.open_reserve() {
+        if !self.release_reserve() {
             return batch.fail(&error);
         }
 
         let mut retry = self.new_batch();
         for (pending, _) in batch.staged {
             match pending.class {
-                Class::Reserved => self.stage(&mut retry, pending, stamp),
-                _ => pending.answer.give(Err(error.clone())),
+                EventClass::Reserved => self.stage(&mut retry, pending, stamp),
+                _ => pending.answer.send(Err(error.clone())),
             }
         }
 
         self.write(retry, stamp);
     }
 
-    fn open_reserve(&self) -> bool {
+    fn release_reserve(&self) -> bool {
         self.state() == LogState::DiskFull && fs::remove_file(&self.reserve).is_ok()
     }
 
@@ -529,13 +540,13 @@ impl Writer {
         let cut = if self.torn {
             Ok(())
         } else {
-            self.journal.cut(self.journal.length)
+            self.journal.truncate(self.journal.length)
         };
         if let Err(error) = &cut {
             tracing::error!(%error, "cannot truncate the journal's unfinished end");
         }
 
-        let is_full = shows_itself(operation, &source);
+        let is_full = stays_observable(operation, &source);
         let state = if is_full && cut.is_ok() {
             LogState::DiskFull
         } else {
@@ -546,7 +557,7 @@ impl Writer {
         }
 
         let index = self.tree.size();
-        let latch = Latch {
+        let latch = FailureLatch {
             operation: operation.to_owned(),
             entry: index,
             error: source.to_string(),
@@ -567,11 +578,11 @@ impl Writer {
 
     fn block(&mut self, state: LogState, error: AppendError) {
         let since = self
-            .trouble
-            .block
+            .health
+            .outage
             .as_ref()
-            .map_or_else(|| self.shared.clock.now(), |block| block.since);
-        self.trouble.block = Some(Block {
+            .map_or_else(|| self.shared.clock.now(), |outage| outage.since);
+        self.health.outage = Some(WriterOutage {
             error,
             state,
             since,
@@ -580,14 +591,14 @@ impl Writer {
     }
 
     fn state(&self) -> LogState {
-        self.trouble
-            .block
+        self.health
+            .outage
             .as_ref()
-            .map_or(LogState::Good, |block| block.state)
+            .map_or(LogState::Good, |outage| outage.state)
     }
 
     /// Blocks the log if its journal has moved: an entry is not durable if the next start cannot find its file.
-    fn check_place(&mut self) {
+    fn check_journal_in_place(&mut self) {
         if self.state() != LogState::Failed && !self.journal.is_in_place() {
             self.block(LogState::Displaced, AppendError::Displaced);
             self.journal.rescue();
@@ -595,20 +606,20 @@ impl Writer {
     }
 
     /// Detects problems while the log is idle, and resumes once they are fixed.
-    fn inspect(&mut self, why: Inspection) {
+    fn inspect(&mut self, why: InspectionReason) {
         self.commit(Vec::new());
         match self.state() {
             LogState::Good | LogState::DiskFull if self.journal.was_emptied() => {
                 self.block(LogState::Displaced, AppendError::Displaced)
             }
-            LogState::Good if why == Inspection::DiskFull => {
+            LogState::Good if why == InspectionReason::DiskFull => {
                 self.fail("writing", io::ErrorKind::StorageFull.into());
-                self.open_reserve();
+                self.release_reserve();
             }
-            LogState::DiskFull if self.take_space() => self.resume(),
-            LogState::Displaced if self.journal.take_back(&self.tree) => {
+            LogState::DiskFull if self.refill_reserve() => self.resume(),
+            LogState::Displaced if self.journal.try_reattach(&self.tree) => {
                 // The disk may have been full earlier. If it still is, writing the entry reveals that.
-                self.take_space();
+                self.refill_reserve();
                 self.resume();
             }
             _ => {}
@@ -616,9 +627,9 @@ impl Writer {
     }
 
     /// Refills the reserve. Requires extra free space, or the log would block and resume every few entries.
-    fn take_space(&mut self) -> bool {
+    fn refill_reserve(&mut self) -> bool {
         let disk = rustix::fs::statvfs(self.reserve.with_file_name("."));
-        let wanted = self.reserve_bytes + 3 * CLAIM_BYTES;
+        let wanted = self.reserve_bytes + 3 * PREALLOCATION_BYTES;
         let is_tight = |disk: StatVfs| {
             disk.f_bavail.saturating_mul(disk.f_frsize) < wanted
                 || (disk.f_files > 0 && disk.f_favail < 16)
@@ -628,21 +639,21 @@ impl Writer {
         }
 
         let taken = files::fill_reserve(&self.reserve, self.reserve_bytes)
-            .and_then(|()| self.journal.claim(CLAIM_BYTES));
+            .and_then(|()| self.journal.preallocate(PREALLOCATION_BYTES));
         if taken.is_err() {
-            self.open_reserve();
+            self.release_reserve();
         }
         taken.is_ok()
     }
 
     /// Logs the outage. The log resumes only if that entry becomes durable.
     fn resume(&mut self) {
-        let Some(Block { state, since, .. }) = self.trouble.block else {
+        let Some(WriterOutage { state, since, .. }) = self.health.outage else {
             return;
         };
 
         let (reading, fault) = self.shared.read_clock();
-        let outage = Event::Outage {
+        let outage = AuditEvent::Outage {
             reason: state.as_str().to_owned(),
             since: since.wall,
             seconds: reading
@@ -650,7 +661,7 @@ impl Writer {
                 .saturating_sub(since.monotonic_millis)
                 .div_ceil(1000),
         };
-        let Ok(pending) = Pending::new(&outage, Answer::Nobody) else {
+        let Ok(pending) = QueuedEntry::new(&outage, ReceiptSender::Nobody) else {
             return;
         };
 
@@ -661,16 +672,16 @@ impl Writer {
         self.write(batch, stamp);
 
         if self.tree.size() > before {
-            self.trouble.block = None;
+            self.health.outage = None;
             self.shared.committed().state = LogState::Good;
         }
     }
 
     /// Pauses between two batches, when everything so far is durable. Then continues in this shard or the next.
-    fn stand_still(&mut self, pause: Pause) {
-        self.check_place();
+    fn pause_for_rotation(&mut self, pause: WriterPauseRequest) {
+        self.check_journal_in_place();
         let (reading, fault) = self.shared.read_clock();
-        if self.trouble.block.is_some() || fault.is_some() || self.tree.size() == 0 {
+        if self.health.outage.is_some() || fault.is_some() || self.tree.size() == 0 {
             return;
         }
 
@@ -679,19 +690,21 @@ impl Writer {
             return;
         }
 
-        let order = match pause.order.recv_timeout(PAUSE) {
+        let next_shard = match pause.next_shard.recv_timeout(MAX_PAUSE) {
             // Everything is ready: the rest takes no longer than one sync.
-            Err(mpsc::RecvTimeoutError::Timeout) if !pause.gate.close() => pause.order.recv().ok(),
-            order => order.ok(),
+            Err(mpsc::RecvTimeoutError::Timeout) if !pause.gate.close() => {
+                pause.next_shard.recv().ok()
+            }
+            next_shard => next_shard.ok(),
         };
-        match order {
-            Some(Ok(next)) => self.go_on_in(next),
+        match next_shard {
+            Some(Ok(next)) => self.switch_shard(next),
             Some(Err(error)) => drop(self.fail("rotating", error)),
             None => {}
         }
     }
 
-    fn go_on_in(&mut self, next: NextShard) {
+    fn switch_shard(&mut self, next: NextShard) {
         (self.journal, self.tree, self.last) = (next.journal, next.tree, next.time);
         let mut committed = self.shared.committed();
         committed.tree = self.tree.clone();
@@ -702,10 +715,10 @@ impl Writer {
     }
 }
 
-impl Batch {
+impl EntryBatch {
     fn fail(self, error: &AppendError) {
         for (pending, _) in self.staged {
-            pending.answer.give(Err(error.clone()));
+            pending.answer.send(Err(error.clone()));
         }
     }
 }

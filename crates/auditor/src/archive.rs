@@ -9,20 +9,20 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use base::files::raw;
+use base::files::low_level;
 use serde::Serialize;
 
-use crate::copy::copy_shard;
-use crate::{VerifyError, VerifyOptions, verify};
+use crate::log_copy::copy_shard;
+use crate::{LogVerifyError, LogVerifyOptions, verify};
 use audit::files::{self, CHECKPOINT, JOURNAL};
-use audit::reader::Step;
-use audit::shards::{self, LogReader, PathError, SHARDS, Shard};
-use audit::tile::{Content, Tile, WIDTH};
-use audit::{Progress, Timestamp, VerifierKey};
+use audit::journal_reader::JournalItem;
+use audit::shards::{self, LogReader, LogShard, SHARDS, ShardReadError};
+use audit::tile::{TILE_WIDTH, TileContent, TileId};
+use audit::{ReadProgress, Timestamp, VerifierKey};
 
 /// An archived shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Archived {
+pub struct ArchivedShard {
     /// The index of its first entry.
     pub first: u64,
     /// The index after its last entry.
@@ -48,14 +48,14 @@ pub fn archive(
     key: &VerifierKey,
     to: &Path,
     remove_before: Option<Timestamp>,
-    progress: Option<&mut dyn FnMut(Progress)>,
-) -> Result<Vec<Archived>, ArchiveError> {
-    let mut closed = shards::find(directory, &[]).map_err(VerifyError::at)?;
+    progress: Option<&mut dyn FnMut(ReadProgress)>,
+) -> Result<Vec<ArchivedShard>, ArchiveError> {
+    let mut closed = shards::find(directory, &[]).map_err(LogVerifyError::from_path_error)?;
     closed.pop();
 
-    let options = VerifyOptions {
+    let options = LogVerifyOptions {
         progress,
-        ..VerifyOptions::default()
+        ..LogVerifyOptions::default()
     };
     let mut is_whole_verified = false;
     if remove_before.is_some() && !closed.is_empty() {
@@ -68,41 +68,41 @@ pub fn archive(
         is_whole_verified = true;
         // Tiles are not synced when written. Sync them now, because they will be the log's only record of the removed
         // entries.
-        raw::sync_tree(directory).map_err(ArchiveError::io(directory))?;
+        low_level::sync_tree(directory).map_err(ArchiveError::io(directory))?;
     }
 
     let mut archived = Vec::with_capacity(closed.len());
-    let mut may_go = true;
+    let mut may_remove = true;
     for shard in &closed {
-        let (path, was_there) = put(shard, to)?;
-        let (end, time) = match verify(&path, key, VerifyOptions::default()) {
+        let (path, was_there) = copy_to_archive(shard, to)?;
+        let (end, time) = match verify(&path, key, LogVerifyOptions::default()) {
             Ok(report) => (report.size, report.last),
             Err(error) if error.is_unsigned() => {
                 // The HSM that signed this checkpoint has since been removed. The next shard begins with the
                 // checkpoint, so later checkpoints authenticate it.
                 if !is_whole_verified {
-                    verify(directory, key, VerifyOptions::default())?;
+                    verify(directory, key, LogVerifyOptions::default())?;
                     is_whole_verified = true;
                 }
-                read_to_end(&shard.directory).map_err(VerifyError::at)?
+                read_to_end(&shard.directory).map_err(LogVerifyError::from_path_error)?
             }
             Err(error) => return Err(error.into()),
         };
         let time = time.unwrap_or(Timestamp::from_unix_millis(0));
 
         // Once one shard stays, all later ones stay too, so that the log has no gaps.
-        may_go &= remove_before.is_some_and(|before| time < before);
-        if may_go {
+        may_remove &= remove_before.is_some_and(|before| time < before);
+        if may_remove {
             remove(directory, shard, end).map_err(ArchiveError::io(&shard.directory))?;
         }
 
-        archived.push(Archived {
+        archived.push(ArchivedShard {
             first: shard.first,
             end,
             closed: time,
             path,
             was_there,
-            removed: may_go,
+            removed: may_remove,
         });
     }
 
@@ -114,10 +114,10 @@ pub fn archive(
 ///
 /// # Errors
 /// When an archive cannot be listed.
-pub fn shards_in(directories: &[PathBuf]) -> Result<Vec<PathBuf>, VerifyError> {
+pub fn expand_archives(directories: &[PathBuf]) -> Result<Vec<PathBuf>, LogVerifyError> {
     let mut all = Vec::new();
     for directory in directories {
-        let mut shards = shards_of_archive(directory).map_err(VerifyError::io(directory))?;
+        let mut shards = shards_of_archive(directory).map_err(LogVerifyError::io(directory))?;
         if shards.is_empty() {
             shards.push(directory.clone());
         }
@@ -146,28 +146,28 @@ fn shards_of_archive(directory: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// The index after the last entry of a shard, and that entry's time.
-fn read_to_end(directory: &Path) -> Result<(u64, Option<Timestamp>), PathError> {
-    let mut reader = LogReader::of(vec![Shard::open(directory)?])?;
+fn read_to_end(directory: &Path) -> Result<(u64, Option<Timestamp>), ShardReadError> {
+    let mut reader = LogReader::from_shards(vec![LogShard::open(directory)?])?;
     let mut last = None;
-    while let Step::Entry(entry) = reader.step()? {
+    while let JournalItem::Entry(entry) = reader.read_next()? {
         last = Some(entry.time);
     }
     Ok((reader.journal().index(), last))
 }
 
 /// Copies a shard into the archive, unless the archive already has it.
-fn put(shard: &Shard, to: &Path) -> Result<(PathBuf, bool), ArchiveError> {
+fn copy_to_archive(shard: &LogShard, to: &Path) -> Result<(PathBuf, bool), ArchiveError> {
     let name = format!("{:012}", shard.first);
-    let place = to.join(&name);
-    if fs::symlink_metadata(&place).is_ok() {
-        return match compare(shard, &place).map_err(ArchiveError::io(&place))? {
-            Found::Copy => {
+    let destination = to.join(&name);
+    if fs::symlink_metadata(&destination).is_ok() {
+        return match compare(shard, &destination).map_err(ArchiveError::io(&destination))? {
+            ExistingDestination::Copy => {
                 // An existing copy may not have been synced.
-                sync_copy(&place).map_err(ArchiveError::io(&place))?;
-                Ok((place, true))
+                sync_copy(&destination).map_err(ArchiveError::io(&destination))?;
+                Ok((destination, true))
             }
-            Found::Itself => Err(ArchiveError::Itself { path: place }),
-            Found::Other => Err(ArchiveError::Occupied { path: place }),
+            ExistingDestination::Itself => Err(ArchiveError::Itself { path: destination }),
+            ExistingDestination::Other => Err(ArchiveError::Occupied { path: destination }),
         };
     }
 
@@ -178,68 +178,70 @@ fn put(shard: &Shard, to: &Path) -> Result<(PathBuf, bool), ArchiveError> {
     };
     copy().map_err(ArchiveError::io(&draft))?;
     copy_shard(&shard.directory, &draft).map_err(|error| ArchiveError::Copy(Box::new(error)))?;
-    if !matches!(compare(shard, &draft), Ok(Found::Copy)) {
+    if !matches!(compare(shard, &draft), Ok(ExistingDestination::Copy)) {
         return Err(ArchiveError::Occupied { path: draft });
     }
 
     let publish = || {
         File::open(&draft)?.sync_all()?;
-        fs::rename(&draft, &place)?;
-        raw::sync_parent(&place)
+        fs::rename(&draft, &destination)?;
+        low_level::sync_parent(&destination)
     };
-    publish().map_err(ArchiveError::io(&place))?;
-    Ok((place, false))
+    publish().map_err(ArchiveError::io(&destination))?;
+    Ok((destination, false))
 }
 
 /// Makes an existing copy durable.
-fn sync_copy(place: &Path) -> io::Result<()> {
+fn sync_copy(destination: &Path) -> io::Result<()> {
     for name in [JOURNAL, CHECKPOINT] {
-        File::open(place.join(name))?.sync_all()?;
+        File::open(destination.join(name))?.sync_all()?;
     }
-    File::open(place)?.sync_all()?;
-    raw::sync_parent(place)
+    File::open(destination)?.sync_all()?;
+    low_level::sync_parent(destination)
 }
 
 /// What is already at the destination of a shard's copy.
-enum Found {
+enum ExistingDestination {
     Copy,
     /// Another path to the shard's own files, rather than a copy.
     Itself,
     Other,
 }
 
-fn compare(shard: &Shard, place: &Path) -> io::Result<Found> {
+fn compare(shard: &LogShard, destination: &Path) -> io::Result<ExistingDestination> {
     for name in [JOURNAL, CHECKPOINT] {
         let own = shard.directory.join(name);
-        let other = place.join(name);
-        let other = match raw::open_regular(&other) {
+        let other = destination.join(name);
+        let other = match low_level::open_regular(&other) {
             Ok(other) => other,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Other),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Ok(ExistingDestination::Other);
+            }
             Err(error) => return Err(error),
         };
 
         let its = fs::metadata(&own)?;
         let theirs = other.metadata()?;
         if (its.dev(), its.ino()) == (theirs.dev(), theirs.ino()) {
-            return Ok(Found::Itself);
+            return Ok(ExistingDestination::Itself);
         }
-        if theirs.len() != its.len() || !files::is_beginning(other, &own)? {
-            return Ok(Found::Other);
+        if theirs.len() != its.len() || !files::is_prefix_of(other, &own)? {
+            return Ok(ExistingDestination::Other);
         }
     }
-    Ok(Found::Copy)
+    Ok(ExistingDestination::Copy)
 }
 
 /// Removes a shard from the log, and the bundles that hold no later entry.
-fn remove(directory: &Path, shard: &Shard, end: u64) -> io::Result<()> {
-    for index in shard.first / WIDTH..end / WIDTH {
-        let bundle = Tile {
-            content: Content::Entries,
+fn remove(directory: &Path, shard: &LogShard, end: u64) -> io::Result<()> {
+    for index in shard.first / TILE_WIDTH..end / TILE_WIDTH {
+        let bundle = TileId {
+            content: TileContent::Entries,
             index,
-            width: WIDTH,
+            width: TILE_WIDTH,
         };
         let full = fs::remove_file(directory.join(bundle.path()));
-        let partials = fs::remove_dir_all(directory.join(bundle.partials()));
+        let partials = fs::remove_dir_all(directory.join(bundle.partials_dir()));
         for outcome in [full, partials] {
             if let Err(error) = outcome
                 && error.kind() != io::ErrorKind::NotFound
@@ -257,13 +259,13 @@ fn remove(directory: &Path, shard: &Shard, end: u64) -> io::Result<()> {
 }
 
 /// Reads an entry from one of these shards, which are in order, if they have it.
-pub(crate) fn entry_of_shards(
+pub(crate) fn read_archived_entry(
     shards: &[PathBuf],
     index: u64,
-) -> Result<Option<Vec<u8>>, PathError> {
+) -> Result<Option<Vec<u8>>, ShardReadError> {
     let mut holding = None;
     for directory in shards {
-        let shard = Shard::open(directory)?;
+        let shard = LogShard::open(directory)?;
         if shard.first <= index {
             holding = Some(shard);
         }
@@ -272,11 +274,11 @@ pub(crate) fn entry_of_shards(
         return Ok(None);
     };
 
-    let mut reader = LogReader::of(vec![shard])?;
+    let mut reader = LogReader::from_shards(vec![shard])?;
     reader.skip_to(index)?;
-    match reader.step()? {
-        Step::Entry(entry) if entry.index == index => Ok(Some(entry.bytes.to_vec())),
-        Step::Entry(_) | Step::Torn(_) | Step::End => Ok(None),
+    match reader.read_next()? {
+        JournalItem::Entry(entry) if entry.index == index => Ok(Some(entry.bytes.to_vec())),
+        JournalItem::Entry(_) | JournalItem::Torn(_) | JournalItem::End => Ok(None),
     }
 }
 
@@ -285,9 +287,9 @@ pub(crate) fn entry_of_shards(
 pub enum ArchiveError {
     /// The log, or the copy of a shard, does not verify or cannot be read.
     #[error(transparent)]
-    Verify(#[from] VerifyError),
+    Verify(#[from] LogVerifyError),
     #[error("cannot copy a shard")]
-    Copy(#[source] Box<audit::OpenError>),
+    Copy(#[source] Box<audit::OpenLogError>),
     #[error("cannot access {}", path.display())]
     Io {
         path: PathBuf,

@@ -5,11 +5,11 @@ use std::str::FromStr;
 
 use serde_json::{Map, Value};
 
-use audit::{Entry, EventName, Timestamp};
+use audit::{EventName, LogEntry, Timestamp};
 
 /// The outcome that an entry records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Outcome {
+pub enum EntryOutcome {
     /// The operation succeeded.
     Good,
     /// Something was refused: a request, an unlock share or a start.
@@ -18,11 +18,11 @@ pub enum Outcome {
     Failed,
 }
 
-impl Outcome {
+impl EntryOutcome {
     pub const ALL: [Self; 3] = [Self::Good, Self::Refused, Self::Failed];
 
     /// The outcome of an entry with these fields. An event that a newer version wrote counts as good.
-    pub fn of(fields: &Map<String, Value>) -> Self {
+    pub fn from_fields(fields: &Map<String, Value>) -> Self {
         use EventName::*;
 
         let text = |name: &str| fields.get(name).and_then(Value::as_str).unwrap_or_default();
@@ -60,7 +60,7 @@ impl Outcome {
     }
 }
 
-impl fmt::Display for Outcome {
+impl fmt::Display for EntryOutcome {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(self.name())
     }
@@ -69,21 +69,21 @@ impl fmt::Display for Outcome {
 /// There is no such outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected good, refused or failed")]
-pub struct UnknownOutcome;
+pub struct UnknownOutcomeError;
 
-impl FromStr for Outcome {
-    type Err = UnknownOutcome;
+impl FromStr for EntryOutcome {
+    type Err = UnknownOutcomeError;
 
-    fn from_str(name: &str) -> Result<Self, UnknownOutcome> {
+    fn from_str(name: &str) -> Result<Self, UnknownOutcomeError> {
         let mut all = Self::ALL.into_iter();
         all.find(|outcome| outcome.name() == name)
-            .ok_or(UnknownOutcome)
+            .ok_or(UnknownOutcomeError)
     }
 }
 
 /// Which entries to show. An empty filter matches all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Filter {
+pub struct EntryFilter {
     /// Only these events, such as `client-share`; any when empty.
     pub events: Vec<EventName>,
     /// Only entries of this customer.
@@ -91,29 +91,29 @@ pub struct Filter {
     /// Only entries that name this holder or approver.
     pub holder: Option<String>,
     /// Only entries with this outcome.
-    pub outcome: Option<Outcome>,
+    pub outcome: Option<EntryOutcome>,
     /// Only entries at or after this time.
     pub since: Option<Timestamp>,
     /// Only entries before this time.
     pub until: Option<Timestamp>,
 }
 
-impl Filter {
+impl EntryFilter {
     /// Whether the entry matches the filter.
-    pub fn admits(&self, entry: &Entry<'_>) -> bool {
-        self.since.is_none_or(|since| entry.wall() >= since)
-            && self.until.is_none_or(|until| entry.wall() < until)
+    pub fn matches(&self, entry: &LogEntry<'_>) -> bool {
+        self.since.is_none_or(|since| entry.wall_time() >= since)
+            && self.until.is_none_or(|until| entry.wall_time() < until)
             && (self.events.is_empty() || entry.is_one_of(&self.events))
-            && self.admits_fields(entry)
+            && self.matches_fields(entry)
     }
 
     /// Whether this entry is past the filter's time range. Earlier times can still follow if the clock was set back.
-    pub fn is_over(&self, entry: &Entry<'_>) -> bool {
-        self.until.is_some_and(|until| entry.wall() >= until)
+    pub fn is_past_range(&self, entry: &LogEntry<'_>) -> bool {
+        self.until.is_some_and(|until| entry.wall_time() >= until)
     }
 
     /// Checks the conditions that require parsing the entry.
-    fn admits_fields(&self, entry: &Entry<'_>) -> bool {
+    fn matches_fields(&self, entry: &LogEntry<'_>) -> bool {
         if (&self.customer, &self.holder, self.outcome) == (&None, &None, None) {
             return true;
         }
@@ -121,9 +121,11 @@ impl Filter {
         let fields = entry.fields();
         let customer = fields.get("customer").and_then(Value::as_str);
         (self.customer.is_none() || self.customer.as_deref() == customer)
-            && self.outcome.is_none_or(|of| Outcome::of(&fields) == of)
+            && self
+                .outcome
+                .is_none_or(|of| EntryOutcome::from_fields(&fields) == of)
             && self.holder.as_deref().is_none_or(|holder| {
-                holders(&fields).contains(&holder) || is_approved_by(&fields, holder)
+                named_holders(&fields).contains(&holder) || is_approved_by(&fields, holder)
             })
     }
 }
@@ -135,7 +137,7 @@ fn is_approved_by(fields: &Map<String, Value>, name: &str) -> bool {
 }
 
 /// The holders named in any field of an entry, in order and without duplicates.
-pub fn holders(fields: &Map<String, Value>) -> Vec<&str> {
+pub fn named_holders(fields: &Map<String, Value>) -> Vec<&str> {
     fn collect<'a>(fields: &'a Map<String, Value>, found: &mut Vec<&'a str>) {
         for (name, value) in fields {
             match value {
@@ -168,35 +170,38 @@ mod tests {
 
     #[test]
     fn every_outcome_is_read_by_its_name_and_no_other_is() {
-        for outcome in Outcome::ALL {
+        for outcome in EntryOutcome::ALL {
             assert_eq!(outcome.to_string().parse(), Ok(outcome));
         }
-        let said = "bad".parse::<Outcome>().unwrap_err().to_string();
+        let said = "bad".parse::<EntryOutcome>().unwrap_err().to_string();
         assert_eq!(said, "expected good, refused or failed");
     }
 
     #[test]
     fn the_outcome_is_that_of_the_event_and_of_its_verdict() {
         let cases = [
-            (r#"{"event":"client-share"}"#, Outcome::Good),
-            (r#"{"event":"refused"}"#, Outcome::Refused),
+            (r#"{"event":"client-share"}"#, EntryOutcome::Good),
+            (r#"{"event":"refused"}"#, EntryOutcome::Refused),
             (
                 r#"{"event":"unlock-share","verdict":"accepted"}"#,
-                Outcome::Good,
+                EntryOutcome::Good,
             ),
             (
                 r#"{"event":"unlock-share","verdict":"damaged"}"#,
-                Outcome::Refused,
+                EntryOutcome::Refused,
             ),
-            (r#"{"event":"drill","outcome":"good"}"#, Outcome::Good),
-            (r#"{"event":"drill","outcome":"failed"}"#, Outcome::Failed),
-            (r#"{"event":"clock-fault"}"#, Outcome::Failed),
+            (r#"{"event":"drill","outcome":"good"}"#, EntryOutcome::Good),
+            (
+                r#"{"event":"drill","outcome":"failed"}"#,
+                EntryOutcome::Failed,
+            ),
+            (r#"{"event":"clock-fault"}"#, EntryOutcome::Failed),
             // The failure itself could not be written.
-            (r#"{"event":"log-unblocked"}"#, Outcome::Failed),
-            (r#"{"event":"of-another-version"}"#, Outcome::Good),
+            (r#"{"event":"log-unblocked"}"#, EntryOutcome::Failed),
+            (r#"{"event":"of-another-version"}"#, EntryOutcome::Good),
         ];
         for (text, outcome) in cases {
-            assert_eq!(Outcome::of(&fields(text)), outcome, "{text}");
+            assert_eq!(EntryOutcome::from_fields(&fields(text)), outcome, "{text}");
         }
     }
 
@@ -204,7 +209,7 @@ mod tests {
     fn holders_are_found_wherever_an_entry_names_them() {
         let entry = r#"{"consented":[{"holder":"alice","index":1},{"holder":"bob","index":2}],
             "holder":"carol","name":"dave","signer":{"holder":"alice","index":1}}"#;
-        assert_eq!(holders(&fields(entry)), ["alice", "bob", "carol"]);
+        assert_eq!(named_holders(&fields(entry)), ["alice", "bob", "carol"]);
     }
 
     #[test]

@@ -3,30 +3,38 @@
 #![forbid(unsafe_code)]
 
 mod archive;
-mod blame;
-mod closing;
-mod copy;
-mod entries;
+mod closing_checkpoints;
+mod entry_readers;
 mod filter;
-mod history;
+mod locate_tampering;
+mod log_copy;
 mod log_key_file;
 mod mirror;
+mod plausibility;
 mod proof;
 mod restore_tiles;
-mod verified;
 mod verify;
 mod verify_error;
+mod verify_state;
 mod witness;
 
-pub use archive::{ArchiveError, Archived, archive, shards_in};
-pub use copy::{anchored_checkpoint, copy_log};
-pub use entries::{Entries, SignedEntries, VerifiedEntries, origin_of, show};
-pub use filter::{Filter, Outcome, UnknownOutcome, holders};
-pub use history::Impossible;
-pub use log_key_file::{LogKeyFile, LogKeyFileError, MAX_LOG_KEY_FILE};
-pub use mirror::{Mirrored, mirror};
-pub use proof::{ConsistencyProof, InclusionProof, MAX_PROOF_BYTES, ProofError, ProveError};
+pub use archive::{ArchiveError, ArchivedShard, archive, expand_archives};
+pub use entry_readers::{SignedEntries, UnverifiedEntries, VerifiedEntries, read_origin, show};
+pub use filter::{EntryFilter, EntryOutcome, UnknownOutcomeError, named_holders};
+pub use log_copy::{anchored_checkpoint, copy_log};
+pub use log_key_file::{LogKeyFile, LogKeyFileError, MAX_LOG_KEY_FILE_LEN};
+pub use mirror::{MirrorOutcome, mirror};
+pub use plausibility::ImpossibleEntry;
+pub use proof::{
+    BuildProofError, ConsistencyProof, InclusionProof, InvalidProofError, MAX_PROOF_BYTES,
+};
 pub use restore_tiles::{RestoreTilesError, restore_tiles};
-pub use verify::{Outdated, VerifyOptions, VerifyReport, verify};
-pub use verify_error::VerifyError;
+pub use verify::{LogVerifyOptions, LogVerifyReport, OutdatedCheckpoint, verify};
+pub use verify_error::LogVerifyError;
 pub use witness::{CosignatureError, WitnessError, WitnessKey, WitnessKeyError, WitnessSecret};
+
+// Former names, which customers' programs may still use.
+#[doc(hidden)]
+pub use self::{
+    BuildProofError as ProveError, InvalidProofError as ProofError, LogVerifyError as VerifyError,
+};

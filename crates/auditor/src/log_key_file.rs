@@ -8,21 +8,21 @@ use std::fmt;
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
-use audit::{LogKey, Origin};
+use audit::{LogKey, LogOrigin};
 
 /// The maximum file size, in bytes.
-pub const MAX_LOG_KEY_FILE: usize = 1_024;
+pub const MAX_LOG_KEY_FILE_LEN: usize = 1_024;
 
 /// The key of one log's identity tags, with that log's name.
 #[derive(Debug)]
 pub struct LogKeyFile {
-    pub origin: Origin,
+    pub origin: LogOrigin,
     pub key: LogKey,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Fields<'a> {
+struct LogKeyJson<'a> {
     /// Borrowed, not copied, so it is wiped in place.
     key: &'a str,
     log: &'a str,
@@ -37,7 +37,7 @@ impl LogKeyFile {
             .expect("a log key has 32 bytes");
 
         // Allocate once: a string that grows leaves copies of the secret behind.
-        let mut text = Zeroizing::new(String::with_capacity(MAX_LOG_KEY_FILE));
+        let mut text = Zeroizing::new(String::with_capacity(MAX_LOG_KEY_FILE_LEN));
         for part in [
             "{\"key\":\"",
             key,
@@ -55,11 +55,11 @@ impl LogKeyFile {
     /// # Errors
     /// When the text does not have exactly this format.
     pub fn parse(text: &str) -> Result<Self, LogKeyFileError> {
-        if text.len() > MAX_LOG_KEY_FILE {
+        if text.len() > MAX_LOG_KEY_FILE_LEN {
             return Err(LogKeyFileError);
         }
 
-        let fields: Fields = serde_json::from_str(text).map_err(|_| LogKeyFileError)?;
+        let fields: LogKeyJson = serde_json::from_str(text).map_err(|_| LogKeyFileError)?;
         let mut key = Zeroizing::new([0; 32]);
         if fields.key.len() != 64
             || base16ct::mixed::decode(fields.key, key.as_mut_slice()).is_err()
@@ -98,7 +98,7 @@ mod tests {
 
     fn file() -> LogKeyFile {
         LogKeyFile {
-            origin: Origin::of_authority(&[7; 32]),
+            origin: LogOrigin::of_authority(&[7; 32]),
             key: LogKey::from_bytes(&[0x5a; 32]),
         }
     }
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn every_departure_from_the_form_is_refused_and_the_key_is_not_repeated() {
         let good = file().to_text();
-        let long = format!("{}{}", *good, " ".repeat(MAX_LOG_KEY_FILE));
+        let long = format!("{}{}", *good, " ".repeat(MAX_LOG_KEY_FILE_LEN));
         for bad in [
             "",
             "{}",

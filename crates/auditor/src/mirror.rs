@@ -5,21 +5,21 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::Path;
 
-use base::files::raw;
+use base::files::low_level;
 
-use crate::{ArchiveError, VerifyError, VerifyOptions, verify};
+use crate::{ArchiveError, LogVerifyError, LogVerifyOptions, verify};
 use audit::files::{CHECKPOINT, JOURNAL};
-use audit::shards::{self, SHARDS, Shard, shard_directory};
+use audit::shards::{self, LogShard, SHARDS, shard_directory};
 use audit::tile::TILES;
 use audit::{Checkpoint, VerifierKey};
 
 /// How a log relates to its earlier copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mirrored {
+pub enum MirrorOutcome {
     /// The log has all that the copy had, or there was no copy.
     Continued,
     /// The copy is of another log, or is damaged. It may be the only record of its entries.
-    Departed,
+    Diverged,
 }
 
 /// Makes a verified, durable copy of the log `from` in the new directory `to`. It shares the files that never change
@@ -32,13 +32,13 @@ pub fn mirror(
     key: &VerifierKey,
     earlier: &Path,
     to: &Path,
-) -> Result<Mirrored, ArchiveError> {
+) -> Result<MirrorOutcome, ArchiveError> {
     let file = earlier.join(CHECKPOINT);
     let mut copied = Checkpoint::read(&file, key).ok();
     if let Some(checkpoint) = &copied {
-        let options = VerifyOptions {
+        let options = LogVerifyOptions {
             from: Some((file, checkpoint.clone())),
-            ..VerifyOptions::default()
+            ..LogVerifyOptions::default()
         };
         match verify(from, key, options) {
             Err(error) if error.is_verdict() => copied = None,
@@ -56,13 +56,13 @@ pub fn mirror(
         copied.take().ok_or(error)?;
         fs::remove_dir_all(to).map_err(io)?;
         snapshot(from, None, to).map_err(io)?;
-        verify(to, key, VerifyOptions::default())?;
+        verify(to, key, LogVerifyOptions::default())?;
     }
 
-    raw::sync_tree(to).map_err(io)?;
+    low_level::sync_tree(to).map_err(io)?;
     Ok(match copied.is_none() && earlier.exists() {
-        true => Mirrored::Departed,
-        false => Mirrored::Continued,
+        true => MirrorOutcome::Diverged,
+        false => MirrorOutcome::Continued,
     })
 }
 
@@ -74,23 +74,28 @@ fn verify_copy(
     key: &VerifierKey,
     earlier: &Path,
     copied: Option<&Checkpoint>,
-) -> Result<(), VerifyError> {
+) -> Result<(), LogVerifyError> {
     let inode = |folder: &Path| {
         let found = folder.join(JOURNAL).metadata().ok()?;
         Some((found.dev(), found.ino()))
     };
     let is_fresh =
-        |shard: &Shard| inode(&shard.directory) != inode(&shard_directory(earlier, shard.first));
+        |shard: &LogShard| inode(&shard.directory) != inode(&shard_directory(earlier, shard.first));
 
-    let mut options = VerifyOptions::default();
+    let mut options = LogVerifyOptions::default();
     if let Some(copied) = copied {
-        let shards = shards::find(copy, &[]).map_err(VerifyError::at)?;
+        let shards = shards::find(copy, &[]).map_err(LogVerifyError::from_path_error)?;
         // A header is not signed, so it serves as the start only where `copied` covers it.
         options.from = shards
             .into_iter()
             .find(is_fresh)
             .filter(|shard| shard.first <= copied.head().size)
-            .map(|shard| (shard.path(), Checkpoint::remembered(shard.before.head())));
+            .map(|shard| {
+                (
+                    shard.path(),
+                    Checkpoint::remembered(shard.tree_before.head()),
+                )
+            });
         options.known = vec![(earlier.join(CHECKPOINT), copied.clone())];
     }
 
@@ -103,7 +108,7 @@ fn snapshot(from: &Path, earlier: Option<&Path>, to: &Path) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(to)?;
     let fixed = |name: &str| {
         let earlier = earlier.map(|earlier| earlier.join(name));
-        copy_fixed(&from.join(name), earlier.as_deref(), &to.join(name))
+        copy_immutable(&from.join(name), earlier.as_deref(), &to.join(name))
     };
 
     copy(&from.join(CHECKPOINT), &to.join(CHECKPOINT))?;
@@ -113,7 +118,7 @@ fn snapshot(from: &Path, earlier: Option<&Path>, to: &Path) -> io::Result<()> {
 }
 
 /// Copies a tree of files that never change. One that vanishes meanwhile was a tile that a wider one has replaced.
-fn copy_fixed(from: &Path, earlier: Option<&Path>, to: &Path) -> io::Result<()> {
+fn copy_immutable(from: &Path, earlier: Option<&Path>, to: &Path) -> io::Result<()> {
     let copy_it = || {
         let found = from.symlink_metadata()?;
         if !found.is_dir() {
@@ -130,7 +135,7 @@ fn copy_fixed(from: &Path, earlier: Option<&Path>, to: &Path) -> io::Result<()> 
             let name = entry?.file_name();
             if Path::new(&name).extension().is_none_or(|end| end != "new") {
                 let earlier = earlier.map(|earlier| earlier.join(&name));
-                copy_fixed(&from.join(&name), earlier.as_deref(), &to.join(&name))?;
+                copy_immutable(&from.join(&name), earlier.as_deref(), &to.join(&name))?;
             }
         }
         Ok(())
@@ -143,5 +148,9 @@ fn copy_fixed(from: &Path, earlier: Option<&Path>, to: &Path) -> io::Result<()> 
 }
 
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    io::copy(&mut raw::open_regular(from)?, &mut raw::create_private(to)?).map(drop)
+    io::copy(
+        &mut low_level::open_regular(from)?,
+        &mut low_level::create_private(to)?,
+    )
+    .map(drop)
 }

@@ -5,23 +5,23 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use base::words::{agreeing, counted};
+use base::plural::{pluralise, pluralise_with};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-use crate::VerifyError;
-use crate::archive::{entry_of_shards, shards_in};
-use audit::checkpoint::CheckpointFault;
-use audit::entry::{self, EntryFault};
+use crate::LogVerifyError;
+use crate::archive::{expand_archives, read_archived_entry};
+use audit::checkpoint::InvalidCheckpointError;
+use audit::entry::{self, EntryFormatError};
 use audit::tile_reader::{TileError, TileReader};
-use audit::tree::{Tree, leaf_hash};
+use audit::tree::{MerkleTree, leaf_hash};
 use audit::{Checkpoint, Hash, MAX_ENTRY_BYTES, TreeHead, VerifierKey, merkle, note};
 
 /// The first line of an inclusion proof.
-const INCLUSION: &str = "c2sp.org/tlog-proof@v1";
+const INCLUSION_HEADER: &str = "c2sp.org/tlog-proof@v1";
 
 /// The prefix of a consistency proof's first line.
-const OLD: &str = "old ";
+const OLD_SIZE_PREFIX: &str = "old ";
 
 /// The maximum size of a proof, in bytes: an entry in base64, 64 hashes and a note.
 pub const MAX_PROOF_BYTES: usize = MAX_ENTRY_BYTES * 4 / 3 + 64 * 45 + note::MAX_NOTE_BYTES + 128;
@@ -41,8 +41,12 @@ impl InclusionProof {
     ///
     /// # Errors
     /// When the checkpoint does not cover the entry, or the tiles are missing or do not match the checkpoint.
-    pub fn make(directory: &Path, checkpoint: &Checkpoint, index: u64) -> Result<Self, ProveError> {
-        Self::make_with(
+    pub fn build(
+        directory: &Path,
+        checkpoint: &Checkpoint,
+        index: u64,
+    ) -> Result<Self, BuildProofError> {
+        Self::build_with(
             directory,
             checkpoint,
             index,
@@ -54,22 +58,22 @@ impl InclusionProof {
     /// archive, and only the hashes from the log's tiles.
     ///
     /// # Errors
-    /// As [`InclusionProof::make`], and when the shard cannot be read or does not hold the entry.
-    pub fn make_from_shard(
+    /// As [`InclusionProof::build`], and when the shard cannot be read or does not hold the entry.
+    pub fn build_from_shard(
         directory: &Path,
         checkpoint: &Checkpoint,
         index: u64,
         shard: &Path,
-    ) -> Result<Self, ProveError> {
-        let shards = shards_in(&[shard.to_owned()])?;
+    ) -> Result<Self, BuildProofError> {
+        let shards = expand_archives(&[shard.to_owned()])?;
         let is_archive = shards != [shard];
 
-        Self::make_with(directory, checkpoint, index, |tiles| {
-            match entry_of_shards(&shards, index).map_err(VerifyError::at)? {
+        Self::build_with(directory, checkpoint, index, |tiles| {
+            match read_archived_entry(&shards, index).map_err(LogVerifyError::from_path_error)? {
                 Some(entry) => Ok(entry),
                 // Whoever names a whole archive need not know whether the entry is archived yet.
                 None if is_archive => Ok(tiles.entry(index)?),
-                None => Err(ProveError::OtherShard {
+                None => Err(BuildProofError::OtherShard {
                     index,
                     path: shard.to_owned(),
                 }),
@@ -77,22 +81,22 @@ impl InclusionProof {
         })
     }
 
-    fn make_with(
+    fn build_with(
         directory: &Path,
         checkpoint: &Checkpoint,
         index: u64,
-        entry: impl FnOnce(&mut TileReader) -> Result<Vec<u8>, ProveError>,
-    ) -> Result<Self, ProveError> {
+        entry: impl FnOnce(&mut TileReader) -> Result<Vec<u8>, BuildProofError>,
+    ) -> Result<Self, BuildProofError> {
         let TreeHead { size, root } = checkpoint.head();
         if index >= size {
-            return Err(ProveError::NotCovered { index, size });
+            return Err(BuildProofError::NotCovered { index, size });
         }
 
         let mut tiles = TileReader::new(directory, size);
         let proof = Self {
             entry: entry(&mut tiles)?,
             index,
-            hashes: merkle::inclusion(&mut tiles, index, size)?,
+            hashes: merkle::inclusion_proof(&mut tiles, index, size)?,
             note: checkpoint.note().to_owned(),
         };
         if proof.root(size) == Some(root) {
@@ -103,8 +107,8 @@ impl InclusionProof {
         let leaf = tiles.leaf(index)?;
         let signed = merkle::root_of_inclusion(leaf, index, size, &proof.hashes);
         Err(match signed == Some(root) {
-            true => ProveError::OtherEntry { index },
-            false => ProveError::Unsigned { size },
+            true => BuildProofError::OtherEntry { index },
+            false => BuildProofError::Unsigned { size },
         })
     }
 
@@ -119,11 +123,11 @@ impl InclusionProof {
     }
 
     /// Checks that the key signed a log with this entry at this index. Returns the proof's checkpoint.
-    pub fn check(&self, key: &VerifierKey) -> Result<Checkpoint, ProofError> {
+    pub fn check(&self, key: &VerifierKey) -> Result<Checkpoint, InvalidProofError> {
         let checkpoint = Checkpoint::open(&self.note, key)?;
         let TreeHead { size, root } = checkpoint.head();
         if self.root(size) != Some(root) {
-            return Err(ProofError::NotIncluded {
+            return Err(InvalidProofError::NotIncluded {
                 index: self.index,
                 size,
             });
@@ -132,7 +136,7 @@ impl InclusionProof {
         let said = entry::decode(&self.entry)?.index;
         match said == self.index {
             true => Ok(checkpoint),
-            false => Err(ProofError::Index {
+            false => Err(InvalidProofError::Index {
                 said,
                 index: self.index,
             }),
@@ -140,23 +144,25 @@ impl InclusionProof {
     }
 
     /// Parses a proof without checking it.
-    pub fn parse(text: &str) -> Result<Self, ProofError> {
-        let (head, note) = halves(text)?;
+    pub fn parse(text: &str) -> Result<Self, InvalidProofError> {
+        let (head, note) = split_proof(text)?;
         let mut lines = head.lines();
         match lines.next() {
-            Some(INCLUSION) => {}
-            Some(line) if line.starts_with(OLD) => return Err(ProofError::OfGrowth),
-            _ => return Err(ProofError::Form("a valid first line")),
+            Some(INCLUSION_HEADER) => {}
+            Some(line) if line.starts_with(OLD_SIZE_PREFIX) => {
+                return Err(InvalidProofError::OfGrowth);
+            }
+            _ => return Err(InvalidProofError::Form("a valid first line")),
         }
 
         let extra = lines.next().and_then(|line| line.strip_prefix("extra "));
-        let extra = extra.ok_or(ProofError::Form("the line `extra` with the entry"))?;
+        let extra = extra.ok_or(InvalidProofError::Form("the line `extra` with the entry"))?;
         let proof = Self {
             entry: BASE64
                 .decode(extra)
-                .map_err(|_| ProofError::Form("the line `extra` with the entry"))?,
-            index: number(lines.next(), "index ")?,
-            hashes: hashes(lines)?,
+                .map_err(|_| InvalidProofError::Form("the line `extra` with the entry"))?,
+            index: parse_number(lines.next(), "index ")?,
+            hashes: parse_hashes(lines)?,
             note: note.to_owned(),
         };
         Ok(proof)
@@ -173,7 +179,7 @@ impl fmt::Display for InclusionProof {
         let extra = BASE64.encode(&self.entry);
         writeln!(
             formatter,
-            "{INCLUSION}\nextra {extra}\nindex {}",
+            "{INCLUSION_HEADER}\nextra {extra}\nindex {}",
             self.index
         )?;
         write_end(formatter, &self.hashes, &self.note)
@@ -195,11 +201,15 @@ impl ConsistencyProof {
     /// # Errors
     /// When `new` is smaller than `old`, the tiles are missing or do not match `new`, or the checkpoints belong to
     /// different logs.
-    pub fn make(directory: &Path, old: &Checkpoint, new: &Checkpoint) -> Result<Self, ProveError> {
+    pub fn make(
+        directory: &Path,
+        old: &Checkpoint,
+        new: &Checkpoint,
+    ) -> Result<Self, BuildProofError> {
         let old = old.head();
         let head = new.head();
         if old.size > head.size {
-            return Err(ProveError::Backwards {
+            return Err(BuildProofError::Backwards {
                 old: old.size,
                 new: head.size,
             });
@@ -208,7 +218,7 @@ impl ConsistencyProof {
         let mut tiles = TileReader::new(directory, head.size);
         let proof = Self {
             old: old.size,
-            hashes: merkle::consistency(&mut tiles, old.size, head.size)?,
+            hashes: merkle::consistency_proof(&mut tiles, old.size, head.size)?,
             note: new.note().to_owned(),
         };
         if merkle::is_consistent(old, head, &proof.hashes) {
@@ -217,8 +227,8 @@ impl ConsistencyProof {
 
         // Either the log was forked or a tile is wrong. A fork is a serious accusation, so check every leaf first.
         let mut tiles = TileReader::new(directory, head.size);
-        let mut tree = Tree::default();
-        let mut was = Tree::default().head();
+        let mut tree = MerkleTree::default();
+        let mut was = MerkleTree::default().head();
         while tree.size() < head.size {
             tree.push_leaf(tiles.leaf(tree.size())?);
             if tree.size() == old.size {
@@ -227,12 +237,12 @@ impl ConsistencyProof {
         }
 
         Err(match (tree.head() == head, was == old) {
-            (false, _) => ProveError::Unsigned { size: head.size },
-            (true, false) => ProveError::Fork {
+            (false, _) => BuildProofError::Unsigned { size: head.size },
+            (true, false) => BuildProofError::Fork {
                 old: old.size,
                 new: head.size,
             },
-            (true, true) => ProveError::Tile(TileError::Differ {
+            (true, true) => BuildProofError::Tile(TileError::Differ {
                 directory: directory.to_owned(),
                 size: head.size,
             }),
@@ -251,9 +261,9 @@ impl ConsistencyProof {
     }
 
     /// Checks that the key signed a log that begins with the entries of `old`. Returns the proof's checkpoint.
-    pub fn check(&self, old: TreeHead, key: &VerifierKey) -> Result<Checkpoint, ProofError> {
+    pub fn check(&self, old: TreeHead, key: &VerifierKey) -> Result<Checkpoint, InvalidProofError> {
         if old.size != self.old {
-            return Err(ProofError::OtherOld {
+            return Err(InvalidProofError::OtherOld {
                 found: self.old,
                 expected: old.size,
             });
@@ -262,7 +272,7 @@ impl ConsistencyProof {
         let checkpoint = Checkpoint::open(&self.note, key)?;
         match merkle::is_consistent(old, checkpoint.head(), &self.hashes) {
             true => Ok(checkpoint),
-            false => Err(ProofError::Inconsistent {
+            false => Err(InvalidProofError::Inconsistent {
                 old: old.size,
                 new: checkpoint.head().size,
             }),
@@ -270,16 +280,16 @@ impl ConsistencyProof {
     }
 
     /// Parses a proof without checking it.
-    pub fn parse(text: &str) -> Result<Self, ProofError> {
-        let (head, note) = halves(text)?;
+    pub fn parse(text: &str) -> Result<Self, InvalidProofError> {
+        let (head, note) = split_proof(text)?;
         let mut lines = head.lines().peekable();
-        if lines.peek() == Some(&INCLUSION) {
-            return Err(ProofError::OfEntry);
+        if lines.peek() == Some(&INCLUSION_HEADER) {
+            return Err(InvalidProofError::OfEntry);
         }
 
         Ok(Self {
-            old: number(lines.next(), OLD)?,
-            hashes: hashes(lines)?,
+            old: parse_number(lines.next(), OLD_SIZE_PREFIX)?,
+            hashes: parse_hashes(lines)?,
             note: note.to_owned(),
         })
     }
@@ -294,24 +304,28 @@ impl fmt::Display for ConsistencyProof {
 }
 
 /// Splits the text at the first empty line into the proof and the note.
-fn halves(text: &str) -> Result<(&str, &str), ProofError> {
+fn split_proof(text: &str) -> Result<(&str, &str), InvalidProofError> {
     if text.len() > MAX_PROOF_BYTES {
-        return Err(ProofError::Form("at most 155,924 bytes"));
+        return Err(InvalidProofError::Form("at most 155,924 bytes"));
     }
     let halves = text.split_once("\n\n");
-    halves.ok_or(ProofError::Form("an empty line before the checkpoint"))
+    halves.ok_or(InvalidProofError::Form(
+        "an empty line before the checkpoint",
+    ))
 }
 
-fn number(line: Option<&str>, name: &'static str) -> Result<u64, ProofError> {
+fn parse_number(line: Option<&str>, name: &'static str) -> Result<u64, InvalidProofError> {
     let digits = line.and_then(|line| line.strip_prefix(name));
     let number = digits.and_then(|digits| Some((digits, digits.parse::<u64>().ok()?)));
     match number {
         Some((digits, number)) if digits == number.to_string() => Ok(number),
-        _ => Err(ProofError::Form("a line with a name followed by a number")),
+        _ => Err(InvalidProofError::Form(
+            "a line with a name followed by a number",
+        )),
     }
 }
 
-fn hashes<'a>(lines: impl Iterator<Item = &'a str>) -> Result<Vec<Hash>, ProofError> {
+fn parse_hashes<'a>(lines: impl Iterator<Item = &'a str>) -> Result<Vec<Hash>, InvalidProofError> {
     // A tree of 2^64 entries has 64 levels, and no proof has two hashes for every level.
     let hash = |line| <[u8; 32]>::try_from(BASE64.decode(line).ok()?).ok();
     let hashes: Option<Vec<Hash>> = lines
@@ -320,7 +334,7 @@ fn hashes<'a>(lines: impl Iterator<Item = &'a str>) -> Result<Vec<Hash>, ProofEr
         .collect();
     match hashes {
         Some(hashes) if hashes.len() <= 64 => Ok(hashes),
-        _ => Err(ProofError::Form(
+        _ => Err(InvalidProofError::Form(
             "at most 64 lines, each with a hash in base64",
         )),
     }
@@ -335,18 +349,18 @@ fn write_end(formatter: &mut fmt::Formatter<'_>, hashes: &[Hash], note: &str) ->
 
 /// Why building a proof failed.
 #[derive(Debug, thiserror::Error)]
-pub enum ProveError {
+pub enum BuildProofError {
     #[error(
         "the checkpoint covers only {} not include entry {index}",
-        agreeing(size, "entry, which does", "entries, which do")
+        pluralise_with(size, "entry, which does", "entries, which do")
     )]
     NotCovered { index: u64, size: u64 },
-    #[error("a log of {} cannot grow into one of {new}", counted(old, "entry"))]
+    #[error("a log of {} cannot grow into one of {new}", pluralise(old, "entry"))]
     Backwards { old: u64, new: u64 },
     #[error(transparent)]
     Tile(#[from] TileError),
     #[error(transparent)]
-    Shard(#[from] VerifyError),
+    Shard(#[from] LogVerifyError),
     #[error("entry {index} is not in the shard {}", path.display())]
     OtherShard { index: u64, path: PathBuf },
     /// The entry that was found does not match the checkpoint.
@@ -355,7 +369,7 @@ pub enum ProveError {
     /// The tiles are well formed, but do not match the checkpoint.
     #[error(
         "the tiles do not match the {} that the checkpoint covers",
-        counted(size, "entry")
+        pluralise(size, "entry")
     )]
     Unsigned { size: u64 },
     /// The later log does not extend the earlier one.
@@ -366,7 +380,7 @@ pub enum ProveError {
     Fork { old: u64, new: u64 },
 }
 
-impl ProveError {
+impl BuildProofError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::NotCovered { .. } => {
@@ -407,7 +421,7 @@ impl ProveError {
 
 /// Why a proof is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ProofError {
+pub enum InvalidProofError {
     #[error("it is not a proof: expected {0}")]
     Form(&'static str),
     #[error("it proves that a log extends an earlier one, not that an entry is in the log")]
@@ -415,7 +429,7 @@ pub enum ProofError {
     #[error("it proves that an entry is in a log, not that the log extends an earlier one")]
     OfEntry,
     #[error("its checkpoint was rejected: {0}")]
-    Checkpoint(#[from] CheckpointFault),
+    Checkpoint(#[from] InvalidCheckpointError),
     #[error("it does not prove that the entry is number {index} of the {size} signed entries")]
     NotIncluded {
         index: u64,
@@ -424,24 +438,24 @@ pub enum ProofError {
     },
     /// The signed data is not an entry.
     #[error("the data in the proof is not an entry: {0}")]
-    Entry(#[from] EntryFault),
+    Entry(#[from] EntryFormatError),
     /// The entry's `index` field differs from its position in the signed tree.
     #[error("the entry claims to be number {said}, but is number {index}")]
     Index { said: u64, index: u64 },
     #[error(
         "it starts from {}, but the earlier checkpoint covers {expected}",
-        counted(found, "entry")
+        pluralise(found, "entry")
     )]
     OtherOld { found: u64, expected: u64 },
     #[error(
         "it does not prove that the log of {} begins with the {} of the earlier checkpoint",
-        counted(new, "entry"),
-        counted(old, "entry")
+        pluralise(new, "entry"),
+        pluralise(old, "entry")
     )]
     Inconsistent { old: u64, new: u64 },
 }
 
-impl ProofError {
+impl InvalidProofError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Form(_) => Some("pass the file that `dta audit prove` wrote"),

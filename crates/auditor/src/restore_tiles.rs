@@ -4,11 +4,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::{SignedEntries, VerifyError, VerifyOptions, verify};
+use crate::{LogVerifyError, LogVerifyOptions, SignedEntries, verify};
 use audit::files::JOURNAL;
 use audit::lock::lock_journal;
 use audit::tile_writer::TileWriter;
-use audit::{EventName, OpenError, Progress, VerifierKey, shards};
+use audit::{EventName, OpenLogError, ReadProgress, VerifierKey, shards};
 
 /// Rewrites missing or wrong tiles up to the latest checkpoint, from the log's journals and the archived `shards`. It
 /// does not restore the bundles of removed entries. Everything is verified first, and no authority may have the log
@@ -20,26 +20,26 @@ pub fn restore_tiles(
     directory: &Path,
     key: &VerifierKey,
     shards: &[PathBuf],
-    progress: Option<&mut dyn FnMut(Progress)>,
+    progress: Option<&mut dyn FnMut(ReadProgress)>,
 ) -> Result<u64, RestoreTilesError> {
     let _lock = lock_journal(&directory.join(JOURNAL)).map_err(Box::new)?;
 
-    let options = VerifyOptions {
+    let options = LogVerifyOptions {
         shards: shards.to_vec(),
         progress,
-        ..VerifyOptions::default()
+        ..LogVerifyOptions::default()
     };
     match verify(directory, key, options) {
         // Verification blames a tile only if the entries match the signed ones.
-        Ok(_) | Err(VerifyError::Tile(_) | VerifyError::ArchivedTile(_)) => {}
+        Ok(_) | Err(LogVerifyError::Tile(_) | LogVerifyError::ArchivedTile(_)) => {}
         Err(error) => return Err(error.into()),
     }
 
-    let own = shards::find(directory, &[]).map_err(VerifyError::at)?;
+    let own = shards::find(directory, &[]).map_err(LogVerifyError::from_path_error)?;
     let mut entries = SignedEntries::open(directory, key, shards)?;
-    if entries.begin() > 0 {
+    if entries.first_index() > 0 {
         return Err(RestoreTilesError::Incomplete {
-            begin: entries.begin(),
+            begin: entries.first_index(),
         });
     }
 
@@ -64,9 +64,9 @@ pub fn restore_tiles(
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreTilesError {
     #[error(transparent)]
-    Open(#[from] Box<OpenError>),
+    Open(#[from] Box<OpenLogError>),
     #[error(transparent)]
-    Verify(#[from] VerifyError),
+    Verify(#[from] LogVerifyError),
     #[error("the log begins with entry {begin}; the earlier shards are needed too")]
     Incomplete {
         /// The first available entry.

@@ -8,21 +8,21 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use crate::history::{Act, History, Impossible};
-use crate::verified::{Start, Verified};
-use crate::{VerifyError, blame, closing, shards_in};
+use crate::plausibility::{EntryFacts, ImpossibleEntry, PlausibilityChecker};
+use crate::verify_state::{JournalToVerify, VerificationState};
+use crate::{LogVerifyError, closing_checkpoints, expand_archives, locate_tampering};
+use audit::entry_trust::JournalPrescan;
+use audit::failure_latch::BLOCKED;
 use audit::files::{self, CHECKPOINT, JOURNAL, RESERVE};
-use audit::latch::BLOCKED;
-use audit::pipeline::{self, Watch};
-use audit::shards::{self, LogReader, SHARD_STAYS_DAYS, SHARDS, Shard};
+use audit::parallel_read::{self, ProgressReporter};
+use audit::shards::{self, LogReader, LogShard, SHARD_RETENTION_DAYS, SHARDS};
 use audit::tile::TILES;
-use audit::tile_check::{TileCheck, Tiles};
-use audit::weight::Outline;
-use audit::{Checkpoint, Hash, Progress, TileError, Timestamp, TreeHead, VerifierKey};
+use audit::tile_check::{TileChecker, TileReport};
+use audit::{Checkpoint, Hash, ReadProgress, TileError, Timestamp, TreeHead, VerifierKey};
 
 /// Additional checks, and a progress callback.
 #[derive(Default)]
-pub struct VerifyOptions<'a> {
+pub struct LogVerifyOptions<'a> {
     /// Checkpoints seen earlier, each with a name for error messages. The log must contain what they cover.
     pub known: Vec<(PathBuf, Checkpoint)>,
     /// A checkpoint up to which the log is already verified. For the entries it covers, only the tile hashes are read.
@@ -31,12 +31,12 @@ pub struct VerifyOptions<'a> {
     /// Directories of closed shards that are stored elsewhere, or of whole archives.
     pub shards: Vec<PathBuf>,
     /// Called periodically.
-    pub progress: Option<&'a mut dyn FnMut(Progress)>,
+    pub progress: Option<&'a mut dyn FnMut(ReadProgress)>,
 }
 
 /// A log whose form and signatures verified.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct VerifyReport {
+pub struct LogVerifyReport {
     /// The log's name.
     pub origin: String,
     /// How many entries there are.
@@ -53,7 +53,7 @@ pub struct VerifyReport {
     pub found_unsigned: Vec<Range<u64>>,
     /// The first few entries that contradict earlier ones. `impossible_count` has the total.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub impossible: Vec<Impossible>,
+    pub impossible: Vec<ImpossibleEntry>,
     pub impossible_count: u64,
     /// Files in the directory that are not part of a log.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -74,7 +74,7 @@ pub struct VerifyReport {
     pub underived_tile: Option<PathBuf>,
     /// Set if the file `checkpoint` is older than another checkpoint or tile.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub outdated: Option<Outdated>,
+    pub outdated: Option<OutdatedCheckpoint>,
     /// How many of the checkpoints seen earlier match this log.
     pub seen: usize,
     /// The time of the first entry.
@@ -88,7 +88,7 @@ pub struct VerifyReport {
 /// The file `checkpoint` is not the log's latest. Somebody replaced it with an older one, or the log was copied while
 /// in use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Outdated {
+pub struct OutdatedCheckpoint {
     /// How many entries the file covers.
     pub covers: u64,
     /// A later checkpoint, or a tile of a later one.
@@ -106,19 +106,19 @@ pub struct Outdated {
 pub fn verify(
     directory: &Path,
     key: &VerifierKey,
-    mut options: VerifyOptions<'_>,
-) -> Result<VerifyReport, VerifyError> {
-    options.shards = shards_in(&options.shards)?;
+    mut options: LogVerifyOptions<'_>,
+) -> Result<LogVerifyReport, LogVerifyError> {
+    options.shards = expand_archives(&options.shards)?;
     let own = read_checkpoint(directory.join(CHECKPOINT), key)?;
-    let (shards, contradiction) = find(directory, &options.shards)?;
+    let (shards, contradiction) = find_shards(directory, &options.shards)?;
 
     let mut checkpoints = vec![own];
     checkpoints.append(&mut options.known);
     let seen = checkpoints.len() - 1;
     for shard in &options.shards {
-        checkpoints.extend(closing(shard, key)?);
+        checkpoints.extend(read_closing_checkpoint(shard, key)?);
     }
-    checkpoints.extend(closing::last(&shards, key));
+    checkpoints.extend(closing_checkpoints::last(&shards, key));
 
     // Always read supplied shards, even if they were verified before.
     let from = match &options.from {
@@ -127,7 +127,7 @@ pub fn verify(
     };
     checkpoints.extend(options.from);
 
-    let reading = Reading {
+    let verifier = LogVerifier {
         directory,
         key,
         // A mismatch with a checkpoint is a more useful error than two files that differ.
@@ -138,23 +138,28 @@ pub fn verify(
         checkpoints,
         seen,
     };
-    let report = reading.run_from(from, &mut options.progress);
+    let report = verifier.run_from(from, &mut options.progress);
     let report = report.map_err(|error| {
-        blame::name_entry(error, directory, reading.elsewhere, &reading.checkpoints)
+        locate_tampering::narrow_to_entry(
+            error,
+            directory,
+            verifier.elsewhere,
+            &verifier.checkpoints,
+        )
     })?;
 
     contradiction.map_or(Ok(report), Err)
 }
 
 /// The journals, and any fault in the supplied shards rather than the log. Those shards are then left out.
-fn find(
+fn find_shards(
     directory: &Path,
     elsewhere: &[PathBuf],
-) -> Result<(Vec<Shard>, Option<VerifyError>), VerifyError> {
-    match shards::find(directory, elsewhere).map_err(VerifyError::at) {
+) -> Result<(Vec<LogShard>, Option<LogVerifyError>), LogVerifyError> {
+    match shards::find(directory, elsewhere).map_err(LogVerifyError::from_path_error) {
         Ok(shards) => Ok((shards, None)),
-        Err(error @ VerifyError::OtherShard { .. }) => {
-            let own = shards::find(directory, &[]).map_err(VerifyError::at)?;
+        Err(error @ LogVerifyError::OtherShard { .. }) => {
+            let own = shards::find(directory, &[]).map_err(LogVerifyError::from_path_error)?;
             Ok((own, Some(error)))
         }
         Err(error) => Err(error),
@@ -163,7 +168,10 @@ fn find(
 
 /// The checkpoint that closed a shard. `None` if no known key signed it: its HSM has since been removed, and the next
 /// shard authenticates it.
-fn closing(shard: &Path, key: &VerifierKey) -> Result<Option<(PathBuf, Checkpoint)>, VerifyError> {
+fn read_closing_checkpoint(
+    shard: &Path,
+    key: &VerifierKey,
+) -> Result<Option<(PathBuf, Checkpoint)>, LogVerifyError> {
     match read_checkpoint(shard.join(CHECKPOINT), key) {
         Err(error) if error.is_unsigned() => Ok(None),
         outcome => outcome.map(Some),
@@ -171,7 +179,7 @@ fn closing(shard: &Path, key: &VerifierKey) -> Result<Option<(PathBuf, Checkpoin
 }
 
 /// The log to read, and the checkpoints to compare it with.
-struct Reading<'a> {
+struct LogVerifier<'a> {
     directory: &'a Path,
     key: &'a VerifierKey,
     elsewhere: &'a [PathBuf],
@@ -180,15 +188,15 @@ struct Reading<'a> {
     seen: usize,
 }
 
-impl Reading<'_> {
+impl LogVerifier<'_> {
     /// Verifies what follows the first `from` entries, which a checkpoint covers. If the tiles or the log do not match
     /// that checkpoint, reads all entries to find out why.
     fn run_from(
         &self,
         from: u64,
-        progress: &mut Option<&mut dyn FnMut(Progress)>,
-    ) -> Result<VerifyReport, VerifyError> {
-        if from <= self.own().size
+        progress: &mut Option<&mut dyn FnMut(ReadProgress)>,
+    ) -> Result<LogVerifyReport, LogVerifyError> {
+        if from <= self.own_head().size
             && let Some(report) = self.run(from, progress)?
         {
             return Ok(report);
@@ -198,7 +206,7 @@ impl Reading<'_> {
     }
 
     /// The tree head in the log's file `checkpoint`.
-    fn own(&self) -> TreeHead {
+    fn own_head(&self) -> TreeHead {
         self.checkpoints[0].1.head()
     }
 
@@ -214,60 +222,69 @@ impl Reading<'_> {
     fn run(
         &self,
         from: u64,
-        progress: &mut Option<&mut dyn FnMut(Progress)>,
-    ) -> Result<Option<VerifyReport>, VerifyError> {
+        progress: &mut Option<&mut dyn FnMut(ReadProgress)>,
+    ) -> Result<Option<LogVerifyReport>, LogVerifyError> {
         let directory = self.directory;
-        let mut shards = shards::find(directory, self.elsewhere).map_err(VerifyError::at)?;
-        let own = |shard: &&Shard| shard.directory.starts_with(directory);
+        let mut shards =
+            shards::find(directory, self.elsewhere).map_err(LogVerifyError::from_path_error)?;
+        let own = |shard: &&LogShard| shard.directory.starts_with(directory);
         let archived = shards.iter().find(own).is_some_and(|own| own.first > 0);
         let oldest = (shards[0].first > 0 && is_whole_log(directory))
             .then(|| shards[0].first_time().ok())
             .flatten();
 
-        let passed = shards.iter().skip(1).take_while(|next| next.first <= from);
-        shards.drain(..passed.count());
+        let skipped = shards.iter().skip(1).take_while(|next| next.first <= from);
+        shards.drain(..skipped.count());
         let begin = from.max(shards[0].first);
         let bundles_from = shards.iter().find(own).map_or(0, |shard| shard.first);
         let count = shards.len();
-        let total = shards::total_bytes(&shards).map_err(VerifyError::at)?;
-        let starts = Start::of(&shards, begin);
+        let total = shards::total_bytes(&shards).map_err(LogVerifyError::from_path_error)?;
+        let starts = JournalToVerify::from_shards(&shards, begin);
 
-        let mut reader = LogReader::of(shards).map_err(VerifyError::at)?;
+        let mut reader = LogReader::from_shards(shards).map_err(LogVerifyError::from_path_error)?;
         if reader.journal().origin() != self.key.origin().as_str() {
-            return Err(VerifyError::OtherOrigin {
+            return Err(LogVerifyError::OtherOrigin {
                 found: reader.journal().origin().to_owned(),
                 expected: self.key.origin().to_string(),
             });
         }
 
-        let tiles = TileCheck::new(directory, self.own().size, bundles_from);
-        let mut state = Verified::new(&self.checkpoints, tiles, starts);
-        state.compare()?;
-        let passed = state.pass(directory, begin, &reader);
-        if from > 0 && (passed.is_err() || state.has_wrong_tile()) {
+        let tiles = TileChecker::new(directory, self.own_head().size, bundles_from);
+        let mut state = VerificationState::new(&self.checkpoints, tiles, starts);
+        state.compare_checkpoints()?;
+        let skipped = state.skip_to(directory, begin, &reader);
+        if from > 0 && (skipped.is_err() || state.has_wrong_tile()) {
             return Ok(None);
         }
-        passed?;
+        skipped?;
 
-        reader.skip_to(begin).map_err(VerifyError::at)?;
+        reader
+            .skip_to(begin)
+            .map_err(LogVerifyError::from_path_error)?;
         let call = progress.as_deref_mut();
-        let watch = Watch::new(call.map(|call| call as &mut dyn FnMut(Progress)), total);
-        let mut outline = Outline::default();
-        let mut history = History::default();
-        let read = pipeline::run(&mut reader, watch, Act::of, |leaf, act| {
-            outline.note(leaf.entry.index, leaf.entry.bytes);
-            history.take(leaf.entry.index, act, leaf.entry.bytes);
-            state.push(self.key, leaf)
-        })?;
+        let reporter =
+            ProgressReporter::new(call.map(|call| call as &mut dyn FnMut(ReadProgress)), total);
+        let mut outline = JournalPrescan::default();
+        let mut plausibility = PlausibilityChecker::default();
+        let read = parallel_read::run(
+            &mut reader,
+            reporter,
+            EntryFacts::from_entry,
+            |leaf, facts| {
+                outline.apply(leaf.entry.index, leaf.entry.bytes);
+                plausibility.apply(leaf.entry.index, facts, leaf.entry.bytes);
+                state.push(self.key, leaf)
+            },
+        )?;
 
         let size = state.size();
         let signed = self.latest().1.head();
         let tiles = state.finish(read.torn, || reader.has_grown());
         let tiles = tiles.map_err(|error| match error {
-            VerifyError::Tile(TileError::Wrong { path, other }) if other.end > signed.size => {
+            LogVerifyError::Tile(TileError::Wrong { path, other }) if other.end > signed.size => {
                 self.disputed(path, other.start.max(signed.size)..other.end)
             }
-            VerifyError::Tile(fault) if bundles_from > 0 => VerifyError::ArchivedTile(fault),
+            LogVerifyError::Tile(fault) if bundles_from > 0 => LogVerifyError::ArchivedTile(fault),
             error => error,
         })?;
 
@@ -278,36 +295,40 @@ impl Reading<'_> {
                     return Err(TileError::Stray { path, size }.into());
                 }
                 if archived {
-                    return Err(VerifyError::ArchivedTile(TileError::Missing { path }));
+                    return Err(LogVerifyError::ArchivedTile(TileError::Missing { path }));
                 }
-                Tiles {
+                TileReport {
                     underived: Some(path),
-                    ..Tiles::default()
+                    ..TileReport::default()
                 }
             }
             tiles => tiles.unwrap_or_default(),
         };
 
         let first = read.first;
-        let mut strays = strays(directory);
+        let mut strays = find_stray_files(directory);
         strays.extend(tiles.strays);
         strays.sort();
 
         let last = reader.journal().last_time();
-        Ok(Some(VerifyReport {
+        Ok(Some(LogVerifyReport {
             origin: self.key.origin().to_string(),
             size,
             signed: signed.size,
             root: signed.root,
             unsigned_tail: size - signed.size,
-            found_unsigned: outline.weights(signed.size).unsigned,
-            impossible: history.found,
-            impossible_count: history.count,
-            passed_over: strays.iter().map(|path| files::shown(path)).collect(),
+            found_unsigned: outline.trust_map(signed.size).unsigned,
+            impossible: plausibility.findings,
+            impossible_count: plausibility.count,
+            passed_over: strays
+                .iter()
+                .map(|path| files::printable_path(path))
+                .collect(),
             torn_bytes: reader.journal().length() - reader.journal().offset(),
             begin,
             shards: count,
-            lacks_shards: oldest.is_some_and(|oldest| self.is_too_young(oldest, signed.size)),
+            lacks_shards: oldest
+                .is_some_and(|oldest| self.is_within_retention(oldest, signed.size)),
             tiles: (tiles.checked > 0).then_some(tiles.checked),
             underived_tile: tiles.underived,
             outdated: self.outdated(tiles.largest),
@@ -320,31 +341,32 @@ impl Reading<'_> {
     /// Whether shards that ended at this time were still in the log when its last signed entry was written. The times
     /// of later entries are ignored, because anybody could have written them. If the last signed entry is absent, that
     /// entry itself is what is missing.
-    fn is_too_young(&self, ended: Timestamp, signed: u64) -> bool {
+    fn is_within_retention(&self, ended: Timestamp, signed: u64) -> bool {
         let last = signed.checked_sub(1);
-        let last = last.and_then(|last| blame::time_of(last, self.directory, self.elsewhere));
-        let stays = SHARD_STAYS_DAYS * 86_400_000;
-        last.is_none_or(|last| ended.unix_millis() + stays > last.unix_millis())
+        let last = last
+            .and_then(|last| locate_tampering::entry_time(last, self.directory, self.elsewhere));
+        let retention_millis = SHARD_RETENTION_DAYS * 86_400_000;
+        last.is_none_or(|last| ended.unix_millis() + retention_millis > last.unix_millis())
     }
 
     /// The error for entries that do not match their tile and that no checkpoint covers. Either side may have been
     /// changed.
-    fn disputed(&self, tile: PathBuf, entries: Range<u64>) -> VerifyError {
-        match blame::place_of(entries.start, self.directory, self.elsewhere) {
-            Ok((path, offset)) => VerifyError::Disputed {
+    fn disputed(&self, tile: PathBuf, entries: Range<u64>) -> LogVerifyError {
+        match locate_tampering::locate_entry(entries.start, self.directory, self.elsewhere) {
+            Ok((path, offset)) => LogVerifyError::Disputed {
                 covered: self.latest().1.head().size,
                 entries,
                 offset,
                 path,
                 tile,
             },
-            Err(error) => VerifyError::at(error),
+            Err(error) => LogVerifyError::from_path_error(error),
         }
     }
 
     /// Reports a checkpoint or tile that is newer than the file `checkpoint`. Rereads that file, because a live log may
     /// have grown meanwhile.
-    fn outdated(&self, largest_tile: Option<(PathBuf, u64)>) -> Option<Outdated> {
+    fn outdated(&self, largest_tile: Option<(PathBuf, u64)>) -> Option<OutdatedCheckpoint> {
         let now = Checkpoint::read(&self.checkpoints[0].0, self.key).ok()?;
         let covers = now.head().size;
 
@@ -353,7 +375,7 @@ impl Reading<'_> {
         let (newer, size) = largest_tile
             .filter(|(_, size)| *size > latest.1)
             .unwrap_or(latest);
-        (size > covers).then_some(Outdated {
+        (size > covers).then_some(OutdatedCheckpoint {
             covers,
             newer,
             size,
@@ -368,16 +390,23 @@ fn is_whole_log(directory: &Path) -> bool {
         .any(|name| directory.join(name).exists())
 }
 
-fn read_checkpoint(path: PathBuf, key: &VerifierKey) -> Result<(PathBuf, Checkpoint), VerifyError> {
+fn read_checkpoint(
+    path: PathBuf,
+    key: &VerifierKey,
+) -> Result<(PathBuf, Checkpoint), LogVerifyError> {
     match Checkpoint::read(&path, key) {
         Ok(checkpoint) => Ok((path, checkpoint)),
-        Err(error) => Err(VerifyError::checkpoint(path)(error)),
+        Err(error) => Err(LogVerifyError::checkpoint(path)(error)),
     }
 }
 
 /// Stray files in the log's directory, outside `tile`.
-fn strays(directory: &Path) -> Vec<PathBuf> {
-    let list = |folder: &Path| base::files::raw::entries(folder).into_iter().flatten();
+fn find_stray_files(directory: &Path) -> Vec<PathBuf> {
+    let list = |folder: &Path| {
+        base::files::low_level::entries(folder)
+            .into_iter()
+            .flatten()
+    };
     // A draft is still being written, or was left by a crash.
     let name = |path: &Path| {
         path.file_name()

@@ -4,20 +4,20 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use base::Exit;
-use base::words::counted;
+use base::ExitKind;
+use base::plural::pluralise;
 
-use audit::checkpoint::{CheckpointFault, ReadCheckpointError};
+use audit::checkpoint::{InvalidCheckpointError, ReadCheckpointError};
 use audit::error::MISNAMED_REMEDY;
-use audit::note::NoteError;
-use audit::pipeline::Unreadable;
-use audit::reader::ReadError;
-use audit::shards::PathError;
-use audit::{BadEntry, Hash, HeaderFault, ShardGap, TileError};
+use audit::journal_reader::JournalReadError;
+use audit::note::SignedNoteError;
+use audit::parallel_read::FromReadError;
+use audit::shards::ShardReadError;
+use audit::{BadEntryError, Hash, JournalHeaderError, ShardGap, TileError};
 
 /// A log did not verify, or could not be read.
 #[derive(Debug, thiserror::Error)]
-pub enum VerifyError {
+pub enum LogVerifyError {
     #[error("{} is missing", path.display())]
     Missing { path: PathBuf },
     #[error("cannot read {}", path.display())]
@@ -30,7 +30,7 @@ pub enum VerifyError {
     Header {
         path: PathBuf,
         #[source]
-        source: HeaderFault,
+        source: JournalHeaderError,
     },
     #[error("the journal belongs to the log {found:?}, expected {expected:?}")]
     OtherOrigin { found: String, expected: String },
@@ -38,7 +38,7 @@ pub enum VerifyError {
     Checkpoint {
         path: PathBuf,
         #[source]
-        source: CheckpointFault,
+        source: InvalidCheckpointError,
     },
     #[error("{} is not a shard of this log: {} holds different entries", path.display(), than.display())]
     OtherShard { path: PathBuf, than: PathBuf },
@@ -56,7 +56,7 @@ pub enum VerifyError {
         source: ShardGap,
     },
     /// A closed shard does not end at its checkpoint, but the next shard starts there.
-    #[error("{}", ends_elsewhere(path, *found, checkpoint, *signed))]
+    #[error("{}", describe_cut_shard(path, *found, checkpoint, *signed))]
     CutShard {
         path: PathBuf,
         /// The index after its last entry, or after its first surplus entry.
@@ -66,10 +66,10 @@ pub enum VerifyError {
     },
     /// The first bad entry.
     #[error(transparent)]
-    BadEntry(#[from] BadEntry),
+    BadEntry(#[from] BadEntryError),
     #[error(
         "the log ends after {}, but {} covers {signed}: entry {found} is the first one missing",
-        counted(found, "entry"),
+        pluralise(found, "entry"),
         path.display()
     )]
     Shorter {
@@ -90,7 +90,7 @@ pub enum VerifyError {
     #[error(
         "{} covers {}, but neither they nor their tiles are available: the log begins with entry {begin}",
         path.display(),
-        counted(size, "entry")
+        pluralise(size, "entry")
     )]
     Unreachable {
         path: PathBuf,
@@ -118,9 +118,9 @@ pub enum VerifyError {
     /// Entries and tiles disagree, and no available checkpoint shows which was changed.
     #[error(
         "{} does not match {}, and no available checkpoint covers it: the latest covers {}",
-        named(entries, *offset, path),
+        describe_entries(entries, *offset, path),
         tile.display(),
-        counted(covered, "entry")
+        pluralise(covered, "entry")
     )]
     Disputed {
         /// The entry, or a range that contains it.
@@ -147,13 +147,13 @@ pub enum VerifyError {
     },
 }
 
-base::into_error!(VerifyError => VerifyError::exit);
+base::into_error!(LogVerifyError => LogVerifyError::exit);
 
-impl VerifyError {
-    fn exit(&self) -> Exit {
+impl LogVerifyError {
+    fn exit(&self) -> ExitKind {
         match self {
-            Self::Io { .. } => Exit::Failed,
-            _ => Exit::Refused,
+            Self::Io { .. } => ExitKind::Failed,
+            _ => ExitKind::Refused,
         }
     }
 
@@ -198,7 +198,7 @@ impl VerifyError {
                  entry; compare the files with another copy of the log",
             ),
             Self::Checkpoint {
-                source: CheckpointFault::Empty,
+                source: InvalidCheckpointError::Empty,
                 ..
             }
             | Self::BadEntry(_)
@@ -234,7 +234,7 @@ impl VerifyError {
         matches!(
             self,
             Self::Checkpoint {
-                source: CheckpointFault::Note(NoteError::Unsigned { .. }),
+                source: InvalidCheckpointError::Note(SignedNoteError::Unsigned { .. }),
                 ..
             }
         )
@@ -258,24 +258,26 @@ impl VerifyError {
         }
     }
 
-    pub(crate) fn read(path: impl Into<PathBuf>) -> impl FnOnce(ReadError) -> Self {
+    pub(crate) fn read(path: impl Into<PathBuf>) -> impl FnOnce(JournalReadError) -> Self {
         move |error| match error {
-            ReadError::Io(source) => Self::io(path)(source),
-            ReadError::Header(source) => Self::Header {
+            JournalReadError::Io(source) => Self::io(path)(source),
+            JournalReadError::Header(source) => Self::Header {
                 path: path.into(),
                 source,
             },
-            ReadError::BadEntry(bad) => Self::BadEntry(bad),
-            ReadError::Gap(source) => Self::Gap {
+            JournalReadError::BadEntry(bad) => Self::BadEntry(bad),
+            JournalReadError::Gap(source) => Self::Gap {
                 path: path.into(),
                 source,
             },
-            ReadError::OtherOrigin { found, expected } => Self::OtherOrigin { found, expected },
-            ReadError::Misnamed { first } => Self::Misnamed {
+            JournalReadError::OtherOrigin { found, expected } => {
+                Self::OtherOrigin { found, expected }
+            }
+            JournalReadError::Misnamed { first } => Self::Misnamed {
                 path: path.into(),
                 first,
             },
-            ReadError::OtherShard { than } => Self::OtherShard {
+            JournalReadError::OtherShard { than } => Self::OtherShard {
                 path: path.into(),
                 than,
             },
@@ -283,25 +285,25 @@ impl VerifyError {
     }
 }
 
-fn ends_elsewhere(journal: &Path, found: u64, checkpoint: &Path, signed: u64) -> String {
+fn describe_cut_shard(journal: &Path, found: u64, checkpoint: &Path, signed: u64) -> String {
     let journal = journal.display();
     let checkpoint = checkpoint.display();
     match found < signed {
         true => {
             format!(
                 "{journal} ends before entry {found}, but {checkpoint} covers {}",
-                counted(signed, "entry")
+                pluralise(signed, "entry")
             )
         }
         false => format!(
             "{journal} has an extra entry {signed}: its closing checkpoint {checkpoint} covers only {}",
-            counted(signed, "entry")
+            pluralise(signed, "entry")
         ),
     }
 }
 
 /// Describes one entry, or an unknown one within a range.
-fn named(entries: &Range<u64>, offset: u64, journal: &Path) -> String {
+fn describe_entries(entries: &Range<u64>, offset: u64, journal: &Path) -> String {
     let first = entries.start;
     let last = entries.end - 1;
     let journal = journal.display();
@@ -313,14 +315,14 @@ fn named(entries: &Range<u64>, offset: u64, journal: &Path) -> String {
     }
 }
 
-impl VerifyError {
-    pub(crate) fn at((path, error): PathError) -> Self {
+impl LogVerifyError {
+    pub(crate) fn from_path_error((path, error): ShardReadError) -> Self {
         Self::read(path)(error)
     }
 }
 
-impl Unreadable for VerifyError {
-    fn unreadable(error: PathError) -> Self {
-        Self::at(error)
+impl FromReadError for LogVerifyError {
+    fn from_read_error(error: ShardReadError) -> Self {
+        Self::from_path_error(error)
     }
 }

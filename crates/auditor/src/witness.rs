@@ -10,28 +10,28 @@ use std::fmt;
 use std::str::FromStr;
 
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
-use base::words::counted;
+use base::plural::pluralise;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use sha2::{Digest, Sha256};
 use zeroize::{ZeroizeOnDrop, Zeroizing};
 
-use crate::{ConsistencyProof, ProofError};
+use crate::{ConsistencyProof, InvalidProofError};
 use audit::note::{self, MAX_NOTE_BYTES};
-use audit::{Checkpoint, NoteError, Origin, Timestamp, VerifierKey};
+use audit::{Checkpoint, LogOrigin, SignedNoteError, Timestamp, VerifierKey};
 
 const TYPE_COSIGNATURE: u8 = 0x04;
-const PRIVATE: &str = "PRIVATE+KEY+";
+const PRIVATE_KEY_PREFIX: &str = "PRIVATE+KEY+";
 
 /// The public key of a witness: `NAME+KEYID+BASE64(04 || key)`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WitnessKey {
-    name: Origin,
+    name: LogOrigin,
     key: [u8; 32],
 }
 
 impl WitnessKey {
-    pub fn name(&self) -> &Origin {
+    pub fn name(&self) -> &LogOrigin {
         &self.name
     }
 
@@ -39,8 +39,11 @@ impl WitnessKey {
     ///
     /// # Errors
     /// When the witness did not cosign it, or a signature with its name and key id is invalid.
-    pub fn cosigned(&self, checkpoint: &Checkpoint) -> Result<Timestamp, CosignatureError> {
-        let (text, signatures) = note::parts(checkpoint.note())?;
+    pub fn verify_cosignature(
+        &self,
+        checkpoint: &Checkpoint,
+    ) -> Result<Timestamp, CosignatureError> {
+        let (text, signatures) = note::split_note(checkpoint.note())?;
         let mut latest = None;
         for (name, id, signature) in signatures {
             if name != self.name.as_str() || id != self.key_id() {
@@ -70,8 +73,8 @@ impl WitnessKey {
     /// Adds the signature lines with which this witness has answered `add-checkpoint`, if its own is among them.
     ///
     /// # Errors
-    /// As [`WitnessKey::cosigned`].
-    pub fn take_answer(
+    /// As [`WitnessKey::verify_cosignature`].
+    pub fn attach_cosignature(
         &self,
         checkpoint: &Checkpoint,
         lines: &str,
@@ -80,7 +83,7 @@ impl WitnessKey {
         let lines = lines.lines().filter(|line| line.starts_with(&own));
         let cosigned =
             checkpoint.with_signature(&String::from_iter(lines.flat_map(|line| [line, "\n"])));
-        self.cosigned(&cosigned).map(|_| cosigned)
+        self.verify_cosignature(&cosigned).map(|_| cosigned)
     }
 
     fn key_id(&self) -> [u8; 4] {
@@ -105,14 +108,14 @@ impl FromStr for WitnessKey {
     type Err = WitnessKeyError;
 
     fn from_str(line: &str) -> Result<Self, WitnessKeyError> {
-        if line.starts_with(PRIVATE) {
+        if line.starts_with(PRIVATE_KEY_PREFIX) {
             return Err(WitnessKeyError::Private);
         }
         if line.contains("-----BEGIN ") {
             return Err(WitnessKeyError::Pem);
         }
 
-        let (name, id, key) = fields(line)?;
+        let (name, id, key) = parse_key_line(line)?;
         let witness = Self { name, key: *key };
         match hex::encode(witness.key_id()) == id {
             true => Ok(witness),
@@ -125,7 +128,7 @@ impl FromStr for WitnessKey {
 #[derive(ZeroizeOnDrop)]
 pub struct WitnessSecret {
     #[zeroize(skip)]
-    name: Origin,
+    name: LogOrigin,
     seed: Box<[u8; 32]>,
 }
 
@@ -134,7 +137,7 @@ impl WitnessSecret {
     ///
     /// # Errors
     /// When the operating system's random number generator fails.
-    pub fn random(name: Origin) -> Result<Self, getrandom::Error> {
+    pub fn random(name: LogOrigin) -> Result<Self, getrandom::Error> {
         let mut seed = Box::new([0; 32]);
         getrandom::fill(seed.as_mut_slice())?;
         Ok(Self { name, seed })
@@ -145,8 +148,10 @@ impl WitnessSecret {
     /// # Errors
     /// When it is malformed. The error quotes none of it.
     pub fn parse(line: &str) -> Result<Self, WitnessKeyError> {
-        let rest = line.strip_prefix(PRIVATE).ok_or(WitnessKeyError::Form)?;
-        let (name, id, seed) = fields(rest)?;
+        let rest = line
+            .strip_prefix(PRIVATE_KEY_PREFIX)
+            .ok_or(WitnessKeyError::Form)?;
+        let (name, id, seed) = parse_key_line(rest)?;
         let secret = Self {
             name,
             seed: Box::new(*seed),
@@ -163,7 +168,10 @@ impl WitnessSecret {
         bytes[1..].copy_from_slice(self.seed.as_slice());
         let encoded = Zeroizing::new(BASE64.encode(bytes.as_slice()));
         let id = hex::encode(self.public().key_id());
-        Zeroizing::new(format!("{PRIVATE}{}+{id}+{}", self.name, *encoded))
+        Zeroizing::new(format!(
+            "{PRIVATE_KEY_PREFIX}{}+{id}+{}",
+            self.name, *encoded
+        ))
     }
 
     pub fn public(&self) -> WitnessKey {
@@ -185,10 +193,10 @@ impl WitnessSecret {
         now: Timestamp,
     ) -> Result<Checkpoint, WitnessError> {
         if let Some(last) = last {
-            self.examine(new, last, proof, now)?;
+            self.ensure_extends(new, last, proof, now)?;
         }
 
-        let (text, _) = note::parts(new.note())?;
+        let (text, _) = note::split_note(new.note())?;
         let seconds = now.unix_seconds();
         let signature = self.pair().sign(message(seconds, text).as_bytes());
         let public = self.public();
@@ -204,18 +212,18 @@ impl WitnessSecret {
         let cosigned = new.with_signature(&format!("\u{2014} {} {line}\n", self.name));
         match cosigned.note().len() <= MAX_NOTE_BYTES {
             true => Ok(cosigned),
-            false => Err(NoteError::Form.into()),
+            false => Err(SignedNoteError::Form.into()),
         }
     }
 
-    fn examine(
+    fn ensure_extends(
         &self,
         new: &Checkpoint,
         last: &Checkpoint,
         proof: Option<(&ConsistencyProof, &VerifierKey)>,
         now: Timestamp,
     ) -> Result<(), WitnessError> {
-        let time = self.public().cosigned(last)?;
+        let time = self.public().verify_cosignature(last)?;
         if now.unix_seconds() < time.unix_seconds() {
             return Err(WitnessError::ClockBack { last: time, now });
         }
@@ -268,7 +276,7 @@ fn message(seconds: u64, text: &str) -> String {
     format!("cosignature/v1\ntime {seconds}\n{text}")
 }
 
-fn fields(line: &str) -> Result<(Origin, &str, Zeroizing<[u8; 32]>), WitnessKeyError> {
+fn parse_key_line(line: &str) -> Result<(LogOrigin, &str, Zeroizing<[u8; 32]>), WitnessKeyError> {
     let mut parts = line.splitn(3, '+');
     let (Some(name), Some(id), Some(key)) = (parts.next(), parts.next(), parts.next()) else {
         return Err(WitnessKeyError::Form);
@@ -324,7 +332,7 @@ pub enum CosignatureError {
     #[error("the witness's cosignature is invalid")]
     Wrong,
     #[error(transparent)]
-    Note(#[from] NoteError),
+    Note(#[from] SignedNoteError),
 }
 
 /// Why a witness refuses to cosign a checkpoint.
@@ -334,27 +342,27 @@ pub enum WitnessError {
     #[error(
         "the checkpoint covers {}, but this witness has already cosigned {last}: the checkpoint is old, \
          or the log was truncated",
-        counted(new, "entry")
+        pluralise(new, "entry")
     )]
     Smaller { last: u64, new: u64 },
     #[error(
         "this witness has already cosigned a different log of {}: the log was forked",
-        counted(size, "entry")
+        pluralise(size, "entry")
     )]
     Fork { size: u64 },
     /// No consistency proof was supplied.
     #[error(
         "there is no proof that the log of {} begins with the {last} already cosigned",
-        counted(new, "entry")
+        pluralise(new, "entry")
     )]
     NoProof { last: u64, new: u64 },
     #[error(
         "the proof leads to a log of {}, but the checkpoint covers {new}",
-        counted(shown, "entry")
+        pluralise(shown, "entry")
     )]
     OtherProof { shown: u64, new: u64 },
     #[error("the proof was rejected")]
-    Proof(#[from] ProofError),
+    Proof(#[from] InvalidProofError),
     #[error("the clock reads {now}, but the last checkpoint was cosigned at {last}")]
     ClockBack {
         /// The time of the last cosignature.
@@ -365,7 +373,7 @@ pub enum WitnessError {
     #[error("the stored last checkpoint was not cosigned by this witness")]
     Last(#[from] CosignatureError),
     #[error(transparent)]
-    Note(#[from] NoteError),
+    Note(#[from] SignedNoteError),
 }
 
 impl WitnessError {

@@ -12,7 +12,7 @@ const SINCE_BOOT: ClockId = ClockId::Boottime;
 
 /// One reading of both clocks, taken together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reading {
+pub struct ClockReading {
     /// The wall clock.
     pub wall: Timestamp,
     /// Milliseconds on a monotonic clock that keeps counting during suspend.
@@ -22,7 +22,7 @@ pub struct Reading {
 /// A source of time.
 pub trait Clock: Send + Sync {
     /// Reads both clocks.
-    fn now(&self) -> Reading;
+    fn now(&self) -> ClockReading;
 }
 
 /// The machine's clocks: `CLOCK_REALTIME` and, on Linux, `CLOCK_BOOTTIME`.
@@ -30,8 +30,8 @@ pub trait Clock: Send + Sync {
 pub struct SystemClock;
 
 impl Clock for SystemClock {
-    fn now(&self) -> Reading {
-        Reading {
+    fn now(&self) -> ClockReading {
+        ClockReading {
             wall: Timestamp::from_unix_millis(read_millis(ClockId::Realtime)),
             monotonic_millis: read_millis(SINCE_BOOT),
         }

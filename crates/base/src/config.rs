@@ -7,11 +7,11 @@ use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
 
 /// Why a text is not a configuration. The caller words it, and names the file.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Mistake {
+pub enum ConfigParseError {
     UnknownKey {
         key: String,
         /// The nearest known key, if it is near enough for a typo.
-        meant: Option<String>,
+        suggestion: Option<String>,
         /// All known keys, with commas between them.
         known: String,
     },
@@ -19,34 +19,35 @@ pub enum Mistake {
     Invalid(String),
 }
 
-impl Mistake {
+impl ConfigParseError {
     fn unknown(key: &str, known: &[&str]) -> Self {
         Self::UnknownKey {
             key: key.to_owned(),
-            meant: meant(key, known).map(str::to_owned),
+            suggestion: suggest(key, known).map(str::to_owned),
             known: known.join(", "),
         }
     }
 }
 
 /// Parses `text` as the struct `T`. A nested struct refuses unknown keys only if it has `deny_unknown_fields`.
-pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Mistake> {
+pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, ConfigParseError> {
     let invalid =
-        |error: toml::de::Error| Mistake::Invalid(error.to_string().trim_end().to_owned());
+        |error: toml::de::Error| ConfigParseError::Invalid(error.to_string().trim_end().to_owned());
     let table = toml::from_str(text).map_err(invalid)?;
     if let Some(key) = unknown_key::<T>(&table) {
-        return Err(Mistake::unknown(key, field_names::<T>()));
+        return Err(ConfigParseError::unknown(key, field_names::<T>()));
     }
 
-    toml::from_str(text).map_err(|error| match unknown_within(error.message()) {
+    toml::from_str(text).map_err(|error| match parse_unknown_name_error(error.message()) {
         Some((value, known)) if is_about_a_value(&error, value, &table) => {
-            let hint = meant(value, &known).map(|meant| format!("; did you mean `{meant}`?"));
+            let hint =
+                suggest(value, &known).map(|suggestion| format!("; did you mean `{suggestion}`?"));
             let message = error
                 .to_string()
                 .replace("unknown variant", "unknown value");
-            Mistake::Invalid(message.trim_end().to_owned() + &hint.unwrap_or_default())
+            ConfigParseError::Invalid(message.trim_end().to_owned() + &hint.unwrap_or_default())
         }
-        Some((key, known)) => Mistake::unknown(key, &known),
+        Some((key, known)) => ConfigParseError::unknown(key, &known),
         None => invalid(error),
     })
 }
@@ -65,7 +66,7 @@ fn is_about_a_value(error: &toml::de::Error, name: &str, table: &toml::Table) ->
 }
 
 /// The nearest known name, if it is near enough for a typo.
-fn meant<'a>(typed: &str, known: &[&'a str]) -> Option<&'a str> {
+fn suggest<'a>(typed: &str, known: &[&'a str]) -> Option<&'a str> {
     let is_typo = |name: &&str| strsim::levenshtein(typed, name) <= typed.len().max(name.len()) / 2;
     nearest(typed, known).filter(is_typo)
 }
@@ -88,7 +89,7 @@ pub fn nearest<'a>(typed: &str, known: &[&'a str]) -> Option<&'a str> {
 }
 
 /// Extracts an unknown nested key or name, and the expected ones, from serde's error message.
-fn unknown_within(message: &str) -> Option<(&str, Vec<&str>)> {
+fn parse_unknown_name_error(message: &str) -> Option<(&str, Vec<&str>)> {
     let rest = message
         .strip_prefix("unknown field `")
         .or_else(|| message.strip_prefix("unknown variant `"))?;
@@ -101,13 +102,13 @@ fn unknown_within(message: &str) -> Option<(&str, Vec<&str>)> {
 pub fn field_names<T: DeserializeOwned>() -> &'static [&'static str] {
     let mut names: &'static [&'static str] = &[];
     // Deserialising fails on purpose: we only want the field names.
-    let _ = T::deserialize(FieldNames(&mut names));
+    let _ = T::deserialize(FieldNameCollector(&mut names));
     names
 }
 
-struct FieldNames<'a>(&'a mut &'static [&'static str]);
+struct FieldNameCollector<'a>(&'a mut &'static [&'static str]);
 
-impl<'de> Deserializer<'de> for FieldNames<'_> {
+impl<'de> Deserializer<'de> for FieldNameCollector<'_> {
     type Error = NoValue;
 
     fn deserialize_any<V: Visitor<'de>>(self, _visitor: V) -> Result<V::Value, NoValue> {

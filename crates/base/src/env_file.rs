@@ -7,15 +7,15 @@ use std::path::Path;
 use std::str::Chars;
 
 use crate::files::{self, FileError};
-use crate::text::{self, NotText, Text};
+use crate::text::{self, NotPlainText, ZeroizingText};
 
-const LONGEST_FILE: u64 = 64 << 10;
+const MAX_FILE_LEN: u64 = 64 << 10;
 
 /// The variables of a file, and what is wrong with its lines.
 #[derive(Default)]
 pub struct EnvFile {
     /// Each name once, with its last value.
-    pub variables: std::collections::BTreeMap<String, Text>,
+    pub variables: std::collections::BTreeMap<String, ZeroizingText>,
     pub warnings: Vec<String>,
 }
 
@@ -23,7 +23,7 @@ impl EnvFile {
     /// A missing file sets nothing. Neither does one that cannot be read, which is a warning.
     #[must_use]
     pub fn read(path: &Path) -> Self {
-        let parsed = files::read(path, LONGEST_FILE).and_then(|bytes| {
+        let parsed = files::read(path, MAX_FILE_LEN).and_then(|bytes| {
             Self::parse(&bytes).map_err(|what| FileError::NotText {
                 path: path.to_owned(),
                 what,
@@ -41,14 +41,14 @@ impl EnvFile {
             Err(error) => Self {
                 warnings: vec![format!(
                     "{}; its variables are not set",
-                    crate::error::causes(&error)
+                    crate::error::error_chain(&error)
                 )],
                 ..Self::default()
             },
         }
     }
 
-    pub fn parse(bytes: &[u8]) -> Result<Self, NotText> {
+    pub fn parse(bytes: &[u8]) -> Result<Self, NotPlainText> {
         let text = decode(bytes)?;
         let mut file = Self::default();
         let mut rest = text.as_str();
@@ -82,7 +82,7 @@ impl EnvFile {
         }
 
         let mut rest = text[head.len() + 1..].chars();
-        let Some(value) = Value::take(&mut rest) else {
+        let Some(value) = EnvValue::take(&mut rest) else {
             return (next, Some("a quote is never closed; the line is ignored"));
         };
 
@@ -108,13 +108,13 @@ impl EnvFile {
 }
 
 #[derive(Default)]
-struct Value {
-    text: Text,
+struct EnvValue {
+    text: ZeroizingText,
     /// Whether a shell would expand a variable in it, or see a comment, another variable or another command.
     has_shell_syntax: bool,
 }
 
-impl Value {
+impl EnvValue {
     /// Reads up to the end of the line. Returns `None` if a quote is never closed.
     fn take(rest: &mut Chars<'_>) -> Option<Self> {
         let mut value = Self::default();
@@ -183,7 +183,7 @@ impl Value {
 }
 
 /// Decodes each line by itself, so that one Latin-1 letter in a comment does not garble a path in UTF-8.
-fn decode(bytes: &[u8]) -> Result<Text, NotText> {
+fn decode(bytes: &[u8]) -> Result<ZeroizingText, NotPlainText> {
     let whole = text::decode(bytes)?;
     let is_utf16 = bytes.contains(&0);
     let pieces = match is_utf16 {
@@ -194,7 +194,7 @@ fn decode(bytes: &[u8]) -> Result<Text, NotText> {
             .collect::<Result<_, _>>()?,
     };
 
-    let mut text = Text::default();
+    let mut text = ZeroizingText::default();
     for line in pieces
         .iter()
         .flat_map(|piece| piece.lines())

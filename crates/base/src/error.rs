@@ -12,7 +12,7 @@ pub type Result<T = (), E = Error> = std::result::Result<T, E>;
 /// The exit codes of `dta`, the same for every subcommand (0 is success).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Exit {
+pub enum ExitKind {
     /// The command failed for a reason that no other code covers.
     Failed = 1,
     /// The command line itself was wrong.
@@ -29,28 +29,28 @@ pub enum Exit {
     AuditBlocked = 7,
 }
 
-impl From<Exit> for ExitCode {
-    fn from(exit: Exit) -> Self {
+impl From<ExitKind> for ExitCode {
+    fn from(exit: ExitKind) -> Self {
         Self::from(exit as u8)
     }
 }
 
 /// A message, or an error of any type.
-type Any = Box<dyn StdError + Send + Sync>;
+type BoxedError = Box<dyn StdError + Send + Sync>;
 
 /// What went wrong, why, and what to do next.
 #[derive(Debug)]
 pub struct Error {
-    exit: Exit,
-    inner: Any,
+    exit: ExitKind,
+    inner: BoxedError,
     /// If this is `None`, the causes are those of `inner`.
-    cause: Option<Any>,
+    cause: Option<BoxedError>,
     remedy: Option<String>,
 }
 
 impl Error {
     /// Wraps an error or a message.
-    pub fn new(exit: Exit, error: impl Into<Any>) -> Self {
+    pub fn new(exit: ExitKind, error: impl Into<BoxedError>) -> Self {
         Self {
             exit,
             inner: error.into(),
@@ -61,21 +61,21 @@ impl Error {
 
     /// Sets the line `caused by: ...`.
     #[must_use]
-    pub fn because(mut self, cause: impl Into<Any>) -> Self {
+    pub fn because(mut self, cause: impl Into<BoxedError>) -> Self {
         self.cause = Some(cause.into());
         self
     }
 
     /// Puts a message in front, so that this error becomes the cause. Exit code and remedy stay.
     #[must_use]
-    pub fn context(mut self, message: impl Into<Any>) -> Self {
+    pub fn context(mut self, message: impl Into<BoxedError>) -> Self {
         Self::new(self.exit, message)
             .with_remedy(self.remedy.take())
             .because(self)
     }
 
     #[must_use]
-    pub fn with_exit(self, exit: Exit) -> Self {
+    pub fn with_exit(self, exit: ExitKind) -> Self {
         Self { exit, ..self }
     }
 
@@ -92,7 +92,7 @@ impl Error {
         self
     }
 
-    pub fn exit(&self) -> Exit {
+    pub fn exit(&self) -> ExitKind {
         self.exit
     }
 
@@ -133,37 +133,37 @@ impl StdError for Error {
 }
 
 /// An error with exit code 1.
-pub fn failed(error: impl Into<Any>) -> Error {
-    Error::new(Exit::Failed, error)
+pub fn failed(error: impl Into<BoxedError>) -> Error {
+    Error::new(ExitKind::Failed, error)
 }
 
 /// An error with exit code 2.
-pub fn usage(error: impl Into<Any>) -> Error {
-    Error::new(Exit::Usage, error)
+pub fn usage(error: impl Into<BoxedError>) -> Error {
+    Error::new(ExitKind::Usage, error)
 }
 
 /// An error with exit code 4.
-pub fn refused(error: impl Into<Any>) -> Error {
-    Error::new(Exit::Refused, error)
+pub fn refused(error: impl Into<BoxedError>) -> Error {
+    Error::new(ExitKind::Refused, error)
 }
 
 /// An error with exit code 6.
-pub fn conflict(error: impl Into<Any>) -> Error {
-    Error::new(Exit::Conflict, error)
+pub fn conflict(error: impl Into<BoxedError>) -> Error {
+    Error::new(ExitKind::Conflict, error)
 }
 
 /// [`Error::context`] and [`Error::with_exit`] for a result.
-pub trait Context<T> {
-    fn context(self, message: impl Into<Any>) -> Result<T>;
-    fn with_exit(self, exit: Exit) -> Result<T>;
+pub trait ErrorContext<T> {
+    fn context(self, message: impl Into<BoxedError>) -> Result<T>;
+    fn with_exit(self, exit: ExitKind) -> Result<T>;
 }
 
-impl<T, E: Into<Error>> Context<T> for Result<T, E> {
-    fn context(self, message: impl Into<Any>) -> Result<T> {
+impl<T, E: Into<Error>> ErrorContext<T> for Result<T, E> {
+    fn context(self, message: impl Into<BoxedError>) -> Result<T> {
         self.map_err(|error| error.into().context(message))
     }
 
-    fn with_exit(self, exit: Exit) -> Result<T> {
+    fn with_exit(self, exit: ExitKind) -> Result<T> {
         self.map_err(|error| error.into().with_exit(exit))
     }
 }
@@ -175,7 +175,7 @@ macro_rules! into_error {
     ($($error:ty => $exit:expr),+ $(,)?) => {
         $(impl From<$error> for $crate::Error {
             fn from(error: $error) -> Self {
-                let exit: fn(&$error) -> $crate::Exit = $exit;
+                let exit: fn(&$error) -> $crate::ExitKind = $exit;
                 let (exit, remedy) = (exit(&error), error.remedy());
                 Self::new(exit, error).with_remedy(remedy)
             }
@@ -184,13 +184,13 @@ macro_rules! into_error {
 }
 
 /// An error and its causes on one line, without repetition.
-pub fn causes(error: &dyn StdError) -> String {
+pub fn error_chain(error: &dyn StdError) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
-        let said = error.to_string();
-        if !text.ends_with(&said) {
-            text = format!("{text}: {said}");
+        let message = error.to_string();
+        if !text.ends_with(&message) {
+            text = format!("{text}: {message}");
         }
         cause = error.source();
     }
@@ -210,10 +210,10 @@ mod tests {
             .context("cannot open it");
         assert_eq!(
             (error.exit(), error.remedy()),
-            (Exit::Conflict, Some("wait"))
+            (ExitKind::Conflict, Some("wait"))
         );
         assert_eq!(
-            causes(&error),
+            error_chain(&error),
             format!("cannot open it: it is locked: {}", fmt::Error)
         );
     }

@@ -8,7 +8,7 @@ use hpke::kem::X25519HkdfSha256 as X25519;
 use hpke::{Deserializable, Kem, OpModeR, OpModeS, Serializable};
 use zeroize::Zeroizing;
 
-pub struct Sealed {
+pub struct HpkeCiphertext {
     /// The encapsulated key.
     pub enc: [u8; 32],
     /// The encrypted message, with its 16-byte tag.
@@ -20,7 +20,7 @@ pub struct Sealed {
 ///
 /// # Panics
 /// If the system's random number generator fails.
-pub fn seal(recipient: &[u8], info: &[u8], plaintext: &[u8], aad: &[u8]) -> Option<Sealed> {
+pub fn seal(recipient: &[u8], info: &[u8], plaintext: &[u8], aad: &[u8]) -> Option<HpkeCiphertext> {
     let recipient = Deserializable::from_bytes(recipient).ok()?;
     let (enc, ciphertext) = hpke::single_shot_seal::<Aead, Kdf, X25519>(
         &OpModeS::Base,
@@ -31,13 +31,13 @@ pub fn seal(recipient: &[u8], info: &[u8], plaintext: &[u8], aad: &[u8]) -> Opti
     )
     .ok()?;
     let enc = enc.to_bytes().into();
-    Some(Sealed { enc, ciphertext })
+    Some(HpkeCiphertext { enc, ciphertext })
 }
 
 /// An X25519 private key. It is wiped on drop and cannot be printed.
-pub struct PrivateKey(<X25519 as Kem>::PrivateKey);
+pub struct HpkePrivateKey(<X25519 as Kem>::PrivateKey);
 
-impl PrivateKey {
+impl HpkePrivateKey {
     /// `DeriveKeyPair` of RFC 9180.
     pub fn derive(random: &[u8; 32]) -> Self {
         Self(X25519::derive_keypair(random).0)
@@ -83,11 +83,11 @@ mod tests {
 
     #[test]
     fn it_opens_with_its_own_key_info_and_aad_only() {
-        let key = PrivateKey::derive(&[1; 32]);
-        let other = PrivateKey::derive(&[2; 32]);
+        let key = HpkePrivateKey::derive(&[1; 32]);
+        let other = HpkePrivateKey::derive(&[2; 32]);
         let sealed = seal(&key.public(), b"i", b"text", b"a").expect("a good key");
         let open =
-            |key: &PrivateKey, info, aad| key.open(&sealed.enc, info, &sealed.ciphertext, aad);
+            |key: &HpkePrivateKey, info, aad| key.open(&sealed.enc, info, &sealed.ciphertext, aad);
         assert_eq!(open(&key, b"i", b"a").as_deref(), Some(&b"text".to_vec()));
         assert_eq!(
             [

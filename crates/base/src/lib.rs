@@ -3,6 +3,7 @@
 //! WebAssembly is built without the modules that need an operating system, or that only our programs use.
 #![forbid(unsafe_code)]
 
+pub mod bracketed_paste;
 #[cfg(unix)]
 pub mod clock;
 #[cfg(unix)]
@@ -14,25 +15,24 @@ pub mod error;
 pub mod files;
 mod hex;
 pub mod hpke;
+pub mod hsm_seal;
 #[cfg(unix)]
 pub mod html;
 pub mod json;
-pub mod paste;
 pub mod paths;
-pub mod seal;
+pub mod plural;
 #[cfg(feature = "signatures")]
 pub mod signature;
-#[cfg(unix)]
-pub mod socket;
 pub mod sync;
 pub mod text;
 pub mod time;
 #[cfg(unix)]
-mod user;
-pub mod words;
+pub mod unix_listener;
+#[cfg(unix)]
+mod unix_user;
 
-pub use error::{Error, Exit, Result};
+pub use error::{Error, ExitKind, Result};
 pub use hex::{Hash, Hex, HexError, sha256};
 
 #[cfg(unix)]
-pub use user::User;
+pub use unix_user::UnixUser;

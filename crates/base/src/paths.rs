@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 /// The directory for this user's `dta` state (XDG Base Directory Specification). It may not exist yet.
-pub fn user_state() -> Option<PathBuf> {
+pub fn user_state_dir() -> Option<PathBuf> {
     let variable = |name| {
         std::env::var_os(name)
             .map(PathBuf::from)
@@ -15,6 +15,6 @@ pub fn user_state() -> Option<PathBuf> {
 }
 
 /// The path, quoted as a single shell word.
-pub fn shell_word(path: &Path) -> String {
+pub fn shell_quote(path: &Path) -> String {
     shlex::try_quote(&path.to_string_lossy()).map_or_else(|_| "FILE".to_owned(), String::from)
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use crate::console::print_complaint;
+use crate::terminal_io::print_diagnostic;
 
 /// `dta dev` sets this to the path of its `customer.toml`.
 pub const CUSTOMER_CONFIG_VARIABLE: &str = "DTA_CUSTOMER_CONFIG";
@@ -30,7 +30,7 @@ fn find() -> PathBuf {
         let text = format!(
             "using ./{DEFAULT}, and not the file in {CUSTOMER_CONFIG_VARIABLE}; choose one with --config"
         );
-        print_complaint("warning: ", &text);
+        print_diagnostic("warning: ", &text);
     }
     local
 }

@@ -2,30 +2,36 @@
 //!
 //! | module | what |
 //! |---|---|
-//! | [`SiteArgs`] | finds the instance that a command line means |
-//! | [`Site`] | knows where an instance's files, sockets and units are |
-//! | [`files`] | writes an instance's files, and gives them their owners |
+//! | [`InstanceArgs`] | finds the instance that a command line means |
+//! | [`Instance`] | knows where an instance's files, sockets and units are |
+//! | [`instance_files`] | writes an instance's files, and gives them their owners |
 //! | [`settings`] | reads and changes single keys of an instance's configuration |
-//! | [`socket`] | calls a D-TA's authority |
+//! | [`operator_client`] | calls a D-TA's authority |
 //! | [`output`] | prints a result as JSON |
-//! | [`console`] | prints text, and asks questions |
-//! | [`consent`] | asks before a command does something grave |
-//! | [`ignored`] | warns of an argument that has no effect |
-//! | [`words`] | shows a hash as a fingerprint, to be read out |
+//! | [`terminal_io`] | prints text, and asks questions |
+//! | [`confirmation`] | asks before a command does something grave |
+//! | [`ignored_args`] | warns of an argument that has no effect |
+//! | [`fingerprint`] | shows a hash as a fingerprint, to be read out |
 #![forbid(unsafe_code)]
 
-mod choice;
-pub mod consent;
-pub mod console;
+pub mod confirmation;
 mod customer_config;
-pub mod files;
-pub mod ignored;
-mod layout;
+pub mod fingerprint;
+pub mod ignored_args;
+mod instance_args;
+pub mod instance_files;
+mod instance_layout;
+pub mod operator_client;
 pub mod output;
 pub mod settings;
-pub mod socket;
-pub mod words;
+pub mod terminal_io;
 
-pub use choice::{BY_PATH, EITHER, ONE_DTA, RootArgs, SiteArgs, name, name_argument, plain_path};
 pub use customer_config::{CUSTOMER_CONFIG_VARIABLE, customer_config};
-pub use layout::{COPIER, COPY_COMMAND, FOUNDING, Kind, PLACES, RESTORING, Site, VERIFIER};
+pub use instance_args::{
+    ANY_INSTANCE_HELP, BY_PATH_HEADING, DTA_NAME_HELP, InstanceArgs, RootDirArgs, name_argument,
+    parse_instance_name, parse_unit_safe_path,
+};
+pub use instance_layout::{
+    INIT_MARKER, Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, OFFSITE_BACKUP_USER,
+    PATH_PREFIXES, RESTORE_MARKER, VERIFIER_USER,
+};

@@ -1,7 +1,7 @@
 //! A command's result on standard output, as text or as JSON. The program decides that once, by `--json`.
 //!
 //! The standard library's `println!` and its relatives panic when the terminal or pipe is closed, which skips a
-//! command's clean-up. Clippy refuses them, and `#[macro_use] extern crate site` replaces them with those below. After a
+//! command's clean-up. Clippy refuses them, and `#[macro_use] extern crate cli_support` replaces them with those below. After a
 //! failed write the command finishes its work, and then fails.
 
 use std::fmt::Arguments;
@@ -16,9 +16,9 @@ use serde::Serialize;
 static JSON: AtomicBool = AtomicBool::new(false);
 
 /// Keeps standard output for JSON from now on. Screens then go to standard error.
-pub fn choose_json() {
+pub fn enable_json() {
     JSON.store(true, Ordering::Relaxed);
-    crate::console::stand_aside();
+    crate::terminal_io::redirect_to_stderr();
 }
 
 /// Whether the command was given `--json`.
@@ -58,18 +58,18 @@ pub fn write(text: Arguments<'_>) {
 
 /// Fails if any output was lost. Call it before a step that relies on somebody having the output.
 pub fn check_written() -> Result {
-    FAILURE.get().map(not_written).map_or(Ok(()), Err)
+    FAILURE.get().map(stdout_error).map_or(Ok(()), Err)
 }
 
 /// Whether the reader has closed the pipe, as `head` does.
 #[must_use]
-pub fn has_reader_left() -> bool {
+pub fn is_pipe_closed() -> bool {
     FAILURE.get().map(io::Error::kind) == Some(io::ErrorKind::BrokenPipe)
 }
 
 /// The error for a failed write to standard output.
 #[must_use]
-pub fn not_written(error: &io::Error) -> Error {
+pub fn stdout_error(error: &io::Error) -> Error {
     failed(format!("cannot write to standard output: {error}")).remedy_is(
         "check what the command already did before repeating it, and send its output to a terminal or a disk with \
          free space",
@@ -92,7 +92,7 @@ macro_rules! println {
 /// Prints to standard error, where a failure cannot be reported.
 #[macro_export]
 macro_rules! eprint {
-    ($($text:tt)+) => { $crate::console::note(&::std::fmt::format(format_args!($($text)+))) };
+    ($($text:tt)+) => { $crate::terminal_io::print_stderr(&::std::fmt::format(format_args!($($text)+))) };
 }
 
 /// Prints a line to standard error, where a failure cannot be reported.

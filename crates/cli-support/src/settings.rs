@@ -6,18 +6,18 @@ use std::path::{Path, PathBuf};
 use base::Result;
 use base::error::{conflict, failed};
 use base::files;
-use base::text::LONGEST_FILE;
+use base::text::MAX_FILE_LEN;
 use subtle::ConstantTimeEq;
 use toml_edit::{DocumentMut, Item, Value};
 
-use crate::Site;
+use crate::Instance;
 
-pub fn document(text: &str) -> Result<DocumentMut> {
-    base::text::parse(text, str::parse::<DocumentMut>).map_err(failed)
+pub fn parse_document(text: &str) -> Result<DocumentMut> {
+    base::text::parse_or_tidy(text, str::parse::<DocumentMut>).map_err(failed)
 }
 
 pub fn read(file: &Path) -> Result<DocumentMut> {
-    document(&files::read_text(file, LONGEST_FILE)?)
+    parse_document(&files::read_text(file, MAX_FILE_LEN)?)
 }
 
 /// A value, or each value of an array.
@@ -29,7 +29,7 @@ pub fn values(item: &mut Item) -> Vec<&mut Value> {
 }
 
 /// The texts under a key such as `database.url`.
-pub fn texts(document: &DocumentMut, key: &str) -> Vec<String> {
+pub fn strings_at(document: &DocumentMut, key: &str) -> Vec<String> {
     let found = (key.split('.')).try_fold(document.as_item(), |item, name| item.get(name));
     let mut found = found.cloned().unwrap_or_default();
     let all = values(&mut found).into_iter();
@@ -37,17 +37,17 @@ pub fn texts(document: &DocumentMut, key: &str) -> Vec<String> {
         .collect()
 }
 
-impl Site {
+impl Instance {
     /// The texts under a key of `ROLE.toml`.
     pub fn setting(&self, role: &str, key: &str) -> Vec<String> {
-        let document = read(&self.config(role));
-        document.map(|it| texts(&it, key)).unwrap_or_default()
+        let document = read(&self.config_file(role));
+        document.map(|it| strings_at(&it, key)).unwrap_or_default()
     }
 
     /// The path under a key of `ROLE.toml`, as it is written there.
-    pub fn path(&self, role: &str, key: &str) -> Result<PathBuf> {
-        let file = self.config(role);
-        let named = texts(&read(&file)?, key).pop().ok_or_else(|| {
+    pub fn path_setting(&self, role: &str, key: &str) -> Result<PathBuf> {
+        let file = self.config_file(role);
+        let named = strings_at(&read(&file)?, key).pop().ok_or_else(|| {
             failed(format!("{} has no `{key}`", file.display())).remedy_is("add that key")
         })?;
         Ok(named.into())
@@ -55,10 +55,11 @@ impl Site {
 
     /// The instance whose `hsm.toml` is behind the authority's `hsm_socket`. If no other one is, that is this one.
     pub fn active_hsm_instance(&self) -> Self {
-        let socket_of = |site: &Self, role, key| Some(site.etc(&site.setting(role, key).pop()?));
+        let socket_of =
+            |instance: &Self, role, key| Some(instance.etc(&instance.setting(role, key).pop()?));
         let active = socket_of(self, "authority", "hsm_socket");
-        let is_active = |site: &Self| {
-            let own = socket_of(site, "hsm", "socket");
+        let is_active = |instance: &Self| {
+            let own = socket_of(instance, "hsm", "socket");
             own.zip(active.as_ref())
                 .is_some_and(|(own, active)| is_same_socket(&own, active))
         };
@@ -70,18 +71,18 @@ impl Site {
 
     /// Whether the instance's own HSM is SoftHSM2.
     pub fn is_trial(&self) -> bool {
-        self.path("hsm", "module")
+        self.path_setting("hsm", "module")
             .is_ok_and(|module| module.ends_with("libsofthsm2.so"))
     }
 
     /// Sets or removes keys of `ROLE.toml`, and keeps its comments. Returns whether that has changed the file.
-    pub fn change(&self, role: &str, keys: &[(&str, Option<String>)]) -> Result<bool> {
-        let file = self.config(role);
+    pub fn update_settings(&self, role: &str, keys: &[(&str, Option<String>)]) -> Result<bool> {
+        let file = self.config_file(role);
         let mut document = read(&file)?;
         let mut is_changed = false;
 
         for (key, text) in keys {
-            if texts(&document, key).first() != text.as_ref() {
+            if strings_at(&document, key).first() != text.as_ref() {
                 is_changed = true;
                 match text {
                     Some(text) => document[key] = toml_edit::value(text),
@@ -97,7 +98,7 @@ impl Site {
     }
 
     /// Refuses a flag that was `given` with another value than `ROLE.toml` has under `key`.
-    pub fn expect_setting(
+    pub fn ensure_setting(
         &self,
         flag: &str,
         given: Option<impl ToString>,
@@ -109,7 +110,7 @@ impl Site {
             return Ok(());
         }
 
-        let file = self.config(role);
+        let file = self.config_file(role);
         let has = match in_force.is_empty() {
             true => format!("no `{key}`"),
             false => format!("`{key}` = {}", in_force.join(", ")),
@@ -136,7 +137,7 @@ pub fn is_same_socket(one: &Path, other: &Path) -> bool {
 }
 
 /// Refuses a flag that names a file with other content than the `copy` that an earlier run has made.
-pub fn expect_copy(flag: &str, given: Option<&Path>, copy: &Path) -> Result {
+pub fn ensure_same_file_content(flag: &str, given: Option<&Path>, copy: &Path) -> Result {
     if given.map_or(Ok(true), |given| has_same_text(given, copy))? {
         return Ok(());
     }
@@ -151,7 +152,7 @@ pub fn expect_copy(flag: &str, given: Option<&Path>, copy: &Path) -> Result {
 
 /// Compares in constant time, since both may be secrets. `copy` need not exist.
 pub fn has_same_text(given: &Path, copy: &Path) -> Result<bool> {
-    let given = files::read_text(given, LONGEST_FILE)?;
-    let copy = files::read_text(copy, LONGEST_FILE);
+    let given = files::read_text(given, MAX_FILE_LEN)?;
+    let copy = files::read_text(copy, MAX_FILE_LEN);
     Ok(copy.is_ok_and(|copy| copy.trim().as_bytes().ct_eq(given.trim().as_bytes()).into()))
 }

@@ -3,44 +3,46 @@
 use std::error::Error as _;
 
 use base::{Error, Result};
-use operator_protocol::armour::{ArmourError, Armoured, UNKNOWN_KIND};
-use operator_protocol::change::ChangeRequest;
-use operator_protocol::consent::ConsentRequest;
-use operator_protocol::plan::PlannedChange;
-use operator_protocol::session::{RequestError, SessionPurpose, SessionRequest, SignedSession};
+use operator_protocol::armour::{ArmourError, ArmourKind, UNKNOWN_KIND};
+use operator_protocol::change::ManifestChangeRequest;
+use operator_protocol::plan::HsmChangeKind;
+use operator_protocol::session::{
+    SessionPurpose, SessionRequest, SessionRequestError, SignedSession,
+};
+use operator_protocol::split_consent::SplitConsentRequest;
 use quorum::{ManifestChain, Timestamp};
 
-use crate::session::{Asked, Seen};
+use crate::session::{HolderCheckpointFile, IncomingSession};
 
-const NEWER: &str =
+const NEWER_VERSION_REMEDY: &str =
     "this request may need a newer dta; get it from the place on your card, never from the sender";
 
 /// A request of any kind.
 #[derive(Debug)]
-pub enum Request {
+pub enum RequestToHolder {
     /// An unlock or a drill.
     Share(SessionRequest),
-    Reshare(ChangeRequest),
-    Hsms(PlannedChange, ChangeRequest),
-    Split(ConsentRequest),
+    Reshare(ManifestChangeRequest),
+    Hsms(HsmChangeKind, ManifestChangeRequest),
+    Split(SplitConsentRequest),
 }
 
-impl Request {
+impl RequestToHolder {
     /// Finds the request in a text, and verifies its manifest chain.
     pub fn parse(text: &[u8]) -> Result<Self> {
         Self::read(text).map_err(|error| {
             if Self::may_be_newer(&error) {
-                error.remedy_is(NEWER)
+                error.remedy_is(NEWER_VERSION_REMEDY)
             } else {
                 error
             }
         })
     }
 
-    /// Whether [`Request::parse`] has failed at an intact text whose kind, version or members this release does not know.
+    /// Whether [`RequestToHolder::parse`] has failed at an intact text whose kind, version or members this release does not know.
     #[must_use]
     pub fn may_be_newer(error: &Error) -> bool {
-        if let Some(RequestError::Armour(ArmourError::OtherKind { found, .. })) =
+        if let Some(SessionRequestError::Armour(ArmourError::OtherKind { found, .. })) =
             error.downcast_ref()
         {
             return *found == UNKNOWN_KIND;
@@ -51,18 +53,19 @@ impl Request {
     }
 
     fn read(text: &[u8]) -> Result<Self> {
-        Ok(match Armoured::request_in(text) {
-            Some(Armoured::ChangeRequest) => {
-                Self::Reshare(ChangeRequest::read(Armoured::ChangeRequest, text)?)
-            }
-            Some(Armoured::HsmRequest) => {
-                let request = ChangeRequest::read(Armoured::HsmRequest, text)?;
+        Ok(match ArmourKind::request_in(text) {
+            Some(ArmourKind::ReshareRequest) => Self::Reshare(ManifestChangeRequest::from_armour(
+                ArmourKind::ReshareRequest,
+                text,
+            )?),
+            Some(ArmourKind::HsmRequest) => {
+                let request = ManifestChangeRequest::from_armour(ArmourKind::HsmRequest, text)?;
                 match request.session.session.purpose {
-                    SessionPurpose::HsmRemove => Self::Hsms(PlannedChange::Remove, request),
-                    _ => Self::Hsms(PlannedChange::Add, request),
+                    SessionPurpose::HsmRemove => Self::Hsms(HsmChangeKind::Remove, request),
+                    _ => Self::Hsms(HsmChangeKind::Add, request),
                 }
             }
-            Some(Armoured::SplitRequest) => Self::Split(ConsentRequest::from_armour(text)?),
+            Some(ArmourKind::SplitRequest) => Self::Split(SplitConsentRequest::from_armour(text)?),
             _ => Self::Share(SessionRequest::from_armour(text)?),
         })
     }
@@ -101,7 +104,7 @@ impl Request {
 
     /// The request for a change of the manifest, which comes with a plan.
     #[must_use]
-    pub fn change(&self) -> Option<&ChangeRequest> {
+    pub fn change(&self) -> Option<&ManifestChangeRequest> {
         match self {
             Self::Reshare(request) | Self::Hsms(_, request) => Some(request),
             Self::Share(_) | Self::Split(_) => None,
@@ -110,13 +113,17 @@ impl Request {
 
     /// The request, with what its recipient knows without a key.
     #[must_use]
-    pub fn asked<'a>(&'a self, seen: &'a Seen, now: Timestamp) -> Asked<'a> {
-        Asked {
+    pub fn incoming_session<'a>(
+        &'a self,
+        checkpoint_file: &'a HolderCheckpointFile,
+        now: Timestamp,
+    ) -> IncomingSession<'a> {
+        IncomingSession {
             session: self.session(),
             chain: self.chain(),
             purpose: self.purpose(),
             now,
-            seen,
+            checkpoint_file,
         }
     }
 

@@ -5,16 +5,16 @@ use std::path::{Path, PathBuf};
 
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
-use quorum::{AuthorityId, Epoch, Holder, QuorumSecret, SetId, Share, Threshold, split};
+use quorum::{AuthorityId, Epoch, Holder, HolderShare, QuorumSecret, SetId, Threshold, split};
 
 use crate::keys::{HolderSecrets, sharefile};
 
-pub(crate) struct Dealt {
+pub(crate) struct HoldersWithShares {
     pub(crate) holders: Vec<HolderSecrets>,
-    pub(crate) shares: Vec<Share>,
+    pub(crate) shares: Vec<HolderShare>,
 }
 
-impl Dealt {
+impl HoldersWithShares {
     pub(crate) fn new(m: u8, n: u8) -> Self {
         let generate =
             |number| HolderSecrets::generate(&format!("holder-{number}").parse().unwrap());
@@ -24,7 +24,7 @@ impl Dealt {
         let threshold = Threshold::new(m, n).unwrap();
         let set_id = SetId::random(rng);
         let (values, _) = split(&QuorumSecret::random(rng), threshold, rng);
-        let share = |(value, holder): (_, &HolderSecrets)| Share {
+        let share = |(value, holder): (_, &HolderSecrets)| HolderShare {
             genesis: AuthorityId::from_bytes([1; 32]),
             set_id,
             epoch: Epoch::GENESIS,
@@ -38,7 +38,7 @@ impl Dealt {
     }
 
     pub(crate) fn roster(&self) -> Vec<Holder> {
-        let slot = |(share, key): (&Share, &HolderSecrets)| Holder {
+        let slot = |(share, key): (&HolderShare, &HolderSecrets)| Holder {
             index: share.index(),
             name: share.holder.clone(),
             sign_key: key.public().sign_key,

@@ -15,22 +15,22 @@ use zeroize::Zeroizing;
 
 use crate::error::HsmError;
 use crate::oaep::OaepHash;
-use crate::protocol::{self, Broken, Frame, MAX_AAD_BYTES, Reply, Request};
-use crate::types::{KeyLabel, NodeKey, Sealed, TokenInfo};
+use crate::protocol::{self, HsmFrame, HsmReply, HsmRequest, HsmTransportError, MAX_AAD_BYTES};
+use crate::types::{HsmCiphertext, HsmNodeKey, HsmTokenInfo, KeyLabel};
 
 /// The time limit for making an RSA key. A TPM or a smart card may search for primes for minutes.
-const RSA_KEY_WITHIN: Duration = Duration::from_secs(240);
+const RSA_KEYGEN_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// How long the client waits.
 #[derive(Debug, Clone, Copy)]
-pub struct Timeouts {
+pub struct HsmTimeouts {
     /// How long to wait for the process to accept the connection and send its greeting.
     pub connect: Duration,
     /// How long to wait for the answer to one request.
     pub request: Duration,
 }
 
-impl Default for Timeouts {
+impl Default for HsmTimeouts {
     /// 3 s to connect and 20 s per request, because creating a key on a network HSM is slow.
     fn default() -> Self {
         Self {
@@ -43,13 +43,13 @@ impl Default for Timeouts {
 /// A handle to the `dta hsm` process. Clones share one connection.
 #[derive(Debug, Clone)]
 pub struct HsmClient {
-    shared: Arc<Shared>,
+    shared: Arc<HsmClientState>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct HsmClientState {
     socket: PathBuf,
-    timeouts: Timeouts,
+    timeouts: HsmTimeouts,
     connection: Mutex<Option<UnixStream>>,
     reconnects: bool,
 }
@@ -57,22 +57,22 @@ struct Shared {
 /// One connection to `dta hsm`, which never reconnects. What a token has proved on it holds for the next request too,
 /// even if the socket's path leads elsewhere by then.
 #[derive(Debug)]
-pub struct Pinned {
+pub struct PinnedHsmConnection {
     client: HsmClient,
-    peer: u32,
+    peer_uid: u32,
 }
 
-impl Pinned {
+impl PinnedHsmConnection {
     /// # Errors
     /// As [`HsmClient::connect`].
-    pub fn connect(socket: &Path, timeouts: Timeouts) -> Result<Self, HsmError> {
+    pub fn connect(socket: &Path, timeouts: HsmTimeouts) -> Result<Self, HsmError> {
         let stream = HsmClient::new(socket, timeouts).open_connection()?;
         let peer = sockopt::socket_peercred(&stream).map_err(|error| HsmError::Io {
             path: socket.into(),
             problem: error.to_string(),
         })?;
 
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(HsmClientState {
             socket: socket.to_owned(),
             timeouts,
             connection: Mutex::new(Some(stream)),
@@ -80,7 +80,7 @@ impl Pinned {
         });
         Ok(Self {
             client: HsmClient { shared },
-            peer: peer.uid.as_raw(),
+            peer_uid: peer.uid.as_raw(),
         })
     }
 
@@ -90,8 +90,8 @@ impl Pinned {
     }
 
     /// The user id of the process that listens on the socket, according to the kernel.
-    pub fn peer(&self) -> u32 {
-        self.peer
+    pub fn peer_uid(&self) -> u32 {
+        self.peer_uid
     }
 }
 
@@ -102,17 +102,17 @@ impl HsmClient {
     /// [`HsmError::NotRunning`], [`HsmError::PeerNotAllowed`], [`HsmError::Busy`],
     /// [`HsmError::Timeout`], [`HsmError::Protocol`].
     pub fn connect(socket: &Path) -> Result<Self, HsmError> {
-        let client = Self::new(socket, Timeouts::default());
+        let client = Self::new(socket, HsmTimeouts::default());
         let connection = client.open_connection()?;
         *client.connection() = Some(connection);
         Ok(client)
     }
 
     /// A handle that connects on its first request, for callers that start before the process does.
-    pub fn new(socket: &Path, timeouts: Timeouts) -> Self {
+    pub fn new(socket: &Path, timeouts: HsmTimeouts) -> Self {
         let socket = socket.to_path_buf();
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(HsmClientState {
                 socket,
                 timeouts,
                 connection: Mutex::new(None),
@@ -130,9 +130,9 @@ impl HsmClient {
     ///
     /// # Errors
     /// If the token cannot be reached.
-    pub fn token_info(&self) -> Result<TokenInfo, HsmError> {
-        match self.ask(&Request::TokenInfo {}, &[])?.head {
-            Reply::Token { info } => Ok(info),
+    pub fn token_info(&self) -> Result<HsmTokenInfo, HsmError> {
+        match self.call(&HsmRequest::TokenInfo {}, &[])?.head {
+            HsmReply::Token { info } => Ok(info),
             other => Err(unexpected(&other)),
         }
     }
@@ -144,8 +144,8 @@ impl HsmClient {
     /// [`HsmError::AlreadyExists`]: nothing is overwritten. [`HsmError::UnsafeKey`]: the token did
     /// not honour the attributes; the key has been destroyed again.
     pub fn create_seal_key(&self, label: &str) -> Result<(), HsmError> {
-        self.expect_done(
-            &Request::CreateSealKey {
+        self.execute(
+            &HsmRequest::CreateSealKey {
                 label: label.parse()?,
             },
             &[],
@@ -156,7 +156,7 @@ impl HsmClient {
     pub fn create_rsa_seal_key(&self, label: &str) -> Result<Vec<u8>, HsmError> {
         let label = label.parse()?;
         Ok(self
-            .expect_bytes(&Request::CreateRsaSealKey { label }, &[])?
+            .call_for_bytes(&HsmRequest::CreateRsaSealKey { label }, &[])?
             .to_vec())
     }
 
@@ -169,15 +169,15 @@ impl HsmClient {
     ) -> Result<Zeroizing<Vec<u8>>, HsmError> {
         let label = label.parse()?;
         let aad = bounded_aad(aad)?;
-        self.expect_bytes(&Request::OpenOaep { label, hash, aad }, ciphertext)
+        self.call_for_bytes(&HsmRequest::OpenOaep { label, hash, aad }, ciphertext)
     }
 
     /// Up to 500 labels of secret and private keys that begin with `prefix`. The prefixes `dta-log-` and `dta-admin-`
     /// list data objects.
     pub fn list_keys(&self, prefix: &str) -> Result<Vec<KeyLabel>, HsmError> {
         let prefix = prefix.parse()?;
-        match self.ask(&Request::ListKeys { prefix }, &[])?.head {
-            Reply::Labels { labels } => Ok(labels),
+        match self.call(&HsmRequest::ListKeys { prefix }, &[])?.head {
+            HsmReply::Labels { labels } => Ok(labels),
             other => Err(unexpected(&other)),
         }
     }
@@ -190,21 +190,21 @@ impl HsmClient {
         self.list_keys("dta-refresh").map(drop)
     }
 
-    pub fn try_data(&self) -> Result<(), HsmError> {
-        self.expect_done(&Request::TryData {}, &[])
+    pub fn test_data_objects(&self) -> Result<(), HsmError> {
+        self.execute(&HsmRequest::TryData {}, &[])
     }
 
     /// Creates a signing key: Ed25519 (`CKM_EC_EDWARDS_KEY_PAIR_GEN`) if the token signs the longest message with it,
     /// otherwise ECDSA P-256 (`CKM_EC_KEY_PAIR_GEN`). Verifies that signature outside the token.
-    pub fn create_node_key(&self, label: &str) -> Result<NodeKey, HsmError> {
-        self.expect_node_key(&Request::CreateNodeKey {
+    pub fn create_node_key(&self, label: &str) -> Result<HsmNodeKey, HsmError> {
+        self.call_for_node_key(&HsmRequest::CreateNodeKey {
             label: label.parse()?,
         })
     }
 
     /// The public half of the node key with this label.
-    pub fn find_node_key(&self, label: &str) -> Result<NodeKey, HsmError> {
-        self.expect_node_key(&Request::FindNodeKey {
+    pub fn find_node_key(&self, label: &str) -> Result<HsmNodeKey, HsmError> {
+        self.call_for_node_key(&HsmRequest::FindNodeKey {
             label: label.parse()?,
         })
     }
@@ -215,15 +215,15 @@ impl HsmClient {
     /// If the token cannot be reached.
     pub fn seal_key_exists(&self, label: &str) -> Result<bool, HsmError> {
         match self
-            .ask(
-                &Request::SealKeyExists {
+            .call(
+                &HsmRequest::SealKeyExists {
                     label: label.parse()?,
                 },
                 &[],
             )?
             .head
         {
-            Reply::Exists { present } => Ok(present),
+            HsmReply::Exists { present } => Ok(present),
             other => Err(unexpected(&other)),
         }
     }
@@ -235,8 +235,8 @@ impl HsmClient {
     /// [`HsmError::KeyMissing`], [`HsmError::UnsafeKey`], [`HsmError::TokenRemoved`], or the reason why the token
     /// cannot be reached.
     pub fn check_seal_key(&self, label: &str) -> Result<(), HsmError> {
-        self.expect_done(
-            &Request::CheckSealKey {
+        self.execute(
+            &HsmRequest::CheckSealKey {
                 label: label.parse()?,
             },
             &[],
@@ -245,14 +245,19 @@ impl HsmClient {
 
     /// AES-256-GCM inside the token with a fresh IV and a 128-bit tag.
     /// At most 32,768 bytes of plaintext and 4,096 of AAD.
-    pub fn seal(&self, label: &str, aad: &[u8], plaintext: &[u8]) -> Result<Sealed, HsmError> {
-        let request = Request::Seal {
+    pub fn seal(
+        &self,
+        label: &str,
+        aad: &[u8],
+        plaintext: &[u8],
+    ) -> Result<HsmCiphertext, HsmError> {
+        let request = HsmRequest::Seal {
             label: label.parse()?,
             aad: bounded_aad(aad)?,
         };
-        let Frame { head, body } = self.ask(&request, plaintext)?;
+        let HsmFrame { head, body } = self.call(&request, plaintext)?;
         match head {
-            Reply::Sealed { iv } => Ok(Sealed {
+            HsmReply::Sealed { iv } => Ok(HsmCiphertext {
                 iv,
                 ciphertext: body.as_bytes().to_vec(),
             }),
@@ -268,21 +273,21 @@ impl HsmClient {
         &self,
         label: &str,
         aad: &[u8],
-        sealed: &Sealed,
+        sealed: &HsmCiphertext,
     ) -> Result<Zeroizing<Vec<u8>>, HsmError> {
-        let request = Request::Open {
+        let request = HsmRequest::Open {
             label: label.parse()?,
             aad: bounded_aad(aad)?,
             iv: sealed.iv.clone(),
         };
-        self.expect_bytes(&request, &sealed.ciphertext)
+        self.call_for_bytes(&request, &sealed.ciphertext)
     }
 
     /// Signs `message` (at most 131,072 bytes) with the node key. Returns 64 bytes: Ed25519 over the message, or P-256
     /// `r || s` over its SHA-256. The caller adds its own domain prefix.
     pub fn sign(&self, label: &str, message: &[u8]) -> Result<Vec<u8>, HsmError> {
-        let bytes = self.expect_bytes(
-            &Request::Sign {
+        let bytes = self.call_for_bytes(
+            &HsmRequest::Sign {
                 label: label.parse()?,
             },
             message,
@@ -292,7 +297,7 @@ impl HsmClient {
 
     /// Random bytes from the token (`C_GenerateRandom`), at most 4,096.
     pub fn random(&self, bytes: usize) -> Result<Zeroizing<Vec<u8>>, HsmError> {
-        self.expect_bytes(&Request::Random { bytes }, &[])
+        self.call_for_bytes(&HsmRequest::Random { bytes }, &[])
     }
 
     /// Creates or replaces the private data object (`CKO_DATA`) with this label. At most 32,768 bytes.
@@ -300,8 +305,8 @@ impl HsmClient {
     /// # Errors
     /// [`HsmError::NoDataObjects`] if the token does not support data objects.
     pub fn put_data(&self, label: &str, bytes: &[u8]) -> Result<(), HsmError> {
-        self.expect_done(
-            &Request::PutData {
+        self.execute(
+            &HsmRequest::PutData {
                 label: label.parse()?,
             },
             bytes,
@@ -321,8 +326,8 @@ impl HsmClient {
     /// # Errors
     /// [`HsmError::KeyMissing`] when there is none.
     pub fn get_data(&self, label: &str) -> Result<Vec<u8>, HsmError> {
-        let bytes = self.expect_bytes(
-            &Request::GetData {
+        let bytes = self.call_for_bytes(
+            &HsmRequest::GetData {
                 label: label.parse()?,
             },
             &[],
@@ -335,50 +340,54 @@ impl HsmClient {
     /// # Errors
     /// If the token cannot be reached.
     pub fn destroy_key(&self, label: &str) -> Result<(), HsmError> {
-        self.expect_done(
-            &Request::DestroyKey {
+        self.execute(
+            &HsmRequest::DestroyKey {
                 label: label.parse()?,
             },
             &[],
         )
     }
 
-    fn expect_done(&self, request: &Request, body: &[u8]) -> Result<(), HsmError> {
-        match self.ask(request, body)?.head {
-            Reply::Done {} => Ok(()),
+    fn execute(&self, request: &HsmRequest, body: &[u8]) -> Result<(), HsmError> {
+        match self.call(request, body)?.head {
+            HsmReply::Done {} => Ok(()),
             other => Err(unexpected(&other)),
         }
     }
 
-    fn expect_node_key(&self, request: &Request) -> Result<NodeKey, HsmError> {
-        match self.ask(request, &[])?.head {
-            Reply::NodeKey { key } => Ok(key),
+    fn call_for_node_key(&self, request: &HsmRequest) -> Result<HsmNodeKey, HsmError> {
+        match self.call(request, &[])?.head {
+            HsmReply::NodeKey { key } => Ok(key),
             other => Err(unexpected(&other)),
         }
     }
 
-    fn expect_bytes(&self, request: &Request, body: &[u8]) -> Result<Zeroizing<Vec<u8>>, HsmError> {
-        let Frame { head, body } = self.ask(request, body)?;
+    fn call_for_bytes(
+        &self,
+        request: &HsmRequest,
+        body: &[u8],
+    ) -> Result<Zeroizing<Vec<u8>>, HsmError> {
+        let HsmFrame { head, body } = self.call(request, body)?;
         match head {
-            Reply::Bytes {} => Ok(body.into_bytes()),
+            HsmReply::Bytes {} => Ok(body.into_bytes()),
             other => Err(unexpected(&other)),
         }
     }
 
     /// Sends one request and reads the reply. A failure that the process reports becomes this call's error.
-    fn ask(&self, request: &Request, body: &[u8]) -> Result<Frame<Reply>, HsmError> {
+    fn call(&self, request: &HsmRequest, body: &[u8]) -> Result<HsmFrame<HsmReply>, HsmError> {
         request.check_body(body)?;
 
-        let deadline = Instant::now() + self.patience(request);
+        let deadline = Instant::now() + self.timeout_for(request);
         let mut connection = self.connection();
         let mut outcome = self.exchange(&mut connection, request, body, deadline);
-        if matches!(outcome, Err(HsmError::ConnectionLost { .. })) && request.is_repeatable() {
+        if matches!(outcome, Err(HsmError::ConnectionLost { .. })) && request.is_idempotent() {
             outcome = self.exchange(&mut connection, request, body, deadline);
         }
 
         let frame = outcome?;
         match frame.head {
-            Reply::Failed { error } => Err(error),
+            HsmReply::Failed { error } => Err(error),
             _ => Ok(frame),
         }
     }
@@ -388,15 +397,16 @@ impl HsmClient {
     fn exchange(
         &self,
         connection: &mut Option<UnixStream>,
-        request: &Request,
+        request: &HsmRequest,
         body: &[u8],
         deadline: Instant,
-    ) -> Result<Frame<Reply>, HsmError> {
-        let broken = |broken| self.explain(broken, request.doing(), self.patience(request));
-        let stream = match connection.take().filter(is_quiet) {
+    ) -> Result<HsmFrame<HsmReply>, HsmError> {
+        let broken =
+            |broken| self.transport_error(broken, request.description(), self.timeout_for(request));
+        let stream = match connection.take().filter(is_idle_and_open) {
             Some(stream) => stream,
             None if self.shared.reconnects => self.open_connection()?,
-            None => return Err(broken(Broken::Lost)),
+            None => return Err(broken(HsmTransportError::Lost)),
         };
 
         protocol::send(&stream, request, body, deadline).map_err(broken)?;
@@ -405,11 +415,11 @@ impl HsmClient {
         Ok(frame)
     }
 
-    fn patience(&self, request: &Request) -> Duration {
+    fn timeout_for(&self, request: &HsmRequest) -> Duration {
         match request {
-            Request::CreateRsaSealKey { .. } => RSA_KEY_WITHIN,
+            HsmRequest::CreateRsaSealKey { .. } => RSA_KEYGEN_TIMEOUT,
             // Listing keys restarts the library and logs in, which takes a smart card seconds.
-            Request::ListKeys { .. } => Timeouts::default()
+            HsmRequest::ListKeys { .. } => HsmTimeouts::default()
                 .request
                 .max(self.shared.timeouts.request),
             _ => self.shared.timeouts.request,
@@ -419,30 +429,38 @@ impl HsmClient {
     fn open_connection(&self) -> Result<UnixStream, HsmError> {
         let wait = self.shared.timeouts.connect;
         let deadline = Instant::now() + wait;
-        let stream = connect_within(&self.shared.socket, wait).map_err(|e| match e.kind() {
-            io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => self.timeout("connecting", wait),
-            _ => HsmError::NotRunning {
-                socket: self.shared.socket.clone(),
-                problem: e.to_string(),
-            },
-        })?;
+        let stream =
+            connect_with_timeout(&self.shared.socket, wait).map_err(|e| match e.kind() {
+                io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
+                    self.timeout("connecting", wait)
+                }
+                _ => HsmError::NotRunning {
+                    socket: self.shared.socket.clone(),
+                    problem: e.to_string(),
+                },
+            })?;
 
-        let greeting = protocol::receive::<Reply>(&stream, deadline)
-            .map_err(|broken| self.explain(broken, "waiting for its greeting", wait))?;
+        let greeting = protocol::receive::<HsmReply>(&stream, deadline)
+            .map_err(|broken| self.transport_error(broken, "waiting for its greeting", wait))?;
         match greeting.head {
-            Reply::Hello { .. } => Ok(stream),
-            Reply::Failed { error } => Err(error),
+            HsmReply::Hello { .. } => Ok(stream),
+            HsmReply::Failed { error } => Err(error),
             other => Err(unexpected(&other)),
         }
     }
 
-    fn explain(&self, broken: Broken, doing: &str, waited: Duration) -> HsmError {
+    fn transport_error(
+        &self,
+        broken: HsmTransportError,
+        doing: &str,
+        waited: Duration,
+    ) -> HsmError {
         match broken {
-            Broken::Closed | Broken::Lost => HsmError::ConnectionLost {
+            HsmTransportError::Closed | HsmTransportError::Lost => HsmError::ConnectionLost {
                 socket: self.shared.socket.clone(),
             },
-            Broken::TimedOut => self.timeout(doing, waited),
-            Broken::Invalid(error) => error,
+            HsmTransportError::TimedOut => self.timeout(doing, waited),
+            HsmTransportError::Invalid(error) => error,
         }
     }
 
@@ -460,7 +478,7 @@ impl HsmClient {
 }
 
 /// Whether the connection is still open and the peer has sent nothing since the last reply.
-fn is_quiet(stream: &UnixStream) -> bool {
+fn is_idle_and_open(stream: &UnixStream) -> bool {
     let mut byte = [0; 1];
     let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
     matches!(
@@ -470,7 +488,7 @@ fn is_quiet(stream: &UnixStream) -> bool {
 }
 
 /// `UnixStream::connect` would wait without limit for a process whose queue is full.
-fn connect_within(socket: &Path, wait: Duration) -> io::Result<UnixStream> {
+fn connect_with_timeout(socket: &Path, wait: Duration) -> io::Result<UnixStream> {
     let family = rustix::net::AddressFamily::UNIX;
     let fd = rustix::net::socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
     sockopt::set_socket_timeout(&fd, sockopt::Timeout::Send, Some(wait))?;
@@ -490,7 +508,7 @@ fn bounded_aad(aad: &[u8]) -> Result<Vec<u8>, HsmError> {
     Ok(aad.to_vec())
 }
 
-fn unexpected(reply: &Reply) -> HsmError {
+fn unexpected(reply: &HsmReply) -> HsmError {
     HsmError::Protocol {
         problem: format!("the reply does not match the request: {reply:?}"),
     }

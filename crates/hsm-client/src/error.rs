@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{PinState, TokenId};
+use crate::types::{HsmPinState, HsmTokenId};
 
 /// How the problem of a [`HsmError::PinUnusable`] ends if the token's code did not say whether the PIN was wrong.
-const NOT_AGAIN: &str = "which may have cost a try, so the PIN is not offered again";
+const NOT_OFFERED_AGAIN_TEXT: &str = "which may have cost a try, so the PIN is not offered again";
 /// What an error says if a login failed or hangs on a token with `CKF_PROTECTED_AUTHENTICATION_PATH`. It is text and
 /// not a variant, so that a process of an earlier release reads the error and shows the cause.
-const PIN_PAD: &str = "the token has a PIN pad (PED) and may want a login there";
+const PIN_PAD_TEXT: &str = "the token has a PIN pad (PED) and may want a login there";
 
 /// Why a request to the HSM or to `dta hsm` failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
@@ -39,7 +39,7 @@ pub enum HsmError {
     NoSuchToken {
         /// The configured label, and the serial if there is one.
         wanted: String,
-        present: Vec<TokenId>,
+        present: Vec<HsmTokenId>,
     },
     /// Several tokens have this label, and the configuration does not select one.
     #[error("several tokens are labelled {label:?}: {}", list_tokens(present))]
@@ -47,7 +47,7 @@ pub enum HsmError {
         /// `token_label` in the configuration.
         label: String,
         /// The tokens with that label.
-        present: Vec<TokenId>,
+        present: Vec<HsmTokenId>,
     },
     /// The PIN file is missing, empty or readable by others.
     #[error("the PIN file {path} {problem}", path = path.display())]
@@ -55,39 +55,39 @@ pub enum HsmError {
     /// The token refused the PIN. The same PIN is not tried again.
     #[error("the token {token} refused the PIN ({tries})")]
     WrongPin {
-        token: TokenId,
+        token: HsmTokenId,
         /// What the token reports about the remaining attempts.
-        tries: PinState,
+        tries: HsmPinState,
     },
     /// The token locked the user PIN after too many wrong attempts.
     #[error("the user PIN of token {token} is locked")]
-    PinLocked { token: TokenId },
+    PinLocked { token: HsmTokenId },
     /// The token has no user PIN yet, requires a PIN change, has only one attempt left, or failed a login without
     /// saying why.
     #[error("the user PIN of token {token} is not usable: {problem}")]
-    PinUnusable { token: TokenId, problem: String },
+    PinUnusable { token: HsmTokenId, problem: String },
     #[error("the token {token} refused the security officer's PIN ({tries})")]
     WrongSoPin {
-        token: TokenId,
+        token: HsmTokenId,
         /// What the token reports about the remaining attempts.
-        tries: PinState,
+        tries: HsmPinState,
     },
     #[error("the security officer's PIN of token {token} is locked")]
-    SoPinLocked { token: TokenId },
+    SoPinLocked { token: HsmTokenId },
     #[error(
         "did not try the security officer's PIN of token {token}: only one try is left (FINAL_TRY)"
     )]
-    SoFinalTry { token: TokenId },
+    SoFinalTry { token: HsmTokenId },
     /// Another login on the token blocks the security officer's.
     #[error("the security officer cannot log in to token {token} now: {problem}")]
-    OfficerBlocked { token: TokenId, problem: String },
+    OfficerBlocked { token: HsmTokenId, problem: String },
     /// The token has a PIN pad, so the security officer's PIN was not offered.
     #[error("the token {token} accepts the security officer's PIN only from its PIN pad")]
-    OfficerUnsupported { token: TokenId },
+    OfficerUnsupported { token: HsmTokenId },
     /// The token refused a new PIN. The old one is still valid.
     #[error("the token {token} refused the new {whose} PIN: {problem}")]
     NewPinRefused {
-        token: TokenId,
+        token: HsmTokenId,
         /// `user` or `security officer's`.
         whose: String,
         problem: String,
@@ -96,13 +96,13 @@ pub enum HsmError {
     #[error(
         "the token {token} reported that it changed the security officer's PIN, but refuses the new one: {problem}"
     )]
-    SoPinUnsure { token: TokenId, problem: String },
+    SoPinUnsure { token: HsmTokenId, problem: String },
     /// The security officer's process exited before it replied, so the outcome is unknown.
     #[error("the security officer's process exited while {doing}: the outcome is unknown")]
     OfficerLost { doing: String },
     #[error("the token {token} was removed or does not answer ({problem})")]
     TokenRemoved {
-        token: TokenId,
+        token: HsmTokenId,
         /// The PKCS#11 call that failed, with its code.
         problem: String,
     },
@@ -133,13 +133,13 @@ pub enum HsmError {
     },
     #[error("the token {token} does not support {mechanism}")]
     MechanismUnsupported {
-        token: TokenId,
+        token: HsmTokenId,
         /// The mechanism, by its PKCS#11 name.
         mechanism: String,
     },
     #[error("the token cannot store data objects ({problem})")]
     NoDataObjects { problem: String },
-    /// All the problems that [`crate::fitness`] found.
+    /// All the problems that [`crate::capability_check`] found.
     #[error("this HSM is not suitable: {}", lacks.join("; "))]
     Unfit { lacks: Vec<String> },
     /// The ciphertext, IV or AAD differs from what was sealed under this key. The HSM itself works.
@@ -209,19 +209,23 @@ pub enum HsmError {
     CannotStart { program: PathBuf, problem: String },
 }
 
-base::into_error!(HsmError => |_| base::Exit::Hsm);
+base::into_error!(HsmError => |_| base::ExitKind::Hsm);
 
 impl HsmError {
     /// Ends the `problem` of a software token whose files belong to another user.
-    pub const FILE_IS_CLOSED: &str = "and this user cannot open it";
+    pub const UNREADABLE_FILE_TEXT: &str = "and this user cannot open it";
 
     /// What the operator can do about it; printed after `try:`.
     pub fn remedy(&self) -> Option<&'static str> {
-        if let Self::Pkcs11 { code: said, .. }
-        | Self::PinUnusable { problem: said, .. }
-        | Self::TokenRemoved { problem: said, .. }
-        | Self::Timeout { doing: said, .. } = self
-            && let Some(remedy) = remedy_for_answer(said)
+        if let Self::Pkcs11 { code: message, .. }
+        | Self::PinUnusable {
+            problem: message, ..
+        }
+        | Self::TokenRemoved {
+            problem: message, ..
+        }
+        | Self::Timeout { doing: message, .. } = self
+            && let Some(remedy) = remedy_for_code(message)
         {
             return Some(remedy);
         }
@@ -232,7 +236,9 @@ impl HsmError {
                  apt-get install softhsm2, then /usr/lib/softhsm/libsofthsm2.so; on RHEL: \
                  dnf install softhsm, then /usr/lib64/pkcs11/libsofthsm2.so)"
             }
-            Self::ModuleNotLoadable { problem, .. } if problem.ends_with(Self::FILE_IS_CLOSED) => {
+            Self::ModuleNotLoadable { problem, .. }
+                if problem.ends_with(Self::UNREADABLE_FILE_TEXT) =>
+            {
                 "if that is this D-TA's token, its keys are still there: give its folder to the user of `dta hsm` with \
                  `chown -R`. Otherwise correct `token_label` in hsm.toml"
             }
@@ -253,7 +259,7 @@ impl HsmError {
                  mode 0600"
             }
             Self::WrongPin {
-                tries: PinState::FinalTry,
+                tries: HsmPinState::FinalTry,
                 ..
             } => {
                 "only one try is left, so dta has stopped trying PINs: correct `pin_file`, run `dta hsm check \
@@ -363,36 +369,37 @@ impl HsmError {
 
     /// Whether a login failed in a way that may have cost an attempt. An expired PIN does not count, because it was
     /// right.
-    pub fn refuses_the_pin(&self) -> bool {
+    pub fn is_pin_refusal(&self) -> bool {
         match self {
             Self::WrongPin { .. } | Self::PinLocked { .. } => true,
-            Self::PinUnusable { problem, .. } => problem.ends_with(NOT_AGAIN),
+            Self::PinUnusable { problem, .. } => problem.ends_with(NOT_OFFERED_AGAIN_TEXT),
             _ => false,
         }
     }
 
     /// The error for a PIN that will not be offered again. `answer` is the call and its code.
-    pub fn not_offered_again(token: TokenId, answer: &str) -> Self {
-        let problem = format!("{answer}, {NOT_AGAIN}");
+    pub fn not_offered_again(token: HsmTokenId, answer: &str) -> Self {
+        let problem = format!("{answer}, {NOT_OFFERED_AGAIN_TEXT}");
         Self::PinUnusable { token, problem }
     }
 
     /// Rewords the error of a user's login for a token with a PIN pad, which may refuse even the right PIN.
     #[must_use]
-    pub fn naming_the_pin_pad(self) -> Self {
+    pub fn with_pin_pad_hint(self) -> Self {
         match self {
-            Self::WrongPin { token, tries } => {
-                Self::not_offered_again(token, &format!("{PIN_PAD}; it refused the PIN ({tries})"))
-            }
+            Self::WrongPin { token, tries } => Self::not_offered_again(
+                token,
+                &format!("{PIN_PAD_TEXT}; it refused the PIN ({tries})"),
+            ),
             Self::PinUnusable { token, problem } => Self::PinUnusable {
                 token,
-                problem: format!("{PIN_PAD}; {problem}"),
+                problem: format!("{PIN_PAD_TEXT}; {problem}"),
             },
             Self::Timeout {
                 doing,
                 milliseconds,
             } => Self::Timeout {
-                doing: format!("{doing}; {PIN_PAD}"),
+                doing: format!("{doing}; {PIN_PAD_TEXT}"),
                 milliseconds,
             },
             other => other,
@@ -408,7 +415,7 @@ impl HsmError {
     }
 }
 
-fn list_tokens(tokens: &[TokenId]) -> String {
+fn list_tokens(tokens: &[HsmTokenId]) -> String {
     if tokens.is_empty() {
         return "the module lists no initialised token".to_owned();
     }
@@ -418,15 +425,15 @@ fn list_tokens(tokens: &[TokenId]) -> String {
 
 /// Remedies for return codes that an operator can fix. They have no error variants, because an older authority could
 /// not parse new ones.
-fn remedy_for_answer(said: &str) -> Option<&'static str> {
-    if said.contains(PIN_PAD) && said.contains("FINAL_TRY") {
+fn remedy_for_code(message: &str) -> Option<&'static str> {
+    if message.contains(PIN_PAD_TEXT) && message.contains("FINAL_TRY") {
         return Some(
             "first make the token accept a PIN from a program: on a Luna, activate the partition and put the challenge \
              secret into `pin_file` (docs/reference/hsm.md). Only then run `dta hsm check --config hsm.toml --spend-last-try` \
              once, and `systemctl restart dta-hsm@NAME`",
         );
     }
-    if said.contains(PIN_PAD) {
+    if message.contains(PIN_PAD_TEXT) {
         return Some(
             "make the token accept a PIN from a program: on a Luna, activate the partition (a reboot or a power cut \
              can undo that) and put the challenge secret into `pin_file` (docs/reference/hsm.md). Then run `systemctl restart \
@@ -434,20 +441,20 @@ fn remedy_for_answer(said: &str) -> Option<&'static str> {
         );
     }
 
-    if said.ends_with(NOT_AGAIN) {
+    if message.ends_with(NOT_OFFERED_AGAIN_TEXT) {
         return Some(
             "check the PIN in `pin_file`, and the HSM's own log: some tokens give this code for a wrong PIN, and some \
              now and then for the right one. To offer the PIN once more, run `systemctl restart dta-hsm@NAME` (the authority \
              stays unlocked), or repeat the check or ceremony",
         );
     }
-    if said == "C_GenerateKeyPair returned CKR_FUNCTION_FAILED" {
+    if message == "C_GenerateKeyPair returned CKR_FUNCTION_FAILED" {
         return Some(
             "check that this user may create keys; NetHSM's module needs an `administrator` in its own configuration",
         );
     }
 
-    said.split([' ', '(', ')']).find_map(|word| {
+    message.split([' ', '(', ')']).find_map(|word| {
         Some(match word {
             "FINAL_TRY" => {
                 "double-check the PIN in `pin_file`, run `dta hsm check --config hsm.toml --spend-last-try` once (a \

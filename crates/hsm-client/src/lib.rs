@@ -3,18 +3,18 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod capability_check;
 mod client;
 mod error;
-pub mod fitness;
 pub mod oaep;
 pub mod protocol;
 mod seal_key;
 pub mod types;
 
-pub use client::{HsmClient, Pinned, Timeouts};
+pub use client::{HsmClient, HsmTimeouts, PinnedHsmConnection};
 pub use error::HsmError;
 pub use seal_key::SealKey;
 pub use types::{
-    KeyLabel, LastTry, NodeKey, NodeKeyAlg, OfficerInfo, PinState, Sealed, TokenId, TokenInfo,
-    plain_name,
+    HsmCiphertext, HsmNodeKey, HsmNodeKeyAlgorithm, HsmPinState, HsmTokenId, HsmTokenInfo,
+    KeyLabel, LastPinAttemptPolicy, SecurityOfficerInfo, normalise_token_name,
 };

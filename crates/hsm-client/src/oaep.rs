@@ -33,7 +33,7 @@ pub fn encrypt(public_key: &[u8], hash: OaepHash, aad: &[u8], secret: &[u8]) -> 
 }
 
 /// The secret in a decrypted plaintext, if it was encrypted for `aad`.
-pub fn secret_in(plaintext: &[u8], aad: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+pub fn extract_secret(plaintext: &[u8], aad: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let (digest, secret) = plaintext.split_first_chunk::<32>()?;
     aws_lc_rs::constant_time::verify_slices_are_equal(digest, base::sha256(aad).as_bytes()).ok()?;
     Some(Zeroizing::new(secret.to_vec()))
@@ -68,8 +68,11 @@ mod tests {
     fn a_plaintext_gives_its_secret_only_for_its_own_aad() {
         let plaintext = [base::sha256(b"abc").as_bytes().as_slice(), b"secret"].concat();
 
-        assert_eq!(secret_in(&plaintext, b"abc").unwrap().as_slice(), b"secret");
-        assert!(secret_in(&plaintext, b"abd").is_none());
-        assert!(secret_in(&plaintext[..31], b"abc").is_none());
+        assert_eq!(
+            extract_secret(&plaintext, b"abc").unwrap().as_slice(),
+            b"secret"
+        );
+        assert!(extract_secret(&plaintext, b"abd").is_none());
+        assert!(extract_secret(&plaintext[..31], b"abc").is_none());
     }
 }

@@ -27,9 +27,9 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::error::HsmError;
-use crate::types::{KeyLabel, NodeKey, TAG_BYTES, TokenInfo};
+use crate::types::{HsmNodeKey, HsmTokenInfo, KeyLabel, TAG_BYTES};
 
-pub use self::io::{Broken, has_left, receive, send, wait_for_input};
+pub use self::io::{HsmTransportError, has_disconnected, receive, send, wait_for_input};
 
 pub const VERSION: u8 = 1;
 /// The maximum size of a frame, excluding its length field.
@@ -49,7 +49,7 @@ const HEADER_BYTES: usize = 3;
 /// A client's request. Only the variants that mention a body have one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case", deny_unknown_fields)]
-pub enum Request {
+pub enum HsmRequest {
     /// The token's description of itself.
     TokenInfo {},
     /// Create an AES-256 key with this label.
@@ -117,9 +117,9 @@ pub enum Request {
     DestroyKey { label: KeyLabel },
 }
 
-impl Request {
+impl HsmRequest {
     /// Describes the request in messages and logs, such as `opening a ciphertext`.
-    pub fn doing(&self) -> &'static str {
+    pub fn description(&self) -> &'static str {
         match self {
             Self::TokenInfo {} => "reading the token's description",
             Self::CreateRsaSealKey { .. } | Self::CreateSealKey { .. } => "creating a seal key",
@@ -158,7 +158,7 @@ impl Request {
     }
 
     /// Whether the request is idempotent.
-    pub(crate) fn is_repeatable(&self) -> bool {
+    pub(crate) fn is_idempotent(&self) -> bool {
         !matches!(
             self,
             Self::CreateRsaSealKey { .. } | Self::CreateSealKey { .. } | Self::CreateNodeKey { .. }
@@ -169,7 +169,7 @@ impl Request {
 /// The process's reply. Only the variants that mention a body have one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "reply", rename_all = "kebab-case", deny_unknown_fields)]
-pub enum Reply {
+pub enum HsmReply {
     /// The greeting: the process accepts this peer.
     Hello {
         /// The process's version, for display.
@@ -178,12 +178,12 @@ pub enum Reply {
     /// Done; nothing to return.
     Done {},
     Token {
-        info: TokenInfo,
+        info: HsmTokenInfo,
     },
     /// A signing key.
     NodeKey {
         /// The signing key's public half.
-        key: NodeKey,
+        key: HsmNodeKey,
     },
     Labels {
         labels: Vec<KeyLabel>,
@@ -207,18 +207,18 @@ pub enum Reply {
 
 /// A parsed frame: a head and the raw bytes after it.
 #[derive(Debug)]
-pub struct Frame<Head> {
+pub struct HsmFrame<Head> {
     /// The typed JSON head.
     pub head: Head,
     /// Usually empty. `Debug` does not print it.
-    pub body: Body,
+    pub body: HsmFrameBody,
 }
 
 /// Raw bytes that may be secret: zeroised on drop, never printed.
 #[derive(Default)]
-pub struct Body(Zeroizing<Vec<u8>>);
+pub struct HsmFrameBody(Zeroizing<Vec<u8>>);
 
-impl Body {
+impl HsmFrameBody {
     pub fn copy_of(bytes: &[u8]) -> Self {
         Self(Zeroizing::new(bytes.to_vec()))
     }
@@ -233,15 +233,15 @@ impl Body {
     }
 }
 
-impl From<Zeroizing<Vec<u8>>> for Body {
+impl From<Zeroizing<Vec<u8>>> for HsmFrameBody {
     fn from(bytes: Zeroizing<Vec<u8>>) -> Self {
         Self(bytes)
     }
 }
 
-impl std::fmt::Debug for Body {
+impl std::fmt::Debug for HsmFrameBody {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Body({} bytes)", self.0.len())
+        write!(f, "HsmFrameBody({} bytes)", self.0.len())
     }
 }
 
@@ -249,26 +249,26 @@ impl std::fmt::Debug for Body {
 ///
 /// # Errors
 /// [`HsmError::Protocol`] if the version differs, or the head overruns the frame or does not parse as `Head`.
-pub fn parse<Head: DeserializeOwned>(frame: &[u8]) -> Result<Frame<Head>, HsmError> {
+pub fn parse<Head: DeserializeOwned>(frame: &[u8]) -> Result<HsmFrame<Head>, HsmError> {
     let [version, high, low, rest @ ..] = frame else {
-        return Err(protocol("the frame is shorter than its header"));
+        return Err(protocol_error("the frame is shorter than its header"));
     };
     if *version != VERSION {
-        return Err(protocol(&format!(
+        return Err(protocol_error(&format!(
             "the frame has version {version}, expected {VERSION}"
         )));
     }
 
     let head_length = usize::from(u16::from_be_bytes([*high, *low]));
     let Some((head, body)) = rest.split_at_checked(head_length) else {
-        return Err(protocol("the head extends past the end of the frame"));
+        return Err(protocol_error("the head extends past the end of the frame"));
     };
     let head = serde_json::from_slice(head)
-        .map_err(|e| protocol(&format!("cannot parse the head: {e}")))?;
+        .map_err(|e| protocol_error(&format!("cannot parse the head: {e}")))?;
 
-    Ok(Frame {
+    Ok(HsmFrame {
         head,
-        body: Body::copy_of(body),
+        body: HsmFrameBody::copy_of(body),
     })
 }
 
@@ -277,8 +277,8 @@ pub fn parse<Head: DeserializeOwned>(frame: &[u8]) -> Result<Frame<Head>, HsmErr
 /// # Errors
 /// [`HsmError::TooLarge`] when head and body exceed [`MAX_FRAME_BYTES`].
 pub fn encode<Head: Serialize>(head: &Head, body: &[u8]) -> Result<Zeroizing<Vec<u8>>, HsmError> {
-    let head =
-        serde_json::to_vec(head).map_err(|e| protocol(&format!("cannot encode the head: {e}")))?;
+    let head = serde_json::to_vec(head)
+        .map_err(|e| protocol_error(&format!("cannot encode the head: {e}")))?;
 
     let size = HEADER_BYTES + head.len() + body.len();
     let too_large = || HsmError::TooLarge {
@@ -302,7 +302,7 @@ pub fn encode<Head: Serialize>(head: &Head, body: &[u8]) -> Result<Zeroizing<Vec
     Ok(frame)
 }
 
-fn protocol(problem: &str) -> HsmError {
+fn protocol_error(problem: &str) -> HsmError {
     HsmError::Protocol {
         problem: problem.to_owned(),
     }
@@ -320,7 +320,7 @@ mod tests {
 
     #[test]
     fn a_frame_has_the_documented_bytes() {
-        let frame = encode(&Request::Sign { label: label() }, b"message").unwrap();
+        let frame = encode(&HsmRequest::Sign { label: label() }, b"message").unwrap();
         let head = br#"{"op":"sign","label":"seal-1"}"#;
         let expected = [&[0, 0, 0, 40, 1, 0, 30][..], head, b"message"].concat();
         assert_eq!(*frame, expected);
@@ -328,7 +328,7 @@ mod tests {
 
     #[test]
     fn the_largest_request_fits_a_frame() {
-        let request = Request::Open {
+        let request = HsmRequest::Open {
             label: "x".repeat(64).parse().unwrap(),
             aad: vec![0xff; MAX_AAD_BYTES],
             iv: vec![0xff; 16],
@@ -336,7 +336,7 @@ mod tests {
         let body = vec![7; MAX_BODY_BYTES + TAG_BYTES];
         request.check_body(&body).unwrap();
         let frame = encode(&request, &body).unwrap();
-        assert_eq!(parse::<Request>(&frame[4..]).unwrap().head, request);
+        assert_eq!(parse::<HsmRequest>(&frame[4..]).unwrap().head, request);
         assert_eq!(
             encode(&request, &[7; MAX_FRAME_BYTES])
                 .unwrap_err()
@@ -347,11 +347,11 @@ mod tests {
 
     #[test]
     fn every_error_crosses_the_protocol_unchanged() {
-        let token = crate::types::TokenId {
+        let token = crate::types::HsmTokenId {
             label: "acme".to_owned(),
             serial: "7".to_owned(),
         };
-        let tries = crate::types::PinState::FinalTry;
+        let tries = crate::types::HsmPinState::FinalTry;
         for error in [
             HsmError::ModuleNotFound {
                 path: "/lib/x.so".into(),
@@ -370,19 +370,19 @@ mod tests {
             },
             HsmError::Busy { limit: 64 },
         ] {
-            let reply = Reply::Failed { error };
+            let reply = HsmReply::Failed { error };
             let frame = encode(&reply, &[]).unwrap();
-            assert_eq!(parse::<Reply>(&frame[4..]).unwrap().head, reply);
+            assert_eq!(parse::<HsmReply>(&frame[4..]).unwrap().head, reply);
         }
     }
 
     #[test]
     fn a_body_is_never_printed() {
-        let frame = encode(&Reply::Bytes {}, b"secret").unwrap();
-        let parsed = parse::<Reply>(&frame[4..]).unwrap();
+        let frame = encode(&HsmReply::Bytes {}, b"secret").unwrap();
+        let parsed = parse::<HsmReply>(&frame[4..]).unwrap();
         assert_eq!(
             format!("{parsed:?}"),
-            "Frame { head: Bytes, body: Body(6 bytes) }"
+            "HsmFrame { head: Bytes, body: HsmFrameBody(6 bytes) }"
         );
     }
 
@@ -391,20 +391,20 @@ mod tests {
 
         #[test]
         fn what_is_encoded_is_parsed(aad: Vec<u8>, iv: Vec<u8>, body: Vec<u8>) {
-            let request = Request::Open { label: label(), aad, iv };
+            let request = HsmRequest::Open { label: label(), aad, iv };
             let frame = encode(&request, &body).unwrap();
-            let parsed = parse::<Request>(&frame[4..]).unwrap();
+            let parsed = parse::<HsmRequest>(&frame[4..]).unwrap();
             prop_assert_eq!(parsed.head, request);
             prop_assert_eq!(parsed.body.as_bytes(), body);
         }
 
         #[test]
         fn garbage_is_refused_and_never_panics(bytes: Vec<u8>, start in 0_usize..40) {
-            let mut frame = encode(&Request::Sign { label: label() }, b"").unwrap()[4..].to_vec();
+            let mut frame = encode(&HsmRequest::Sign { label: label() }, b"").unwrap()[4..].to_vec();
             frame.truncate(start);
             frame.extend(bytes);
-            let _ = parse::<Request>(&frame);
-            let _ = parse::<Reply>(&frame);
+            let _ = parse::<HsmRequest>(&frame);
+            let _ = parse::<HsmReply>(&frame);
         }
     }
 }

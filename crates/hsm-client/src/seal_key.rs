@@ -1,31 +1,37 @@
 //! One interface to a seal key, whether the token uses AES-GCM or RSA-OAEP.
 
-use base::seal::{Seal, SealWay};
+use base::hsm_seal::{SealKeyParams, SealMechanism};
 use zeroize::Zeroizing;
 
 use crate::client::HsmClient;
 use crate::error::HsmError;
 use crate::oaep::{self, OaepHash};
-use crate::types::{PROBE_AAD, Sealed, random};
+use crate::types::{HsmCiphertext, PROBE_AAD, random};
 
 /// The key `label` on the token behind `client`.
 #[derive(Debug, Clone, Copy)]
 pub struct SealKey<'a> {
     pub client: &'a HsmClient,
     pub label: &'a str,
-    pub seal: &'a Seal,
+    pub seal: &'a SealKeyParams,
 }
 
 impl SealKey<'_> {
     /// Creates a key and tests it once. Returns its description for the manifest. The key may exist even after an
     /// error.
-    pub fn make(client: &HsmClient, label: &str, way: SealWay) -> Result<Seal, HsmError> {
-        let seal = match way {
-            SealWay::AesGcm => client.create_seal_key(label).map(|()| Seal::AesGcm)?,
-            SealWay::RsaOaepSha256 => Seal::RsaOaepSha256 {
+    pub fn generate(
+        client: &HsmClient,
+        label: &str,
+        mechanism: SealMechanism,
+    ) -> Result<SealKeyParams, HsmError> {
+        let seal = match mechanism {
+            SealMechanism::AesGcm => client
+                .create_seal_key(label)
+                .map(|()| SealKeyParams::AesGcm)?,
+            SealMechanism::RsaOaepSha256 => SealKeyParams::RsaOaepSha256 {
                 public_key: client.create_rsa_seal_key(label)?,
             },
-            SealWay::RsaOaepSha1 => Seal::RsaOaepSha1 {
+            SealMechanism::RsaOaepSha1 => SealKeyParams::RsaOaepSha1 {
                 public_key: client.create_rsa_seal_key(label)?,
             },
         };
@@ -55,14 +61,14 @@ impl SealKey<'_> {
     }
 
     /// AES-GCM seals inside the token. RSA-OAEP seals here, to the public key that the holders signed.
-    pub fn seal(&self, aad: &[u8], secret: &[u8]) -> Result<Sealed, HsmError> {
+    pub fn seal(&self, aad: &[u8], secret: &[u8]) -> Result<HsmCiphertext, HsmError> {
         let Some((public_key, hash)) = self.rsa() else {
             return self.client.seal(self.label, aad, secret);
         };
 
         let ciphertext = oaep::encrypt(public_key, hash, aad, secret)
             .ok_or_else(|| HsmError::unsafe_key(self.label, "cannot encrypt to its public key"))?;
-        Ok(Sealed {
+        Ok(HsmCiphertext {
             iv: Vec::new(),
             ciphertext,
         })
@@ -70,7 +76,7 @@ impl SealKey<'_> {
 
     /// # Errors
     /// [`HsmError::DoesNotOpen`] if the HSM works but the ciphertext, AAD or key is wrong.
-    pub fn open(&self, aad: &[u8], sealed: &Sealed) -> Result<Zeroizing<Vec<u8>>, HsmError> {
+    pub fn open(&self, aad: &[u8], sealed: &HsmCiphertext) -> Result<Zeroizing<Vec<u8>>, HsmError> {
         match self.rsa() {
             None => self.client.open(self.label, aad, sealed),
             Some((_, hash)) => self
@@ -81,9 +87,9 @@ impl SealKey<'_> {
 
     fn rsa(&self) -> Option<(&[u8], OaepHash)> {
         match self.seal {
-            Seal::AesGcm => None,
-            Seal::RsaOaepSha256 { public_key } => Some((public_key, OaepHash::Sha256)),
-            Seal::RsaOaepSha1 { public_key } => Some((public_key, OaepHash::Sha1)),
+            SealKeyParams::AesGcm => None,
+            SealKeyParams::RsaOaepSha256 { public_key } => Some((public_key, OaepHash::Sha256)),
+            SealKeyParams::RsaOaepSha1 { public_key } => Some((public_key, OaepHash::Sha1)),
         }
     }
 }

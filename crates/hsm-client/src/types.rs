@@ -3,8 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-pub use base::seal::plain_name;
-use base::words::counted;
+pub use base::hsm_seal::normalise_token_name;
+use base::plural::pluralise;
 use serde::{Deserialize, Serialize};
 
 use crate::error::HsmError;
@@ -14,7 +14,7 @@ pub const IV_BYTES: usize = 12;
 /// The size of an AES-GCM tag.
 pub const TAG_BYTES: usize = 16;
 /// The label prefix of throw-away objects.
-pub(crate) const THROW_AWAY: &str = "dta-check-";
+pub(crate) const TEMPORARY_PREFIX: &str = "dta-check-";
 /// The AAD of values that are sealed only to test a key.
 pub const PROBE_AAD: &[u8] = b"dta seal key check v1";
 
@@ -35,9 +35,9 @@ pub struct KeyLabel(String);
 
 impl KeyLabel {
     /// A fresh label for a temporary object. It is as long as a seal key's can be, since tokens treat long ones differently.
-    pub fn throw_away() -> Result<Self, HsmError> {
+    pub fn temporary() -> Result<Self, HsmError> {
         Ok(Self(format!(
-            "{THROW_AWAY}{}",
+            "{TEMPORARY_PREFIX}{}",
             hex::encode(random::<21>()?)
         )))
     }
@@ -97,7 +97,7 @@ impl fmt::Display for KeyLabel {
 /// Data encrypted under a seal key. Does not include the AAD.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Sealed {
+pub struct HsmCiphertext {
     /// The IV that the token used: 12 or 16 bytes for AES-GCM, none for RSA-OAEP.
     #[serde(with = "hex::serde")]
     pub iv: Vec<u8>,
@@ -108,7 +108,7 @@ pub struct Sealed {
 
 /// The signature algorithm of a node key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum NodeKeyAlg {
+pub enum HsmNodeKeyAlgorithm {
     /// Pure Ed25519 (RFC 8032, `CKM_EDDSA`): public key 32 bytes, signature 64 bytes.
     #[serde(rename = "ed25519")]
     Ed25519,
@@ -118,7 +118,7 @@ pub enum NodeKeyAlg {
     EcdsaP256,
 }
 
-impl NodeKeyAlg {
+impl HsmNodeKeyAlgorithm {
     /// The name used in manifests: `ed25519` or `ecdsa-p256`.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -128,7 +128,7 @@ impl NodeKeyAlg {
     }
 }
 
-impl fmt::Display for NodeKeyAlg {
+impl fmt::Display for HsmNodeKeyAlgorithm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }
@@ -137,8 +137,8 @@ impl fmt::Display for NodeKeyAlg {
 /// The public half of a node key on the token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct NodeKey {
-    pub alg: NodeKeyAlg,
+pub struct HsmNodeKey {
+    pub alg: HsmNodeKeyAlgorithm,
     /// 32 bytes for Ed25519; 65 bytes `04 || x || y` for P-256 (lower-case hex in JSON).
     #[serde(with = "hex::serde")]
     pub public_key: Vec<u8>,
@@ -147,14 +147,14 @@ pub struct NodeKey {
 /// Identifies a token. PKCS#11 slot numbers change, but label and serial do not.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct TokenId {
+pub struct HsmTokenId {
     /// The label given when the token was initialised.
     pub label: String,
     /// The serial number given by the manufacturer or the library.
     pub serial: String,
 }
 
-impl TokenId {
+impl HsmTokenId {
     /// TPMs and NSS report zeros, so their serial number does not identify a token.
     pub fn lacks_serial(&self) -> bool {
         self.serial.bytes().all(|digit| digit == b'0') || self.hides_serial()
@@ -166,7 +166,7 @@ impl TokenId {
     }
 }
 
-impl fmt::Display for TokenId {
+impl fmt::Display for HsmTokenId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?} (serial {})", self.label, self.serial)
     }
@@ -175,7 +175,7 @@ impl fmt::Display for TokenId {
 /// The state of the user PIN. PKCS#11 reports flags, not a count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum PinState {
+pub enum HsmPinState {
     /// No flag is set: no wrong PIN since the last login, or the token does not report it.
     Normal,
     /// `CKF_USER_PIN_COUNT_LOW`: at least one wrong PIN since the last login.
@@ -186,7 +186,7 @@ pub enum PinState {
     Locked,
 }
 
-impl fmt::Display for PinState {
+impl fmt::Display for HsmPinState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Normal => "the token does not report how many tries are left",
@@ -200,11 +200,11 @@ impl fmt::Display for PinState {
 /// What the token reports about its security officer (`C_GetTokenInfo`). Needs no login.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct OfficerInfo {
-    pub token: TokenId,
+pub struct SecurityOfficerInfo {
+    pub token: HsmTokenId,
     /// The state of the security officer's PIN.
-    pub so_pin: PinState,
-    pub user_pin: PinState,
+    pub so_pin: HsmPinState,
+    pub user_pin: HsmPinState,
     /// The minimum PIN length in bytes, if the token reports one.
     pub shortest_pin: Option<usize>,
     /// The maximum PIN length in bytes, if the token reports one.
@@ -213,7 +213,7 @@ pub struct OfficerInfo {
     pub takes_pins_itself: bool,
 }
 
-impl OfficerInfo {
+impl SecurityOfficerInfo {
     /// Checks that the token accepts a PIN of `length` bytes.
     pub fn check_length(&self, length: usize, whose: &str) -> Result<(), crate::HsmError> {
         let shortest = self.shortest_pin.unwrap_or(1);
@@ -224,14 +224,14 @@ impl OfficerInfo {
 
         let limits = match self.longest_pin {
             Some(longest) => format!("{shortest} to {longest} characters"),
-            None => format!("{} or more", counted(shortest, "character")),
+            None => format!("{} or more", pluralise(shortest, "character")),
         };
         Err(crate::HsmError::NewPinRefused {
             token: self.token.clone(),
             whose: whose.to_owned(),
             problem: format!(
                 "it has {}, but the token requires {limits}",
-                counted(length, "character")
+                pluralise(length, "character")
             ),
         })
     }
@@ -240,7 +240,7 @@ impl OfficerInfo {
 /// The token's description of itself (`C_GetTokenInfo`, `C_GetMechanismList`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct TokenInfo {
+pub struct HsmTokenInfo {
     /// The label given when it was initialised.
     pub label: String,
     pub serial: String,
@@ -249,18 +249,18 @@ pub struct TokenInfo {
     /// The token's firmware version, `MAJOR.MINOR`.
     pub firmware: String,
     /// The state of the user PIN.
-    pub pin: PinState,
+    pub pin: HsmPinState,
     /// The algorithm that is tried first for a new node key. `None` if the token supports neither.
     #[serde(skip_serializing_if = "Option::is_none", default)]
-    pub node_key_alg: Option<NodeKeyAlg>,
+    pub node_key_alg: Option<HsmNodeKeyAlgorithm>,
     /// The mechanisms' PKCS#11 names, sorted. Omits mechanisms that the binding does not recognise.
     pub mechanisms: Vec<String>,
 }
 
-impl TokenInfo {
+impl HsmTokenInfo {
     /// Label and serial.
-    pub fn id(&self) -> TokenId {
-        TokenId {
+    pub fn id(&self) -> HsmTokenId {
+        HsmTokenId {
             label: self.label.clone(),
             serial: self.serial.clone(),
         }
@@ -270,7 +270,7 @@ impl TokenInfo {
 /// What to do when the token reports that only one PIN attempt is left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum LastTry {
+pub enum LastPinAttemptPolicy {
     /// Do not try.
     Spare,
     /// Try anyway.

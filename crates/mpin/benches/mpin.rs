@@ -4,10 +4,10 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use mpin::server::{PermitPolicy, Verifier};
+use mpin::server::{MpinVerifier, PermitPolicy};
 use mpin::{
     Blst, ClientShare, Commitment, Curve, Day, Identity, IdentityPoint, MasterSecret, PermitPoint,
-    ProofVersion, ServerShare, Statement, Suite, Zkcrypto,
+    ProofVersion, ServerShare, ShareStatement, Suite, Zkcrypto,
 };
 
 fn backend<C: Curve>(criterion: &mut Criterion) {
@@ -46,7 +46,7 @@ fn backend<C: Curve>(criterion: &mut Criterion) {
 
     let share = master.client_share(&point);
     let commitment: Commitment<C> = master.commitment();
-    let statements = [Statement::client_share(&point, &share)];
+    let statements = [ShareStatement::client_share(&point, &share)];
     for version in ProofVersion::ALL {
         let issue = || master.proven_client_share(black_box(&point), version, b"bench");
         group.bench_function(format!("one share and its proof {version:?}"), |bencher| {
@@ -79,28 +79,28 @@ fn server_login<C: Curve>(
     master: &MasterSecret<C>,
     identity: &Identity,
 ) {
-    use mpin::device::{Device, Factors};
+    use mpin::device::{Device, LoginFactors};
     let pin = mpin::Pin::from_digits("1234").expect("four digits");
     let point = IdentityPoint::hash(Suite::Ro, identity);
     let share = master.client_share(&point);
-    let token = mpin::Token::extract(share, &point, &pin).expect("they do not cancel");
-    let factors = Factors {
+    let token = mpin::DeviceToken::extract(share, &point, &pin).expect("they do not cancel");
+    let factors = LoginFactors {
         suite: Suite::Ro,
         identity,
         token: &token,
         pin: &pin,
     };
     let device = Device::without_permit(&factors).expect("they do not cancel");
-    let verifier = Verifier::new(master.server_share(), PermitPolicy::NotRequired);
+    let verifier = MpinVerifier::new(master.server_share(), PermitPolicy::NotRequired);
     let today = Day::new(20_777);
     let y = [0x11; 32];
-    let challenge = || mpin::Challenge::<C>::from_be_bytes(&y).expect("a scalar");
+    let challenge = || mpin::ChallengeScalar::<C>::from_be_bytes(&y).expect("a scalar");
     let login = device.begin().expect("this machine has randomness");
     let u = *login.u();
     let v = login.respond(&challenge()).expect("they do not cancel");
     group.bench_function("server decides a login", |bencher| {
         bencher.iter(|| {
-            let claim = mpin::Claim::without_permit(Suite::Ro, black_box(identity));
+            let claim = mpin::IdentityClaim::without_permit(Suite::Ro, black_box(identity));
             let pending = verifier.open_with(&claim, today, u, challenge());
             pending.map(|pending| verifier.finish(pending, &v))
         });

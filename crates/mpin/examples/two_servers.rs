@@ -14,15 +14,15 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use hex::FromHex;
-use mpin::server::{Login, PermitPolicy};
-use mpin::two_servers::{Place, Server};
-use mpin::{Claim, Day, Identity, KnowledgeProof, LoginPoint, ServerShare, Suite};
+use mpin::server::{LoginVerdict, PermitPolicy};
+use mpin::two_servers::{ServerPosition, TwoServerVerifier};
+use mpin::{Day, Identity, IdentityClaim, KnowledgeProof, LoginPoint, ServerShare, Suite};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 const USAGE: &str = "usage: two_servers first|second|OWN/OTHER SHARE-FILE TRIES-FOLDER SOCKET [ADDRESS-FOR-DEVICES]";
-const MOST_TRIES: u64 = 3;
-const PATIENCE: Option<Duration> = Some(Duration::from_secs(10));
+const MAX_ATTEMPTS: u64 = 3;
+const TIMEOUT: Option<Duration> = Some(Duration::from_secs(10));
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
@@ -32,12 +32,12 @@ fn main() -> Result {
 
 /// The server with an address talks to the devices, and calls the other.
 pub(crate) fn run(arguments: &[String]) -> Result {
-    let [place, share, tries, socket, address @ ..] = arguments else {
+    let [place, share, attempts, socket, address @ ..] = arguments else {
         return Err(USAGE.into());
     };
     let server = server(place, share)?;
-    let tries = Path::new(tries);
-    fs::create_dir_all(tries)?;
+    let attempts = Path::new(attempts);
+    fs::create_dir_all(attempts)?;
     let [address] = address else {
         if fs::metadata(socket).is_ok_and(|earlier| earlier.file_type().is_socket()) {
             fs::remove_file(socket)?;
@@ -45,8 +45,8 @@ pub(crate) fn run(arguments: &[String]) -> Result {
         let listener = UnixListener::bind(socket).map_err(|why| format!("{socket}: {why}"))?;
         println!("listening on {socket}");
         loop {
-            let mut other = Lines::with_the_other(listener.accept()?.0)?;
-            let verdict = decide(&server, tries, &mut other, |other, _| other.receive());
+            let mut other = JsonLineChannel::with_the_other(listener.accept()?.0)?;
+            let verdict = decide(&server, attempts, &mut other, |other, _| other.receive());
             let _ = other.send(&report(verdict));
         }
     };
@@ -54,30 +54,33 @@ pub(crate) fn run(arguments: &[String]) -> Result {
     println!("listening on {}", listener.local_addr()?);
     loop {
         let stream = listener.accept()?.0;
-        stream.set_read_timeout(PATIENCE)?;
-        let mut device = Lines(BufReader::new(stream));
+        stream.set_read_timeout(TIMEOUT)?;
+        let mut device = JsonLineChannel(BufReader::new(stream));
         let other =
             UnixStream::connect(socket).map_err(|error| format!("{socket}: {error}").into());
-        let verdict = other.and_then(Lines::with_the_other).and_then(|mut other| {
-            decide(&server, tries, &mut other, |other, question| {
-                question.map(|line| device.send(&line)).transpose()?;
-                let line = device.receive()?;
-                other.send(&line).map(|()| line)
-            })
-        });
+        let verdict = other
+            .and_then(JsonLineChannel::with_the_other)
+            .and_then(|mut other| {
+                decide(&server, attempts, &mut other, |other, question| {
+                    question.map(|line| device.send(&line)).transpose()?;
+                    let line = device.receive()?;
+                    other.send(&line).map(|()| line)
+                })
+            });
         let _ = device.send(&report(verdict));
     }
 }
 
-fn server(place: &str, file: &str) -> Result<Server> {
+fn server(place: &str, file: &str) -> Result<TwoServerVerifier> {
     let text = Zeroizing::new(fs::read_to_string(file).map_err(|why| format!("{file}: {why}"))?);
     let share = ServerShare::from_compressed(&Zeroizing::new(hex::decode(text.trim())?))?;
     let permits = PermitPolicy::Required;
     Ok(match (place, place.split_once('/')) {
-        ("first", _) => Server::new(Place::First, share, permits),
-        ("second", _) => Server::new(Place::Second, share, permits),
+        ("first", _) => TwoServerVerifier::new(ServerPosition::First, share, permits),
+        ("second", _) => TwoServerVerifier::new(ServerPosition::Second, share, permits),
         (_, Some((own, other))) => {
-            Server::in_group(own.parse()?, other.parse()?, &share, permits).ok_or(USAGE)?
+            TwoServerVerifier::in_group(own.parse()?, other.parse()?, &share, permits)
+                .ok_or(USAGE)?
         }
         _ => return Err(USAGE.into()),
     })
@@ -85,15 +88,15 @@ fn server(place: &str, file: &str) -> Result<Server> {
 
 /// One login, as both servers see it. `from_device` returns the device's next line, in answer to the given one.
 fn decide(
-    server: &Server,
-    tries: &Path,
-    other: &mut Lines<UnixStream>,
-    mut from_device: impl FnMut(&mut Lines<UnixStream>, Option<Value>) -> Result<Value>,
-) -> Result<Login> {
+    server: &TwoServerVerifier,
+    attempts: &Path,
+    other: &mut JsonLineChannel<UnixStream>,
+    mut from_device: impl FnMut(&mut JsonLineChannel<UnixStream>, Option<Value>) -> Result<Value>,
+) -> Result<LoginVerdict> {
     let hello = from_device(other, None)?;
     let identity = Identity::of_mpin_id(&bytes(&hello["mpin_id"])?);
     let day = hello["day"].as_u64().ok_or("a time permit is required")?;
-    let claim = Claim::with_permit(Suite::Ro, &identity, Day::new(day.try_into()?));
+    let claim = IdentityClaim::with_permit(Suite::Ro, &identity, Day::new(day.try_into()?));
     let today = Day::from_unix_seconds(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs());
     let u = LoginPoint::from_compressed(&bytes(&hello["u"])?)?;
     let (opened, nonce) = server.open(&claim, today, u)?;
@@ -106,21 +109,21 @@ fn decide(
     let proof = KnowledgeProof::from_bytes(&bytes(&answer["proof"])?)?;
     let uncounted = challenged.check(v, &proof, &y)?;
 
-    let tries = Tries(tries.join(identity.to_string()));
-    let (counted, point) = uncounted.count(|| tries.add_one())?;
+    let attempts = AttemptsFile(attempts.join(identity.to_string()));
+    let (counted, point) = uncounted.count(|| attempts.add_one())?;
     let (confirming, mac) = counted.confirm(&other.exchange(point)?)?;
     let verdict = confirming.finish(&other.exchange(mac)?);
-    if verdict == Login::Accepted {
-        tries.take_back_one()?;
+    if verdict == LoginVerdict::Accepted {
+        attempts.take_back_one()?;
     }
     Ok(verdict)
 }
 
 /// Prints how a login ended, and returns that as the device's last line.
-fn report(verdict: Result<Login>) -> Value {
+fn report(verdict: Result<LoginVerdict>) -> Value {
     let line = match verdict {
-        Ok(Login::Accepted) => json!({ "reply": "accepted" }),
-        Ok(Login::BadPin) => json!({ "reply": "bad-pin" }),
+        Ok(LoginVerdict::Accepted) => json!({ "reply": "accepted" }),
+        Ok(LoginVerdict::BadPin) => json!({ "reply": "bad-pin" }),
         Err(error) => json!({ "reply": "refused", "reason": error.to_string() }),
     };
     println!("{line}");
@@ -131,13 +134,13 @@ fn bytes(member: &Value) -> Result<Vec<u8>> {
     Ok(hex::decode(member.as_str().ok_or("a member is missing")?)?)
 }
 
-/// A device's wrong tries, as a file with one byte for each.
-struct Tries(PathBuf);
+/// A device's failed attempts, as a file with one byte for each.
+struct AttemptsFile(PathBuf);
 
-impl Tries {
+impl AttemptsFile {
     fn add_one(&self) -> Result {
         let mut file = File::options().create(true).append(true).open(&self.0)?;
-        if file.metadata()?.len() >= MOST_TRIES {
+        if file.metadata()?.len() >= MAX_ATTEMPTS {
             return Err("this device is locked".into());
         }
         file.write_all(b"x")?;
@@ -154,9 +157,9 @@ impl Tries {
 }
 
 /// One JSON value for each line.
-struct Lines<S>(BufReader<S>);
+struct JsonLineChannel<S>(BufReader<S>);
 
-impl<S: Read + Write> Lines<S> {
+impl<S: Read + Write> JsonLineChannel<S> {
     fn send(&mut self, line: &Value) -> Result {
         Ok(self.0.get_mut().write_all(format!("{line}\n").as_bytes())?)
     }
@@ -170,9 +173,9 @@ impl<S: Read + Write> Lines<S> {
     }
 }
 
-impl Lines<UnixStream> {
+impl JsonLineChannel<UnixStream> {
     fn with_the_other(stream: UnixStream) -> Result<Self> {
-        stream.set_read_timeout(PATIENCE)?;
+        stream.set_read_timeout(TIMEOUT)?;
         Ok(Self(BufReader::new(stream)))
     }
 

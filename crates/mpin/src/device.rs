@@ -13,25 +13,25 @@ use std::fmt;
 use zeroize::Zeroizing;
 
 use crate::login::{one_pass_challenge, scalar_from_be_bytes};
-use crate::proof::Relation;
+use crate::proof::DiscreteLogRelation;
 use crate::random::{self, RandomError};
 use crate::{
-    Challenge, Claim, ClientShare, Curve, Day, DefaultCurve, Identity, KnowledgeProof, LoginPoint,
-    OnePassLogin, Pin, ScalarError, Suite, TimePermit, Token, TokenError,
+    ChallengeScalar, ClientShare, Curve, Day, DefaultCurve, DeviceToken, Identity, IdentityClaim,
+    KnowledgeProof, LoginPoint, OnePassLogin, Pin, ScalarError, Suite, TimePermit, TokenError,
 };
 
 /// A proof of `x` needs no randomness of its own, because `x` is fresh and keys the nonce.
-const NOTHING_FRESH: &[u8; 32] = &[0; 32];
+const NO_EXTRA_ENTROPY: &[u8; 32] = &[0; 32];
 
 /// The two factors of a login, the token and the PIN, with the identity that they belong to.
 #[derive(Debug)]
-pub struct Factors<'a, C: Curve = DefaultCurve> {
+pub struct LoginFactors<'a, C: Curve = DefaultCurve> {
     /// The suite of the customer's key.
     pub suite: Suite,
     /// The identity that logs in.
     pub identity: &'a Identity,
     /// What the device has.
-    pub token: &'a Token<C>,
+    pub token: &'a DeviceToken<C>,
     /// What the user knows.
     pub pin: &'a Pin,
 }
@@ -47,14 +47,14 @@ pub struct DatedPermit<'a, C: Curve = DefaultCurve> {
 
 /// A device that has recombined its token and PIN, ready to log in.
 pub struct Device<C: Curve = DefaultCurve> {
-    claim: Claim<C>,
+    claim: IdentityClaim<C>,
     secret: ClientShare<C>,
 }
 
 impl<C: Curve> Device<C> {
     /// Combines the factors, for logins without a permit.
-    pub fn without_permit(factors: &Factors<'_, C>) -> Result<Self, TokenError> {
-        let claim = Claim::without_permit(factors.suite, factors.identity);
+    pub fn without_permit(factors: &LoginFactors<'_, C>) -> Result<Self, TokenError> {
+        let claim = IdentityClaim::without_permit(factors.suite, factors.identity);
         let secret = factors
             .token
             .recombine(claim.identity_point(), factors.pin)?;
@@ -63,10 +63,10 @@ impl<C: Curve> Device<C> {
 
     /// Combines the factors and a permit.
     pub fn with_permit(
-        factors: &Factors<'_, C>,
+        factors: &LoginFactors<'_, C>,
         dated: &DatedPermit<'_, C>,
     ) -> Result<Self, TokenError> {
-        let claim = Claim::with_permit(factors.suite, factors.identity, dated.day);
+        let claim = IdentityClaim::with_permit(factors.suite, factors.identity, dated.day);
         let share = factors
             .token
             .recombine(claim.identity_point(), factors.pin)?;
@@ -75,39 +75,39 @@ impl<C: Curve> Device<C> {
     }
 
     /// The identity and permit day that the device claims.
-    pub fn claim(&self) -> &Claim<C> {
+    pub fn claim(&self) -> &IdentityClaim<C> {
         &self.claim
     }
 
     /// Begins a two-pass login with a fresh `x`.
-    pub fn begin(&self) -> Result<TwoPass<'_, C>, RandomError> {
-        Ok(self.begin_with(Ephemeral::random()?))
+    pub fn begin(&self) -> Result<TwoPassLogin<'_, C>, RandomError> {
+        Ok(self.begin_with(EphemeralScalar::random()?))
     }
 
     /// Begins a two-pass login with the caller's `x`, for known-answer tests.
-    pub fn begin_with(&self, x: Ephemeral<C>) -> TwoPass<'_, C> {
+    pub fn begin_with(&self, x: EphemeralScalar<C>) -> TwoPassLogin<'_, C> {
         let u = LoginPoint {
             point: C::g1_mul(&self.claim.base(), &x.0),
         };
-        TwoPass { device: self, x, u }
+        TwoPassLogin { device: self, x, u }
     }
 
     /// Makes a one-pass login at `time` (Unix seconds) over `message`.
     pub fn one_pass(&self, time: u32, message: &[u8]) -> Result<OnePassLogin<C>, DeviceError> {
-        self.one_pass_with(Ephemeral::random()?, time, message)
+        self.one_pass_with(EphemeralScalar::random()?, time, message)
     }
 
     /// As [`Device::one_pass`], with the caller's `x`.
     pub fn one_pass_with(
         &self,
-        x: Ephemeral<C>,
+        x: EphemeralScalar<C>,
         time: u32,
         message: &[u8],
     ) -> Result<OnePassLogin<C>, DeviceError> {
         let login = self.begin_with(x);
         let u = login.u;
-        let proof = Relation::of_one_pass(self.claim.base(), &u, time, message)
-            .prove(&login.x.0, NOTHING_FRESH);
+        let proof = DiscreteLogRelation::for_one_pass(self.claim.base(), &u, time, message)
+            .prove(&login.x.0, NO_EXTRA_ENTROPY);
         let v = login.answer(&one_pass_challenge(time, &u, message))?;
 
         Ok(OnePassLogin {
@@ -127,13 +127,13 @@ impl<C: Curve> fmt::Debug for Device<C> {
 }
 
 /// A two-pass login in progress. Answering consumes it, so `x` is used only once.
-pub struct TwoPass<'a, C: Curve = DefaultCurve> {
+pub struct TwoPassLogin<'a, C: Curve = DefaultCurve> {
     device: &'a Device<C>,
-    x: Ephemeral<C>,
+    x: EphemeralScalar<C>,
     u: LoginPoint<C>,
 }
 
-impl<C: Curve> TwoPass<'_, C> {
+impl<C: Curve> TwoPassLogin<'_, C> {
     /// The first message: `U`, or `UT` under a permit.
     pub fn u(&self) -> &LoginPoint<C> {
         &self.u
@@ -141,11 +141,12 @@ impl<C: Curve> TwoPass<'_, C> {
 
     /// The proof that `U = x * B`, to send with `V`. `login` is what the server calls this login, such as `y` itself.
     pub fn proof(&self, login: &[u8]) -> KnowledgeProof<C> {
-        Relation::of_login(self.device.claim.base(), &self.u, login).prove(&self.x.0, NOTHING_FRESH)
+        DiscreteLogRelation::for_login(self.device.claim.base(), &self.u, login)
+            .prove(&self.x.0, NO_EXTRA_ENTROPY)
     }
 
     /// The third message, in answer to the server's challenge.
-    pub fn respond(self, y: &Challenge<C>) -> Result<LoginPoint<C>, DeviceError> {
+    pub fn respond(self, y: &ChallengeScalar<C>) -> Result<LoginPoint<C>, DeviceError> {
         self.answer(&y.scalar)
     }
 
@@ -159,16 +160,16 @@ impl<C: Curve> TwoPass<'_, C> {
     }
 }
 
-impl<C: Curve> fmt::Debug for TwoPass<'_, C> {
+impl<C: Curve> fmt::Debug for TwoPassLogin<'_, C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "TwoPass({:?}, ..)", self.u)
     }
 }
 
 /// `x`, the device's secret scalar for one login. Never zero, and wiped on drop.
-pub struct Ephemeral<C: Curve = DefaultCurve>(Zeroizing<C::Scalar>);
+pub struct EphemeralScalar<C: Curve = DefaultCurve>(Zeroizing<C::Scalar>);
 
-impl<C: Curve> Ephemeral<C> {
+impl<C: Curve> EphemeralScalar<C> {
     /// Generates a random `x`.
     pub fn random() -> Result<Self, RandomError> {
         Ok(Self(Zeroizing::new(random::nonzero_scalar::<C>()?)))
@@ -187,7 +188,7 @@ impl<C: Curve> Ephemeral<C> {
     }
 }
 
-impl<C: Curve> fmt::Debug for Ephemeral<C> {
+impl<C: Curve> fmt::Debug for EphemeralScalar<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Ephemeral(..)")
     }
@@ -203,3 +204,7 @@ pub enum DeviceError {
     #[error("cannot generate a scalar for the login")]
     Random(#[from] RandomError),
 }
+
+// Former names, which customers' programs may still use.
+#[doc(hidden)]
+pub use self::{EphemeralScalar as Ephemeral, LoginFactors as Factors, TwoPassLogin as TwoPass};

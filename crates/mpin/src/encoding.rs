@@ -16,7 +16,7 @@ use std::str::FromStr;
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::Curve;
-use crate::curve::{FIELD, PointFault};
+use crate::curve::{FIELD_MODULUS, PointError};
 
 const COMPRESSED: u8 = 0x80;
 const INFINITY: u8 = 0x40;
@@ -127,11 +127,11 @@ pub enum DecodeError {
     NotInSubgroup,
 }
 
-impl From<PointFault> for DecodeError {
-    fn from(fault: PointFault) -> Self {
-        match fault {
-            PointFault::NotOnCurve => DecodeError::NotOnCurve,
-            PointFault::NotInSubgroup => DecodeError::NotInSubgroup,
+impl From<PointError> for DecodeError {
+    fn from(error: PointError) -> Self {
+        match error {
+            PointError::NotOnCurve => DecodeError::NotOnCurve,
+            PointError::NotInSubgroup => DecodeError::NotInSubgroup,
         }
     }
 }
@@ -152,7 +152,7 @@ pub(crate) fn encode_g1<C: Curve>(encoding: Encoding, point: &C::G1) -> Zeroizin
 
 /// Decodes a point of G1, never infinity, always in the subgroup.
 pub(crate) fn decode_g1<C: Curve>(encoding: Encoding, bytes: &[u8]) -> Result<C::G1, DecodeError> {
-    expect_length(encoding.g1_len(), bytes)?;
+    ensure_length(encoding.g1_len(), bytes)?;
     let coordinates = match encoding {
         Encoding::Compressed => {
             let bytes = array(bytes);
@@ -169,7 +169,7 @@ pub(crate) fn decode_g1<C: Curve>(encoding: Encoding, bytes: &[u8]) -> Result<C:
 
 /// Decodes a compressed point of G1's curve, never infinity.
 pub(crate) fn decode_on_curve<C: Curve>(bytes: &[u8]) -> Result<C::G1, DecodeError> {
-    expect_length(Encoding::Compressed.g1_len(), bytes)?;
+    ensure_length(Encoding::Compressed.g1_len(), bytes)?;
     check_compressed(bytes)?;
     C::g1_on_curve(&array(bytes)).ok_or(DecodeError::NotOnCurve)
 }
@@ -191,7 +191,7 @@ pub(crate) fn encode_g2<C: Curve>(encoding: Encoding, point: &C::G2) -> Zeroizin
 
 /// Decodes a point of G2, never infinity, always in the subgroup.
 pub(crate) fn decode_g2<C: Curve>(encoding: Encoding, bytes: &[u8]) -> Result<C::G2, DecodeError> {
-    expect_length(encoding.g2_len(), bytes)?;
+    ensure_length(encoding.g2_len(), bytes)?;
     let coordinates: Zeroizing<[u8; 192]> = match encoding {
         Encoding::Compressed => {
             let bytes = array(bytes);
@@ -229,7 +229,7 @@ fn array<const N: usize>(bytes: &[u8]) -> Zeroizing<[u8; N]> {
     out
 }
 
-fn expect_length(expected: usize, bytes: &[u8]) -> Result<(), DecodeError> {
+fn ensure_length(expected: usize, bytes: &[u8]) -> Result<(), DecodeError> {
     if bytes.len() != expected {
         return Err(DecodeError::Length {
             expected,
@@ -280,8 +280,12 @@ fn infinity_or_malformed(bytes: &[u8], flags: u8) -> DecodeError {
 /// of equal length compare like big-endian numbers.
 fn check_field_elements(bytes: &[u8], first_byte: u8) -> Result<(), DecodeError> {
     let (first, rest) = bytes.split_at(48);
-    let first_fits = (first_byte, &first[1..]) < (FIELD[0], &FIELD[1..]);
-    if !first_fits || rest.chunks_exact(48).any(|element| element >= &FIELD[..]) {
+    let first_fits = (first_byte, &first[1..]) < (FIELD_MODULUS[0], &FIELD_MODULUS[1..]);
+    if !first_fits
+        || rest
+            .chunks_exact(48)
+            .any(|element| element >= &FIELD_MODULUS[..])
+    {
         return Err(DecodeError::Coordinate);
     }
     Ok(())

@@ -17,27 +17,30 @@ use crate::{
 };
 
 /// The maximum number of D-TAs in a group.
-pub const MOST_MEMBERS: usize = 8;
+pub const MAX_MEMBERS: usize = 8;
 
 /// A public factor by which one of several secrets counts towards the whole.
-pub struct Weight<C: Curve = DefaultCurve>(pub(crate) C::Scalar);
+pub struct LagrangeWeight<C: Curve = DefaultCurve>(pub(crate) C::Scalar);
 
-impl<C: Curve> Weight<C> {
+impl<C: Curve> LagrangeWeight<C> {
     /// The weight of a secret that is simply added to the others.
     pub fn one() -> Self {
-        Self(small::<C>(1))
+        Self(scalar_from_u8::<C>(1))
     }
 
     /// The Lagrange coefficient at 0 of `number` among `numbers`, which must all differ.
     pub fn of(number: u8, numbers: impl IntoIterator<Item = u8>) -> Self {
-        let mut above = small::<C>(1);
-        let mut below = small::<C>(1);
+        let mut numerator = scalar_from_u8::<C>(1);
+        let mut denominator = scalar_from_u8::<C>(1);
         for other in numbers.into_iter().filter(|other| *other != number) {
-            let other = small::<C>(other);
-            below = C::scalar_mul(&below, &C::scalar_sub(&other, &small::<C>(number)));
-            above = C::scalar_mul(&above, &other);
+            let other = scalar_from_u8::<C>(other);
+            denominator = C::scalar_mul(
+                &denominator,
+                &C::scalar_sub(&other, &scalar_from_u8::<C>(number)),
+            );
+            numerator = C::scalar_mul(&numerator, &other);
         }
-        Self(C::scalar_mul(&above, &C::scalar_invert(&below)))
+        Self(C::scalar_mul(&numerator, &C::scalar_invert(&denominator)))
     }
 }
 
@@ -60,9 +63,9 @@ macro_rules! combine {
 
             fn interpolate(values: &[(u8, Self)]) -> Result<Self, CombineError> {
                 let numbers = values.iter().map(|(number, _)| *number);
-                refuse_repeated(numbers.clone())?;
+                ensure_distinct(numbers.clone())?;
                 let terms = values.iter().map(|(number, value)| {
-                    let weight = Weight::<C>::of(*number, numbers.clone());
+                    let weight = LagrangeWeight::<C>::of(*number, numbers.clone());
                     Zeroizing::new(C::$mul(&value.point, &weight.0))
                 });
                 let sum = terms.reduce(|sum, term| Zeroizing::new(C::$add(&sum, &term)));
@@ -88,7 +91,7 @@ combine!(
     g1_is_identity
 );
 
-fn refuse_repeated(numbers: impl Iterator<Item = u8> + Clone) -> Result<(), CombineError> {
+fn ensure_distinct(numbers: impl Iterator<Item = u8> + Clone) -> Result<(), CombineError> {
     for (at, number) in numbers.clone().enumerate() {
         if let Some(first) = numbers.clone().take(at).position(|other| other == number) {
             return Err(CombineError::Equal {
@@ -104,8 +107,8 @@ fn refuse_repeated(numbers: impl Iterator<Item = u8> + Clone) -> Result<(), Comb
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum GroupError {
-    /// More than [`MOST_MEMBERS`].
-    #[error("a group has at most {MOST_MEMBERS} members, but there are {0}")]
+    /// More than [`MAX_MEMBERS`].
+    #[error("a group has at most {MAX_MEMBERS} members, but there are {0}")]
     TooMany(usize),
     /// The numbers do not run from 1 to k.
     #[error("the numbers must run from 1 without a gap, but no member has number {0}")]
@@ -138,7 +141,7 @@ pub enum GroupError {
 
 /// Checks the members' numbers and the threshold. Returns k, the number of parties.
 pub fn check_numbers(threshold: u8, numbers: &[u8]) -> Result<u8, GroupError> {
-    if numbers.len() > MOST_MEMBERS {
+    if numbers.len() > MAX_MEMBERS {
         return Err(GroupError::TooMany(numbers.len()));
     }
 
@@ -195,7 +198,7 @@ pub fn check_group<C: Curve>(
 
 impl<C: Curve> Commitment<C> {
     /// The commitment to this secret times `weight`.
-    pub fn times(&self, weight: &Weight<C>) -> Self {
+    pub fn times(&self, weight: &LagrangeWeight<C>) -> Self {
         Self {
             point: C::g1_mul(&self.point, &weight.0),
         }
@@ -203,9 +206,9 @@ impl<C: Curve> Commitment<C> {
 }
 
 /// The commitments to a polynomial's coefficients, lowest first. Public.
-pub struct Polynomial<C: Curve = DefaultCurve>(Vec<C::G1>);
+pub struct PolynomialCommitment<C: Curve = DefaultCurve>(Vec<C::G1>);
 
-impl<C: Curve> Polynomial<C> {
+impl<C: Curve> PolynomialCommitment<C> {
     /// From the commitments that a dealer published.
     pub fn new(commitments: &[Commitment<C>]) -> Self {
         Self(commitments.iter().map(|one| one.point).collect())
@@ -223,7 +226,7 @@ impl<C: Curve> Polynomial<C> {
 
     /// The commitment to `f(number)`. `None` if that is zero.
     pub fn at(&self, number: u8) -> Option<Commitment<C>> {
-        let number = small::<C>(number);
+        let number = scalar_from_u8::<C>(number);
         let step = |sum, lower| C::g1_add(&C::g1_mul(&sum, &number), &lower);
         let point = self.0.iter().rev().copied().reduce(step)?;
         (!C::g1_is_identity(&point)).then_some(Commitment { point })
@@ -231,7 +234,7 @@ impl<C: Curve> Polynomial<C> {
 }
 
 /// What a dealer hands out. The polynomial itself is wiped.
-pub struct Dealt<C: Curve = DefaultCurve> {
+pub struct FeldmanDealing<C: Curve = DefaultCurve> {
     /// The commitments to the polynomial's coefficients, lowest first.
     pub commitments: Vec<Commitment<C>>,
     /// `f(1)` to `f(k)`.
@@ -242,10 +245,10 @@ impl<C: Curve> MasterSecret<C> {
     /// Draws a polynomial of degree `threshold - 1` with `f(0) = weight * self`, and evaluates it for each party.
     pub fn deal(
         &self,
-        weight: &Weight<C>,
+        weight: &LagrangeWeight<C>,
         threshold: u8,
         parties: u8,
-    ) -> Result<Dealt<C>, RandomError> {
+    ) -> Result<FeldmanDealing<C>, RandomError> {
         let mut coefficients = vec![Self::new(C::scalar_mul(&self.scalar, &weight.0))];
         for _ in 1..threshold {
             coefficients.push(Self::random()?);
@@ -253,8 +256,8 @@ impl<C: Curve> MasterSecret<C> {
 
         // Evaluate the polynomial by Horner's rule.
         let at = |number| {
-            let number = small::<C>(number);
-            let mut sum = Self::new(small::<C>(0));
+            let number = scalar_from_u8::<C>(number);
+            let mut sum = Self::new(scalar_from_u8::<C>(0));
             for coefficient in coefficients.iter().rev() {
                 let higher = Zeroizing::new(C::scalar_mul(&sum.scalar, &number));
                 sum = Self::new(C::scalar_add(&higher, &coefficient.scalar));
@@ -262,7 +265,7 @@ impl<C: Curve> MasterSecret<C> {
             sum
         };
 
-        Ok(Dealt {
+        Ok(FeldmanDealing {
             commitments: coefficients.iter().map(Self::commitment).collect(),
             values: (1..=parties).map(at).collect(),
         })
@@ -276,8 +279,12 @@ impl<C: Curve> MasterSecret<C> {
     }
 }
 
-fn small<C: Curve>(number: u8) -> C::Scalar {
+fn scalar_from_u8<C: Curve>(number: u8) -> C::Scalar {
     let mut bytes = [0; 32];
     bytes[31] = number;
     C::scalar_from_be_bytes(&bytes).expect("a byte is below the group order")
 }
+
+// Former names, which customers' programs may still use.
+#[doc(hidden)]
+pub use self::LagrangeWeight as Weight;

@@ -33,15 +33,15 @@ mod curve;
 pub mod device;
 mod encoding;
 pub mod group;
+mod hash_to_curve;
 mod identity;
 #[cfg(feature = "login")]
 mod login;
-mod master;
+mod master_secret;
 #[cfg(feature = "login")]
 pub mod pass;
 #[cfg(feature = "login")]
 mod pin;
-mod point;
 mod proof;
 mod random;
 #[cfg(feature = "login")]
@@ -50,25 +50,32 @@ mod share;
 mod suite;
 #[cfg(all(feature = "blst", feature = "login"))]
 pub mod two_servers;
-mod unchecked;
+mod unchecked_permit;
 
 pub use commitment::Commitment;
 #[cfg(feature = "blst")]
 pub use curve::Blst;
-pub use curve::{Curve, DefaultCurve, PointFault, Zkcrypto};
+pub use curve::{Curve, DefaultCurve, PointError, Zkcrypto};
 pub use encoding::{DecodeError, Encoding, UnknownEncoding};
+pub use hash_to_curve::{IdentityPoint, PermitPoint};
 pub use identity::{Day, Identity, IdentityError};
 #[cfg(feature = "login")]
-pub use login::{Challenge, Claim, LoginPoint, OnePassLogin, ScalarError};
-pub use master::{MasterSecret, MasterSecretError};
+pub use login::{ChallengeScalar, IdentityClaim, LoginPoint, OnePassLogin, ScalarError};
+pub use master_secret::{MasterSecret, MasterSecretError};
 #[cfg(feature = "login")]
-pub use pin::{Pin, PinError, Token, TokenError};
-pub use point::{IdentityPoint, PermitPoint};
+pub use pin::{DeviceToken, Pin, PinError, TokenError};
 pub use proof::{
     KeyContext, KnowledgeProof, MAX_PROOF_STATEMENTS, ProofError, ProofVersion, ShareProof,
-    Statement,
+    ShareStatement,
 };
 pub use random::RandomError;
 pub use share::{ClientShare, CombineError, ServerShare, ShareMismatch, TimePermit};
 pub use suite::{Suite, UnknownSuite};
-pub use unchecked::UncheckedPermit;
+pub use unchecked_permit::UncheckedPermit;
+
+// Former names, which customers' programs may still use.
+#[cfg(feature = "login")]
+#[doc(hidden)]
+pub use self::{ChallengeScalar as Challenge, DeviceToken as Token, IdentityClaim as Claim};
+#[doc(hidden)]
+pub use self::{PointError as PointFault, ShareStatement as Statement};

@@ -5,7 +5,7 @@ use std::fmt;
 use zeroize::Zeroize;
 
 use crate::encoding::{decode_g1, encode_g1};
-use crate::point::mhash;
+use crate::hash_to_curve::mhash;
 use crate::random::{self, RandomError};
 use crate::{
     Curve, Day, DecodeError, DefaultCurve, Encoding, Identity, IdentityPoint, KnowledgeProof,
@@ -13,12 +13,12 @@ use crate::{
 };
 
 /// The claimed identity, and the day of its permit, if any.
-pub struct Claim<C: Curve = DefaultCurve> {
+pub struct IdentityClaim<C: Curve = DefaultCurve> {
     identity: IdentityPoint<C>,
     permit: Option<(Day, PermitPoint<C>)>,
 }
 
-impl<C: Curve> Claim<C> {
+impl<C: Curve> IdentityClaim<C> {
     /// A login without a permit.
     pub fn without_permit(suite: Suite, identity: &Identity) -> Self {
         Self {
@@ -54,15 +54,15 @@ impl<C: Curve> Claim<C> {
     }
 }
 
-impl<C: Curve> Clone for Claim<C> {
+impl<C: Curve> Clone for IdentityClaim<C> {
     fn clone(&self) -> Self {
         *self
     }
 }
 
-impl<C: Curve> Copy for Claim<C> {}
+impl<C: Curve> Copy for IdentityClaim<C> {}
 
-impl<C: Curve> fmt::Debug for Claim<C> {
+impl<C: Curve> fmt::Debug for IdentityClaim<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Claim")
             .field("identity", &self.identity)
@@ -123,11 +123,11 @@ impl<C: Curve> fmt::Debug for LoginPoint<C> {
 }
 
 /// `y`, the server's challenge: a scalar other than zero.
-pub struct Challenge<C: Curve = DefaultCurve> {
+pub struct ChallengeScalar<C: Curve = DefaultCurve> {
     pub(crate) scalar: C::Scalar,
 }
 
-impl<C: Curve> Challenge<C> {
+impl<C: Curve> ChallengeScalar<C> {
     /// A fresh challenge.
     pub fn random() -> Result<Self, RandomError> {
         Ok(Self {
@@ -155,7 +155,7 @@ impl<C: Curve> Challenge<C> {
     }
 }
 
-impl<C: Curve> fmt::Debug for Challenge<C> {
+impl<C: Curve> fmt::Debug for ChallengeScalar<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Challenge({})", hex::encode(self.to_be_bytes()))
     }

@@ -8,8 +8,8 @@ use std::fmt;
 
 use crate::encoding::decode_g1;
 use crate::{
-    Claim, ClientShare, Curve, Day, DecodeError, DefaultCurve, Encoding, Identity, ServerShare,
-    Suite, TimePermit,
+    ClientShare, Curve, Day, DecodeError, DefaultCurve, Encoding, Identity, IdentityClaim,
+    ServerShare, Suite, TimePermit,
 };
 
 /// The suffix of the id of a customer for machines, so that nobody mistakes it for a customer whose users are people.
@@ -19,9 +19,9 @@ pub const SUITE: Suite = Suite::Ro;
 
 /// `s * (A + A_T)`. It is not secret.
 #[derive(Clone, Copy)]
-pub struct Pass<C: Curve = DefaultCurve>(C::G1);
+pub struct MachinePass<C: Curve = DefaultCurve>(C::G1);
 
-impl<C: Curve> Pass<C> {
+impl<C: Curve> MachinePass<C> {
     /// Adds a client share and a permit. Each must already be combined from those of all D-TAs.
     pub fn new(share: &ClientShare<C>, permit: &TimePermit<C>) -> Self {
         Self(C::g1_add(&share.point, &permit.point))
@@ -39,7 +39,7 @@ impl<C: Curve> Pass<C> {
 
     /// Whether `e(pass, Q) = e(A + A_T, s * Q)`.
     pub fn is_for(&self, identity: &Identity, day: Day, public: &ServerShare<C>) -> bool {
-        let base = Claim::<C>::with_permit(SUITE, identity, day).base();
+        let base = IdentityClaim::<C>::with_permit(SUITE, identity, day).base();
         C::pairings_cancel(
             (&C::g1_neg(&self.0), &C::g2_generator()),
             (&base, &public.point),
@@ -47,8 +47,12 @@ impl<C: Curve> Pass<C> {
     }
 }
 
-impl<C: Curve> fmt::Debug for Pass<C> {
+impl<C: Curve> fmt::Debug for MachinePass<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Pass({})", hex::encode(self.to_compressed()))
     }
 }
+
+// Former names, which customers' programs may still use.
+#[doc(hidden)]
+pub use self::MachinePass as Pass;

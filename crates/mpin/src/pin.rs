@@ -70,11 +70,11 @@ impl PinError {
 
 /// `D - PIN * A`, a point of G1: what a device stores. Boxed, wiped on drop, neither cloned nor
 /// printed.
-pub struct Token<C: Curve = DefaultCurve> {
+pub struct DeviceToken<C: Curve = DefaultCurve> {
     point: Box<Zeroizing<C::G1>>,
 }
 
-impl<C: Curve> Token<C> {
+impl<C: Curve> DeviceToken<C> {
     /// Subtracts the PIN from a client share and destroys the share. A device that kept the share would need no PIN.
     pub fn extract(
         share: ClientShare<C>,
@@ -131,7 +131,7 @@ impl<C: Curve> Token<C> {
     }
 }
 
-impl<C: Curve> fmt::Debug for Token<C> {
+impl<C: Curve> fmt::Debug for DeviceToken<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Token(..)")
     }

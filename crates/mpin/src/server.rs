@@ -19,8 +19,8 @@
 //! exactly when the guess is her PIN, and a wrong guess counts against him, not her.
 //!
 //! So a device proves that `U` is a multiple of its own base. Only one `V` then passes, and Bob can compute it from his
-//! own key, so the verdict tells him nothing. Call [`PendingLogin::check_proof`] before [`Verifier::finish`].
-//! [`Verifier::one_pass`] checks the proof itself. A server that admits devices without a proof must limit their wrong
+//! own key, so the verdict tells him nothing. Call [`PendingLogin::check_proof`] before [`MpinVerifier::finish`].
+//! [`MpinVerifier::one_pass`] checks the proof itself. A server that admits devices without a proof must limit their wrong
 //! PINs for each person, not only for each device.
 
 use std::collections::HashMap;
@@ -31,10 +31,10 @@ use zeroize::Zeroizing;
 
 use crate::encoding::{DecodeError, Encoding, decode_g2};
 use crate::login::one_pass_challenge;
-use crate::proof::Relation;
+use crate::proof::DiscreteLogRelation;
 use crate::{
-    Challenge, Claim, Curve, Day, DefaultCurve, KnowledgeProof, LoginPoint, OnePassLogin,
-    RandomError, ServerShare,
+    ChallengeScalar, Curve, Day, DefaultCurve, IdentityClaim, KnowledgeProof, LoginPoint,
+    OnePassLogin, RandomError, ServerShare,
 };
 
 /// Whether users need today's permit.
@@ -47,7 +47,11 @@ pub enum PermitPolicy {
 }
 
 impl PermitPolicy {
-    pub(crate) fn check<C: Curve>(self, claim: &Claim<C>, today: Day) -> Result<(), LoginError> {
+    pub(crate) fn check<C: Curve>(
+        self,
+        claim: &IdentityClaim<C>,
+        today: Day,
+    ) -> Result<(), LoginError> {
         match claim.day() {
             Some(named) if named != today => Err(LoginError::WrongDay { named, today }),
             None if self == Self::Required => Err(LoginError::PermitRequired),
@@ -59,7 +63,7 @@ impl PermitPolicy {
 /// How a login ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use = "ignoring the result of a login lets everybody in"]
-pub enum Login {
+pub enum LoginVerdict {
     /// PIN, token and permit are right.
     Accepted,
     /// The equation fails: the PIN, token or permit is wrong. The caller should count failures and lock the user out.
@@ -67,14 +71,14 @@ pub enum Login {
 }
 
 /// An M-Pin server's secret and its policy.
-pub struct Verifier<C: Curve = DefaultCurve> {
+pub struct MpinVerifier<C: Curve = DefaultCurve> {
     /// `Q` and `s * Q`.
     generator: C::Prepared,
     share: Zeroizing<C::Prepared>,
     permits: PermitPolicy,
 }
 
-impl<C: Curve> fmt::Debug for Verifier<C> {
+impl<C: Curve> fmt::Debug for MpinVerifier<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Verifier")
             .field("permits", &self.permits)
@@ -82,7 +86,7 @@ impl<C: Curve> fmt::Debug for Verifier<C> {
     }
 }
 
-impl<C: Curve> Verifier<C> {
+impl<C: Curve> MpinVerifier<C> {
     /// Takes the combined server share of all D-TAs.
     pub fn new(share: ServerShare<C>, permits: PermitPolicy) -> Self {
         Self {
@@ -95,21 +99,21 @@ impl<C: Curve> Verifier<C> {
     /// Takes the first message of a two-pass login and makes a fresh challenge.
     pub fn open(
         &self,
-        claim: &Claim<C>,
+        claim: &IdentityClaim<C>,
         today: Day,
         u: LoginPoint<C>,
     ) -> Result<PendingLogin<C>, LoginError> {
-        let y = Challenge::random()?;
+        let y = ChallengeScalar::random()?;
         self.open_with(claim, today, u, y)
     }
 
-    /// As [`Verifier::open`], with the caller's challenge, for known-answer tests.
+    /// As [`MpinVerifier::open`], with the caller's challenge, for known-answer tests.
     pub fn open_with(
         &self,
-        claim: &Claim<C>,
+        claim: &IdentityClaim<C>,
         today: Day,
         u: LoginPoint<C>,
-        y: Challenge<C>,
+        y: ChallengeScalar<C>,
     ) -> Result<PendingLogin<C>, LoginError> {
         self.permits.check(claim, today)?;
         Ok(PendingLogin {
@@ -123,13 +127,13 @@ impl<C: Curve> Verifier<C> {
     /// A challenge is good for one answer:
     ///
     /// ```compile_fail,E0382
-    /// # use mpin::{server::{PendingLogin, Verifier}, LoginPoint};
-    /// # fn guess(verifier: Verifier, pending: PendingLogin, v: [LoginPoint; 2]) {
+    /// # use mpin::{server::{PendingLogin, MpinVerifier}, LoginPoint};
+    /// # fn guess(verifier: MpinVerifier, pending: PendingLogin, v: [LoginPoint; 2]) {
     /// let _first = verifier.finish(pending, &v[0]);
     /// let _second = verifier.finish(pending, &v[1]); // `pending` was moved
     /// # }
     /// ```
-    pub fn finish(&self, pending: PendingLogin<C>, v: &LoginPoint<C>) -> Login {
+    pub fn finish(&self, pending: PendingLogin<C>, v: &LoginPoint<C>) -> LoginVerdict {
         self.decide(
             &pending.base,
             &pending.u,
@@ -144,8 +148,8 @@ impl<C: Curve> Verifier<C> {
         &self,
         pending: PendingLogin<C>,
         v: &LoginPoint<C>,
-        key: &DeviceKey<C>,
-    ) -> Login {
+        key: &MiraclDeviceKey<C>,
+    ) -> LoginVerdict {
         self.decide(
             &pending.base,
             &pending.u,
@@ -158,34 +162,34 @@ impl<C: Curve> Verifier<C> {
     /// what was accepted. A login without a valid proof of `x` is refused.
     pub fn one_pass(
         &self,
-        claim: &Claim<C>,
+        claim: &IdentityClaim<C>,
         login: &OnePassLogin<C>,
         now: u64,
         cache: &mut ReplayCache,
-    ) -> Result<Login, LoginError> {
+    ) -> Result<LoginVerdict, LoginError> {
         let proof = login.proof.as_ref().ok_or(LoginError::ProofRequired)?;
-        Relation::of_one_pass(claim.base(), &login.u, login.time, &login.message)
+        DiscreteLogRelation::for_one_pass(claim.base(), &login.u, login.time, &login.message)
             .verify(proof)
             .map_err(|_| LoginError::BadProof)?;
         self.one_pass_unproven(claim, login, now, cache)
     }
 
-    /// As [`Verifier::one_pass`], for a device that cannot prove `x`. Each call may test a guess at another user's PIN.
+    /// As [`MpinVerifier::one_pass`], for a device that cannot prove `x`. Each call may test a guess at another user's PIN.
     pub fn one_pass_unproven(
         &self,
-        claim: &Claim<C>,
+        claim: &IdentityClaim<C>,
         login: &OnePassLogin<C>,
         now: u64,
         cache: &mut ReplayCache,
-    ) -> Result<Login, LoginError> {
+    ) -> Result<LoginVerdict, LoginError> {
         self.permits.check(claim, Day::from_unix_seconds(now))?;
         let base = claim.base();
-        let slot = cache.slot::<C>(&base, login, now)?;
+        let entry = cache.check_fresh::<C>(&base, login, now)?;
 
         let y = one_pass_challenge(login.time, &login.u, &login.message);
         let outcome = self.decide(&base, &login.u, &y, (&login.v, &self.generator));
-        if outcome == Login::Accepted {
-            cache.remember(slot);
+        if outcome == LoginVerdict::Accepted {
+            cache.remember(entry);
         }
         Ok(outcome)
     }
@@ -196,21 +200,21 @@ impl<C: Curve> Verifier<C> {
         u: &LoginPoint<C>,
         y: &C::Scalar,
         (v, q): (&LoginPoint<C>, &C::Prepared),
-    ) -> Login {
+    ) -> LoginVerdict {
         let commitment = C::g1_add(&u.point, &C::g1_public_sum(&[(base, y)]));
         let holds = C::prepared_cancel([(&v.point, q), (&commitment, &self.share)]);
         if holds {
-            Login::Accepted
+            LoginVerdict::Accepted
         } else {
-            Login::BadPin
+            LoginVerdict::BadPin
         }
     }
 }
 
 /// `z^-1 * Q`, where `z` is a MIRACL device's own secret.
-pub struct DeviceKey<C: Curve = DefaultCurve>(C::G2);
+pub struct MiraclDeviceKey<C: Curve = DefaultCurve>(C::G2);
 
-impl<C: Curve> DeviceKey<C> {
+impl<C: Curve> MiraclDeviceKey<C> {
     /// Checks curve and subgroup, and refuses infinity.
     pub fn decode(encoding: Encoding, bytes: &[u8]) -> Result<Self, DecodeError> {
         decode_g2::<C>(encoding, bytes).map(Self)
@@ -221,19 +225,19 @@ impl<C: Curve> DeviceKey<C> {
 pub struct PendingLogin<C: Curve = DefaultCurve> {
     base: C::G1,
     u: LoginPoint<C>,
-    y: Challenge<C>,
+    y: ChallengeScalar<C>,
 }
 
 impl<C: Curve> PendingLogin<C> {
     /// The second message: `y`.
-    pub fn challenge(&self) -> &Challenge<C> {
+    pub fn challenge(&self) -> &ChallengeScalar<C> {
         &self.y
     }
 
     /// Checks that the device knows `x`. The result does not depend on any PIN, so a refusal should not count as an
-    /// attempt. `login` is what the device passed to [`crate::device::TwoPass::proof`].
+    /// attempt. `login` is what the device passed to [`crate::device::TwoPassLogin::proof`].
     pub fn check_proof(&self, proof: &KnowledgeProof<C>, login: &[u8]) -> Result<(), LoginError> {
-        Relation::of_login(self.base, &self.u, login)
+        DiscreteLogRelation::for_login(self.base, &self.u, login)
             .verify(proof)
             .map_err(|_| LoginError::BadProof)
     }
@@ -288,12 +292,12 @@ impl ReplayCache {
     }
 
     /// Checks the time, that this `U` is new, and that the cache has room for it.
-    fn slot<C: Curve>(
+    fn check_fresh<C: Curve>(
         &mut self,
         base: &C::G1,
         login: &OnePassLogin<C>,
         now: u64,
-    ) -> Result<Slot, LoginError> {
+    ) -> Result<ReplayCacheEntry, LoginError> {
         let time = u64::from(login.time);
         let good_until = time + u64::from(self.limits.max_age);
         if now > good_until {
@@ -322,15 +326,15 @@ impl ReplayCache {
             return Err(LoginError::CacheFull);
         }
 
-        Ok(Slot { key, good_until })
+        Ok(ReplayCacheEntry { key, good_until })
     }
 
-    fn remember(&mut self, slot: Slot) {
-        self.seen.insert(slot.key, slot.good_until);
+    fn remember(&mut self, entry: ReplayCacheEntry) {
+        self.seen.insert(entry.key, entry.good_until);
     }
 }
 
-struct Slot {
+struct ReplayCacheEntry {
     key: [u8; 32],
     good_until: u64,
 }
@@ -397,3 +401,7 @@ impl LoginError {
         }
     }
 }
+
+// Former names, which customers' programs may still use.
+#[doc(hidden)]
+pub use self::{LoginVerdict as Login, MiraclDeviceKey as DeviceKey, MpinVerifier as Verifier};

@@ -8,12 +8,12 @@
 //!
 //! | step | takes | gives |
 //! |---|---|---|
-//! | [`Server::open`] | the device's claim and `U` | a nonce, for the other server |
-//! | [`Opened::join`] | the other's nonce | `y`, for the device |
-//! | [`Challenged::check`] | the device's `V` and proof | a login that must now be counted |
-//! | [`Uncounted::count`] | a function that stores the attempt | a point, for the other server |
-//! | [`Counted::confirm`] | the other's point | a MAC, for the other server |
-//! | [`Confirming::finish`] | the other's MAC | the verdict. Only success refunds the attempt |
+//! | [`TwoServerVerifier::open`] | the device's claim and `U` | a nonce, for the other server |
+//! | [`OpenedLogin::join`] | the other's nonce | `y`, for the device |
+//! | [`ChallengedLogin::check`] | the device's `V` and proof | a login that must now be counted |
+//! | [`UncountedLogin::count`] | a function that stores the attempt | a point, for the other server |
+//! | [`CountedLogin::confirm`] | the other's point | a MAC, for the other server |
+//! | [`ConfirmingLogin::finish`] | the other's MAC | the verdict. Only success refunds the attempt |
 //!
 //! With `W = U + y * B`, the first server computes `h = e(V, Q) * e(W, S_1)`, and the second `h = e(-W, S_2)`. The two are
 //! equal exactly if the PIN is right. Either would let the other server test PINs offline, so they compare them as CPace
@@ -28,12 +28,12 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-use crate::group::Weight;
-use crate::proof::{Relation, Transcript};
-use crate::server::{Login, LoginError, PermitPolicy};
+use crate::group::LagrangeWeight;
+use crate::proof::{DiscreteLogRelation, ProofTranscript};
+use crate::server::{LoginError, LoginVerdict, PermitPolicy};
 use crate::{
-    Blst, Challenge, Claim, Curve, Day, DecodeError, KnowledgeProof, LoginPoint, ServerShare,
-    random,
+    Blst, ChallengeScalar, Curve, Day, DecodeError, IdentityClaim, KnowledgeProof, LoginPoint,
+    ServerShare, random,
 };
 
 const CONTEXT_STRING: &[u8] = b"DTA-V1-TWO-SERVERS-BLS12381G1-SHA256";
@@ -43,14 +43,14 @@ type G1 = <Blst as Curve>::G1;
 
 /// Which of the two a server is. It does not matter which one talks to the device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place {
+pub enum ServerPosition {
     /// The server that computes `e(V, Q) * e(W, S_1)`.
     First,
     /// The server that computes `e(-W, S_2)`.
     Second,
 }
 
-impl Place {
+impl ServerPosition {
     /// The first server's value, then the second's. It is its own inverse.
     fn order<T>(self, [own, other]: [T; 2]) -> [T; 2] {
         match self {
@@ -62,17 +62,17 @@ impl Place {
 
 /// One of two servers, with its own share and its policy.
 #[derive(Debug)]
-pub struct Server {
-    place: Place,
+pub struct TwoServerVerifier {
+    position: ServerPosition,
     share: ServerShare,
     permits: PermitPolicy,
 }
 
-impl Server {
+impl TwoServerVerifier {
     /// For a customer of two D-TAs. `share` is the server share of one, and the other server has the other's.
-    pub fn new(place: Place, share: ServerShare, permits: PermitPolicy) -> Self {
+    pub fn new(position: ServerPosition, share: ServerShare, permits: PermitPolicy) -> Self {
         Self {
-            place,
+            position,
             share,
             permits,
         }
@@ -90,13 +90,13 @@ impl Server {
             return None;
         }
 
-        let place = match own < other {
-            true => Place::First,
-            false => Place::Second,
+        let position = match own < other {
+            true => ServerPosition::First,
+            false => ServerPosition::Second,
         };
-        let weight = Weight::<Blst>::of(own, [own, other]);
+        let weight = LagrangeWeight::<Blst>::of(own, [own, other]);
         let weighted = ServerShare::new(Blst::g2_mul(&share.point, &weight.0));
-        Some(Self::new(place, weighted, permits))
+        Some(Self::new(position, weighted, permits))
     }
 
     /// Takes the device's first message. Returns a nonce for the other server.
@@ -104,14 +104,14 @@ impl Server {
     /// Each server must build `claim` itself, from the identity under which it will count the attempt.
     pub fn open(
         &self,
-        claim: &Claim,
+        claim: &IdentityClaim,
         today: Day,
         u: LoginPoint,
-    ) -> Result<(Opened<'_>, [u8; 32]), LoginError> {
+    ) -> Result<(OpenedLogin<'_>, [u8; 32]), LoginError> {
         self.permits.check(claim, today)?;
 
         let nonce = *random::bytes()?;
-        let opened = Opened {
+        let opened = OpenedLogin {
             server: self,
             base: claim.base(),
             u,
@@ -122,45 +122,45 @@ impl Server {
 }
 
 /// A login that waits for the other server's nonce.
-pub struct Opened<'s> {
-    server: &'s Server,
+pub struct OpenedLogin<'s> {
+    server: &'s TwoServerVerifier,
     base: G1,
     u: LoginPoint,
     nonce: [u8; 32],
 }
 
-impl<'s> Opened<'s> {
+impl<'s> OpenedLogin<'s> {
     /// `y` is a hash over `U` and both nonces. A server that could choose it would make `W` zero, pass without a PIN, and
     /// so clear the other's count.
-    pub fn join(self, others_nonce: &[u8; 32]) -> Challenged<'s> {
-        let [first, second] = self.server.place.order([&self.nonce, others_nonce]);
-        let scalar = Transcript::new()
+    pub fn join(self, others_nonce: &[u8; 32]) -> ChallengedLogin<'s> {
+        let [first, second] = self.server.position.order([&self.nonce, others_nonce]);
+        let scalar = ProofTranscript::new()
             .field(&Blst::g1_to_compressed(&self.base))
             .field(&self.u.to_compressed())
             .field(first)
             .field(second)
             .hash_to_scalar::<Blst>(b"Challenge", CONTEXT_STRING);
-        Challenged {
+        ChallengedLogin {
             opened: self,
-            y: Challenge { scalar },
+            y: ChallengeScalar { scalar },
         }
     }
 }
 
 /// A login that waits for the device's answer.
-pub struct Challenged<'s> {
-    opened: Opened<'s>,
-    y: Challenge,
+pub struct ChallengedLogin<'s> {
+    opened: OpenedLogin<'s>,
+    y: ChallengeScalar,
 }
 
-impl<'s> Challenged<'s> {
+impl<'s> ChallengedLogin<'s> {
     /// `y`, which is the same at both servers. One of them sends it to the device.
-    pub fn challenge(&self) -> &Challenge {
+    pub fn challenge(&self) -> &ChallengeScalar {
         &self.y
     }
 
     /// Takes the device's answer, and checks its proof of `x`. A refusal here does not count as an attempt. `login` is
-    /// what the device passed to [`crate::device::TwoPass::proof`].
+    /// what the device passed to [`crate::device::TwoPassLogin::proof`].
     ///
     /// Without the proof, the other server could test one user's PIN while this one counts the attempts of another.
     pub fn check(
@@ -168,52 +168,56 @@ impl<'s> Challenged<'s> {
         v: LoginPoint,
         proof: &KnowledgeProof,
         login: &[u8],
-    ) -> Result<Uncounted<'s>, LoginError> {
-        let Opened {
+    ) -> Result<UncountedLogin<'s>, LoginError> {
+        let OpenedLogin {
             server, base, u, ..
         } = self.opened;
         let w = Blst::g1_add(&u.point, &Blst::g1_public_sum(&[(&base, &self.y.scalar)]));
-        if Relation::of_login(base, &u, login).verify(proof).is_err() || Blst::g1_is_identity(&w) {
+        if DiscreteLogRelation::for_login(base, &u, login)
+            .verify(proof)
+            .is_err()
+            || Blst::g1_is_identity(&w)
+        {
             return Err(LoginError::BadProof);
         }
 
         let y = self.y.to_be_bytes();
-        Ok(Uncounted { server, y, v, w })
+        Ok(UncountedLogin { server, y, v, w })
     }
 }
 
 /// A login that has told nobody anything about its PIN yet.
-pub struct Uncounted<'s> {
-    server: &'s Server,
+pub struct UncountedLogin<'s> {
+    server: &'s TwoServerVerifier,
     y: [u8; 32],
     v: LoginPoint,
     w: G1,
 }
 
-impl Uncounted<'_> {
-    /// Calls `store_try`, and then returns a point for the other server.
+impl UncountedLogin<'_> {
+    /// Calls `store_attempt`, and then returns a point for the other server.
     ///
-    /// `store_try` must refuse a locked device, and otherwise store one more failed attempt in this server's own
+    /// `store_attempt` must refuse a locked device, and otherwise store one more failed attempt in this server's own
     /// database, durably. The other server can learn the verdict and then stop answering, so the attempt must count
     /// from here on.
     pub fn count<E: From<LoginError>>(
         self,
-        store_try: impl FnOnce() -> Result<(), E>,
-    ) -> Result<(Counted, [u8; 48]), E> {
+        store_attempt: impl FnOnce() -> Result<(), E>,
+    ) -> Result<(CountedLogin, [u8; 48]), E> {
         let secret = Zeroizing::new(random::nonzero_scalar::<Blst>().map_err(LoginError::from)?);
-        store_try()?;
+        store_attempt()?;
 
-        let place = self.server.place;
+        let position = self.server.position;
         let share = &**self.server.share.point;
-        let h = match place {
-            Place::First => {
+        let h = match position {
+            ServerPosition::First => {
                 Blst::pairing_product(&[(&self.v.point, &Blst::g2_generator()), (&self.w, share)])
             }
-            Place::Second => Blst::pairing_product(&[(&Blst::g1_neg(&self.w), share)]),
+            ServerPosition::Second => Blst::pairing_product(&[(&Blst::g1_neg(&self.w), share)]),
         };
 
         // `h` must stay on this server, so only a multiple of the generator that it hashes to is sent.
-        let session = Transcript::new()
+        let session = ProofTranscript::new()
             .field(&self.y)
             .field(&self.v.to_compressed())
             .digest();
@@ -222,8 +226,8 @@ impl Uncounted<'_> {
         let generator = Zeroizing::new(Blst::hash_to_g1(&*seed, GENERATOR_TAG));
         let point = Blst::g1_to_compressed(&Blst::g1_mul(&generator, &secret));
 
-        let counted = Counted {
-            place,
+        let counted = CountedLogin {
+            position,
             session,
             secret,
             point,
@@ -233,23 +237,26 @@ impl Uncounted<'_> {
 }
 
 /// A login that waits for the other server's point.
-pub struct Counted {
-    place: Place,
+pub struct CountedLogin {
+    position: ServerPosition,
     session: [u8; 32],
     secret: Zeroizing<<Blst as Curve>::Scalar>,
     point: [u8; 48],
 }
 
-impl Counted {
+impl CountedLogin {
     /// Returns a MAC for the other server. Refuses infinity, under which every PIN would be right, and any point
     /// outside G1.
-    pub fn confirm(self, others_point: &[u8; 48]) -> Result<(Confirming, [u8; 32]), DecodeError> {
+    pub fn confirm(
+        self,
+        others_point: &[u8; 48],
+    ) -> Result<(ConfirmingLogin, [u8; 32]), DecodeError> {
         let other = LoginPoint::<Blst>::from_compressed(others_point)?;
         let shared = Zeroizing::new(Blst::g1_mul(&other.point, &self.secret));
         let shared = Zeroizing::new(Blst::g1_to_compressed(&shared));
         let key = Hkdf::<Sha256>::new(Some(&self.session), &*shared);
 
-        let [first, second] = self.place.order([&self.point, others_point]);
+        let [first, second] = self.position.order([&self.point, others_point]);
         // Each MAC names its sender, so that nobody can send ours back.
         let macs = [b"1", b"2"].map(|sender| {
             let mut mac = Zeroizing::new([0; 32]);
@@ -258,22 +265,22 @@ impl Counted {
             mac
         });
 
-        let [own, expected] = self.place.order(macs);
-        Ok((Confirming { expected }, *own))
+        let [own, expected] = self.position.order(macs);
+        Ok((ConfirmingLogin { expected }, *own))
     }
 }
 
 /// A login that waits for the other server's MAC.
-pub struct Confirming {
+pub struct ConfirmingLogin {
     expected: Zeroizing<[u8; 32]>,
 }
 
-impl Confirming {
+impl ConfirmingLogin {
     /// The verdict. A dishonest other server can turn a right PIN into a wrong one, but not the reverse.
-    pub fn finish(self, others_mac: &[u8; 32]) -> Login {
+    pub fn finish(self, others_mac: &[u8; 32]) -> LoginVerdict {
         match bool::from(self.expected.ct_eq(others_mac)) {
-            true => Login::Accepted,
-            false => Login::BadPin,
+            true => LoginVerdict::Accepted,
+            false => LoginVerdict::BadPin,
         }
     }
 }
@@ -289,9 +296,17 @@ macro_rules! debug_without_contents {
 }
 
 debug_without_contents!(
-    Opened<'_>,
-    Challenged<'_>,
-    Uncounted<'_>,
-    Counted,
-    Confirming
+    OpenedLogin<'_>,
+    ChallengedLogin<'_>,
+    UncountedLogin<'_>,
+    CountedLogin,
+    ConfirmingLogin
 );
+
+// Former names, which customers' programs may still use.
+#[doc(hidden)]
+pub use self::{
+    ChallengedLogin as Challenged, ConfirmingLogin as Confirming, CountedLogin as Counted,
+    OpenedLogin as Opened, ServerPosition as Place, TwoServerVerifier as Server,
+    UncountedLogin as Uncounted,
+};

@@ -3,31 +3,33 @@
 //! `PLANHASH-NAME.approval` is armour around the canonical JSON `{"approval":{...},"signature":"128 hex digits"}`. The
 //! signature covers the line `dta plan approval v1\n` and the canonical JSON of `approval`.
 //!
-//! [`Approved::check`] decides whether a plan may be carried out. An approval counts only if it is for this exact plan
+//! [`VerifiedApprovals::check`] decides whether a plan may be carried out. An approval counts only if it is for this exact plan
 //! and the plan names its signer. Each approver counts once.
 
 use std::fmt;
 
-use base::words::{agreeing, counted};
+use base::plural::{pluralise, pluralise_with};
 use base::{Hex, json};
-use quorum::{HolderKey, HolderSignature, HolderSigningKey, Name, Purpose, Timestamp, Version1};
+use quorum::{
+    FormatVersion1, HolderKey, HolderSignature, HolderSigningKey, Name, SignaturePurpose, Timestamp,
+};
 use serde::{Deserialize, Serialize};
 
 #[cfg(feature = "texts")]
-use crate::armour::{ArmourError, Armoured};
+use crate::armour::{ArmourError, ArmourKind};
 use crate::holder::HolderName;
-use crate::plan::{Approvable, ApprovalPlan, Approver, Plan, PlanHash};
+use crate::plan::{Approvable, ApprovalPlan, Approver, CeremonyPlan, PlanHash};
 
 /// The domain separator for an approver's signature.
-pub const APPROVAL: Purpose = Purpose::new("dta plan approval v1");
+pub const APPROVAL_PURPOSE: SignaturePurpose = SignaturePurpose::new("dta plan approval v1");
 /// The maximum size of an approval in bytes, including the email around it.
-pub const LONGEST_APPROVAL: u64 = 256 * 1024;
+pub const MAX_APPROVAL_LEN: u64 = 256 * 1024;
 
 /// The statement that an approver signs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Approval {
-    pub v: Version1,
+pub struct PlanApproval {
+    pub v: FormatVersion1,
     /// SHA-256 of the plan file.
     pub plan: Hex<32>,
     /// The D-TA's name, for people who read the file.
@@ -42,7 +44,7 @@ pub struct Approval {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignedApproval {
-    pub approval: Approval,
+    pub approval: PlanApproval,
     /// Ed25519, 64 bytes.
     pub signature: HolderSignature,
 }
@@ -50,14 +52,14 @@ pub struct SignedApproval {
 /// Why somebody cannot approve a plan.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum CannotApprove {
+pub enum SignApprovalError {
     #[error("this plan names no approvers")]
     NoApprovers,
     #[error("the key of {0} does not belong to any approver in this plan")]
     NotAnApprover(HolderName),
 }
 
-impl CannotApprove {
+impl SignApprovalError {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -70,7 +72,7 @@ impl CannotApprove {
 /// Why a file is not a valid approval.
 #[cfg(feature = "texts")]
 #[derive(Debug, thiserror::Error)]
-pub enum BadApproval {
+pub enum ParseApprovalError {
     #[error("not an approval file")]
     NotJson(#[from] serde_json::Error),
     #[error(transparent)]
@@ -80,7 +82,7 @@ pub enum BadApproval {
 /// What is wrong with one approval.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum Fault {
+pub enum ApprovalError {
     /// The approval is for a different plan, or an earlier version of this one.
     #[error("{name} approved a different plan, {plan}")]
     OtherPlan {
@@ -89,25 +91,25 @@ pub enum Fault {
         plan: Hex<32>,
     },
     #[error("{0} is not an approver in this plan, or signed with a different key")]
-    Stranger(Name),
+    UnknownApprover(Name),
     #[error("the signature of {0} does not verify: the approval was changed after signing")]
     Signature(Name),
     /// A second approval from the same approver.
     #[error("{0} has already approved; each approver counts only once")]
-    Twice(Name),
+    Duplicate(Name),
 }
 
 /// An approval that does not count.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Bad {
+pub struct RejectedApproval {
     /// The path of the approval's file.
     pub source: String,
-    pub fault: Fault,
+    pub error: ApprovalError,
 }
 
-impl fmt::Display for Bad {
+impl fmt::Display for RejectedApproval {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.source, self.fault)
+        write!(f, "{}: {}", self.source, self.error)
     }
 }
 
@@ -115,19 +117,19 @@ impl fmt::Display for Bad {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the plan needs {} of this exact file but has {}{}",
-    counted(needed, "approval"),
+    pluralise(needed, "approval"),
     .given.len(),
     listed(.given, .bad)
 )]
-pub struct NotApproved {
+pub struct TooFewApprovals {
     pub needed: u8,
     /// The approvers whose approvals count.
     pub given: Vec<Name>,
     /// The approvals that do not count.
-    pub bad: Vec<Bad>,
+    pub bad: Vec<RejectedApproval>,
 }
 
-impl NotApproved {
+impl TooFewApprovals {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some(
@@ -136,7 +138,7 @@ impl NotApproved {
     }
 }
 
-fn listed(given: &[Name], bad: &[Bad]) -> String {
+fn listed(given: &[Name], bad: &[RejectedApproval]) -> String {
     let mut text = String::new();
     if !given.is_empty() {
         let names: Vec<_> = given.iter().map(Name::as_str).collect();
@@ -151,28 +153,28 @@ fn listed(given: &[Name], bad: &[Bad]) -> String {
 
 /// Proof that a plan may be carried out: it has enough valid approvals, or names no approvers.
 #[derive(Clone, Debug)]
-pub struct Approved {
+pub struct VerifiedApprovals {
     approvals: Vec<SignedApproval>,
-    bad: Vec<Bad>,
+    rejected: Vec<RejectedApproval>,
 }
 
 /// Another document for a plan's approvers. They sign its hash just as they sign the plan's.
 #[derive(Clone, Copy, Debug)]
-pub struct Paper<'a> {
-    plan: &'a Plan,
+pub struct ApprovableDocument<'a> {
+    plan: &'a CeremonyPlan,
     hash: PlanHash,
 }
 
-impl<'a> Paper<'a> {
+impl<'a> ApprovableDocument<'a> {
     /// Wraps a document. Its format must differ from every plan's, so that its hash can never pass for a plan's hash.
     #[must_use]
-    pub fn new(plan: &'a Plan, bytes: &[u8]) -> Self {
+    pub fn new(plan: &'a CeremonyPlan, bytes: &[u8]) -> Self {
         let hash = PlanHash(base::sha256(bytes));
         Self { plan, hash }
     }
 }
 
-impl Approvable for Paper<'_> {
+impl Approvable for ApprovableDocument<'_> {
     fn hash(&self) -> PlanHash {
         self.hash
     }
@@ -186,7 +188,7 @@ impl Approvable for Paper<'_> {
     }
 }
 
-impl Approval {
+impl PlanApproval {
     fn signed_bytes(&self) -> Vec<u8> {
         json::canonical(self)
     }
@@ -196,22 +198,25 @@ impl SignedApproval {
     /// Approves `plan` as the holder of `key`.
     ///
     /// # Errors
-    /// [`CannotApprove`] when the plan does not list this key as an approver's.
+    /// [`SignApprovalError`] when the plan does not list this key as an approver's.
     pub fn sign(
         plan: &impl Approvable,
         name: &HolderName,
         key: &HolderSigningKey,
         now: Timestamp,
-    ) -> Result<Self, CannotApprove> {
-        let approvers = &plan.approval().ok_or(CannotApprove::NoApprovers)?.approvers;
+    ) -> Result<Self, SignApprovalError> {
+        let approvers = &plan
+            .approval()
+            .ok_or(SignApprovalError::NoApprovers)?
+            .approvers;
         let sign_key = key.public();
         let approver = approvers
             .iter()
             .find(|approver| approver.sign_key == sign_key)
-            .ok_or_else(|| CannotApprove::NotAnApprover(name.clone()))?;
+            .ok_or_else(|| SignApprovalError::NotAnApprover(name.clone()))?;
 
-        let approval = Approval {
-            v: Version1,
+        let approval = PlanApproval {
+            v: FormatVersion1,
             plan: plan.hash().0,
             authority: plan.authority().clone(),
             name: approver.name.to_name(),
@@ -220,16 +225,16 @@ impl SignedApproval {
         };
 
         Ok(Self {
-            signature: key.sign(APPROVAL, &approval.signed_bytes()),
+            signature: key.sign(APPROVAL_PURPOSE, &approval.signed_bytes()),
             approval,
         })
     }
 
-    /// Parses an approval file. [`Approved::check`] decides whether it counts.
+    /// Parses an approval file. [`VerifiedApprovals::check`] decides whether it counts.
     #[cfg(feature = "texts")]
-    pub fn parse(bytes: &[u8]) -> Result<Self, BadApproval> {
+    pub fn parse(bytes: &[u8]) -> Result<Self, ParseApprovalError> {
         Ok(serde_json::from_slice(
-            &Armoured::Approval.read_or_bare(bytes)?,
+            &ArmourKind::Approval.read_or_bare(bytes)?,
         )?)
     }
 
@@ -237,7 +242,7 @@ impl SignedApproval {
     #[must_use]
     #[cfg(feature = "texts")]
     pub fn to_bytes(&self) -> Vec<u8> {
-        Armoured::Approval
+        ArmourKind::Approval
             .write(&json::canonical(self))
             .into_bytes()
     }
@@ -255,8 +260,8 @@ impl SignedApproval {
     }
 
     /// Why this is not a valid approval of `plan` by one of `approvers`. `None` if it is valid.
-    fn fault(&self, plan: &impl Approvable, approvers: &[Approver]) -> Option<Fault> {
-        let Approval {
+    fn find_error(&self, plan: &impl Approvable, approvers: &[Approver]) -> Option<ApprovalError> {
+        let PlanApproval {
             plan: approved,
             name,
             sign_key,
@@ -264,7 +269,7 @@ impl SignedApproval {
         } = &self.approval;
 
         if *approved != plan.hash().0 {
-            return Some(Fault::OtherPlan {
+            return Some(ApprovalError::OtherPlan {
                 name: name.clone(),
                 plan: *approved,
             });
@@ -274,40 +279,44 @@ impl SignedApproval {
             approver.name.to_name() == *name && approver.sign_key == *sign_key
         };
         if !approvers.iter().any(named) {
-            return Some(Fault::Stranger(name.clone()));
+            return Some(ApprovalError::UnknownApprover(name.clone()));
         }
 
         sign_key
-            .verify(APPROVAL, &self.approval.signed_bytes(), &self.signature)
+            .verify(
+                APPROVAL_PURPOSE,
+                &self.approval.signed_bytes(),
+                &self.signature,
+            )
             .err()
-            .map(|_| Fault::Signature(name.clone()))
+            .map(|_| ApprovalError::Signature(name.clone()))
     }
 }
 
-impl Approved {
+impl VerifiedApprovals {
     /// No approvals: for a plan without approvers, and for a rehearsal.
     #[must_use]
-    pub fn by_nobody() -> Self {
+    pub fn none() -> Self {
         Self {
             approvals: Vec::new(),
-            bad: Vec::new(),
+            rejected: Vec::new(),
         }
     }
 
     /// Checks approvals of `plan`, each with the path it came from.
     ///
     /// # Errors
-    /// [`NotApproved`] when too few are valid. The error lists the invalid ones.
+    /// [`TooFewApprovals`] when too few are valid. The error lists the invalid ones.
     pub fn check(
         plan: &impl Approvable,
         approvals: Vec<(String, SignedApproval)>,
-    ) -> Result<Self, NotApproved> {
+    ) -> Result<Self, TooFewApprovals> {
         let (needed, approvers) = plan.approval().map_or((0, &[][..]), |approval| {
             (approval.m, &approval.approvers[..])
         });
         let mut approved = Self {
             approvals: Vec::new(),
-            bad: Vec::new(),
+            rejected: Vec::new(),
         };
 
         for (source, signed) in approvals {
@@ -316,12 +325,12 @@ impl Approved {
                 .approvals
                 .iter()
                 .any(|other| other.approval.name == *name);
-            let fault = signed
-                .fault(plan, approvers)
-                .or_else(|| twice.then(|| Fault::Twice(name.clone())));
+            let error = signed
+                .find_error(plan, approvers)
+                .or_else(|| twice.then(|| ApprovalError::Duplicate(name.clone())));
 
-            match fault {
-                Some(fault) => approved.bad.push(Bad { source, fault }),
+            match error {
+                Some(error) => approved.rejected.push(RejectedApproval { source, error }),
                 None => approved.approvals.push(signed),
             }
         }
@@ -330,10 +339,10 @@ impl Approved {
             return Ok(approved);
         }
 
-        Err(NotApproved {
+        Err(TooFewApprovals {
             needed,
             given: approved.names(),
-            bad: approved.bad,
+            bad: approved.rejected,
         })
     }
 
@@ -346,8 +355,8 @@ impl Approved {
     /// The names of the people who approved `plan`, for display.
     ///
     /// # Errors
-    /// [`NotApproved`] when these approvals are for a different plan.
-    pub fn names_for(&self, plan: &impl Approvable) -> Result<String, NotApproved> {
+    /// [`TooFewApprovals`] when these approvals are for a different plan.
+    pub fn names_for(&self, plan: &impl Approvable) -> Result<String, TooFewApprovals> {
         let named = |signed: &SignedApproval| (signed.approval.name.to_string(), signed.clone());
         let of_this = Self::check(plan, self.approvals.iter().map(named).collect())?;
         let names = of_this.names();
@@ -358,19 +367,19 @@ impl Approved {
             .join(", "))
     }
 
-    /// Like [`Approved::check`], for approvals that came without file names. A refusal names each by its number.
+    /// Like [`VerifiedApprovals::check`], for approvals that came without file names. A refusal names each by its number.
     pub fn check_numbered(
         plan: &impl Approvable,
         approvals: &[SignedApproval],
-    ) -> Result<Self, NotApproved> {
+    ) -> Result<Self, TooFewApprovals> {
         let names = (1..).map(|number| format!("approval {number}"));
         Self::check(plan, names.zip(approvals.iter().cloned()).collect())
     }
 
     /// The invalid approvals. The plan has enough without them.
     #[must_use]
-    pub fn bad(&self) -> &[Bad] {
-        &self.bad
+    pub fn rejected(&self) -> &[RejectedApproval] {
+        &self.rejected
     }
 
     fn names(&self) -> Vec<Name> {
@@ -382,15 +391,15 @@ impl Approved {
 }
 
 /// The line for the step that checks a plan's approvals.
-pub fn approved_by(names: &dyn fmt::Display, plan: &impl Approvable) -> String {
-    approved(names, plan.approval().map_or(0, |approval| approval.m))
+pub fn plan_approval_line(names: &dyn fmt::Display, plan: &impl Approvable) -> String {
+    approval_line(names, plan.approval().map_or(0, |approval| approval.m))
 }
 
 /// The line for the step that checks a plan's approvals, for a caller that knows only how many are needed.
-pub fn approved(names: &dyn fmt::Display, needed: u8) -> String {
+pub fn approval_line(names: &dyn fmt::Display, needed: u8) -> String {
     format!(
         "approved by {names}; {} needed",
-        agreeing(needed, "approval is", "approvals are")
+        pluralise_with(needed, "approval is", "approvals are")
     )
 }
 
@@ -398,28 +407,28 @@ pub fn approved(names: &dyn fmt::Display, needed: u8) -> String {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::person::Person;
-    use crate::plan::{Plan, TemplateInput, TokenChoice, check, template};
+    use crate::plan::{CeremonyPlan, PlanTemplateInput, PlannedHsmToken, parse_plan, template};
+    use crate::test_holder::TestHolder;
 
-    fn plan(approvers: &[Person]) -> Plan {
+    fn plan(approvers: &[TestHolder]) -> CeremonyPlan {
         let public: Vec<_> = approvers.iter().map(|key| key.public().clone()).collect();
-        let text = template(TemplateInput {
+        let text = template(PlanTemplateInput {
             authority: &"east".parse().unwrap(),
             m: 1,
-            holders: &[Person::called("alice").public().clone()],
+            holders: &[TestHolder::named("alice").public().clone()],
             admin: None,
             domain: None,
             approvers: &public,
-            token: &TokenChoice {
+            token: &PlannedHsmToken {
                 label: "l".into(),
                 serial: "s".into(),
                 seal: Default::default(),
             },
         });
-        check(&text.unwrap()).unwrap()
+        parse_plan(&text.unwrap()).unwrap()
     }
 
-    fn approve(plan: &Plan, key: &Person) -> SignedApproval {
+    fn approve(plan: &CeremonyPlan, key: &TestHolder) -> SignedApproval {
         SignedApproval::sign(
             plan,
             &key.public().name,
@@ -439,31 +448,31 @@ mod tests {
     #[test]
     fn two_approvals_of_exactly_this_plan_are_enough() {
         let people = [
-            Person::called("x"),
-            Person::called("y"),
-            Person::called("z"),
+            TestHolder::named("x"),
+            TestHolder::named("y"),
+            TestHolder::named("z"),
         ];
         let plan = plan(&people);
         let signed: Vec<_> = people.iter().map(|key| approve(&plan, key)).collect();
         let read = SignedApproval::parse(&signed[0].to_bytes()).unwrap();
         assert_eq!(read, signed[0]);
         assert_eq!(read.file_name(), format!("{}-x.approval", plan.hash));
-        let approved = Approved::check(&plan, from(&[&signed[2], &signed[0]])).unwrap();
+        let approved = VerifiedApprovals::check(&plan, from(&[&signed[2], &signed[0]])).unwrap();
         assert_eq!(approved.approvals().len(), 2);
-        assert!(approved.bad().is_empty());
+        assert!(approved.rejected().is_empty());
     }
 
     #[test]
     fn each_bad_approval_is_named_and_none_of_them_counts() {
-        let people = [Person::called("x"), Person::called("y")];
+        let people = [TestHolder::named("x"), TestHolder::named("y")];
         let (plan, other) = (plan(&people), plan(&people));
         let good = approve(&plan, &people[0]);
         let elsewhere = approve(&other, &people[1]);
         let mut changed = approve(&plan, &people[1]);
         changed.approval.time = "2026-11-21T18:48:00Z".parse().unwrap();
         let mut stranger = good.clone();
-        stranger.approval.sign_key = Person::called("x").public().sign_key;
-        let error = Approved::check(
+        stranger.approval.sign_key = TestHolder::named("x").public().sign_key;
+        let error = VerifiedApprovals::check(
             &plan,
             from(&[&good, &elsewhere, &changed, &stranger, &good]),
         )
@@ -481,14 +490,14 @@ mod tests {
         assert!(error.remedy().is_some());
         // Bad approvals are still reported when there are enough good ones.
         let also = approve(&plan, &people[1]);
-        let approved = Approved::check(&plan, from(&[&good, &also, &elsewhere])).unwrap();
-        assert_eq!(approved.bad().len(), 1);
+        let approved = VerifiedApprovals::check(&plan, from(&[&good, &also, &elsewhere])).unwrap();
+        assert_eq!(approved.rejected().len(), 1);
     }
 
     #[test]
     fn who_is_not_named_cannot_approve() {
-        let people = [Person::called("x"), Person::called("y")];
-        let other = Person::called("x");
+        let people = [TestHolder::named("x"), TestHolder::named("y")];
+        let other = TestHolder::named("x");
         let error = SignedApproval::sign(
             &plan(&people),
             &other.public().name,
@@ -506,8 +515,8 @@ mod tests {
             &other.key,
             "2026-11-20T18:48:00Z".parse().unwrap(),
         );
-        assert_eq!(error.unwrap_err(), CannotApprove::NoApprovers);
-        assert!(Approved::check(&none, Vec::new()).is_ok());
+        assert_eq!(error.unwrap_err(), SignApprovalError::NoApprovers);
+        assert!(VerifiedApprovals::check(&none, Vec::new()).is_ok());
     }
 
     #[test]
@@ -516,7 +525,7 @@ mod tests {
             SignedApproval::parse(b"{}").unwrap_err().to_string(),
             "not an approval file"
         );
-        let key = [Person::called("x"), Person::called("y")];
+        let key = [TestHolder::named("x"), TestHolder::named("y")];
         let text = String::from_utf8(json::canonical(&approve(&plan(&key), &key[0]))).unwrap();
         assert!(SignedApproval::parse(text.as_bytes()).is_ok());
         assert!(SignedApproval::parse(text.replace("\"v\":1", "\"v\":2").as_bytes()).is_err());

@@ -13,35 +13,35 @@
 //! The text may be a whole saved email. [`base::text`] undoes the changes that email makes, and the checksum reveals
 //! any others. The checksum only detects accidents: the document's signature proves who wrote it.
 
-use base::text::{self, Block, NotText, Text};
+use base::text::{self, NotPlainText, PemBlock, ZeroizingText};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorum::ManifestChain;
 use sha2::{Digest, Sha256};
 
-use crate::mail::Parts;
+use crate::saved_email::EmailParts;
 use crate::session::SessionDocument;
 
 /// The maximum size of armoured text in bytes, including any text around it.
-pub const LONGEST_ARMOUR: usize = 2 * 1024 * 1024;
+pub const MAX_ARMOUR_LEN: usize = 2 * 1024 * 1024;
 /// What [`ArmourError::OtherKind`] has found if this release does not know the title of the block.
 pub const UNKNOWN_KIND: &str = "something else";
 
 const COLUMNS: usize = 64;
-const CHECKSUM: usize = 8;
+const CHECKSUM_LEN: usize = 8;
 const BEGIN: &str = "-----BEGIN DTA ";
 const END: &str = "-----END DTA ";
 const DASHES: &str = "-----";
 
 /// The kind of document inside the armour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Armoured {
+pub enum ArmourKind {
     /// An authority's request to its holders: the session and the manifest chain.
-    Request,
+    SessionRequest,
     /// One holder's answer: an envelope.
-    Answer,
+    SessionAnswer,
     /// An authority's request to the old and new holders in a reshare.
-    ChangeRequest,
+    ReshareRequest,
     ReshareAnswer,
     /// An authority's request to its holders to add or remove an HSM.
     HsmRequest,
@@ -59,11 +59,11 @@ pub enum Armoured {
     LoginAnswer,
 }
 
-impl Armoured {
+impl ArmourKind {
     pub const ALL: [Self; 13] = [
-        Self::Request,
-        Self::Answer,
-        Self::ChangeRequest,
+        Self::SessionRequest,
+        Self::SessionAnswer,
+        Self::ReshareRequest,
         Self::ReshareAnswer,
         Self::HsmRequest,
         Self::HsmAnswer,
@@ -78,9 +78,9 @@ impl Armoured {
 
     fn title(self) -> &'static str {
         match self {
-            Self::Request => "SESSION REQUEST",
-            Self::Answer => "SESSION ANSWER",
-            Self::ChangeRequest => "RESHARE REQUEST",
+            Self::SessionRequest => "SESSION REQUEST",
+            Self::SessionAnswer => "SESSION ANSWER",
+            Self::ReshareRequest => "RESHARE REQUEST",
             Self::ReshareAnswer => "RESHARE ANSWER",
             Self::HsmRequest => "HSM REQUEST",
             Self::HsmAnswer => "HSM ANSWER",
@@ -95,11 +95,11 @@ impl Armoured {
     }
 
     /// The kind's name in messages.
-    fn described(self) -> &'static str {
+    fn description(self) -> &'static str {
         match self {
-            Self::Request => "a request",
-            Self::Answer => "an answer",
-            Self::ChangeRequest => "a reshare request",
+            Self::SessionRequest => "a request",
+            Self::SessionAnswer => "an answer",
+            Self::ReshareRequest => "a reshare request",
             Self::ReshareAnswer => "a reshare answer",
             Self::HsmRequest => "an HSM change request",
             Self::HsmAnswer => "an HSM change answer",
@@ -115,8 +115,8 @@ impl Armoured {
 
     fn label(self) -> &'static str {
         match self {
-            Self::Request => "REQUEST",
-            Self::Answer => "ANSWER",
+            Self::SessionRequest => "REQUEST",
+            Self::SessionAnswer => "ANSWER",
             _ => self.title(),
         }
     }
@@ -127,7 +127,7 @@ impl Armoured {
             .chain_update([0])
             .chain_update(document)
             .finalize();
-        hex::encode(&digest[..CHECKSUM])
+        hex::encode(&digest[..CHECKSUM_LEN])
     }
 
     /// Wraps the document in armour. The text ends with a line feed.
@@ -145,7 +145,7 @@ impl Armoured {
         text
     }
 
-    /// Like [`Armoured::write`], after three sentences for the holder who gets this request. No parser trusts those
+    /// Like [`ArmourKind::write`], after three sentences for the holder who gets this request. No parser trusts those
     /// sentences.
     pub(crate) fn write_request(
         self,
@@ -164,7 +164,7 @@ impl Armoured {
             "The D-TA {name} asks you, as a holder, {}.\n\
              Answer only if you were told to expect this, and before {}.\n\
              Give this text to your own dta-holder.html, or to `dta answer`.\n\n{}",
-            session.purpose.deed(),
+            session.purpose.requested_action(),
             session.expires,
             self.write(document)
         )
@@ -173,24 +173,26 @@ impl Armoured {
     /// Extracts the document of this kind from a text. If an email thread has several, takes the least quoted one,
     /// which is the newest.
     pub fn read(self, text: &[u8]) -> Result<Vec<u8>, ArmourError> {
-        let blocks = ours(text)?;
-        let mut wanted = blocks.iter().filter(|block| Self::of(block) == Some(self));
+        let blocks = find_dta_blocks(text)?;
+        let mut wanted = blocks
+            .iter()
+            .filter(|block| Self::from_block(block) == Some(self));
         let block = wanted.next().ok_or_else(|| match blocks.first() {
             None => ArmourError::NoBegin(self.title()),
             Some(other) => ArmourError::OtherKind {
-                found: Self::of(other).map_or(UNKNOWN_KIND, Self::described),
-                wanted: self.described(),
+                found: Self::from_block(other).map_or(UNKNOWN_KIND, Self::description),
+                wanted: self.description(),
             },
         })?;
 
-        if wanted.any(|other| other.quoted == block.quoted && other.body != block.body) {
-            return Err(ArmourError::Several);
+        if wanted.any(|other| other.quote_depth == block.quote_depth && other.body != block.body) {
+            return Err(ArmourError::SeveralBlocks);
         }
-        if !block.is_whole {
-            return Err(ArmourError::CutOff);
+        if !block.is_complete {
+            return Err(ArmourError::Truncated);
         }
         if let Some(line) = block.damaged_line {
-            return Err(ArmourError::Line(line));
+            return Err(ArmourError::DamagedLine(line));
         }
 
         let parts = block
@@ -202,15 +204,15 @@ impl Armoured {
         let document = STANDARD.decode(body).ok();
         document
             .filter(|document| self.checksum(document) == checksum)
-            .ok_or(ArmourError::Mangled)
+            .ok_or(ArmourError::ChecksumMismatch)
     }
 
     /// Reads the document from its armour, or as bare JSON.
     pub(crate) fn read_or_bare(self, text: &[u8]) -> Result<Vec<u8>, ArmourError> {
         match self.read(text) {
-            Err(ArmourError::NoBegin(_)) => Ok(text::unwrapped_json(&text::decode(text)?)
-                .as_bytes()
-                .to_vec()),
+            Err(ArmourError::NoBegin(_)) => {
+                Ok(text::unwrap_json(&text::decode(text)?).as_bytes().to_vec())
+            }
             read => read,
         }
     }
@@ -221,18 +223,18 @@ impl Armoured {
         let is_request = |kind: &Self| {
             matches!(
                 kind,
-                Self::Request | Self::ChangeRequest | Self::HsmRequest | Self::SplitRequest
+                Self::SessionRequest | Self::ReshareRequest | Self::HsmRequest | Self::SplitRequest
             )
         };
 
-        ours(text)
+        find_dta_blocks(text)
             .ok()?
             .iter()
-            .filter_map(Self::of)
+            .filter_map(Self::from_block)
             .find(is_request)
     }
 
-    fn of(block: &Block) -> Option<Self> {
+    fn from_block(block: &PemBlock) -> Option<Self> {
         Self::ALL
             .into_iter()
             .find(|kind| block.label.strip_prefix("DTA ") == Some(kind.title()))
@@ -240,17 +242,17 @@ impl Armoured {
 }
 
 /// The blocks that `dta` wrote, the least quoted first.
-fn ours(text: &[u8]) -> Result<Vec<Block>, ArmourError> {
-    if text.len() > LONGEST_ARMOUR {
+fn find_dta_blocks(text: &[u8]) -> Result<Vec<PemBlock>, ArmourError> {
+    if text.len() > MAX_ARMOUR_LEN {
         return Err(ArmourError::TooLong(text.len()));
     }
 
-    let among = |texts: &[Text]| {
-        let blocks = texts.iter().flat_map(|text| text::blocks(text));
+    let among = |texts: &[ZeroizingText]| {
+        let blocks = texts.iter().flat_map(|text| text::find_blocks(text));
         Vec::from_iter(blocks.filter(|block| block.label.starts_with("DTA ")))
     };
     let whole = text::decode(text)?;
-    let Parts { plain, html } = Parts::of(&whole);
+    let EmailParts { plain, html } = EmailParts::parse(&whole);
 
     // An HTML part repeats the text part, and has lost its quoting.
     let found = [plain, html, vec![whole]]
@@ -259,7 +261,7 @@ fn ours(text: &[u8]) -> Result<Vec<Block>, ArmourError> {
     let mut found = found.filter(|blocks| !blocks.is_empty());
 
     let mut blocks = found.next().unwrap_or_default();
-    blocks.sort_by_key(|block| block.quoted);
+    blocks.sort_by_key(|block| block.quote_depth);
     Ok(blocks)
 }
 
@@ -267,11 +269,11 @@ fn ours(text: &[u8]) -> Result<Vec<Block>, ArmourError> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ArmourError {
-    /// More than [`LONGEST_ARMOUR`] bytes.
-    #[error("the text is {0} bytes long; the limit is {LONGEST_ARMOUR}")]
+    /// More than [`MAX_ARMOUR_LEN`] bytes.
+    #[error("the text is {0} bytes long; the limit is {MAX_ARMOUR_LEN}")]
     TooLong(usize),
     #[error(transparent)]
-    NotText(#[from] NotText),
+    NotText(#[from] NotPlainText),
     #[error("the line `-----BEGIN DTA {0}-----` is missing")]
     NoBegin(&'static str),
     #[error("this is {found}, but {wanted} is expected")]
@@ -281,16 +283,16 @@ pub enum ArmourError {
     },
     /// The last line of the armour is not where it should be.
     #[error("the end of the block is missing: it was cut off")]
-    CutOff,
+    Truncated,
     #[error("there is more than one block")]
-    Several,
+    SeveralBlocks,
     #[error("the checksum line before the end of the block is missing")]
     NoChecksum,
     /// A line that is not valid armour, with its number in the text, from 1.
     #[error("line {0} is damaged: it contains an invalid character")]
-    Line(usize),
+    DamagedLine(usize),
     #[error("the block was changed in transit: its checksum does not match")]
-    Mangled,
+    ChecksumMismatch,
 }
 
 impl ArmourError {
@@ -300,7 +302,7 @@ impl ArmourError {
             Self::OtherKind { .. } => {
                 "`dta answer` reads requests; `dta session submit`, or `--submit` of the ceremony, reads answers"
             }
-            Self::Several => "put each block in a separate file",
+            Self::SeveralBlocks => "put each block in a separate file",
             Self::TooLong(_) => "check that this is the file you meant",
             _ => "ask for the whole block again, preferably as an attachment",
         })
@@ -315,7 +317,7 @@ mod tests {
     use super::*;
 
     fn refusal(text: &str) -> String {
-        Armoured::Request
+        ArmourKind::SessionRequest
             .read(text.as_bytes())
             .unwrap_err()
             .to_string()
@@ -324,7 +326,7 @@ mod tests {
     #[test]
     fn the_armour_is_pinned() {
         assert_eq!(
-            Armoured::Answer.write(&[7; 61]),
+            ArmourKind::SessionAnswer.write(&[7; 61]),
             "-----BEGIN DTA SESSION ANSWER-----\n\
              BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcH\n\
              BwcHBwcHBwcHBwcHBw==\n\
@@ -335,15 +337,18 @@ mod tests {
 
     #[test]
     fn what_mail_does_to_a_text_is_read_through() {
-        let text = Armoured::Request.write(&[9; 200]);
+        let text = ArmourKind::SessionRequest.write(&[9; 200]);
         let quoted: String = text.lines().map(|l| format!("> > {l}  \r\n\r\n")).collect();
         let mail = format!("Dear Bob,\r\nplease answer.\r\n\r\n{quoted}-- \r\nAlice\r\n");
-        assert_eq!(Armoured::Request.read(mail.as_bytes()).unwrap(), [9; 200]);
+        assert_eq!(
+            ArmourKind::SessionRequest.read(mail.as_bytes()).unwrap(),
+            [9; 200]
+        );
     }
 
     #[test]
     fn a_saved_mail_is_read_in_any_part_and_any_transfer_encoding() {
-        let text = Armoured::Request.write(&[9; 200]);
+        let text = ArmourKind::SessionRequest.write(&[9; 200]);
         let part = |kind: &str, encoding: &str, body: &str| {
             format!("Content-Type: {kind}\nContent-Transfer-Encoding: {encoding}\n\n{body}\n")
         };
@@ -378,30 +383,36 @@ mod tests {
             let mail = format!("From: kim@example.com\nMIME-Version: 1.0\n{body}");
             for mail in [mail.replace('\n', "\r\n"), mail] {
                 assert_eq!(
-                    Armoured::Request.read(mail.as_bytes()),
+                    ArmourKind::SessionRequest.read(mail.as_bytes()),
                     Ok(vec![9; 200]),
                     "{mail}"
                 );
             }
         }
-        let other = in_base64("text/plain", Armoured::Request.write(b"x").as_bytes());
+        let other = in_base64(
+            "text/plain",
+            ArmourKind::SessionRequest.write(b"x").as_bytes(),
+        );
         assert_eq!(
             refusal(&several("a", &[&plain, &other])),
             "there is more than one block"
         );
         let deep = "Content-Type: message/rfc822\n\n".repeat(60_000) + &text;
-        assert_eq!(Armoured::Request.read(deep.as_bytes()), Ok(vec![9; 200]));
+        assert_eq!(
+            ArmourKind::SessionRequest.read(deep.as_bytes()),
+            Ok(vec![9; 200])
+        );
     }
 
     #[test]
     fn every_kind_of_damage_is_said() {
-        let text = Armoured::Request.write(&[9; 200]);
+        let text = ArmourKind::SessionRequest.write(&[9; 200]);
         assert_eq!(
             refusal(""),
             "the line `-----BEGIN DTA SESSION REQUEST-----` is missing"
         );
         assert_eq!(
-            refusal(&Armoured::ReshareAnswer.write(b"x")),
+            refusal(&ArmourKind::ReshareAnswer.write(b"x")),
             "this is a reshare answer, but a request is expected"
         );
         assert_eq!(
@@ -409,7 +420,7 @@ mod tests {
             "this is something else, but a request is expected"
         );
         assert_eq!(
-            refusal(&Armoured::Answer.write(b"x")),
+            refusal(&ArmourKind::SessionAnswer.write(b"x")),
             "this is an answer, but a request is expected"
         );
         assert_eq!(
@@ -417,7 +428,7 @@ mod tests {
             "the end of the block is missing: it was cut off"
         );
         assert_eq!(
-            refusal(&format!("{text}{}", Armoured::Request.write(b"x"))),
+            refusal(&format!("{text}{}", ArmourKind::SessionRequest.write(b"x"))),
             "there is more than one block"
         );
         assert_eq!(
@@ -438,7 +449,7 @@ mod tests {
             "the checksum line before the end of the block is missing"
         );
         assert_eq!(
-            refusal(&" ".repeat(LONGEST_ARMOUR + 1)),
+            refusal(&" ".repeat(MAX_ARMOUR_LEN + 1)),
             "the text is 2097153 bytes long; the limit is 2097152"
         );
     }
@@ -451,16 +462,16 @@ mod tests {
             document in proptest::collection::vec(any::<u8>(), 1..400),
             at in any::<prop::sample::Index>(),
         ) {
-            let text = Armoured::Request.write(&document);
+            let text = ArmourKind::SessionRequest.write(&document);
             prop_assert!(text.lines().all(|line| line.len() <= COLUMNS));
-            prop_assert_eq!(&Armoured::Request.read(text.as_bytes()).unwrap(), &document);
+            prop_assert_eq!(&ArmourKind::SessionRequest.read(text.as_bytes()).unwrap(), &document);
             let at = at.index(text.len());
             let mut changed = text.clone().into_bytes();
             changed[at] = if changed[at] == b'A' { b'B' } else { b'A' };
             let mut lost = text.clone().into_bytes();
             // Adding or losing dashes and white space never changes the document.
             let is_layout = b"- \n".contains(&lost.remove(at));
-            for read in [changed, lost].iter().flat_map(|text| Armoured::Request.read(text)) {
+            for read in [changed, lost].iter().flat_map(|text| ArmourKind::SessionRequest.read(text)) {
                 prop_assert!(is_layout && read == document);
             }
         }

@@ -5,13 +5,13 @@
 //! |---|---|
 //! | [`operator`] | the protocol of the operator socket |
 //! | [`holder`] | a holder's name, recipient and public file |
-//! | [`plan`], [`approval`], [`apart`] | the reviewed plan, its approvers' signatures, and who may not hold two sets |
+//! | [`plan`], [`approval`], [`role_separation`] | the reviewed plan, its approvers' signatures, and who may not hold two sets |
 //! | [`session`] | the authority's request for shares, and the envelope that answers it |
 //! | [`change`] | a change of the manifest: a reshare, or an HSM more or less |
-//! | [`consent`] | what holders sign before a customer's key is dealt to a group |
-//! | [`confirmation`], [`drill`] | what admin and domain holders sign |
-//! | [`steps`], [`transcript`], [`held_by`], [`logbook`] | what a ceremony records |
-//! | [`armour`], [`words`] | documents as text that survives mail, and hashes to read out |
+//! | [`split_consent`] | what holders sign before a customer's key is dealt to a group |
+//! | [`share_confirmation`], [`drill_report`] | what admin and domain holders sign |
+//! | [`steps`], [`transcript`], [`transcript_plan`], [`log_names`] | what a ceremony records |
+//! | [`armour`], [`fingerprint`] | documents as text that survives mail, and hashes to read out |
 //!
 //! State machines take their clock and randomness from the caller. Tests that need both ends, with real key files, are
 //! in `ceremony`.
@@ -19,32 +19,32 @@
 // Some helpers serve only the texts, or only what WebAssembly is built without.
 #![cfg_attr(not(all(unix, feature = "texts")), allow(dead_code))]
 
-#[cfg(unix)]
-pub mod apart;
 pub mod approval;
 #[cfg(feature = "texts")]
 pub mod armour;
 pub mod change;
-pub mod confirmation;
-pub mod consent;
 #[cfg(unix)]
-pub mod drill;
-mod exits;
-pub mod held_by;
+pub mod drill_report;
+mod exit_codes;
+#[cfg(feature = "texts")]
+pub mod fingerprint;
 pub mod holder;
 #[cfg(unix)]
-pub mod logbook;
-#[cfg(feature = "texts")]
-mod mail;
+pub mod log_names;
 #[cfg(unix)]
 pub mod operator;
-#[cfg(test)]
-mod person;
 pub mod plan;
+#[cfg(unix)]
+pub mod role_separation;
+#[cfg(feature = "texts")]
+mod saved_email;
 pub mod session;
+pub mod share_confirmation;
+pub mod split_consent;
 pub mod steps;
+#[cfg(test)]
+mod test_holder;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod transcript;
-#[cfg(feature = "texts")]
-pub mod words;
+pub mod transcript_plan;

@@ -7,14 +7,14 @@ use crate::transcript::StepRecord;
 
 /// A completed step.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Step {
+pub struct CeremonyStep {
     /// The step's name in a transcript, such as `seal-key`.
     pub name: &'static str,
     /// What the step established, in words.
     pub line: String,
 }
 
-impl Step {
+impl CeremonyStep {
     pub fn new(name: &'static str, line: impl Into<String>) -> Self {
         Self {
             name,
@@ -25,11 +25,11 @@ impl Step {
 
 /// The steps completed so far, numbered from 1.
 #[derive(Clone, Debug, Default)]
-pub struct Steps(Vec<StepRecord>);
+pub struct CompletedSteps(Vec<StepRecord>);
 
-impl Steps {
+impl CompletedSteps {
     /// Records the next step.
-    pub fn note(&mut self, step: Step, time: Timestamp) -> &StepRecord {
+    pub fn record_step(&mut self, step: CeremonyStep, time: Timestamp) -> &StepRecord {
         let before = self.0.len();
         self.0.push(StepRecord {
             number: u32::try_from(before + 1).unwrap_or(u32::MAX),

@@ -4,38 +4,43 @@
 use std::convert::Infallible;
 use std::time::Instant;
 
-use base::seal::{Seal, SealWay};
+use base::hsm_seal::{SealKeyParams, SealMechanism};
 use base::{Hex, sha256};
 use bech32::{Bech32, Hrp};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
 use quorum::testing::manifest_of;
 use quorum::{
-    AuthorityId, CheckValue, DomainPublicKey, DomainSet, Epoch, HolderSigningKey, HsmKey, Manifest,
-    ManifestChain, Name, NodeAlgorithm, NodeKey, NodeSignature, Purpose, QuorumSecret,
-    SetDescription, SetId, SetKind, Share, ShareIndex, SignedManifest, Threshold, Timestamp,
+    AuthorityId, CheckValue, DomainPublicKey, DomainSet, Epoch, HolderSet, HolderShare,
+    HolderSigningKey, HsmKey, Manifest, ManifestChain, Name, NodeKey, NodeKeyAlgorithm,
+    NodeSignature, QuorumSecret, SetId, SetKind, ShareIndex, SignaturePurpose, SignedManifest,
+    Threshold, Timestamp,
 };
 use zeroize::Zeroizing;
 
 use crate::approval::SignedApproval;
-use crate::change::reshare::machine::{Beginning, Reshare, Slot};
-use crate::change::{ChangeRequest, SignedProposal};
+use crate::change::reshare::state_machine::{NewShareSlot, ReshareInputs, ReshareStateMachine};
+use crate::change::{ManifestChangeRequest, SignedProposal};
 use crate::holder::ShareRecipient;
-use crate::plan::{ApprovalPlan, Approver, Plan, PlanHash, PlannedHolder, SetPlan, TokenChoice};
-use crate::session::{Checkpoint, DEFAULT_LIFETIME, Opening, QuorumSession, SessionPurpose};
+use crate::plan::{
+    ApprovalPlan, Approver, CeremonyPlan, HolderSetPlan, PlanHash, PlannedHolder, PlannedHsmToken,
+};
+use crate::session::{
+    DEFAULT_LIFETIME, QuorumSession, SessionLogCheckpoint, SessionParams, SessionPurpose,
+};
 
 const YUBIKEY: &str = "age1yubikey1q2w7u3vpya839jxxuq8g0sedh3d740d4xvn639sqhr95ejj8vu3hyfumptt";
 
-/// The D-TA east, just founded. It has the HSMs one (AES) and two (RSA).
-pub struct Site {
+/// The D-TA east, just initialised. It has the HSMs one (AES) and two (RSA).
+pub struct InMemoryInstance {
     pub chain: ManifestChain,
     /// Two of alice, bob and carol.
-    pub unlock: Dealt,
+    pub unlock: SetWithShares,
 }
 
-impl Site {
-    pub fn found() -> Self {
-        let deal = |people: &[&str]| Dealt::new(&two_of(people), Epoch::GENESIS);
+impl InMemoryInstance {
+    pub fn initialise() -> Self {
+        let deal = |people: &[&str]| SetWithShares::new(&two_of(people), Epoch::GENESIS);
         let unlock = deal(&["alice", "bob", "carol"]);
         let manifest = Manifest {
             authority: name("east"),
@@ -53,8 +58,8 @@ impl Site {
     }
 
     /// The plan of a reshare, in which erin replaces carol, and fay replaces dan.
-    pub fn plan(&self) -> Plan {
-        Plan {
+    pub fn plan(&self) -> CeremonyPlan {
+        CeremonyPlan {
             authority: name("east"),
             suites: vec!["RO".parse().unwrap()],
             unlock: two_of(&["alice", "bob", "erin"]),
@@ -69,22 +74,22 @@ impl Site {
         }
     }
 
-    pub fn share(&self, number: u8) -> Share {
+    pub fn share(&self, number: u8) -> HolderShare {
         self.unlock.share(number, &self.chain)
     }
 
-    pub fn draft(&self, plan: Plan) -> Draft {
+    pub fn draft(&self, plan: CeremonyPlan) -> ReshareDraft {
         let current = self.chain.current();
-        let mut unlock = Dealt::new(&plan.unlock, Epoch::new(2));
+        let mut unlock = SetWithShares::new(&plan.unlock, Epoch::new(2));
         let domain = plan
             .domain
             .as_ref()
-            .map(|set| Dealt::new(set, Epoch::new(2)));
+            .map(|set| SetWithShares::new(set, Epoch::new(2)));
         let manifest = Manifest {
             unlock: unlock.set.clone(),
             domain: domain
                 .as_ref()
-                .map(Dealt::as_domain)
+                .map(SetWithShares::as_domain)
                 .or_else(|| current.domain.clone()),
             hsm_keys: hsms(2),
             check_value: CheckValue::from_bytes([2; 32]),
@@ -92,9 +97,9 @@ impl Site {
             ..successor(current)
         };
 
-        let manifest = manifest.pinned();
+        let manifest = manifest.with_pinning_set_id();
         unlock.set = manifest.unlock.clone();
-        Draft {
+        ReshareDraft {
             chain: self.chain.clone(),
             plan,
             manifest,
@@ -106,22 +111,22 @@ impl Site {
 
 /// A reshare that is dealt but not yet signed, so that a test can still change any part.
 #[derive(Clone)]
-pub struct Draft {
+pub struct ReshareDraft {
     pub chain: ManifestChain,
-    pub plan: Plan,
+    pub plan: CeremonyPlan,
     pub manifest: Manifest,
-    pub unlock: Dealt,
-    pub domain: Option<Dealt>,
+    pub unlock: SetWithShares,
+    pub domain: Option<SetWithShares>,
 }
 
-impl Draft {
-    pub fn begin(&self) -> Reshare {
+impl ReshareDraft {
+    pub fn begin(&self) -> ReshareStateMachine {
         let mut shares = Vec::new();
         let dealt = [&self.unlock].into_iter().chain(&self.domain);
         for ((kind, planned), dealt) in self.plan.sets().zip(dealt) {
             for (holder, number) in planned.holders.iter().zip(1..) {
                 let encoded = dealt.share(number, &self.chain).encode();
-                shares.push(Slot {
+                shares.push(NewShareSlot {
                     kind,
                     index: index(number),
                     encoded,
@@ -134,7 +139,7 @@ impl Draft {
         let sign = |bytes: &[u8]| Ok::<_, Infallible>(signature("node", bytes));
         let (proposal, node_signature) =
             SignedProposal::sign(self.manifest.clone(), self.plan.hash, &session, sign).unwrap();
-        Reshare::begin(Beginning {
+        ReshareStateMachine::begin(ReshareInputs {
             session,
             chain: self.chain.clone(),
             proposal,
@@ -144,34 +149,34 @@ impl Draft {
     }
 
     /// The request to the holders, with the approvals of all the plan's approvers.
-    pub fn request(&self) -> ChangeRequest {
+    pub fn request(&self) -> ManifestChangeRequest {
         let approvers = self.plan.approval.iter().flat_map(|it| &it.approvers);
         let approve = |one: &Approver| {
             SignedApproval::sign(&self.plan, &one.name, &key(one.name.as_str()), time(0)).unwrap()
         };
 
         let reshare = self.begin();
-        ChangeRequest {
+        ManifestChangeRequest {
             session: reshare.session().document().clone(),
             proposal: reshare.proposal().clone(),
             chain: self.chain.clone(),
             plan: "the plan".to_owned(),
             approvals: approvers.map(approve).collect(),
-            shares: reshare.sealed_shares().unwrap(),
+            shares: reshare.encrypted_shares().unwrap(),
         }
     }
 }
 
 /// A set and all its shares.
 #[derive(Clone)]
-pub struct Dealt {
-    pub set: SetDescription,
+pub struct SetWithShares {
+    pub set: HolderSet,
     pub shares: Vec<Zeroizing<Vec<u8>>>,
     public_key: DomainPublicKey,
 }
 
-impl Dealt {
-    pub fn new(plan: &SetPlan, epoch: Epoch) -> Self {
+impl SetWithShares {
+    pub fn new(plan: &HolderSetPlan, epoch: Epoch) -> Self {
         let rng = &mut UnwrapErr(SysRng);
         let secret = QuorumSecret::random(rng);
         let set_id = SetId::random(rng);
@@ -180,7 +185,7 @@ impl Dealt {
         let shares = values
             .into_iter()
             .zip(&plan.holders)
-            .map(|(value, holder)| Share {
+            .map(|(value, holder)| HolderShare {
                 genesis: other_authority(),
                 set_id,
                 epoch,
@@ -189,18 +194,18 @@ impl Dealt {
                 value,
             });
         Self {
-            set: plan.describe(set_id, epoch, commitments).unwrap(),
+            set: plan.to_holder_set(set_id, epoch, commitments).unwrap(),
             shares: shares.map(|share| share.encode()).collect(),
             public_key: secret.domain_key(&set_id).public(),
         }
     }
 
     /// A share with its final ids, which depend on a manifest that is written after the dealing.
-    pub fn share(&self, number: u8, chain: &ManifestChain) -> Share {
-        Share {
+    pub fn share(&self, number: u8, chain: &ManifestChain) -> HolderShare {
+        HolderShare {
             genesis: chain.authority_id(),
             set_id: self.set.set_id(),
-            ..Share::decode(&self.shares[usize::from(number) - 1]).unwrap()
+            ..HolderShare::decode(&self.shares[usize::from(number) - 1]).unwrap()
         }
     }
 
@@ -217,12 +222,12 @@ pub fn open(chain: &ManifestChain, purpose: SessionPurpose) -> QuorumSession {
     QuorumSession::open(opening(chain, purpose), signer("node")).unwrap()
 }
 
-pub fn opening(chain: &ManifestChain, purpose: SessionPurpose) -> Opening<'_> {
-    Opening {
+pub fn opening(chain: &ManifestChain, purpose: SessionPurpose) -> SessionParams<'_> {
+    SessionParams {
         chain,
         node: &chain.current().node_keys[0].node,
         purpose,
-        checkpoint: Some(Checkpoint {
+        checkpoint: Some(SessionLogCheckpoint {
             size: 5,
             root: Hex([5; 32]),
         }),
@@ -254,13 +259,13 @@ pub fn followed_by(chain: &ManifestChain, next: Manifest) -> ManifestChain {
 }
 
 /// A manifest with the signatures of a whole set, and of its own first node.
-pub fn signed(manifest: Manifest, signers: &SetDescription) -> SignedManifest {
+pub fn signed(manifest: Manifest, signers: &HolderSet) -> SignedManifest {
     let keys = signers
         .roster()
         .iter()
         .map(|holder| key(holder.name.as_str()));
     let node = manifest.node_keys[0].node.clone();
-    let signature = key(node.as_str()).sign(Purpose::MANIFEST, manifest.hash().as_bytes());
+    let signature = key(node.as_str()).sign(SignaturePurpose::MANIFEST, manifest.hash().as_bytes());
     SignedManifest {
         signatures: keys
             .map(|key| manifest.sign(signers, &key).unwrap())
@@ -303,7 +308,7 @@ pub fn recipient(who: &str) -> ShareRecipient {
 }
 
 /// A tagged recipient. The sign 2 or 3 chooses between the generator of P-256 and its negative.
-pub fn tagged(sign: u8) -> ShareRecipient {
+pub fn tagged_recipient(sign: u8) -> ShareRecipient {
     p256_recipient("age1tag", sign)
 }
 
@@ -314,13 +319,13 @@ pub fn p256_recipient(prefix: &str, sign: u8) -> ShareRecipient {
     text.unwrap().parse().unwrap()
 }
 
-pub fn two_of(people: &[&str]) -> SetPlan {
+pub fn two_of(people: &[&str]) -> HolderSetPlan {
     let planned = |who: &&str| PlannedHolder {
         name: who.parse().unwrap(),
         sign_key: key(who).public(),
         recipient: recipient(who),
     };
-    SetPlan {
+    HolderSetPlan {
         threshold: Threshold::new(2, people.len().try_into().unwrap()).unwrap(),
         holders: people.iter().map(planned).collect(),
         copies: 1,
@@ -341,7 +346,7 @@ pub fn approved_by(people: [&str; 2]) -> Option<ApprovalPlan> {
 
 fn hsms(epoch: u8) -> Vec<HsmKey> {
     let mut keys = vec![hsm("one", epoch), hsm("two", epoch)];
-    keys[1].seal = Seal::RsaOaepSha256 {
+    keys[1].seal = SealKeyParams::RsaOaepSha256 {
         public_key: vec![epoch],
     };
     keys
@@ -352,21 +357,21 @@ pub fn hsm(serial: &str, epoch: u8) -> HsmKey {
         hsm: name(serial),
         token_label: name("token"),
         key_label: name(&format!("seal {epoch}")),
-        seal: Seal::AesGcm,
+        seal: SealKeyParams::AesGcm,
     }
 }
 
-pub fn token(serial: &str) -> TokenChoice {
-    TokenChoice {
+pub fn token(serial: &str) -> PlannedHsmToken {
+    PlannedHsmToken {
         label: "token".to_owned(),
         serial: serial.to_owned(),
-        seal: SealWay::AesGcm,
+        seal: SealMechanism::AesGcm,
     }
 }
 
 pub fn node(called: &str) -> NodeKey {
     let public = key(called).public().as_bytes().to_vec();
-    NodeKey::new(name(called), NodeAlgorithm::Ed25519, public).unwrap()
+    NodeKey::new(name(called), NodeKeyAlgorithm::Ed25519, public).unwrap()
 }
 
 pub fn other_authority() -> AuthorityId {
@@ -381,7 +386,7 @@ pub fn index(number: u8) -> ShareIndex {
     ShareIndex::new(number).unwrap()
 }
 
-/// So many seconds after the founding.
+/// The time that is `seconds` after the initial key ceremony.
 pub fn time(seconds: i64) -> Timestamp {
     Timestamp::from_unix_seconds((1_800_000_000 + seconds).try_into().unwrap()).unwrap()
 }

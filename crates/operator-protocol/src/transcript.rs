@@ -10,20 +10,20 @@ use std::fmt;
 
 use base::{Hex, json};
 use quorum::{
-    AuthorityId, Epoch, HolderKey, ManifestHash, Name, NodeKey, Purpose, SetId, SetKind,
-    ShareIndex, Timestamp, Version1,
+    AuthorityId, Epoch, FormatVersion1, HolderKey, ManifestHash, Name, NodeKey, SetId, SetKind,
+    ShareIndex, SignaturePurpose, Timestamp,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::approval::SignedApproval;
-use crate::confirmation::SetConfirmation;
-use crate::plan::PlannedChange;
+use crate::plan::HsmChangeKind;
+use crate::share_confirmation::SetConfirmation;
 
 /// The program, as transcripts and backups name it.
 pub const TOOL: &str = concat!("dta ", env!("CARGO_PKG_VERSION"));
 /// The domain separator for the node key's signature on a transcript.
-pub const TRANSCRIPT: Purpose = Purpose::new("dta transcript v1");
+pub const TRANSCRIPT_PURPOSE: SignaturePurpose = SignaturePurpose::new("dta transcript v1");
 
 /// The kind of ceremony that a transcript records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,7 +47,7 @@ pub enum CeremonyKind {
 /// The token as it described itself (`C_GetTokenInfo`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct TranscriptToken {
+pub struct TranscriptHsmToken {
     pub label: String,
     pub serial: String,
     pub manufacturer: String,
@@ -55,7 +55,7 @@ pub struct TranscriptToken {
     pub firmware: String,
 }
 
-impl fmt::Display for TranscriptToken {
+impl fmt::Display for TranscriptHsmToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -68,7 +68,7 @@ impl fmt::Display for TranscriptToken {
 /// A holder who took part.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Attendance {
+pub struct AttendingHolder {
     /// The holder's index in the roster.
     pub index: ShareIndex,
     pub name: Name,
@@ -89,7 +89,7 @@ pub struct TranscriptSet {
     pub m: u8,
     pub n: u8,
     /// Who took part, in the order of the roster.
-    pub present: Vec<Attendance>,
+    pub present: Vec<AttendingHolder>,
     /// Each holder's confirmation that they opened their share.
     pub confirmations: Vec<SetConfirmation>,
 }
@@ -113,7 +113,7 @@ pub struct RecoveryRecord {
     /// The domain set that authorised the recovery.
     pub domain_set: SetId,
     /// The holders whose shares opened the domain key, and who signed the manifest.
-    pub authorised: Vec<Authorisation>,
+    pub authorised: Vec<AuthorisingHolder>,
     /// Each new unlock holder's confirmation that they opened their share.
     pub confirmations: Vec<SetConfirmation>,
 }
@@ -121,7 +121,7 @@ pub struct RecoveryRecord {
 /// A domain holder who authorised a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Authorisation {
+pub struct AuthorisingHolder {
     /// The holder's index in the domain set.
     pub index: ShareIndex,
     pub name: Name,
@@ -145,7 +145,7 @@ pub struct StepRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Transcript {
-    pub v: Version1,
+    pub v: FormatVersion1,
     pub ceremony: CeremonyKind,
     pub tool: String,
     pub authority: Name,
@@ -165,9 +165,9 @@ pub struct Transcript {
     /// How many shares open the set.
     pub m: u8,
     pub n: u8,
-    pub token: TranscriptToken,
+    pub token: TranscriptHsmToken,
     /// Who took part, in the order of the roster.
-    pub present: Vec<Attendance>,
+    pub present: Vec<AttendingHolder>,
     /// The sets other than the unlock set. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sets: Vec<TranscriptSet>,
@@ -181,7 +181,7 @@ pub struct Transcript {
 }
 
 /// A transcript of any kind of ceremony, which a node key signs.
-pub trait Account: Serialize + DeserializeOwned {
+pub trait SignableTranscript: Serialize + DeserializeOwned {
     /// What the node key signs.
     #[must_use]
     fn signed_bytes(&self) -> Vec<u8>;
@@ -198,32 +198,32 @@ pub trait Account: Serialize + DeserializeOwned {
 /// A transcript signed by the node key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, bound(deserialize = "T: DeserializeOwned"))]
-pub struct Signed<T> {
+pub struct NodeSignedTranscript<T> {
     pub transcript: T,
     /// Ed25519, or ECDSA P-256 as `r || s`: 64 bytes.
     pub signature: Hex<64>,
 }
 
 /// The signed transcript of an initial key ceremony, a rehearsal or a recovery.
-pub type SignedTranscript = Signed<Transcript>;
+pub type SignedTranscript = NodeSignedTranscript<Transcript>;
 
 /// The input is not a valid transcript.
 #[derive(Debug, thiserror::Error)]
 #[error("not a ceremony transcript")]
-pub struct BadTranscript(#[from] serde_json::Error);
+pub struct ParseTranscriptError(#[from] serde_json::Error);
 
-impl From<PlannedChange> for CeremonyKind {
-    fn from(change: PlannedChange) -> Self {
+impl From<HsmChangeKind> for CeremonyKind {
+    fn from(change: HsmChangeKind) -> Self {
         match change {
-            PlannedChange::Add => Self::HsmAdd,
-            PlannedChange::Remove => Self::HsmRemove,
+            HsmChangeKind::Add => Self::HsmAdd,
+            HsmChangeKind::Remove => Self::HsmRemove,
         }
     }
 }
 
 impl CeremonyKind {
     /// Reads only which kind of ceremony a transcript claims to record.
-    pub fn of_transcript(bytes: &[u8]) -> Result<Self, BadTranscript> {
+    pub fn from_transcript(bytes: &[u8]) -> Result<Self, ParseTranscriptError> {
         #[derive(Deserialize)]
         struct Outer {
             transcript: Inner,
@@ -238,9 +238,9 @@ impl CeremonyKind {
     }
 }
 
-impl Account for Transcript {
+impl SignableTranscript for Transcript {
     fn signed_bytes(&self) -> Vec<u8> {
-        TRANSCRIPT.frame(&json::canonical(self))
+        TRANSCRIPT_PURPOSE.frame(&json::canonical(self))
     }
 
     fn manifest_hash(&self) -> ManifestHash {
@@ -252,9 +252,9 @@ impl Account for Transcript {
     }
 }
 
-impl<T: Account> Signed<T> {
-    /// Parses a transcript of this kind. Check its signature with [`Signed::is_signed_by`].
-    pub fn parse(bytes: &[u8]) -> Result<Self, BadTranscript> {
+impl<T: SignableTranscript> NodeSignedTranscript<T> {
+    /// Parses a transcript of this kind. Check its signature with [`NodeSignedTranscript::is_signed_by`].
+    pub fn parse(bytes: &[u8]) -> Result<Self, ParseTranscriptError> {
         Ok(serde_json::from_slice(bytes)?)
     }
 

@@ -24,10 +24,10 @@ use vsss_rs::{
 use zeroize::Zeroizing;
 
 use crate::ids::{ShareIndex, Threshold, decode_lower_hex};
-use crate::secret::QuorumSecret;
+use crate::quorum_secret::QuorumSecret;
 
-type Point = PrimeFieldShare<Scalar>;
-type Verifier = ValueGroup<G1Projective>;
+type PolynomialPoint = PrimeFieldShare<Scalar>;
+type CommitmentPoint = ValueGroup<G1Projective>;
 
 /// Splits `secret` into N values, any M of which reconstruct it. Also returns M public commitments, against which each
 /// value can be checked on its own.
@@ -37,9 +37,10 @@ pub fn split(
     secret: &QuorumSecret,
     threshold: Threshold,
     rng: &mut impl CryptoRng,
-) -> (Vec<ShareValue>, Commitments) {
+) -> (Vec<ShareValue>, FeldmanCommitments) {
     let m = usize::from(threshold.m());
-    let mut polynomial = Zeroizing::new(<Vec<Point> as Polynomial<Point>>::create(m));
+    let mut polynomial =
+        Zeroizing::new(<Vec<PolynomialPoint> as Polynomial<PolynomialPoint>>::create(m));
     polynomial
         .fill(&IdentifierPrimeField(*secret.scalar()), rng, m)
         .expect("the polynomial was made with room for M coefficients");
@@ -55,7 +56,7 @@ pub fn split(
     let generator = G1Projective::generator();
     let mut points = vec![generator * polynomial[0].value().0];
     points.extend(polynomial[1..].iter().map(|c| generator * c.identifier().0));
-    (values, Commitments::of_points(points))
+    (values, FeldmanCommitments::from_points(points))
 }
 
 /// One value of a split: the polynomial at its index. Wiped when dropped.
@@ -89,8 +90,8 @@ impl ShareValue {
         to_be_bytes(&self.value)
     }
 
-    fn to_point(&self) -> Zeroizing<Point> {
-        Zeroizing::new(Point::with_identifier_and_value(
+    fn to_point(&self) -> Zeroizing<PolynomialPoint> {
+        Zeroizing::new(PolynomialPoint::with_identifier_and_value(
             x_coordinate(self.index),
             IdentifierPrimeField(**self.value),
         ))
@@ -108,11 +109,11 @@ impl fmt::Debug for ShareValue {
 /// Public. In JSON an array of M compressed points (48 bytes each, Zcash/IETF encoding) as hex.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Vec<String>", into = "Vec<String>")]
-pub struct Commitments {
-    verifiers: Vec<Verifier>,
+pub struct FeldmanCommitments {
+    verifiers: Vec<CommitmentPoint>,
 }
 
-impl Commitments {
+impl FeldmanCommitments {
     /// From compressed points, the secret's commitment first.
     ///
     /// # Errors
@@ -131,12 +132,12 @@ impl Commitments {
         };
 
         let points: Result<_, _> = points.iter().enumerate().map(decode).collect();
-        Ok(Self::of_points(points?))
+        Ok(Self::from_points(points?))
     }
 
     /// The compressed points, 48 bytes each.
     pub fn to_compressed(&self) -> Vec<[u8; 48]> {
-        let compress = |v: &Verifier| G1Affine::from(v.0).to_compressed();
+        let compress = |v: &CommitmentPoint| G1Affine::from(v.0).to_compressed();
         self.verifiers.iter().map(compress).collect()
     }
 
@@ -146,12 +147,13 @@ impl Commitments {
     }
 
     /// Whether `value` is this split's value at its index.
-    pub fn accept(&self, value: &ShareValue) -> bool {
+    pub fn verifies(&self, value: &ShareValue) -> bool {
         let generator = ValueGroup(G1Projective::generator());
-        let pinned: Vec<Verifier> = FeldmanVerifierSet::<Point, _>::with_generator_and_verifiers(
-            generator,
-            &self.verifiers,
-        );
+        let pinned: Vec<CommitmentPoint> =
+            FeldmanVerifierSet::<PolynomialPoint, _>::with_generator_and_verifiers(
+                generator,
+                &self.verifiers,
+            );
         pinned.verify_share(&*value.to_point()).is_ok()
     }
 
@@ -161,7 +163,7 @@ impl Commitments {
         &self,
         values: impl IntoIterator<Item = &'a ShareValue>,
     ) -> Option<QuorumSecret> {
-        let points: Zeroizing<Vec<Point>> =
+        let points: Zeroizing<Vec<PolynomialPoint>> =
             Zeroizing::new(values.into_iter().map(|v| *v.to_point()).collect());
         if points.len() != self.verifiers.len() {
             return None;
@@ -174,17 +176,17 @@ impl Commitments {
         });
 
         let commitment = G1Projective::generator() * *secret;
-        (commitment == self.verifiers[0].0).then(|| QuorumSecret::of_scalar(secret))
+        (commitment == self.verifiers[0].0).then(|| QuorumSecret::from_scalar(secret))
     }
 
-    fn of_points(points: Vec<G1Projective>) -> Self {
+    fn from_points(points: Vec<G1Projective>) -> Self {
         Self {
             verifiers: points.into_iter().map(ValueGroup).collect(),
         }
     }
 }
 
-impl fmt::Debug for Commitments {
+impl fmt::Debug for FeldmanCommitments {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list()
             .entries(Vec::<String>::from(self.clone()))
@@ -192,7 +194,7 @@ impl fmt::Debug for Commitments {
     }
 }
 
-impl TryFrom<Vec<String>> for Commitments {
+impl TryFrom<Vec<String>> for FeldmanCommitments {
     type Error = CommitmentsError;
 
     fn try_from(texts: Vec<String>) -> Result<Self, CommitmentsError> {
@@ -204,8 +206,8 @@ impl TryFrom<Vec<String>> for Commitments {
     }
 }
 
-impl From<Commitments> for Vec<String> {
-    fn from(commitments: Commitments) -> Vec<String> {
+impl From<FeldmanCommitments> for Vec<String> {
+    fn from(commitments: FeldmanCommitments) -> Vec<String> {
         commitments
             .to_compressed()
             .iter()
@@ -307,7 +309,7 @@ mod tests {
             &mut rng,
         );
         let moved = ShareValue::new(values[1].index(), **values[0].value);
-        assert!(!commitments.accept(&moved));
+        assert!(!commitments.verifies(&moved));
     }
 
     #[test]
@@ -330,7 +332,7 @@ mod tests {
             let mut points = good.to_compressed();
             points[1] = bad;
             assert_eq!(
-                Commitments::from_compressed(&points)
+                FeldmanCommitments::from_compressed(&points)
                     .unwrap_err()
                     .to_string(),
                 "commitment 2 is not a compressed point of G1 other than the identity"
@@ -339,7 +341,7 @@ mod tests {
         for count in [0, 17] {
             let points = vec![good.to_compressed()[0]; count];
             assert_eq!(
-                Commitments::from_compressed(&points)
+                FeldmanCommitments::from_compressed(&points)
                     .unwrap_err()
                     .to_string(),
                 format!(
@@ -368,8 +370,12 @@ mod tests {
                     split(&QuorumSecret::random(&mut rng), threshold, &mut rng);
                 let (_, other) = split(&QuorumSecret::random(&mut rng), threshold, &mut rng);
                 for value in &values {
-                    assert!(commitments.accept(value), "{threshold}: {}", value.index());
-                    assert!(!other.accept(value), "{threshold}: {}", value.index());
+                    assert!(
+                        commitments.verifies(value),
+                        "{threshold}: {}",
+                        value.index()
+                    );
+                    assert!(!other.verifies(value), "{threshold}: {}", value.index());
                 }
             }
         }

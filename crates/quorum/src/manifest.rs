@@ -4,21 +4,21 @@
 //! A holder signs `dta manifest v1\n` and that hash. Earlier manifests decide whose signatures count: see
 //! [`crate::ManifestChain`].
 
-use base::seal::Seal;
+use base::hsm_seal::SealKeyParams;
 use base::signature::{verifies_ed25519, verifies_p256};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use crate::holder_set::{DomainSet, HolderSet, SetKind};
 use crate::ids::{CheckValue, Epoch, ManifestHash, ShareIndex};
-use crate::name::{Name, Timestamp};
-use crate::set::{DomainSet, SetDescription, SetKind};
-use crate::signing::{HolderSignature, HolderSigningKey, Purpose, SignatureInvalid};
+use crate::signing::{HolderSignature, HolderSigningKey, SignatureInvalid, SignaturePurpose};
+use crate::validated_text::{Name, Timestamp};
 
 /// The public description of a D-TA from one ceremony to the next.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
-    pub version: Version1,
+    pub version: FormatVersion1,
     /// The D-TA's name, which is the same throughout the chain.
     pub authority: Name,
     /// The hash of the previous manifest; absent at genesis.
@@ -27,10 +27,10 @@ pub struct Manifest {
     /// The set that signed instead of the previous unlock set: `domain` in a recovery, otherwise absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authorised_by: Option<SetKind>,
-    pub unlock: SetDescription,
+    pub unlock: HolderSet,
     /// The set that held the HSM's SO PIN at genesis, if any. Later admin sets have their own chain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub admin: Option<SetDescription>,
+    pub admin: Option<HolderSet>,
     /// The set that can recover the D-TA without the HSM, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<DomainSet>,
@@ -50,12 +50,12 @@ impl Manifest {
     /// SHA-256 over `dta manifest v1\n` and the canonical JSON.
     pub fn hash(&self) -> ManifestHash {
         let json = base::json::canonical(self);
-        let digest = Sha256::digest(Purpose::MANIFEST.frame(&json));
+        let digest = Sha256::digest(SignaturePurpose::MANIFEST.frame(&json));
         ManifestHash::from_bytes(digest.into())
     }
 
     /// The manifest's sets, with their kinds.
-    pub fn sets(&self) -> impl Iterator<Item = (SetKind, &SetDescription)> {
+    pub fn sets(&self) -> impl Iterator<Item = (SetKind, &HolderSet)> {
         let admin = self.admin.as_ref().map(|set| (SetKind::Admin, set));
         let domain = self.domain.as_ref().map(|set| (SetKind::Domain, &set.set));
         [(SetKind::Unlock, &self.unlock)]
@@ -65,7 +65,7 @@ impl Manifest {
     }
 
     /// The set of this kind, if it has one.
-    pub fn set(&self, kind: SetKind) -> Option<&SetDescription> {
+    pub fn set(&self, kind: SetKind) -> Option<&HolderSet> {
         let mut sets = self.sets();
         sets.find_map(|(have, set)| (have == kind).then_some(set))
     }
@@ -77,20 +77,20 @@ impl Manifest {
     /// When the key belongs to nobody in `signers`.
     pub fn sign(
         &self,
-        signers: &SetDescription,
+        signers: &HolderSet,
         key: &HolderSigningKey,
     ) -> Result<ManifestSignature, NotAHolder> {
         let holder = signers.holder_by_key(&key.public()).ok_or(NotAHolder)?;
         Ok(ManifestSignature {
             index: holder.index,
             name: holder.name.clone(),
-            signature: key.sign(Purpose::MANIFEST, self.hash().as_bytes()),
+            signature: key.sign(SignaturePurpose::MANIFEST, self.hash().as_bytes()),
         })
     }
 
     /// The bytes a node key signs: `dta manifest v1\n` and the hash.
     pub fn signed_bytes(&self) -> Vec<u8> {
-        Purpose::MANIFEST.frame(self.hash().as_bytes())
+        SignaturePurpose::MANIFEST.frame(self.hash().as_bytes())
     }
 
     /// Whether customers' keys may have this suite.
@@ -176,9 +176,9 @@ impl Manifest {
 /// The number 1 in `version`. Any other value is refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(try_from = "u32", into = "u32")]
-pub struct Version1;
+pub struct FormatVersion1;
 
-impl TryFrom<u32> for Version1 {
+impl TryFrom<u32> for FormatVersion1 {
     type Error = String;
 
     fn try_from(version: u32) -> Result<Self, String> {
@@ -191,8 +191,8 @@ impl TryFrom<u32> for Version1 {
     }
 }
 
-impl From<Version1> for u32 {
-    fn from(_: Version1) -> u32 {
+impl From<FormatVersion1> for u32 {
+    fn from(_: FormatVersion1) -> u32 {
         1
     }
 }
@@ -208,8 +208,8 @@ pub struct HsmKey {
     /// The label of the key.
     pub key_label: Name,
     /// The sealing method and the public key. Absent for AES-GCM.
-    #[serde(default, skip_serializing_if = "Seal::is_aes_gcm")]
-    pub seal: Seal,
+    #[serde(default, skip_serializing_if = "SealKeyParams::is_aes_gcm")]
+    pub seal: SealKeyParams,
 }
 
 /// The key of one node.
@@ -218,7 +218,7 @@ pub struct HsmKey {
 pub struct NodeKey {
     /// The node's name, unique in the manifest.
     pub node: Name,
-    algorithm: NodeAlgorithm,
+    algorithm: NodeKeyAlgorithm,
     public_key: Vec<u8>,
 }
 
@@ -230,12 +230,12 @@ impl NodeKey {
     /// When the bytes have the wrong length or format.
     pub fn new(
         node: Name,
-        algorithm: NodeAlgorithm,
+        algorithm: NodeKeyAlgorithm,
         public_key: Vec<u8>,
     ) -> Result<Self, ManifestError> {
         let fits = match algorithm {
-            NodeAlgorithm::Ed25519 => public_key.len() == 32,
-            NodeAlgorithm::EcdsaP256 => public_key.len() == 65 && public_key[0] == 4,
+            NodeKeyAlgorithm::Ed25519 => public_key.len() == 32,
+            NodeKeyAlgorithm::EcdsaP256 => public_key.len() == 65 && public_key[0] == 4,
         };
         if !fits {
             return Err(ManifestError::NodeKeyShape { node, algorithm });
@@ -248,7 +248,7 @@ impl NodeKey {
         })
     }
 
-    pub fn algorithm(&self) -> NodeAlgorithm {
+    pub fn algorithm(&self) -> NodeKeyAlgorithm {
         self.algorithm
     }
 
@@ -263,8 +263,8 @@ impl NodeKey {
     /// When the signature is not valid for this key.
     pub fn verify(&self, bytes: &[u8], signature: &[u8]) -> Result<(), SignatureInvalid> {
         let is_valid = match self.algorithm {
-            NodeAlgorithm::Ed25519 => verifies_ed25519(&self.public_key, bytes, signature),
-            NodeAlgorithm::EcdsaP256 => verifies_p256(&self.public_key, bytes, signature),
+            NodeKeyAlgorithm::Ed25519 => verifies_ed25519(&self.public_key, bytes, signature),
+            NodeKeyAlgorithm::EcdsaP256 => verifies_p256(&self.public_key, bytes, signature),
         };
         is_valid.then_some(()).ok_or(SignatureInvalid)
     }
@@ -272,7 +272,7 @@ impl NodeKey {
 
 /// A node's signature algorithm.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub enum NodeAlgorithm {
+pub enum NodeKeyAlgorithm {
     /// Ed25519 (RFC 8032).
     #[serde(rename = "ed25519")]
     Ed25519,
@@ -281,7 +281,7 @@ pub enum NodeAlgorithm {
     EcdsaP256,
 }
 
-impl NodeAlgorithm {
+impl NodeKeyAlgorithm {
     /// As written in a manifest: `ed25519` or `ecdsa-p256`.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -379,7 +379,7 @@ pub enum ManifestError {
     NodeKeyShape {
         node: Name,
         /// The algorithm that the key claims.
-        algorithm: NodeAlgorithm,
+        algorithm: NodeKeyAlgorithm,
     },
 }
 
@@ -392,7 +392,7 @@ pub struct NotAHolder;
 #[serde(deny_unknown_fields)]
 struct NodeKeyFields {
     node: Name,
-    alg: NodeAlgorithm,
+    alg: NodeKeyAlgorithm,
     public_key: String,
 }
 

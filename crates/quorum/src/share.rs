@@ -25,7 +25,7 @@ use zeroize::Zeroizing;
 
 use crate::feldman::ShareValue;
 use crate::ids::{AuthorityId, Epoch, SetId, ShareIndex, Threshold};
-use crate::name::Name;
+use crate::validated_text::Name;
 
 const MAGIC: &[u8; 8] = b"DTASHARE";
 const VERSION: u8 = 1;
@@ -36,7 +36,7 @@ const FIXED_BYTES: usize = 105;
 /// One holder's share, with the data that identifies its set. Wiped when dropped and never cloned. `Debug` omits the
 /// value.
 #[derive(Debug)]
-pub struct Share {
+pub struct HolderShare {
     /// The authority that the share belongs to.
     pub genesis: AuthorityId,
     /// The split that the share belongs to.
@@ -49,7 +49,7 @@ pub struct Share {
     pub value: ShareValue,
 }
 
-impl Share {
+impl HolderShare {
     pub fn index(&self) -> ShareIndex {
         self.value.index()
     }
@@ -90,19 +90,21 @@ impl Share {
     ///
     /// # Errors
     /// When they are not a complete, undamaged version 1 share.
-    pub fn decode(bytes: &[u8]) -> Result<Self, ShareError> {
-        behind_version(bytes)?;
+    pub fn decode(bytes: &[u8]) -> Result<Self, ShareDecodeError> {
+        strip_magic_and_version(bytes)?;
 
-        let length = ShareError::Length { have: bytes.len() };
-        let (body, sum) = bytes.split_last_chunk::<CHECKSUM_BYTES>().ok_or(length)?;
+        let length_error = ShareDecodeError::Length { have: bytes.len() };
+        let (body, sum) = bytes
+            .split_last_chunk::<CHECKSUM_BYTES>()
+            .ok_or(length_error)?;
         if checksum(body) != *sum {
-            return Err(ShareError::Checksum);
+            return Err(ShareDecodeError::Checksum);
         }
 
         let (header, fields) = ShareHeader::decode_prefix(body)?;
-        let value: &[u8; 32] = fields.try_into().map_err(|_| length)?;
+        let value: &[u8; 32] = fields.try_into().map_err(|_| length_error)?;
         let value = ShareValue::from_be_bytes(header.index, value)
-            .ok_or(ShareError::Field { what: "value" })?;
+            .ok_or(ShareDecodeError::Field { what: "value" })?;
 
         Ok(Self {
             genesis: header.genesis,
@@ -134,11 +136,11 @@ impl ShareHeader {
     ///
     /// # Errors
     /// When they do not begin with a version 1 header.
-    pub fn decode_prefix(bytes: &[u8]) -> Result<(Self, &[u8]), ShareError> {
-        let length = ShareError::Length { have: bytes.len() };
-        let mut fields = Fields {
-            rest: behind_version(bytes)?,
-            length,
+    pub fn decode_prefix(bytes: &[u8]) -> Result<(Self, &[u8]), ShareDecodeError> {
+        let length_error = ShareDecodeError::Length { have: bytes.len() };
+        let mut fields = ShareFieldReader {
+            rest: strip_magic_and_version(bytes)?,
+            length_error,
         };
         let genesis = AuthorityId::from_bytes(*fields.take()?);
         let set_id = SetId::from_bytes(*fields.take()?);
@@ -147,15 +149,15 @@ impl ShareHeader {
         let holder = fields.take_slice(usize::from(name_length))?;
 
         let threshold =
-            Threshold::new(m, n).map_err(|_| ShareError::Field { what: "threshold" })?;
+            Threshold::new(m, n).map_err(|_| ShareDecodeError::Field { what: "threshold" })?;
         let index = ShareIndex::new(index)
             .ok()
             .filter(|index| index.get() <= n)
-            .ok_or(ShareError::Field { what: "index" })?;
+            .ok_or(ShareDecodeError::Field { what: "index" })?;
         let holder = std::str::from_utf8(holder)
             .ok()
             .and_then(|name| name.parse().ok())
-            .ok_or(ShareError::Field { what: "name" })?;
+            .ok_or(ShareDecodeError::Field { what: "name" })?;
 
         let header = Self {
             genesis,
@@ -171,7 +173,7 @@ impl ShareHeader {
 
 /// Why bytes are not a valid share.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum ShareError {
+pub enum ShareDecodeError {
     #[error("this is not a share: it does not begin with DTASHARE")]
     NotAShare,
     /// Made by another version of the program.
@@ -192,31 +194,33 @@ pub enum ShareError {
 }
 
 /// Walks the fields of an encoded share.
-struct Fields<'a> {
+struct ShareFieldReader<'a> {
     rest: &'a [u8],
-    length: ShareError,
+    length_error: ShareDecodeError,
 }
 
-impl<'a> Fields<'a> {
-    fn take<const N: usize>(&mut self) -> Result<&'a [u8; N], ShareError> {
-        let (field, rest) = self.rest.split_first_chunk().ok_or(self.length)?;
+impl<'a> ShareFieldReader<'a> {
+    fn take<const N: usize>(&mut self) -> Result<&'a [u8; N], ShareDecodeError> {
+        let (field, rest) = self.rest.split_first_chunk().ok_or(self.length_error)?;
         self.rest = rest;
         Ok(field)
     }
 
-    fn take_slice(&mut self, bytes: usize) -> Result<&'a [u8], ShareError> {
-        let (field, rest) = self.rest.split_at_checked(bytes).ok_or(self.length)?;
+    fn take_slice(&mut self, bytes: usize) -> Result<&'a [u8], ShareDecodeError> {
+        let (field, rest) = self.rest.split_at_checked(bytes).ok_or(self.length_error)?;
         self.rest = rest;
         Ok(field)
     }
 }
 
-fn behind_version(bytes: &[u8]) -> Result<&[u8], ShareError> {
-    let rest = bytes.strip_prefix(MAGIC).ok_or(ShareError::NotAShare)?;
+fn strip_magic_and_version(bytes: &[u8]) -> Result<&[u8], ShareDecodeError> {
+    let rest = bytes
+        .strip_prefix(MAGIC)
+        .ok_or(ShareDecodeError::NotAShare)?;
     match rest.split_first() {
         Some((&VERSION, rest)) => Ok(rest),
-        Some((&version, _)) => Err(ShareError::Version { version }),
-        None => Err(ShareError::Length { have: bytes.len() }),
+        Some((&version, _)) => Err(ShareDecodeError::Version { version }),
+        None => Err(ShareDecodeError::Length { have: bytes.len() }),
     }
 }
 
@@ -233,7 +237,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn refused(bytes: &[u8]) -> String {
-        Share::decode(bytes).unwrap_err().to_string()
+        HolderShare::decode(bytes).unwrap_err().to_string()
     }
 
     fn sample() -> Vec<u8> {
@@ -254,11 +258,11 @@ mod tests {
             let set = TestSet::new(m, n, &mut rng(2));
             for index in 1..=n {
                 let bytes = set.share(index);
-                let share = Share::decode(bytes).unwrap();
+                let share = HolderShare::decode(bytes).unwrap();
                 assert_eq!(share.index().get(), index);
                 assert_eq!(share.holder.as_str(), format!("holder {index}"));
                 assert_eq!(share.encode(), *bytes);
-                assert!(set.set.commitments().accept(&share.value));
+                assert!(set.set.commitments().verifies(&share.value));
             }
         }
     }
@@ -270,8 +274,8 @@ mod tests {
         assert_eq!(header.holder.as_str(), "holder 1");
         assert_eq!((header.index.get(), header.threshold.n()), (1, 3));
         assert_eq!(rest.len(), 32 + CHECKSUM_BYTES);
-        for length in 0..bytes.len() - rest.len() {
-            assert!(ShareHeader::decode_prefix(&bytes[..length]).is_err());
+        for length_error in 0..bytes.len() - rest.len() {
+            assert!(ShareHeader::decode_prefix(&bytes[..length_error]).is_err());
         }
     }
 
@@ -297,8 +301,11 @@ mod tests {
     #[test]
     fn a_cut_or_lengthened_share_is_refused() {
         let good = sample();
-        for length in 0..good.len() {
-            assert!(Share::decode(&good[..length]).is_err(), "{length}");
+        for length_error in 0..good.len() {
+            assert!(
+                HolderShare::decode(&good[..length_error]).is_err(),
+                "{length_error}"
+            );
         }
         let mut longer = good[..good.len() - CHECKSUM_BYTES].to_vec();
         longer.extend_from_slice(&[0; CHECKSUM_BYTES + 1]);
@@ -338,7 +345,7 @@ mod tests {
 
     #[test]
     fn a_share_prints_all_but_its_value() {
-        let share = Share::decode(&sample()).unwrap();
+        let share = HolderShare::decode(&sample()).unwrap();
         let printed = format!("{share:?}");
         assert!(printed.contains("holder 1"), "{printed}");
         assert!(printed.contains("ShareValue(1, ..)"), "{printed}");
@@ -348,9 +355,9 @@ mod tests {
     proptest! {
         #[test]
         fn no_bytes_make_the_decoder_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
-            let _ = Share::decode(&bytes);
+            let _ = HolderShare::decode(&bytes);
             let framed = [b"DTASHARE\x01".as_slice(), &bytes, &[0; CHECKSUM_BYTES]].concat();
-            let _ = Share::decode(&resummed(framed));
+            let _ = HolderShare::decode(&resummed(framed));
         }
     }
 }

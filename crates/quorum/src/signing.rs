@@ -15,9 +15,9 @@ use crate::ids::decode_lower_hex;
 
 /// What a signature is for: the first line of the signed bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Purpose(&'static str);
+pub struct SignaturePurpose(&'static str);
 
-impl Purpose {
+impl SignaturePurpose {
     /// A manifest; the message is its hash (32 bytes).
     pub const MANIFEST: Self = Self::new("dta manifest v1");
 
@@ -83,7 +83,7 @@ impl HolderSigningKey {
     }
 
     /// Signs `message` for `purpose`.
-    pub fn sign(&self, purpose: Purpose, message: &[u8]) -> HolderSignature {
+    pub fn sign(&self, purpose: SignaturePurpose, message: &[u8]) -> HolderSignature {
         HolderSignature(self.signer.sign(&purpose.frame(message)))
     }
 }
@@ -122,7 +122,7 @@ impl HolderKey {
     /// When the signature is invalid.
     pub fn verify(
         &self,
-        purpose: Purpose,
+        purpose: SignaturePurpose,
         message: &[u8],
         signature: &HolderSignature,
     ) -> Result<(), SignatureInvalid> {
@@ -243,23 +243,23 @@ mod tests {
     use super::*;
     use crate::testing::signing_key;
 
-    const OTHER: Purpose = Purpose::new("dta test v1");
+    const OTHER: SignaturePurpose = SignaturePurpose::new("dta test v1");
 
     #[test]
     fn a_signature_holds_for_its_key_purpose_and_message_only() {
         let alice = signing_key(1);
         let bob = signing_key(2);
-        let signature = alice.sign(Purpose::MANIFEST, b"message");
+        let signature = alice.sign(SignaturePurpose::MANIFEST, b"message");
         let verify =
             |key: HolderKey, purpose, message: &[u8]| key.verify(purpose, message, &signature);
         assert_eq!(
-            verify(alice.public(), Purpose::MANIFEST, b"message"),
+            verify(alice.public(), SignaturePurpose::MANIFEST, b"message"),
             Ok(())
         );
         for refused in [
-            verify(bob.public(), Purpose::MANIFEST, b"message"),
+            verify(bob.public(), SignaturePurpose::MANIFEST, b"message"),
             verify(alice.public(), OTHER, b"message"),
-            verify(alice.public(), Purpose::MANIFEST, b"Message"),
+            verify(alice.public(), SignaturePurpose::MANIFEST, b"Message"),
         ] {
             assert_eq!(
                 refused.unwrap_err().to_string(),

@@ -56,7 +56,7 @@ pub fn signing_key(number: u8) -> HolderSigningKey {
 /// A set with its secret and its share values, holders named `holder 1` and so on.
 pub struct TestSet {
     pub secret: QuorumSecret,
-    pub set: SetDescription,
+    pub set: HolderSet,
     pub genesis: AuthorityId,
     shares: Vec<Zeroizing<Vec<u8>>>,
 }
@@ -78,7 +78,7 @@ impl TestSet {
         m: u8,
         n: u8,
         epoch: Epoch,
-        genesis: impl FnOnce(&SetDescription) -> AuthorityId,
+        genesis: impl FnOnce(&HolderSet) -> AuthorityId,
         rng: &mut TestRng,
     ) -> Self {
         let threshold = Threshold::new(m, n).unwrap();
@@ -86,11 +86,11 @@ impl TestSet {
         let (values, commitments) = split(&secret, threshold, rng);
         let roster = threshold.indexes().map(test_holder).collect();
         let set_id = SetId::random(rng);
-        let set = SetDescription::new(set_id, epoch, threshold, roster, commitments).unwrap();
+        let set = HolderSet::new(set_id, epoch, threshold, roster, commitments).unwrap();
         let genesis = genesis(&set);
         let encode = |value: ShareValue| {
             let holder = test_holder(value.index()).name;
-            Share {
+            HolderShare {
                 genesis,
                 set_id,
                 epoch,
@@ -110,9 +110,9 @@ impl TestSet {
     }
 
     /// This set, as if it had been dealt for another authority.
-    pub fn of(self, genesis: AuthorityId) -> Self {
+    pub fn for_authority(self, genesis: AuthorityId) -> Self {
         let encode = |share: &Zeroizing<Vec<u8>>| {
-            let mut share = Share::decode(share).unwrap();
+            let mut share = HolderShare::decode(share).unwrap();
             share.genesis = genesis;
             share.encode()
         };
@@ -139,11 +139,11 @@ fn test_holder(index: ShareIndex) -> Holder {
 }
 
 /// A manifest of `set` without signatures.
-pub fn manifest_of(set: &SetDescription) -> Manifest {
+pub fn manifest_of(set: &HolderSet) -> Manifest {
     let node_key = signing_key(200).public().as_bytes().to_vec();
     let node: Name = "node-1".parse().unwrap();
     Manifest {
-        version: Version1,
+        version: FormatVersion1,
         authority: "Test D-TA".parse().unwrap(),
         predecessor: None,
         authorised_by: None,
@@ -156,7 +156,7 @@ pub fn manifest_of(set: &SetDescription) -> Manifest {
             key_label: "dta seal 1".parse().unwrap(),
             seal: Default::default(),
         }],
-        node_keys: vec![NodeKey::new(node, NodeAlgorithm::Ed25519, node_key).unwrap()],
+        node_keys: vec![NodeKey::new(node, NodeKeyAlgorithm::Ed25519, node_key).unwrap()],
         check_value: CheckValue::from_bytes([7; 32]),
         suites: None,
         created: "2026-11-20T18:48:00Z".parse().unwrap(),
@@ -166,7 +166,7 @@ pub fn manifest_of(set: &SetDescription) -> Manifest {
 /// `manifest` signed by the holders of `signers` with these numbers.
 pub fn signed_by(
     manifest: Manifest,
-    signers: &SetDescription,
+    signers: &HolderSet,
     numbers: impl IntoIterator<Item = u8>,
 ) -> SignedManifest {
     let sign = |number| manifest.sign(signers, &signing_key(number)).unwrap();

@@ -7,14 +7,14 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base::config::Mistake;
-use base::{Error, Exit};
+use base::config::ConfigParseError;
+use base::{Error, ExitKind};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 
 /// Open files other than public connections: listeners, the link, scrapes, certificates.
-pub const OTHER_FILES: u64 = 64;
+pub const RESERVED_FILE_DESCRIPTORS: u64 = 64;
 
 /// Reads and parses `path` as the configuration of a role.
 pub fn load<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
@@ -23,7 +23,7 @@ pub fn load<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
 
 /// What a file was when it was parsed. A second read could find another file.
 #[derive(Debug)]
-pub struct Source {
+pub struct ConfigSnapshot {
     /// Shows which keys the file sets.
     pub table: toml::Table,
     /// The SHA-256 of the file's bytes.
@@ -31,10 +31,12 @@ pub struct Source {
 }
 
 /// Like [`load`], and also describes the file.
-pub fn load_with_source<T: DeserializeOwned>(path: &Path) -> Result<(T, Source), ConfigError> {
+pub fn load_with_source<T: DeserializeOwned>(
+    path: &Path,
+) -> Result<(T, ConfigSnapshot), ConfigError> {
     read_with(path, |text, hash| {
         let table = text.parse().unwrap_or_default();
-        Ok((parse(text, path)?, Source { table, hash }))
+        Ok((parse(text, path)?, ConfigSnapshot { table, hash }))
     })
 }
 
@@ -57,21 +59,21 @@ fn read_with<T>(
         source,
     };
 
-    let bytes = base::text::read_bytes(path, base::text::LONGEST_FILE).map_err(unread)?;
+    let bytes = base::text::read_bytes(path, base::text::MAX_FILE_LEN).map_err(unread)?;
     let text = base::text::decode(&bytes)
         .map_err(|error| unread(io::Error::new(io::ErrorKind::InvalidData, error)))?;
 
     let hash = base::sha256(&bytes).0;
-    base::text::parse(&text, |text| parser(text, hash))
+    base::text::parse_or_tidy(&text, |text| parser(text, hash))
 }
 
 /// `host[:port]` as customers write it in their URL and sign it in `@authority`: lower case, and no port if it is 443.
 /// Any other spelling would match no signature.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
-pub struct PublicAuthority(String);
+pub struct PublicUrlAuthority(String);
 
-impl PublicAuthority {
+impl PublicUrlAuthority {
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -91,7 +93,7 @@ impl PublicAuthority {
     }
 }
 
-impl TryFrom<String> for PublicAuthority {
+impl TryFrom<String> for PublicUrlAuthority {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -144,15 +146,15 @@ impl std::fmt::Display for HostPort {
 /// An address that only this machine can reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "SocketAddr")]
-pub struct Loopback(SocketAddr);
+pub struct LoopbackAddr(SocketAddr);
 
-impl Loopback {
+impl LoopbackAddr {
     pub fn get(self) -> SocketAddr {
         self.0
     }
 }
 
-impl TryFrom<SocketAddr> for Loopback {
+impl TryFrom<SocketAddr> for LoopbackAddr {
     type Error = String;
 
     fn try_from(address: SocketAddr) -> Result<Self, String> {
@@ -248,7 +250,7 @@ impl ConfigError {
 impl From<ConfigError> for Error {
     fn from(error: ConfigError) -> Self {
         let remedy = error.remedy();
-        Self::new(Exit::Usage, error).remedy_is(remedy)
+        Self::new(ExitKind::Usage, error).remedy_is(remedy)
     }
 }
 
@@ -256,13 +258,17 @@ pub fn parse<T: DeserializeOwned>(text: &str, path: &Path) -> Result<T, ConfigEr
     base::config::parse(text).map_err(|mistake| {
         let path = path.to_owned();
         match mistake {
-            Mistake::UnknownKey { key, meant, known } => ConfigError::UnknownKey {
+            ConfigParseError::UnknownKey {
+                key,
+                suggestion: meant,
+                known,
+            } => ConfigError::UnknownKey {
                 path,
                 key,
                 nearest: meant,
                 known,
             },
-            Mistake::Invalid(message) => ConfigError::Invalid { path, message },
+            ConfigParseError::Invalid(message) => ConfigError::Invalid { path, message },
         }
     })
 }

@@ -21,33 +21,33 @@ use wire::problem::MEDIA_TYPE;
 use wire::signature::RequestParts;
 use wire::{Problem, ProblemType};
 
-use crate::boxed::{self, BoxedResponse, ResponseBody, Transport};
+use crate::type_erasure::{self, AsyncStream, BoxedResponse, ResponseBody};
 
 /// A reply whose body is in memory.
-pub type Reply = Response<Full<Bytes>>;
+pub type BufferedResponse = Response<Full<Bytes>>;
 
 /// Parts of a body, as they arrive.
-pub type Frames = Pin<Box<dyn Stream<Item = Result<Frame<Bytes>, Infallible>> + Send>>;
+pub type BodyFrameStream = Pin<Box<dyn Stream<Item = Result<Frame<Bytes>, Infallible>> + Send>>;
 
 /// A body in memory, or a streamed one.
-pub type ReplyBody = Either<Full<Bytes>, StreamBody<Frames>>;
+pub type ReplyBody = Either<Full<Bytes>, StreamBody<BodyFrameStream>>;
 
 /// How many bytes of an oversized body are read and discarded. Otherwise a caller that writes its whole request before
 /// reading would see a connection reset instead of the refusal.
-const MOST_DISCARDED: usize = 1 << 20;
+const MAX_DISCARDED_BYTES: usize = 1 << 20;
 
 /// Reads a whole body of at most `limit` bytes.
 ///
 /// # Errors
-/// `too-large` for a longer body, after discarding up to `MOST_DISCARDED` bytes of it. `malformed` for a truncated
+/// `too-large` for a longer body, after discarding up to `MAX_DISCARDED_BYTES` bytes of it. `malformed` for a truncated
 /// body.
 pub async fn read_body<B>(mut body: B, limit: usize) -> Result<Bytes, Problem>
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    let most = limit + MOST_DISCARDED;
+    let max = limit + MAX_DISCARDED_BYTES;
     let mut length = 0_usize;
-    let mut kept = Vec::new();
+    let mut bytes = Vec::new();
 
     while let Some(frame) = body.frame().await {
         let cut = |_| Problem::new(ProblemType::Malformed, "the body was cut short");
@@ -57,8 +57,8 @@ where
 
         length = length.saturating_add(data.len());
         if length <= limit {
-            kept.extend_from_slice(&data);
-        } else if length > most || body.size_hint().lower() > MOST_DISCARDED as u64 {
+            bytes.extend_from_slice(&data);
+        } else if length > max || body.size_hint().lower() > MAX_DISCARDED_BYTES as u64 {
             break;
         }
     }
@@ -67,15 +67,15 @@ where
         let detail = format!("the body is longer than the {limit} bytes allowed here");
         return Err(Problem::new(ProblemType::TooLarge, detail));
     }
-    Ok(kept.into())
+    Ok(bytes.into())
 }
 
-/// Reads and discards up to `MOST_DISCARDED` bytes of the body, so that the caller sees the refusal.
+/// Reads and discards up to `MAX_DISCARDED_BYTES` bytes of the body, so that the caller sees the refusal.
 pub async fn discard_body<B>(mut body: B)
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    let mut left = MOST_DISCARDED;
+    let mut left = MAX_DISCARDED_BYTES;
     while let Some(Ok(frame)) = body.frame().await {
         let length = frame.data_ref().map_or(0, Bytes::len);
         match left.checked_sub(length) {
@@ -108,7 +108,7 @@ pub fn request_span(id: &HeaderValue) -> tracing::Span {
 }
 
 /// The reply to `HEAD`. Over HTTP/2 the library would send the body, which breaks the stream.
-pub fn without_body<B: Body<Data = Bytes>>(reply: Response<B>) -> Reply {
+pub fn without_body<B: Body<Data = Bytes>>(reply: Response<B>) -> BufferedResponse {
     let (mut head, body) = reply.into_parts();
     if let Some(length @ 1..) = body.size_hint().exact() {
         head.headers.entry(CONTENT_LENGTH).or_insert(length.into());
@@ -122,7 +122,7 @@ pub fn is_signed(head: &Parts) -> bool {
 }
 
 /// An unsigned `application/problem+json` reply.
-pub fn problem_reply(problem: &Problem) -> Reply {
+pub fn problem_reply(problem: &Problem) -> BufferedResponse {
     reply(
         problem.status(),
         MEDIA_TYPE,
@@ -137,7 +137,7 @@ pub fn reply(
     media_type: &'static str,
     body: Vec<u8>,
     retry_after: Option<u32>,
-) -> Reply {
+) -> BufferedResponse {
     let mut reply = Response::new(Full::new(Bytes::from(body)));
     *reply.status_mut() =
         StatusCode::from_u16(status).expect("every status here is one of HTTP's own");
@@ -151,7 +151,7 @@ pub fn reply(
     reply
 }
 
-pub fn json_reply(status: u16, value: &impl serde::Serialize) -> Reply {
+pub fn json_reply(status: u16, value: &impl serde::Serialize) -> BufferedResponse {
     reply(
         status,
         "application/json",
@@ -172,23 +172,23 @@ pub fn file_reply(
         (read > 0).then_some((part, file))
     });
 
-    let mut reply = parts_reply(media_type, parts);
+    let mut reply = streamed_reply(media_type, parts);
     reply.headers_mut().insert(CONTENT_LENGTH, length.into());
     reply
 }
 
 /// Sends each part as it is made.
-pub fn parts_reply(
+pub fn streamed_reply(
     media_type: &'static str,
     parts: impl Stream<Item = Vec<u8>> + Send + 'static,
 ) -> Response<ReplyBody> {
     let frames = parts.map(|part| Ok(Frame::data(part.into())));
     reply(200, media_type, Vec::new(), None)
-        .map(|_| Either::Right(StreamBody::new(Box::pin(frames) as Frames)))
+        .map(|_| Either::Right(StreamBody::new(Box::pin(frames) as BodyFrameStream)))
 }
 
-pub fn see_other(address: &str) -> Reply {
-    with(
+pub fn see_other(address: &str) -> BufferedResponse {
+    with_header(
         reply(303, "text/plain", Vec::new(), None),
         http::header::LOCATION,
         address,
@@ -196,7 +196,7 @@ pub fn see_other(address: &str) -> Reply {
 }
 
 /// Adds a header field, unless the value is not valid in a header.
-pub fn with(mut reply: Reply, name: HeaderName, value: &str) -> Reply {
+pub fn with_header(mut reply: BufferedResponse, name: HeaderName, value: &str) -> BufferedResponse {
     if let Ok(value) = value.parse() {
         reply.headers_mut().append(name, value);
     }
@@ -214,7 +214,7 @@ pub fn cookies(headers: &http::HeaderMap) -> impl Iterator<Item = (&str, &str)> 
 
 /// Sends one HTTP/1.1 request, and reads a reply of at most `limit` bytes.
 pub async fn exchange(
-    stream: impl Transport,
+    stream: impl AsyncStream,
     request: http::Request<Bytes>,
     limit: usize,
 ) -> io::Result<Response<Bytes>> {
@@ -231,7 +231,7 @@ pub async fn exchange(
 
 /// Sends one HTTP/1.1 request, and lets `read` take the reply as it arrives.
 pub async fn exchange_with<T, F: Future<Output = io::Result<T>>>(
-    stream: impl Transport,
+    stream: impl AsyncStream,
     mut request: http::Request<Bytes>,
     read: impl FnOnce(Response<Incoming>) -> F,
 ) -> io::Result<T> {
@@ -254,39 +254,39 @@ pub async fn exchange_with<T, F: Future<Output = io::Result<T>>>(
 type ClientConnection<'s> = (SendRequest<Full<Bytes>>, BoxFuture<'s, hyper::Result<()>>);
 
 fn handshake<'s>(
-    stream: Box<dyn Transport + 's>,
+    stream: Box<dyn AsyncStream + 's>,
 ) -> BoxFuture<'s, io::Result<ClientConnection<'s>>> {
     Box::pin(async move {
-        let shaken = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-        let (sender, connection) = shaken.map_err(io::Error::other)?;
+        let result = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
+        let (sender, connection) = result.map_err(io::Error::other)?;
         Ok((sender, connection.boxed()))
     })
 }
 
 /// Answers one HTTP/1.1 request from a peer on this machine.
 pub async fn serve_one<F: Future<Output = Response<impl ResponseBody>> + Send>(
-    stream: impl Transport + 'static,
+    stream: impl AsyncStream + 'static,
     limit: usize,
     answer: impl Fn(Parts, Bytes) -> F + Sync,
 ) {
-    let answer = |head, body| answer(head, body).map(boxed::response).boxed();
+    let answer = |head, body| answer(head, body).map(type_erasure::response).boxed();
     serve(Box::new(stream), limit, None, &answer).await;
 }
 
 /// Answers a peer on this machine until `end`, and finishes the request that is then in flight.
 pub async fn serve_until<F: Future<Output = Response<impl ResponseBody>> + Send>(
-    stream: impl Transport + 'static,
+    stream: impl AsyncStream + 'static,
     limit: usize,
     end: impl Future<Output = ()> + Send,
     answer: impl Fn(Parts, Bytes) -> F + Sync,
 ) {
-    let answer = |head, body| answer(head, body).map(boxed::response).boxed();
+    let answer = |head, body| answer(head, body).map(type_erasure::response).boxed();
     serve(Box::new(stream), limit, Some(end.boxed()), &answer).await;
 }
 
 /// Without an `end`, the connection serves one request.
 fn serve<'a, 'f: 'a>(
-    stream: Box<dyn Transport>,
+    stream: Box<dyn AsyncStream>,
     limit: usize,
     end: Option<BoxFuture<'a, ()>>,
     answer: &'a (dyn Fn(Parts, Bytes) -> BoxFuture<'f, BoxedResponse> + Sync),
@@ -295,7 +295,7 @@ fn serve<'a, 'f: 'a>(
         let (head, body) = request.into_parts();
         Ok::<_, Infallible>(match read_body(body, limit).await {
             Ok(body) => answer(head, body).await,
-            Err(problem) => boxed::response(problem_reply(&problem)),
+            Err(problem) => type_erasure::response(problem_reply(&problem)),
         })
     });
 
@@ -331,7 +331,9 @@ mod tests {
     async fn a_body_at_the_limit_is_read_and_one_byte_more_is_too_large() {
         let body = |length: usize| Full::new(Bytes::from(vec![b'x'; length]));
         assert_eq!(read_body(body(8), 8).await.unwrap().len(), 8);
-        let problem = read_body(body(4 * MOST_DISCARDED), 8).await.unwrap_err();
+        let problem = read_body(body(4 * MAX_DISCARDED_BYTES), 8)
+            .await
+            .unwrap_err();
         assert_eq!(problem.kind(), ProblemType::TooLarge);
         let problem = read_body(body(9), 8).await.unwrap_err();
         assert_eq!(problem.kind(), ProblemType::TooLarge);

@@ -4,24 +4,24 @@
 //! Nothing here handles secrets, customers or shares.
 #![forbid(unsafe_code)]
 
-pub mod backups;
-pub mod boxed;
+mod backpressure;
+pub mod backup_stamps;
 pub mod certificates;
 pub mod config;
-pub mod fair;
+pub mod config_reload;
+pub mod fair_queue;
+mod fair_scheduler;
+pub mod fast_path;
+pub mod file_ownership;
 pub mod http;
-pub mod lane;
-pub mod link;
-pub mod listen;
-pub mod logs;
-mod lull;
-pub mod monitor;
-pub mod owner;
+pub mod log_throttle;
+pub mod logging;
+pub mod monitoring;
 pub mod process;
-pub mod refusals;
-pub mod reload;
+pub mod proxy_link;
+pub mod refusal_counter;
 pub mod routes;
-pub mod seldom;
+pub mod tcp_listeners;
 pub mod tls;
-mod turns;
-pub mod unix;
+pub mod type_erasure;
+pub mod unix_socket;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
-use base::{Error, Exit, Result};
+use base::{Error, ExitKind, Result};
 use rustix::process::{
     DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit,
 };
@@ -17,9 +17,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{oneshot, watch};
 
 /// A server's first step: starts its log, catches the signals that would kill it, and raises its open file limit.
-pub fn begin(on_hangup: impl Fn() + Send + 'static) -> Result {
-    let failed = |error| Error::new(Exit::Failed, error);
-    crate::logs::start().map_err(failed)?;
+pub fn init_server(on_hangup: impl Fn() + Send + 'static) -> Result {
+    let failed = |error| Error::new(ExitKind::Failed, error);
+    crate::logging::start().map_err(failed)?;
 
     let mut signals = Signals::new([SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGXFSZ]).map_err(failed)?;
     std::thread::spawn(move || {
@@ -105,7 +105,7 @@ pub fn cores() -> usize {
 }
 
 /// Waits for an asynchronous call on this thread, for a command that is no server.
-pub fn wait<T>(call: impl Future<Output = T>) -> Result<T> {
+pub fn run_blocking<T>(call: impl Future<Output = T>) -> Result<T> {
     // Erasing the call's type compiles Tokio's scheduler once, and not once for each command.
     let mut output = None;
     block_on(pin!(async { output = Some(call.await) }))?;
@@ -116,27 +116,27 @@ fn block_on(call: Pin<&mut dyn Future<Output = ()>>) -> Result {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| Error::new(Exit::Failed, error))?;
+        .map_err(|error| Error::new(ExitKind::Failed, error))?;
     runtime.block_on(call);
     Ok(())
 }
 
 /// A server's runtime, with two workers per core. While [`cores`] of them compute, the others keep reading.
 pub fn runtime() -> io::Result<tokio::runtime::Runtime> {
-    runtime_of(2 * cores())
+    runtime_with_workers(2 * cores())
 }
 
-/// A runtime with one worker per core, for a server whose requests compute in [turns](crate::fair). A busy core's turn
+/// A runtime with one worker per core, for a server whose requests compute in [turns](crate::fair_queue). A busy core's turn
 /// lets other tasks go first, so no spare worker is needed, and under load no request pays for waking one. A single
 /// core still gets two, so that the occasional work without a turn does not stop everything.
 pub fn lean_runtime() -> io::Result<tokio::runtime::Runtime> {
-    runtime_of(cores().max(2))
+    runtime_with_workers(cores().max(2))
 }
 
-fn runtime_of(workers: usize) -> io::Result<tokio::runtime::Runtime> {
+fn runtime_with_workers(workers: usize) -> io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(workers)
-        .on_thread_unpark(crate::fair::note_rest)
+        .on_thread_unpark(crate::fair_queue::record_unpark)
         .enable_all()
         .build()
 }
@@ -184,7 +184,7 @@ pub const LIFETIME_VARIABLE: &str = "DTA_LIFETIME";
 
 /// Resolves when the parent is gone, if this process should end with it. Otherwise it yields an error or never
 /// resolves.
-fn parent_is_gone() -> oneshot::Receiver<()> {
+fn watch_parent() -> oneshot::Receiver<()> {
     let (gone, receiver) = oneshot::channel();
     if std::env::var_os(LIFETIME_VARIABLE).is_some_and(|value| value == "stdin") {
         // A plain thread, because the runtime would wait for its own threads at shutdown.
@@ -198,29 +198,29 @@ fn parent_is_gone() -> oneshot::Receiver<()> {
 
 /// Tells every task to shut down. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Shutdown(watch::Receiver<Phase>);
+pub struct ShutdownSignal(watch::Receiver<ShutdownPhase>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum ShutdownPhase {
     Running,
     Stopping,
 }
 
-impl Shutdown {
+impl ShutdownSignal {
     /// Stops on SIGTERM or SIGINT, or as set by [`LIFETIME_VARIABLE`].
     pub fn on_signals() -> io::Result<Self> {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
-        let gone = parent_is_gone();
+        let gone = watch_parent();
 
-        let (sender, receiver) = watch::channel(Phase::Running);
+        let (sender, receiver) = watch::channel(ShutdownPhase::Running);
         tokio::spawn(async move {
             tokio::select! {
                 _ = terminate.recv() => tracing::info!("SIGTERM received, stopping"),
                 _ = interrupt.recv() => tracing::info!("SIGINT received, stopping"),
                 Ok(()) = gone => tracing::info!("standard input is closed, stopping"),
             }
-            let _ = sender.send(Phase::Stopping);
+            let _ = sender.send(ShutdownPhase::Stopping);
             // Held so that late receivers still see the phase.
             std::future::pending::<()>().await;
         });
@@ -234,7 +234,7 @@ impl Shutdown {
         let _ = self
             .0
             .clone()
-            .wait_for(|phase| *phase == Phase::Stopping)
+            .wait_for(|phase| *phase == ShutdownPhase::Stopping)
             .await;
     }
 }

@@ -6,12 +6,12 @@ use wire::api::{
     MAX_TIME_PERMITS_BODY, REVOCATIONS_PATH, SERVER_SHARES_PATH, SPLITS_PATH, TIME_PERMITS_PATH,
 };
 use wire::signature::RequestParts;
-use wire::ticket::{TicketOperation, carried_ticket};
+use wire::ticket::{TicketOperation, raw_ticket};
 use wire::{Problem, ProblemType};
 
 /// A call of `/v1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Call {
+pub enum ApiCall {
     /// `POST /v1/client-shares`
     ClientShare,
     /// `POST /v1/server-shares`
@@ -36,7 +36,7 @@ pub enum Call {
 
 /// The credential that a request presents, before it is verified.
 #[derive(Clone, Copy)]
-pub enum Claim<'a> {
+pub enum ClaimedCredential<'a> {
     /// A signature, or nothing at all.
     Signature,
     Ticket(&'a [u8]),
@@ -44,7 +44,7 @@ pub enum Claim<'a> {
     StrayTicket,
 }
 
-impl Call {
+impl ApiCall {
     /// Whether the call asks for a share or for permits.
     pub fn issues(self) -> bool {
         matches!(
@@ -54,44 +54,44 @@ impl Call {
     }
 
     /// Decides between ticket and signature. Proxy and authority both use this, so they cannot disagree.
-    pub fn claim<'a>(self, request: &RequestParts<'a>) -> Claim<'a> {
-        match (carried_ticket(request), self.takes()) {
-            (None, _) => Claim::Signature,
-            (Some(ticket), Some(_)) => Claim::Ticket(ticket),
-            (Some(_), None) => Claim::StrayTicket,
+    pub fn claimed_credential<'a>(self, request: &RequestParts<'a>) -> ClaimedCredential<'a> {
+        match (raw_ticket(request), self.ticket_operation()) {
+            (None, _) => ClaimedCredential::Signature,
+            (Some(ticket), Some(_)) => ClaimedCredential::Ticket(ticket),
+            (Some(_), None) => ClaimedCredential::StrayTicket,
         }
     }
 
-    pub const ALL: [Call; 10] = [
-        Call::ClientShare,
-        Call::ServerShare,
-        Call::TimePermits,
-        Call::Revoke,
-        Call::Revocations,
-        Call::Lift,
-        Call::Split,
-        Call::Authority,
-        Call::Log,
-        Call::LogEntries,
+    pub const ALL: [ApiCall; 10] = [
+        ApiCall::ClientShare,
+        ApiCall::ServerShare,
+        ApiCall::TimePermits,
+        ApiCall::Revoke,
+        ApiCall::Revocations,
+        ApiCall::Lift,
+        ApiCall::Split,
+        ApiCall::Authority,
+        ApiCall::Log,
+        ApiCall::LogEntries,
     ];
 
     /// The call at this method and path.
     ///
     /// # Errors
     /// `not-found` for an unknown path, `method-not-allowed` for a known one with another method.
-    pub fn find(method: &Method, path: &str) -> Result<Call, Problem> {
+    pub fn find(method: &Method, path: &str) -> Result<ApiCall, Problem> {
         let method = if method == Method::HEAD {
             &Method::GET
         } else {
             method
         };
 
-        let there = Self::ALL.into_iter().filter(|call| call.path() == path);
-        if let Some(call) = there.clone().find(|call| call.method() == *method) {
+        let at_path = Self::ALL.into_iter().filter(|call| call.path() == path);
+        if let Some(call) = at_path.clone().find(|call| call.method() == *method) {
             return Ok(call);
         }
 
-        let allow: Vec<_> = there
+        let allow: Vec<_> = at_path
             .map(|call| {
                 if call.method() == Method::GET {
                     "GET, HEAD"
@@ -129,7 +129,7 @@ impl Call {
     }
 
     /// The operation that a ticket must name for this call. `None` if the call takes no tickets.
-    pub fn takes(self) -> Option<TicketOperation> {
+    pub fn ticket_operation(self) -> Option<TicketOperation> {
         match self {
             Self::ClientShare => Some(TicketOperation::ClientShare),
             Self::TimePermits => Some(TicketOperation::TimePermit),
@@ -194,8 +194,8 @@ mod tests {
 
     #[test]
     fn every_call_is_found_at_its_method_and_path() {
-        for call in Call::ALL {
-            assert_eq!(Call::find(&call.method(), call.path()).unwrap(), call);
+        for call in ApiCall::ALL {
+            assert_eq!(ApiCall::find(&call.method(), call.path()).unwrap(), call);
         }
     }
 
@@ -208,13 +208,13 @@ mod tests {
             "/V1/client-shares",
             "/internal/v1/registry",
         ] {
-            let problem = Call::find(&Method::POST, path).unwrap_err();
+            let problem = ApiCall::find(&Method::POST, path).unwrap_err();
             assert_eq!(problem.kind(), ProblemType::NotFound, "{path}");
         }
-        let problem = Call::find(&Method::GET, "/v1/client-shares").unwrap_err();
+        let problem = ApiCall::find(&Method::GET, "/v1/client-shares").unwrap_err();
         assert_eq!(problem.kind(), ProblemType::MethodNotAllowed);
         assert_eq!(problem.detail(), "/v1/client-shares accepts only POST");
-        let problem = Call::find(&Method::PUT, "/v1/revocations").unwrap_err();
+        let problem = ApiCall::find(&Method::PUT, "/v1/revocations").unwrap_err();
         assert_eq!(
             problem.detail(),
             "/v1/revocations accepts only POST, GET, HEAD"

@@ -4,8 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use base::files::{FileError, check_secret};
-use base::{Error, Exit};
+use base::files::{FileError, check_secret_permissions};
+use base::{Error, ExitKind};
 use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::{ClientHello, WebPkiClientVerifier};
@@ -14,7 +14,9 @@ use rustls_pki_types::PrivateKeyDer;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use crate::certificates::{Chain, Unreadable, Worse, read_certificates, read_key, to_pem};
+use crate::certificates::{
+    CertificateChain, CertificateFileError, RenewalRegression, read_certificates, read_key, to_pem,
+};
 
 /// The ALPN name of the link between proxy and authority. It keeps either end from being mistaken for a public HTTPS
 /// peer.
@@ -33,7 +35,7 @@ pub enum TlsError {
     Content {
         key: &'static str,
         path: PathBuf,
-        why: Unreadable,
+        why: CertificateFileError,
     },
     #[error("the key {} belongs to no certificate in {}", path.display(), chain.display())]
     OtherKey {
@@ -42,7 +44,7 @@ pub enum TlsError {
         chain: PathBuf,
     },
     #[error("the new certificate {0}")]
-    Worse(Worse),
+    Regression(RenewalRegression),
     #[error("the TLS key {} has mode {mode:03o}: every user on this machine can read it", path.display())]
     Exposed { path: PathBuf, mode: u32 },
     #[error("the certificate and TLS key cannot be used")]
@@ -68,14 +70,14 @@ impl From<TlsError> for Error {
             TlsError::OtherKey { key, .. } => {
                 format!("set `{key}` to the key for which the certificate was issued")
             }
-            TlsError::Worse(Worse::Incomplete(_)) => {
+            TlsError::Regression(RenewalRegression::Incomplete(_)) => {
                 "use the file with the whole chain, which certbot calls fullchain.pem; if callers trust that very issuer, name it with --ca-file".to_owned()
             }
-            TlsError::Worse(Worse::Faulty(_)) => "get another certificate".to_owned(),
-            TlsError::Worse(Worse::OtherCa { .. }) => {
+            TlsError::Regression(RenewalRegression::Faulty(_)) => "get another certificate".to_owned(),
+            TlsError::Regression(RenewalRegression::OtherCa { .. }) => {
                 "check that the chain is whole. If all callers trust its CA, run `dta certificate install` with --force, and name a private CA with --ca-file".to_owned()
             }
-            TlsError::Worse(Worse::EndsSooner(_)) => {
+            TlsError::Regression(RenewalRegression::ExpiresSooner(_)) => {
                 "if you mean this, run `dta certificate install` with --force".to_owned()
             }
             TlsError::Exposed { .. } => {
@@ -91,32 +93,35 @@ impl From<TlsError> for Error {
             }
         };
 
-        Self::new(Exit::Failed, error).remedy_is(remedy)
+        Self::new(ExitKind::Failed, error).remedy_is(remedy)
     }
 }
 
 /// A file of certificates or with a key, and the configuration key that names it.
 #[derive(Clone, Copy, Debug)]
-pub struct Pem<'a> {
+pub struct PemFileSetting<'a> {
     pub key: &'static str,
     pub path: &'a Path,
 }
 
 /// A certificate chain, and its leaf's private key.
-pub struct Identity {
-    pub chain: Chain,
+pub struct TlsIdentity {
+    pub chain: CertificateChain,
     private_key: Zeroizing<PrivateKeyDer<'static>>,
     key: &'static str,
 }
 
-impl Identity {
+impl TlsIdentity {
     /// Reads the files that a service is to use.
     ///
     /// # Errors
     /// If a file cannot be read, the key is world-readable, or it belongs to no certificate.
-    pub fn read(chain: Pem<'_>, private_key: Pem<'_>) -> Result<Self, TlsError> {
-        let identity = Self::read_to_copy(chain, private_key)?;
-        match check_secret(private_key.path) {
+    pub fn read(
+        chain: PemFileSetting<'_>,
+        private_key: PemFileSetting<'_>,
+    ) -> Result<Self, TlsError> {
+        let identity = Self::read_ignoring_mode(chain, private_key)?;
+        match check_secret_permissions(private_key.path) {
             Err(FileError::Exposed { path, mode }) => return Err(TlsError::Exposed { path, mode }),
             Err(error) => tracing::warn!(remedy = error.remedy(), "{error}"),
             Ok(()) => {}
@@ -125,12 +130,17 @@ impl Identity {
     }
 
     /// Reads files of which a service gets copies, so their modes do not matter.
-    pub fn read_to_copy(chain: Pem<'_>, private_key: Pem<'_>) -> Result<Self, TlsError> {
+    pub fn read_ignoring_mode(
+        chain: PemFileSetting<'_>,
+        private_key: PemFileSetting<'_>,
+    ) -> Result<Self, TlsError> {
         let all = read_certificates(chain)?;
         let secret = read_key(private_key)?;
         let key = private_key.key;
         let signer = aws_lc_rs::sign::any_supported_type(&secret).map_err(unusable(key))?;
-        let found = signer.public_key().and_then(|it| Chain::of_key(&all, &it));
+        let found = signer
+            .public_key()
+            .and_then(|it| CertificateChain::for_key(&all, &it));
 
         Ok(Self {
             chain: found.ok_or_else(|| TlsError::OtherKey {
@@ -144,7 +154,7 @@ impl Identity {
     }
 
     /// The private key in strict PEM.
-    pub fn key_pem(&self) -> base::text::Text {
+    pub fn key_pem(&self) -> base::text::ZeroizingText {
         let label = match *self.private_key {
             PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
             PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
@@ -156,26 +166,26 @@ impl Identity {
 
 /// The oldest version of TLS that a public server speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Oldest {
+pub enum MinTlsVersion {
     Tls12,
     Tls13,
 }
 
 /// The TLS configurations of a server that anybody may connect to (ALPN `h2`, `http/1.1`).
 #[derive(Debug)]
-pub struct PublicServer {
+pub struct PublicTlsConfig {
     hybrid: Arc<ServerConfig>,
     any: Arc<ServerConfig>,
 }
 
-impl PublicServer {
+impl PublicTlsConfig {
     /// Serves with this certificate.
-    pub fn new(identity: &Identity, oldest: Oldest) -> Result<Self, TlsError> {
+    pub fn new(identity: &TlsIdentity, min_version: MinTlsVersion) -> Result<Self, TlsError> {
         let mut hybrid = aws_lc_rs::default_provider();
         hybrid.kx_groups = vec![aws_lc_rs::kx_group::X25519MLKEM768];
         Ok(Self {
-            hybrid: public_config(identity, Arc::new(hybrid), Oldest::Tls13)?,
-            any: public_config(identity, provider(), oldest)?,
+            hybrid: public_config(identity, Arc::new(hybrid), MinTlsVersion::Tls13)?,
+            any: public_config(identity, provider(), min_version)?,
         })
     }
 
@@ -192,15 +202,15 @@ impl PublicServer {
 }
 
 fn public_config(
-    identity: &Identity,
+    identity: &TlsIdentity,
     provider: Arc<CryptoProvider>,
-    oldest: Oldest,
+    min_version: MinTlsVersion,
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let unusable = unusable(identity.key);
     let mut tls = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(match oldest {
-            Oldest::Tls12 => rustls::ALL_VERSIONS,
-            Oldest::Tls13 => const { &[&rustls::version::TLS13] },
+        .with_protocol_versions(match min_version {
+            MinTlsVersion::Tls12 => rustls::ALL_VERSIONS,
+            MinTlsVersion::Tls13 => const { &[&rustls::version::TLS13] },
         })
         .map_err(unusable)?
         .with_no_client_auth()
@@ -215,7 +225,10 @@ fn public_config(
 }
 
 /// The authority's end of the link: accepts only clients with a certificate from this CA.
-pub fn link_server(identity: Identity, ca: Pem<'_>) -> Result<Arc<ServerConfig>, TlsError> {
+pub fn link_server(
+    identity: TlsIdentity,
+    ca: PemFileSetting<'_>,
+) -> Result<Arc<ServerConfig>, TlsError> {
     let unusable = unusable(identity.key);
     let roots = read_roots(ca)?;
     let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
@@ -242,7 +255,10 @@ pub fn link_server(identity: Identity, ca: Pem<'_>) -> Result<Arc<ServerConfig>,
 }
 
 /// The proxy's end of the link: requires a server certificate from this CA, and presents its own.
-pub fn link_client(identity: Identity, ca: Pem<'_>) -> Result<Arc<ClientConfig>, TlsError> {
+pub fn link_client(
+    identity: TlsIdentity,
+    ca: PemFileSetting<'_>,
+) -> Result<Arc<ClientConfig>, TlsError> {
     let unusable = unusable(identity.key);
     let verifier = WebPkiServerVerifier::builder_with_provider(read_roots(ca)?, provider());
     let verifier = verifier.build().map_err(|error| TlsError::Roots {
@@ -268,7 +284,7 @@ pub fn link_client(identity: Identity, ca: Pem<'_>) -> Result<Arc<ClientConfig>,
 
 /// Why the link's handshake failed, worded for this end's log.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum PeerError {
+pub enum LinkHandshakeError {
     #[error("its certificate has expired")]
     Expired,
     #[error("its certificate is not valid yet, according to this machine's clock")]
@@ -295,17 +311,17 @@ pub enum PeerError {
     Other(String),
 }
 
-impl PeerError {
+impl LinkHandshakeError {
     /// Extracts the cause from a TLS stream's error.
-    pub fn of(error: &std::io::Error) -> Self {
+    pub fn from_io(error: &std::io::Error) -> Self {
         let tls = error.get_ref().and_then(|inner| inner.downcast_ref());
         match tls {
-            Some(error) => Self::of_tls(error),
+            Some(error) => Self::from_tls(error),
             None => Self::Other(error.to_string()),
         }
     }
 
-    fn of_tls(error: &rustls::Error) -> Self {
+    fn from_tls(error: &rustls::Error) -> Self {
         use rustls::{AlertDescription as Alert, CertificateError as Bad, Error};
         match error {
             Error::NoCertificatesPresented => Self::NoCertificate,
@@ -336,7 +352,7 @@ fn unusable(key: &'static str) -> impl Fn(rustls::Error) -> TlsError + Copy {
     move |source| TlsError::Unusable { key, source }
 }
 
-fn read_roots(ca: Pem<'_>) -> Result<Arc<RootCertStore>, TlsError> {
+fn read_roots(ca: PemFileSetting<'_>) -> Result<Arc<RootCertStore>, TlsError> {
     let mut roots = RootCertStore::empty();
     for certificate in read_certificates(ca)? {
         roots.add(certificate).map_err(|error| TlsError::Roots {
@@ -358,7 +374,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("ca.pem");
         std::fs::write(&path, "nothing here\n").unwrap();
-        let pem = Pem {
+        let pem = PemFileSetting {
             key: "proxy_ca",
             path: &path,
         };

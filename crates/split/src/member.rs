@@ -1,24 +1,25 @@
 //! A member's side of a split.
 //!
-//! Until its threshold share is stored, a member keeps everything in [`Pending`], which is memory only. The last two
-//! rounds need nothing but the stored [`Part`], so they survive a restart and ignore the order's `expires`.
+//! Until its threshold share is stored, a member keeps everything in [`PendingSplit`], which is memory only. The last two
+//! rounds need nothing but the stored [`ThresholdShareRecord`], so they survive a restart and ignore the order's `expires`.
 
-use base::hpke::{self, PrivateKey};
+use base::hpke::{self, HpkePrivateKey};
 use base::{Hash, Hex};
 use mpin::MasterSecret;
 use wire::api::{AuthorityIdHex, CommitmentHex, KeyVersion, Suite};
 use wire::keys::VerifyingKey;
 use zeroize::Zeroizing;
 
-use crate::messages::Round;
-use crate::rounds::{CLOCKS_DIFFER, proof_context, value_info};
+use crate::messages::SplitRound;
+use crate::round_checks::{MAX_CLOCK_SKEW_SECONDS, proof_context, value_info};
 use crate::{
-    Awaited, Dealer, Dealing, Kept, Opening, Order, Part, Ready, Refusal, Request, Says,
-    SealedValue, Vouched,
+    AttestedMember, DealingMessage, EncryptedDealtValue, OpeningMessage, ShareBackedUpMessage,
+    ShareReadyMessage, SplitDealer, SplitOrder, SplitRefusal, SplitRoundRequest, SplitWaitReason,
+    ThresholdShareRecord, UnsignedMemberAnswer,
 };
 
 /// The facts about this D-TA and one customer, at one moment.
-pub struct ThisMember<'a> {
+pub struct LocalMemberState<'a> {
     pub authority: AuthorityIdHex,
     pub customer: &'a str,
     /// The node keys of the current manifest, first the one that signs.
@@ -26,11 +27,11 @@ pub struct ThisMember<'a> {
     /// The suites that manifest and policy allow.
     pub suites: Vec<Suite>,
     /// The customer's keys in service.
-    pub keys: Vec<Held<'a>>,
+    pub keys: Vec<ServedMasterKey<'a>>,
     /// The registry's generation.
     pub generation: u64,
     /// The registry's generation in the last backup.
-    pub backed_up: Option<u64>,
+    pub backup_generation: Option<u64>,
     /// The split that M holders have signed for, while their session is open.
     pub consent: Option<Hash>,
     /// The current time, in Unix seconds.
@@ -38,54 +39,54 @@ pub struct ThisMember<'a> {
 }
 
 /// A master key in service.
-pub struct Held<'a> {
+pub struct ServedMasterKey<'a> {
     pub version: KeyVersion,
     pub suite: Suite,
     pub commitment: CommitmentHex,
-    pub part: Option<Part>,
+    pub threshold_share: Option<ThresholdShareRecord>,
     pub secret: &'a MasterSecret,
 }
 
 /// What the authority must do for a request.
 #[derive(Debug)]
-pub enum Step {
+pub enum SplitAction {
     /// Send this answer, once a checkpoint covers the log.
-    Say(Says),
+    Reply(UnsignedMemberAnswer),
     /// The key has been dealt. End the holders' consent, log it, and ask again.
     Dealt(Hash),
     /// Store this as the customer's next master key, log it, and ask again.
-    Store(Part, MasterSecret),
+    Store(ThresholdShareRecord, MasterSecret),
     /// In one transaction, mark the threshold share as finished and wipe the other keys. Log it, and ask again.
     Finish {
-        part: KeyVersion,
+        share: KeyVersion,
         wipe: Vec<KeyVersion>,
     },
 }
 
 /// One customer's split that has not given this member a threshold share yet. Dropping it wipes the member's HPKE key.
 #[derive(Default)]
-pub struct Pending {
+pub struct PendingSplit {
     /// The order that the customer sent last. It has no effect until an operator joins it.
-    offered: Option<Order>,
-    joined: Option<Joined>,
+    offered: Option<SplitOrder>,
+    joined: Option<JoinedSplitState>,
 }
 
-struct Joined {
-    order: Order,
+struct JoinedSplitState {
+    order: SplitOrder,
     names: Vec<String>,
-    key: PrivateKey,
+    key: HpkePrivateKey,
     /// A dealer deals once. A repeated request gets the same dealing.
-    dealing: Option<Dealing>,
+    dealing: Option<DealingMessage>,
 }
 
-impl Pending {
+impl PendingSplit {
     /// The order that waits for the operator.
-    pub fn offered(&self) -> Option<&Order> {
+    pub fn offered(&self) -> Option<&SplitOrder> {
         self.offered.as_ref()
     }
 
     /// The order that the operator has joined, and the members' names.
-    pub fn joined(&self) -> Option<(&Order, &[String])> {
+    pub fn joined(&self) -> Option<(&SplitOrder, &[String])> {
         self.joined
             .as_ref()
             .map(|joined| (&joined.order, joined.names.as_slice()))
@@ -104,28 +105,28 @@ impl Pending {
     }
 
     /// Checks that the operator may join the order with this hash. Returns it, with the members' names.
-    pub fn examine(
+    pub fn check_joinable(
         &self,
-        this: &ThisMember<'_>,
+        local: &LocalMemberState<'_>,
         split: Hash,
-        parties: &[Vec<Vouched>],
-    ) -> Result<(Order, Vec<String>), Refusal> {
+        parties: &[Vec<AttestedMember>],
+    ) -> Result<(SplitOrder, Vec<String>), SplitRefusal> {
         let joined = self.joined().map(|(order, _)| order);
         let mut known = joined.into_iter().chain(&self.offered);
         let Some(order) = known.find(|order| order.hash() == split) else {
-            return Err(Refusal::new(
+            return Err(SplitRefusal::new(
                 "words",
                 "the customer's newest order has other words",
             ));
         };
 
-        this.check_new(order)?;
-        Ok((order.clone(), order.name_members(parties)?))
+        local.check_new_order(order)?;
+        Ok((order.clone(), order.verify_parties(parties)?))
     }
 
-    /// Joins an order that has passed [`Self::examine`], and leaves any other. Joining the same order again keeps this
+    /// Joins an order that has passed [`Self::check_joinable`], and leaves any other. Joining the same order again keeps this
     /// member's opening, which is its HPKE public key.
-    pub fn join(&mut self, order: Order, names: Vec<String>) -> Result<(), Refusal> {
+    pub fn join(&mut self, order: SplitOrder, names: Vec<String>) -> Result<(), SplitRefusal> {
         self.offered.take_if(|offered| *offered == order);
         if let Some(joined) = self.joined.as_mut().filter(|joined| joined.order == order) {
             joined.names = names;
@@ -134,9 +135,9 @@ impl Pending {
 
         let mut random = Zeroizing::new([0; 32]);
         getrandom::fill(random.as_mut()).map_err(no_randomness)?;
-        let key = PrivateKey::derive(&random);
+        let key = HpkePrivateKey::derive(&random);
 
-        self.joined = Some(Joined {
+        self.joined = Some(JoinedSplitState {
             order,
             names,
             key,
@@ -151,91 +152,114 @@ impl Pending {
     }
 
     /// Decides a request of the customer. A refusal changes nothing.
-    pub fn answer(&mut self, this: &ThisMember<'_>, request: &Request) -> Result<Step, Refusal> {
+    pub fn answer(
+        &mut self,
+        local: &LocalMemberState<'_>,
+        request: &SplitRoundRequest,
+    ) -> Result<SplitAction, SplitRefusal> {
         let order = &request.order;
         let split = request.order.hash();
         let round = request
             .round()
-            .ok_or_else(|| Refusal::new("complete", Request::ROUNDS))?;
+            .ok_or_else(|| SplitRefusal::new("complete", SplitRoundRequest::ROUNDS))?;
 
-        if let Some((held, part)) = this.parts().find(|(_, part)| part.split == split) {
+        if let Some((served, share)) = local
+            .threshold_shares()
+            .find(|(_, share)| share.split == split)
+        {
             self.joined.take_if(|joined| joined.order == *order);
-            return this.answer_with_part(round, request, held, part);
+            return local.answer_with_share(round, request, served, share);
         }
-        if matches!(round, Round::Keep | Round::Finish) {
-            return Err(this.refuse("part", "it serves no part of this split"));
+        if matches!(round, SplitRound::Keep | SplitRound::Finish) {
+            return Err(local.refuse("part", "it serves no part of this split"));
         }
 
-        this.check_new(order)?;
+        local.check_new_order(order)?;
         let Some(joined) = self.joined.as_mut().filter(|joined| joined.order == *order) else {
-            if round != Round::Open {
+            if round != SplitRound::Open {
                 let reason = "it has not joined this split, or was locked or restarted since";
-                return Err(this.refuse("joined", reason));
+                return Err(local.refuse("joined", reason));
             }
             self.offered = Some(order.clone());
-            return Ok(Step::Say(Says::Waiting(Awaited::Operator)));
+            return Ok(SplitAction::Reply(UnsignedMemberAnswer::Waiting(
+                SplitWaitReason::Operator,
+            )));
         };
 
         match round {
-            Round::Deal => joined.deal(this, request),
-            Round::Store => joined.receive(this, request),
-            _ => Ok(Step::Say(Says::Opening(joined.opening()))),
+            SplitRound::Deal => joined.deal(local, request),
+            SplitRound::Store => joined.receive(local, request),
+            _ => Ok(SplitAction::Reply(UnsignedMemberAnswer::Opening(
+                joined.opening(),
+            ))),
         }
     }
 }
 
-impl Joined {
-    fn opening(&self) -> Opening {
-        Opening {
+impl JoinedSplitState {
+    fn opening(&self) -> OpeningMessage {
+        OpeningMessage {
             key: Hex(self.key.public()),
         }
     }
 
     /// Checks that the request's openings include this member's current one, and returns their hash.
-    fn check_openings(&self, this: &ThisMember<'_>, request: &Request) -> Result<Hash, Refusal> {
+    fn check_openings(
+        &self,
+        local: &LocalMemberState<'_>,
+        request: &SplitRoundRequest,
+    ) -> Result<Hash, SplitRefusal> {
         let hash = self.order.check_openings(&request.openings)?;
         let own = request
             .openings
             .iter()
-            .find(|opening| opening.authority == this.authority);
+            .find(|opening| opening.authority == local.authority);
 
         match own.is_some_and(|own| own.says == self.opening()) {
             true => Ok(hash),
-            false => Err(this.refuse(
+            false => Err(local.refuse(
                 "own-opening",
                 "the opening under its name is not its current one",
             )),
         }
     }
 
-    fn deal(&mut self, this: &ThisMember<'_>, request: &Request) -> Result<Step, Refusal> {
+    fn deal(
+        &mut self,
+        local: &LocalMemberState<'_>,
+        request: &SplitRoundRequest,
+    ) -> Result<SplitAction, SplitRefusal> {
         let order = &self.order;
         let split = self.order.hash();
-        let dealer = order.dealer(this.authority);
-        let dealer = dealer.ok_or_else(|| this.refuse("dealers", "it is not a dealer"))?;
-        let openings = self.check_openings(this, request)?;
+        let dealer = order.dealer(local.authority);
+        let dealer = dealer.ok_or_else(|| local.refuse("dealers", "it is not a dealer"))?;
+        let openings = self.check_openings(local, request)?;
 
         if let Some(dealing) = &self.dealing {
             return match dealing.openings == openings {
-                true => Ok(Step::Say(Says::Dealing(dealing.clone()))),
-                false => Err(this.refuse("dealt-once", "it has dealt to other openings")),
+                true => Ok(SplitAction::Reply(UnsignedMemberAnswer::Dealing(
+                    dealing.clone(),
+                ))),
+                false => Err(local.refuse("dealt-once", "it has dealt to other openings")),
             };
         }
-        if this.consent != Some(split) {
-            return Ok(Step::Say(Says::Waiting(Awaited::Holders)));
+        if local.consent != Some(split) {
+            return Ok(SplitAction::Reply(UnsignedMemberAnswer::Waiting(
+                SplitWaitReason::Holders,
+            )));
         }
 
-        let secret = this.key_to_deal(order, dealer)?.secret;
+        let secret = local.key_to_deal(order, dealer)?.secret;
         let dealt = secret.deal(&order.weight(dealer), order.threshold, order.parties());
         let dealt = dealt.map_err(no_randomness)?;
 
         let mut values = Vec::new();
         for (member, opening) in order.members.iter().zip(&request.openings) {
             let value = dealt.values[usize::from(member.number) - 1].to_be_bytes();
-            let info = value_info(split, openings, this.authority, member.authority);
+            let info = value_info(split, openings, local.authority, member.authority);
             let sealed =
                 hpke::seal(&opening.says.key.0, &info, value.as_slice(), &[]).ok_or_else(|| {
-                    Refusal::of(
+                    SplitRefusal::for_member(
                         "opening",
                         member.authority,
                         "anybody could open what is sealed to its key",
@@ -243,7 +267,7 @@ impl Joined {
                 })?;
 
             let ciphertext = sealed.ciphertext.try_into().expect("32 bytes and a tag");
-            values.push(SealedValue {
+            values.push(EncryptedDealtValue {
                 enc: Hex(sealed.enc),
                 ciphertext: Hex(ciphertext),
             });
@@ -253,113 +277,137 @@ impl Joined {
             .commitments
             .iter()
             .map(|one| CommitmentHex::from_bytes(one.to_compressed()));
-        self.dealing = Some(Dealing {
+        self.dealing = Some(DealingMessage {
             openings,
             commitments: commitments.collect(),
             values,
         });
-        Ok(Step::Dealt(openings))
+        Ok(SplitAction::Dealt(openings))
     }
 
     /// Decrypts and checks the values that were dealt to this member, and adds them up to its threshold share. A
     /// refusal never shows a value or the key that decrypts it, because that value may be the one point of the
     /// polynomial that a dishonest party lacks.
-    fn receive(&self, this: &ThisMember<'_>, request: &Request) -> Result<Step, Refusal> {
+    fn receive(
+        &self,
+        local: &LocalMemberState<'_>,
+        request: &SplitRoundRequest,
+    ) -> Result<SplitAction, SplitRefusal> {
         let order = &self.order;
         let split = self.order.hash();
-        let openings = self.check_openings(this, request)?;
-        let dealt = order.dealt(openings, &request.dealings)?;
+        let openings = self.check_openings(local, request)?;
+        let dealt = order.verify_polynomials(openings, &request.dealings)?;
 
         let own = request
             .dealings
             .iter()
-            .find(|dealing| dealing.authority == this.authority);
+            .find(|dealing| dealing.authority == local.authority);
         if own.map(|own| &own.says) != self.dealing.as_ref() {
-            return Err(this.refuse("own-dealing", "the dealing under its name is not its own"));
+            return Err(local.refuse("own-dealing", "the dealing under its name is not its own"));
         }
 
-        let place = order
+        let position = order
             .members
             .iter()
-            .position(|member| member.authority == this.authority);
-        let place = place.expect("a joined order has this member");
-        let number = order.members[place].number;
+            .position(|member| member.authority == local.authority);
+        let position = position.expect("a joined order has this member");
+        let number = order.members[position].number;
 
         let mut values = Vec::new();
         for (dealing, polynomial) in request.dealings.iter().zip(&dealt.polynomials) {
-            let SealedValue { enc, ciphertext } = &dealing.says.values[place];
-            let info = value_info(split, openings, dealing.authority, this.authority);
+            let EncryptedDealtValue { enc, ciphertext } = &dealing.says.values[position];
+            let info = value_info(split, openings, dealing.authority, local.authority);
             let value = self.key.open(&enc.0, &info, &ciphertext.0, &[]);
 
             let value =
                 value.and_then(|bytes| MasterSecret::from_be_bytes(bytes.first_chunk()?).ok());
             let value = value.filter(|value| Some(value.commitment()) == polynomial.at(number));
             let reason = "the value that it dealt to this member does not fit its commitments";
-            values.push(value.ok_or_else(|| Refusal::of("value", dealing.authority, reason))?);
+            values.push(
+                value
+                    .ok_or_else(|| SplitRefusal::for_member("value", dealing.authority, reason))?,
+            );
         }
 
         let secret = MasterSecret::part_from(values).expect("its commitment is not infinity");
-        let dealer = order.dealer(this.authority);
-        let part = Part {
+        let dealer = order.dealer(local.authority);
+        let share = ThresholdShareRecord {
             split,
             transcript: dealt.transcript,
             created: order.created,
             number,
             threshold: order.threshold,
             commitment: order.commitment,
-            generation: this.generation + 1,
+            generation: local.generation + 1,
             replaces: dealer
                 .filter(|dealer| dealer.number.is_none())
                 .map(|dealer| dealer.key),
             finished_at: None,
         };
-        Ok(Step::Store(part, secret))
+        Ok(SplitAction::Store(share, secret))
     }
 }
 
-impl ThisMember<'_> {
-    /// The threshold share with this version, this member's [`Ready`] message for it, and the keys that finishing its
+impl LocalMemberState<'_> {
+    /// The threshold share with this version, this member's [`ShareReadyMessage`] message for it, and the keys that finishing its
     /// split would wipe.
-    pub fn recall(&self, key: KeyVersion) -> Result<(Part, Ready, Vec<KeyVersion>), Refusal> {
-        let found = self.parts().find(|(held, _)| held.version == key);
-        let (held, part) =
+    pub fn recall(
+        &self,
+        key: KeyVersion,
+    ) -> Result<(ThresholdShareRecord, ShareReadyMessage, Vec<KeyVersion>), SplitRefusal> {
+        let found = self
+            .threshold_shares()
+            .find(|(served, _)| served.version == key);
+        let (served, share) =
             found.ok_or_else(|| self.refuse("part", format!("it serves no part {key}")))?;
-        Ok((*part, self.ready(held, part)?, self.superseded_by(part)))
+        Ok((
+            *share,
+            self.ready_message(served, share)?,
+            self.superseded_by(share),
+        ))
     }
 
-    fn ready(&self, held: &Held<'_>, part: &Part) -> Result<Ready, Refusal> {
-        let context = proof_context(part.split, part.transcript, self.authority);
-        let proof = held
+    fn ready_message(
+        &self,
+        served: &ServedMasterKey<'_>,
+        share: &ThresholdShareRecord,
+    ) -> Result<ShareReadyMessage, SplitRefusal> {
+        let context = proof_context(share.split, share.transcript, self.authority);
+        let proof = served
             .secret
             .prove_knowledge(&context)
             .map_err(no_randomness)?;
 
-        Ok(Ready {
-            transcript: part.transcript,
-            key: held.version,
-            commitment: held.commitment,
+        Ok(ShareReadyMessage {
+            transcript: share.transcript,
+            key: served.version,
+            commitment: served.commitment,
             proof: Hex(proof.to_bytes()),
         })
     }
 
-    fn superseded_by(&self, part: &Part) -> Vec<KeyVersion> {
-        part.supersedes(&Vec::from_iter(
-            self.keys.iter().map(|held| (held.version, held.part)),
+    fn superseded_by(&self, share: &ThresholdShareRecord) -> Vec<KeyVersion> {
+        share.supersedes(&Vec::from_iter(
+            self.keys
+                .iter()
+                .map(|served| (served.version, served.threshold_share)),
         ))
     }
 
-    fn refuse(&self, check: &'static str, reason: impl ToString) -> Refusal {
-        Refusal::of(check, self.authority, reason)
+    fn refuse(&self, check: &'static str, reason: impl ToString) -> SplitRefusal {
+        SplitRefusal::for_member(check, self.authority, reason)
     }
 
-    fn parts(&self) -> impl Iterator<Item = (&Held<'_>, &Part)> {
+    fn threshold_shares(
+        &self,
+    ) -> impl Iterator<Item = (&ServedMasterKey<'_>, &ThresholdShareRecord)> {
         self.keys
             .iter()
-            .filter_map(|held| Some((held, held.part.as_ref()?)))
+            .filter_map(|served| Some((served, served.threshold_share.as_ref()?)))
     }
 
     /// Checks an order that has not given this member a threshold share yet.
-    fn check_new(&self, order: &Order) -> Result<(), Refusal> {
+    fn check_new_order(&self, order: &SplitOrder) -> Result<(), SplitRefusal> {
         order.check()?;
 
         let own = order.member(self.authority);
@@ -380,13 +428,16 @@ impl ThisMember<'_> {
             return Err(self.refuse("own-entry", "the order does not have its current node keys"));
         }
 
-        if order.created > self.now + CLOCKS_DIFFER {
+        if order.created > self.now + MAX_CLOCK_SKEW_SECONDS {
             return Err(self.refuse("time", "by its clock, the order was made in the future"));
         }
         if self.now >= order.expires {
             return Err(self.refuse("time", "the order has expired"));
         }
-        if self.parts().any(|(_, part)| part.created >= order.created) {
+        if self
+            .threshold_shares()
+            .any(|(_, share)| share.created >= order.created)
+        {
             return Err(self.refuse("time", "it has a part from an order that is no older"));
         }
 
@@ -396,10 +447,9 @@ impl ThisMember<'_> {
                 format!("it does not allow suite {} for this customer", order.suite),
             ));
         }
-        if self
-            .parts()
-            .any(|(held, part)| part.commitment == order.commitment && held.suite != order.suite)
-        {
+        if self.threshold_shares().any(|(served, share)| {
+            share.commitment == order.commitment && served.suite != order.suite
+        }) {
             return Err(self.refuse("suite", "its part of this key has another suite"));
         }
 
@@ -409,10 +459,16 @@ impl ThisMember<'_> {
         }
     }
 
-    fn key_to_deal(&self, order: &Order, dealer: &Dealer) -> Result<&Held<'_>, Refusal> {
-        let is_it = |held: &&Held<'_>| {
-            let role = held.part.map(|part| (part.number, part.commitment));
-            (held.version, held.commitment, held.suite)
+    fn key_to_deal(
+        &self,
+        order: &SplitOrder,
+        dealer: &SplitDealer,
+    ) -> Result<&ServedMasterKey<'_>, SplitRefusal> {
+        let is_dealt_key = |served: &&ServedMasterKey<'_>| {
+            let role = served
+                .threshold_share
+                .map(|share| (share.number, share.commitment));
+            (served.version, served.commitment, served.suite)
                 == (dealer.key, dealer.commitment, order.suite)
                 && role == dealer.number.map(|number| (number, order.commitment))
         };
@@ -420,55 +476,55 @@ impl ThisMember<'_> {
         let reason = || format!("it serves no key {} as the order describes it", dealer.key);
         self.keys
             .iter()
-            .find(is_it)
+            .find(is_dealt_key)
             .ok_or_else(|| self.refuse("own-key", reason()))
     }
 
-    fn answer_with_part(
+    fn answer_with_share(
         &self,
-        round: Round,
-        request: &Request,
-        held: &Held<'_>,
-        part: &Part,
-    ) -> Result<Step, Refusal> {
+        round: SplitRound,
+        request: &SplitRoundRequest,
+        served: &ServedMasterKey<'_>,
+        share: &ThresholdShareRecord,
+    ) -> Result<SplitAction, SplitRefusal> {
         let order = &request.order;
-        let transcript = part.transcript;
-        let says = match round {
-            Round::Open | Round::Deal => {
+        let transcript = share.transcript;
+        let answer = match round {
+            SplitRound::Open | SplitRound::Deal => {
                 return Err(self.refuse("dealt-once", "it already has its part"));
             }
-            Round::Store => {
+            SplitRound::Store => {
                 if order.check_dealings(&request.openings, &request.dealings)? != transcript {
                     return Err(self.refuse("transcript", "its part is from other dealings"));
                 }
-                Says::Ready(self.ready(held, part)?)
+                UnsignedMemberAnswer::Ready(self.ready_message(served, share)?)
             }
-            Round::Keep => {
+            SplitRound::Keep => {
                 order.check_readies(transcript, &request.readies)?;
-                match self.backed_up >= Some(part.generation) {
-                    true => Says::Kept(Kept {
+                match self.backup_generation >= Some(share.generation) {
+                    true => UnsignedMemberAnswer::Kept(ShareBackedUpMessage {
                         transcript,
                         at: self.now,
                     }),
-                    false => Says::Waiting(Awaited::Backup),
+                    false => UnsignedMemberAnswer::Waiting(SplitWaitReason::Backup),
                 }
             }
-            Round::Finish => {
-                order.check_kepts(transcript, &request.kepts, self.now)?;
-                let wipe = self.superseded_by(part);
-                if part.finished_at.is_none() || !wipe.is_empty() {
-                    return Ok(Step::Finish {
-                        part: held.version,
+            SplitRound::Finish => {
+                order.check_backed_up(transcript, &request.kepts, self.now)?;
+                let wipe = self.superseded_by(share);
+                if share.finished_at.is_none() || !wipe.is_empty() {
+                    return Ok(SplitAction::Finish {
+                        share: served.version,
                         wipe,
                     });
                 }
-                Says::Finished
+                UnsignedMemberAnswer::Finished
             }
         };
-        Ok(Step::Say(says))
+        Ok(SplitAction::Reply(answer))
     }
 }
 
-fn no_randomness(error: impl ToString) -> Refusal {
-    Refusal::new("random", error)
+fn no_randomness(error: impl ToString) -> SplitRefusal {
+    SplitRefusal::new("random", error)
 }

@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use wire::api::{AuthorityIdHex, CommitmentHex, FieldError, KeyVersion};
 
-use crate::Order;
+use crate::SplitOrder;
 
 /// What a member says to the other members.
-pub trait Message: Serialize {
+pub trait SplitMessage: Serialize {
     /// The first line of the signed bytes, which no other use of a node key has.
     const PURPOSE: &str;
     /// The message's name in refusals.
@@ -17,19 +17,19 @@ pub trait Message: Serialize {
 
 macro_rules! message {
     ($($kind:ident $name:literal),+) => {
-        $(impl Message for $kind {
+        $(impl SplitMessage for $kind {
             const PURPOSE: &str = concat!("dta split ", $name, " v1");
             const NAME: &str = $name;
         })+
     };
 }
 
-message!(Opening "opening", Dealing "dealing", Ready "ready", Kept "kept");
+message!(OpeningMessage "opening", DealingMessage "dealing", ShareReadyMessage "ready", ShareBackedUpMessage "kept");
 
 /// A member has joined, and takes its values under this key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Opening {
+pub struct OpeningMessage {
     /// An X25519 key whose private half is only in memory.
     pub key: Hex<32>,
 }
@@ -37,19 +37,19 @@ pub struct Opening {
 /// A dealer hands on its key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Dealing {
+pub struct DealingMessage {
     /// The hash of the openings that the values are encrypted to.
     pub openings: Hash,
     /// The commitments to the polynomial's coefficients, lowest first.
     pub commitments: Vec<CommitmentHex>,
     /// The polynomial at each member's number, in the order of the members.
-    pub values: Vec<SealedValue>,
+    pub values: Vec<EncryptedDealtValue>,
 }
 
 /// A scalar, encrypted with HPKE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct SealedValue {
+pub struct EncryptedDealtValue {
     pub enc: Hex<32>,
     pub ciphertext: Hex<48>,
 }
@@ -57,7 +57,7 @@ pub struct SealedValue {
 /// A member has stored its threshold share, and serves it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Ready {
+pub struct ShareReadyMessage {
     /// The hash of the order, the openings and the dealings.
     pub transcript: Hash,
     /// The threshold share's version at this member.
@@ -71,7 +71,7 @@ pub struct Ready {
 /// A member still serves its threshold share, and has a backup of it. The protocol calls this message `kept`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Kept {
+pub struct ShareBackedUpMessage {
     pub transcript: Hash,
     /// When the member made this statement, in Unix seconds.
     pub at: u64,
@@ -80,7 +80,7 @@ pub struct Kept {
 /// A message signed with its sender's node key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Signed<T> {
+pub struct SignedSplitMessage<T> {
     /// The hash of the order.
     pub split: Hash,
     /// The sender.
@@ -89,7 +89,7 @@ pub struct Signed<T> {
     pub signature: Hex<64>,
 }
 
-impl<T: Message> Signed<T> {
+impl<T: SplitMessage> SignedSplitMessage<T> {
     /// `sign` returns the node key's signature over its input.
     pub fn new<E>(
         split: Hash,
@@ -123,21 +123,21 @@ impl<T: Message> Signed<T> {
 /// The body of a request: the order, and what a member needs for one round. Each list is in the order of its senders.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Request {
-    pub order: Order,
+pub struct SplitRoundRequest {
+    pub order: SplitOrder,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub openings: Vec<Signed<Opening>>,
+    pub openings: Vec<SignedSplitMessage<OpeningMessage>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub dealings: Vec<Signed<Dealing>>,
+    pub dealings: Vec<SignedSplitMessage<DealingMessage>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub readies: Vec<Signed<Ready>>,
+    pub readies: Vec<SignedSplitMessage<ShareReadyMessage>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub kepts: Vec<Signed<Kept>>,
+    pub kepts: Vec<SignedSplitMessage<ShareBackedUpMessage>>,
 }
 
 /// What a request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Round {
+pub(crate) enum SplitRound {
     Open,
     Deal,
     Store,
@@ -145,9 +145,9 @@ pub(crate) enum Round {
     Finish,
 }
 
-impl Request {
+impl SplitRoundRequest {
     /// The request of the first round.
-    pub fn of(order: Order) -> Self {
+    pub fn first_round(order: SplitOrder) -> Self {
         Self {
             order,
             openings: Vec::new(),
@@ -165,7 +165,7 @@ impl Request {
         };
 
         // Refuses a member that occurs twice.
-        wire::api::Fields::parse(body)?;
+        wire::api::JsonFields::parse(body)?;
         let given: Value =
             serde_json::from_slice(body).map_err(|error| refuse(error.to_string()))?;
         let request = Self::deserialize(&given).map_err(|error| refuse(error.to_string()))?;
@@ -184,18 +184,18 @@ impl Request {
 
     pub(crate) const ROUNDS: &str = "the order alone, or with `openings`, with `openings` and `dealings`, with `readies`, or with `kepts`";
 
-    pub(crate) fn round(&self) -> Option<Round> {
+    pub(crate) fn round(&self) -> Option<SplitRound> {
         match (
             self.openings.len(),
             self.dealings.len(),
             self.readies.len(),
             self.kepts.len(),
         ) {
-            (0, 0, 0, 0) => Some(Round::Open),
-            (_, 0, 0, 0) => Some(Round::Deal),
-            (1.., _, 0, 0) => Some(Round::Store),
-            (0, 0, _, 0) => Some(Round::Keep),
-            (0, 0, 0, _) => Some(Round::Finish),
+            (0, 0, 0, 0) => Some(SplitRound::Open),
+            (_, 0, 0, 0) => Some(SplitRound::Deal),
+            (1.., _, 0, 0) => Some(SplitRound::Store),
+            (0, 0, _, 0) => Some(SplitRound::Keep),
+            (0, 0, 0, _) => Some(SplitRound::Finish),
             _ => None,
         }
     }
@@ -219,15 +219,15 @@ fn has_same_shape(given: &Value, written: &Value) -> bool {
 
 /// The body of a request that is no round: it asks a member about a threshold share that it serves. It changes nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Recall {
+pub struct SplitRecallRequest {
     /// The threshold share's version at this member.
     pub recall: KeyVersion,
 }
 
-impl Recall {
+impl SplitRecallRequest {
     /// Parses a body strictly. `None` if it has no member `recall`.
     pub fn parse(body: &[u8]) -> Result<Option<Self>, FieldError> {
-        let mut fields = wire::api::Fields::parse(body)?;
+        let mut fields = wire::api::JsonFields::parse(body)?;
         let Some(recall) = fields.optional("recall")? else {
             return Ok(None);
         };
@@ -237,18 +237,18 @@ impl Recall {
 
 /// All that a tool needs of one member to finish a split.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Recalled {
-    pub ready: Signed<Ready>,
+pub struct SplitRecallReply {
+    pub ready: SignedSplitMessage<ShareReadyMessage>,
     /// Absent if an earlier release created the threshold share, and the recent log does not have its order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub order: Option<Order>,
+    pub order: Option<SplitOrder>,
     /// The keys that finishing the split would wipe at this member.
-    pub wipes: Vec<OldKey>,
+    pub wipes: Vec<SupersededKey>,
 }
 
 /// A key from before a split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OldKey {
+pub struct SupersededKey {
     pub key: KeyVersion,
     /// When it last issued anything, in Unix seconds. A member remembers that for at least 32 days.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -258,7 +258,7 @@ pub struct OldKey {
 /// What a member waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Awaited {
+pub enum SplitWaitReason {
     /// `dta customer join`
     Operator,
     /// The signatures of M holders.
@@ -269,30 +269,38 @@ pub enum Awaited {
 
 /// A member's answer before its node key has signed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Says {
-    Waiting(Awaited),
-    Opening(Opening),
-    Dealing(Dealing),
-    Ready(Ready),
-    Kept(Kept),
+pub enum UnsignedMemberAnswer {
+    Waiting(SplitWaitReason),
+    Opening(OpeningMessage),
+    Dealing(DealingMessage),
+    Ready(ShareReadyMessage),
+    Kept(ShareBackedUpMessage),
     Finished,
 }
 
-impl Says {
+impl UnsignedMemberAnswer {
     /// Has the node key sign what other members will read. The rest is for the customer, who has the reply's signature.
-    pub fn signed<E>(
+    pub fn sign<E>(
         self,
         split: Hash,
         authority: AuthorityIdHex,
         sign: impl FnOnce(&[u8]) -> Result<[u8; 64], E>,
-    ) -> Result<Answer, E> {
+    ) -> Result<SplitAnswer, E> {
         Ok(match self {
-            Self::Waiting(awaited) => Answer::Waiting(awaited),
-            Self::Opening(says) => Answer::Opening(Signed::new(split, authority, says, sign)?),
-            Self::Dealing(says) => Answer::Dealing(Signed::new(split, authority, says, sign)?),
-            Self::Ready(says) => Answer::Ready(Signed::new(split, authority, says, sign)?),
-            Self::Kept(says) => Answer::Kept(Signed::new(split, authority, says, sign)?),
-            Self::Finished => Answer::Finished(split),
+            Self::Waiting(awaited) => SplitAnswer::Waiting(awaited),
+            Self::Opening(says) => {
+                SplitAnswer::Opening(SignedSplitMessage::new(split, authority, says, sign)?)
+            }
+            Self::Dealing(says) => {
+                SplitAnswer::Dealing(SignedSplitMessage::new(split, authority, says, sign)?)
+            }
+            Self::Ready(says) => {
+                SplitAnswer::Ready(SignedSplitMessage::new(split, authority, says, sign)?)
+            }
+            Self::Kept(says) => {
+                SplitAnswer::Kept(SignedSplitMessage::new(split, authority, says, sign)?)
+            }
+            Self::Finished => SplitAnswer::Finished(split),
         })
     }
 }
@@ -300,14 +308,14 @@ impl Says {
 /// The body of a reply: an object with one member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Answer {
+pub enum SplitAnswer {
     /// Ask again later.
-    Waiting(Awaited),
-    Opening(Signed<Opening>),
-    Dealing(Signed<Dealing>),
-    Ready(Signed<Ready>),
-    Kept(Signed<Kept>),
+    Waiting(SplitWaitReason),
+    Opening(SignedSplitMessage<OpeningMessage>),
+    Dealing(SignedSplitMessage<DealingMessage>),
+    Ready(SignedSplitMessage<ShareReadyMessage>),
+    Kept(SignedSplitMessage<ShareBackedUpMessage>),
     /// The keys before this split are wiped.
     Finished(Hash),
-    Recalled(Box<Recalled>),
+    Recalled(Box<SplitRecallReply>),
 }

@@ -2,24 +2,24 @@
 
 use base::{Hash, Hex, json, sha256};
 use mpin::Commitment;
-use mpin::group::{Weight, check_numbers};
+use mpin::group::{LagrangeWeight, check_numbers};
 use serde::{Deserialize, Serialize};
 use wire::api::{AuthorityIdHex, CommitmentHex, KeyVersion, Suite};
 use wire::keys::{KeyError, VerifyingKey};
 
-use crate::Refusal;
+use crate::SplitRefusal;
 
 /// The longest time from `created` to `expires`: seven days.
-pub const LIFE_SECONDS: u64 = 7 * 86_400;
+pub const MAX_ORDER_LIFETIME_SECONDS: u64 = 7 * 86_400;
 /// The most node keys of one member, which has one for each HSM.
-const MOST_NODE_KEYS: usize = 16;
+const MAX_NODE_KEYS: usize = 16;
 /// The most characters in a customer's or a member's name.
-const LONGEST_NAME: usize = 64;
+const MAX_NAME_LEN: usize = 64;
 
-/// A split as the customer wants it. Operators and holders compare the fingerprint of its [hash](Order::hash).
+/// A split as the customer wants it. Operators and holders compare the fingerprint of its [hash](SplitOrder::hash).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Order {
+pub struct SplitOrder {
     /// Random, so that no two orders are the same.
     pub id: Hex<16>,
     /// Unix seconds.
@@ -31,20 +31,20 @@ pub struct Order {
     pub threshold: u8,
     /// The commitment to the key. A split never changes it.
     pub commitment: CommitmentHex,
-    pub members: Vec<Member>,
+    pub members: Vec<SplitMember>,
     /// The members that hand on the key.
-    pub dealers: Vec<Dealer>,
+    pub dealers: Vec<SplitDealer>,
 }
 
 /// A D-TA of the new group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Member {
+pub struct SplitMember {
     pub authority: AuthorityIdHex,
     /// The customer's name at this D-TA.
     pub customer: String,
     /// The keys that may sign its messages.
-    pub node_keys: Vec<NodeKey>,
+    pub node_keys: Vec<MemberNodeKey>,
     /// The number of the member's party. All machines of a party have one number, and get the same threshold share.
     pub number: u8,
 }
@@ -52,7 +52,7 @@ pub struct Member {
 /// A member that hands on one of its keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Dealer {
+pub struct SplitDealer {
     pub authority: AuthorityIdHex,
     pub key: KeyVersion,
     /// The commitment to that key.
@@ -65,9 +65,9 @@ pub struct Dealer {
 /// A node's public key. In JSON, its raw bytes in hex.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct NodeKey(pub VerifyingKey);
+pub struct MemberNodeKey(pub VerifyingKey);
 
-impl TryFrom<String> for NodeKey {
+impl TryFrom<String> for MemberNodeKey {
     type Error = KeyError;
 
     fn try_from(text: String) -> Result<Self, KeyError> {
@@ -75,8 +75,8 @@ impl TryFrom<String> for NodeKey {
     }
 }
 
-impl From<NodeKey> for String {
-    fn from(key: NodeKey) -> Self {
+impl From<MemberNodeKey> for String {
+    fn from(key: MemberNodeKey) -> Self {
         key.0.to_hex()
     }
 }
@@ -84,14 +84,14 @@ impl From<NodeKey> for String {
 /// A D-TA as its own operator described it to this one, without the customer in between.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Vouched {
+pub struct AttestedMember {
     /// What this operator calls it.
     pub name: String,
     pub authority: AuthorityIdHex,
-    pub node_keys: Vec<NodeKey>,
+    pub node_keys: Vec<MemberNodeKey>,
 }
 
-impl Order {
+impl SplitOrder {
     /// The name of the split: SHA-256 of the order's canonical JSON.
     pub fn hash(&self) -> Hash {
         sha256(&json::canonical(self))
@@ -106,48 +106,49 @@ impl Order {
             .unwrap_or(0)
     }
 
-    pub fn member(&self, authority: AuthorityIdHex) -> Option<&Member> {
+    pub fn member(&self, authority: AuthorityIdHex) -> Option<&SplitMember> {
         self.members
             .iter()
             .find(|member| member.authority == authority)
     }
 
-    pub fn dealer(&self, authority: AuthorityIdHex) -> Option<&Dealer> {
+    pub fn dealer(&self, authority: AuthorityIdHex) -> Option<&SplitDealer> {
         self.dealers
             .iter()
             .find(|dealer| dealer.authority == authority)
     }
 
     /// Checks all that holds for any member, at any time.
-    pub fn check(&self) -> Result<(), Refusal> {
+    pub fn check(&self) -> Result<(), SplitRefusal> {
         if !matches!(
             self.expires.checked_sub(self.created),
-            Some(1..=LIFE_SECONDS)
+            Some(1..=MAX_ORDER_LIFETIME_SECONDS)
         ) {
-            return Err(Refusal::new(
+            return Err(SplitRefusal::new(
                 "time",
                 "an order lasts from 1 second to 7 days",
             ));
         }
 
         let numbers: Vec<_> = self.members.iter().map(|member| member.number).collect();
-        check_numbers(self.threshold, &numbers).map_err(|error| Refusal::new("numbers", error))?;
+        check_numbers(self.threshold, &numbers)
+            .map_err(|error| SplitRefusal::new("numbers", error))?;
         self.check_members()?;
         self.check_dealers()
     }
 
-    fn check_members(&self) -> Result<(), Refusal> {
+    fn check_members(&self) -> Result<(), SplitRefusal> {
         for (at, member) in self.members.iter().enumerate() {
             let earlier = &self.members[..at];
-            let shares_a_key = |other: &Member| {
+            let shares_a_key = |other: &SplitMember| {
                 other
                     .node_keys
                     .iter()
                     .any(|key| member.node_keys.contains(key))
             };
 
-            let reason = if !(1..=MOST_NODE_KEYS).contains(&member.node_keys.len()) {
-                format!("it must have 1 to {MOST_NODE_KEYS} node keys")
+            let reason = if !(1..=MAX_NODE_KEYS).contains(&member.node_keys.len()) {
+                format!("it must have 1 to {MAX_NODE_KEYS} node keys")
             } else if !is_name(&member.customer) {
                 "the customer's name there is not a name".to_owned()
             } else if earlier
@@ -161,13 +162,17 @@ impl Order {
                 continue;
             };
 
-            return Err(Refusal::of("members", member.authority, reason));
+            return Err(SplitRefusal::for_member(
+                "members",
+                member.authority,
+                reason,
+            ));
         }
 
         Ok(())
     }
 
-    fn check_dealers(&self) -> Result<(), Refusal> {
+    fn check_dealers(&self) -> Result<(), SplitRefusal> {
         for (at, dealer) in self.dealers.iter().enumerate() {
             let earlier = &self.dealers[..at];
             let reason = if self.member(dealer.authority).is_none() {
@@ -188,13 +193,17 @@ impl Order {
             } else {
                 continue;
             };
-            return Err(Refusal::of("dealers", dealer.authority, reason));
+            return Err(SplitRefusal::for_member(
+                "dealers",
+                dealer.authority,
+                reason,
+            ));
         }
 
         let terms = self.dealers.iter().map(|dealer| self.contribution(dealer));
         match Commitment::combine(&terms.collect::<Result<Vec<_>, _>>()?) {
             Ok(sum) if sum.to_compressed() == *self.commitment.as_bytes() => Ok(()),
-            _ => Err(Refusal::new(
+            _ => Err(SplitRefusal::new(
                 "sum",
                 "the dealers' keys do not add up to the order's commitment",
             )),
@@ -202,18 +211,18 @@ impl Order {
     }
 
     /// By how much a dealer's key counts towards the whole.
-    pub(crate) fn weight(&self, dealer: &Dealer) -> Weight {
+    pub(crate) fn weight(&self, dealer: &SplitDealer) -> LagrangeWeight {
         let numbers = self.dealers.iter().filter_map(|dealer| dealer.number);
-        dealer
-            .number
-            .map_or_else(Weight::one, |number| Weight::of(number, numbers))
+        dealer.number.map_or_else(LagrangeWeight::one, |number| {
+            LagrangeWeight::of(number, numbers)
+        })
     }
 
     /// The commitment to what this dealer must deal.
-    pub(crate) fn contribution(&self, dealer: &Dealer) -> Result<Commitment, Refusal> {
+    pub(crate) fn contribution(&self, dealer: &SplitDealer) -> Result<Commitment, SplitRefusal> {
         let commitment =
             Commitment::from_compressed(dealer.commitment.as_bytes()).map_err(|error| {
-                Refusal::of(
+                SplitRefusal::for_member(
                     "dealers",
                     dealer.authority,
                     format!("its commitment: {error}"),
@@ -226,17 +235,21 @@ impl Order {
     /// number. Returns the members' names, in the order's order.
     ///
     /// Every node key of the order must be attested, because later rounds know only the order.
-    pub fn name_members(&self, parties: &[Vec<Vouched>]) -> Result<Vec<String>, Refusal> {
+    pub fn verify_parties(
+        &self,
+        parties: &[Vec<AttestedMember>],
+    ) -> Result<Vec<String>, SplitRefusal> {
         let mut named: Vec<(AuthorityIdHex, &str)> = Vec::new();
         for party in parties {
             let mut number = None;
-            for Vouched {
+            for AttestedMember {
                 name,
                 authority,
                 node_keys,
             } in party
             {
-                let refuse = |reason: String| Err(Refusal::of("parties", *authority, reason));
+                let refuse =
+                    |reason: String| Err(SplitRefusal::for_member("parties", *authority, reason));
                 let Some(member) = self.member(*authority) else {
                     return refuse(format!("{name:?} is not a member in the customer's order"));
                 };
@@ -265,14 +278,15 @@ impl Order {
             }
         }
 
-        let name_of = |member: &Member| match named.iter().find(|(id, _)| *id == member.authority) {
-            Some((_, name)) => Ok((*name).to_owned()),
-            None => Err(Refusal::of(
-                "parties",
-                member.authority,
-                "it is a member, but no party has it",
-            )),
-        };
+        let name_of =
+            |member: &SplitMember| match named.iter().find(|(id, _)| *id == member.authority) {
+                Some((_, name)) => Ok((*name).to_owned()),
+                None => Err(SplitRefusal::for_member(
+                    "parties",
+                    member.authority,
+                    "it is a member, but no party has it",
+                )),
+            };
 
         let names = self
             .members
@@ -285,9 +299,9 @@ impl Order {
 }
 
 /// Checks that there is one name for each member, which a person can tell from the others.
-pub fn check_names(order: &Order, names: &[String]) -> Result<(), Refusal> {
+pub fn check_names(order: &SplitOrder, names: &[String]) -> Result<(), SplitRefusal> {
     if names.len() != order.members.len() {
-        return Err(Refusal::new(
+        return Err(SplitRefusal::new(
             "parties",
             "there is not one name for each member",
         ));
@@ -296,9 +310,13 @@ pub fn check_names(order: &Order, names: &[String]) -> Result<(), Refusal> {
     for (at, (name, member)) in names.iter().zip(&order.members).enumerate() {
         if !is_name(name) || names[..at].contains(name) {
             let reason = format!(
-                "each member needs a name of its own, of 1 to {LONGEST_NAME} letters, digits, dots, hyphens and underscores"
+                "each member needs a name of its own, of 1 to {MAX_NAME_LEN} letters, digits, dots, hyphens and underscores"
             );
-            return Err(Refusal::of("parties", member.authority, reason));
+            return Err(SplitRefusal::for_member(
+                "parties",
+                member.authority,
+                reason,
+            ));
         }
     }
 
@@ -307,5 +325,5 @@ pub fn check_names(order: &Order, names: &[String]) -> Result<(), Refusal> {
 
 fn is_name(text: &str) -> bool {
     let is_allowed = |c: char| c.is_alphanumeric() || ".-_".contains(c);
-    (1..=LONGEST_NAME).contains(&text.chars().count()) && text.chars().all(is_allowed)
+    (1..=MAX_NAME_LEN).contains(&text.chars().count()) && text.chars().all(is_allowed)
 }

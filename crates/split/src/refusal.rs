@@ -7,14 +7,14 @@ use wire::{Problem, ProblemType};
 
 /// A check that failed, and whose entry or message failed it. Either side may be lying.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub struct Refusal {
+pub struct SplitRefusal {
     /// The name of the check, as `docs/specification/split.md` lists it.
     pub check: &'static str,
     pub member: Option<AuthorityIdHex>,
     pub reason: String,
 }
 
-impl Refusal {
+impl SplitRefusal {
     pub(crate) fn new(check: &'static str, reason: impl ToString) -> Self {
         Self {
             check,
@@ -23,7 +23,11 @@ impl Refusal {
         }
     }
 
-    pub(crate) fn of(check: &'static str, member: AuthorityIdHex, reason: impl ToString) -> Self {
+    pub(crate) fn for_member(
+        check: &'static str,
+        member: AuthorityIdHex,
+        reason: impl ToString,
+    ) -> Self {
         Self {
             member: Some(member),
             ..Self::new(check, reason)
@@ -31,7 +35,7 @@ impl Refusal {
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for SplitRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the check `{}` failed", self.check)?;
         if let Some(member) = self.member {
@@ -41,8 +45,8 @@ impl fmt::Display for Refusal {
     }
 }
 
-impl From<Refusal> for Problem {
-    fn from(refusal: Refusal) -> Self {
+impl From<SplitRefusal> for Problem {
+    fn from(refusal: SplitRefusal) -> Self {
         let problem = Problem::new(ProblemType::Conflict, refusal.to_string());
         let problem = problem.with("check", refusal.check.into());
         match refusal.member {

@@ -1,7 +1,7 @@
 //! The anchor on the token, which reveals a rolled-back disk: authority, manifest hash and epoch.
 
 use hsm_client::{HsmClient, HsmError, KeyLabel};
-use quorum::{AuthorityId, Epoch, HsmKey, ManifestChain, ManifestHash, Version1};
+use quorum::{AuthorityId, Epoch, FormatVersion1, HsmKey, ManifestChain, ManifestHash};
 use serde::{Deserialize, Serialize};
 
 /// The content of the token's data object (`CKO_DATA`): canonical JSON of `authority`, `epoch`,
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AnchorObject {
-    v: Version1,
+    v: FormatVersion1,
     pub authority: AuthorityId,
     /// The manifest that was current when the object was written.
     pub manifest: ManifestHash,
@@ -19,9 +19,9 @@ pub struct AnchorObject {
 
 impl AnchorObject {
     /// The anchor that the token should hold for this chain.
-    pub fn of(chain: &ManifestChain) -> Self {
+    pub fn from_chain(chain: &ManifestChain) -> Self {
         Self {
-            v: Version1,
+            v: FormatVersion1,
             authority: chain.authority_id(),
             manifest: chain.current().hash(),
             epoch: chain.current().unlock.epoch(),
@@ -96,18 +96,18 @@ pub fn compare_anchor(
     chain: &ManifestChain,
     key: &HsmKey,
 ) -> Result<Result<AnchorCheck, AnchorError>, HsmError> {
-    compare_anchor_overlooking(client, chain, key, &[])
+    compare_anchor_ignoring(client, chain, key, &[])
 }
 
 /// As [`compare_anchor`], but the seal keys with these labels do not show that the disk is older.
 ///
 /// # Errors
 /// As [`compare_anchor`].
-pub fn compare_anchor_overlooking(
+pub fn compare_anchor_ignoring(
     client: &HsmClient,
     chain: &ManifestChain,
     key: &HsmKey,
-    overlooked: &[String],
+    ignored: &[String],
 ) -> Result<Result<AnchorCheck, AnchorError>, HsmError> {
     match client.get_data(&AnchorObject::label(&chain.authority_id())) {
         Err(HsmError::KeyMissing { .. }) => {}
@@ -134,7 +134,7 @@ pub fn compare_anchor_overlooking(
         match client
             .list_keys(SEAL_KEY_PREFIX)?
             .iter()
-            .filter(|label| overlooked.iter().all(|known| known != label.as_str()))
+            .filter(|label| ignored.iter().all(|known| known != label.as_str()))
             .filter_map(epoch_of)
             .max()
         {
@@ -176,7 +176,7 @@ pub enum AnchorError {
     RolledBack { token: Epoch, disk: Epoch },
 }
 
-base::into_error!(AnchorError => |_| base::Exit::Refused);
+base::into_error!(AnchorError => |_| base::ExitKind::Refused);
 
 impl AnchorError {
     pub fn remedy(&self) -> Option<&'static str> {
@@ -195,12 +195,12 @@ impl AnchorError {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::testing::World;
+    use crate::testing::TestKeyMaterial;
 
     #[test]
     fn an_anchor_survives_encoding_and_fits_its_own_chain() {
-        let world = World::new();
-        let anchor = AnchorObject::of(&world.chain());
+        let world = TestKeyMaterial::new();
+        let anchor = AnchorObject::from_chain(&world.chain());
         assert_eq!(AnchorObject::decode(&anchor.encode()).unwrap(), anchor);
         assert_eq!(anchor.compare(&world.chain()).unwrap(), AnchorCheck::Same);
         let label = AnchorObject::label(&anchor.authority);
@@ -209,11 +209,11 @@ mod tests {
 
     #[test]
     fn a_disk_older_than_the_token_is_refused_and_a_newer_one_reported() {
-        let world = World::new();
+        let world = TestKeyMaterial::new();
         let old = world.chain();
         let new = world.reshared_chain();
         assert_eq!(
-            AnchorObject::of(&new)
+            AnchorObject::from_chain(&new)
                 .compare(&old)
                 .unwrap_err()
                 .to_string(),
@@ -221,17 +221,17 @@ mod tests {
              copy was put back"
         );
         assert_eq!(
-            AnchorObject::of(&old).compare(&new).unwrap(),
+            AnchorObject::from_chain(&old).compare(&new).unwrap(),
             AnchorCheck::TokenBehind
         );
     }
 
     #[test]
     fn a_token_of_another_authority_is_refused_and_both_are_named() {
-        let mine = World::new().chain();
-        let other = World::new().chain();
+        let mine = TestKeyMaterial::new().chain();
+        let other = TestKeyMaterial::new().chain();
         assert_eq!(
-            AnchorObject::of(&other)
+            AnchorObject::from_chain(&other)
                 .compare(&mine)
                 .unwrap_err()
                 .to_string(),
@@ -245,8 +245,10 @@ mod tests {
 
     #[test]
     fn bytes_that_are_no_anchor_are_refused() {
-        let mut json: serde_json::Value =
-            serde_json::from_slice(&AnchorObject::of(&World::new().chain()).encode()).unwrap();
+        let mut json: serde_json::Value = serde_json::from_slice(
+            &AnchorObject::from_chain(&TestKeyMaterial::new().chain()).encode(),
+        )
+        .unwrap();
         json["v"] = 2.into();
         for bytes in [b"".to_vec(), b"{}".to_vec(), json.to_string().into_bytes()] {
             let message = AnchorObject::decode(&bytes).unwrap_err().to_string();
@@ -256,7 +258,7 @@ mod tests {
 
     #[test]
     fn a_token_reveals_an_older_disk_by_its_seal_keys_or_by_its_anchor() {
-        let world = World::new();
+        let world = TestKeyMaterial::new();
         let chain = world.chain();
         let key = &chain.current().hsm_keys[0];
         let hsm = hsm::harness::SoftHsm::start();
@@ -275,7 +277,7 @@ mod tests {
         client.create_seal_key(key.key_label.as_str()).unwrap();
         assert_eq!(compare(), Ok(AnchorCheck::TokenBehind));
 
-        let later = AnchorObject::of(&world.reshared_chain());
+        let later = AnchorObject::from_chain(&world.reshared_chain());
         let label = AnchorObject::label(&later.authority);
         client.put_data(&label, &later.encode()).unwrap();
         assert_eq!(compare(), rolled_back);

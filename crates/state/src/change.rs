@@ -10,32 +10,33 @@ use mpin::{KeyContext, MasterSecret, Suite};
 use quorum::{DomainSet, Timestamp};
 use rusqlite::{TransactionBehavior, params};
 use serde::Serialize;
-use split::Part;
+use split::ThresholdShareRecord;
 
 use crate::customer::{
-    Customer, CustomerStatus, KeyAlgorithm, KeyState, MasterKey, Role, SigningKey,
+    CustomerRecord, CustomerStatus, MasterKeyLifecycle, MasterKeyRecord, SigningKeyAlgorithm,
+    SigningKeyRecord, SigningKeyRole,
 };
-use crate::dir::StateDir;
-use crate::error::{ChangeError, StateError};
-use crate::escrow::{Escrowed, EscrowedSecret};
-use crate::mac::{Macs, Table};
-use crate::mac_rows::read_root;
-use crate::names::{CustomerId, KeyId, KeyVersion};
-use crate::origin::{Roots, write_session};
-use crate::policy::Policy;
-use crate::registry::Registry;
-use crate::seal::{MasterHeader, SealError, SealingKey};
+use crate::error::{RegistryChangeError, StateError};
+use crate::escrow::{EscrowSubject, EscrowedSecret};
+use crate::identifiers::{CustomerId, MasterKeyVersion, SigningKeyId};
+use crate::log_continuity::{RegistryRootChange, write_session};
+use crate::policy::CustomerPolicy;
+use crate::registry::CustomerRegistry;
+use crate::registry_mac::{RegistryMacKey, RegistryTable};
+use crate::registry_tables::read_root;
+use crate::sealing_key::{MasterKeyHeader, SealError, SealingKey};
+use crate::state_dir::StateDir;
 
 /// A committed, durable change.
 #[derive(Debug)]
-pub struct Change<T> {
+pub struct RegistryChange<T> {
     /// The registry's generation after the change, for the audit entry.
     pub generation: u64,
     /// The registry's root before and after the change, for the audit entry.
-    pub roots: Roots,
+    pub roots: RegistryRootChange,
     /// The registry after the change.
-    pub registry: Registry,
-    pub made: T,
+    pub registry: CustomerRegistry,
+    pub output: T,
 }
 
 /// A customer to be registered.
@@ -44,7 +45,7 @@ pub struct NewCustomer {
     /// The customer's name, which must never have been used.
     pub id: CustomerId,
     /// The customer's policy, which must allow `suite`.
-    pub policy: Policy,
+    pub policy: CustomerPolicy,
     /// The suite of the first master key.
     pub suite: Suite,
     /// The initial signing keys; may be empty.
@@ -56,12 +57,12 @@ pub struct NewCustomer {
 #[derive(Clone, Debug)]
 pub struct NewSigningKey {
     /// The key's id, which no customer may have used before.
-    pub keyid: KeyId,
-    pub algorithm: KeyAlgorithm,
-    /// The key's public bytes, see [`KeyAlgorithm::check`].
+    pub keyid: SigningKeyId,
+    pub algorithm: SigningKeyAlgorithm,
+    /// The key's public bytes, see [`SigningKeyAlgorithm::check`].
     pub public_key: Vec<u8>,
     /// The key's roles. There must be at least one.
-    pub roles: BTreeSet<Role>,
+    pub roles: BTreeSet<SigningKeyRole>,
     pub not_before: Option<Timestamp>,
     /// The key is invalid from this time on.
     pub not_after: Option<Timestamp>,
@@ -72,7 +73,7 @@ pub struct NewSigningKey {
 pub struct NewMasterKey {
     pub secret: MasterSecret,
     /// The master key's entry in the registry.
-    pub key: MasterKey,
+    pub key: MasterKeyRecord,
 }
 
 impl StateDir {
@@ -85,11 +86,11 @@ impl StateDir {
         &mut self,
         key: &SealingKey,
         new: NewCustomer,
-    ) -> Result<Change<NewMasterKey>, ChangeError> {
+    ) -> Result<RegistryChange<NewMasterKey>, RegistryChangeError> {
         let domain = self.domain().cloned();
-        let named = self.named.get(&new.id).copied();
-        self.change(key, |registry, puts| {
-            puts.new_customer(registry, key, domain.as_ref(), new, named)
+        let highest_used = self.highest_key_versions.get(&new.id).copied();
+        self.change_registry(key, |registry, writes| {
+            writes.add_customer(registry, key, domain.as_ref(), new, highest_used)
         })
     }
 
@@ -101,13 +102,14 @@ impl StateDir {
         &mut self,
         key: &SealingKey,
         new: impl IntoIterator<Item = NewCustomer>,
-    ) -> Result<Change<()>, ChangeError> {
+    ) -> Result<RegistryChange<()>, RegistryChangeError> {
         let domain = self.domain().cloned();
-        let named = self.named.clone();
-        self.change(key, |registry, puts| {
+        let highest_used = self.highest_key_versions.clone();
+        self.change_registry(key, |registry, writes| {
             new.into_iter().try_for_each(|new| {
-                let named = named.get(&new.id).copied();
-                puts.new_customer(registry, key, domain.as_ref(), new, named)
+                let highest_used = highest_used.get(&new.id).copied();
+                writes
+                    .add_customer(registry, key, domain.as_ref(), new, highest_used)
                     .map(drop)
             })
         })
@@ -122,18 +124,18 @@ impl StateDir {
         key: &SealingKey,
         id: &CustomerId,
         status: CustomerStatus,
-    ) -> Result<Change<()>, ChangeError> {
-        self.change(key, |registry, puts| {
-            let mut customer = known(registry, id)?.clone();
+    ) -> Result<RegistryChange<()>, RegistryChangeError> {
+        self.change_registry(key, |registry, writes| {
+            let mut customer = find_customer(registry, id)?.clone();
             if customer.status == status {
-                return Err(ChangeError::StatusAlready {
+                return Err(RegistryChangeError::StatusAlready {
                     id: id.clone(),
                     status,
                 });
             }
 
             customer.status = status;
-            puts.customer(&customer);
+            writes.put_customer(&customer);
             Ok(())
         })
     }
@@ -146,11 +148,11 @@ impl StateDir {
         &mut self,
         key: &SealingKey,
         id: &CustomerId,
-        policy: Policy,
-    ) -> Result<Change<()>, ChangeError> {
-        self.change(key, |registry, puts| {
-            let customer = known(registry, id)?.clone();
-            puts.customer(&Customer { policy, ..customer });
+        policy: CustomerPolicy,
+    ) -> Result<RegistryChange<()>, RegistryChangeError> {
+        self.change_registry(key, |registry, writes| {
+            let customer = find_customer(registry, id)?.clone();
+            writes.put_customer(&CustomerRecord { policy, ..customer });
             Ok(())
         })
     }
@@ -165,12 +167,12 @@ impl StateDir {
         customer: &CustomerId,
         new: NewSigningKey,
         now: Timestamp,
-    ) -> Result<Change<SigningKey>, ChangeError> {
-        self.change(key, |registry, puts| {
-            known(registry, customer)?;
-            let made = signing_key(registry, customer.clone(), new, now)?;
-            puts.signing_key(&made)?;
-            Ok(made)
+    ) -> Result<RegistryChange<SigningKeyRecord>, RegistryChangeError> {
+        self.change_registry(key, |registry, writes| {
+            find_customer(registry, customer)?;
+            let output = build_signing_key(registry, customer.clone(), new, now)?;
+            writes.put_new_signing_key(&output)?;
+            Ok(output)
         })
     }
 
@@ -181,34 +183,38 @@ impl StateDir {
     pub fn revoke_signing_key(
         &mut self,
         key: &SealingKey,
-        keyid: &KeyId,
+        keyid: &SigningKeyId,
         now: Timestamp,
-    ) -> Result<Change<SigningKey>, ChangeError> {
-        self.change(key, |registry, puts| {
+    ) -> Result<RegistryChange<SigningKeyRecord>, RegistryChangeError> {
+        self.change_registry(key, |registry, writes| {
             let keyid = || keyid.clone();
             let found = registry.signing_key(&keyid());
             let mut revoked = found
-                .ok_or_else(|| ChangeError::UnknownKey { keyid: keyid() })?
+                .ok_or_else(|| RegistryChangeError::UnknownKey { keyid: keyid() })?
                 .clone();
             if revoked.revoked_at.is_some() {
-                return Err(ChangeError::AlreadyRevoked { keyid: keyid() });
+                return Err(RegistryChangeError::AlreadyRevoked { keyid: keyid() });
             }
 
             revoked.revoked_at = Some(now);
-            puts.put(Table::SigningKey, revoked.keyid.to_string(), &revoked);
+            writes.put(
+                RegistryTable::SigningKey,
+                revoked.keyid.to_string(),
+                &revoked,
+            );
             Ok(revoked)
         })
     }
 
-    pub(crate) fn change<T>(
+    pub(crate) fn change_registry<T>(
         &mut self,
         key: &SealingKey,
-        make: impl FnOnce(&Registry, &mut Puts) -> Result<T, ChangeError>,
-    ) -> Result<Change<T>, ChangeError> {
+        edit: impl FnOnce(&CustomerRegistry, &mut RegistryWrites) -> Result<T, RegistryChangeError>,
+    ) -> Result<RegistryChange<T>, RegistryChangeError> {
         self.check_sealing_key(key)?;
 
         let failed = |e| StateError::database("changing the registry", e);
-        let macs = Macs::new(key);
+        let macs = RegistryMacKey::new(key);
         let transaction = self
             .db
             .transaction_with_behavior(TransactionBehavior::Immediate)
@@ -216,12 +222,12 @@ impl StateDir {
 
         let (before, mut rows) = macs.load_registry(&transaction)?;
         let root = read_root(&transaction)?.1;
-        let mut puts = Puts::default();
-        let made = make(&Registry::from_rows(before, &rows)?, &mut puts)?;
+        let mut writes = RegistryWrites::default();
+        let output = edit(&CustomerRegistry::from_rows(before, &rows)?, &mut writes)?;
 
         let generation = before + 1;
-        for ((table, row_key), body) in puts.0 {
-            let row = macs.row(table, &row_key, body);
+        for ((table, row_key), body) in writes.0 {
+            let row = macs.protect_row(table, &row_key, body);
             let sql = format!(
                 "INSERT INTO {} (key, body, mac) VALUES (?1, ?2, ?3) \
                  ON CONFLICT (key) DO UPDATE SET body = excluded.body, mac = excluded.mac",
@@ -236,49 +242,49 @@ impl StateDir {
 
         let after = macs.store(&transaction, generation, &rows)?;
         write_session(&transaction, &macs, self.session, &after)?;
-        let registry = Registry::from_rows(generation, &rows)?;
+        let registry = CustomerRegistry::from_rows(generation, &rows)?;
         transaction.commit().map_err(failed)?;
 
-        Ok(Change {
+        Ok(RegistryChange {
             generation,
-            roots: Roots {
+            roots: RegistryRootChange {
                 before: root,
                 after,
             },
             registry,
-            made,
+            output,
         })
     }
 }
 
 /// The rows that a change writes.
 #[derive(Default)]
-pub(crate) struct Puts(BTreeMap<(Table, String), String>);
+pub(crate) struct RegistryWrites(BTreeMap<(RegistryTable, String), String>);
 
-impl Puts {
-    pub(crate) fn put<T: Serialize>(&mut self, table: Table, key: String, record: &T) {
+impl RegistryWrites {
+    pub(crate) fn put<T: Serialize>(&mut self, table: RegistryTable, key: String, record: &T) {
         let body = base::json::canonical(record);
         let body = String::from_utf8(body).expect("JSON is UTF-8");
         self.0.insert((table, key), body);
     }
 
-    pub(crate) fn customer(&mut self, customer: &Customer) {
-        self.put(Table::Customer, customer.id.to_string(), customer);
+    pub(crate) fn put_customer(&mut self, customer: &CustomerRecord) {
+        self.put(RegistryTable::Customer, customer.id.to_string(), customer);
     }
 
-    pub(crate) fn master_key(&mut self, key: &MasterKey) {
+    pub(crate) fn put_master_key(&mut self, key: &MasterKeyRecord) {
         let row = format!("{}/{}", key.customer, key.version);
-        self.put(Table::MasterKey, row, key);
+        self.put(RegistryTable::MasterKey, row, key);
     }
 
-    fn new_customer(
+    fn add_customer(
         &mut self,
-        registry: &Registry,
+        registry: &CustomerRegistry,
         key: &SealingKey,
         domain: Option<&DomainSet>,
         new: NewCustomer,
-        named: Option<KeyVersion>,
-    ) -> Result<NewMasterKey, ChangeError> {
+        highest_used: Option<MasterKeyVersion>,
+    ) -> Result<NewMasterKey, RegistryChangeError> {
         let NewCustomer {
             id,
             policy,
@@ -288,76 +294,81 @@ impl Puts {
         } = new;
 
         if registry.customer(&id).is_some()
-            || self.0.contains_key(&(Table::Customer, id.to_string()))
+            || self
+                .0
+                .contains_key(&(RegistryTable::Customer, id.to_string()))
         {
-            return Err(ChangeError::CustomerExists { id });
+            return Err(RegistryChangeError::CustomerExists { id });
         }
         if !policy.allows_suite(suite) {
-            return Err(ChangeError::SuiteNotAllowed { suite });
+            return Err(RegistryChangeError::SuiteNotAllowed { suite });
         }
 
         for new in signing_keys {
-            self.signing_key(&signing_key(registry, id.clone(), new, now)?)?;
+            self.put_new_signing_key(&build_signing_key(registry, id.clone(), new, now)?)?;
         }
 
-        let new = NewVersion {
+        let new = MasterKeySpec {
             customer: &id,
-            version: version_after(named, &id)?,
+            version: version_after(highest_used, &id)?,
             suite,
-            part: None,
+            threshold_share: None,
         };
-        let made = master_key(key, domain, new, now)?;
-        self.master_key(&made.key);
+        let output = build_master_key(key, domain, new, now)?;
+        self.put_master_key(&output.key);
 
-        let customer = Customer {
+        let customer = CustomerRecord {
             id,
             status: CustomerStatus::Active,
             policy,
             created: now,
         };
-        self.customer(&customer);
-        Ok(made)
+        self.put_customer(&customer);
+        Ok(output)
     }
 
     /// Refuses the same key twice in one change. The registry only holds keys from earlier changes.
-    fn signing_key(&mut self, key: &SigningKey) -> Result<(), ChangeError> {
+    fn put_new_signing_key(&mut self, key: &SigningKeyRecord) -> Result<(), RegistryChangeError> {
         let id = key.keyid.to_string();
-        if self.0.contains_key(&(Table::SigningKey, id.clone())) {
-            return Err(ChangeError::KeyExists {
+        if self
+            .0
+            .contains_key(&(RegistryTable::SigningKey, id.clone()))
+        {
+            return Err(RegistryChangeError::KeyExists {
                 keyid: key.keyid.clone(),
                 customer: key.customer.clone(),
             });
         }
 
-        self.put(Table::SigningKey, id, key);
+        self.put(RegistryTable::SigningKey, id, key);
         Ok(())
     }
 }
 
 /// The version for a new key, if `last` is the highest that this customer has had.
 pub(crate) fn version_after(
-    last: Option<KeyVersion>,
+    last: Option<MasterKeyVersion>,
     id: &CustomerId,
-) -> Result<KeyVersion, ChangeError> {
-    let next = last.map_or(Some(KeyVersion::FIRST), KeyVersion::next);
-    next.ok_or_else(|| ChangeError::NoMoreVersions { id: id.clone() })
+) -> Result<MasterKeyVersion, RegistryChangeError> {
+    let next = last.map_or(Some(MasterKeyVersion::FIRST), MasterKeyVersion::next);
+    next.ok_or_else(|| RegistryChangeError::NoMoreVersions { id: id.clone() })
 }
 
-pub(crate) fn known<'a>(
-    registry: &'a Registry,
+pub(crate) fn find_customer<'a>(
+    registry: &'a CustomerRegistry,
     id: &CustomerId,
-) -> Result<&'a Customer, ChangeError> {
+) -> Result<&'a CustomerRecord, RegistryChangeError> {
     registry
         .customer(id)
-        .ok_or_else(|| ChangeError::UnknownCustomer { id: id.clone() })
+        .ok_or_else(|| RegistryChangeError::UnknownCustomer { id: id.clone() })
 }
 
-fn signing_key(
-    registry: &Registry,
+fn build_signing_key(
+    registry: &CustomerRegistry,
     customer: CustomerId,
     new: NewSigningKey,
     now: Timestamp,
-) -> Result<SigningKey, ChangeError> {
+) -> Result<SigningKeyRecord, RegistryChangeError> {
     let NewSigningKey {
         keyid,
         algorithm,
@@ -368,20 +379,20 @@ fn signing_key(
     } = new;
 
     if let Some(existing) = registry.signing_key(&keyid) {
-        return Err(ChangeError::KeyExists {
+        return Err(RegistryChangeError::KeyExists {
             keyid,
             customer: existing.customer.clone(),
         });
     }
     if roles.is_empty() {
-        return Err(ChangeError::NoRole { keyid });
+        return Err(RegistryChangeError::NoRole { keyid });
     }
     if not_after.is_some_and(|end| end <= not_before.unwrap_or(now)) {
-        return Err(ChangeError::NeverValid { keyid });
+        return Err(RegistryChangeError::NeverValid { keyid });
     }
     algorithm.check(&public_key)?;
 
-    Ok(SigningKey {
+    Ok(SigningKeyRecord {
         keyid,
         customer,
         algorithm,
@@ -395,26 +406,26 @@ fn signing_key(
 }
 
 /// Describes the master key to create.
-pub(crate) struct NewVersion<'a> {
+pub(crate) struct MasterKeySpec<'a> {
     pub(crate) customer: &'a CustomerId,
-    pub(crate) version: KeyVersion,
+    pub(crate) version: MasterKeyVersion,
     pub(crate) suite: Suite,
     /// The threshold share that a split gave this D-TA. Without one, the key gets a fresh secret.
-    pub(crate) part: Option<(Part, MasterSecret)>,
+    pub(crate) threshold_share: Option<(ThresholdShareRecord, MasterSecret)>,
 }
 
 /// A master secret with its proof of knowledge, sealed, and escrowed to the domain set where there is one.
-pub(crate) fn master_key(
+pub(crate) fn build_master_key(
     sealing: &SealingKey,
     domain: Option<&DomainSet>,
-    new: NewVersion<'_>,
+    new: MasterKeySpec<'_>,
     now: Timestamp,
 ) -> Result<NewMasterKey, StateError> {
-    let NewVersion {
+    let MasterKeySpec {
         customer,
         version,
         suite,
-        part,
+        threshold_share: part,
     } = new;
     let (part, secret) = match part {
         Some((part, secret)) => (Some(part), secret),
@@ -432,7 +443,7 @@ pub(crate) fn master_key(
         .map_err(|_| SealError::Random)?;
 
     let commitment = secret.commitment().to_compressed();
-    let header = MasterHeader {
+    let header = MasterKeyHeader {
         customer,
         version,
         suite,
@@ -442,18 +453,18 @@ pub(crate) fn master_key(
     let authority = sealing.context().authority;
     let escrow = domain
         .map(|domain| {
-            let of = Escrowed::Master(header);
-            EscrowedSecret::seal(domain, authority, of, &secret.to_be_bytes())
+            let of = EscrowSubject::Master(header);
+            EscrowedSecret::encrypt(domain, authority, of, &secret.to_be_bytes())
         })
         .transpose()?;
 
-    let key = MasterKey {
+    let key = MasterKeyRecord {
         customer: customer.clone(),
         version,
         suite,
         commitment,
         proof: proof.to_bytes(),
-        state: KeyState::Live,
+        state: MasterKeyLifecycle::Live,
         created: now,
         retired_at: None,
         part,

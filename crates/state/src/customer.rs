@@ -7,19 +7,19 @@ use std::str::FromStr;
 use mpin::Suite;
 use quorum::Timestamp;
 use serde::{Deserialize, Serialize};
-use split::Part;
+use split::ThresholdShareRecord;
 
 use crate::escrow::EscrowedSecret;
-use crate::names::{CustomerId, KeyId, KeyVersion, UnknownName};
-use crate::policy::Policy;
-use crate::seal::{MasterHeader, SealedSecret};
+use crate::identifiers::{CustomerId, MasterKeyVersion, SigningKeyId, UnknownNameError};
+use crate::policy::CustomerPolicy;
+use crate::sealing_key::{MasterKeyHeader, SealedSecret};
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Customer {
+pub struct CustomerRecord {
     pub id: CustomerId,
     pub status: CustomerStatus,
-    pub policy: Policy,
+    pub policy: CustomerPolicy,
     /// When the customer was registered.
     pub created: Timestamp,
 }
@@ -53,14 +53,14 @@ impl fmt::Display for CustomerStatus {
 /// A key with which a customer signs its requests.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct SigningKey {
-    pub keyid: KeyId,
+pub struct SigningKeyRecord {
+    pub keyid: SigningKeyId,
     pub customer: CustomerId,
-    pub algorithm: KeyAlgorithm,
-    /// The key's public bytes, see [`KeyAlgorithm::check`]; hex in JSON.
+    pub algorithm: SigningKeyAlgorithm,
+    /// The key's public bytes, see [`SigningKeyAlgorithm::check`]; hex in JSON.
     #[serde(with = "hex::serde")]
     pub public_key: Vec<u8>,
-    pub roles: BTreeSet<Role>,
+    pub roles: BTreeSet<SigningKeyRole>,
     /// When the key was registered.
     pub created: Timestamp,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -73,24 +73,24 @@ pub struct SigningKey {
     pub revoked_at: Option<Timestamp>,
 }
 
-impl SigningKey {
+impl SigningKeyRecord {
     /// Whether the key may be used at `now`.
-    pub fn validity(&self, now: Timestamp) -> KeyValidity {
+    pub fn validity(&self, now: Timestamp) -> SigningKeyStatus {
         if self.revoked_at.is_some() {
-            KeyValidity::Revoked
+            SigningKeyStatus::Revoked
         } else if self.not_before.is_some_and(|time| now < time) {
-            KeyValidity::NotYet
+            SigningKeyStatus::NotYet
         } else if self.not_after.is_some_and(|time| now >= time) {
-            KeyValidity::Expired
+            SigningKeyStatus::Expired
         } else {
-            KeyValidity::Valid
+            SigningKeyStatus::Valid
         }
     }
 }
 
 /// Whether a signing key may be used at a given time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum KeyValidity {
+pub enum SigningKeyStatus {
     Valid,
     /// Before `not_before`.
     NotYet,
@@ -101,7 +101,7 @@ pub enum KeyValidity {
 
 /// The algorithm of a signing key.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub enum KeyAlgorithm {
+pub enum SigningKeyAlgorithm {
     /// Ed25519 (RFC 8032); public key 32 bytes.
     #[serde(rename = "ed25519")]
     Ed25519,
@@ -110,7 +110,7 @@ pub enum KeyAlgorithm {
     EcdsaP256Sha256,
 }
 
-impl KeyAlgorithm {
+impl SigningKeyAlgorithm {
     const ALL: [Self; 2] = [Self::Ed25519, Self::EcdsaP256Sha256];
 
     /// The name from RFC 9421: `ed25519` or `ecdsa-p256-sha256`.
@@ -138,17 +138,17 @@ impl KeyAlgorithm {
     }
 }
 
-impl fmt::Display for KeyAlgorithm {
+impl fmt::Display for SigningKeyAlgorithm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }
 }
 
-impl FromStr for KeyAlgorithm {
-    type Err = UnknownName;
+impl FromStr for SigningKeyAlgorithm {
+    type Err = UnknownNameError;
 
-    fn from_str(name: &str) -> Result<Self, UnknownName> {
-        UnknownName::find(name, &Self::ALL, Self::as_str)
+    fn from_str(name: &str) -> Result<Self, UnknownNameError> {
+        UnknownNameError::find(name, &Self::ALL, Self::as_str)
     }
 }
 
@@ -156,13 +156,13 @@ impl FromStr for KeyAlgorithm {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("these bytes are not a valid {algorithm} public key")]
 pub struct PublicKeyError {
-    pub algorithm: KeyAlgorithm,
+    pub algorithm: SigningKeyAlgorithm,
 }
 
 /// What a signing key may be used for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Role {
+pub enum SigningKeyRole {
     /// Ask for client shares.
     Enrol,
     /// Ask for time permits.
@@ -177,7 +177,7 @@ pub enum Role {
     Ticket,
 }
 
-impl Role {
+impl SigningKeyRole {
     /// Every role, in the order of the documentation.
     pub const ALL: [Self; 6] = [
         Self::Enrol,
@@ -201,26 +201,26 @@ impl Role {
     }
 }
 
-impl fmt::Display for Role {
+impl fmt::Display for SigningKeyRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }
 }
 
-impl FromStr for Role {
-    type Err = UnknownName;
+impl FromStr for SigningKeyRole {
+    type Err = UnknownNameError;
 
-    fn from_str(name: &str) -> Result<Self, UnknownName> {
-        UnknownName::find(name, &Self::ALL, Self::as_str)
+    fn from_str(name: &str) -> Result<Self, UnknownNameError> {
+        UnknownNameError::find(name, &Self::ALL, Self::as_str)
     }
 }
 
 /// One of a customer's master keys: its public header and the sealed secret.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct MasterKey {
+pub struct MasterKeyRecord {
     pub customer: CustomerId,
-    pub version: KeyVersion,
+    pub version: MasterKeyVersion,
     /// The key is only ever used with this suite.
     #[serde(with = "suite")]
     pub suite: Suite,
@@ -231,17 +231,17 @@ pub struct MasterKey {
     #[serde(with = "hex::serde")]
     pub proof: [u8; 64],
     /// Whether the key is in use.
-    pub state: KeyState,
+    pub state: MasterKeyLifecycle,
     /// When the key was created.
     pub created: Timestamp,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retired_at: Option<Timestamp>,
     /// Set if the key is this D-TA's threshold share of a group's key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub part: Option<Part>,
+    pub part: Option<ThresholdShareRecord>,
     /// The order of the split that made this threshold share, while the share is served. Earlier releases kept none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub order: Option<Box<split::Order>>,
+    pub order: Option<Box<split::SplitOrder>>,
     /// The secret. Wiped when the key is retired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sealed: Option<SealedSecret>,
@@ -250,12 +250,12 @@ pub struct MasterKey {
     pub(crate) escrow: Option<EscrowedSecret>,
 }
 
-impl MasterKey {
+impl MasterKeyRecord {
     /// Whether the key is in service.
     pub fn is_served(&self) -> bool {
         match self.state {
-            KeyState::Live | KeyState::Old => true,
-            KeyState::Retired => false,
+            MasterKeyLifecycle::Live | MasterKeyLifecycle::Old => true,
+            MasterKeyLifecycle::Retired => false,
         }
     }
 
@@ -265,8 +265,8 @@ impl MasterKey {
     }
 
     /// The header that the sealed secret is bound to.
-    pub(crate) fn header(&self) -> MasterHeader<'_> {
-        MasterHeader {
+    pub(crate) fn header(&self) -> MasterKeyHeader<'_> {
+        MasterKeyHeader {
             customer: &self.customer,
             version: self.version,
             suite: self.suite,
@@ -278,7 +278,7 @@ impl MasterKey {
 /// A master key's lifecycle state.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum KeyState {
+pub enum MasterKeyLifecycle {
     /// The latest key in service. New devices enrol under it.
     Live,
     /// Still in service, alongside its successor.
@@ -287,7 +287,7 @@ pub enum KeyState {
     Retired,
 }
 
-impl KeyState {
+impl MasterKeyLifecycle {
     /// `live`, `old` or `retired`.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -298,7 +298,7 @@ impl KeyState {
     }
 }
 
-impl fmt::Display for KeyState {
+impl fmt::Display for MasterKeyLifecycle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }
@@ -332,13 +332,19 @@ mod tests {
 
     #[test]
     fn closed_lists_say_what_they_hold() {
-        assert_eq!("server-share".parse::<Role>().unwrap(), Role::ServerShare);
         assert_eq!(
-            "admin".parse::<Role>().unwrap_err().to_string(),
+            "server-share".parse::<SigningKeyRole>().unwrap(),
+            SigningKeyRole::ServerShare
+        );
+        assert_eq!(
+            "admin".parse::<SigningKeyRole>().unwrap_err().to_string(),
             "\"admin\" is not one of enrol, permit, server-share, revoke, lift, ticket"
         );
         assert_eq!(
-            "rsa".parse::<KeyAlgorithm>().unwrap_err().to_string(),
+            "rsa"
+                .parse::<SigningKeyAlgorithm>()
+                .unwrap_err()
+                .to_string(),
             "\"rsa\" is not one of ed25519, ecdsa-p256-sha256"
         );
     }
@@ -346,39 +352,43 @@ mod tests {
     #[test]
     fn a_key_is_valid_between_its_times_and_never_once_revoked() {
         let at = |seconds| Timestamp::from_unix_seconds(seconds).unwrap();
-        let mut key = SigningKey {
+        let mut key = SigningKeyRecord {
             keyid: "AbCdEfGhIjKlMnOpQrSt-_".parse().unwrap(),
             customer: "bank".parse().unwrap(),
-            algorithm: KeyAlgorithm::Ed25519,
+            algorithm: SigningKeyAlgorithm::Ed25519,
             public_key: vec![1; 32],
-            roles: [Role::Enrol].into(),
+            roles: [SigningKeyRole::Enrol].into(),
             created: at(0),
             not_before: Some(at(10)),
             not_after: Some(at(20)),
             revoked_at: None,
         };
-        assert_eq!(key.validity(at(9)), KeyValidity::NotYet);
-        assert_eq!(key.validity(at(10)), KeyValidity::Valid);
-        assert_eq!(key.validity(at(19)), KeyValidity::Valid);
-        assert_eq!(key.validity(at(20)), KeyValidity::Expired);
+        assert_eq!(key.validity(at(9)), SigningKeyStatus::NotYet);
+        assert_eq!(key.validity(at(10)), SigningKeyStatus::Valid);
+        assert_eq!(key.validity(at(19)), SigningKeyStatus::Valid);
+        assert_eq!(key.validity(at(20)), SigningKeyStatus::Expired);
         key.revoked_at = Some(at(30));
-        assert_eq!(key.validity(at(15)), KeyValidity::Revoked);
+        assert_eq!(key.validity(at(15)), SigningKeyStatus::Revoked);
     }
 
     #[test]
     fn public_keys_have_the_shape_of_their_algorithm() {
-        assert!(KeyAlgorithm::Ed25519.check(&[0; 32]).is_ok());
-        assert!(KeyAlgorithm::EcdsaP256Sha256.check(&[4; 65]).is_ok());
-        assert!(KeyAlgorithm::EcdsaP256Sha256.check(&[4; 64]).is_err());
+        assert!(SigningKeyAlgorithm::Ed25519.check(&[0; 32]).is_ok());
+        assert!(SigningKeyAlgorithm::EcdsaP256Sha256.check(&[4; 65]).is_ok());
+        assert!(
+            SigningKeyAlgorithm::EcdsaP256Sha256
+                .check(&[4; 64])
+                .is_err()
+        );
         assert_eq!(
-            KeyAlgorithm::Ed25519
+            SigningKeyAlgorithm::Ed25519
                 .check(&[0; 31])
                 .unwrap_err()
                 .to_string(),
             "these bytes are not a valid ed25519 public key"
         );
         assert_eq!(
-            KeyAlgorithm::EcdsaP256Sha256
+            SigningKeyAlgorithm::EcdsaP256Sha256
                 .check(&[2; 65])
                 .unwrap_err()
                 .to_string(),

@@ -21,7 +21,7 @@ pub(crate) const NEWEST_VERSION: i64 = 6;
 /// `DTA1`, in the header of the file.
 const APPLICATION_ID: i64 = 0x4454_4131;
 
-pub(crate) const TABLES: usize = SCHEMA_1.len() + ADDED.len();
+pub(crate) const TABLE_COUNT: usize = SCHEMA_1.len() + ADDED_TABLES.len();
 
 /// The tables of version 1; none has changed since.
 const SCHEMA_1: [&str; 9] = [
@@ -44,7 +44,7 @@ const SCHEMA_1: [&str; 9] = [
 ];
 
 /// The tables added after version 1. Version 3 added the last one, and version 2 the others.
-const ADDED: [&str; 6] = [
+const ADDED_TABLES: [&str; 6] = [
     "CREATE TABLE backup_key (id INTEGER PRIMARY KEY CHECK (id = 1), sealed BLOB NOT NULL) STRICT",
     "CREATE TABLE key_escrow (name TEXT PRIMARY KEY, json TEXT NOT NULL) STRICT, WITHOUT ROWID",
     "CREATE TABLE transcript (generation INTEGER PRIMARY KEY, json TEXT NOT NULL) STRICT",
@@ -55,12 +55,12 @@ const ADDED: [&str; 6] = [
 ];
 
 fn schema() -> impl Iterator<Item = &'static str> {
-    SCHEMA_1.into_iter().chain(ADDED)
+    SCHEMA_1.into_iter().chain(ADDED_TABLES)
 }
 
 /// Creates an empty database in an empty file. It uses a rollback journal, so that the file alone holds the whole
 /// database once the connection is closed.
-pub(crate) fn make(path: &Path) -> Result<Connection, StateError> {
+pub(crate) fn create(path: &Path) -> Result<Connection, StateError> {
     let db = connect(path)?;
     let failed = |e| StateError::database("creating the database", e);
     let settings = format!(
@@ -89,13 +89,13 @@ pub(crate) fn open(path: &Path) -> Result<Connection, StateError> {
     check_integrity(&db)?;
 
     // A killed process may have left pages with data that should have been wiped.
-    empty_log(&db)?;
+    truncate_wal(&db)?;
     Ok(db)
 }
 
 /// Checkpoints and empties the write-ahead log, so that its old pages keep nothing that `secure_delete` wiped from the
 /// database.
-pub(crate) fn empty_log(db: &Connection) -> Result<(), StateError> {
+pub(crate) fn truncate_wal(db: &Connection) -> Result<(), StateError> {
     db.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(()))
         .map_err(|e| StateError::database("emptying the write-ahead log", e))
 }
@@ -160,9 +160,9 @@ fn migrate(db: &mut Connection) -> Result<(), StateError> {
         .transaction_with_behavior(TransactionBehavior::Immediate)
         .map_err(failed)?;
 
-    let there = objects(&transaction)?;
-    for sql in ADDED {
-        if !there.iter().any(|(_, existing)| existing == sql) {
+    let present = schema_objects(&transaction)?;
+    for sql in ADDED_TABLES {
+        if !present.iter().any(|(_, existing)| existing == sql) {
             transaction.execute_batch(sql).map_err(failed)?;
         }
     }
@@ -176,7 +176,7 @@ fn migrate(db: &mut Connection) -> Result<(), StateError> {
 }
 
 fn check_schema(db: &Connection) -> Result<(), StateError> {
-    let found = objects(db)?;
+    let found = schema_objects(db)?;
     let foreign = |(_, sql): &&(String, String)| !schema().any(|known| known == sql);
     if let Some((name, _)) = found.iter().find(foreign) {
         return Err(StateError::NotState {
@@ -184,17 +184,17 @@ fn check_schema(db: &Connection) -> Result<(), StateError> {
         });
     }
 
-    if found.len() == TABLES {
+    if found.len() == TABLE_COUNT {
         Ok(())
     } else {
         Err(StateError::NotState {
-            detail: format!("it has {} tables, expected {TABLES}", found.len()),
+            detail: format!("it has {} tables, expected {TABLE_COUNT}", found.len()),
         })
     }
 }
 
 /// The type and name, and the SQL, of each schema object. Omits SQLite's automatic indexes, which have no SQL.
-fn objects(db: &Connection) -> Result<Vec<(String, String)>, StateError> {
+fn schema_objects(db: &Connection) -> Result<Vec<(String, String)>, StateError> {
     let failed = |e| StateError::database("reading the schema", e);
     let sql = "SELECT type, name, sql FROM sqlite_schema WHERE type <> 'index' OR sql IS NOT NULL";
     let mut statement = db.prepare(sql).map_err(failed)?;

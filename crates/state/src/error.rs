@@ -3,21 +3,21 @@
 use std::io;
 use std::path::PathBuf;
 
-use base::Exit;
-use base::words::counted;
+use base::ExitKind;
+use base::plural::pluralise;
 use mpin::Suite;
-use quorum::{AdminChainError, ChainError};
+use quorum::{AdminChainError, ManifestChainError};
 
 use crate::anchor::AnchorError;
 use crate::customer::{CustomerStatus, PublicKeyError};
-use crate::names::{CustomerId, KeyId, KeyVersion};
-use crate::seal::SealError;
+use crate::identifiers::{CustomerId, MasterKeyVersion, SigningKeyId};
+use crate::sealing_key::SealError;
 
 /// Why a state directory cannot be created, opened, read or written. Carries no secret.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StateError {
-    #[error("the state directory {path} is in use{}", by(*pid), path = path.display())]
+    #[error("the state directory {path} is in use{}", by_process(*pid), path = path.display())]
     InUse {
         path: PathBuf,
         /// The process that wrote its id into the lock file.
@@ -58,7 +58,7 @@ pub enum StateError {
     #[error("state.db is damaged: {detail}")]
     Corrupt { detail: String },
     #[error("the manifest chain in state.db does not verify")]
-    Chain(#[from] ChainError),
+    Chain(#[from] ManifestChainError),
     /// The successor of a backup's manifest is not signed by the backup's domain set, or changes that set.
     #[error(
         "the successor manifest is not a valid recovery: the domain set must authorise it and must stay the same"
@@ -108,11 +108,11 @@ pub enum StateError {
 base::into_error!(StateError => StateError::exit);
 
 impl StateError {
-    pub fn exit(&self) -> Exit {
+    pub fn exit(&self) -> ExitKind {
         match self.exit_code() {
-            6 => Exit::Conflict,
-            4 => Exit::Refused,
-            _ => Exit::Failed,
+            6 => ExitKind::Conflict,
+            4 => ExitKind::Refused,
+            _ => ExitKind::Failed,
         }
     }
 
@@ -203,7 +203,7 @@ impl StateError {
 
 /// Why a change was not made. Nothing was written.
 #[derive(Debug, thiserror::Error)]
-pub enum ChangeError {
+pub enum RegistryChangeError {
     #[error("there is no customer {id}")]
     UnknownCustomer { id: CustomerId },
     #[error("customer {id} already exists")]
@@ -214,38 +214,53 @@ pub enum ChangeError {
         status: CustomerStatus,
     },
     #[error("there is no signing key {keyid}")]
-    UnknownKey { keyid: KeyId },
+    UnknownKey { keyid: SigningKeyId },
     #[error("signing key {keyid} is already registered to customer {customer}")]
-    KeyExists { keyid: KeyId, customer: CustomerId },
+    KeyExists {
+        keyid: SigningKeyId,
+        customer: CustomerId,
+    },
     #[error("signing key {keyid} is already revoked")]
-    AlreadyRevoked { keyid: KeyId },
+    AlreadyRevoked { keyid: SigningKeyId },
     #[error("signing key {keyid} has no role")]
-    NoRole { keyid: KeyId },
+    NoRole { keyid: SigningKeyId },
     #[error("signing key {keyid} expires before it becomes valid")]
-    NeverValid { keyid: KeyId },
+    NeverValid { keyid: SigningKeyId },
     #[error("customer {id} has no master key {version}")]
-    UnknownMasterKey { id: CustomerId, version: KeyVersion },
+    UnknownMasterKey {
+        id: CustomerId,
+        version: MasterKeyVersion,
+    },
     #[error("master key {version} of customer {id} is already retired")]
-    AlreadyRetired { id: CustomerId, version: KeyVersion },
+    AlreadyRetired {
+        id: CustomerId,
+        version: MasterKeyVersion,
+    },
     #[error("master key {version} is the only key in service for customer {id}")]
-    LastKey { id: CustomerId, version: KeyVersion },
+    LastKey {
+        id: CustomerId,
+        version: MasterKeyVersion,
+    },
     #[error(
         "master key {version} of customer {id} is part of a group's key, or is needed until a split is finished"
     )]
-    OfAGroup { id: CustomerId, version: KeyVersion },
+    NeededByGroup {
+        id: CustomerId,
+        version: MasterKeyVersion,
+    },
     #[error("customer {id} has run out of master key versions")]
     NoMoreVersions { id: CustomerId },
     #[error(transparent)]
     PublicKey(#[from] PublicKeyError),
     #[error(
         "the D-TA has reached its limit of {} revocations",
-        crate::Revocations::MOST
+        crate::RevocationSet::MAX_TOTAL
     )]
     TooManyRevocations,
     /// The customer has reached its share of the revocations, which leaves room for others.
     #[error(
         "customer {id} has {}, which is its current limit",
-        counted(held, "revocation")
+        pluralise(held, "revocation")
     )]
     TooManyOfCustomer { id: CustomerId, held: usize },
     #[error("the policy does not allow suite {suite}")]
@@ -254,7 +269,7 @@ pub enum ChangeError {
     State(#[from] StateError),
 }
 
-impl ChangeError {
+impl RegistryChangeError {
     /// What the operator can do about it; printed after `try:`.
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
@@ -272,7 +287,7 @@ impl ChangeError {
             Self::LastKey { .. } => {
                 "create its successor first with `dta customer rotate`; to stop serving the customer, use `dta customer suspend`"
             }
-            Self::OfAGroup { .. } => {
+            Self::NeededByGroup { .. } => {
                 "the customer's `dta request split --finish` wipes old keys; if this D-TA has left the group, or the split was given up, pass --force"
             }
             Self::SuiteNotAllowed { .. } => "allow the suite in the customer's policy, or use RO",
@@ -296,7 +311,7 @@ impl ChangeError {
             | Self::KeyExists { .. }
             | Self::AlreadyRetired { .. }
             | Self::LastKey { .. }
-            | Self::OfAGroup { .. }
+            | Self::NeededByGroup { .. }
             | Self::TooManyRevocations
             | Self::TooManyOfCustomer { .. }
             | Self::AlreadyRevoked { .. } => 6,
@@ -306,7 +321,7 @@ impl ChangeError {
     }
 }
 
-fn by(pid: Option<u32>) -> String {
+fn by_process(pid: Option<u32>) -> String {
     pid.map(|pid| format!(" by process {pid}"))
         .unwrap_or_default()
 }

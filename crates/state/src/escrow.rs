@@ -10,15 +10,15 @@
 //!
 //! An escrow does not depend on K, so a reshare keeps it unless there is a new domain set.
 
-use base::hpke::{self, PrivateKey};
+use base::hpke::{self, HpkePrivateKey};
 use mpin::MasterSecret;
 use quorum::{AuthorityId, DomainSecretKey, DomainSet, SetId};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
-use crate::customer::MasterKey;
-use crate::seal::{MasterHeader, SealError};
+use crate::customer::MasterKeyRecord;
+use crate::sealing_key::{MasterKeyHeader, SealError};
 
 /// 32 bytes encrypted to the domain set. In JSON: `ciphertext`, `domain_set` and `enc`, all as hex.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -33,24 +33,24 @@ pub struct EscrowedSecret {
 }
 
 #[derive(Clone, Copy)]
-pub(crate) enum Escrowed<'a> {
-    Master(MasterHeader<'a>),
+pub(crate) enum EscrowSubject<'a> {
+    Master(MasterKeyHeader<'a>),
     LogKey,
     BackupKey,
 }
 
 impl EscrowedSecret {
     /// Encrypts a secret to the domain set's public key.
-    pub(crate) fn seal(
+    pub(crate) fn encrypt(
         domain: &DomainSet,
         authority: AuthorityId,
-        of: Escrowed<'_>,
+        subject: EscrowSubject<'_>,
         secret: &[u8; 32],
     ) -> Result<Self, SealError> {
         let domain_set = domain.set.set_id();
         let public = domain.public_key.as_bytes();
-        let hpke::Sealed { enc, ciphertext } =
-            hpke::seal(public, &of.info(authority, domain_set), secret, &[])
+        let hpke::HpkeCiphertext { enc, ciphertext } =
+            hpke::seal(public, &subject.info(authority, domain_set), secret, &[])
                 .ok_or(SealError::DomainKey)?;
 
         Ok(Self {
@@ -61,15 +61,17 @@ impl EscrowedSecret {
     }
 
     /// Decrypts the escrow with the key that M domain holders reconstruct.
-    pub(crate) fn open(
+    pub(crate) fn decrypt(
         &self,
         key: &DomainSecretKey,
         authority: AuthorityId,
-        of: Escrowed<'_>,
+        subject: EscrowSubject<'_>,
     ) -> Result<Zeroizing<[u8; 32]>, SealError> {
-        let does_not_open = || SealError::EscrowDoesNotOpen { what: of.name() };
-        let info = of.info(authority, self.domain_set);
-        let opened = PrivateKey::from_bytes(key.as_bytes())
+        let does_not_open = || SealError::EscrowDoesNotOpen {
+            what: subject.name(),
+        };
+        let info = subject.info(authority, self.domain_set);
+        let opened = HpkePrivateKey::from_bytes(key.as_bytes())
             .open(&self.enc, &info, &self.ciphertext, &[])
             .ok_or_else(does_not_open)?;
 
@@ -89,18 +91,18 @@ impl EscrowedSecret {
     }
 }
 
-impl Escrowed<'_> {
+impl EscrowSubject<'_> {
     fn info(&self, authority: AuthorityId, domain_set: SetId) -> Vec<u8> {
         #[derive(Serialize)]
-        struct Header<'a> {
+        struct EscrowHeader<'a> {
             authority: AuthorityId,
             domain_set: SetId,
             #[serde(flatten)]
-            master: Option<Master<'a>>,
+            master: Option<EscrowMasterFields<'a>>,
         }
 
         #[derive(Serialize)]
-        struct Master<'a> {
+        struct EscrowMasterFields<'a> {
             commitment: String,
             customer: &'a str,
             key: String,
@@ -110,7 +112,7 @@ impl Escrowed<'_> {
         let (line, master) = match self {
             Self::Master(header) => (
                 "dta escrow v1\n",
-                Some(Master {
+                Some(EscrowMasterFields {
                     commitment: hex::encode(header.commitment),
                     customer: header.customer.as_str(),
                     key: header.version.to_string(),
@@ -121,7 +123,7 @@ impl Escrowed<'_> {
             Self::BackupKey => ("dta backup key escrow v1\n", None),
         };
 
-        let header = Header {
+        let header = EscrowHeader {
             authority,
             domain_set,
             master,
@@ -143,11 +145,11 @@ impl Escrowed<'_> {
     }
 }
 
-impl MasterKey {
+impl MasterKeyRecord {
     /// The SHA-256 of the header that identifies its escrow, for the audit log. `None` if it has no escrow.
     pub fn escrow_header_hash(&self, authority: AuthorityId) -> Option<[u8; 32]> {
         let escrow = self.escrow.as_ref()?;
-        let info = Escrowed::Master(self.header()).info(authority, escrow.domain_set);
+        let info = EscrowSubject::Master(self.header()).info(authority, escrow.domain_set);
         Some(Sha256::digest(info).into())
     }
 }
@@ -156,21 +158,27 @@ impl MasterKey {
 ///
 /// # Errors
 /// When there is no escrow, it belongs to another domain key or master key, or it holds a different secret.
-pub fn open_escrow(
+pub fn decrypt_escrow(
     key: &DomainSecretKey,
     authority: AuthorityId,
-    master: &MasterKey,
+    master: &MasterKeyRecord,
 ) -> Result<MasterSecret, SealError> {
-    let of = Escrowed::Master(master.header());
+    let subject = EscrowSubject::Master(master.header());
     let escrow = master.escrow.as_ref();
-    let escrow = escrow.ok_or_else(|| SealError::NoEscrow { what: of.name() })?;
+    let escrow = escrow.ok_or_else(|| SealError::NoEscrow {
+        what: subject.name(),
+    })?;
 
-    let bytes = escrow.open(key, authority, of)?;
-    let secret = <MasterSecret>::from_be_bytes(&bytes)
-        .map_err(|_| SealError::EscrowDoesNotOpen { what: of.name() })?;
+    let bytes = escrow.decrypt(key, authority, subject)?;
+    let secret =
+        <MasterSecret>::from_be_bytes(&bytes).map_err(|_| SealError::EscrowDoesNotOpen {
+            what: subject.name(),
+        })?;
 
     if secret.commitment().to_compressed() != master.commitment {
-        return Err(SealError::OtherCommitment { what: of.name() });
+        return Err(SealError::OtherCommitment {
+            what: subject.name(),
+        });
     }
     Ok(secret)
 }

@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
-use base::files::raw;
+use base::files::low_level;
 use rustix::fs::{FlockOperation, OFlags};
 
 use crate::error::StateError;
@@ -16,9 +16,9 @@ pub(crate) const UNFINISHED: &str = "state.db.new";
 const LOCK: &str = "state.lock";
 
 /// Creates a private directory durably. An existing directory must already be private.
-pub(crate) fn make_directory(path: &Path) -> Result<(), StateError> {
+pub(crate) fn create_directory(path: &Path) -> Result<(), StateError> {
     match DirBuilder::new().mode(0o700).create(path) {
-        Ok(()) => sync(raw::directory(path)),
+        Ok(()) => sync(low_level::parent_directory(path)),
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists => check_private(path),
         Err(e) => Err(io_error("make", path)(e)),
     }
@@ -26,9 +26,9 @@ pub(crate) fn make_directory(path: &Path) -> Result<(), StateError> {
 
 /// The exclusive lock on a directory.
 #[derive(Debug)]
-pub(crate) struct Lock(File);
+pub(crate) struct StateDirLock(File);
 
-impl Drop for Lock {
+impl Drop for StateDirLock {
     /// Unlocks explicitly, because a child process that is just starting holds a copy of the descriptor. Unlocking
     /// affects all copies, and closing does not. A failure is harmless.
     fn drop(&mut self) {
@@ -37,7 +37,7 @@ impl Drop for Lock {
 }
 
 /// Takes the exclusive lock and records our process id for other processes to read.
-pub(crate) fn lock(path: &Path) -> Result<Lock, StateError> {
+pub(crate) fn lock(path: &Path) -> Result<StateDirLock, StateError> {
     let file_path = path.join(LOCK);
     let mut file = private_file(&file_path, OpenOptions::new().create(true).truncate(false))?;
     match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
@@ -59,14 +59,14 @@ pub(crate) fn lock(path: &Path) -> Result<Lock, StateError> {
     file.set_len(0)
         .and_then(|()| writeln!(file, "{}", std::process::id()))
         .map_err(io_error("write", &file_path))?;
-    Ok(Lock(file))
+    Ok(StateDirLock(file))
 }
 
 /// Removes what an interrupted genesis left behind. Call it only while holding the lock.
 pub(crate) fn remove_unfinished(path: &Path) -> Result<(), StateError> {
     for name in [UNFINISHED.to_owned(), format!("{UNFINISHED}-journal")] {
         let file = path.join(name);
-        raw::remove_if_there(&file).map_err(io_error("remove the unfinished", &file))?;
+        low_level::remove_if_exists(&file).map_err(io_error("remove the unfinished", &file))?;
     }
     Ok(())
 }
@@ -109,7 +109,7 @@ pub(crate) fn exists(path: &Path) -> Result<bool, StateError> {
 
 /// Makes a file, or the names in a directory, durable.
 pub(crate) fn sync(path: &Path) -> Result<(), StateError> {
-    raw::sync(path).map_err(io_error("sync", path))
+    low_level::sync(path).map_err(io_error("sync", path))
 }
 
 /// Converts an I/O error.

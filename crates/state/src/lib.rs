@@ -4,7 +4,7 @@
 //! `k_hsm`, the sealed audit log key, and each customer's sealed master secrets, signing keys and policy.
 //!
 //! [`StateDir`] reads and changes it. [`SealingKey`] is derived from both locks, and every operation that needs an
-//! unlocked D-TA takes a reference to it. [`Registry`] is the authority's in-memory view of customers and keys.
+//! unlocked D-TA takes a reference to it. [`CustomerRegistry`] is the authority's in-memory view of customers and keys.
 //!
 //! The crate refuses a second process in the directory, a directory that others can enter, a newer schema, unknown
 //! database objects, an older copy of the database, and rows added, changed or removed by hand. It never overwrites a
@@ -15,67 +15,74 @@
 // Some helpers serve only a restore.
 #![cfg_attr(not(feature = "restore"), allow(dead_code))]
 
-mod admin;
+mod admin_records;
 mod anchor;
 pub mod backup;
 mod change;
 mod customer;
 mod db;
-mod dir;
+mod displaced_files;
 mod error;
 mod escrow;
 mod files;
-mod fingerprint;
-mod in_place;
-mod khsm;
-mod locked;
+mod hsm_secret;
+mod identifiers;
+mod locked_memory;
 mod locked_secrets;
-mod mac;
-mod mac_rows;
-mod names;
-mod origin;
-mod pending;
+mod log_continuity;
+mod manifest_succession;
+mod master_keys;
+mod pending_seal_key;
 mod policy;
 #[cfg(feature = "restore")]
 mod recover;
 mod registry;
+mod registry_mac;
+mod registry_tables;
 mod revocation;
-mod rotate;
-mod seal;
-mod succession;
+mod sealing_key;
+mod state_digest;
+mod state_dir;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-pub use admin::{AdminNote, admin_record_label};
+pub use admin_records::{AdminSetNote, admin_record_label};
 pub use anchor::{
     AnchorCheck, AnchorError, AnchorObject, SEAL_KEY_PREFIX, checkpoint_label, compare_anchor,
-    compare_anchor_overlooking, seal_key_label,
+    compare_anchor_ignoring, seal_key_label,
 };
-pub use change::{Change, NewCustomer, NewMasterKey, NewSigningKey};
+pub use change::{NewCustomer, NewMasterKey, NewSigningKey, RegistryChange};
 pub use customer::{
-    Customer, CustomerStatus, KeyAlgorithm, KeyState, KeyValidity, MasterKey, PublicKeyError, Role,
-    SigningKey,
+    CustomerRecord, CustomerStatus, MasterKeyLifecycle, MasterKeyRecord, PublicKeyError,
+    SigningKeyAlgorithm, SigningKeyRecord, SigningKeyRole, SigningKeyStatus,
 };
-pub use dir::{Genesis, StateDir};
-pub use error::{ChangeError, StateError};
-pub use escrow::{EscrowedSecret, open_escrow};
-pub use khsm::{KHsm, OpenKHsmError, Wrap, open_k_hsm, seal_key, wrap_k_hsm};
-pub use locked::{LockMemoryError, try_locking};
-pub use locked_secrets::{LockedSecret, reserve_for_secrets};
-pub use names::{
-    CustomerId, CustomerIdError, KeyId, KeyIdError, KeyVersion, KeyVersionError, UnknownName,
+pub use error::{RegistryChangeError, StateError};
+pub use escrow::{EscrowedSecret, decrypt_escrow};
+pub use hsm_secret::{
+    HsmSecret, HsmUnwrapError, WrappedHsmSecret, seal_key, unwrap_k_hsm, wrap_k_hsm,
 };
-pub use origin::{GenerationCheck, Logged, Roots, SessionId};
-pub use pending::PendingObject;
-pub use policy::{IpRange, Operation, PermitWindow, Policy, PolicyError, Rate, WebOrigin};
+pub use identifiers::{
+    CustomerId, CustomerIdError, MasterKeyVersion, MasterKeyVersionError, SigningKeyId,
+    SigningKeyIdError, UnknownNameError,
+};
+pub use locked_memory::{LockMemoryError, check_memory_locking};
+pub use locked_secrets::{MemoryLockedSecret, reserve_for_secrets};
+pub use log_continuity::{
+    GenerationCheck, LoggedRegistryPosition, RegistryRootChange, UnlockSessionId,
+};
+pub use manifest_succession::ManifestSuccession;
+pub use pending_seal_key::PendingSealKeyObject;
+pub use policy::{
+    CustomerPolicy, IpRange, PermitWindow, PolicyError, PolicyOperation, PolicyRateLimit, WebOrigin,
+};
 #[cfg(feature = "restore")]
-pub use recover::{OpenedBackup, Recovery};
-pub use registry::Registry;
+pub use recover::{DecryptedBackup, StateRecovery};
+pub use registry::CustomerRegistry;
 pub use revocation::{
-    PointMark, Revocation, RevocationChange, RevocationStart, RevocationStep, Revocations,
+    PointPrefix, RevocationChange, RevocationRecord, RevocationSet, RevocationStart, RevocationStep,
 };
-pub use seal::{SealContext, SealError, SealedSecret, SealingKey};
-pub use succession::Succession;
+pub use sealing_key::{SealContext, SealError, SealedSecret, SealingKey};
+pub use state_dir::{GenesisState, StateDir};
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -9,28 +9,28 @@ use base::sync::lock;
 use mpin::{Commitment, MasterSecret};
 use zeroize::Zeroizing;
 
-use crate::locked::{LockMemoryError, LockedKey};
+use crate::locked_memory::{LockMemoryError, MemoryLockedKey};
 
 /// Atomics, so that slots of one page can be written without unsafe code, and no wipe is optimised away.
-type Slot = [AtomicU64; 4];
+type LockedSecretSlot = [AtomicU64; 4];
 
-static FREE: Mutex<Vec<&'static Slot>> = Mutex::new(Vec::new());
+static FREE_SLOTS: Mutex<Vec<&'static LockedSecretSlot>> = Mutex::new(Vec::new());
 
 /// Makes room for `count` further secrets.
 ///
 /// # Errors
 /// If some of the new pages cannot be locked. They are used all the same.
 pub fn reserve_for_secrets(count: usize) -> Result<(), LockMemoryError> {
-    grow(&mut lock(&FREE), count)
+    grow(&mut lock(&FREE_SLOTS), count)
 }
 
-fn grow(free: &mut Vec<&'static Slot>, count: usize) -> Result<(), LockMemoryError> {
+fn grow(free: &mut Vec<&'static LockedSecretSlot>, count: usize) -> Result<(), LockMemoryError> {
     if free.len() >= count {
         return Ok(());
     }
 
     // Leave enough of the limit for the sealing keys of an unlock, a reshare and a drill, which cannot do without.
-    let _room = [(); 3].map(|()| LockedKey::new(|_| ()));
+    let _room = [(); 3].map(|()| MemoryLockedKey::new(|_| ()));
 
     let mut outcome = Ok(());
     for page in new_pages(count - free.len(), region::page::size()) {
@@ -44,28 +44,28 @@ fn grow(free: &mut Vec<&'static Slot>, count: usize) -> Result<(), LockMemoryErr
 }
 
 /// Allocates whole pages for `count` slots. The kernel locks whole pages, so other data on them would use up the limit.
-fn new_pages(count: usize, page_bytes: usize) -> impl Iterator<Item = &'static [Slot]> {
-    let per_page = page_bytes / size_of::<Slot>();
+fn new_pages(count: usize, page_bytes: usize) -> impl Iterator<Item = &'static [LockedSecretSlot]> {
+    let per_page = page_bytes / size_of::<LockedSecretSlot>();
     let pages = count.div_ceil(per_page);
 
     // One page more leaves room to start at a page's boundary.
     let length = (pages + 1) * page_bytes / size_of::<AtomicU64>();
     let words: &'static [AtomicU64] = Vec::from_iter((0..length).map(|_| AtomicU64::new(0))).leak();
     let start = words.as_ptr().align_offset(page_bytes);
-    let slots: &'static [Slot] = words[start..].as_chunks().0;
+    let slots: &'static [LockedSecretSlot] = words[start..].as_chunks().0;
     slots.chunks_exact(per_page).take(pages)
 }
 
 /// A master secret in a slot, which is wiped on drop.
-pub struct LockedSecret {
-    slot: &'static Slot,
+pub struct MemoryLockedSecret {
+    slot: &'static LockedSecretSlot,
     commitment: OnceLock<Commitment>,
 }
 
-impl LockedSecret {
+impl MemoryLockedSecret {
     /// Moves a secret into a slot. Also says whether a new page that it needed is locked.
     pub fn new(secret: MasterSecret) -> (Self, Result<(), LockMemoryError>) {
-        let mut free = lock(&FREE);
+        let mut free = lock(&FREE_SLOTS);
         let outcome = grow(&mut free, 1);
         let slot = free.pop().expect("there is room for one");
 
@@ -78,7 +78,7 @@ impl LockedSecret {
     }
 
     /// A copy on an ordinary page, for one computation.
-    pub fn open(&self) -> MasterSecret {
+    pub fn to_secret(&self) -> MasterSecret {
         let mut bytes = Zeroizing::new([0; 32]);
         for (word, bytes) in self.slot.iter().zip(bytes.as_chunks_mut().0) {
             *bytes = word.load(Ordering::Relaxed).to_ne_bytes();
@@ -91,12 +91,12 @@ impl LockedSecret {
     }
 }
 
-impl Drop for LockedSecret {
+impl Drop for MemoryLockedSecret {
     fn drop(&mut self) {
         for word in self.slot {
             word.store(0, Ordering::SeqCst);
         }
-        lock(&FREE).push(self.slot);
+        lock(&FREE_SLOTS).push(self.slot);
     }
 }
 
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     /// Whether the kernel has locked the mapping that holds this slot.
-    fn is_locked(slot: &Slot, mappings: &str) -> bool {
+    fn is_locked(slot: &LockedSecretSlot, mappings: &str) -> bool {
         let address = |text: &str| usize::from_str_radix(text, 16).ok();
         let holds = |line: &str| {
             let (start, end) = line.split(' ').next()?.split_once('-')?;
@@ -141,7 +141,8 @@ mod tests {
         let keep = |number: u32| {
             let mut bytes = [0; 32];
             bytes[28..].copy_from_slice(&number.to_be_bytes());
-            let (secret, locked) = LockedSecret::new(MasterSecret::from_be_bytes(&bytes).unwrap());
+            let (secret, locked) =
+                MemoryLockedSecret::new(MasterSecret::from_be_bytes(&bytes).unwrap());
             locked.unwrap();
             (secret, bytes)
         };
@@ -150,8 +151,8 @@ mod tests {
         for (secret, bytes) in all.iter().step_by(997) {
             assert!(is_locked(secret.slot, &mappings));
             let plain = <MasterSecret>::from_be_bytes(bytes).unwrap();
-            assert_eq!(*secret.open().to_be_bytes(), *bytes);
-            assert_eq!(secret.open().commitment(), plain.commitment());
+            assert_eq!(*secret.to_secret().to_be_bytes(), *bytes);
+            assert_eq!(secret.to_secret().commitment(), plain.commitment());
         }
         let slot = all[0].0.slot;
         drop(all);

@@ -10,48 +10,48 @@ use std::str::FromStr;
 use mpin::Suite;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::names::UnknownName;
+use crate::identifiers::UnknownNameError;
 
-pub use self::rate::Rate;
+pub use self::rate::PolicyRateLimit;
 pub use wire::address::{IpRange, WebOrigin};
 
 /// A customer's policy. Every field has a default, so older policies still parse and a file lists only what differs.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Policy {
+pub struct CustomerPolicy {
     /// What may be issued: all three by default.
-    pub operations: BTreeSet<Operation>,
+    pub operations: BTreeSet<PolicyOperation>,
     /// How many days of permits may be requested, counting from today: 2 by default (today and tomorrow).
     pub permit_window_days: PermitWindow,
-    /// The maximum number of permits per request, 1 to [`Policy::MOST_PERMITS`]: 31,000 by default.
+    /// The maximum number of permits per request, 1 to [`CustomerPolicy::MAX_PERMITS`]: 31,000 by default.
     #[serde(deserialize_with = "batch")]
     pub max_batch: u32,
     /// The suites that the customer's master keys may have: `RO` alone by default.
     #[serde(with = "suites")]
     pub suites: Vec<Suite>,
-    /// The rate limit for each operation. Those not listed use [`Rate::default_of`]. See [`Policy::rate`].
-    pub rates: BTreeMap<Operation, Rate>,
-    /// Allowed source addresses, at most [`Policy::MOST_LISTED`] ranges. The default, empty, allows all. Only the
+    /// The rate limit for each operation. Those not listed use [`PolicyRateLimit::default_for`]. See [`CustomerPolicy::rate`].
+    pub rates: BTreeMap<PolicyOperation, PolicyRateLimit>,
+    /// Allowed source addresses, at most [`CustomerPolicy::MAX_LIST_LEN`] ranges. The default, empty, allows all. Only the
     /// proxies can enforce this, and a compromised proxy can lie about the caller's address.
     #[serde(deserialize_with = "listed")]
     pub ip_ranges: BTreeSet<IpRange>,
     /// Operations whose replies must be encrypted to a key in the request. By default, server shares.
-    pub require_sealed: BTreeSet<Operation>,
-    /// The web origins whose pages may redeem tickets, at most [`Policy::MOST_LISTED`]; none by default.
+    pub require_sealed: BTreeSet<PolicyOperation>,
+    /// The web origins whose pages may redeem tickets, at most [`CustomerPolicy::MAX_LIST_LEN`]; none by default.
     #[serde(deserialize_with = "listed")]
     pub origins: BTreeSet<WebOrigin>,
 }
 
-impl Policy {
+impl CustomerPolicy {
     /// The upper limit for `max_batch`: 1,000 identities for 31 days.
-    pub const MOST_PERMITS: u32 = 31_000;
+    pub const MAX_PERMITS: u32 = 31_000;
     /// The maximum number of address ranges, and of origins.
-    pub const MOST_LISTED: usize = 64;
+    pub const MAX_LIST_LEN: usize = 64;
 
     /// The intersection of both policies. The allowed sources of requests come from `other`, since they are enforced
     /// elsewhere.
-    pub fn meet(&self, other: &Self) -> Self {
-        let slower = |operation: Operation| {
+    pub fn intersection(&self, other: &Self) -> Self {
+        let slower = |operation: PolicyOperation| {
             let one = self.rate(operation);
             let other = other.rate(operation);
             (operation, one.slower(other))
@@ -65,7 +65,7 @@ impl Policy {
                 let both = |suite: &Suite| other.allows_suite(*suite);
                 self.suites.iter().copied().filter(both).collect()
             },
-            rates: Operation::ALL.map(slower).into(),
+            rates: PolicyOperation::ALL.map(slower).into(),
             ip_ranges: other.ip_ranges.clone(),
             require_sealed: &self.require_sealed | &other.require_sealed,
             origins: &self.origins & &other.origins,
@@ -73,13 +73,13 @@ impl Policy {
     }
 
     /// The rate limit for this operation.
-    pub fn rate(&self, operation: Operation) -> Rate {
-        let named = self.rates.get(&operation).copied();
-        named.unwrap_or_else(|| Rate::default_of(operation))
+    pub fn rate(&self, operation: PolicyOperation) -> PolicyRateLimit {
+        let highest_used = self.rates.get(&operation).copied();
+        highest_used.unwrap_or_else(|| PolicyRateLimit::default_for(operation))
     }
 
     /// Whether replies to this operation must be encrypted.
-    pub fn requires_sealed(&self, operation: Operation) -> bool {
+    pub fn requires_encryption(&self, operation: PolicyOperation) -> bool {
         self.require_sealed.contains(&operation)
     }
 
@@ -99,23 +99,23 @@ impl Policy {
         self.suites.contains(&suite)
     }
 
-    pub fn allows(&self, operation: Operation) -> bool {
+    pub fn allows(&self, operation: PolicyOperation) -> bool {
         self.operations.contains(&operation)
     }
 }
 
-impl Default for Policy {
+impl Default for CustomerPolicy {
     fn default() -> Self {
         Self {
-            operations: Operation::ALL.into(),
+            operations: PolicyOperation::ALL.into(),
             permit_window_days: PermitWindow::DEFAULT,
-            max_batch: Self::MOST_PERMITS,
+            max_batch: Self::MAX_PERMITS,
             suites: vec![Suite::Ro],
-            rates: Operation::ALL
-                .map(|operation| (operation, Rate::default_of(operation)))
+            rates: PolicyOperation::ALL
+                .map(|operation| (operation, PolicyRateLimit::default_for(operation)))
                 .into(),
             ip_ranges: BTreeSet::new(),
-            require_sealed: [Operation::ServerShare].into(),
+            require_sealed: [PolicyOperation::ServerShare].into(),
             origins: BTreeSet::new(),
         }
     }
@@ -123,7 +123,7 @@ impl Default for Policy {
 
 fn batch<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
     let permits = u32::deserialize(deserializer)?;
-    if (1..=Policy::MOST_PERMITS).contains(&permits) {
+    if (1..=CustomerPolicy::MAX_PERMITS).contains(&permits) {
         Ok(permits)
     } else {
         Err(serde::de::Error::custom(PolicyError::Batch { permits }))
@@ -134,7 +134,7 @@ fn listed<'de, D: Deserializer<'de>, T: Deserialize<'de> + Ord>(
     deserializer: D,
 ) -> Result<BTreeSet<T>, D::Error> {
     let listed = BTreeSet::deserialize(deserializer)?;
-    if listed.len() <= Policy::MOST_LISTED {
+    if listed.len() <= CustomerPolicy::MAX_LIST_LEN {
         Ok(listed)
     } else {
         let length = listed.len();
@@ -145,13 +145,13 @@ fn listed<'de, D: Deserializer<'de>, T: Deserialize<'de> + Ord>(
 /// What a D-TA issues.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Operation {
+pub enum PolicyOperation {
     ClientShare,
     ServerShare,
     TimePermit,
 }
 
-impl Operation {
+impl PolicyOperation {
     pub const ALL: [Self; 3] = [Self::ClientShare, Self::ServerShare, Self::TimePermit];
 
     /// As in policies and in the log: `client-share`, `server-share`, `time-permit`.
@@ -164,17 +164,17 @@ impl Operation {
     }
 }
 
-impl fmt::Display for Operation {
+impl fmt::Display for PolicyOperation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }
 }
 
-impl FromStr for Operation {
-    type Err = UnknownName;
+impl FromStr for PolicyOperation {
+    type Err = UnknownNameError;
 
-    fn from_str(name: &str) -> Result<Self, UnknownName> {
-        UnknownName::find(name, &Self::ALL, Self::as_str)
+    fn from_str(name: &str) -> Result<Self, UnknownNameError> {
+        UnknownNameError::find(name, &Self::ALL, Self::as_str)
     }
 }
 
@@ -187,7 +187,7 @@ impl PermitWindow {
     /// Today and tomorrow, for a policy that names no window.
     pub const DEFAULT: Self = Self(2);
     /// A week, so that logins outlast a D-TA that is sealed over a long weekend.
-    pub const OF_NEW_CUSTOMERS: Self = Self(7);
+    pub const FOR_NEW_CUSTOMERS: Self = Self(7);
 
     /// A window of `days` days.
     ///
@@ -230,11 +230,11 @@ pub enum PolicyError {
     /// Permits outside 1..=31,000.
     #[error(
         "a batch must have 1 to {} permits, not {permits}",
-        Policy::MOST_PERMITS
+        CustomerPolicy::MAX_PERMITS
     )]
     Batch { permits: u32 },
     /// A rate outside 1..=10,000,000.
-    #[error("{name} must be 1 to {}, not {value}", Rate::MOST)]
+    #[error("{name} must be 1 to {}, not {value}", PolicyRateLimit::MAX)]
     Rate {
         /// `per_minute` or `burst`.
         name: &'static str,
@@ -242,7 +242,7 @@ pub enum PolicyError {
     },
     #[error(
         "a list in a policy may have at most {} elements, not {length}",
-        Policy::MOST_LISTED
+        CustomerPolicy::MAX_LIST_LEN
     )]
     TooMany { length: usize },
 }
@@ -283,8 +283,8 @@ mod tests {
 
     #[test]
     fn an_empty_policy_has_the_documented_defaults() {
-        let policy: Policy = serde_json::from_str("{}").unwrap();
-        assert_eq!(policy, Policy::default());
+        let policy: CustomerPolicy = serde_json::from_str("{}").unwrap();
+        assert_eq!(policy, CustomerPolicy::default());
         assert_eq!(
             serde_json::to_value(&policy).unwrap(),
             serde_json::json!({
@@ -302,14 +302,14 @@ mod tests {
                 "suites": ["RO"],
             })
         );
-        assert!(policy.allows(Operation::TimePermit));
+        assert!(policy.allows(PolicyOperation::TimePermit));
         assert!(policy.allows_suite(Suite::Ro) && !policy.allows_suite(Suite::Milagro));
     }
 
     #[test]
     fn values_that_no_policy_may_have_are_refused() {
         let message = |json: &str| {
-            serde_json::from_str::<Policy>(json)
+            serde_json::from_str::<CustomerPolicy>(json)
                 .unwrap_err()
                 .to_string()
         };
@@ -346,48 +346,48 @@ mod tests {
 
     #[test]
     fn what_two_policies_both_allow_is_no_more_than_either() {
-        let one: Policy = serde_json::from_str(
+        let one: CustomerPolicy = serde_json::from_str(
             r#"{"operations":["client-share","time-permit"],"permit_window_days":31,"max_batch":5,
                 "suites":["RO","NU"],"rates":{"client-share":{"per_minute":9,"burst":90}},
                 "require_sealed":["client-share"],"origins":["https://a.example"]}"#,
         )
         .unwrap();
-        let other: Policy = serde_json::from_str(
+        let other: CustomerPolicy = serde_json::from_str(
             r#"{"operations":["client-share","server-share"],"permit_window_days":3,"suites":["NU"],
                 "rates":{"client-share":{"per_minute":10,"burst":80}},
                 "require_sealed":["time-permit"],"origins":["https://b.example"]}"#,
         )
         .unwrap();
-        for meet in [one.meet(&other), other.meet(&one)] {
-            assert_eq!(meet.operations, [Operation::ClientShare].into());
+        for meet in [one.intersection(&other), other.intersection(&one)] {
+            assert_eq!(meet.operations, [PolicyOperation::ClientShare].into());
             assert_eq!((meet.permit_window_days.days(), meet.max_batch), (3, 5));
             assert_eq!(meet.suites, [Suite::Nu]);
-            let rate = Rate::new(9, 80).unwrap();
-            assert_eq!(meet.rate(Operation::ClientShare), rate);
-            assert!(meet.requires_sealed(Operation::ClientShare));
-            assert!(meet.requires_sealed(Operation::TimePermit));
+            let rate = PolicyRateLimit::new(9, 80).unwrap();
+            assert_eq!(meet.rate(PolicyOperation::ClientShare), rate);
+            assert!(meet.requires_encryption(PolicyOperation::ClientShare));
+            assert!(meet.requires_encryption(PolicyOperation::TimePermit));
             assert!(meet.origins.is_empty());
-            assert!(!meet.allows(Operation::ServerShare));
+            assert!(!meet.allows(PolicyOperation::ServerShare));
         }
-        assert_eq!(one.meet(&one).operations, one.operations);
+        assert_eq!(one.intersection(&one).operations, one.operations);
     }
 
     #[test]
     fn a_policy_names_some_rates_and_has_the_others_by_default() {
         let json = "{\"rates\":{\"client-share\":{\"per_minute\":60,\"burst\":5}}}";
-        let policy: Policy = serde_json::from_str(json).unwrap();
+        let policy: CustomerPolicy = serde_json::from_str(json).unwrap();
         assert_eq!(
-            policy.rate(Operation::ClientShare),
-            Rate::new(60, 5).unwrap()
+            policy.rate(PolicyOperation::ClientShare),
+            PolicyRateLimit::new(60, 5).unwrap()
         );
-        let permits = policy.rate(Operation::TimePermit);
+        let permits = policy.rate(PolicyOperation::TimePermit);
         assert_eq!((permits.per_minute(), permits.burst()), (60_000, 31_000));
     }
 
     #[test]
     fn a_policy_without_ranges_admits_everybody_and_one_with_ranges_those_within() {
         let address = "203.0.113.9".parse().unwrap();
-        let mut policy = Policy::default();
+        let mut policy = CustomerPolicy::default();
         assert!(policy.admits(address));
         policy.ip_ranges = ["192.0.2.0/24".parse().unwrap()].into();
         assert!(!policy.admits(address) && policy.admits("192.0.2.9".parse().unwrap()));

@@ -7,41 +7,41 @@ use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
 
-use crate::customer::{Customer, MasterKey, SigningKey};
+use crate::customer::{CustomerRecord, MasterKeyRecord, SigningKeyRecord};
 use crate::error::StateError;
-use crate::mac::{Rows, Table};
-use crate::names::{CustomerId, KeyId, KeyVersion};
-use crate::policy::Policy;
+use crate::identifiers::{CustomerId, MasterKeyVersion, SigningKeyId};
+use crate::policy::CustomerPolicy;
+use crate::registry_mac::{RegistryRows, RegistryTable};
 
 /// Customers, signing keys and master keys at one generation.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Registry {
+pub struct CustomerRegistry {
     generation: u64,
-    customers: BTreeMap<CustomerId, Customer>,
-    signing_keys: BTreeMap<KeyId, SigningKey>,
+    customers: BTreeMap<CustomerId, CustomerRecord>,
+    signing_keys: BTreeMap<SigningKeyId, SigningKeyRecord>,
     /// The ids in `signing_keys`, by customer.
-    keyids: BTreeMap<CustomerId, Vec<KeyId>>,
-    master_keys: BTreeMap<(CustomerId, KeyVersion), MasterKey>,
+    keyids: BTreeMap<CustomerId, Vec<SigningKeyId>>,
+    master_keys: BTreeMap<(CustomerId, MasterKeyVersion), MasterKeyRecord>,
 }
 
-impl Registry {
+impl CustomerRegistry {
     /// How many changes were made since genesis.
     pub fn generation(&self) -> u64 {
         self.generation
     }
 
     /// All customers, by name.
-    pub fn customers(&self) -> impl Iterator<Item = &Customer> {
+    pub fn customers(&self) -> impl Iterator<Item = &CustomerRecord> {
         self.customers.values()
     }
 
-    pub fn customer(&self, id: &CustomerId) -> Option<&Customer> {
+    pub fn customer(&self, id: &CustomerId) -> Option<&CustomerRecord> {
         self.customers.get(id)
     }
 
     /// A copy with one customer's policy replaced. It is served while that change is under way.
     #[must_use]
-    pub fn with_policy(&self, id: &CustomerId, policy: Policy) -> Self {
+    pub fn with_policy(&self, id: &CustomerId, policy: CustomerPolicy) -> Self {
         let mut changed = self.clone();
         if let Some(customer) = changed.customers.get_mut(id) {
             customer.policy = policy;
@@ -50,17 +50,20 @@ impl Registry {
     }
 
     /// All signing keys of all customers, revoked ones too: what a proxy needs.
-    pub fn signing_keys(&self) -> impl Iterator<Item = &SigningKey> {
+    pub fn signing_keys(&self) -> impl Iterator<Item = &SigningKeyRecord> {
         self.signing_keys.values()
     }
 
     /// The signing key with this id, whichever customer it belongs to.
-    pub fn signing_key(&self, keyid: &KeyId) -> Option<&SigningKey> {
+    pub fn signing_key(&self, keyid: &SigningKeyId) -> Option<&SigningKeyRecord> {
         self.signing_keys.get(keyid)
     }
 
     /// A customer's signing keys, revoked ones too.
-    pub fn signing_keys_of(&self, customer: &CustomerId) -> impl Iterator<Item = &SigningKey> {
+    pub fn signing_keys_of(
+        &self,
+        customer: &CustomerId,
+    ) -> impl Iterator<Item = &SigningKeyRecord> {
         self.keyids
             .get(customer)
             .into_iter()
@@ -69,35 +72,43 @@ impl Registry {
     }
 
     /// All master keys of all customers.
-    pub fn master_keys(&self) -> impl Iterator<Item = &MasterKey> {
+    pub fn master_keys(&self) -> impl Iterator<Item = &MasterKeyRecord> {
         self.master_keys.values()
     }
 
-    pub fn master_key(&self, customer: &CustomerId, version: KeyVersion) -> Option<&MasterKey> {
+    pub fn master_key(
+        &self,
+        customer: &CustomerId,
+        version: MasterKeyVersion,
+    ) -> Option<&MasterKeyRecord> {
         self.master_keys.get(&(customer.clone(), version))
     }
 
     /// A customer's master keys, oldest first.
-    pub fn master_keys_of(&self, customer: &CustomerId) -> impl Iterator<Item = &MasterKey> {
+    pub fn master_keys_of(&self, customer: &CustomerId) -> impl Iterator<Item = &MasterKeyRecord> {
         self.master_keys
-            .range((customer.clone(), KeyVersion::FIRST)..)
+            .range((customer.clone(), MasterKeyVersion::FIRST)..)
             .map(|(_, key)| key)
             .take_while(move |key| key.customer == *customer)
     }
 
     /// The customer's master keys in service, oldest first. If there are several, requests must name one.
-    pub fn served_keys_of(&self, customer: &CustomerId) -> impl Iterator<Item = &MasterKey> {
+    pub fn served_keys_of(&self, customer: &CustomerId) -> impl Iterator<Item = &MasterKeyRecord> {
         self.master_keys_of(customer).filter(|key| key.is_served())
     }
 
     /// Builds the registry from rows whose MACs have been checked.
-    pub(crate) fn from_rows(generation: u64, rows: &Rows) -> Result<Self, StateError> {
+    pub(crate) fn from_rows(generation: u64, rows: &RegistryRows) -> Result<Self, StateError> {
         let mut registry = Self {
             generation,
             keyids: BTreeMap::new(),
-            customers: parse(rows, Table::Customer, |c: &Customer| c.id.clone())?,
-            signing_keys: parse(rows, Table::SigningKey, |k: &SigningKey| k.keyid.clone())?,
-            master_keys: parse(rows, Table::MasterKey, |k: &MasterKey| {
+            customers: parse(rows, RegistryTable::Customer, |c: &CustomerRecord| {
+                c.id.clone()
+            })?,
+            signing_keys: parse(rows, RegistryTable::SigningKey, |k: &SigningKeyRecord| {
+                k.keyid.clone()
+            })?,
+            master_keys: parse(rows, RegistryTable::MasterKey, |k: &MasterKeyRecord| {
                 (k.customer.clone(), k.version)
             })?,
         };
@@ -127,11 +138,11 @@ impl Registry {
 }
 
 fn parse<K: Ord, R: DeserializeOwned>(
-    rows: &Rows,
-    table: Table,
+    rows: &RegistryRows,
+    table: RegistryTable,
     key_of: impl Fn(&R) -> K,
 ) -> Result<BTreeMap<K, R>, StateError> {
-    let parse = |(key, row): (&String, &crate::mac::Row)| {
+    let parse = |(key, row): (&String, &crate::registry_mac::RegistryRow)| {
         let record: R = serde_json::from_str(&row.body).map_err(|e| StateError::Corrupt {
             detail: format!("row {key} of table {} cannot be read: {e}", table.name()),
         })?;

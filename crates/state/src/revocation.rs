@@ -3,7 +3,7 @@
 //! A revocation is stored per customer and identity. It is enforced on the point `A` of each suite, so it covers all
 //! inputs that hash to that point.
 //!
-//! There may be very many, so changing one neither reads nor MACs the others. From unlock on, [`Revocations`] stays in
+//! There may be very many, so changing one neither reads nor MACs the others. From unlock on, [`RevocationSet`] stays in
 //! memory with a keyed set hash of all rows (see `mac`). Each change updates that hash. It covers only verified rows,
 //! so tampering with the file never gets a valid MAC.
 
@@ -12,22 +12,22 @@ use std::collections::{BTreeMap, HashMap};
 use rusqlite::{TransactionBehavior, params};
 use serde::{Deserialize, Serialize};
 
-use crate::dir::StateDir;
-use crate::error::{ChangeError, StateError};
-use crate::mac::{self, Macs, Rows, SetHash, Table};
-use crate::names::CustomerId;
-use crate::origin::{Roots, write_session};
-use crate::registry::Registry;
-use crate::seal::SealingKey;
+use crate::error::{RegistryChangeError, StateError};
+use crate::identifiers::CustomerId;
+use crate::log_continuity::{RegistryRootChange, write_session};
+use crate::registry::CustomerRegistry;
+use crate::registry_mac::{self, RegistryMacKey, RegistryRows, RegistryTable, RowSetHash};
+use crate::sealing_key::SealingKey;
+use crate::state_dir::StateDir;
 
 /// Identifies a point `A` by the first 16 bytes of its compressed form. If two of a customer's identities collide,
 /// revoking one revokes both.
-pub type PointMark = [u8; 16];
+pub type PointPrefix = [u8; 16];
 
 /// One revoked identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Revocation {
+pub struct RevocationRecord {
     /// The first day without a permit, in days since 1970-01-01.
     pub from: u32,
     /// The future day that the request named, if it named one. It is before `from` if permits were issued ahead.
@@ -37,10 +37,10 @@ pub struct Revocation {
     pub at: u64,
     /// The point `A` for each suite, in the order of [`mpin::Suite::ALL`].
     #[serde(with = "points")]
-    pub points: [PointMark; 3],
+    pub points: [PointPrefix; 3],
 }
 
-impl Revocation {
+impl RevocationRecord {
     pub fn start(&self) -> RevocationStart {
         RevocationStart {
             from: self.from,
@@ -49,7 +49,7 @@ impl Revocation {
     }
 }
 
-/// The days of a [`Revocation`].
+/// The days of a [`RevocationRecord`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RevocationStart {
     pub from: u32,
@@ -68,16 +68,16 @@ impl RevocationStart {
 
 /// All revocations, verified.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Revocations {
-    customers: BTreeMap<CustomerId, OfCustomer>,
-    hash: SetHash,
+pub struct RevocationSet {
+    customers: BTreeMap<CustomerId, CustomerRevocations>,
+    hash: RowSetHash,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-struct OfCustomer {
-    identities: BTreeMap<[u8; 32], Revocation>,
+struct CustomerRevocations {
+    identities: BTreeMap<[u8; 32], RevocationRecord>,
     /// For each point, the earliest revocation day among the identities that map to it.
-    points: HashMap<PointMark, RevocationStart>,
+    points: HashMap<PointPrefix, RevocationStart>,
 }
 
 /// One revocation before and after a change.
@@ -85,9 +85,9 @@ struct OfCustomer {
 pub struct RevocationStep {
     customer: CustomerId,
     identity: [u8; 32],
-    before: Option<Revocation>,
-    after: Option<Revocation>,
-    hash: SetHash,
+    before: Option<RevocationRecord>,
+    after: Option<RevocationRecord>,
+    hash: RowSetHash,
 }
 
 impl RevocationStep {
@@ -97,16 +97,16 @@ impl RevocationStep {
     }
 
     /// Whether `revocations` already reflects this step.
-    pub fn is_made_in(&self, revocations: &Revocations) -> bool {
+    pub fn is_applied_in(&self, revocations: &RevocationSet) -> bool {
         revocations.get(&self.customer, &self.identity) == self.after.as_ref()
     }
 }
 
-impl Revocations {
+impl RevocationSet {
     /// The limit per D-TA, chosen so that a backup still fits in one file.
-    pub const MOST: u64 = 150_000;
-    /// The limit per customer, while there is room; see [`Revocations::has_room`].
-    pub const MOST_EACH: u64 = 50_000;
+    pub const MAX_TOTAL: u64 = 150_000;
+    /// The limit per customer, while there is room; see [`RevocationSet::has_room`].
+    pub const MAX_PER_CUSTOMER: u64 = 50_000;
 
     /// The count across all customers.
     pub fn len(&self) -> u64 {
@@ -117,41 +117,41 @@ impl Revocations {
         self.len() == 0
     }
 
-    /// Whether this customer may add a revocation. It may hold at most [`Revocations::MOST_EACH`], and never more than
+    /// Whether this customer may add a revocation. It may hold at most [`RevocationSet::MAX_PER_CUSTOMER`], and never more than
     /// remain free, so it cannot use up the space that others need.
     pub fn has_room(&self, customer: &CustomerId) -> bool {
         let held = self.count_of(customer) as u64;
-        held < Self::MOST_EACH && held < Self::MOST.saturating_sub(self.len())
+        held < Self::MAX_PER_CUSTOMER && held < Self::MAX_TOTAL.saturating_sub(self.len())
     }
 
     /// From when this customer's devices with this point are revoked.
     pub fn revoked_from(
         &self,
         customer: &CustomerId,
-        point: &PointMark,
+        point: &PointPrefix,
     ) -> Option<RevocationStart> {
         self.customers.get(customer)?.points.get(point).copied()
     }
 
-    pub fn get(&self, customer: &CustomerId, identity: &[u8; 32]) -> Option<&Revocation> {
+    pub fn get(&self, customer: &CustomerId, identity: &[u8; 32]) -> Option<&RevocationRecord> {
         self.customers.get(customer)?.identities.get(identity)
     }
 
     pub fn count_of(&self, customer: &CustomerId) -> usize {
-        let of = self.customers.get(customer);
-        of.map_or(0, |of| of.identities.len())
+        let entry = self.customers.get(customer);
+        entry.map_or(0, |entry| entry.identities.len())
     }
 
     /// A customer's revocations in identity order, starting after `after`.
-    pub fn of(
+    pub fn for_customer(
         &self,
         customer: &CustomerId,
         after: Option<&[u8; 32]>,
-    ) -> impl Iterator<Item = (&[u8; 32], &Revocation)> {
+    ) -> impl Iterator<Item = (&[u8; 32], &RevocationRecord)> {
         use std::ops::Bound::{Excluded, Unbounded};
         let begin = after.map_or(Unbounded, Excluded);
-        let of = self.customers.get(customer).into_iter();
-        of.flat_map(move |of| of.identities.range::<[u8; 32], _>((begin, Unbounded)))
+        let entry = self.customers.get(customer).into_iter();
+        entry.flat_map(move |entry| entry.identities.range::<[u8; 32], _>((begin, Unbounded)))
     }
 
     /// The step that sets this identity's revocation to `after`. `None` lifts it.
@@ -159,7 +159,7 @@ impl Revocations {
         &self,
         customer: &CustomerId,
         identity: [u8; 32],
-        after: Option<Revocation>,
+        after: Option<RevocationRecord>,
     ) -> RevocationStep {
         RevocationStep {
             customer: customer.clone(),
@@ -171,54 +171,58 @@ impl Revocations {
     }
 
     /// Applies a change in memory. [`StateDir::change_revocation`] writes it to disk. Only then is the hash of all rows
-    /// known: see [`Revocations::settle`].
+    /// known: see [`RevocationSet::adopt_hash`].
     pub fn apply(&mut self, step: &RevocationStep) {
-        self.exchange(step, step.after);
+        self.replace(step, step.after);
     }
 
-    /// Reverts [`Revocations::apply`].
+    /// Reverts [`RevocationSet::apply`].
     pub fn undo(&mut self, step: &RevocationStep) {
-        self.exchange(step, step.before);
+        self.replace(step, step.before);
     }
 
     /// Adopts the new hash of all rows once a change is durable.
-    pub fn settle(&mut self, made: &RevocationChange) {
-        self.hash = made.hash;
+    pub fn adopt_hash(&mut self, change: &RevocationChange) {
+        self.hash = change.hash;
     }
 
-    fn exchange(&mut self, step: &RevocationStep, now: Option<Revocation>) {
-        let of = self.customers.entry(step.customer.clone()).or_default();
+    fn replace(&mut self, step: &RevocationStep, now: Option<RevocationRecord>) {
+        let entry = self.customers.entry(step.customer.clone()).or_default();
         let before = match now {
-            Some(revocation) => of.identities.insert(step.identity, revocation),
-            None => of.identities.remove(&step.identity),
+            Some(revocation) => entry.identities.insert(step.identity, revocation),
+            None => entry.identities.remove(&step.identity),
         };
 
         for gone in before.iter().flat_map(|revocation| revocation.points) {
             // Another identity may have the same point. A scan is fine, since changes are rare.
-            let others = of.identities.values();
+            let others = entry.identities.values();
             let others = others.filter(|other| other.points.contains(&gone));
             match others
-                .map(Revocation::start)
+                .map(RevocationRecord::start)
                 .reduce(RevocationStart::earliest)
             {
-                Some(start) => of.points.insert(gone, start),
-                None => of.points.remove(&gone),
+                Some(start) => entry.points.insert(gone, start),
+                None => entry.points.remove(&gone),
             };
         }
 
         if let Some(revocation) = now {
-            of.note(&revocation);
+            entry.index_points(&revocation);
         }
     }
 
     /// Builds the revocations from rows whose MACs have been checked.
-    fn from_rows(rows: &Rows, hash: SetHash, registry: &Registry) -> Result<Self, StateError> {
+    fn from_rows(
+        rows: &RegistryRows,
+        hash: RowSetHash,
+        registry: &CustomerRegistry,
+    ) -> Result<Self, StateError> {
         let mut found = Self {
             hash,
             ..Self::default()
         };
 
-        for (key, row) in rows.table(Table::Revocation) {
+        for (key, row) in rows.table(RegistryTable::Revocation) {
             let corrupt = |what: &str| StateError::Corrupt {
                 detail: format!("row {key} of table revocation {what}"),
             };
@@ -233,19 +237,19 @@ impl Revocations {
 
             let mut bytes = [0; 32];
             hex::decode_to_slice(identity, &mut bytes).map_err(|_| corrupt("names no identity"))?;
-            let revocation: Revocation = serde_json::from_str(&row.body)
+            let revocation: RevocationRecord = serde_json::from_str(&row.body)
                 .map_err(|e| corrupt(&format!("cannot be read: {e}")))?;
 
-            let of = found.customers.entry(customer).or_default();
-            of.note(&revocation);
-            of.identities.insert(bytes, revocation);
+            let entry = found.customers.entry(customer).or_default();
+            entry.index_points(&revocation);
+            entry.identities.insert(bytes, revocation);
         }
         Ok(found)
     }
 }
 
-impl OfCustomer {
-    fn note(&mut self, revocation: &Revocation) {
+impl CustomerRevocations {
+    fn index_points(&mut self, revocation: &RevocationRecord) {
         for point in revocation.points {
             let start = self.points.entry(point).or_insert(revocation.start());
             *start = start.earliest(revocation.start());
@@ -259,41 +263,41 @@ pub struct RevocationChange {
     /// The registry's generation after the change, for the audit entry.
     pub generation: u64,
     /// The registry's root before and after the change, for the audit entry.
-    pub roots: Roots,
-    hash: SetHash,
+    pub roots: RegistryRootChange,
+    hash: RowSetHash,
 }
 
 impl StateDir {
     /// Checks all MACs and returns all revocations.
-    pub fn revocations(&self, key: &SealingKey) -> Result<Revocations, StateError> {
+    pub fn revocations(&self, key: &SealingKey) -> Result<RevocationSet, StateError> {
         self.check_sealing_key(key)?;
-        let macs = Macs::new(key);
+        let macs = RegistryMacKey::new(key);
         let (generation, rows) = macs.load(&self.db)?;
-        let registry = Registry::from_rows(generation, &rows)?;
-        let hash = macs.set_hash(Table::Revocation, &rows);
-        Revocations::from_rows(&rows, hash, &registry)
+        let registry = CustomerRegistry::from_rows(generation, &rows)?;
+        let hash = macs.set_hash(RegistryTable::Revocation, &rows);
+        RevocationSet::from_rows(&rows, hash, &registry)
     }
 
     /// Writes a change to one revocation as the next generation, without reading other rows. The step's set hash covers
     /// the rows checked at unlock and every change since. It must match the registry's MAC.
     ///
     /// # Errors
-    /// [`StateError::TamperedTable`] when it does not; [`ChangeError::TooManyRevocations`]; when writing fails.
+    /// [`StateError::TamperedTable`] when it does not; [`RegistryChangeError::TooManyRevocations`]; when writing fails.
     pub fn change_revocation(
         &mut self,
         key: &SealingKey,
         step: &RevocationStep,
-    ) -> Result<RevocationChange, ChangeError> {
+    ) -> Result<RevocationChange, RegistryChangeError> {
         self.check_sealing_key(key)?;
         let failed = |e| StateError::database("changing a revocation", e);
-        let macs = Macs::new(key);
+        let macs = RegistryMacKey::new(key);
         let row_key = format!("{}/{}", step.customer, hex::encode(step.identity));
 
         let mut hash = step.hash;
         if let Some(before) = &step.before {
             macs.toggle(
                 &mut hash,
-                (Table::Revocation, row_key.as_str()),
+                (RegistryTable::Revocation, row_key.as_str()),
                 &body(before),
             );
             hash.decrement();
@@ -303,19 +307,23 @@ impl StateDir {
             .db
             .transaction_with_behavior(TransactionBehavior::Immediate)
             .map_err(failed)?;
-        let carried = mac::Carried::read(&transaction)?;
-        macs.check_carried(&carried, &step.hash)?;
+        let table_macs = registry_mac::StoredTableMacs::read(&transaction)?;
+        macs.check_table_macs(&table_macs, &step.hash)?;
 
         if let Some(after) = &step.after {
             let body = body(after);
-            macs.toggle(&mut hash, (Table::Revocation, row_key.as_str()), &body);
+            macs.toggle(
+                &mut hash,
+                (RegistryTable::Revocation, row_key.as_str()),
+                &body,
+            );
             hash.increment();
-            if step.before.is_none() && hash.count() > Revocations::MOST {
-                return Err(ChangeError::TooManyRevocations);
+            if step.before.is_none() && hash.count() > RevocationSet::MAX_TOTAL {
+                return Err(RegistryChangeError::TooManyRevocations);
             }
 
             crate::db::raise_version_for(&transaction, &body).map_err(failed)?;
-            let row = macs.row(Table::Revocation, &row_key, body);
+            let row = macs.protect_row(RegistryTable::Revocation, &row_key, body);
             let sql = "INSERT INTO revocation (key, body, mac) VALUES (?1, ?2, ?3) \
                        ON CONFLICT (key) DO UPDATE SET body = excluded.body, mac = excluded.mac";
             transaction
@@ -326,21 +334,21 @@ impl StateDir {
             transaction.execute(sql, [&row_key]).map_err(failed)?;
         }
 
-        let generation = carried.generation() + 1;
-        let before = carried.root;
-        let after = macs.store_carried(&transaction, carried, generation, &hash)?;
+        let generation = table_macs.generation() + 1;
+        let before = table_macs.root;
+        let after = macs.store_table_macs(&transaction, table_macs, generation, &hash)?;
         write_session(&transaction, &macs, self.session, &after)?;
         transaction.commit().map_err(failed)?;
 
         Ok(RevocationChange {
             generation,
-            roots: Roots { before, after },
+            roots: RegistryRootChange { before, after },
             hash,
         })
     }
 }
 
-fn body(revocation: &Revocation) -> String {
+fn body(revocation: &RevocationRecord) -> String {
     let body = base::json::canonical(revocation);
     String::from_utf8(body).expect("JSON is UTF-8")
 }
@@ -350,10 +358,10 @@ mod points {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
 
-    use super::PointMark;
+    use super::PointPrefix;
 
     pub(super) fn serialize<S: Serializer>(
-        points: &[PointMark; 3],
+        points: &[PointPrefix; 3],
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(&hex::encode(points.as_flattened()))
@@ -361,8 +369,8 @@ mod points {
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
-    ) -> Result<[PointMark; 3], D::Error> {
-        let mut points = [PointMark::default(); 3];
+    ) -> Result<[PointPrefix; 3], D::Error> {
+        let mut points = [PointPrefix::default(); 3];
         let text = String::deserialize(deserializer)?;
         hex::decode_to_slice(&text, points.as_flattened_mut())
             .map_err(|_| D::Error::custom("expected three points of 32 hexadecimal digits"))?;

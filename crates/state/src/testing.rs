@@ -7,9 +7,9 @@ use std::path::Path;
 use mpin::Suite;
 use quorum::testing::{TestSet, manifest_of, rng, signed_by, signing_key as holder_key};
 use quorum::{
-    AdminChain, AdminRecord, AuthorityId, Collector, DomainSecretKey, DomainSet, Epoch,
-    HolderSigningKey, HsmKey, Manifest, ManifestChain, SetDescription, SetKind, ShareIndex,
-    SignedAdminRecord, SignedManifest, Timestamp, Version1, confirm_admin_share,
+    AdminChain, AdminRecord, AuthorityId, DomainSecretKey, DomainSet, Epoch, FormatVersion1,
+    HolderSet, HolderSigningKey, HsmKey, Manifest, ManifestChain, SetKind, ShareCollector,
+    ShareIndex, SignedAdminRecord, SignedManifest, Timestamp, confirm_admin_share,
 };
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
@@ -19,7 +19,7 @@ use crate::*;
 /// A D-TA with one HSM key and, by default, a quorum of 2 of 3. The wrap holds made-up ciphertext: only the tests
 /// of the wrap itself need an HSM.
 #[derive(Serialize, Deserialize)]
-pub struct World {
+pub struct TestKeyMaterial {
     pub manifest: SignedManifest,
     k_hsm: [u8; 32],
     k_quorum: [u8; 32],
@@ -27,15 +27,15 @@ pub struct World {
     domain_shares: Vec<Vec<u8>>,
 }
 
-impl World {
+impl TestKeyMaterial {
     pub fn new() -> Self {
-        Self::founded(2, 3, |_| {})
+        Self::with_quorum(2, 3, |_| {})
     }
 
     /// A D-TA with a domain set of 2 of 3.
     pub fn with_domain() -> Self {
         let domain = deal(Epoch::GENESIS);
-        let world = Self::founded(2, 3, |manifest| manifest.domain = Some(domain_set(&domain)));
+        let world = Self::with_quorum(2, 3, |manifest| manifest.domain = Some(domain_set(&domain)));
         Self {
             domain_shares: encoded_shares(domain, world.chain().authority_id()),
             ..world
@@ -43,7 +43,7 @@ impl World {
     }
 
     /// A D-TA with a quorum of `m` of `n`. `change` edits the manifest before the holders sign it.
-    pub fn founded(m: u8, n: u8, change: impl FnOnce(&mut Manifest)) -> Self {
+    pub fn with_quorum(m: u8, n: u8, change: impl FnOnce(&mut Manifest)) -> Self {
         let unlock = TestSet::new(m, n, &mut rng(getrandom::u64().unwrap()));
         let mut k_hsm = [0; 32];
         getrandom::fill(&mut k_hsm).unwrap();
@@ -61,7 +61,7 @@ impl World {
 
     /// The key that the holders of the current domain set in `chain` reconstruct.
     pub fn domain_key(&self, chain: &ManifestChain) -> DomainSecretKey {
-        let mut collector = Collector::of_kind(chain, SetKind::Domain).unwrap();
+        let mut collector = ShareCollector::for_kind(chain, SetKind::Domain).unwrap();
         for (number, share) in [(1, 0), (3, 2)] {
             let index = ShareIndex::new(number).unwrap();
             let verdict = collector.offer(index, &self.domain_shares[share]);
@@ -73,7 +73,7 @@ impl World {
 
     /// A D-TA with an admin set in its manifest.
     pub fn with_admin() -> Self {
-        Self::founded(2, 3, |manifest| {
+        Self::with_quorum(2, 3, |manifest| {
             manifest.admin = Some(deal(Epoch::GENESIS).set)
         })
     }
@@ -82,7 +82,7 @@ impl World {
     pub fn next_admin(chain: &AdminChain) -> SignedAdminRecord {
         let set = deal(chain.next_epoch().unwrap()).set;
         let record = AdminRecord {
-            v: Version1,
+            v: FormatVersion1,
             authority: chain.authority(),
             predecessor: chain.head(),
             set,
@@ -113,29 +113,29 @@ impl World {
     }
 
     /// This D-TA after a reshare, with a new set, `k_hsm` and seal key.
-    pub fn next(&self) -> World {
+    pub fn next(&self) -> TestKeyMaterial {
         self.successor(|_| {})
     }
 
     /// This D-TA after a reshare that has also replaced its domain set.
-    pub fn next_with_new_domain(&self) -> World {
+    pub fn next_with_new_domain(&self) -> TestKeyMaterial {
         let domain = deal(Epoch::new(2));
         let next = self.successor(|next| next.domain = Some(domain_set(&domain)));
-        World {
+        TestKeyMaterial {
             domain_shares: encoded_shares(domain, self.chain().authority_id()),
             ..next
         }
     }
 
     /// This D-TA after a recovery onto another HSM.
-    pub fn recovered(&self) -> World {
+    pub fn recovered(&self) -> TestKeyMaterial {
         self.successor(|next| {
             next.authorised_by = Some(SetKind::Domain);
             next.hsm_keys[0].hsm = "another-hsm".parse().unwrap();
         })
     }
 
-    pub fn successor(&self, change: impl FnOnce(&mut Manifest)) -> World {
+    pub fn successor(&self, change: impl FnOnce(&mut Manifest)) -> TestKeyMaterial {
         let chain = self.chain();
         let current = chain.current();
         let TestSet { set, secret, .. } = deal(Epoch::new(2));
@@ -150,7 +150,7 @@ impl World {
             Some(kind) => current.set(kind).unwrap(),
             None => &current.unlock,
         };
-        World {
+        TestKeyMaterial {
             manifest: signed(next, signers),
             k_hsm,
             k_quorum,
@@ -159,12 +159,16 @@ impl World {
     }
 
     /// The manifest of the same epoch with one more HSM, and the wraps for both.
-    pub fn with_hsm(&self, serial: &str) -> (SignedManifest, Vec<Wrap>) {
-        self.changed(&self.manifest.manifest, Some(serial))
+    pub fn with_hsm(&self, serial: &str) -> (SignedManifest, Vec<WrappedHsmSecret>) {
+        self.hsm_change(&self.manifest.manifest, Some(serial))
     }
 
     /// The manifest after `current`, with its wraps. It either adds this HSM, or goes back to the first HSM alone.
-    pub fn changed(&self, current: &Manifest, comes: Option<&str>) -> (SignedManifest, Vec<Wrap>) {
+    pub fn hsm_change(
+        &self,
+        current: &Manifest,
+        comes: Option<&str>,
+    ) -> (SignedManifest, Vec<WrappedHsmSecret>) {
         let mut next = current.clone();
         next.predecessor = Some(current.hash());
         next.hsm_keys.truncate(1);
@@ -176,8 +180,8 @@ impl World {
         (signed(next, &current.unlock), wraps)
     }
 
-    /// K of `next`, the successor of this world.
-    pub fn key_of(&self, next: &World) -> SealingKey {
+    /// K of `next`, the successor of this D-TA.
+    pub fn key_of(&self, next: &TestKeyMaterial) -> SealingKey {
         let unlock = &next.manifest.manifest.unlock;
         let context = SealContext {
             authority: self.chain().authority_id(),
@@ -188,8 +192,12 @@ impl World {
     }
 
     /// Switches to `next`.
-    pub fn reshare(&self, state: &mut StateDir, next: &World) -> Result<Change<()>, StateError> {
-        state.succeed(Succession {
+    pub fn reshare(
+        &self,
+        state: &mut StateDir,
+        next: &TestKeyMaterial,
+    ) -> Result<RegistryChange<()>, StateError> {
+        state.advance_manifest(ManifestSuccession {
             manifest: next.manifest.clone(),
             wraps: next.wraps(),
             key: &self.key(),
@@ -199,7 +207,7 @@ impl World {
     }
 
     pub fn context(&self) -> SealContext {
-        SealContext::of(&self.chain())
+        SealContext::from_chain(&self.chain())
     }
 
     pub fn key(&self) -> SealingKey {
@@ -211,7 +219,7 @@ impl World {
         SealingKey::derive(&khsm(self.k_hsm), &[0; 32], self.context()).unwrap()
     }
 
-    pub fn wraps(&self) -> Vec<Wrap> {
+    pub fn wraps(&self) -> Vec<WrappedHsmSecret> {
         vec![mock_wrap(&self.manifest.manifest.hsm_keys[0])]
     }
 
@@ -226,7 +234,7 @@ pub fn create_state(
     manifest: &SignedManifest,
     sealing_key: &SealingKey,
 ) -> Result<StateDir, StateError> {
-    let genesis = Genesis {
+    let genesis = GenesisState {
         manifest: manifest.clone(),
         wraps: manifest.manifest.hsm_keys.iter().map(mock_wrap).collect(),
         sealing_key,
@@ -234,10 +242,10 @@ pub fn create_state(
     StateDir::create(path, genesis)
 }
 
-fn mock_wrap(key: &HsmKey) -> Wrap {
-    Wrap {
+fn mock_wrap(key: &HsmKey) -> WrappedHsmSecret {
+    WrappedHsmSecret {
         key: key.clone(),
-        sealed: hsm_client::Sealed {
+        sealed: hsm_client::HsmCiphertext {
             iv: vec![1; 12],
             ciphertext: vec![2; 48],
         },
@@ -251,7 +259,7 @@ pub fn now() -> Timestamp {
 pub fn customer(name: &str) -> NewCustomer {
     NewCustomer {
         id: name.parse().unwrap(),
-        policy: Policy::default(),
+        policy: CustomerPolicy::default(),
         suite: Suite::Ro,
         signing_keys: vec![],
         now: now(),
@@ -259,8 +267,8 @@ pub fn customer(name: &str) -> NewCustomer {
 }
 
 /// `replaces` is the number of the ordinary key that was dealt.
-pub fn part(replaces: Option<u32>) -> split::Part {
-    split::Part {
+pub fn threshold_share_record(replaces: Option<u32>) -> split::ThresholdShareRecord {
+    split::ThresholdShareRecord {
         split: base::Hex([0x5b; 32]),
         transcript: base::Hex([0x7a; 32]),
         created: now().unix_seconds(),
@@ -277,16 +285,16 @@ pub fn part(replaces: Option<u32>) -> split::Part {
 pub fn signing_key(number: u32) -> NewSigningKey {
     NewSigningKey {
         keyid: format!("key-------------{number:06}").parse().unwrap(),
-        algorithm: KeyAlgorithm::Ed25519,
+        algorithm: SigningKeyAlgorithm::Ed25519,
         public_key: vec![7; 32],
-        roles: [Role::Enrol, Role::Permit].into(),
+        roles: [SigningKeyRole::Enrol, SigningKeyRole::Permit].into(),
         not_before: None,
         not_after: None,
     }
 }
 
-pub fn khsm(bytes: [u8; 32]) -> KHsm {
-    KHsm::from_bytes(Zeroizing::new(bytes))
+pub fn khsm(bytes: [u8; 32]) -> HsmSecret {
+    HsmSecret::from_bytes(Zeroizing::new(bytes))
 }
 
 /// The key of the only node.
@@ -308,17 +316,17 @@ fn domain_set(dealt: &TestSet) -> DomainSet {
 }
 
 fn encoded_shares(dealt: TestSet, authority: AuthorityId) -> Vec<Vec<u8>> {
-    let dealt = dealt.of(authority);
+    let dealt = dealt.for_authority(authority);
     (1..=3).map(|index| dealt.share(index).to_vec()).collect()
 }
 
-fn manifest(set: &SetDescription, k_hsm: &KHsm) -> Manifest {
+fn manifest(set: &HolderSet, k_hsm: &HsmSecret) -> Manifest {
     let mut manifest = manifest_of(set);
     manifest.hsm_keys[0].key_label = "dta-seal-1".parse().unwrap();
     manifest.check_value = k_hsm.check_value(&set.set_id(), set.epoch());
     manifest
 }
 
-fn signed(manifest: Manifest, signers: &SetDescription) -> SignedManifest {
+fn signed(manifest: Manifest, signers: &HolderSet) -> SignedManifest {
     signed_by(manifest, signers, 1..=signers.threshold().n())
 }

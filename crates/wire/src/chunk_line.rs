@@ -40,7 +40,7 @@ fixed_hex!(
 
 /// A chunk's position in a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Position {
+pub struct ChunkPosition {
     /// The chunk's number, counted from 0.
     pub number: u32,
     /// Whether this is the last chunk.
@@ -53,7 +53,7 @@ pub struct Position {
 pub struct ChunkLine {
     chunk: u32,
     last: bool,
-    content: Secret,
+    content: SecretContent,
     keyid: String,
     signature: SignatureHex,
 }
@@ -69,13 +69,13 @@ impl ChunkLine {
     /// If the content is not UTF-8. It must be JSON.
     pub fn sign(
         context: &ReplyContext,
-        position: Position,
+        position: ChunkPosition,
         content: &[u8],
         key: &SigningKey,
     ) -> Result<Zeroizing<Vec<u8>>, KeyError> {
         let content = std::str::from_utf8(content).expect("JSON is UTF-8");
-        let signature = key.sign(&message(context, position, content))?;
-        let line = Written {
+        let signature = key.sign(&message_to_sign(context, position, content))?;
+        let line = ChunkLineRef {
             chunk: position.number,
             last: position.last,
             content,
@@ -91,8 +91,8 @@ impl ChunkLine {
     }
 
     /// The position that the chunk claims.
-    pub fn position(&self) -> Position {
-        Position {
+    pub fn position(&self) -> ChunkPosition {
+        ChunkPosition {
             number: self.chunk,
             last: self.last,
         }
@@ -113,7 +113,7 @@ impl ChunkLine {
 
         let content = self.content.0.as_str();
         key.verify(
-            &message(context, self.position(), content),
+            &message_to_sign(context, self.position(), content),
             self.signature.as_bytes(),
         )
         .map_err(|_| ChunkError::BadSignature)?;
@@ -129,28 +129,28 @@ impl fmt::Debug for ChunkLine {
 
 /// One line of a stream.
 #[derive(Debug, PartialEq)]
-pub enum Line {
+pub enum StreamLine {
     /// A chunk, not verified yet.
     Chunk(ChunkLine),
     /// Why the stream ended early. This is not authenticated.
-    Broken(Problem),
+    Aborted(Problem),
 }
 
-impl Line {
+impl StreamLine {
     /// Reads a line, with or without its line feed.
     ///
     /// # Errors
     /// [`FieldError`] says what is wrong.
-    pub fn parse(line: &[u8]) -> Result<Line, FieldError> {
-        match from_json::<BrokenLine>(line) {
-            Ok(BrokenLine { problem }) => Ok(Line::Broken(problem)),
-            Err(_) => from_json(line).map(Line::Chunk),
+    pub fn parse(line: &[u8]) -> Result<StreamLine, FieldError> {
+        match from_json::<AbortLine>(line) {
+            Ok(AbortLine { problem }) => Ok(StreamLine::Aborted(problem)),
+            Err(_) => from_json(line).map(StreamLine::Chunk),
         }
     }
 }
 
 /// The line that ends a stream early, with its line feed.
-pub fn broken_line(problem: &Problem) -> Vec<u8> {
+pub fn abort_line(problem: &Problem) -> Vec<u8> {
     let mut line = br#"{"problem":"#.to_vec();
     line.extend_from_slice(&problem.to_json());
     line.extend_from_slice(b"}\n");
@@ -174,7 +174,11 @@ pub enum ChunkError {
     BadSignature,
 }
 
-fn message(context: &ReplyContext, position: Position, content: &str) -> Zeroizing<Vec<u8>> {
+fn message_to_sign(
+    context: &ReplyContext,
+    position: ChunkPosition,
+    content: &str,
+) -> Zeroizing<Vec<u8>> {
     let authority = context.authority();
     let request = hex::encode(context.request());
     let number = position.number;
@@ -188,7 +192,7 @@ fn message(context: &ReplyContext, position: Position, content: &str) -> Zeroizi
 }
 
 #[derive(Serialize)]
-struct Written<'a> {
+struct ChunkLineRef<'a> {
     chunk: u32,
     last: bool,
     content: &'a str,
@@ -198,17 +202,17 @@ struct Written<'a> {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct BrokenLine {
+struct AbortLine {
     problem: Problem,
 }
 
 /// A string that is wiped on drop.
 #[derive(PartialEq, Eq)]
-struct Secret(Zeroizing<String>);
+struct SecretContent(Zeroizing<String>);
 
-impl<'de> Deserialize<'de> for Secret {
+impl<'de> Deserialize<'de> for SecretContent {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer).map(|text| Secret(Zeroizing::new(text)))
+        String::deserialize(deserializer).map(|text| SecretContent(Zeroizing::new(text)))
     }
 }
 

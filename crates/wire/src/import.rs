@@ -2,7 +2,7 @@
 //!
 //! Importing a public key refuses any file that contains a private key, so that nobody passes one on by mistake.
 
-use base::text::{self, Block};
+use base::text::{self, PemBlock};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -10,11 +10,11 @@ use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
 use crate::keys::{KeyError, VerifyingKey};
-use crate::keys::{KeyForm, SigningKey};
+use crate::keys::{KeyFormatError, SigningKey};
 use crate::openssh;
 
 /// The maximum size of a key file, in bytes.
-pub const LONGEST_KEY: usize = 8 * 1024;
+pub const MAX_KEY_FILE_LEN: usize = 8 * 1024;
 
 /// Parses an Ed25519 or P-256 public key in any of these formats:
 /// - PEM `PUBLIC KEY` (RFC 7468);
@@ -24,10 +24,10 @@ pub const LONGEST_KEY: usize = 8 * 1024;
 /// - raw: 32 bytes, or 65 beginning with `04`, or the same in hex.
 ///
 /// # Errors
-/// [`ImportError`] says what was found instead.
-pub fn import_public_key(bytes: &[u8]) -> Result<VerifyingKey, ImportError> {
-    if bytes.len() > LONGEST_KEY {
-        return Err(ImportError::TooLong(bytes.len()));
+/// [`KeyImportError`] says what was found instead.
+pub fn import_public_key(bytes: &[u8]) -> Result<VerifyingKey, KeyImportError> {
+    if bytes.len() > MAX_KEY_FILE_LEN {
+        return Err(KeyImportError::TooLong(bytes.len()));
     }
 
     // 65 bytes may also be 64 hex digits and a line feed.
@@ -38,19 +38,19 @@ pub fn import_public_key(bytes: &[u8]) -> Result<VerifyingKey, ImportError> {
         return Ok(key);
     }
 
-    let text = text::tidy(&text::decode(bytes).map_err(|_| ImportError::Unknown)?);
+    let text = text::tidy(&text::decode(bytes).map_err(|_| KeyImportError::Unknown)?);
     let text = text.trim();
     if text.contains("OPENSSH PRIVATE KEY") {
-        return Err(ImportError::PrivateSsh);
+        return Err(KeyImportError::PrivateSsh);
     }
     if text.contains("PRIVATE KEY") {
-        return Err(ImportError::Private);
+        return Err(KeyImportError::Private);
     }
 
     match key_blocks(text).as_slice() {
         [] => {}
         [block, ..] if block.label == "CERTIFICATE" => {
-            return Err(KeyError::from(KeyForm::Certificate).into());
+            return Err(KeyError::from(KeyFormatError::Certificate).into());
         }
         [block] => return Ok(from_block(block)?),
         _ => {
@@ -63,7 +63,7 @@ pub fn import_public_key(bytes: &[u8]) -> Result<VerifyingKey, ImportError> {
 
     if is_ssh_line(text) {
         let blob = STANDARD.decode(text.split_whitespace().nth(1).unwrap_or_default());
-        return Ok(openssh::public_key(&blob.unwrap_or_default())?);
+        return Ok(openssh::parse_public_key(&blob.unwrap_or_default())?);
     }
     if text.starts_with('{') {
         return from_jwk(text);
@@ -71,7 +71,7 @@ pub fn import_public_key(bytes: &[u8]) -> Result<VerifyingKey, ImportError> {
 
     match text.len() {
         64 | 130 => Ok(VerifyingKey::from_hex(text)?),
-        _ => Err(ImportError::Unknown),
+        _ => Err(KeyImportError::Unknown),
     }
 }
 
@@ -88,9 +88,9 @@ pub fn import_signing_key(bytes: &[u8]) -> Result<SigningKey, KeyError> {
     else {
         return from_der(bytes).map_err(|error| {
             if text.starts_with("PuTTY-User-Key-File") {
-                KeyForm::Putty.into()
+                KeyFormatError::Putty.into()
             } else if !blocks.is_empty() || is_ssh_line(&text) {
-                KeyForm::Public.into()
+                KeyFormatError::Public.into()
             } else {
                 error
             }
@@ -98,17 +98,19 @@ pub fn import_signing_key(bytes: &[u8]) -> Result<SigningKey, KeyError> {
     };
 
     match block.label.as_str() {
-        "OPENSSH PRIVATE KEY" => openssh::private_key(&contents(block)?),
-        "ENCRYPTED PRIVATE KEY" => Err(KeyForm::Encrypted.into()),
-        "EC PRIVATE KEY" if block.body.starts_with("Proc-Type:") => Err(KeyForm::Encrypted.into()),
-        "EC PRIVATE KEY" | "PRIVATE KEY" => from_der(&contents(block)?),
-        _ => Err(KeyForm::OtherAlgorithm.into()),
+        "OPENSSH PRIVATE KEY" => openssh::parse_private_key(&decode_block(block)?),
+        "ENCRYPTED PRIVATE KEY" => Err(KeyFormatError::Encrypted.into()),
+        "EC PRIVATE KEY" if block.body.starts_with("Proc-Type:") => {
+            Err(KeyFormatError::Encrypted.into())
+        }
+        "EC PRIVATE KEY" | "PRIVATE KEY" => from_der(&decode_block(block)?),
+        _ => Err(KeyFormatError::OtherAlgorithm.into()),
     }
 }
 
 /// The PEM blocks of a key file, without the curve parameters that `openssl ecparam` puts before the key.
-fn key_blocks(text: &str) -> Vec<Block> {
-    let mut blocks = text::blocks(text);
+fn key_blocks(text: &str) -> Vec<PemBlock> {
+    let mut blocks = text::find_blocks(text);
     blocks.retain(|block| block.label != "EC PARAMETERS");
     blocks
 }
@@ -119,34 +121,34 @@ fn is_ssh_line(text: &str) -> bool {
         .any(|kind| text.starts_with(kind))
 }
 
-fn contents(block: &Block) -> Result<Zeroizing<Vec<u8>>, KeyForm> {
+fn decode_block(block: &PemBlock) -> Result<Zeroizing<Vec<u8>>, KeyFormatError> {
     let bytes = STANDARD.decode(block.body.as_bytes()).map(Zeroizing::new);
     bytes
         .ok()
-        .filter(|_| block.is_whole)
-        .ok_or(KeyForm::Damaged)
+        .filter(|_| block.is_complete)
+        .ok_or(KeyFormatError::Damaged)
 }
 
-fn from_block(block: &Block) -> Result<VerifyingKey, KeyError> {
+fn from_block(block: &PemBlock) -> Result<VerifyingKey, KeyError> {
     /// The length of a P-256 `SubjectPublicKeyInfo` with a compressed, 33-byte point.
-    const COMPRESSED: usize = 59;
+    const COMPRESSED_SPKI_LEN: usize = 59;
 
-    let der = contents(block)?;
+    let der = decode_block(block)?;
     VerifyingKey::from_spki_der(&der).map_err(|error| match error {
-        KeyError::Spki if der.len() == COMPRESSED => KeyForm::Compressed.into(),
-        KeyError::Spki => KeyForm::OtherAlgorithm.into(),
+        KeyError::Spki if der.len() == COMPRESSED_SPKI_LEN => KeyFormatError::Compressed.into(),
+        KeyError::Spki => KeyFormatError::OtherAlgorithm.into(),
         other => other,
     })
 }
 
-fn from_jwk(text: &str) -> Result<VerifyingKey, ImportError> {
+fn from_jwk(text: &str) -> Result<VerifyingKey, KeyImportError> {
     let members: Map<String, Value> = serde_json::from_str(text)
-        .map_err(|error| ImportError::Jwk(format!("is not a JSON object: {error}")))?;
+        .map_err(|error| KeyImportError::Jwk(format!("is not a JSON object: {error}")))?;
     if members.contains_key("d") {
-        return Err(ImportError::Private);
+        return Err(KeyImportError::Private);
     }
     if members.contains_key("keys") {
-        return Err(ImportError::Jwk(
+        return Err(KeyImportError::Jwk(
             "is a key set; pass a single key from it".into(),
         ));
     }
@@ -157,7 +159,7 @@ fn from_jwk(text: &str) -> Result<VerifyingKey, ImportError> {
         let bytes = URL_SAFE_NO_PAD.decode(text).ok();
         bytes
             .and_then(|bytes| <[u8; 32]>::try_from(bytes).ok())
-            .ok_or_else(|| ImportError::Jwk(format!("needs 32 bytes as base64url in `{name}`")))
+            .ok_or_else(|| KeyImportError::Jwk(format!("needs 32 bytes as base64url in `{name}`")))
     };
 
     match (member("kty"), member("crv")) {
@@ -166,7 +168,7 @@ fn from_jwk(text: &str) -> Result<VerifyingKey, ImportError> {
             let point = [&[4][..], &coordinate("x")?, &coordinate("y")?].concat();
             Ok(VerifyingKey::from_raw(&point)?)
         }
-        (kty, crv) => Err(ImportError::Jwk(format!(
+        (kty, crv) => Err(KeyImportError::Jwk(format!(
             "has kty {} and crv {}; expected OKP and Ed25519, or EC and P-256",
             kty.unwrap_or("none"),
             crv.unwrap_or("none")
@@ -176,8 +178,8 @@ fn from_jwk(text: &str) -> Result<VerifyingKey, ImportError> {
 
 /// Why a file is not a supported public key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ImportError {
-    #[error("it has {0} bytes; a public key has at most {LONGEST_KEY}")]
+pub enum KeyImportError {
+    #[error("it has {0} bytes; a public key has at most {MAX_KEY_FILE_LEN}")]
     TooLong(usize),
     #[error("it contains a private key, but only the public key is needed here")]
     Private,
@@ -191,7 +193,7 @@ pub enum ImportError {
     Key(#[from] KeyError),
 }
 
-impl ImportError {
+impl KeyImportError {
     pub fn remedy(&self) -> &'static str {
         match self {
             Self::Private => {
@@ -210,7 +212,7 @@ impl ImportError {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::keys::{Algorithm, SigningKey};
+    use crate::keys::{SignatureAlgorithm, SigningKey};
 
     fn jwk(key: &VerifyingKey) -> String {
         let text = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
@@ -231,7 +233,10 @@ mod tests {
 
     #[test]
     fn the_same_key_comes_out_of_every_form() {
-        for algorithm in [Algorithm::Ed25519, Algorithm::EcdsaP256Sha256] {
+        for algorithm in [
+            SignatureAlgorithm::Ed25519,
+            SignatureAlgorithm::EcdsaP256Sha256,
+        ] {
             let pair = SigningKey::generate(algorithm).unwrap();
             let key = pair.verifying_key();
             for form in [
@@ -260,7 +265,7 @@ mod tests {
     #[test]
     fn private_halves_other_curves_and_other_files_are_refused_and_named() {
         let message = |bytes: &[u8]| import_public_key(bytes).unwrap_err().to_string();
-        let private = SigningKey::generate(Algorithm::Ed25519).unwrap();
+        let private = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
         let only_public = "it contains a private key, but only the public key is needed here";
         assert_eq!(message(private.to_pem().unwrap().as_bytes()), only_public);
         let jwk = r#"{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo","d":"AA"}"#;

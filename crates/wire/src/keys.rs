@@ -24,31 +24,34 @@ pub const SIGNATURE_LEN: usize = 64;
 
 /// A signature algorithm, under its name in the RFC 9421 registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Algorithm {
+pub enum SignatureAlgorithm {
     /// Ed25519, RFC 8032 section 5.1.6, no prehash.
     Ed25519,
     /// ECDSA over P-256 with SHA-256, signature as raw `r || s`.
     EcdsaP256Sha256,
 }
 
-impl Algorithm {
+impl SignatureAlgorithm {
     /// The name in the RFC 9421 registry: `ed25519` or `ecdsa-p256-sha256`.
     pub const fn as_str(self) -> &'static str {
         match self {
-            Algorithm::Ed25519 => "ed25519",
-            Algorithm::EcdsaP256Sha256 => "ecdsa-p256-sha256",
+            SignatureAlgorithm::Ed25519 => "ed25519",
+            SignatureAlgorithm::EcdsaP256Sha256 => "ecdsa-p256-sha256",
         }
     }
 
     /// The algorithm with this name in the RFC 9421 registry.
-    pub fn from_name(name: &str) -> Option<Algorithm> {
-        [Algorithm::Ed25519, Algorithm::EcdsaP256Sha256]
-            .into_iter()
-            .find(|algorithm| algorithm.as_str() == name)
+    pub fn from_name(name: &str) -> Option<SignatureAlgorithm> {
+        [
+            SignatureAlgorithm::Ed25519,
+            SignatureAlgorithm::EcdsaP256Sha256,
+        ]
+        .into_iter()
+        .find(|algorithm| algorithm.as_str() == name)
     }
 }
 
-impl fmt::Display for Algorithm {
+impl fmt::Display for SignatureAlgorithm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }
@@ -162,10 +165,10 @@ impl VerifyingKey {
     }
 
     /// The algorithm.
-    pub fn algorithm(&self) -> Algorithm {
+    pub fn algorithm(&self) -> SignatureAlgorithm {
         match self {
-            VerifyingKey::Ed25519(_) => Algorithm::Ed25519,
-            VerifyingKey::EcdsaP256(_) => Algorithm::EcdsaP256Sha256,
+            VerifyingKey::Ed25519(_) => SignatureAlgorithm::Ed25519,
+            VerifyingKey::EcdsaP256(_) => SignatureAlgorithm::EcdsaP256Sha256,
         }
     }
 
@@ -258,7 +261,7 @@ pub enum KeyError {
     Pkcs8,
     /// The key file is in an unsupported form.
     #[error(transparent)]
-    Form(#[from] KeyForm),
+    Form(#[from] KeyFormatError),
     /// Not hex.
     #[error("expected a raw public key in hex: 64 digits (Ed25519) or 130 (P-256)")]
     Hex,
@@ -298,7 +301,7 @@ impl KeyError {
 /// What an unusable key file contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum KeyForm {
+pub enum KeyFormatError {
     #[error("it is encrypted with a passphrase")]
     Encrypted,
     #[error("it is an SSH key that is encrypted with a passphrase")]
@@ -317,7 +320,7 @@ pub enum KeyForm {
     Damaged,
 }
 
-impl KeyForm {
+impl KeyFormatError {
     /// What the user can do about this error. `FILE` stands for the key file.
     pub fn remedy(self) -> &'static str {
         match self {
@@ -425,6 +428,10 @@ fn decode_pem(pem: &str, label: &'static str) -> Result<Zeroizing<Vec<u8>>, KeyE
         .map_err(|_| KeyError::Pem { label })?;
     Ok(Zeroizing::new(der))
 }
+
+// Former names, which customers' programs may still use.
+#[doc(hidden)]
+pub use self::{KeyFormatError as KeyForm, SignatureAlgorithm as Algorithm};
 
 #[cfg(test)]
 mod tests;

@@ -8,7 +8,7 @@
 //! | [`api`] | bodies of `/v1`, parsed strictly, every error naming its field |
 //! | [`keys`] | customers' and nodes' signature keys: Ed25519 and ECDSA P-256 |
 //! | [`import`] | key files as OpenSSL, OpenSSH and JOSE write them |
-//! | [`key_order`] | the signed text that registers another key for a customer |
+//! | [`key_request`] | the signed text that registers another key for a customer |
 //! | [`signature`] | the strict RFC 9421 profile `dta-v1`, for requests and for responses |
 //! | [`sealed`] | replies sealed by HPKE to the key that a request names |
 //! | [`ticket`] | single-use tickets that let a device fetch its own share |
@@ -29,7 +29,7 @@ pub mod chunk_line;
 #[cfg(unix)]
 pub mod import;
 #[cfg(unix)]
-pub mod key_order;
+pub mod key_request;
 pub mod keys;
 #[cfg(unix)]
 mod openssh;

@@ -3,30 +3,30 @@
 
 use zeroize::Zeroizing;
 
-use crate::keys::{KeyError, KeyForm, SigningKey, VerifyingKey};
+use crate::keys::{KeyError, KeyFormatError, SigningKey, VerifyingKey};
 
 /// Parses the second word of a `.pub` file, after base64 decoding.
-pub(crate) fn public_key(bytes: &[u8]) -> Result<VerifyingKey, KeyError> {
-    Fields(bytes).public_key()
+pub(crate) fn parse_public_key(bytes: &[u8]) -> Result<VerifyingKey, KeyError> {
+    SshReader(bytes).public_key()
 }
 
 /// Parses the contents of an `OPENSSH PRIVATE KEY` block.
-pub(crate) fn private_key(bytes: &[u8]) -> Result<SigningKey, KeyError> {
-    let mut file = Fields(
+pub(crate) fn parse_private_key(bytes: &[u8]) -> Result<SigningKey, KeyError> {
+    let mut file = SshReader(
         bytes
             .strip_prefix(b"openssh-key-v1\0")
-            .ok_or(KeyForm::Damaged)?,
+            .ok_or(KeyFormatError::Damaged)?,
     );
     let cipher = file.string()?;
     let _kdf = file.string()?;
     let _options = file.string()?;
     let _count = file.number()?;
-    let public = public_key(file.string()?)?;
+    let public = parse_public_key(file.string()?)?;
     if cipher != b"none" {
-        return Err(KeyForm::EncryptedSsh.into());
+        return Err(KeyFormatError::EncryptedSsh.into());
     }
 
-    let mut private = Fields(file.string()?);
+    let mut private = SshReader(file.string()?);
     let _check = private.number()?;
     let _check_again = private.number()?;
     let _public = private.public_key()?;
@@ -34,7 +34,7 @@ pub(crate) fn private_key(bytes: &[u8]) -> Result<SigningKey, KeyError> {
 
     let significant = match public {
         // The seed, followed by a copy of the public key.
-        VerifyingKey::Ed25519(_) => stored.get(..32).ok_or(KeyForm::Damaged)?,
+        VerifyingKey::Ed25519(_) => stored.get(..32).ok_or(KeyFormatError::Damaged)?,
         // A signed integer of minimal length.
         VerifyingKey::EcdsaP256(_) => &stored[stored.len().saturating_sub(32)..],
     };
@@ -45,25 +45,25 @@ pub(crate) fn private_key(bytes: &[u8]) -> Result<SigningKey, KeyError> {
 }
 
 /// Reads the data types of RFC 4251, section 5.
-struct Fields<'a>(&'a [u8]);
+struct SshReader<'a>(&'a [u8]);
 
-impl<'a> Fields<'a> {
-    fn number(&mut self) -> Result<u32, KeyForm> {
-        let (number, rest) = self.0.split_first_chunk().ok_or(KeyForm::Damaged)?;
+impl<'a> SshReader<'a> {
+    fn number(&mut self) -> Result<u32, KeyFormatError> {
+        let (number, rest) = self.0.split_first_chunk().ok_or(KeyFormatError::Damaged)?;
         self.0 = rest;
         Ok(u32::from_be_bytes(*number))
     }
 
-    fn string(&mut self) -> Result<&'a [u8], KeyForm> {
+    fn string(&mut self) -> Result<&'a [u8], KeyFormatError> {
         let length = self.number()? as usize;
-        self.0.split_off(..length).ok_or(KeyForm::Damaged)
+        self.0.split_off(..length).ok_or(KeyFormatError::Damaged)
     }
 
     fn public_key(&mut self) -> Result<VerifyingKey, KeyError> {
         match self.string()? {
             b"ssh-ed25519" => {}
             b"ecdsa-sha2-nistp256" if self.string()? == b"nistp256" => {}
-            _ => return Err(KeyForm::OtherAlgorithm.into()),
+            _ => return Err(KeyFormatError::OtherAlgorithm.into()),
         }
         VerifyingKey::from_raw(self.string()?)
     }

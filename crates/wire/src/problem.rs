@@ -109,10 +109,10 @@ impl Problem {
     /// Parses a problem document. `type` must be one of ours, and `status` must match it. `title` is ignored.
     ///
     /// # Errors
-    /// [`NotAProblem`] says which member is missing or wrong.
-    pub fn from_json(bytes: &[u8]) -> Result<Problem, NotAProblem> {
-        let value: Value =
-            serde_json::from_slice(bytes).map_err(|e| NotAProblem(format!("not JSON: {e}")))?;
+    /// [`ProblemParseError`] says which member is missing or wrong.
+    pub fn from_json(bytes: &[u8]) -> Result<Problem, ProblemParseError> {
+        let value: Value = serde_json::from_slice(bytes)
+            .map_err(|e| ProblemParseError(format!("not JSON: {e}")))?;
         Self::from_value(value)
     }
 
@@ -127,26 +127,26 @@ impl Problem {
         value
     }
 
-    fn from_value(value: Value) -> Result<Problem, NotAProblem> {
+    fn from_value(value: Value) -> Result<Problem, ProblemParseError> {
         let Value::Object(mut members) = value else {
-            return Err(NotAProblem("expected a JSON object".into()));
+            return Err(ProblemParseError("expected a JSON object".into()));
         };
 
         let Some(Value::String(uri)) = members.remove("type") else {
-            return Err(NotAProblem("member `type` is missing".into()));
+            return Err(ProblemParseError("member `type` is missing".into()));
         };
         let kind = ProblemType::from_uri(&uri)
-            .ok_or_else(|| NotAProblem(format!("unknown problem type {uri:?}")))?;
+            .ok_or_else(|| ProblemParseError(format!("unknown problem type {uri:?}")))?;
         if members.remove("status").and_then(|status| status.as_u64()) != Some(kind.status().into())
         {
             let status = kind.status();
-            return Err(NotAProblem(format!(
+            return Err(ProblemParseError(format!(
                 "member `status` must be {status} for {uri}"
             )));
         }
 
         let Some(Value::String(detail)) = members.remove("detail") else {
-            return Err(NotAProblem("member `detail` is missing".into()));
+            return Err(ProblemParseError("member `detail` is missing".into()));
         };
         members.remove("title");
         Ok(Problem {
@@ -180,9 +180,13 @@ impl<'de> Deserialize<'de> for Problem {
 /// The bytes are not a problem document of ours.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a problem document: {0}")]
-pub struct NotAProblem(String);
+pub struct ProblemParseError(String);
 
 const STANDARD_MEMBERS: [&str; 4] = ["type", "title", "status", "detail"];
+
+// Former names, which customers' programs may still use.
+#[doc(hidden)]
+pub use self::ProblemParseError as NotAProblem;
 
 #[cfg(test)]
 mod tests;

@@ -13,12 +13,12 @@ mod sender;
 use std::fmt;
 use std::str::FromStr;
 
-use base::hpke::{self, PrivateKey};
+use base::hpke::{self, HpkePrivateKey};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
-use crate::api::fields::{decode_hex, fixed_hex, from_digits, to_digits};
+use crate::api::fields::{decode_hex, decode_secret_hex, encode_secret_hex, fixed_hex};
 use crate::api::shares::{from_json, to_json};
 use crate::api::{AuthorityIdHex, FieldError, RecipientHex};
 use crate::problem::{Problem, ProblemType};
@@ -27,17 +27,17 @@ use crate::ticket::TicketDigest;
 const INFO_PREFIX: &[u8] = b"dta reply v1";
 
 /// A recipient's private key, which opens the replies sealed to it. Wiped on drop and never printed.
-pub struct RecipientKey(PrivateKey);
+pub struct RecipientKey(HpkePrivateKey);
 
 impl RecipientKey {
     /// Derives a key pair from the caller's 32 random bytes, with RFC 9180 `DeriveKeyPair`.
     pub fn derive(random: &[u8; 32]) -> RecipientKey {
-        RecipientKey(PrivateKey::derive(random))
+        RecipientKey(HpkePrivateKey::derive(random))
     }
 
     /// From the 32 bytes of an X25519 private key (RFC 7748). Any 32 bytes are a valid key.
     pub fn from_bytes(bytes: &[u8; 32]) -> RecipientKey {
-        RecipientKey(PrivateKey::from_bytes(bytes))
+        RecipientKey(HpkePrivateKey::from_bytes(bytes))
     }
 
     /// The 32 bytes of the private key: secret.
@@ -125,8 +125,8 @@ impl FromStr for CiphertextHex {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        match from_digits(text) {
-            Some(bytes) if bytes.len() >= TAG => Ok(CiphertextHex(bytes)),
+        match decode_secret_hex(text) {
+            Some(bytes) if bytes.len() >= TAG_LEN => Ok(CiphertextHex(bytes)),
             _ => Err("expected a ciphertext in hex, 16 bytes or more".to_owned()),
         }
     }
@@ -134,7 +134,7 @@ impl FromStr for CiphertextHex {
 
 impl fmt::Display for CiphertextHex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&to_digits(&self.0))
+        f.write_str(&encode_secret_hex(&self.0))
     }
 }
 
@@ -147,7 +147,7 @@ impl fmt::Debug for CiphertextHex {
 base::string_serde!(CiphertextHex);
 
 /// The length of the tag of ChaCha20-Poly1305, in bytes.
-const TAG: usize = 16;
+const TAG_LEN: usize = 16;
 
 /// The body of a sealed reply: `enc` and `ciphertext`, nothing else.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -163,7 +163,7 @@ impl SealedReply {
     /// Seals the body of a reply to the key that its request named.
     ///
     /// # Errors
-    /// [`CannotSeal`] if that key is a point of small order, because anybody could then open the reply.
+    /// [`InvalidRecipientError`] if that key is a point of small order, because anybody could then open the reply.
     ///
     /// # Panics
     /// If the system has no random numbers.
@@ -171,9 +171,10 @@ impl SealedReply {
         recipient: &RecipientHex,
         context: &ReplyContext,
         body: &[u8],
-    ) -> Result<SealedReply, CannotSeal> {
-        let hpke::Sealed { enc, ciphertext } =
-            sender::seal(recipient.as_bytes(), &context.info(), body).map_err(|_| CannotSeal)?;
+    ) -> Result<SealedReply, InvalidRecipientError> {
+        let hpke::HpkeCiphertext { enc, ciphertext } =
+            sender::seal(recipient.as_bytes(), &context.info(), body)
+                .map_err(|_| InvalidRecipientError)?;
         Ok(SealedReply {
             enc: EncapsulatedHex::from_bytes(enc),
             ciphertext: CiphertextHex(ciphertext),
@@ -196,13 +197,13 @@ impl SealedReply {
     /// Decrypts the body, which is secret and wiped on drop.
     ///
     /// # Errors
-    /// [`DoesNotOpen`] if it was modified, or sealed to another key, for another request or by another D-TA. These
+    /// [`ReplyDecryptionError`] if it was modified, or sealed to another key, for another request or by another D-TA. These
     /// cases are indistinguishable.
     pub fn open(
         &self,
         key: &RecipientKey,
         context: &ReplyContext,
-    ) -> Result<Zeroizing<Vec<u8>>, DoesNotOpen> {
+    ) -> Result<Zeroizing<Vec<u8>>, ReplyDecryptionError> {
         key.0
             .open(
                 self.enc.as_bytes(),
@@ -210,17 +211,17 @@ impl SealedReply {
                 &self.ciphertext.0,
                 &[],
             )
-            .ok_or(DoesNotOpen)
+            .ok_or(ReplyDecryptionError)
     }
 }
 
 /// Nothing can be sealed to this key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("field `recipient`: cannot seal to this key because it is a point of small order")]
-pub struct CannotSeal;
+pub struct InvalidRecipientError;
 
-impl From<CannotSeal> for Problem {
-    fn from(error: CannotSeal) -> Problem {
+impl From<InvalidRecipientError> for Problem {
+    fn from(error: InvalidRecipientError) -> Problem {
         Problem::new(ProblemType::Malformed, error.to_string())
     }
 }
@@ -228,7 +229,11 @@ impl From<CannotSeal> for Problem {
 /// A sealed reply cannot be decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot decrypt the sealed reply: it is for another key or request, or was altered")]
-pub struct DoesNotOpen;
+pub struct ReplyDecryptionError;
+
+// Former names, which customers' programs may still use.
+#[doc(hidden)]
+pub use self::{InvalidRecipientError as CannotSeal, ReplyDecryptionError as DoesNotOpen};
 
 #[cfg(test)]
 mod tests;

@@ -9,33 +9,33 @@ use std::time::{Duration, Instant};
 use zeroize::Zeroizing;
 
 use crate::config::Config;
-use crate::token::Token;
+use crate::token::Pkcs11Token;
 use hsm_client::HsmError;
-use hsm_client::protocol::{self, Body, Broken, Frame, Reply, Request};
-use hsm_client::types::Sealed;
+use hsm_client::protocol::{self, HsmFrame, HsmFrameBody, HsmReply, HsmRequest, HsmTransportError};
+use hsm_client::types::HsmCiphertext;
 
-use super::{MAX_CONNECTIONS, peer};
+use super::{MAX_CONNECTIONS, peer_credentials};
 
 /// The time limit for receiving a frame after its first byte, and for sending a reply.
-const FRAME_WITHIN: Duration = Duration::from_secs(5);
+const FRAME_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The live connections and the token they share.
-pub(super) struct Connections {
-    token: Token<'static>,
+pub(super) struct HsmConnectionSet {
+    token: Pkcs11Token<'static>,
     allowed: Vec<u32>,
-    live: Mutex<Live>,
+    live: Mutex<LiveConnections>,
     one_ended: Condvar,
 }
 
 #[derive(Default)]
-struct Live {
+struct LiveConnections {
     next: u64,
     streams: HashMap<u64, UnixStream>,
     stopping: bool,
 }
 
-impl Connections {
-    pub(super) fn new(token: Token<'static>, config: &Config) -> Self {
+impl HsmConnectionSet {
+    pub(super) fn new(token: Pkcs11Token<'static>, config: &Config) -> Self {
         let mut allowed: Vec<u32> = config.allow_users.iter().map(|user| user.uid).collect();
         allowed.extend([0, rustix::process::geteuid().as_raw()]);
         Self {
@@ -59,7 +59,7 @@ impl Connections {
             Err(error) => {
                 tracing::warn!(%error, "refused a connection");
                 // Best effort: the peer may have left already.
-                let _ = say(&stream, &Reply::Failed { error }, &[]);
+                let _ = send_reply(&stream, &HsmReply::Failed { error }, &[]);
                 return;
             }
         };
@@ -68,12 +68,12 @@ impl Connections {
         let spawned = std::thread::Builder::new()
             .name(format!("connection {number}"))
             .spawn(move || {
-                let ended = Ended {
+                let guard = LiveConnectionGuard {
                     connections: &this,
                     number,
                 };
-                this.converse(&stream);
-                drop(ended);
+                this.serve_requests(&stream);
+                drop(guard);
             });
         if let Err(e) = spawned {
             tracing::error!(error = %e, "cannot start a thread for a connection");
@@ -83,7 +83,7 @@ impl Connections {
 
     /// Closes idle connections at once and lets requests in progress finish. Returns false if that takes longer than
     /// `timeout`.
-    pub(super) fn drain(self: &Arc<Self>, within: Duration) -> bool {
+    pub(super) fn drain(self: &Arc<Self>, timeout: Duration) -> bool {
         let mut live = self.live();
         live.stopping = true;
         for stream in live.streams.values() {
@@ -93,7 +93,7 @@ impl Connections {
 
         let waited = self
             .one_ended
-            .wait_timeout_while(live, within, |l| !l.streams.is_empty());
+            .wait_timeout_while(live, timeout, |l| !l.streams.is_empty());
         let (live, _) = waited.unwrap_or_else(PoisonError::into_inner);
         let is_drained = live.streams.is_empty();
         drop(live);
@@ -107,7 +107,7 @@ impl Connections {
     }
 
     fn admit(&self, stream: &UnixStream) -> Result<u64, HsmError> {
-        let uid = peer::user_of(stream).map_err(|e| HsmError::Protocol {
+        let uid = peer_credentials::user_of(stream).map_err(|e| HsmError::Protocol {
             problem: format!("cannot identify the caller: {e}"),
         })?;
         if !self.allowed.contains(&uid) {
@@ -131,29 +131,29 @@ impl Connections {
         Ok(number)
     }
 
-    fn converse(&self, stream: &UnixStream) {
+    fn serve_requests(&self, stream: &UnixStream) {
         let token = self.token.for_caller(stream);
         let server = env!("CARGO_PKG_VERSION").to_owned();
-        let mut kept = say(stream, &Reply::Hello { server }, &[]);
+        let mut sent = send_reply(stream, &HsmReply::Hello { server }, &[]);
 
-        while kept.is_ok() && !self.live().stopping && protocol::wait_for_input(stream) {
-            kept = match protocol::receive::<Request>(stream, Instant::now() + FRAME_WITHIN) {
-                Ok(Frame { head, body }) => {
+        while sent.is_ok() && !self.live().stopping && protocol::wait_for_input(stream) {
+            sent = match protocol::receive::<HsmRequest>(stream, Instant::now() + FRAME_TIMEOUT) {
+                Ok(HsmFrame { head, body }) => {
                     let (reply, body) = answer(&token, &head, &body);
-                    say(stream, &reply, &body)
+                    send_reply(stream, &reply, &body)
                 }
-                Err(Broken::Closed) => return,
-                Err(Broken::Invalid(error)) => {
+                Err(HsmTransportError::Closed) => return,
+                Err(HsmTransportError::Invalid(error)) => {
                     tracing::warn!(%error, "closed a connection");
                     // The frame boundaries are lost: report the error and close.
-                    let _ = say(stream, &Reply::Failed { error }, &[]);
+                    let _ = send_reply(stream, &HsmReply::Failed { error }, &[]);
                     return;
                 }
                 Err(broken) => Err(broken),
             };
         }
 
-        if let Err(broken) = kept {
+        if let Err(broken) = sent {
             tracing::debug!(?broken, "connection broke");
         }
     }
@@ -163,29 +163,33 @@ impl Connections {
         self.one_ended.notify_all();
     }
 
-    /// `Live` stays consistent, so a poisoned lock is safe to use.
-    fn live(&self) -> MutexGuard<'_, Live> {
+    /// `LiveConnections` stays consistent, so a poisoned lock is safe to use.
+    fn live(&self) -> MutexGuard<'_, LiveConnections> {
         self.live.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Removes the connection from the list, even if its thread panics.
-struct Ended<'a> {
-    connections: &'a Connections,
+struct LiveConnectionGuard<'a> {
+    connections: &'a HsmConnectionSet,
     number: u64,
 }
 
-impl Drop for Ended<'_> {
+impl Drop for LiveConnectionGuard<'_> {
     fn drop(&mut self) {
         self.connections.forget(self.number);
     }
 }
 
-fn answer(token: &Token<'_>, request: &Request, body: &Body) -> (Reply, Zeroizing<Vec<u8>>) {
+fn answer(
+    token: &Pkcs11Token<'_>,
+    request: &HsmRequest,
+    body: &HsmFrameBody,
+) -> (HsmReply, Zeroizing<Vec<u8>>) {
     let begun = Instant::now();
     let done = perform(token, request, body.as_bytes());
     let microseconds = begun.elapsed().as_micros();
-    let doing = request.doing();
+    let doing = request.description();
 
     match done {
         Ok(answer) => {
@@ -196,7 +200,7 @@ fn answer(token: &Token<'_>, request: &Request, body: &Body) -> (Reply, Zeroizin
             // A missing object is a valid answer. The caller decides whether it is a problem.
             match (request, &error) {
                 (
-                    Request::GetData { .. } | Request::FindNodeKey { .. },
+                    HsmRequest::GetData { .. } | HsmRequest::FindNodeKey { .. },
                     HsmError::KeyMissing { .. },
                 )
                 | (_, HsmError::NoDataObjects { .. } | HsmError::MechanismUnsupported { .. }) => {
@@ -204,84 +208,86 @@ fn answer(token: &Token<'_>, request: &Request, body: &Body) -> (Reply, Zeroizin
                 }
                 _ => tracing::warn!(doing, %error, "a request was refused or failed"),
             }
-            (Reply::Failed { error }, Zeroizing::default())
+            (HsmReply::Failed { error }, Zeroizing::default())
         }
     }
 }
 
 fn perform(
-    token: &Token<'_>,
-    request: &Request,
+    token: &Pkcs11Token<'_>,
+    request: &HsmRequest,
     body: &[u8],
-) -> Result<(Reply, Zeroizing<Vec<u8>>), HsmError> {
+) -> Result<(HsmReply, Zeroizing<Vec<u8>>), HsmError> {
     request.check_body(body)?;
     let bare = |reply| Ok((reply, Zeroizing::default()));
-    let bytes = |bytes: Zeroizing<Vec<u8>>| Ok((Reply::Bytes {}, bytes));
+    let bytes = |bytes: Zeroizing<Vec<u8>>| Ok((HsmReply::Bytes {}, bytes));
 
     match request {
-        Request::TokenInfo {} => bare(Reply::Token {
+        HsmRequest::TokenInfo {} => bare(HsmReply::Token {
             info: token.info()?,
         }),
-        Request::CreateSealKey { label } => {
+        HsmRequest::CreateSealKey { label } => {
             token.create_seal_key(label)?;
             tracing::info!(%label, "created a seal key");
-            bare(Reply::Done {})
+            bare(HsmReply::Done {})
         }
-        Request::CreateRsaSealKey { label } => {
+        HsmRequest::CreateRsaSealKey { label } => {
             let public_key = token.create_rsa_seal_key(label)?;
             tracing::info!(%label, "created an RSA seal key");
             bytes(public_key.into())
         }
-        Request::OpenOaep { label, hash, aad } => bytes(token.open_oaep(label, *hash, aad, body)?),
-        Request::ListKeys { prefix } => bare(Reply::Labels {
+        HsmRequest::OpenOaep { label, hash, aad } => {
+            bytes(token.open_oaep(label, *hash, aad, body)?)
+        }
+        HsmRequest::ListKeys { prefix } => bare(HsmReply::Labels {
             labels: token.list_keys(prefix)?,
         }),
-        Request::TryData {} => {
-            token.try_data()?;
-            bare(Reply::Done {})
+        HsmRequest::TryData {} => {
+            token.test_data_objects()?;
+            bare(HsmReply::Done {})
         }
-        Request::CreateNodeKey { label } => {
+        HsmRequest::CreateNodeKey { label } => {
             let key = token.create_node_key(label)?;
             tracing::info!(%label, alg = %key.alg, "created a node key");
-            bare(Reply::NodeKey { key })
+            bare(HsmReply::NodeKey { key })
         }
-        Request::FindNodeKey { label } => bare(Reply::NodeKey {
+        HsmRequest::FindNodeKey { label } => bare(HsmReply::NodeKey {
             key: token.find_node_key(label)?,
         }),
-        Request::SealKeyExists { label } => bare(Reply::Exists {
+        HsmRequest::SealKeyExists { label } => bare(HsmReply::Exists {
             present: token.seal_key_exists(label)?,
         }),
-        Request::CheckSealKey { label } => {
+        HsmRequest::CheckSealKey { label } => {
             token.check_seal_key(label)?;
-            bare(Reply::Done {})
+            bare(HsmReply::Done {})
         }
-        Request::Seal { label, aad } => {
-            let Sealed { iv, ciphertext } = token.seal(label, aad, body)?;
-            Ok((Reply::Sealed { iv }, ciphertext.into()))
+        HsmRequest::Seal { label, aad } => {
+            let HsmCiphertext { iv, ciphertext } = token.seal(label, aad, body)?;
+            Ok((HsmReply::Sealed { iv }, ciphertext.into()))
         }
-        Request::Open { label, aad, iv } => {
-            let sealed = Sealed {
+        HsmRequest::Open { label, aad, iv } => {
+            let sealed = HsmCiphertext {
                 iv: iv.clone(),
                 ciphertext: body.to_vec(),
             };
             bytes(token.open(label, aad, &sealed)?)
         }
-        Request::Sign { label } => bytes(token.sign(label, body)?.into()),
-        Request::Random { bytes: count } => bytes(token.random(*count)?),
-        Request::PutData { label } => {
+        HsmRequest::Sign { label } => bytes(token.sign(label, body)?.into()),
+        HsmRequest::Random { bytes: count } => bytes(token.random(*count)?),
+        HsmRequest::PutData { label } => {
             token.put_data(label, body)?;
             tracing::info!(%label, bytes = body.len(), "wrote a data object");
-            bare(Reply::Done {})
+            bare(HsmReply::Done {})
         }
-        Request::GetData { label } => bytes(token.get_data(label)?.into()),
-        Request::DestroyKey { label } => {
+        HsmRequest::GetData { label } => bytes(token.get_data(label)?.into()),
+        HsmRequest::DestroyKey { label } => {
             let destroyed = token.destroy_key(label)?;
             tracing::info!(%label, destroyed, "destroyed a key");
-            bare(Reply::Done {})
+            bare(HsmReply::Done {})
         }
     }
 }
 
-fn say(stream: &UnixStream, reply: &Reply, body: &[u8]) -> Result<(), Broken> {
-    protocol::send(stream, reply, body, Instant::now() + FRAME_WITHIN)
+fn send_reply(stream: &UnixStream, reply: &HsmReply, body: &[u8]) -> Result<(), HsmTransportError> {
+    protocol::send(stream, reply, body, Instant::now() + FRAME_TIMEOUT)
 }

@@ -8,40 +8,40 @@ use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
 
-use super::fault::{Fault, is_unsupported};
-use super::login::Login;
+use super::error::{TokenCallError, is_unsupported};
+use super::login::Pkcs11UserSession;
 use hsm_client::HsmError;
-use hsm_client::types::{KeyLabel, NodeKeyAlg};
+use hsm_client::types::{HsmNodeKeyAlgorithm, KeyLabel};
 
 /// The size of an AES-256 key.
 const SEAL_KEY_BYTES: u64 = 32;
 
 /// The number of labels that fit into one frame.
-const MOST_LABELS: usize = 500;
+const MAX_LABELS: usize = 500;
 
 /// Keys whose attributes were checked in this session.
 #[derive(Default)]
-pub(super) struct CheckedKeys {
+pub(super) struct CheckedKeyCache {
     pub(super) seal: HashMap<KeyLabel, ObjectHandle>,
     pub(super) rsa: HashMap<KeyLabel, ObjectHandle>,
-    pub(super) node: HashMap<KeyLabel, (ObjectHandle, NodeKeyAlg)>,
+    pub(super) node: HashMap<KeyLabel, (ObjectHandle, HsmNodeKeyAlgorithm)>,
 }
 
 /// The attributes that a key must report.
 ///
 /// `CKA_LOCAL` is not required, since NSS never sets it. `CKA_ALWAYS_SENSITIVE` and `CKA_NEVER_EXTRACTABLE` reveal an
 /// imported key.
-pub(super) struct Expected {
+pub(super) struct RequiredKeyAttributes {
     /// The attributes that the token must report as true.
-    pub(super) yes: &'static [AttributeType],
+    pub(super) must_be_true: &'static [AttributeType],
     /// The attributes that the token must report as false.
-    pub(super) no: &'static [AttributeType],
+    pub(super) must_be_false: &'static [AttributeType],
     /// The attributes that the token must not report as true. It need not support them.
-    pub(super) never: &'static [AttributeType],
+    pub(super) must_not_be_true: &'static [AttributeType],
 }
 
-const SEAL_KEY: Expected = Expected {
-    yes: &[
+const SEAL_KEY: RequiredKeyAttributes = RequiredKeyAttributes {
+    must_be_true: &[
         AttributeType::Token,
         AttributeType::Private,
         AttributeType::Sensitive,
@@ -50,8 +50,8 @@ const SEAL_KEY: Expected = Expected {
         AttributeType::Encrypt,
         AttributeType::Decrypt,
     ],
-    no: &[AttributeType::Extractable],
-    never: &[
+    must_be_false: &[AttributeType::Extractable],
+    must_not_be_true: &[
         AttributeType::Wrap,
         AttributeType::Unwrap,
         AttributeType::Sign,
@@ -63,7 +63,7 @@ const SEAL_KEY: Expected = Expected {
 /// How many protective attributes a template includes. Tokens refuse different ones, so we try each template in turn.
 /// The essential attributes are read back afterwards.
 #[derive(Clone, Copy)]
-enum Template {
+enum KeyTemplate {
     Full,
     /// For CloudHSM, where these attributes are fixed or unsupported.
     Lean,
@@ -72,8 +72,8 @@ enum Template {
     Leanest,
 }
 
-impl Template {
-    fn of(self, label: &KeyLabel, wanted: &[&[Attribute]]) -> Vec<Attribute> {
+impl KeyTemplate {
+    fn build(self, label: &KeyLabel, wanted: &[&[Attribute]]) -> Vec<Attribute> {
         let mut template = wanted.concat();
         template.extend([
             Attribute::Label(label.as_str().into()),
@@ -102,18 +102,18 @@ impl Template {
         label: &KeyLabel,
         generate: impl Fn(Self) -> Result<T, Error>,
     ) -> Result<(), Error> {
-        let mut made = generate(Self::Full);
+        let mut generated = generate(Self::Full);
         for leaner in [Self::Lean, Self::Leanest] {
-            if made.is_err() && refuse_taken(session, label).is_ok() {
-                made = generate(leaner);
+            if generated.is_err() && ensure_label_unused(session, label).is_ok() {
+                generated = generate(leaner);
             }
         }
-        made.map(drop)
+        generated.map(drop)
     }
 }
 
 /// The attributes requested for every secret or private key.
-const KEPT_INSIDE: [Attribute; 5] = [
+const NON_EXTRACTABLE_ATTRIBUTES: [Attribute; 5] = [
     Attribute::Private(true),
     Attribute::Sensitive(true),
     Attribute::Extractable(false),
@@ -121,7 +121,10 @@ const KEPT_INSIDE: [Attribute; 5] = [
     Attribute::Derive(false),
 ];
 
-pub(super) fn generate_seal_key(login: &Login, label: &KeyLabel) -> Result<(), Fault> {
+pub(super) fn generate_seal_key(
+    login: &Pkcs11UserSession,
+    label: &KeyLabel,
+) -> Result<(), TokenCallError> {
     let own = [
         Attribute::Class(ObjectClass::SECRET_KEY),
         Attribute::KeyType(KeyType::AES),
@@ -133,13 +136,13 @@ pub(super) fn generate_seal_key(login: &Login, label: &KeyLabel) -> Result<(), F
         Attribute::Verify(false),
     ];
 
-    let made = Template::try_each(&login.session, label, |template| {
+    let generated = KeyTemplate::try_each(&login.session, label, |template| {
         login.session.generate_key(
             &Mechanism::AesKeyGen,
-            &template.of(label, &[&own, &KEPT_INSIDE]),
+            &template.build(label, &[&own, &NON_EXTRACTABLE_ATTRIBUTES]),
         )
     });
-    made.map_err(|e| needs(login, "CKM_AES_KEY_GEN with a 256-bit key", e))
+    generated.map_err(|e| mechanism_error(login, "CKM_AES_KEY_GEN with a 256-bit key", e))
 }
 
 pub(super) fn generate_pair(
@@ -149,18 +152,25 @@ pub(super) fn generate_pair(
     public: &[Attribute],
     private: &[Attribute],
 ) -> Result<(), Error> {
-    Template::try_each(session, label, |template| {
-        let public = template.of(label, &[public, &[Attribute::Private(false)]]);
-        let private = template.of(
+    KeyTemplate::try_each(session, label, |template| {
+        let public = template.build(label, &[public, &[Attribute::Private(false)]]);
+        let private = template.build(
             label,
-            &[private, &KEPT_INSIDE, &[Attribute::SignRecover(false)]],
+            &[
+                private,
+                &NON_EXTRACTABLE_ATTRIBUTES,
+                &[Attribute::SignRecover(false)],
+            ],
         );
         session.generate_key_pair(mechanism, &public, &private)
     })
 }
 
 /// The seal key with this label. Checks its attributes on first use in each session.
-pub(super) fn seal_key(login: &mut Login, label: &KeyLabel) -> Result<ObjectHandle, Fault> {
+pub(super) fn seal_key(
+    login: &mut Pkcs11UserSession,
+    label: &KeyLabel,
+) -> Result<ObjectHandle, TokenCallError> {
     if let Some(key) = login.keys.seal.get(label) {
         return Ok(*key);
     }
@@ -171,7 +181,10 @@ pub(super) fn seal_key(login: &mut Login, label: &KeyLabel) -> Result<ObjectHand
     Ok(key)
 }
 
-pub(super) fn seal_key_exists(login: &Login, label: &KeyLabel) -> Result<bool, Fault> {
+pub(super) fn seal_key_exists(
+    login: &Pkcs11UserSession,
+    label: &KeyLabel,
+) -> Result<bool, TokenCallError> {
     let session = &login.session;
     for key in find_all(session, ObjectClass::PRIVATE_KEY, label)? {
         if session
@@ -186,7 +199,7 @@ pub(super) fn seal_key_exists(login: &Login, label: &KeyLabel) -> Result<bool, F
 }
 
 /// Lists keys by label. It lists only private objects, since anybody can create a public one without a PIN.
-pub(super) fn list(session: &Session, prefix: &KeyLabel) -> Result<Vec<KeyLabel>, Fault> {
+pub(super) fn list(session: &Session, prefix: &KeyLabel) -> Result<Vec<KeyLabel>, TokenCallError> {
     let mut keys = Vec::new();
     for class in [ObjectClass::SECRET_KEY, ObjectClass::PRIVATE_KEY] {
         keys.extend(session.find_objects(&[
@@ -203,7 +216,7 @@ pub(super) fn labels_of(
     session: &Session,
     objects: &[ObjectHandle],
     prefix: &KeyLabel,
-) -> Result<Vec<KeyLabel>, Fault> {
+) -> Result<Vec<KeyLabel>, TokenCallError> {
     let mut labels = Vec::new();
     for object in objects {
         if let [Attribute::Label(label)] =
@@ -214,12 +227,15 @@ pub(super) fn labels_of(
         }
     }
 
-    labels.truncate(MOST_LABELS);
+    labels.truncate(MAX_LABELS);
     Ok(labels)
 }
 
 /// Destroys every secret, private and public key with this label, and returns the count.
-pub(super) fn destroy(login: &mut Login, label: &KeyLabel) -> Result<usize, Fault> {
+pub(super) fn destroy(
+    login: &mut Pkcs11UserSession,
+    label: &KeyLabel,
+) -> Result<usize, TokenCallError> {
     login.keys.seal.remove(label);
     login.keys.node.remove(label);
     login.keys.rsa.remove(label);
@@ -239,23 +255,26 @@ pub(super) fn destroy(login: &mut Login, label: &KeyLabel) -> Result<usize, Faul
 }
 
 /// Fails if any object has this label, whatever its class, so that nothing is overwritten.
-pub(super) fn refuse_taken(session: &Session, label: &KeyLabel) -> Result<(), Fault> {
-    refuse_found(&find_any(session, label)?, label)
+pub(super) fn ensure_label_unused(
+    session: &Session,
+    label: &KeyLabel,
+) -> Result<(), TokenCallError> {
+    ensure_none_found(&find_any(session, label)?, label)
 }
 
 /// Fails if any object outside this class has this label.
-pub(super) fn refuse_taken_but(
+pub(super) fn ensure_label_unused_outside(
     session: &Session,
     class: ObjectClass,
     label: &KeyLabel,
-) -> Result<(), Fault> {
+) -> Result<(), TokenCallError> {
     let of_class = find_all(session, class, label)?;
     let mut found = find_any(session, label)?;
     found.retain(|object| !of_class.contains(object));
-    refuse_found(&found, label)
+    ensure_none_found(&found, label)
 }
 
-fn find_any(session: &Session, label: &KeyLabel) -> Result<Vec<ObjectHandle>, Fault> {
+fn find_any(session: &Session, label: &KeyLabel) -> Result<Vec<ObjectHandle>, TokenCallError> {
     let template = [
         Attribute::Token(true),
         Attribute::Label(label.as_str().into()),
@@ -263,7 +282,7 @@ fn find_any(session: &Session, label: &KeyLabel) -> Result<Vec<ObjectHandle>, Fa
     Ok(session.find_objects(&template)?)
 }
 
-fn refuse_found(found: &[ObjectHandle], label: &KeyLabel) -> Result<(), Fault> {
+fn ensure_none_found(found: &[ObjectHandle], label: &KeyLabel) -> Result<(), TokenCallError> {
     if found.is_empty() {
         return Ok(());
     }
@@ -279,7 +298,7 @@ pub(super) fn find_one(
     class: ObjectClass,
     what: &str,
     label: &KeyLabel,
-) -> Result<ObjectHandle, Fault> {
+) -> Result<ObjectHandle, TokenCallError> {
     let what = what.to_owned();
     let name = label.to_string();
     match find_all(session, class, label)?.as_slice() {
@@ -298,7 +317,7 @@ pub(super) fn find_all(
     session: &Session,
     class: ObjectClass,
     label: &KeyLabel,
-) -> Result<Vec<ObjectHandle>, Fault> {
+) -> Result<Vec<ObjectHandle>, TokenCallError> {
     let template = [
         Attribute::Token(true),
         Attribute::Class(class),
@@ -312,9 +331,14 @@ pub(super) fn check_flags(
     session: &Session,
     key: ObjectHandle,
     label: &KeyLabel,
-    expected: &Expected,
-) -> Result<(), Fault> {
-    let all = [expected.yes, expected.no, expected.never].concat();
+    expected: &RequiredKeyAttributes,
+) -> Result<(), TokenCallError> {
+    let all = [
+        expected.must_be_true,
+        expected.must_be_false,
+        expected.must_not_be_true,
+    ]
+    .concat();
     let reported: HashMap<AttributeType, bool> = session
         .get_attributes(key, &all)?
         .iter()
@@ -323,14 +347,14 @@ pub(super) fn check_flags(
     let value = |name: &AttributeType| reported.get(name).copied();
 
     let mut problems = Vec::new();
-    for name in expected.yes {
-        problems.extend(differs(*name, value(name), true));
+    for name in expected.must_be_true {
+        problems.extend(describe_mismatch(*name, value(name), true));
     }
-    for name in expected.no {
-        problems.extend(differs(*name, value(name), false));
+    for name in expected.must_be_false {
+        problems.extend(describe_mismatch(*name, value(name), false));
     }
-    for name in expected.never {
-        problems.extend(differs(*name, value(name).or(Some(false)), false));
+    for name in expected.must_not_be_true {
+        problems.extend(describe_mismatch(*name, value(name).or(Some(false)), false));
     }
 
     if problems.is_empty() {
@@ -344,7 +368,11 @@ pub(super) fn check_flags(
 }
 
 /// Turns `CKR_MECHANISM_INVALID` and similar codes into an error that names the missing mechanism.
-pub(super) fn needs(login: &Login, mechanism: &str, error: Error) -> Fault {
+pub(super) fn mechanism_error(
+    login: &Pkcs11UserSession,
+    mechanism: &str,
+    error: Error,
+) -> TokenCallError {
     if !is_unsupported(&error) {
         return error.into();
     }
@@ -356,7 +384,11 @@ pub(super) fn needs(login: &Login, mechanism: &str, error: Error) -> Fault {
     .into()
 }
 
-fn check_seal_key(session: &Session, key: ObjectHandle, label: &KeyLabel) -> Result<(), Fault> {
+fn check_seal_key(
+    session: &Session,
+    key: ObjectHandle,
+    label: &KeyLabel,
+) -> Result<(), TokenCallError> {
     check_flags(session, key, label, &SEAL_KEY)?;
 
     let attributes =
@@ -375,7 +407,11 @@ fn check_seal_key(session: &Session, key: ObjectHandle, label: &KeyLabel) -> Res
     .into())
 }
 
-fn differs(name: AttributeType, reported: Option<bool>, expected: bool) -> Option<String> {
+fn describe_mismatch(
+    name: AttributeType,
+    reported: Option<bool>,
+    expected: bool,
+) -> Option<String> {
     match reported {
         Some(value) if value == expected => None,
         Some(value) => Some(format!("{name} is {value}, expected {expected}")),

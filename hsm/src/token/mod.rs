@@ -7,21 +7,21 @@
 //! Callers queue here, with a time limit. A token serves one caller at a time anyway, objects must not be created
 //! concurrently, and vendors' libraries have crashed under concurrency.
 
-mod data;
-mod facts;
-mod fault;
+mod aes_seal_key;
+mod data_objects;
+mod description;
+mod error;
 mod keys;
 mod login;
-mod module;
-mod nodekey;
-pub(crate) mod officer;
-mod queue;
-mod rawinfo;
-mod rsa;
-mod sealing;
+mod node_key;
+mod pkcs11_module;
+mod raw_token_info;
+mod rsa_seal_key;
+pub(crate) mod security_officer;
 mod softhsm;
 #[cfg(all(test, feature = "harness"))]
 mod tests;
+mod timed_mutex;
 
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,66 +31,68 @@ use std::time::{Duration, Instant};
 use base::sync::lock;
 use zeroize::Zeroizing;
 
-use self::data::Readers;
-use self::fault::Fault;
-use self::login::{Login, Offers};
-use self::module::{Module, node_key_algs};
-use self::queue::{Held, Queue};
+use self::data_objects::DataObjectVisibility;
+use self::error::TokenCallError;
+use self::login::{PinLockoutGuard, Pkcs11UserSession};
+use self::pkcs11_module::{Pkcs11Module, node_key_algs};
+use self::timed_mutex::{TimedMutex, TimedMutexGuard};
 use crate::config::Config;
 use crate::{ADMIN_NOTE_PREFIX, CHECKPOINT_PREFIX};
 use hsm_client::HsmError;
 use hsm_client::oaep::OaepHash;
-use hsm_client::protocol::{MAX_RANDOM_BYTES, has_left};
-use hsm_client::types::{KeyLabel, NodeKey, NodeKeyAlg, Sealed, TokenId, TokenInfo};
+use hsm_client::protocol::{MAX_RANDOM_BYTES, has_disconnected};
+use hsm_client::types::{
+    HsmCiphertext, HsmNodeKey, HsmNodeKeyAlgorithm, HsmTokenId, HsmTokenInfo, KeyLabel,
+};
 
 /// How long a caller waits for another caller's PKCS#11 call to return.
-const QUEUE_WITHIN: Duration = Duration::from_secs(15);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The configured token, which need not be present yet.
 ///
 /// A handle may be tied to one caller. Once that caller is gone, its waiting requests are not started.
 #[derive(Clone)]
-pub(crate) struct Token<'caller> {
-    shared: Arc<Shared>,
+pub(crate) struct Pkcs11Token<'caller> {
+    shared: Arc<SharedToken>,
     caller: Option<&'caller UnixStream>,
 }
 
-struct Shared {
+struct SharedToken {
     config: Config,
-    state: Queue<State>,
+    state: TimedMutex<TokenSessionState>,
     /// When requests began to fail to reach the token.
-    away_since: Mutex<Option<Instant>>,
+    unavailable_since: Mutex<Option<Instant>>,
     /// A login to a token with a PIN pad is under way. It may wait minutes for a person.
     is_at_pin_pad: AtomicBool,
 }
 
 /// The current module, session and login state.
 #[derive(Default)]
-struct State {
+struct TokenSessionState {
     // Declared before the module, so the session closes before the library is dropped.
-    login: Option<Login>,
-    module: Option<Module>,
-    offers: Offers,
+    login: Option<Pkcs11UserSession>,
+    module: Option<Pkcs11Module>,
+    pin_guard: PinLockoutGuard,
     /// The token of the last login. Distinguishes a removed token from one that was never present.
-    seen: Option<TokenId>,
+    seen: Option<HsmTokenId>,
 }
 
 /// When to retry an operation in a new session.
 #[derive(Clone, Copy)]
-enum Repeat {
+enum TokenRetryPolicy {
     IfLost,
     /// Also retry if a key is missing, because some libraries read their token only when they start.
     IfLostOrMissing,
 }
 
-impl Token<'static> {
+impl Pkcs11Token<'static> {
     pub(crate) fn new(config: Config) -> Self {
-        let state = Queue::default();
+        let state = TimedMutex::default();
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(SharedToken {
                 config,
                 state,
-                away_since: Mutex::default(),
+                unavailable_since: Mutex::default(),
                 is_at_pin_pad: AtomicBool::new(false),
             }),
             caller: None,
@@ -98,22 +100,22 @@ impl Token<'static> {
     }
 }
 
-impl Token<'_> {
+impl Pkcs11Token<'_> {
     /// A handle that works only for the peer of `stream`.
-    pub(crate) fn for_caller<'caller>(&self, stream: &'caller UnixStream) -> Token<'caller> {
-        Token {
+    pub(crate) fn for_caller<'caller>(&self, stream: &'caller UnixStream) -> Pkcs11Token<'caller> {
+        Pkcs11Token {
             shared: Arc::clone(&self.shared),
             caller: Some(stream),
         }
     }
 
     /// Logs in if necessary, and returns the token's id.
-    pub(crate) fn ping(&self) -> Result<TokenId, HsmError> {
-        self.with(Repeat::IfLost, |login, _| Ok(login.id.clone()))
+    pub(crate) fn ping(&self) -> Result<HsmTokenId, HsmError> {
+        self.with_session(TokenRetryPolicy::IfLost, |login, _| Ok(login.id.clone()))
     }
 
-    pub(crate) fn info(&self) -> Result<TokenInfo, HsmError> {
-        let mut info = self.with(Repeat::IfLost, |login, module| {
+    pub(crate) fn info(&self) -> Result<HsmTokenInfo, HsmError> {
+        let mut info = self.with_session(TokenRetryPolicy::IfLost, |login, module| {
             module.token_info(login.slot, &login.id)
         })?;
         if let Some(replaced) = &self.shared.config.replaces_serial {
@@ -123,36 +125,42 @@ impl Token<'_> {
     }
 
     /// How long requests have been failing to find the token, or hanging in its library.
-    pub(crate) fn away_for(&self, now: Instant) -> Duration {
-        lock(&self.shared.away_since).map_or(Duration::ZERO, |since| now.duration_since(since))
+    pub(crate) fn unavailable_for(&self, now: Instant) -> Duration {
+        lock(&self.shared.unavailable_since)
+            .map_or(Duration::ZERO, |since| now.duration_since(since))
     }
 
     pub(crate) fn create_seal_key(&self, label: &KeyLabel) -> Result<(), HsmError> {
-        let generate = |login: &Login| keys::generate_seal_key(login, label);
-        self.create(&mut *self.turn()?, label, generate, sealing::check)
+        let generate = |login: &Pkcs11UserSession| keys::generate_seal_key(login, label);
+        self.create(&mut *self.acquire()?, label, generate, aes_seal_key::check)
     }
 
     pub(crate) fn create_rsa_seal_key(&self, label: &KeyLabel) -> Result<Vec<u8>, HsmError> {
-        let generate = |login: &Login| rsa::generate(login, label);
-        self.create(&mut *self.turn()?, label, generate, rsa::public_key)
+        let generate = |login: &Pkcs11UserSession| rsa_seal_key::generate(login, label);
+        self.create(
+            &mut *self.acquire()?,
+            label,
+            generate,
+            rsa_seal_key::public_key,
+        )
     }
 
     /// Creates the node key. It prefers Ed25519, but only if the token signs the longest message with it. Tokens that
     /// list Ed25519 fail in many ways: by policy, by the size of their buffer, by a wrong signature length. With P-256
     /// the token sees only a digest.
-    pub(crate) fn create_node_key(&self, label: &KeyLabel) -> Result<NodeKey, HsmError> {
-        let state = &mut *self.turn()?;
-        let algs = self.run(state, Repeat::IfLost, |login, module| {
+    pub(crate) fn create_node_key(&self, label: &KeyLabel) -> Result<HsmNodeKey, HsmError> {
+        let state = &mut *self.acquire()?;
+        let algs = self.run(state, TokenRetryPolicy::IfLost, |login, module| {
             // Check here, so that a taken label does not count as a failure of Ed25519.
-            keys::refuse_taken(&login.session, label)?;
+            keys::ensure_label_unused(&login.session, label)?;
             Ok(node_key_algs(&module.mechanisms(login.slot)?))
         })?;
 
-        let create = |state: &mut State, algs: &[NodeKeyAlg]| {
-            let generate = |login: &Login| nodekey::generate(login, label, algs);
-            self.create(state, label, generate, nodekey::accept)
+        let create = |state: &mut TokenSessionState, algs: &[HsmNodeKeyAlgorithm]| {
+            let generate = |login: &Pkcs11UserSession| node_key::generate(login, label, algs);
+            self.create(state, label, generate, node_key::verify_new)
         };
-        let [NodeKeyAlg::Ed25519, NodeKeyAlg::EcdsaP256] = algs[..] else {
+        let [HsmNodeKeyAlgorithm::Ed25519, HsmNodeKeyAlgorithm::EcdsaP256] = algs[..] else {
             return create(state, &algs);
         };
 
@@ -163,7 +171,7 @@ impl Token<'_> {
                 Err(error) => tracing::info!(%error, "the token failed at Ed25519"),
             }
             // A failed signature may still be active in the session.
-            state.start_over();
+            state.reset();
         }
 
         create(state, &algs[1..])
@@ -173,37 +181,37 @@ impl Token<'_> {
     ///
     /// [`CHECKPOINT_PREFIX`] and [`ADMIN_NOTE_PREFIX`] list data objects instead, in the current session.
     pub(crate) fn list_keys(&self, prefix: &KeyLabel) -> Result<Vec<KeyLabel>, HsmError> {
-        let readers = match prefix.as_str() {
-            CHECKPOINT_PREFIX => Some(Readers::User),
-            ADMIN_NOTE_PREFIX => Some(Readers::Everybody),
+        let visibility = match prefix.as_str() {
+            CHECKPOINT_PREFIX => Some(DataObjectVisibility::User),
+            ADMIN_NOTE_PREFIX => Some(DataObjectVisibility::Everybody),
             _ => None,
         };
-        if let Some(readers) = readers {
-            return self.with(Repeat::IfLost, |login, _| {
-                data::list(&login.session, readers, prefix)
+        if let Some(visibility) = visibility {
+            return self.with_session(TokenRetryPolicy::IfLost, |login, _| {
+                data_objects::list(&login.session, visibility, prefix)
             });
         }
 
-        let state = &mut *self.turn()?;
-        state.start_over();
-        self.run(state, Repeat::IfLost, |login, _| {
+        let state = &mut *self.acquire()?;
+        state.reset();
+        self.run(state, TokenRetryPolicy::IfLost, |login, _| {
             keys::list(&login.session, prefix)
         })
     }
 
-    pub(crate) fn find_node_key(&self, label: &KeyLabel) -> Result<NodeKey, HsmError> {
-        self.with(Repeat::IfLostOrMissing, |login, _| {
-            nodekey::find(login, label)
+    pub(crate) fn find_node_key(&self, label: &KeyLabel) -> Result<HsmNodeKey, HsmError> {
+        self.with_session(TokenRetryPolicy::IfLostOrMissing, |login, _| {
+            node_key::find(login, label)
         })
     }
 
     pub(crate) fn seal_key_exists(&self, label: &KeyLabel) -> Result<bool, HsmError> {
-        self.look_twice(|login| keys::seal_key_exists(login, label))
+        self.run_with_rescan(|login| keys::seal_key_exists(login, label))
     }
 
     pub(crate) fn check_seal_key(&self, label: &KeyLabel) -> Result<(), HsmError> {
-        self.with(Repeat::IfLostOrMissing, |login, _| {
-            sealing::check(login, label)
+        self.with_session(TokenRetryPolicy::IfLostOrMissing, |login, _| {
+            aes_seal_key::check(login, label)
         })
     }
 
@@ -212,9 +220,9 @@ impl Token<'_> {
         label: &KeyLabel,
         aad: &[u8],
         plaintext: &[u8],
-    ) -> Result<Sealed, HsmError> {
-        self.with(Repeat::IfLostOrMissing, |login, _| {
-            sealing::seal(login, label, aad, plaintext)
+    ) -> Result<HsmCiphertext, HsmError> {
+        self.with_session(TokenRetryPolicy::IfLostOrMissing, |login, _| {
+            aes_seal_key::seal(login, label, aad, plaintext)
         })
     }
 
@@ -222,10 +230,10 @@ impl Token<'_> {
         &self,
         label: &KeyLabel,
         aad: &[u8],
-        sealed: &Sealed,
+        sealed: &HsmCiphertext,
     ) -> Result<Zeroizing<Vec<u8>>, HsmError> {
-        self.with(Repeat::IfLostOrMissing, |login, _| {
-            sealing::open(login, label, aad, sealed)
+        self.with_session(TokenRetryPolicy::IfLostOrMissing, |login, _| {
+            aes_seal_key::open(login, label, aad, sealed)
         })
     }
 
@@ -236,14 +244,14 @@ impl Token<'_> {
         aad: &[u8],
         ciphertext: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>, HsmError> {
-        self.with(Repeat::IfLostOrMissing, |login, _| {
-            rsa::open(login, label, hash, aad, ciphertext)
+        self.with_session(TokenRetryPolicy::IfLostOrMissing, |login, _| {
+            rsa_seal_key::open(login, label, hash, aad, ciphertext)
         })
     }
 
     pub(crate) fn sign(&self, label: &KeyLabel, message: &[u8]) -> Result<Vec<u8>, HsmError> {
-        self.with(Repeat::IfLostOrMissing, |login, _| {
-            nodekey::sign(login, label, message)
+        self.with_session(TokenRetryPolicy::IfLostOrMissing, |login, _| {
+            node_key::sign(login, label, message)
         })
     }
 
@@ -257,7 +265,7 @@ impl Token<'_> {
             });
         }
 
-        self.with(Repeat::IfLost, |login, _| {
+        self.with_session(TokenRetryPolicy::IfLost, |login, _| {
             let mut random = Zeroizing::new(vec![0; bytes]);
             login.session.generate_random_slice(&mut random)?;
             Ok(random)
@@ -265,65 +273,67 @@ impl Token<'_> {
     }
 
     pub(crate) fn put_data(&self, label: &KeyLabel, bytes: &[u8]) -> Result<(), HsmError> {
-        self.with(Repeat::IfLost, |login, _| {
-            data::put(&login.session, Readers::User, label, bytes)
+        self.with_session(TokenRetryPolicy::IfLost, |login, _| {
+            data_objects::put(&login.session, DataObjectVisibility::User, label, bytes)
         })
     }
 
     pub(crate) fn get_data(&self, label: &KeyLabel) -> Result<Vec<u8>, HsmError> {
-        self.with(Repeat::IfLost, |login, _| {
-            data::get(&login.session, Readers::User, label)
+        self.with_session(TokenRetryPolicy::IfLost, |login, _| {
+            data_objects::get(&login.session, DataObjectVisibility::User, label)
         })
     }
 
-    pub(crate) fn try_data(&self) -> Result<(), HsmError> {
-        let label = KeyLabel::throw_away()?;
-        self.with(Repeat::IfLost, |login, _| {
-            data::try_one(&login.session, Readers::User, &label)
+    pub(crate) fn test_data_objects(&self) -> Result<(), HsmError> {
+        let label = KeyLabel::temporary()?;
+        self.with_session(TokenRetryPolicy::IfLost, |login, _| {
+            data_objects::test_round_trip(&login.session, DataObjectVisibility::User, &label)
         })
     }
 
     /// Destroys the key with this label, and returns the number of objects destroyed.
     pub(crate) fn destroy_key(&self, label: &KeyLabel) -> Result<usize, HsmError> {
-        self.look_twice(|login| keys::destroy(login, label))
+        self.run_with_rescan(|login| keys::destroy(login, label))
     }
 
     /// Runs `work`. If it finds nothing, runs it again on a newly started library: tpm2-pkcs11 and YubiHSM2's library do
     /// not see a key that another process has made since the login.
-    fn look_twice<T: Default + PartialEq>(
+    fn run_with_rescan<T: Default + PartialEq>(
         &self,
-        work: impl Fn(&mut Login) -> Result<T, Fault>,
+        work: impl Fn(&mut Pkcs11UserSession) -> Result<T, TokenCallError>,
     ) -> Result<T, HsmError> {
-        let state = &mut *self.turn()?;
+        let state = &mut *self.acquire()?;
         let was_logged_in = state.login.is_some();
-        let found = self.run(state, Repeat::IfLost, |login, _| work(login))?;
+        let found = self.run(state, TokenRetryPolicy::IfLost, |login, _| work(login))?;
         if found != T::default() || !was_logged_in {
             return Ok(found);
         }
 
-        state.start_over();
-        self.run(state, Repeat::IfLost, |login, _| work(login))
+        state.reset();
+        self.run(state, TokenRetryPolicy::IfLost, |login, _| work(login))
     }
 
     /// Creates a key, runs the first-use checks, and destroys the key if they fail.
     fn create<T>(
         &self,
-        state: &mut State,
+        state: &mut TokenSessionState,
         label: &KeyLabel,
-        generate: impl Fn(&Login) -> Result<(), Fault>,
-        accept: impl Fn(&mut Login, &KeyLabel) -> Result<T, Fault>,
+        generate: impl Fn(&Pkcs11UserSession) -> Result<(), TokenCallError>,
+        accept: impl Fn(&mut Pkcs11UserSession, &KeyLabel) -> Result<T, TokenCallError>,
     ) -> Result<T, HsmError> {
         // Safe to retry: if the lost session created the key, its label is taken.
-        self.run(state, Repeat::IfLost, |login, _| {
-            keys::refuse_taken(&login.session, label)?;
+        self.run(state, TokenRetryPolicy::IfLost, |login, _| {
+            keys::ensure_label_unused(&login.session, label)?;
             generate(login)
         })?;
 
         // OpenSC before 0.24 reports a new key as not sensitive until it has read the card again.
-        state.start_over();
-        let accepted = self.run(state, Repeat::IfLost, |login, _| accept(login, label));
+        state.reset();
+        let accepted = self.run(state, TokenRetryPolicy::IfLost, |login, _| {
+            accept(login, label)
+        });
         if accepted.is_err() {
-            self.run(state, Repeat::IfLost, |login, _| {
+            self.run(state, TokenRetryPolicy::IfLost, |login, _| {
                 keys::destroy(login, label)
             })?;
         }
@@ -331,31 +341,31 @@ impl Token<'_> {
     }
 
     /// Runs `work` with exclusive use of a logged-in session.
-    fn with<T>(
+    fn with_session<T>(
         &self,
-        repeat: Repeat,
-        work: impl Fn(&mut Login, &Module) -> Result<T, Fault>,
+        retry: TokenRetryPolicy,
+        work: impl Fn(&mut Pkcs11UserSession, &Pkcs11Module) -> Result<T, TokenCallError>,
     ) -> Result<T, HsmError> {
-        self.run(&mut *self.turn()?, repeat, work)
+        self.run(&mut *self.acquire()?, retry, work)
     }
 
-    fn turn(&self) -> Result<Held<'_, State>, HsmError> {
-        let state = self.shared.state.take(QUEUE_WITHIN);
-        let state = state.ok_or_else(|| self.held_up())?;
+    fn acquire(&self) -> Result<TimedMutexGuard<'_, TokenSessionState>, HsmError> {
+        let state = self.shared.state.try_lock_for(QUEUE_TIMEOUT);
+        let state = state.ok_or_else(|| self.queue_timeout_error())?;
 
         // Check while holding the token. The caller's successor, which starts later under the same exclusive lock, then
         // sees all of the caller's work. None of it runs afterwards.
-        if self.caller.is_some_and(has_left) {
+        if self.caller.is_some_and(has_disconnected) {
             return Err(HsmError::CallerGone {});
         }
         Ok(state)
     }
 
     /// The error for a caller whose turn did not come.
-    fn held_up(&self) -> HsmError {
-        let waiting = |doing| HsmError::timeout(doing, QUEUE_WITHIN);
+    fn queue_timeout_error(&self) -> HsmError {
+        let waiting = |doing| HsmError::timeout(doing, QUEUE_TIMEOUT);
         if self.shared.is_at_pin_pad.load(Ordering::Relaxed) {
-            waiting("logging in").naming_the_pin_pad()
+            waiting("logging in").with_pin_pad_hint()
         } else {
             waiting("waiting for an earlier PKCS#11 call to return")
         }
@@ -364,112 +374,120 @@ impl Token<'_> {
     /// If `work` fails in an existing session, retries it in a new one as `retry` allows.
     fn run<T>(
         &self,
-        state: &mut State,
-        repeat: Repeat,
-        work: impl Fn(&mut Login, &Module) -> Result<T, Fault>,
+        state: &mut TokenSessionState,
+        retry: TokenRetryPolicy,
+        work: impl Fn(&mut Pkcs11UserSession, &Pkcs11Module) -> Result<T, TokenCallError>,
     ) -> Result<T, HsmError> {
-        lock(&self.shared.away_since).get_or_insert_with(Instant::now);
-        if state.login.as_ref().is_some_and(Login::has_ended) {
+        lock(&self.shared.unavailable_since).get_or_insert_with(Instant::now);
+        if state
+            .login
+            .as_ref()
+            .is_some_and(Pkcs11UserSession::has_ended)
+        {
             tracing::info!("the token has ended the session");
-            state.start_over();
+            state.reset();
         }
 
         let was_logged_in = state.login.is_some();
         let mut outcome = self.attempt(state, &work);
         let may_repeat = matches!(
-            (&outcome, repeat),
-            (Err(Fault::Lost { .. }), _)
+            (&outcome, retry),
+            (Err(TokenCallError::SessionLost { .. }), _)
                 | (
-                    Err(Fault::Told(HsmError::KeyMissing { .. })),
-                    Repeat::IfLostOrMissing
+                    Err(TokenCallError::Known(HsmError::KeyMissing { .. })),
+                    TokenRetryPolicy::IfLostOrMissing
                 )
         );
 
         if was_logged_in && may_repeat {
             if let Err(lost) = outcome {
-                state.give_up(lost);
+                state.handle_failure(lost);
             }
-            state.start_over();
+            state.reset();
             outcome = self.attempt(state, &work);
         }
 
-        let outcome = outcome.map_err(|fault| state.give_up(fault));
+        let outcome = outcome.map_err(|fault| state.handle_failure(fault));
         // A refused PIN does not count as a missing token: a restarted process would try that PIN again.
-        if state.login.is_some() || state.offers.holds_back() {
-            *lock(&self.shared.away_since) = None;
+        if state.login.is_some() || state.pin_guard.has_refused_pin() {
+            *lock(&self.shared.unavailable_since) = None;
         }
         outcome
     }
 
     fn attempt<T>(
         &self,
-        state: &mut State,
-        work: &impl Fn(&mut Login, &Module) -> Result<T, Fault>,
-    ) -> Result<T, Fault> {
-        let State {
+        state: &mut TokenSessionState,
+        work: &impl Fn(&mut Pkcs11UserSession, &Pkcs11Module) -> Result<T, TokenCallError>,
+    ) -> Result<T, TokenCallError> {
+        let TokenSessionState {
             login,
             module,
-            offers,
+            pin_guard,
             seen,
         } = state;
 
         let module = match module {
             Some(module) => module,
-            None => module.insert(Module::load(&self.shared.config.module)?),
+            None => module.insert(Pkcs11Module::load(&self.shared.config.module)?),
         };
         let login = match login {
             Some(login) => login,
             None => {
-                let made = self
-                    .log_in(module, offers)
-                    .map_err(|f| removed(f, seen.as_ref()))?;
-                tracing::info!(token = %made.id, "logged in");
-                *seen = Some(made.id.clone());
-                login.insert(made)
+                let new_login = self
+                    .log_in(module, pin_guard)
+                    .map_err(|f| mark_removed_if_seen(f, seen.as_ref()))?;
+                tracing::info!(token = %new_login.id, "logged in");
+                *seen = Some(new_login.id.clone());
+                login.insert(new_login)
             }
         };
 
         work(login, module)
     }
 
-    fn log_in(&self, module: &mut Module, offers: &mut Offers) -> Result<Login, Fault> {
+    fn log_in(
+        &self,
+        module: &mut Pkcs11Module,
+        pin_guard: &mut PinLockoutGuard,
+    ) -> Result<Pkcs11UserSession, TokenCallError> {
         let config = &self.shared.config;
         // Do not call the library while a PIN is held back. A hang would end this process, and the next one would offer
         // the PIN again.
-        if offers.holds_back() {
-            offers.refuse_again(&config.pin_file.read()?)?;
+        if pin_guard.has_refused_pin() {
+            pin_guard.ensure_not_refused(&config.pin_file.read()?)?;
         }
 
         module.start()?;
         let token = module.find_token(&config.token_label, config.token_serial.as_deref())?;
         let pin = config.pin_file.read()?;
-        let note = config.login_note();
+        let marker = config.login_marker_path();
 
         let is_at_pin_pad = &self.shared.is_at_pin_pad;
         is_at_pin_pad.store(module.has_pin_pad(token.0), Ordering::Relaxed);
-        let login = offers.log_in(module, token, &pin, config.last_try, Some(&note));
+        let login = pin_guard.log_in(module, token, &pin, config.last_attempt, Some(&marker));
         is_at_pin_pad.store(false, Ordering::Relaxed);
         login
     }
 }
 
-impl State {
+impl TokenSessionState {
     /// The error to report for `fault`. Unless a good session remains, the next attempt starts from scratch.
-    fn give_up(&mut self, fault: Fault) -> HsmError {
-        let is_lost = matches!(fault, Fault::Lost { .. });
+    fn handle_failure(&mut self, fault: TokenCallError) -> HsmError {
+        let is_lost = matches!(fault, TokenCallError::SessionLost { .. });
         let error = fault.into_error(self.seen.as_ref());
         if is_lost {
             tracing::warn!(%error, "lost the token session");
         }
 
         if is_lost || self.login.is_none() {
-            self.start_over();
+            self.reset();
         }
         error
     }
 
     /// Finalises the library, so that it rescans for tokens and keys.
-    fn start_over(&mut self) {
+    fn reset(&mut self) {
         self.login = None;
         if let Some(module) = &mut self.module {
             module.stop();
@@ -478,14 +496,14 @@ impl State {
 }
 
 /// Reports a missing token as removed if this process has seen it before.
-fn removed(fault: Fault, seen: Option<&TokenId>) -> Fault {
+fn mark_removed_if_seen(fault: TokenCallError, seen: Option<&HsmTokenId>) -> TokenCallError {
     match (fault, seen) {
         (
-            Fault::Told(
+            TokenCallError::Known(
                 error @ (HsmError::NoSuchToken { .. } | HsmError::ModuleNotLoadable { .. }),
             ),
             Some(_),
-        ) => Fault::Lost {
+        ) => TokenCallError::SessionLost {
             problem: error.to_string(),
         },
         (fault, _) => fault,

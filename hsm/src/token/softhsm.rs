@@ -4,7 +4,7 @@ use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use base::files::raw::entries;
+use base::files::low_level::entries;
 use hsm_client::HsmError;
 
 const DEFAULT_CONFIGS: [&str; 2] = ["/etc/softhsm/softhsm2.conf", "/etc/softhsm2.conf"];
@@ -12,14 +12,16 @@ const DEFAULT_CONFIGS: [&str; 2] = ["/etc/softhsm/softhsm2.conf", "/etc/softhsm2
 /// Adds the cause to `error` if the module is SoftHSM2, and this user may not open some of its tokens' files.
 pub(super) fn explain(error: HsmError, module: &Path) -> HsmError {
     let is_softhsm = module.to_string_lossy().contains("softhsm");
-    let closed = is_softhsm
-        .then(|| first_closed(&token_directory()?, 2))
+    let unreadable = is_softhsm
+        .then(|| first_unreadable(&token_directory()?, 2))
         .flatten();
-    let Some((facts, closed)) = closed.and_then(|path| Some((path.metadata().ok()?, path))) else {
+    let Some((metadata, unreadable)) =
+        unreadable.and_then(|path| Some((path.metadata().ok()?, path)))
+    else {
         return error;
     };
 
-    let owner = match facts.uid() {
+    let owner = match metadata.uid() {
         0 => "root".to_owned(),
         uid => format!("the user {uid}"),
     };
@@ -34,8 +36,8 @@ pub(super) fn explain(error: HsmError, module: &Path) -> HsmError {
         path: module.to_owned(),
         problem: format!(
             "{seen}; {} belongs to {owner}, {}",
-            closed.display(),
-            HsmError::FILE_IS_CLOSED
+            unreadable.display(),
+            HsmError::UNREADABLE_FILE_TEXT
         ),
     }
 }
@@ -50,11 +52,13 @@ fn token_directory() -> Option<PathBuf> {
     Some(directory.trim().into())
 }
 
-fn first_closed(path: &Path, depth: u8) -> Option<PathBuf> {
+fn first_unreadable(path: &Path, depth: u8) -> Option<PathBuf> {
     if File::open(path).is_err() {
         return Some(path.to_owned());
     }
     let below = depth.checked_sub(1)?;
     let inside = entries(path).ok()?;
-    inside.iter().find_map(|entry| first_closed(entry, below))
+    inside
+        .iter()
+        .find_map(|entry| first_unreadable(entry, below))
 }

@@ -9,19 +9,19 @@ use std::process::Command;
 use cryptoki::error::{Error, RvError};
 use cryptoki::session::UserType;
 
+use super::aes_seal_key::GcmCallStyle;
 use super::login::login_error;
-use super::sealing::GcmCalls;
 use super::*;
 use crate::harness::SoftHsm;
 use crate::token::keys::seal_key;
-use hsm_client::types::PinState;
+use hsm_client::types::HsmPinState;
 
 const CONFIG_VARIABLE: &str = "DTA_HSM_TOKEN_TEST_CONFIG";
 
 /// Runs `check` with a token, in a separate process.
-fn with_token(test: &str, check: impl Fn(&Token)) {
+fn with_token(test: &str, check: impl Fn(&Pkcs11Token)) {
     if let Some(config) = std::env::var_os(CONFIG_VARIABLE).map(PathBuf::from) {
-        return check(&Token::new(Config::read(&config).unwrap()));
+        return check(&Pkcs11Token::new(Config::read(&config).unwrap()));
     }
     let softhsm = SoftHsm::new().unwrap();
     let (name, value) = softhsm.environment();
@@ -46,7 +46,7 @@ fn what_a_caller_asked_for_is_not_begun_once_it_is_gone() {
         |token| {
             let (served, caller) = UnixStream::pair().unwrap();
             let label: KeyLabel = "seal-late".parse().unwrap();
-            let turn = token.shared.state.take(QUEUE_WITHIN).unwrap();
+            let turn = token.shared.state.try_lock_for(QUEUE_TIMEOUT).unwrap();
             std::thread::scope(|scope| {
                 let asked = scope.spawn(|| token.for_caller(&served).create_seal_key(&label));
                 // The caller disconnects during another caller's turn.
@@ -71,7 +71,7 @@ fn both_ways_of_calling_seal_and_open_each_others_output() {
             let label: KeyLabel = "seal-1".parse().unwrap();
             token.create_seal_key(&label).unwrap();
             let whole = token.seal(&label, b"aad", b"secret").unwrap();
-            set_calls(token, GcmCalls::InParts);
+            set_calls(token, GcmCallStyle::MultiPart);
             let in_parts = token.seal(&label, b"aad", b"secret").unwrap();
             assert_eq!(
                 token.open(&label, b"aad", &whole).unwrap().as_slice(),
@@ -80,7 +80,7 @@ fn both_ways_of_calling_seal_and_open_each_others_output() {
             token.check_seal_key(&label).unwrap();
             let refused = token.open(&label, b"other", &whole).unwrap_err();
             assert!(matches!(refused, HsmError::DoesNotOpen { .. }), "{refused}");
-            set_calls(token, GcmCalls::OneShot);
+            set_calls(token, GcmCallStyle::OneShot);
             assert_eq!(
                 token.open(&label, b"aad", &in_parts).unwrap().as_slice(),
                 b"secret"
@@ -97,11 +97,11 @@ fn a_new_session_goes_on_with_the_same_login_and_key_handles() {
             let label: KeyLabel = "seal-1".parse().unwrap();
             token.create_seal_key(&label).unwrap();
             token
-                .with(Repeat::IfLost, |login, _| {
+                .with_session(TokenRetryPolicy::IfLost, |login, _| {
                     let before = seal_key(login, &label)?;
-                    sealing::call_in_parts(login)?;
+                    aes_seal_key::switch_to_multi_part(login)?;
                     assert_eq!(seal_key(login, &label)?, before);
-                    sealing::round_trip(login, before)
+                    aes_seal_key::round_trip(login, before)
                 })
                 .unwrap();
         },
@@ -115,7 +115,7 @@ fn our_own_reading_of_the_token_agrees_with_the_binding() {
         |token| {
             let info = token.info().unwrap();
             token
-                .with(Repeat::IfLost, |login, _| {
+                .with_session(TokenRetryPolicy::IfLost, |login, _| {
                     let theirs = login.pkcs11.get_token_info(login.slot)?;
                     assert_eq!(info.label, theirs.label());
                     assert_eq!(info.serial, theirs.serial_number());
@@ -134,9 +134,13 @@ fn p256_is_taken_where_the_token_cannot_do_ed25519() {
     with_token("p256_is_taken_where_the_token_cannot_do_ed25519", |token| {
         let label: KeyLabel = "node-1".parse().unwrap();
         let made = token
-            .with(Repeat::IfLost, |login, _| {
-                nodekey::generate(login, &label, &[hsm_client::types::NodeKeyAlg::EcdsaP256])?;
-                nodekey::find(login, &label)
+            .with_session(TokenRetryPolicy::IfLost, |login, _| {
+                node_key::generate(
+                    login,
+                    &label,
+                    &[hsm_client::types::HsmNodeKeyAlgorithm::EcdsaP256],
+                )?;
+                node_key::find(login, &label)
             })
             .unwrap();
         assert_eq!(
@@ -159,8 +163,8 @@ fn a_token_that_can_neither_is_told_by_the_mechanisms_it_lacks() {
         "a_token_that_can_neither_is_told_by_the_mechanisms_it_lacks",
         |token| {
             let label: KeyLabel = "node-1".parse().unwrap();
-            let refused = token.with(Repeat::IfLost, |login, _| {
-                nodekey::generate(login, &label, &[])
+            let refused = token.with_session(TokenRetryPolicy::IfLost, |login, _| {
+                node_key::generate(login, &label, &[])
             });
             let error = refused.unwrap_err().to_string();
             let expected = "does not support CKM_EDDSA with Ed25519 or CKM_ECDSA with P-256";
@@ -176,11 +180,14 @@ fn of_two_versions_of_a_data_object_the_higher_counts_and_the_next_write_clears_
         let label: KeyLabel = "manifest".parse().unwrap();
         token.put_data(&label, b"old").unwrap();
         token
-            .with(Repeat::IfLost, |login, _| {
+            .with_session(TokenRetryPolicy::IfLost, |login, _| {
                 let session = &login.session;
-                data::create(session, (Readers::User, 2), &label, b"new")?;
-                assert_eq!(data::get(session, Readers::User, &label)?, b"new");
-                data::put(session, Readers::User, &label, b"newest")?;
+                data_objects::create(session, (DataObjectVisibility::User, 2), &label, b"new")?;
+                assert_eq!(
+                    data_objects::get(session, DataObjectVisibility::User, &label)?,
+                    b"new"
+                );
+                data_objects::put(session, DataObjectVisibility::User, &label, b"newest")?;
                 let class = cryptoki::object::ObjectClass::DATA;
                 assert_eq!(keys::find_all(&login.session, class, &label)?.len(), 1);
                 Ok(())
@@ -196,9 +203,14 @@ fn a_public_object_of_a_private_ones_label_is_as_good_as_not_there() {
     with_token(test, |token| {
         let label: KeyLabel = "dta-anchor-1".parse().unwrap();
         let plant = |number: u64| {
-            let planted = token.with(Repeat::IfLost, |login, _| {
-                let readers = (Readers::Everybody, number);
-                Ok(data::create(&login.session, readers, &label, b"planted")?)
+            let planted = token.with_session(TokenRetryPolicy::IfLost, |login, _| {
+                let readers = (DataObjectVisibility::Everybody, number);
+                Ok(data_objects::create(
+                    &login.session,
+                    readers,
+                    &label,
+                    b"planted",
+                )?)
             });
             planted.unwrap();
         };
@@ -219,13 +231,13 @@ fn a_note_of_the_highest_version_does_not_keep_the_officer_from_writing_the_next
     let test = "a_note_of_the_highest_version_does_not_keep_the_officer_from_writing_the_next_one";
     with_token(test, |token| {
         let label: KeyLabel = "dta-admin-1".parse().unwrap();
-        let written = token.with(Repeat::IfLost, |login, _| {
+        let written = token.with_session(TokenRetryPolicy::IfLost, |login, _| {
             let session = &login.session;
-            let everybody = Readers::Everybody;
-            data::create(session, (everybody, u64::MAX), &label, b"planted")?;
-            data::put(session, everybody, &label, b"note")?;
-            assert_eq!(data::get(session, everybody, &label)?, b"note");
-            assert_eq!(data::find(session, everybody, &label)?.len(), 1);
+            let everybody = DataObjectVisibility::Everybody;
+            data_objects::create(session, (everybody, u64::MAX), &label, b"planted")?;
+            data_objects::put(session, everybody, &label, b"note")?;
+            assert_eq!(data_objects::get(session, everybody, &label)?, b"note");
+            assert_eq!(data_objects::find(session, everybody, &label)?.len(), 1);
             Ok(())
         });
         written.unwrap();
@@ -255,14 +267,14 @@ fn a_refused_pin_is_not_offered_again_even_if_it_would_be_right_by_now() {
 #[test]
 fn a_locked_pin_is_told_by_the_code_or_by_the_flag() {
     use cryptoki::context::Function::Login;
-    let token = TokenId {
+    let token = HsmTokenId {
         label: "acme".to_owned(),
         serial: "7".to_owned(),
     };
     let told = |code, tries| login_error(&Error::Pkcs11(code, Login), &token, tries).unwrap();
     for locked in [
-        told(RvError::PinLocked, PinState::Normal),
-        told(RvError::PinIncorrect, PinState::Locked),
+        told(RvError::PinLocked, HsmPinState::Normal),
+        told(RvError::PinIncorrect, HsmPinState::Locked),
     ] {
         assert_eq!(
             locked.to_string(),
@@ -270,13 +282,13 @@ fn a_locked_pin_is_told_by_the_code_or_by_the_flag() {
         );
         assert!(locked.remedy().unwrap().contains("security officer"));
     }
-    let last = told(RvError::PinIncorrect, PinState::FinalTry);
+    let last = told(RvError::PinIncorrect, HsmPinState::FinalTry);
     assert!(
         last.to_string()
             .ends_with("(FINAL_TRY: the next wrong PIN locks it)")
     );
     assert!(last.remedy().unwrap().starts_with("only one try is left"));
-    let unusable = told(RvError::UserPinNotInitialized, PinState::Normal).to_string();
+    let unusable = told(RvError::UserPinNotInitialized, HsmPinState::Normal).to_string();
     assert!(
         unusable.contains("CKR_USER_PIN_NOT_INITIALIZED"),
         "{unusable}"
@@ -286,11 +298,17 @@ fn a_locked_pin_is_told_by_the_code_or_by_the_flag() {
 #[test]
 fn a_caller_who_waited_for_a_login_at_a_pin_pad_is_told_so() {
     let softhsm = SoftHsm::new().unwrap();
-    let token = Token::new(Config::read(&softhsm.config_path()).unwrap());
-    assert!(token.held_up().remedy().unwrap().contains("network"));
+    let token = Pkcs11Token::new(Config::read(&softhsm.config_path()).unwrap());
+    assert!(
+        token
+            .queue_timeout_error()
+            .remedy()
+            .unwrap()
+            .contains("network")
+    );
 
     token.shared.is_at_pin_pad.store(true, Ordering::Relaxed);
-    let told = token.held_up();
+    let told = token.queue_timeout_error();
     assert_eq!(
         told.to_string(),
         "the HSM did not answer within 15 s while logging in; the token has a PIN pad (PED) and may want a login there"
@@ -300,7 +318,9 @@ fn a_caller_who_waited_for_a_login_at_a_pin_pad_is_told_so() {
 
 #[test]
 fn a_module_path_that_is_a_directory_is_not_loadable() {
-    let problem = Module::load(Path::new("/tmp")).err().map(|e| e.to_string());
+    let problem = Pkcs11Module::load(Path::new("/tmp"))
+        .err()
+        .map(|e| e.to_string());
     assert!(
         problem
             .as_deref()
@@ -309,9 +329,9 @@ fn a_module_path_that_is_a_directory_is_not_loadable() {
     );
 }
 
-fn set_calls(token: &Token, calls: GcmCalls) {
+fn set_calls(token: &Pkcs11Token, calls: GcmCallStyle) {
     token
-        .with(Repeat::IfLost, |login, _| {
+        .with_session(TokenRetryPolicy::IfLost, |login, _| {
             login.gcm = calls;
             Ok(())
         })
@@ -319,8 +339,8 @@ fn set_calls(token: &Token, calls: GcmCalls) {
 }
 
 /// Sets the user PIN as the security officer would with the vendor's tool.
-fn set_user_pin(token: &Token, so_pin: &str, pin: &str) {
-    let mut state = token.turn().unwrap();
+fn set_user_pin(token: &Pkcs11Token, so_pin: &str, pin: &str) {
+    let mut state = token.acquire().unwrap();
     let module = state.module.as_mut().unwrap();
     module.start().unwrap();
     let (slot, _) = module
@@ -341,7 +361,9 @@ fn a_session_that_was_logged_out_does_not_make_a_key_pass_for_gone() {
             let label: KeyLabel = "seal-1".parse().unwrap();
             let log_out = || {
                 token
-                    .with(Repeat::IfLost, |login, _| Ok(login.session.logout()?))
+                    .with_session(TokenRetryPolicy::IfLost, |login, _| {
+                        Ok(login.session.logout()?)
+                    })
                     .unwrap()
             };
             log_out();
@@ -363,11 +385,11 @@ fn a_missing_token_counts_as_away_and_a_refused_pin_does_not() {
             let path = |name: &str| token.shared.config.socket.with_file_name(name);
             std::fs::rename(path("tokens"), path("away")).unwrap();
             token.ping().unwrap_err();
-            assert!(token.away_for(Instant::now() + hour) >= hour);
+            assert!(token.unavailable_for(Instant::now() + hour) >= hour);
             std::fs::rename(path("away"), path("tokens")).unwrap();
             std::fs::write(path("pin"), "00000").unwrap();
             assert!(matches!(token.ping(), Err(HsmError::WrongPin { .. })));
-            assert_eq!(token.away_for(Instant::now() + hour), Duration::ZERO);
+            assert_eq!(token.unavailable_for(Instant::now() + hour), Duration::ZERO);
         },
     );
 }

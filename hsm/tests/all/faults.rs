@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
-use hsm::harness::{self, SoftHsm, TestServer};
-use hsm::{HsmClient, HsmError, PinState, TokenId};
+use hsm::harness::{self, HsmTestServer, SoftHsm};
+use hsm::{HsmClient, HsmError, HsmPinState, HsmTokenId};
 
 /// A token with `change` applied to its hsm.toml. No process serves it yet.
 fn token_with(change: impl Fn(&str) -> String) -> SoftHsm {
@@ -62,7 +62,7 @@ fn a_file_that_is_no_module_is_not_loadable() {
 fn a_module_without_its_own_configuration_is_not_loadable() {
     let softhsm = SoftHsm::new().unwrap();
     let environment = [("SOFTHSM2_CONF".into(), "/nonexistent/softhsm2.conf".into())];
-    let server = TestServer::start(&softhsm.config_path(), &environment).unwrap();
+    let server = HsmTestServer::start(&softhsm.config_path(), &environment).unwrap();
     let error = failure(&server.client());
     assert!(
         matches!(error, HsmError::ModuleNotLoadable { .. }),
@@ -159,7 +159,7 @@ fn a_wrong_pin_is_said_offered_once_and_read_again_when_corrected() {
         panic!("{error}")
     };
     assert_eq!(token.label, softhsm.label());
-    assert_eq!(*tries, PinState::CountLow);
+    assert_eq!(*tries, HsmPinState::CountLow);
     assert!(
         error
             .to_string()
@@ -217,7 +217,7 @@ fn a_token_removed_at_run_time_is_said_and_works_again_when_it_is_back() {
     fs::rename(softhsm.token_directory(), &away).unwrap();
     let removed = |error: HsmError| match error {
         HsmError::TokenRemoved {
-            token: TokenId { label, .. },
+            token: HsmTokenId { label, .. },
             ..
         } => label == softhsm.label(),
         other => panic!("{other}"),
@@ -310,7 +310,7 @@ fn a_process_that_is_not_there_is_said_at_once() {
             .unwrap()
             .contains("systemctl start dta-hsm@NAME")
     );
-    assert!(begun.elapsed() < hsm::Timeouts::default().request);
+    assert!(begun.elapsed() < hsm::HsmTimeouts::default().request);
 }
 
 fn import_aes_key(softhsm: &SoftHsm, label: &str) {

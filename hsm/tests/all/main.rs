@@ -7,6 +7,6 @@ mod faults;
 mod officer;
 mod process;
 mod provider;
-mod stand_in;
+mod stub_executable;
 
 hsm::enable_test_server!();

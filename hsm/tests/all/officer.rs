@@ -5,19 +5,21 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use hsm::harness::SoftHsm;
-use hsm::{HsmError, LastTry, Officer, Pin, PinSource, PinState, TokenId};
+use hsm::{
+    HsmError, HsmPin, HsmPinSource, HsmPinState, HsmTokenId, LastPinAttemptPolicy, SecurityOfficer,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use zeroize::Zeroizing;
 
-use crate::stand_in::executable;
+use crate::stub_executable::executable;
 
 #[test]
 fn a_wrong_pin_costs_one_try_is_not_offered_again_and_the_right_one_resets_the_count() {
     let softhsm = SoftHsm::start();
     let mut officer = officer(&softhsm);
-    assert_eq!(officer.look().unwrap().so_pin, PinState::Normal);
+    assert_eq!(officer.pin_info().unwrap().so_pin, HsmPinState::Normal);
     let wrong = officer
-        .log_in(&pin("00000000"), LastTry::Spare)
+        .log_in(&pin("00000000"), LastPinAttemptPolicy::Spare)
         .unwrap_err();
     assert_eq!(
         wrong.to_string(),
@@ -32,16 +34,20 @@ fn a_wrong_pin_costs_one_try_is_not_offered_again_and_the_right_one_resets_the_c
     let so_pin = so_pin(&softhsm);
     set_so_pin(&softhsm, &so_pin, &pin("00000000"));
     let again = officer
-        .log_in(&pin("00000000"), LastTry::Spend)
+        .log_in(&pin("00000000"), LastPinAttemptPolicy::Spend)
         .unwrap_err();
     assert!(matches!(again, HsmError::WrongSoPin { .. }), "{again}");
     set_so_pin(&softhsm, &pin("00000000"), &so_pin);
 
-    drop(officer.log_in(&so_pin, LastTry::Spare).unwrap());
-    let info = officer.look().unwrap();
+    drop(
+        officer
+            .log_in(&so_pin, LastPinAttemptPolicy::Spare)
+            .unwrap(),
+    );
+    let info = officer.pin_info().unwrap();
     assert_eq!(
         (info.so_pin, info.user_pin),
-        (PinState::Normal, PinState::Normal)
+        (HsmPinState::Normal, HsmPinState::Normal)
     );
 }
 
@@ -55,7 +61,9 @@ fn the_user_pin_is_set_anew_while_a_process_is_logged_in_and_the_keys_stay() {
     let mut officer = officer(&softhsm);
     let new = pin("a new user PIN");
     {
-        let mut session = officer.log_in(&so_pin(&softhsm), LastTry::Spare).unwrap();
+        let mut session = officer
+            .log_in(&so_pin(&softhsm), LastPinAttemptPolicy::Spare)
+            .unwrap();
         session.set_user_pin(&new).unwrap();
     }
     officer.check_user_pin(&new).unwrap();
@@ -76,16 +84,18 @@ fn the_officers_pin_is_changed_and_the_old_one_is_refused() {
     let new = pin("0123456789abcdefghijklmnopqrstuv");
     let mut officer = officer(&softhsm);
     {
-        let mut session = officer.log_in(&old, LastTry::Spare).unwrap();
+        let mut session = officer.log_in(&old, LastPinAttemptPolicy::Spare).unwrap();
         session.set_so_pin(&new).unwrap();
         // The session continues with the new PIN.
         session.set_user_pin(&pin("another user PIN")).unwrap();
         session.set_so_pin(&old).unwrap();
         session.set_so_pin(&new).unwrap();
     }
-    let refused = officer.log_in(&old, LastTry::Spare).unwrap_err();
+    let refused = officer
+        .log_in(&old, LastPinAttemptPolicy::Spare)
+        .unwrap_err();
     assert!(matches!(refused, HsmError::WrongSoPin { .. }), "{refused}");
-    drop(officer.log_in(&new, LastTry::Spare).unwrap());
+    drop(officer.log_in(&new, LastPinAttemptPolicy::Spare).unwrap());
 }
 
 #[test]
@@ -93,7 +103,7 @@ fn a_pin_that_the_token_cannot_have_is_refused_and_the_old_one_stays() {
     let softhsm = SoftHsm::new().unwrap();
     let mut officer = officer(&softhsm);
     let old = so_pin(&softhsm);
-    let mut session = officer.log_in(&old, LastTry::Spare).unwrap();
+    let mut session = officer.log_in(&old, LastPinAttemptPolicy::Spare).unwrap();
     let refused = session.set_so_pin(&pin("abc")).unwrap_err();
     assert!(
         refused
@@ -107,21 +117,23 @@ fn a_pin_that_the_token_cannot_have_is_refused_and_the_old_one_stays() {
         "{refused}"
     );
     drop(session);
-    drop(officer.log_in(&old, LastTry::Spare).unwrap());
+    drop(officer.log_in(&old, LastPinAttemptPolicy::Spare).unwrap());
 }
 
 #[test]
 fn the_officers_notes_are_read_without_a_login_and_never_taken_for_the_users_objects() {
     let softhsm = SoftHsm::start();
     let mut officer = officer(&softhsm);
-    let missing = officer.note("admin-1").unwrap_err();
+    let missing = officer.get_note("admin-1").unwrap_err();
     assert!(matches!(missing, HsmError::KeyMissing { .. }), "{missing}");
     {
-        let mut session = officer.log_in(&so_pin(&softhsm), LastTry::Spare).unwrap();
+        let mut session = officer
+            .log_in(&so_pin(&softhsm), LastPinAttemptPolicy::Spare)
+            .unwrap();
         session.put_note("admin-1", b"first").unwrap();
         session.put_note("admin-1", b"second").unwrap();
     }
-    assert_eq!(officer.note("admin-1").unwrap(), b"second");
+    assert_eq!(officer.get_note("admin-1").unwrap(), b"second");
     // Anybody who reaches the token can make public objects, so the user reads only private ones.
     let missing = softhsm.client().get_data("admin-1").unwrap_err();
     assert!(matches!(missing, HsmError::KeyMissing { .. }), "{missing}");
@@ -141,19 +153,22 @@ fn of_two_tokens_with_one_label_the_serial_decides() {
     let serials = serials(&softhsm);
     let mut accepted = Vec::new();
     for serial in &serials {
-        let token = TokenId {
+        let token = HsmTokenId {
             label: softhsm.label().to_owned(),
             serial: serial.clone(),
         };
         let mut officer = officer_of(&softhsm, &token).unwrap();
-        if officer.log_in(&pin("22222222"), LastTry::Spare).is_ok() {
+        if officer
+            .log_in(&pin("22222222"), LastPinAttemptPolicy::Spare)
+            .is_ok()
+        {
             accepted.push(serial.clone());
         }
-        assert_eq!(officer.look().unwrap().token, token);
+        assert_eq!(officer.pin_info().unwrap().token, token);
     }
     assert_eq!((serials.len(), accepted.len()), (2, 1));
 
-    let absent = TokenId {
+    let absent = HsmTokenId {
         label: softhsm.label().to_owned(),
         serial: "no-such".to_owned(),
     };
@@ -172,13 +187,17 @@ fn a_token_that_goes_away_is_reported_and_no_pin_is_called_wrong() {
     let away = softhsm.directory().join("away");
     fs::rename(&tokens, &away).unwrap();
     let refused = officer
-        .log_in(&so_pin(&softhsm), LastTry::Spare)
+        .log_in(&so_pin(&softhsm), LastPinAttemptPolicy::Spare)
         .unwrap_err();
     assert!(matches!(refused, HsmError::NoSuchToken { .. }), "{refused}");
     drop(officer);
     fs::rename(&away, &tokens).unwrap();
     let mut officer = self::officer(&softhsm);
-    drop(officer.log_in(&so_pin(&softhsm), LastTry::Spare).unwrap());
+    drop(
+        officer
+            .log_in(&so_pin(&softhsm), LastPinAttemptPolicy::Spare)
+            .unwrap(),
+    );
 }
 
 #[test]
@@ -188,7 +207,7 @@ fn a_process_that_died_leaves_the_outcome_open_and_says_so() {
     let id = Pid::from_raw(i32::try_from(officer.id()).unwrap()).unwrap();
     kill_process(id, Signal::KILL).unwrap();
     let error = officer
-        .log_in(&so_pin(&softhsm), LastTry::Spare)
+        .log_in(&so_pin(&softhsm), LastPinAttemptPolicy::Spare)
         .unwrap_err();
     assert_eq!(
         error.to_string(),
@@ -204,7 +223,7 @@ fn the_officers_process_ends_with_its_parent_and_not_by_a_signal() {
     let pid = Pid::from_raw(i32::try_from(id).unwrap()).unwrap();
     kill_process(pid, Signal::INT).unwrap();
     kill_process(pid, Signal::TERM).unwrap();
-    officer.look().unwrap();
+    officer.pin_info().unwrap();
     drop(officer);
     assert!(!PathBuf::from(format!("/proc/{id}")).exists());
 }
@@ -229,17 +248,17 @@ fn nobody_becomes_the_officer_through_a_pipe() {
     );
 }
 
-fn officer(softhsm: &SoftHsm) -> Officer {
-    let token = TokenId {
+fn officer(softhsm: &SoftHsm) -> SecurityOfficer {
+    let token = HsmTokenId {
         label: softhsm.label().to_owned(),
         serial: serials(softhsm).remove(0),
     };
     officer_of(softhsm, &token).unwrap()
 }
 
-fn officer_of(softhsm: &SoftHsm, token: &TokenId) -> Result<Officer, HsmError> {
+fn officer_of(softhsm: &SoftHsm, token: &HsmTokenId) -> Result<SecurityOfficer, HsmError> {
     let exe = executable(softhsm);
-    Officer::spawn(
+    SecurityOfficer::spawn(
         &exe,
         &softhsm.config_path(),
         token,
@@ -270,18 +289,18 @@ fn serials(softhsm: &SoftHsm) -> Vec<String> {
         .collect()
 }
 
-fn set_so_pin(softhsm: &SoftHsm, old: &Pin, new: &Pin) {
+fn set_so_pin(softhsm: &SoftHsm, old: &HsmPin, new: &HsmPin) {
     let mut officer = officer(softhsm);
-    let mut session = officer.log_in(old, LastTry::Spare).unwrap();
+    let mut session = officer.log_in(old, LastPinAttemptPolicy::Spare).unwrap();
     session.set_so_pin(new).unwrap();
 }
 
-fn so_pin(softhsm: &SoftHsm) -> Pin {
-    PinSource::File(softhsm.directory().join("so-pin"))
+fn so_pin(softhsm: &SoftHsm) -> HsmPin {
+    HsmPinSource::File(softhsm.directory().join("so-pin"))
         .read()
         .unwrap()
 }
 
-fn pin(text: &str) -> Pin {
-    Pin::from(Zeroizing::new(text.to_owned()))
+fn pin(text: &str) -> HsmPin {
+    HsmPin::from(Zeroizing::new(text.to_owned()))
 }

@@ -9,14 +9,14 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use hsm::harness::{SoftHsm, TestServer};
-use hsm::protocol::{self, MAX_FRAME_BYTES, Reply, Request};
-use hsm::server::Shutdown;
-use hsm::{Config, HsmChild, HsmClient, HsmError, Timeouts};
+use hsm::harness::{HsmTestServer, SoftHsm};
+use hsm::protocol::{self, HsmReply, HsmRequest, MAX_FRAME_BYTES};
+use hsm::server::HsmShutdownSignal;
+use hsm::{Config, HsmChildProcess, HsmClient, HsmError, HsmTimeouts};
 use rustix::process::{Pid, Signal, kill_process};
 use test_support::wait_for;
 
-use crate::stand_in::{executable, install, write_script};
+use crate::stub_executable::{executable, install, write_script};
 
 const PEER_VARIABLE: &str = "DTA_HSM_TEST_PEER";
 
@@ -39,9 +39,9 @@ fn a_process_that_does_not_answer_times_out_and_its_late_answer_is_not_taken_for
     let softhsm = SoftHsm::start();
     softhsm.client().put_data("one", b"first").unwrap();
     softhsm.client().put_data("two", b"second").unwrap();
-    let timeouts = Timeouts {
+    let timeouts = HsmTimeouts {
         request: Duration::from_millis(1_500),
-        ..Timeouts::default()
+        ..HsmTimeouts::default()
     };
     let client = HsmClient::new(&softhsm.socket(), timeouts);
     client.get_data("one").unwrap();
@@ -71,7 +71,7 @@ fn a_request_that_its_caller_did_not_live_to_see_is_not_carried_out_later() {
         every_thread_is_stopped(softhsm.server().id())
     });
     let label = "seal-late".parse().unwrap();
-    let request = protocol::encode(&Request::CreateSealKey { label }, &[]).unwrap();
+    let request = protocol::encode(&HsmRequest::CreateSealKey { label }, &[]).unwrap();
     caller.write_all(&request).unwrap();
     drop(caller);
     signal(softhsm.server().id(), Signal::CONT);
@@ -130,7 +130,7 @@ fn one_client_is_shared_by_many_threads() {
 #[test]
 fn a_frame_that_is_not_of_this_protocol_ends_the_connection_with_the_reason() {
     let softhsm = SoftHsm::start();
-    let good = protocol::encode(&Request::TokenInfo {}, &[]).unwrap();
+    let good = protocol::encode(&HsmRequest::TokenInfo {}, &[]).unwrap();
     let mut other_version = good.to_vec();
     other_version[4] = 2;
     let mut long_head = good.to_vec();
@@ -180,7 +180,7 @@ fn a_frame_that_is_not_of_this_protocol_ends_the_connection_with_the_reason() {
     for (bytes, expected) in cases {
         let mut stream = greeted(&softhsm.socket());
         stream.write_all(&bytes).unwrap();
-        let Reply::Failed { error } = read_reply(&mut stream) else {
+        let HsmReply::Failed { error } = read_reply(&mut stream) else {
             panic!("{expected}")
         };
         assert!(
@@ -241,10 +241,11 @@ fn the_socket_is_closed_to_other_users_unless_some_are_allowed() {
 fn a_second_process_does_not_take_over_the_socket_of_a_live_one() {
     let softhsm = SoftHsm::start();
     // The first process answers on the same socket, so `start` reports success. The second must have exited.
-    let second = TestServer::start(&softhsm.config_path(), &[softhsm.environment()]);
+    let second = HsmTestServer::start(&softhsm.config_path(), &[softhsm.environment()]);
     drop(second);
     softhsm.client().token_info().unwrap();
-    let error = hsm::run_process(&softhsm.config_path(), hsm::LastTry::Spare).unwrap_err();
+    let error =
+        hsm::run_process(&softhsm.config_path(), hsm::LastPinAttemptPolicy::Spare).unwrap_err();
     let expected = format!(
         "another process is already listening on {}",
         softhsm.socket().display()
@@ -256,7 +257,8 @@ fn a_second_process_does_not_take_over_the_socket_of_a_live_one() {
 fn a_socket_that_another_program_listens_on_is_left_alone() {
     let softhsm = SoftHsm::new().unwrap();
     let _other = UnixListener::bind(softhsm.socket()).unwrap();
-    let error = hsm::run_process(&softhsm.config_path(), hsm::LastTry::Spare).unwrap_err();
+    let error =
+        hsm::run_process(&softhsm.config_path(), hsm::LastPinAttemptPolicy::Spare).unwrap_err();
     assert!(matches!(error, HsmError::AlreadyRunning { .. }), "{error}");
     assert!(UnixStream::connect(softhsm.socket()).is_ok());
 }
@@ -270,7 +272,7 @@ fn a_stale_socket_is_replaced_and_another_file_is_not() {
     softhsm.stop();
 
     fs::write(softhsm.socket(), "precious").unwrap();
-    let error = hsm::run_process(&softhsm.config_path(), hsm::LastTry::Spare)
+    let error = hsm::run_process(&softhsm.config_path(), hsm::LastPinAttemptPolicy::Spare)
         .unwrap_err()
         .to_string();
     assert!(
@@ -285,7 +287,7 @@ fn a_server_in_this_process_stops_when_its_handle_is_dropped() {
     let softhsm = SoftHsm::new().unwrap();
     let mut config = Config::read(&softhsm.config_path()).unwrap();
     config.module = "/nonexistent/libpkcs11.so".into();
-    let (shutdown, handle) = Shutdown::by_handle().unwrap();
+    let (shutdown, handle) = HsmShutdownSignal::by_handle().unwrap();
     let server = std::thread::spawn(move || hsm::server::run(&config, &shutdown));
     wait_for("the socket", || {
         HsmClient::connect(&softhsm.socket()).is_ok()
@@ -313,7 +315,7 @@ fn sigterm_ends_the_process_and_removes_its_socket() {
 #[test]
 fn a_private_child_answers_and_ends_with_its_parent() {
     let softhsm = SoftHsm::new().unwrap();
-    let child = HsmChild::spawn_with(
+    let child = HsmChildProcess::spawn_with(
         &executable(&softhsm),
         &softhsm.config_path(),
         &[softhsm.environment()],
@@ -334,7 +336,8 @@ fn a_private_child_answers_and_ends_with_its_parent() {
 #[test]
 fn a_child_that_cannot_start_says_why() {
     let softhsm = SoftHsm::new().unwrap();
-    let error = HsmChild::spawn(Path::new("/nonexistent/dta"), &softhsm.config_path()).unwrap_err();
+    let error =
+        HsmChildProcess::spawn(Path::new("/nonexistent/dta"), &softhsm.config_path()).unwrap_err();
     assert!(
         error
             .to_string()
@@ -344,7 +347,7 @@ fn a_child_that_cannot_start_says_why() {
 
     let script = softhsm.directory().join("broken");
     write_script(&script, "echo out of order >&2; exit 3");
-    let error = HsmChild::spawn(&script, &softhsm.config_path()).unwrap_err();
+    let error = HsmChildProcess::spawn(&script, &softhsm.config_path()).unwrap_err();
     assert!(
         error.to_string().ends_with("exit status: 3: out of order"),
         "{error}"
@@ -408,16 +411,16 @@ fn open_to_everybody(softhsm: &SoftHsm) {
 
 fn greeted(socket: &Path) -> UnixStream {
     let mut stream = UnixStream::connect(socket).unwrap();
-    assert!(matches!(read_reply(&mut stream), Reply::Hello { .. }));
+    assert!(matches!(read_reply(&mut stream), HsmReply::Hello { .. }));
     stream
 }
 
-fn read_reply(stream: &mut UnixStream) -> Reply {
+fn read_reply(stream: &mut UnixStream) -> HsmReply {
     let mut length = [0; 4];
     stream.read_exact(&mut length).unwrap();
     let mut frame = vec![0; u32::from_be_bytes(length) as usize];
     stream.read_exact(&mut frame).unwrap();
-    protocol::parse::<Reply>(&frame).unwrap().head
+    protocol::parse::<HsmReply>(&frame).unwrap().head
 }
 
 fn append(path: &Path, line: &str) {

@@ -6,9 +6,9 @@ use std::collections::HashSet;
 use std::path::PathBuf;
 
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED, ED25519, UnparsedPublicKey};
-use base::seal::SealWay;
-use hsm::harness::{SoftHsm, TestServer};
-use hsm::{HsmClient, HsmError, NodeKey, NodeKeyAlg, SealKey};
+use base::hsm_seal::SealMechanism;
+use hsm::harness::{HsmTestServer, SoftHsm};
+use hsm::{HsmClient, HsmError, HsmNodeKey, HsmNodeKeyAlgorithm, SealKey};
 use proptest::prelude::*;
 
 /// Runs `ask` against each module with a fresh label, then destroys the keys with that label.
@@ -20,7 +20,7 @@ fn with_each_module(ask: impl Fn(&HsmClient, &str)) {
     };
     run(&SoftHsm::start().client());
     if let Some(config) = std::env::var_os("DTA_TEST_HSM_CONFIG").map(PathBuf::from) {
-        run(&TestServer::start(&config, &[]).unwrap().client());
+        run(&HsmTestServer::start(&config, &[]).unwrap().client());
     }
 }
 
@@ -275,14 +275,16 @@ fn keys_made_in_one_process_are_found_in_the_next() {
     assert_eq!(client.get_data("manifest").unwrap(), b"hash");
 }
 
-fn verifies(key: &NodeKey, message: &[u8], signature: &[u8]) -> bool {
+fn verifies(key: &HsmNodeKey, message: &[u8], signature: &[u8]) -> bool {
     match key.alg {
-        NodeKeyAlg::Ed25519 => UnparsedPublicKey::new(&ED25519, &key.public_key)
+        HsmNodeKeyAlgorithm::Ed25519 => UnparsedPublicKey::new(&ED25519, &key.public_key)
             .verify(message, signature)
             .is_ok(),
-        NodeKeyAlg::EcdsaP256 => UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, &key.public_key)
-            .verify(message, signature)
-            .is_ok(),
+        HsmNodeKeyAlgorithm::EcdsaP256 => {
+            UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, &key.public_key)
+                .verify(message, signature)
+                .is_ok()
+        }
     }
 }
 
@@ -290,8 +292,8 @@ fn verifies(key: &NodeKey, message: &[u8], signature: &[u8]) -> bool {
 fn an_rsa_seal_key_opens_only_what_was_sealed_to_it_for_the_same_context() {
     let softhsm = SoftHsm::start();
     let client = &softhsm.client();
-    let [own, other] =
-        ["own", "other"].map(|label| SealKey::make(client, label, SealWay::RsaOaepSha1).unwrap());
+    let [own, other] = ["own", "other"]
+        .map(|label| SealKey::generate(client, label, SealMechanism::RsaOaepSha1).unwrap());
     let key = SealKey {
         client,
         label: "own",

@@ -5,19 +5,19 @@ use std::path::{Component, Path, PathBuf};
 
 use base::error::refused;
 use base::{Hash, Result};
-use cli_support::{Kind, PLACES, Site, name, settings};
-use quorum::Version1;
+use cli_support::{Instance, InstanceKind, PATH_PREFIXES, parse_instance_name, settings};
+use quorum::FormatVersion1;
 use serde::{Deserialize, Serialize};
 use zeroize::{ZeroizeOnDrop, Zeroizing};
 
-pub(super) const UNITS: &str = "etc/systemd/system";
+pub(super) const UNITS_DIR: &str = "etc/systemd/system";
 
 /// The file `nightly-TIME.config`. A login's is encrypted, since it has the login's secrets.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Configuration {
-    pub(super) v: Version1,
-    pub(crate) kind: Kind,
+pub struct ConfigBackup {
+    pub(super) v: FormatVersion1,
+    pub(crate) kind: InstanceKind,
     pub(crate) name: String,
     /// The `--root` that the paths in its files begin with.
     pub(crate) root: PathBuf,
@@ -26,11 +26,11 @@ pub struct Configuration {
     /// SHA-256 of the state's file.
     pub(crate) backup: Hash,
     /// The instance's directory and its units' drop-ins, below the root. A directory comes before what it holds.
-    pub(crate) files: Vec<Entry>,
+    pub(crate) files: Vec<BackedUpFile>,
     /// What a verifier has seen of its D-TAs, below its state directory.
-    pub(crate) seen: Vec<Entry>,
+    pub(crate) seen: Vec<BackedUpFile>,
     /// The files that a D-TA's backup must not hold.
-    pub(crate) left_out: Vec<Entry>,
+    pub(crate) left_out: Vec<BackedUpFile>,
     /// The instance's units that were enabled.
     pub(crate) units: Vec<String>,
     /// The other instances that configure one of this D-TA's HSMs. `files` has those configurations too.
@@ -43,7 +43,7 @@ pub struct Configuration {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Entry {
+pub(crate) struct BackedUpFile {
     pub(crate) path: PathBuf,
     /// The file's original path, if that was outside the instance's directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -51,12 +51,12 @@ pub(crate) struct Entry {
     pub(crate) user: String,
     pub(crate) group: String,
     pub(crate) mode: u32,
-    pub(crate) content: Content,
+    pub(crate) content: BackedUpContent,
 }
 
 #[derive(Serialize, Deserialize, ZeroizeOnDrop)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Content {
+pub(crate) enum BackedUpContent {
     Directory,
     Text(String),
     Hex(String),
@@ -64,17 +64,17 @@ pub(crate) enum Content {
 }
 
 /// The paths that differ on the new machine, as pairs of the old and the new.
-pub(crate) struct Moves {
+pub(crate) struct PathRewrites {
     /// Every path that begins with one of these prefixes is rewritten.
     pub(crate) prefixes: Vec<(String, String)>,
     /// These paths are rewritten only where they match exactly.
-    pub(crate) whole: Vec<(String, String)>,
+    pub(crate) exact: Vec<(String, String)>,
 }
 
-impl Configuration {
+impl ConfigBackup {
     /// Parses a backed-up configuration, and refuses any path that is not the instance's own.
     pub fn parse(json: &[u8]) -> Result<Self> {
-        let read: Self = serde_json::from_slice(json).map_err(|error| {
+        let parsed: Self = serde_json::from_slice(json).map_err(|error| {
             // The parser's own message might quote a secret.
             let line = error.line();
             let column = error.column();
@@ -83,8 +83,8 @@ impl Configuration {
             ))
         })?;
 
-        for instance in std::iter::once(&read.name).chain(&read.hsm_instances) {
-            name(instance).map_err(refused)?;
+        for instance in std::iter::once(&parsed.name).chain(&parsed.hsm_instances) {
+            parse_instance_name(instance).map_err(refused)?;
         }
 
         let is_plain = |path: &Path| {
@@ -94,43 +94,44 @@ impl Configuration {
         };
         let is_drop_in = |path: &Path| {
             let directory = path
-                .strip_prefix(UNITS)
+                .strip_prefix(UNITS_DIR)
                 .ok()
                 .and_then(|it| it.iter().next()?.to_str());
             let unit = directory.and_then(|name| name.strip_suffix(".d"));
-            unit.is_some_and(|unit| is_unit_of(unit, &read.name) || is_unit_of(unit, ""))
+            unit.is_some_and(|unit| is_unit_of(unit, &parsed.name) || is_unit_of(unit, ""))
         };
 
-        let own = Path::new("etc/dta").join(&read.name);
+        let own = Path::new("etc/dta").join(&parsed.name);
         let is_of_an_hsm = |path: &Path| {
-            let mut instances = read.hsm_instances.iter();
-            read.kind == Kind::Dta && instances.any(|instance| is_of_hsm_instance(path, instance))
+            let mut instances = parsed.hsm_instances.iter();
+            parsed.kind == InstanceKind::Dta
+                && instances.any(|instance| belongs_to_hsm_instance(path, instance))
         };
         let is_own = |path: &Path| {
             is_plain(path) && (path.starts_with(&own) || is_drop_in(path) || is_of_an_hsm(path))
         };
 
-        let foreign = (read.files.iter().find(|one| !is_own(&one.path)))
-            .or((read.seen.iter())
+        let foreign = (parsed.files.iter().find(|one| !is_own(&one.path)))
+            .or((parsed.seen.iter())
                 .find(|one| !is_plain(&one.path) || !one.path.starts_with("seen")))
             .map(|one| one.path.display().to_string())
-            .or((read.units.iter())
-                .find(|unit| !is_unit_of(unit, &read.name))
+            .or((parsed.units.iter())
+                .find(|unit| !is_unit_of(unit, &parsed.name))
                 .cloned());
 
         match foreign {
             Some(foreign) => Err(refused(format!(
                 "it names {foreign:?}, which is not this site's"
             ))),
-            None => Ok(read),
+            None => Ok(parsed),
         }
     }
 
     /// Stands in for the configuration of a D-TA's backup that is only a state.
     pub(crate) fn without_files(name: String, made: u64, backup: Hash) -> Self {
         Self {
-            v: Version1,
-            kind: Kind::Dta,
+            v: FormatVersion1,
+            kind: InstanceKind::Dta,
             name,
             root: "/".into(),
             made,
@@ -145,18 +146,18 @@ impl Configuration {
     }
 
     /// Drops the files of each other instance that is a D-TA or a login service of its own below `root`.
-    pub(crate) fn spare_other_services(&mut self, root: &Path) {
+    pub(crate) fn exclude_other_services(&mut self, root: &Path) {
         for instance in &self.hsm_instances {
-            if *instance != self.name && Site::at(instance, root).kind().is_some() {
+            if *instance != self.name && Instance::at(instance, root).kind().is_some() {
                 self.files
-                    .retain(|entry| !is_of_hsm_instance(&entry.path, instance));
+                    .retain(|entry| !belongs_to_hsm_instance(&entry.path, instance));
             }
         }
     }
 
     pub fn to_json(&self) -> Zeroizing<Vec<u8>> {
         // Reserve room for all escapes, so that no reallocation leaves a copy of a secret.
-        let length = |one: &Entry| {
+        let length = |one: &BackedUpFile| {
             2_048 + 6 * one.content.text().map_or(0, str::len) + one.content.hex().len()
         };
         let all = self.files.iter().chain(&self.seen).chain(&self.left_out);
@@ -171,29 +172,29 @@ impl Configuration {
     pub(crate) fn setting(&self, role: &str, key: &str) -> Option<String> {
         let path = format!("etc/dta/{}/{role}.toml", self.name);
         let file = self.files.iter().find(|one| one.path == Path::new(&path))?;
-        settings::texts(&settings::document(file.content.text()?).ok()?, key).pop()
+        settings::strings_at(&settings::parse_document(file.content.text()?).ok()?, key).pop()
     }
 
     /// The paths that change if the instance is restored below `root`.
-    pub(crate) fn moves_to(&self, root: &Path) -> Moves {
+    pub(crate) fn rewrites_for_root(&self, root: &Path) -> PathRewrites {
         let shown = |root: &Path, place| root.join(place).display().to_string();
-        Moves {
-            prefixes: PLACES
+        PathRewrites {
+            prefixes: PATH_PREFIXES
                 .map(|place| (shown(&self.root, place), shown(root, place)))
                 .into(),
-            whole: Vec::new(),
+            exact: Vec::new(),
         }
     }
 
-    /// Like [`Self::moves_to`], for an instance that may share its machine with the original. A state directory or a
+    /// Like [`Self::rewrites_for_root`], for an instance that may share its machine with the original. A state directory or a
     /// socket in an unusual place goes to the usual one, below the new root.
-    pub(crate) fn moves_into(&self, site: &Site) -> Moves {
+    pub(crate) fn rewrites_for_instance(&self, instance: &Instance) -> PathRewrites {
         let role = self.kind.role();
-        let sockets = site.sockets(self.kind);
-        let mut moves = self.moves_to(&site.root);
+        let sockets = instance.socket_dir(self.kind);
+        let mut rewrites = self.rewrites_for_root(&instance.root);
 
         for (role, key, usual) in [
-            (role, "state_dir", site.usual_state(self.kind)),
+            (role, "state_dir", instance.default_state_dir(self.kind)),
             (role, "operator_socket", sockets.join("operator.sock")),
             (role, "proxy_socket", sockets.join("authority.sock")),
             (role, "portal_socket", sockets.join("verifier.sock")),
@@ -202,25 +203,25 @@ impl Configuration {
         ] {
             if let Some(old) = self.setting(role, key)
                 && old.starts_with('/')
-                && *moves.apply(&old) == old
+                && *rewrites.apply(&old) == old
             {
-                moves.whole.push((old, usual.display().to_string()));
+                rewrites.exact.push((old, usual.display().to_string()));
             }
         }
 
-        moves
+        rewrites
     }
 }
 
 /// Whether a path below the root is in that instance's directory, or among the drop-ins of its `dta hsm`.
-fn is_of_hsm_instance(path: &Path, instance: &str) -> bool {
+fn belongs_to_hsm_instance(path: &Path, instance: &str) -> bool {
     path.starts_with(Path::new("etc/dta").join(instance))
         || path.starts_with(hsm_drop_ins(instance))
 }
 
 /// Below the root: the directory of the drop-ins for an instance's `dta hsm`, or with an empty name for every instance's.
 pub(super) fn hsm_drop_ins(instance: &str) -> PathBuf {
-    Path::new(UNITS).join(format!("dta-hsm@{instance}.service.d"))
+    Path::new(UNITS_DIR).join(format!("dta-hsm@{instance}.service.d"))
 }
 
 /// Whether `unit` is one of ours with this instance, such as `dta-proxy@east.socket`.
@@ -233,7 +234,7 @@ pub(super) fn is_unit_of(unit: &str, name: &str) -> bool {
         .is_some_and(|(role, kind)| role.starts_with("dta") && is_word(role) && is_word(kind))
 }
 
-impl Content {
+impl BackedUpContent {
     pub(crate) fn text(&self) -> Option<&str> {
         match self {
             Self::Text(text) => Some(text),
@@ -249,7 +250,7 @@ impl Content {
     }
 }
 
-impl Moves {
+impl PathRewrites {
     /// Replaces each old path where it begins a word. The first that fits counts.
     pub(crate) fn apply(&self, text: &str) -> Zeroizing<String> {
         let mut moved = Zeroizing::new(String::with_capacity(text.len()));
@@ -258,11 +259,11 @@ impl Moves {
 
         while let Some(next) = rest.chars().next() {
             let begins = moved.chars().next_back().is_none_or(is_boundary);
-            let whole = self.whole.iter().filter(|(old, _)| {
+            let exact = self.exact.iter().filter(|(old, _)| {
                 rest.strip_prefix(old.as_str())
                     .is_some_and(|after| after.chars().next().is_none_or(is_boundary))
             });
-            let fitting = whole
+            let fitting = exact
                 .chain(&self.prefixes)
                 .find(|(old, _)| begins && !old.is_empty() && rest.starts_with(old));
 
@@ -282,18 +283,18 @@ impl Moves {
     }
 }
 
-impl Entry {
+impl BackedUpFile {
     /// What the file holds on the new machine. `None` if it is no file.
-    pub(crate) fn bytes(&self, moves: &Moves) -> Option<Zeroizing<Vec<u8>>> {
+    pub(crate) fn bytes(&self, rewrites: &PathRewrites) -> Option<Zeroizing<Vec<u8>>> {
         match &self.content {
-            Content::Text(text) => Some(moves.apply(text).as_bytes().to_vec().into()),
-            Content::Hex(hex) => hex::decode(hex).ok().map(Zeroizing::new),
-            Content::Directory | Content::LeftOut => None,
+            BackedUpContent::Text(text) => Some(rewrites.apply(text).as_bytes().to_vec().into()),
+            BackedUpContent::Hex(hex) => hex::decode(hex).ok().map(Zeroizing::new),
+            BackedUpContent::Directory | BackedUpContent::LeftOut => None,
         }
     }
 
     pub(crate) fn is_drop_in(&self) -> bool {
-        self.path.starts_with(UNITS)
+        self.path.starts_with(UNITS_DIR)
     }
 }
 
@@ -311,11 +312,11 @@ mod tests {
 
     #[test]
     fn version_1_is_pinned() {
-        let read = Configuration::parse(VERSION_1.as_bytes()).unwrap();
+        let parsed = ConfigBackup::parse(VERSION_1.as_bytes()).unwrap();
         let value = |json: &[u8]| serde_json::from_slice::<serde_json::Value>(json).unwrap();
-        assert_eq!(value(&read.to_json()), value(VERSION_1.as_bytes()));
+        assert_eq!(value(&parsed.to_json()), value(VERSION_1.as_bytes()));
         assert_eq!(
-            read.setting("hsm", "socket").unwrap(),
+            parsed.setting("hsm", "socket").unwrap(),
             "/run/dta/east/hsm.sock"
         );
     }
@@ -330,7 +331,7 @@ mod tests {
             ("dta-hsm@east.service.d", "dta-hsm@west.service.d"),
             ("dta@east.target", "dta --root=/x @east.target"),
         ] {
-            let refusal = Configuration::parse(VERSION_1.replace(old, new).as_bytes())
+            let refusal = ConfigBackup::parse(VERSION_1.replace(old, new).as_bytes())
                 .err()
                 .unwrap();
             assert!(
@@ -346,7 +347,7 @@ mod tests {
             let json = VERSION_1
                 .replace("etc/dta/east/hsm.toml", path)
                 .replace(r#""units""#, r#""hsm_instances":["east-2"],"units""#);
-            Configuration::parse(json.as_bytes())
+            ConfigBackup::parse(json.as_bytes())
         };
         for path in [
             "etc/dta/west/hsm.toml",
@@ -358,15 +359,15 @@ mod tests {
         with_spare("etc/systemd/system/dta-hsm@east-2.service.d/a.conf").unwrap();
 
         let root = tempfile::tempdir().unwrap();
-        let mut read = with_spare("etc/dta/east-2/hsm.toml").unwrap();
-        read.spare_other_services(root.path());
-        assert_eq!(read.files.len(), 2);
+        let mut parsed = with_spare("etc/dta/east-2/hsm.toml").unwrap();
+        parsed.exclude_other_services(root.path());
+        assert_eq!(parsed.files.len(), 2);
 
-        let other = Site::at("east-2", root.path());
-        std::fs::create_dir_all(other.directory()).unwrap();
-        std::fs::write(other.config("authority"), "").unwrap();
-        read.spare_other_services(root.path());
-        assert_eq!(read.files.len(), 1);
+        let other = Instance::at("east-2", root.path());
+        std::fs::create_dir_all(other.config_dir()).unwrap();
+        std::fs::write(other.config_file("authority"), "").unwrap();
+        parsed.exclude_other_services(root.path());
+        assert_eq!(parsed.files.len(), 1);
     }
 
     #[test]
@@ -375,23 +376,23 @@ mod tests {
             .replace("hsm.toml", "authority.toml")
             .replace("socket =", "state_dir =")
             .replace("/run/dta/east/hsm.sock", "/opt/dta");
-        let moves = Configuration::parse(json.as_bytes())
+        let rewrites = ConfigBackup::parse(json.as_bytes())
             .unwrap()
-            .moves_into(&Site::at("east", Path::new("/x")));
-        assert_eq!(*moves.apply("/opt/dta"), "/x/var/lib/dta/east");
+            .rewrites_for_instance(&Instance::at("east", Path::new("/x")));
+        assert_eq!(*rewrites.apply("/opt/dta"), "/x/var/lib/dta/east");
         assert_eq!(
-            *moves.apply("a = '/opt/dta'\nb = '/opt/dta-hsm.so'"),
+            *rewrites.apply("a = '/opt/dta'\nb = '/opt/dta-hsm.so'"),
             "a = '/x/var/lib/dta/east'\nb = '/opt/dta-hsm.so'"
         );
     }
 
     #[test]
     fn a_path_moves_only_where_it_begins_a_word() {
-        let moves = Configuration::parse(VERSION_1.as_bytes())
+        let rewrites = ConfigBackup::parse(VERSION_1.as_bytes())
             .unwrap()
-            .moves_to(Path::new("/x"));
+            .rewrites_for_root(Path::new("/x"));
         assert_eq!(
-            *moves.apply("a = '/var/lib/dta-anchor'\nb = \"/mnt/etc/dta\"\nC=/etc/dta/é"),
+            *rewrites.apply("a = '/var/lib/dta-anchor'\nb = \"/mnt/etc/dta\"\nC=/etc/dta/é"),
             "a = '/x/var/lib/dta-anchor'\nb = \"/mnt/etc/dta\"\nC=/x/etc/dta/é"
         );
     }

@@ -7,17 +7,17 @@ use std::path::Path;
 
 use base::Hash;
 use ceremony::cli::backup::read_backup;
-use cli_support::socket::{SocketArgs, manifest_chain};
-use cli_support::{Kind, Site};
+use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
+use cli_support::{Instance, InstanceKind};
 use login_server::verifier;
 use operator_protocol::operator::AuthorityState;
 use quorum::ManifestChain;
-use server_support::backups::Stamp;
+use server_support::backup_stamps::BackupStampFile;
 
-use super::Set;
+use super::BackupSet;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Freshness {
+pub(crate) enum BackupFreshness {
     Current,
     Outdated,
     /// The stamp or the instance has no state digest.
@@ -26,30 +26,30 @@ pub(crate) enum Freshness {
 
 /// An instance's current state, with which its backups are compared.
 #[derive(Clone, Default)]
-pub(crate) struct Present {
+pub(crate) struct LiveStateSummary {
     /// `None` for an authority of release 0.5.0, and for an instance that the caller cannot ask.
-    pub(crate) fingerprint: Option<Hash>,
+    pub(crate) state_digest: Option<Hash>,
     /// The manifests of an authority that reports no state digest.
     chain: Option<ManifestChain>,
     /// A sealed D-TA makes no backup.
     pub(crate) is_sealed: bool,
 }
 
-impl Present {
-    pub(crate) fn of(site: &Site, kind: Kind) -> Self {
+impl LiveStateSummary {
+    pub(crate) fn query(instance: &Instance, kind: InstanceKind) -> Self {
         match kind {
-            Kind::Dta => Self::of_dta(site),
-            Kind::Login => Self::of_login(site),
+            InstanceKind::Dta => Self::query_dta(instance),
+            InstanceKind::Login => Self::query_login(instance),
         }
         .unwrap_or_default()
     }
 
-    fn of_dta(site: &Site) -> Option<Self> {
-        let socket = SocketArgs::at(site.operator_socket());
+    fn query_dta(instance: &Instance) -> Option<Self> {
+        let socket = OperatorSocketArgs::from_path(instance.operator_socket());
         let status = socket.status().ok()?;
 
         Some(Self {
-            fingerprint: status.fingerprint,
+            state_digest: status.fingerprint,
             chain: match status.fingerprint {
                 Some(_) => None,
                 None => manifest_chain(&socket).ok(),
@@ -58,36 +58,36 @@ impl Present {
         })
     }
 
-    fn of_login(site: &Site) -> Option<Self> {
-        let config = verifier::Config::read(&site.config("verifier")).ok()?;
+    fn query_login(instance: &Instance) -> Option<Self> {
+        let config = verifier::Config::read(&instance.config_file("verifier")).ok()?;
         Some(Self {
-            fingerprint: config.fingerprint().ok(),
+            state_digest: config.fingerprint().ok(),
             ..Self::default()
         })
     }
 
-    pub(crate) fn judge(&self, stamp: Stamp, folder: &Path) -> Freshness {
-        if let Some((stamped, present)) = stamp.read(folder).zip(self.fingerprint) {
-            return if stamped.fingerprint == present {
-                Freshness::Current
+    pub(crate) fn freshness(&self, stamp: BackupStampFile, folder: &Path) -> BackupFreshness {
+        if let Some((stamped, live)) = stamp.read(folder).zip(self.state_digest) {
+            return if stamped.fingerprint == live {
+                BackupFreshness::Current
             } else {
-                Freshness::Outdated
+                BackupFreshness::Outdated
             };
         }
 
         // Release 0.5.0 wrote the stamp, or runs the authority. A D-TA's backup itself may still show a change.
-        let set = Set::stamped(stamp, folder).filter(|set| set.kind == Kind::Dta);
-        let Some(backup) = set.and_then(|set| read_backup(&set.state()).ok()) else {
-            return Freshness::Unknown;
+        let set = BackupSet::from_stamp(stamp, folder).filter(|set| set.kind == InstanceKind::Dta);
+        let Some(backup) = set.and_then(|set| read_backup(&set.state_file()).ok()) else {
+            return BackupFreshness::Unknown;
         };
 
-        match (self.fingerprint, &self.chain) {
-            (Some(present), _) if present == backup.fingerprint() => Freshness::Current,
-            (Some(_), _) => Freshness::Outdated,
+        match (self.state_digest, &self.chain) {
+            (Some(live), _) if live == backup.state_digest() => BackupFreshness::Current,
+            (Some(_), _) => BackupFreshness::Outdated,
             (None, Some(chain)) if chain.current() != backup.chain().current() => {
-                Freshness::Outdated
+                BackupFreshness::Outdated
             }
-            (None, _) => Freshness::Unknown,
+            (None, _) => BackupFreshness::Unknown,
         }
     }
 }

@@ -13,49 +13,52 @@ use age::secrecy::ExposeSecret;
 use age::x25519::{Identity, Recipient};
 use base::Result;
 use base::error::{failed, refused, usage};
-use base::files::{self, Draft, Privacy, raw};
-use base::text::{self, Text};
-use cli_support::console::{self, Needed, Quiet, print_wrapped};
-use cli_support::{Kind, Site};
-use server_support::backups::Stamp;
+use base::files::{self, DraftFile, FileVisibility, low_level};
+use base::text::{self, ZeroizingText};
+use cli_support::terminal_io::{self, EchoOffGuard, RequiredInput, print_wrapped};
+use cli_support::{Instance, InstanceKind};
+use server_support::backup_stamps::BackupStampFile;
 use zeroize::Zeroizing;
 
 /// The file with the public half, in the login service's directory.
-const PUBLIC_HALF: &str = "recovery.pub";
+const PUBLIC_KEY_FILE: &str = "recovery.pub";
 /// The comment in that file which says where the secret half was written.
 const WRITTEN_TO: &str = "# The secret half was written to ";
-const BEGINNING: &str = "AGE-SECRET-KEY-1";
-const LENGTH: usize = 74;
-const LONGEST_FILE: u64 = 64 << 10;
-const RECOVERY_KEY: Needed = Needed {
+const KEY_PREFIX: &str = "AGE-SECRET-KEY-1";
+const KEY_LEN: usize = 74;
+const MAX_KEY_FILE_LEN: u64 = 64 << 10;
+const RECOVERY_KEY: RequiredInput = RequiredInput {
     what: "the login's recovery key",
-    instead: "pass --recovery-key with a file, or with - and the key in a pipe",
+    remedy: "pass --recovery-key with a file, or with - and the key in a pipe",
 };
 
-pub(crate) fn is_adopted(site: &Site) -> bool {
-    site.etc(PUBLIC_HALF).exists()
+pub(crate) fn is_configured(instance: &Instance) -> bool {
+    instance.etc(PUBLIC_KEY_FILE).exists()
 }
 
 /// The command that gives a login its first recovery key.
-pub(crate) fn command(site: &Site) -> String {
+pub(crate) fn setup_command(instance: &Instance) -> String {
     format!(
         "dta backup {0}{1} --recovery-key {0}.recovery-key",
-        site.name,
-        site.root_flag()
+        instance.name,
+        instance.root_flag()
     )
 }
 
 /// Sets the key in `source` as the one to which later backups are encrypted. Generates a new key if that file does not
 /// exist.
-pub(crate) fn adopt(site: &Site, source: &Path) -> Result {
-    refuse_as_argument(source)?;
+pub(crate) fn configure(instance: &Instance, source: &Path) -> Result {
+    ensure_not_literal_key(source)?;
 
     let mut remark = String::new();
     if !is_stream(source) {
         let file = std::path::absolute(source).map_err(failed)?;
-        if [site.directory(), site.folder(Kind::Login)]
-            .iter()
-            .any(|it| file.starts_with(it))
+        if [
+            instance.config_dir(),
+            instance.backup_folder(InstanceKind::Login),
+        ]
+        .iter()
+        .any(|it| file.starts_with(it))
         {
             return Err(
                 refused("the recovery key must not lie in what is backed up").remedy_is(
@@ -66,64 +69,67 @@ pub(crate) fn adopt(site: &Site, source: &Path) -> Result {
 
         if !file.exists() {
             // A new key under the old name would take the place of the one that opens the earlier backups.
-            if is_in_use(site, &file)? {
+            if is_in_use(instance, &file)? {
                 let note = "the login keeps the recovery key that was written to that file. To replace it, name another file.";
                 print_wrapped("note: ", note);
                 return Ok(());
             }
-            generate(site, &file)?;
+            generate(instance, &file)?;
         }
         remark = format!("{WRITTEN_TO}{}\n", file.display());
     }
 
     let public = read(source)?.to_public();
-    match recipient(site).unwrap_or_default() {
+    match recipient(instance).unwrap_or_default() {
         // The doctor still has to know where this key was written.
         Some(old) if old == public && remark.is_empty() => return Ok(()),
         Some(old) if old != public => {
             let note = "this is a new recovery key. Keep the old one too, because only that opens the earlier backups.";
             print_wrapped("note: ", note);
-            outdate_the_stamps(site)?;
+            invalidate_stamps(instance)?;
         }
         _ => {}
     }
 
     let text = format!("{remark}{public}\n");
     Ok(files::replace(
-        &site.etc(PUBLIC_HALF),
+        &instance.etc(PUBLIC_KEY_FILE),
         text.as_bytes(),
-        Privacy::Secret,
+        FileVisibility::Secret,
     )?)
 }
 
 /// Takes over the recovery key of another machine of this login service, if both machines have one. `first` is a copy
 /// of that machine's directory.
-pub(crate) fn follow(site: &Site, first: &Path) -> Result {
-    let theirs = first.join(PUBLIC_HALF);
-    if !is_adopted(site) || !theirs.exists() {
+pub(crate) fn copy_from_peer(instance: &Instance, first: &Path) -> Result {
+    let theirs = first.join(PUBLIC_KEY_FILE);
+    if !is_configured(instance) || !theirs.exists() {
         return Ok(());
     }
 
-    let text = files::read(&theirs, LONGEST_FILE)?;
+    let text = files::read(&theirs, MAX_KEY_FILE_LEN)?;
     Ok(files::replace(
-        &site.etc(PUBLIC_HALF),
+        &instance.etc(PUBLIC_KEY_FILE),
         &text,
-        Privacy::Secret,
+        FileVisibility::Secret,
     )?)
 }
 
 /// Marks the last backup and its off-site copy as outdated. The state digest cannot cover the recovery key, because the
 /// verifier may not read it.
-fn outdate_the_stamps(site: &Site) -> Result {
-    let folder = site.folder(Kind::Login);
-    site.as_user(Kind::Login.user(), || {
-        for stamp in [Stamp::Made, Stamp::Copied] {
+fn invalidate_stamps(instance: &Instance) -> Result {
+    let folder = instance.backup_folder(InstanceKind::Login);
+    instance.run_as_user(InstanceKind::Login.user(), || {
+        for stamp in [
+            BackupStampFile::LastBackup,
+            BackupStampFile::LastOffsiteCopy,
+        ] {
             if let Some(mut stamped) = stamp.read(&folder) {
                 stamped.fingerprint = base::Hex([0; 32]);
                 files::replace(
                     &stamp.path(&folder),
                     stamped.to_line().as_bytes(),
-                    Privacy::Public,
+                    FileVisibility::Public,
                 )?;
             }
         }
@@ -131,64 +137,70 @@ fn outdate_the_stamps(site: &Site) -> Result {
     })
 }
 
-fn generate(site: &Site, file: &Path) -> Result {
+fn generate(instance: &Instance, file: &Path) -> Result {
     let remark = format!(
         "# The recovery key of the login {}, for `dta restore`. Keep it off that machine.\n",
-        site.name
+        instance.name
     );
 
     // A killed run may have left its key in a draft. Other drafts in this directory are not the login's.
-    for draft in Draft::left_in(raw::directory(file)) {
-        if files::read(&draft, LONGEST_FILE).is_ok_and(|it| it.starts_with(remark.as_bytes())) {
-            raw::remove_if_there(&draft).map_err(cli_support::files::at(&draft))?;
+    for draft in DraftFile::leftovers_in(low_level::parent_directory(file)) {
+        if files::read(&draft, MAX_KEY_FILE_LEN).is_ok_and(|it| it.starts_with(remark.as_bytes())) {
+            low_level::remove_if_exists(&draft)
+                .map_err(cli_support::instance_files::create_error(&draft))?;
         }
     }
 
     let key = Identity::generate().to_string();
-    let text = Text::new([&remark, key.expose_secret(), "\n"].concat());
-    Ok(files::create(file, text.as_bytes(), Privacy::Secret)?)
+    let text = ZeroizingText::new([&remark, key.expose_secret(), "\n"].concat());
+    Ok(files::create(
+        file,
+        text.as_bytes(),
+        FileVisibility::Secret,
+    )?)
 }
 
 /// Whether `source` has the key in use, or is where that key was written.
-pub(crate) fn is_in_use(site: &Site, source: &Path) -> Result<bool> {
-    refuse_as_argument(source)?;
+pub(crate) fn is_in_use(instance: &Instance, source: &Path) -> Result<bool> {
+    ensure_not_literal_key(source)?;
     if is_stream(source) || source.exists() {
-        return Ok(recipient(site)? == Some(read(source)?.to_public()));
+        return Ok(recipient(instance)? == Some(read(source)?.to_public()));
     }
-    Ok(written_to(site) == std::path::absolute(source).ok())
+    Ok(secret_key_path(instance) == std::path::absolute(source).ok())
 }
 
-pub(crate) fn written_to(site: &Site) -> Option<PathBuf> {
-    let text = files::read_text(&site.etc(PUBLIC_HALF), LONGEST_FILE).ok()?;
+pub(crate) fn secret_key_path(instance: &Instance) -> Option<PathBuf> {
+    let text = files::read_text(&instance.etc(PUBLIC_KEY_FILE), MAX_KEY_FILE_LEN).ok()?;
     text.lines()
         .find_map(|line| line.strip_prefix(WRITTEN_TO))
         .map(PathBuf::from)
 }
 
 /// The file of the key in use, if it is still where it was written. After a restore, another file may have that path.
-pub(crate) fn left_behind(site: &Site) -> Option<PathBuf> {
-    written_to(site).filter(|file| file.exists() && is_in_use(site, file).unwrap_or(false))
+pub(crate) fn secret_key_on_machine(instance: &Instance) -> Option<PathBuf> {
+    secret_key_path(instance)
+        .filter(|file| file.exists() && is_in_use(instance, file).unwrap_or(false))
 }
 
 /// `None` if the login has no recovery key yet.
-pub(super) fn recipient(site: &Site) -> Result<Option<Recipient>> {
-    let file = site.etc(PUBLIC_HALF);
+pub(super) fn recipient(instance: &Instance) -> Result<Option<Recipient>> {
+    let file = instance.etc(PUBLIC_KEY_FILE);
     if !file.exists() {
         return Ok(None);
     }
 
-    let text = files::read_text(&file, LONGEST_FILE)?;
+    let text = files::read_text(&file, MAX_KEY_FILE_LEN)?;
     let found = text.lines().find_map(|line| line.trim().parse().ok());
     found.map(Some).ok_or_else(|| {
-        failed(format!("{} holds no public key", file.display())).remedy_is(command(site))
+        failed(format!("{} holds no public key", file.display())).remedy_is(setup_command(instance))
     })
 }
 
 /// Refuses a key that stands in the place of a path, before any message repeats it or a file gets its name.
-pub(crate) fn refuse_as_argument(path: &Path) -> Result {
+pub(crate) fn ensure_not_literal_key(path: &Path) -> Result {
     if text::tidy(&path.to_string_lossy())
         .to_ascii_uppercase()
-        .contains(BEGINNING)
+        .contains(KEY_PREFIX)
     {
         return Err(usage("the recovery key itself is on the command line, where other users can see it")
             .remedy_is("clear your shell's history. Then pass `--recovery-key -`, and paste the key or pipe it in"));
@@ -207,22 +219,23 @@ fn is_stream(source: &Path) -> bool {
 
 /// Reads the key from a file or a pipe. The key may have been through a password manager, a printer or an email.
 pub(crate) fn read(source: &Path) -> Result<Identity> {
-    refuse_as_argument(source)?;
+    ensure_not_literal_key(source)?;
 
     if is_standard_input(source) && io::stdin().is_terminal() {
-        return ask();
+        return prompt();
     }
     if is_stream(source) {
         let bytes = read_stream(source)
             .map_err(|error| failed(format!("cannot read the recovery key: {error}")))?;
-        return parse(&files::decode(source, &bytes)?).ok_or_else(|| no_key_in("the pipe"));
+        return parse(&files::decode(source, &bytes)?).ok_or_else(|| no_key_error("the pipe"));
     }
 
     if !source.is_file() {
         // The name is not repeated, because it may be a part of the key.
-        return Err(usage("--recovery-key names no file").remedy_is(RECOVERY_KEY.instead));
+        return Err(usage("--recovery-key names no file").remedy_is(RECOVERY_KEY.remedy));
     }
-    parse(&files::read_text(source, LONGEST_FILE)?).ok_or_else(|| no_key_in(source.display()))
+    parse(&files::read_text(source, MAX_KEY_FILE_LEN)?)
+        .ok_or_else(|| no_key_error(source.display()))
 }
 
 /// Leaves no copy of the key in the buffer of standard input, or in a vector that has grown.
@@ -233,19 +246,19 @@ fn read_stream(source: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
         File::open(source)?
     };
 
-    let mut bytes = Zeroizing::new(Vec::with_capacity(2 * LONGEST_FILE as usize));
-    stream.take(LONGEST_FILE).read_to_end(&mut bytes)?;
+    let mut bytes = Zeroizing::new(Vec::with_capacity(2 * MAX_KEY_FILE_LEN as usize));
+    stream.take(MAX_KEY_FILE_LEN).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
 /// Asks for the key or its file, and shows nothing of what is typed.
-pub(crate) fn ask() -> Result<Identity> {
-    RECOVERY_KEY.check()?;
+pub(crate) fn prompt() -> Result<Identity> {
+    RECOVERY_KEY.ensure_can_ask()?;
 
     // A pasted file has several lines, so the echo stays off between the prompts.
-    let _quiet = Quiet::begin();
+    let _quiet = EchoOffGuard::begin();
     loop {
-        let typed = Zeroizing::new(console::ask_secret(
+        let typed = Zeroizing::new(terminal_io::ask_secret(
             "recovery key, or its file (not shown): ",
             RECOVERY_KEY,
         )?);
@@ -259,50 +272,57 @@ pub(crate) fn ask() -> Result<Identity> {
             Some(key) => Ok(key),
             None if typed.starts_with('#') => continue,
             None if file.is_file() => read(file),
-            None => Err(no_key_in("that line names no file, and")),
+            None => Err(no_key_error("that line names no file, and")),
         };
         match found {
             Ok(key) => return Ok(key),
-            Err(error) => console::complain(&error, error.remedy()),
+            Err(error) => terminal_io::print_error(&error, error.remedy()),
         }
     }
 }
 
-fn no_key_in(what: impl std::fmt::Display) -> base::Error {
+fn no_key_error(what: impl std::fmt::Display) -> base::Error {
     refused(format!("{what} holds no recovery key, or a mistyped one")).remedy_is(format!(
-        "the key has {LENGTH} characters, and begins with {BEGINNING}"
+        "the key has {KEY_LEN} characters, and begins with {KEY_PREFIX}"
     ))
 }
 
 fn parse(text: &str) -> Option<Identity> {
     let text = text::tidy(text);
-    let mut joined = Text::new(String::with_capacity(text.len()));
-    let letters = text.lines().map(text::unquoted).flat_map(str::chars);
+    let mut joined = ZeroizingText::new(String::with_capacity(text.len()));
+    let letters = text
+        .lines()
+        .map(text::strip_email_quoting)
+        .flat_map(str::chars);
     joined.extend(
         letters
             .filter(|it| !it.is_whitespace())
             .map(|it| it.to_ascii_uppercase()),
     );
 
-    let mut found = joined.match_indices(BEGINNING);
-    found.find_map(|(at, _)| joined.get(at..at + LENGTH)?.parse().ok())
+    let mut found = joined.match_indices(KEY_PREFIX);
+    found.find_map(|(at, _)| joined.get(at..at + KEY_LEN)?.parse().ok())
 }
 
-pub(super) fn seal(to: &Recipient, text: &[u8]) -> Result<Vec<u8>> {
+pub(super) fn encrypt(to: &Recipient, text: &[u8]) -> Result<Vec<u8>> {
     age::encrypt(to, text).map_err(failed)
 }
 
-/// Decrypts what [`seal`] has written to `file`.
-pub(crate) fn open(key: &Identity, file: &Path, sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
-    let opened = || {
-        let decryptor = age::Decryptor::new_buffered(sealed)?;
+/// Decrypts what [`encrypt`] has written to `file`.
+pub(crate) fn decrypt(
+    key: &Identity,
+    file: &Path,
+    ciphertext: &[u8],
+) -> Result<Zeroizing<Vec<u8>>> {
+    let try_decrypt = || {
+        let decryptor = age::Decryptor::new_buffered(ciphertext)?;
         let mut reader = decryptor.decrypt([key as &dyn age::Identity].into_iter())?;
-        let mut text = Zeroizing::new(Vec::with_capacity(sealed.len()));
+        let mut text = Zeroizing::new(Vec::with_capacity(ciphertext.len()));
         reader.read_to_end(&mut text)?;
         Ok(text)
     };
 
-    opened().map_err(|error| match error {
+    try_decrypt().map_err(|error| match error {
         age::DecryptError::NoMatchingKeys => refused(format!(
             "this recovery key does not open {}",
             file.display()

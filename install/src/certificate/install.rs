@@ -4,29 +4,35 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use base::error::{causes, failed, refused, usage};
-use base::files::{self, Privacy};
+use base::error::{error_chain, failed, refused, usage};
+use base::files::{self, FileVisibility};
 use base::{Error, Result};
-use cli_support::console::print_wrapped;
-use cli_support::files::{at, can_read};
+use cli_support::instance_files::{can_read, create_error};
 use cli_support::output::{is_json, print_json};
-use cli_support::{Site, SiteArgs};
+use cli_support::terminal_io::print_wrapped;
+use cli_support::{Instance, InstanceArgs};
 use rustls::pki_types::CertificateDer;
-use server_support::certificates::{Certificate, Chain, Trust, Worse, pem_of, read_certificates};
-use server_support::tls::{Identity, Pem, TlsError};
+use server_support::certificates::{
+    CertificateChain, ChainTrust, ConfiguredCertificate, RenewalRegression, certificates_to_pem,
+    read_certificates,
+};
+use server_support::tls::{PemFileSetting, TlsError, TlsIdentity};
 
-use super::{Listener, brought, expect_under_named_ca, own, read_cas, refusal};
-use crate::questions::existing;
+use super::{
+    TlsListenerConfig, ensure_issued_by_named_ca, read_cas, read_supplied_identity, refusal,
+    self_signed,
+};
+use crate::setup_args::existing_file;
 use crate::steps;
 
 /// certbot tells its hooks by this variable where the renewed files are.
-const CERTBOT: &str = "RENEWED_LINEAGE";
+const CERTBOT_VARIABLE: &str = "RENEWED_LINEAGE";
 const FLAGS: [&str; 2] = ["--tls-cert", "--tls-key"];
 
 /// `dta certificate ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum CertificateCommand {
-    Install(InstallArgs),
+    Install(CertificateInstallArgs),
 }
 
 /// Give a new certificate to each proxy, portal and console on this machine whose host name it has.
@@ -37,18 +43,18 @@ pub enum CertificateCommand {
 #[command(after_help = "Examples:\n  \
     dta certificate install --tls-cert fullchain.pem --tls-key privkey.pem\n  \
     dta certificate install --site east --self-signed --force", arg = cli_support::name_argument("").hide(true))]
-pub struct InstallArgs {
+pub struct CertificateInstallArgs {
     /// The certificate with its chain, in any order.
-    #[arg(long, value_name = "FILE", value_parser = existing)]
+    #[arg(long, value_name = "FILE", value_parser = existing_file)]
     tls_cert: Option<PathBuf>,
     /// Its private key [default: in the same file, or else the key in use].
-    #[arg(long, value_name = "FILE", value_parser = existing, requires = "tls_cert")]
+    #[arg(long, value_name = "FILE", value_parser = existing_file, requires = "tls_cert")]
     tls_key: Option<PathBuf>,
     /// Make a certificate for the proxy or the portal, from a new private CA.
     #[arg(long, conflicts_with_all = ["tls_cert", "ca_file"])]
     self_signed: bool,
     /// The private CA that callers trust. It is kept, so that the doctor and later renewals check against it.
-    #[arg(long, value_name = "FILE", value_parser = existing)]
+    #[arg(long, value_name = "FILE", value_parser = existing_file)]
     ca_file: Option<PathBuf>,
     /// Install it even if it is from another CA, or ends sooner than the old one.
     #[arg(long)]
@@ -57,12 +63,12 @@ pub struct InstallArgs {
     #[arg(long, value_name = "ROLE", value_parser = ["proxy", "portal", "console"])]
     only: Option<String>,
     #[command(flatten)]
-    site: SiteArgs,
+    site: InstanceArgs,
 }
 
 pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) -> Result {
-    let of_certbot = std::env::var_os(CERTBOT).map(PathBuf::from);
-    let (chain, key) = match (&args.tls_cert, of_certbot) {
+    let certbot_directory = std::env::var_os(CERTBOT_VARIABLE).map(PathBuf::from);
+    let (chain, key) = match (&args.tls_cert, certbot_directory) {
         _ if args.self_signed => (None, None),
         (Some(chain), _) => (Some(chain.clone()), args.tls_key.clone()),
         (None, Some(at)) => (Some(at.join("fullchain.pem")), Some(at.join("privkey.pem"))),
@@ -71,28 +77,27 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
         }
     };
 
-    let mut sites = Site::all(&args.site.root);
-    sites.retain(|site| {
-        site.is_named()
+    let mut instances = Instance::all(&args.site.root);
+    instances.retain(|instance| {
+        instance.is_named()
             && args
                 .site
                 .name
                 .as_ref()
-                .is_none_or(|name| *name == site.name)
+                .is_none_or(|name| *name == instance.name)
     });
 
     // A supplied certificate names its hosts. A generated one is for a single instance.
-    if args.self_signed && sites.len() > 1 {
-        sites = vec![
-            args.site
-                .among("site", |site| sites.iter().any(|one| one.name == site.name))?,
-        ];
+    if args.self_signed && instances.len() > 1 {
+        instances = vec![args.site.find_among("site", |instance| {
+            instances.iter().any(|one| one.name == instance.name)
+        })?];
     }
 
     let mut chosen = Vec::new();
     let mut hosts = Vec::new();
-    for site in &sites {
-        for listener in listeners_of(site) {
+    for instance in &instances {
+        for listener in listeners_of(instance) {
             if args.only.as_ref().is_some_and(|role| role != listener.role) {
                 continue;
             }
@@ -100,12 +105,12 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
             hosts.extend(listener.callers.host.clone());
             let is_meant = match (&chain, listener.host()) {
                 (None, _) => listener.role != "console",
-                (Some(chain), Some(host)) => has_the_name(chain, host)?,
+                (Some(chain), Some(host)) => covers_host(chain, host)?,
                 (Some(_), None) => args.site.name.is_some(),
             };
             if is_meant {
                 chosen.push((
-                    Site::new(&site.name, &site.root, &[listener.user])?,
+                    Instance::new(&instance.name, &instance.root, &[listener.user])?,
                     listener,
                 ));
             }
@@ -130,10 +135,12 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
         print_wrapped("note: ", &error.to_string());
     }
 
-    let renewal = Renewal {
-        source: chain.as_deref().map_or(Source::SelfSigned, |chain| {
-            Source::Files(chain, key.as_deref())
-        }),
+    let renewal = CertificateRenewal {
+        source: chain
+            .as_deref()
+            .map_or(CertificateSource::SelfSigned, |chain| {
+                CertificateSource::Files(chain, key.as_deref())
+            }),
         ca_file: args.ca_file.as_deref(),
         force: args.force,
     };
@@ -142,39 +149,43 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
 }
 
 /// Warns of a service whose configuration cannot be read, because the certificate may be meant for it.
-fn listeners_of(site: &Site) -> impl Iterator<Item = Listener> {
-    Listener::ROLES.into_iter().filter_map(|role| {
-        Listener::read(&site.directory(), role).unwrap_or_else(|error| {
+fn listeners_of(instance: &Instance) -> impl Iterator<Item = TlsListenerConfig> {
+    TlsListenerConfig::ROLES.into_iter().filter_map(|role| {
+        TlsListenerConfig::read(&instance.config_dir(), role).unwrap_or_else(|error| {
             let what = format!(
                 "the {role} of {} is not renewed: {}",
-                site.name,
-                causes(&error)
+                instance.name,
+                error_chain(&error)
             );
-            cli_support::console::print_complaint("warning: ", &what);
+            cli_support::terminal_io::print_diagnostic("warning: ", &what);
             None
         })
     })
 }
 
 /// Renews each chosen listener. One service's refusal or failure does not stop the others.
-fn renew_each(renewal: &Renewal<'_>, chosen: &[(Site, Listener)], is_certbot: bool) -> Result {
+fn renew_each(
+    renewal: &CertificateRenewal<'_>,
+    chosen: &[(Instance, TlsListenerConfig)],
+    is_certbot: bool,
+) -> Result {
     // All are checked first, because services may share their files.
     let checked = Vec::from_iter(
         chosen
             .iter()
-            .map(|(site, listener)| renewal.check(site, listener)),
+            .map(|(instance, listener)| renewal.validate(instance, listener)),
     );
 
     let mut done = Vec::new();
     let mut failures = Vec::new();
-    for ((site, listener), checked) in chosen.iter().zip(checked) {
+    for ((instance, listener), checked) in chosen.iter().zip(checked) {
         match checked.and_then(|one| one.install().map(|()| one.new.days_left())) {
             Ok(days) => done.push(
-                serde_json::json!({ "name": site.name, "role": listener.role, "days_left": days }),
+                serde_json::json!({ "name": instance.name, "role": listener.role, "days_left": days }),
             ),
             Err(error) => failures.push((
-                is_of_another_ca(&error),
-                error.context(not_renewed(site, listener)),
+                is_other_ca_error(&error),
+                error.context(not_renewed_message(instance, listener)),
             )),
         }
     }
@@ -187,7 +198,7 @@ fn renew_each(renewal: &Renewal<'_>, chosen: &[(Site, Listener)], is_certbot: bo
     let fatal = fatal.map(|at| failures.remove(at));
 
     for (_, error) in &failures {
-        print_wrapped("note: ", &causes(error));
+        print_wrapped("note: ", &error_chain(error));
     }
     if is_json() && (fatal.is_none() || !done.is_empty()) {
         print_json(&serde_json::json!({ "installed": done }))?;
@@ -202,50 +213,50 @@ fn renew_each(renewal: &Renewal<'_>, chosen: &[(Site, Listener)], is_certbot: bo
     }
 }
 
-fn is_of_another_ca(error: &Error) -> bool {
+fn is_other_ca_error(error: &Error) -> bool {
     matches!(
         error.downcast_ref(),
-        Some(TlsError::Worse(Worse::OtherCa { .. }))
+        Some(TlsError::Regression(RenewalRegression::OtherCa { .. }))
     )
 }
 
-fn not_renewed(site: &Site, listener: &Listener) -> String {
+fn not_renewed_message(instance: &Instance, listener: &TlsListenerConfig) -> String {
     format!(
         "the {} of {} keeps its certificate",
-        listener.role, site.name
+        listener.role, instance.name
     )
 }
 
-fn has_the_name(path: &Path, host: &str) -> Result<bool> {
-    let all = read_certificates(Pem {
+fn covers_host(path: &Path, host: &str) -> Result<bool> {
+    let all = read_certificates(PemFileSetting {
         key: FLAGS[0],
         path,
     })?;
-    let mut each = all.chunks(1).filter_map(Chain::as_sent);
+    let mut each = all.chunks(1).filter_map(CertificateChain::from_peer);
     Ok(each.any(|one| one.covers(host)))
 }
 
 #[derive(Clone, Copy)]
-pub(crate) enum Source<'a> {
+pub(crate) enum CertificateSource<'a> {
     /// A chain, and its key unless that is in the same file or is the one in use.
     Files(&'a Path, Option<&'a Path>),
     SelfSigned,
 }
 
 /// A certificate that an operator wants a listener to have.
-pub(crate) struct Renewal<'a> {
-    pub(crate) source: Source<'a>,
+pub(crate) struct CertificateRenewal<'a> {
+    pub(crate) source: CertificateSource<'a>,
     pub(crate) ca_file: Option<&'a Path>,
     /// Whether the certificate may be from another CA, or expire sooner than the old one.
     pub(crate) force: bool,
 }
 
 /// A renewal that callers will accept.
-struct Checked<'a> {
-    site: &'a Site,
-    listener: &'a Listener,
-    identity: Identity,
-    new: Certificate,
+struct ValidatedRenewal<'a> {
+    site: &'a Instance,
+    listener: &'a TlsListenerConfig,
+    identity: TlsIdentity,
+    new: ConfiguredCertificate,
     /// Whether the listener is already configured with the operator's own files, and can read them.
     is_in_place: bool,
     /// The PEM of the CA to record.
@@ -255,15 +266,17 @@ struct Checked<'a> {
     was_served: bool,
 }
 
-impl Renewal<'_> {
+impl CertificateRenewal<'_> {
     /// Installs the certificate unless the listener already has it, so that a guided command can be run again.
-    pub(crate) fn apply(&self, site: &Site, listener: &Listener) -> Result {
-        let is_there = listener.configured().is_ok_and(|old| match self.source {
-            Source::SelfSigned => own::is_own(&old.chain),
-            Source::Files(..) => self
-                .identity(listener)
-                .is_ok_and(|new| (old.chain.certificates()).starts_with(&new.chain.certificates())),
-        });
+    pub(crate) fn apply(&self, instance: &Instance, listener: &TlsListenerConfig) -> Result {
+        let is_there = listener
+            .configured_certificate()
+            .is_ok_and(|old| match self.source {
+                CertificateSource::SelfSigned => self_signed::is_generated(&old.chain),
+                CertificateSource::Files(..) => self.read_identity(listener).is_ok_and(|new| {
+                    (old.chain.certificates()).starts_with(&new.chain.certificates())
+                }),
+            });
         let has_the_ca = self
             .ca_file
             .is_none_or(|file| read_cas(file).ok() == listener.callers.cas().ok());
@@ -271,64 +284,74 @@ impl Renewal<'_> {
             return Ok(());
         }
 
-        let checked = self.check(site, listener);
+        let checked = self.validate(instance, listener);
         checked
-            .map_err(|error| error.context(not_renewed(site, listener)))?
+            .map_err(|error| error.context(not_renewed_message(instance, listener)))?
             .install()
     }
 
-    fn identity(&self, listener: &Listener) -> Result<Identity> {
+    fn read_identity(&self, listener: &TlsListenerConfig) -> Result<TlsIdentity> {
         match self.source {
-            Source::Files(chain, Some(key)) => brought([chain, key], FLAGS),
-            Source::Files(chain, None) => brought([chain, chain], FLAGS)
-                .or_else(|error| brought([chain, &listener.files[1]], FLAGS).map_err(|_| error)),
-            Source::SelfSigned => Err(failed("there is no certificate yet")),
+            CertificateSource::Files(chain, Some(key)) => {
+                read_supplied_identity([chain, key], FLAGS)
+            }
+            CertificateSource::Files(chain, None) => read_supplied_identity([chain, chain], FLAGS)
+                .or_else(|error| {
+                    read_supplied_identity([chain, &listener.files[1]], FLAGS).map_err(|_| error)
+                }),
+            CertificateSource::SelfSigned => Err(failed("there is no certificate yet")),
         }
     }
 
-    fn check<'a>(&self, site: &'a Site, listener: &'a Listener) -> Result<Checked<'a>> {
-        if let Source::SelfSigned = self.source {
-            let directory = tempfile::tempdir_in(site.directory()).map_err(failed)?;
+    fn validate<'a>(
+        &self,
+        instance: &'a Instance,
+        listener: &'a TlsListenerConfig,
+    ) -> Result<ValidatedRenewal<'a>> {
+        if let CertificateSource::SelfSigned = self.source {
+            let directory = tempfile::tempdir_in(instance.config_dir()).map_err(failed)?;
             let host = listener.host().unwrap_or("localhost");
-            let [chain, key, ca] = super::certify(site, host, listener.user, directory.path())?;
-            let made = Renewal {
-                source: Source::Files(&chain, Some(&key)),
+            let [chain, key, ca] =
+                super::generate_certificate(instance, host, listener.user, directory.path())?;
+            let generated = CertificateRenewal {
+                source: CertificateSource::Files(&chain, Some(&key)),
                 ca_file: Some(&ca),
                 force: self.force,
             };
-            return made.check(site, listener);
+            return generated.validate(instance, listener);
         }
 
-        let identity = self.identity(listener)?;
+        let identity = self.read_identity(listener)?;
         let cas = self.ca_file.map(read_cas).transpose()?;
-        let is_in_place = matches!(self.source, Source::Files(chain, key)
+        let is_in_place = matches!(self.source, CertificateSource::Files(chain, key)
             if [chain, key.unwrap_or(&listener.files[1])] == listener.files
-                && listener.files.iter().all(|file| !site.is_system || can_read(listener.user, file)));
+                && listener.files.iter().all(|file| !instance.is_system || can_read(listener.user, file)));
 
         // First, callers must accept the certificate under the CAs that they will trust from now on. No flag overrules
         // that.
         let trusted = cas.clone().map_or_else(|| listener.callers.cas(), Ok)?;
-        let new = Certificate::of_server(identity.chain.clone(), listener.host(), &trusted);
+        let new =
+            ConfiguredCertificate::for_server(identity.chain.clone(), listener.host(), &trusted);
         if let Some(fault) = new.fault() {
-            return Err(refusal(Worse::Faulty(fault)));
+            return Err(refusal(RenewalRegression::Faulty(fault)));
         }
         if cas.is_some() {
-            expect_under_named_ca(&new)?;
+            ensure_issued_by_named_ca(&new)?;
         }
 
         // Second, check it against what callers trust today.
-        let served = listener.served().and_then(Result::ok);
+        let served = listener.served_certificate().and_then(Result::ok);
         let was_served = served.is_some();
         let old = served.or_else(|| listener.configured_chain());
-        match worse_for_today(listener, &new, old.as_ref(), &trusted) {
+        match regression_for_callers(listener, &new, old.as_ref(), &trusted) {
             Some(worse) if worse.is_a_fault() || !self.force => Err(refusal(worse)),
-            worse => Ok(Checked {
-                site,
+            worse => Ok(ValidatedRenewal {
+                site: instance,
                 listener,
                 identity,
                 new,
                 is_in_place,
-                ca: cas.as_deref().map(pem_of),
+                ca: cas.as_deref().map(certificates_to_pem),
                 is_forced: worse.is_some(),
                 was_served,
             }),
@@ -337,62 +360,62 @@ impl Renewal<'_> {
 }
 
 /// Why today's callers might refuse `new`, which was verified under the CAs that they will trust from now on.
-fn worse_for_today(
-    listener: &Listener,
-    new: &Certificate,
-    old: Option<&Certificate>,
+fn regression_for_callers(
+    listener: &TlsListenerConfig,
+    new: &ConfiguredCertificate,
+    old: Option<&ConfiguredCertificate>,
     trusted: &[CertificateDer<'static>],
-) -> Option<Worse> {
+) -> Option<RenewalRegression> {
     let callers = &listener.callers;
-    let other_ca = |old: String| Worse::OtherCa {
+    let other_ca = |old: String| RenewalRegression::OtherCa {
         new: new.chain.anchor().to_owned(),
         old,
     };
 
-    let worse = old.and_then(|old| new.worse_than(old));
+    let worse = old.and_then(|old| new.regression_from(old));
     if callers.ca_file.exists() {
-        let is_refused = callers.judge(&new.chain).trust != Trust::Named;
+        let is_refused = callers.validate(&new.chain).trust != ChainTrust::PrivateCa;
         return worse
             .or_else(|| is_refused.then(|| other_ca(callers.ca_file.display().to_string())));
     }
 
     // A CA that is named for the first time is today's if it verifies the old chain too.
-    let is_foreign = |old: &&Certificate| {
-        new.trust == Trust::Named
+    let is_foreign = |old: &&ConfiguredCertificate| {
+        new.trust == ChainTrust::PrivateCa
             && old.fault().is_none()
-            && old.chain.verified(Some(trusted)).is_none()
+            && old.chain.verified_path(Some(trusted)).is_none()
     };
     worse.or_else(|| Some(other_ca(old.filter(is_foreign)?.chain.anchor().to_owned())))
 }
 
-impl Checked<'_> {
+impl ValidatedRenewal<'_> {
     fn install(&self) -> Result {
-        let site = self.site;
+        let instance = self.site;
         let role = self.listener.role;
-        let has_other_ca = self.follow_the_ca()?;
+        let has_other_ca = self.update_recorded_ca()?;
         let has_moved = !self.is_in_place && self.write()?;
 
-        let unit = site.unit(role);
+        let unit = instance.unit(role);
         let left = self.new.time_left();
         let mut is_due = self.was_served;
         // A running service finds new files by itself, but reads its configuration only at a reload.
         if has_moved || self.is_forced {
-            is_due &= steps::reload(site, &unit, self.was_served)?;
+            is_due &= steps::reload(instance, &unit, self.was_served)?;
         }
-        if role == "portal" && has_other_ca && site.has("console") {
-            let ca = super::recorded_ca(site).map(|file| file.display().to_string());
-            site.change("console", &[("ca_file", ca)])?;
-            steps::reload(site, &site.unit("console"), self.was_served)?;
+        if role == "portal" && has_other_ca && instance.has_role("console") {
+            let ca = super::recorded_ca(instance).map(|file| file.display().to_string());
+            instance.update_settings("console", &[("ca_file", ca)])?;
+            steps::reload(instance, &instance.unit("console"), self.was_served)?;
         }
 
         let is_served = || {
-            let served = self.listener.served().and_then(Result::ok);
+            let served = self.listener.served_certificate().and_then(Result::ok);
             served.is_some_and(|it| it.chain.certificates() == self.new.chain.certificates())
         };
-        if is_due && !steps::comes_true(is_served) {
+        if is_due && !steps::wait_until(is_served) {
             let what =
                 format!("the files are in place, but the {role} still serves its old certificate");
-            return Err(failed(what).remedy_is(format!("run `dta doctor {}`", site.name)));
+            return Err(failed(what).remedy_is(format!("run `dta doctor {}`", instance.name)));
         }
 
         let verb = if is_due { "serves" } else { "has" };
@@ -400,14 +423,14 @@ impl Checked<'_> {
             "",
             &format!(
                 "The {role} of {} {verb} the new certificate, which has {left} left.",
-                site.name
+                instance.name
             ),
         );
 
-        if let Some(surplus) = self.new.surplus() {
+        if let Some(surplus) = self.new.unused_certificates_warning() {
             print_wrapped("note: ", &format!("the file {surplus}"));
         }
-        if has_other_ca && self.new.trust == Trust::Unknown {
+        if has_other_ca && self.new.trust == ChainTrust::Unknown {
             let old = self.listener.callers.ca_file.with_added_extension("old");
             let warning = format!(
                 "no known CA verifies this chain, and callers who trust {} refuse it. If it only lacks its issuer, install the whole chain, with that file as --ca-file.",
@@ -432,17 +455,19 @@ impl Checked<'_> {
     }
 
     /// Records the CA that callers now have to trust. Returns whether it has changed.
-    fn follow_the_ca(&self) -> Result<bool> {
+    fn update_recorded_ca(&self) -> Result<bool> {
         let file = self.listener.callers.ca_file.clone();
         match &self.ca {
             Some(pem) if fs::read_to_string(&file).is_ok_and(|old| old == *pem) => {
                 return Ok(false);
             }
-            Some(pem) => files::replace(&file, pem.as_bytes(), Privacy::Public)?,
-            None if !file.exists() || self.new.trust == Trust::Named => {
+            Some(pem) => files::replace(&file, pem.as_bytes(), FileVisibility::Public)?,
+            None if !file.exists() || self.new.trust == ChainTrust::PrivateCa => {
                 return Ok(false);
             }
-            None => fs::rename(&file, file.with_added_extension("old")).map_err(at(&file))?,
+            None => {
+                fs::rename(&file, file.with_added_extension("old")).map_err(create_error(&file))?
+            }
         }
         Ok(true)
     }
@@ -452,30 +477,37 @@ impl Checked<'_> {
     /// A listener takes the chain that fits its key. So while the key changes, the file has both chains, and a kill at any
     /// moment leaves files with which the service starts.
     fn write(&self) -> Result<bool> {
-        let Self { site, listener, .. } = self;
+        let Self {
+            site: instance,
+            listener,
+            ..
+        } = self;
         let is_ours =
-            |file: &PathBuf| file.parent() == Some(&site.directory()) && !file.is_symlink();
+            |file: &PathBuf| file.parent() == Some(&instance.config_dir()) && !file.is_symlink();
         let [chain_file, key_file] = match listener.role {
             _ if listener.files.iter().all(is_ours) => listener.files.clone(),
-            "console" => ["console.pem", "console.key"].map(|name| site.etc(name)),
-            _ => ["fullchain.pem", "privkey.pem"].map(|name| site.etc(name)),
+            "console" => ["console.pem", "console.key"].map(|name| instance.etc(name)),
+            _ => ["fullchain.pem", "privkey.pem"].map(|name| instance.etc(name)),
         };
 
-        let chain = pem_of(&self.new.chain.certificates());
+        let chain = certificates_to_pem(&self.new.chain.certificates());
         let key = self.identity.key_pem();
-        let put_secret =
-            |text: &str| site.put(&key_file, text.as_bytes(), (listener.user, None), 0o600);
+        let put_secret = |text: &str| {
+            instance.write_file(&key_file, text.as_bytes(), (listener.user, None), 0o600)
+        };
 
         if chain_file == key_file {
-            put_secret(&base::text::Text::new([chain.as_str(), &key].concat()))?;
+            put_secret(&base::text::ZeroizingText::new(
+                [chain.as_str(), &key].concat(),
+            ))?;
         } else {
             let old = listener
-                .configured()
-                .map(|old| pem_of(&old.chain.certificates()));
+                .configured_certificate()
+                .map(|old| certificates_to_pem(&old.chain.certificates()));
             let both = chain.clone() + &old.unwrap_or_default();
-            site.put(&chain_file, both.as_bytes(), ("root", None), 0o644)?;
+            instance.write_file(&chain_file, both.as_bytes(), ("root", None), 0o644)?;
             put_secret(&key)?;
-            site.put(&chain_file, chain.as_bytes(), ("root", None), 0o644)?;
+            instance.write_file(&chain_file, chain.as_bytes(), ("root", None), 0o644)?;
         }
 
         if [&chain_file, &key_file] == listener.files.each_ref() {
@@ -483,7 +515,7 @@ impl Checked<'_> {
         }
 
         let named = |file: &Path| Some(file.display().to_string());
-        site.change(
+        instance.update_settings(
             listener.role,
             &[
                 ("tls_cert", named(&chain_file)),

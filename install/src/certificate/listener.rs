@@ -6,23 +6,25 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use base::Result;
-use login_server::link::Audience;
+use login_server::portal_protocol::PortalAudience;
 use login_server::{portal, verifier};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme};
-use server_support::certificates::{Callers, Certificate, Chain, read_certificates};
+use server_support::certificates::{
+    CertificateChain, CertificateRequirements, ConfiguredCertificate, read_certificates,
+};
 use server_support::config::load;
-use server_support::tls::{Identity, Pem};
+use server_support::tls::{PemFileSetting, TlsIdentity};
 
-use crate::ping::{address_of, connect_tcp};
+use crate::ping::{connect_tcp, listener_address};
 
-pub(crate) struct Listener {
+pub(crate) struct TlsListenerConfig {
     /// `proxy`, `portal` or `console`
     pub(crate) role: &'static str,
     pub(crate) user: &'static str,
-    pub(crate) callers: Callers,
+    pub(crate) callers: CertificateRequirements,
     pub(crate) listen: SocketAddr,
     /// The port in a proxy's public name.
     public_port: Option<u16>,
@@ -30,7 +32,7 @@ pub(crate) struct Listener {
     pub(crate) files: [PathBuf; 2],
 }
 
-impl Listener {
+impl TlsListenerConfig {
     pub(crate) const ROLES: [&str; 3] = ["proxy", "portal", "console"];
 
     /// `None` if `directory` does not configure that role, or configures it without TLS.
@@ -46,7 +48,11 @@ impl Listener {
                 Some(Self {
                     role: "proxy",
                     user: "dta-proxy",
-                    callers: Callers::of(role, &file, Some(config.public_authority.host())),
+                    callers: CertificateRequirements::for_role(
+                        role,
+                        &file,
+                        Some(config.public_authority.host()),
+                    ),
                     listen: config.listen,
                     public_port: Some(config.public_authority.port()),
                     files: [config.tls_cert, config.tls_key],
@@ -56,7 +62,7 @@ impl Listener {
                 let config = portal::Config::read(&file)?;
                 let verifier = verifier::Config::read(&directory.join("verifier.toml")).ok();
                 let host = verifier.map(|verifier| {
-                    if config.serves.contains(&Audience::People) {
+                    if config.serves.contains(&PortalAudience::People) {
                         verifier.page().host()
                     } else {
                         verifier.issuer.host()
@@ -66,7 +72,7 @@ impl Listener {
                 config.tls_cert.zip(config.tls_key).map(|files| Self {
                     role: "portal",
                     user: "dta-portal",
-                    callers: Callers::of(role, &file, host),
+                    callers: CertificateRequirements::for_role(role, &file, host),
                     listen: config.listen,
                     public_port: None,
                     files: files.into(),
@@ -77,7 +83,11 @@ impl Listener {
                 config.tls_cert.zip(config.tls_key).map(|files| Self {
                     role: "console",
                     user: "dta-console",
-                    callers: Callers::of(role, &file, Some(config.url.host())),
+                    callers: CertificateRequirements::for_role(
+                        role,
+                        &file,
+                        Some(config.url.host()),
+                    ),
                     listen: config.listen,
                     public_port: None,
                     files: files.into(),
@@ -88,7 +98,7 @@ impl Listener {
     }
 
     /// Like [`Self::read`], but ignores an unreadable file, which the doctor reports.
-    pub(crate) fn of(directory: &Path, role: &str) -> Option<Self> {
+    pub(crate) fn find(directory: &Path, role: &str) -> Option<Self> {
         Self::read(directory, role).ok().flatten()
     }
 
@@ -97,43 +107,46 @@ impl Listener {
     }
 
     /// The certificate that the listener would serve after its next start.
-    pub(crate) fn configured(&self) -> Result<Certificate> {
-        let pem = |key, path| Pem { key, path };
+    pub(crate) fn configured_certificate(&self) -> Result<ConfiguredCertificate> {
+        let pem = |key, path| PemFileSetting { key, path };
         let [chain, key] = &self.files;
-        let identity = Identity::read(pem("tls_cert", chain), pem("tls_key", key))?;
-        Ok(self.callers.judge(&identity.chain))
+        let identity = TlsIdentity::read(pem("tls_cert", chain), pem("tls_key", key))?;
+        Ok(self.callers.validate(&identity.chain))
     }
 
     /// The configured chain, even if its key is missing. No backup holds that key.
-    pub(crate) fn configured_chain(&self) -> Option<Certificate> {
+    pub(crate) fn configured_chain(&self) -> Option<ConfiguredCertificate> {
         let without_key = || {
             let key = "tls_cert";
             let path = &self.files[0];
-            Some(self.callers.judge(&Chain::as_sent(
-                &read_certificates(Pem { key, path }).ok()?,
+            Some(self.callers.validate(&CertificateChain::from_peer(
+                &read_certificates(PemFileSetting { key, path }).ok()?,
             )?))
         };
-        self.configured().ok().or_else(without_key)
+        self.configured_certificate().ok().or_else(without_key)
     }
 
     /// The certificate that the listener presents in a handshake. `None` if it is not running.
-    pub(crate) fn served(&self) -> Option<io::Result<Certificate>> {
+    pub(crate) fn served_certificate(&self) -> Option<io::Result<ConfiguredCertificate>> {
         let address =
-            address_of(self.role, self.listen, self.public_port).unwrap_or(Ok(self.listen));
-        let chain = served_at(address.ok()?, self.host().unwrap_or("localhost"))?;
-        Some(chain.map(|chain| self.callers.judge(&chain)))
+            listener_address(self.role, self.listen, self.public_port).unwrap_or(Ok(self.listen));
+        let chain = fetch_served_chain(address.ok()?, self.host().unwrap_or("localhost"))?;
+        Some(chain.map(|chain| self.callers.validate(&chain)))
     }
 }
 
 /// Makes a handshake as our client does, and returns the server's chain. `None` if nothing listens there.
-pub(crate) fn served_at(address: SocketAddr, host: &str) -> Option<io::Result<Chain>> {
+pub(crate) fn fetch_served_chain(
+    address: SocketAddr,
+    host: &str,
+) -> Option<io::Result<CertificateChain>> {
     let mut stream = connect_tcp(address).ok()?;
-    let mut shake = || -> Result<Chain, Box<dyn std::error::Error + Send + Sync>> {
+    let mut handshake = || -> Result<CertificateChain, Box<dyn std::error::Error + Send + Sync>> {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(JudgedLater(provider)))
+            .with_custom_certificate_verifier(Arc::new(DeferredChainVerifier(provider)))
             .with_no_client_auth();
 
         let mut tls = ClientConnection::new(config.into(), host.to_owned().try_into()?)?;
@@ -141,18 +154,18 @@ pub(crate) fn served_at(address: SocketAddr, host: &str) -> Option<io::Result<Ch
             tls.complete_io(&mut stream)?;
         }
 
-        let chain = Chain::as_sent(tls.peer_certificates().unwrap_or_default());
+        let chain = CertificateChain::from_peer(tls.peer_certificates().unwrap_or_default());
         Ok(chain.ok_or("its certificate is not X.509")?)
     };
-    Some(shake().map_err(io::Error::other))
+    Some(handshake().map_err(io::Error::other))
 }
 
 /// Checks only that the server has its certificate's key. The caller verifies the chain afterwards, which tells more
 /// than a failed handshake would. Nothing is ever sent on such a connection.
 #[derive(Debug)]
-struct JudgedLater(Arc<CryptoProvider>);
+struct DeferredChainVerifier(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for JudgedLater {
+impl ServerCertVerifier for DeferredChainVerifier {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

@@ -2,64 +2,71 @@
 
 mod install;
 mod listener;
-mod own;
+mod self_signed;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use base::error::refused;
-use base::files::{self, Privacy};
-use base::text::LONGEST_FILE;
-use base::{Error, Exit, Result};
-use cli_support::Site;
-use cli_support::console::print_wrapped;
-use cli_support::files::{at, can_read};
+use base::files::{self, FileVisibility};
+use base::text::MAX_FILE_LEN;
+use base::{Error, ExitKind, Result};
+use cli_support::Instance;
+use cli_support::instance_files::{can_read, create_error};
+use cli_support::terminal_io::print_wrapped;
 use rustls::pki_types::CertificateDer;
 pub(crate) use server_support::certificates::CA_FILE;
-use server_support::certificates::{Certificate, Chain, Trust, Worse, pem_of, read_certificates};
-use server_support::tls::{Identity, Pem, TlsError};
+use server_support::certificates::{
+    CertificateChain, ChainTrust, ConfiguredCertificate, RenewalRegression, certificates_to_pem,
+    read_certificates,
+};
+use server_support::tls::{PemFileSetting, TlsError, TlsIdentity};
 
 pub use self::install::{CertificateCommand, run_certificate};
-pub(crate) use self::install::{Renewal, Source};
-pub(crate) use self::listener::{Listener, served_at};
-pub(crate) use self::own::certify;
+pub(crate) use self::install::{CertificateRenewal, CertificateSource};
+pub(crate) use self::listener::{TlsListenerConfig, fetch_served_chain};
+pub(crate) use self::self_signed::generate_certificate;
 
 /// A file for a service, and where that service will find it.
-pub(crate) struct Handed {
+pub(crate) struct ServiceFile {
     pub(crate) source: PathBuf,
-    pub(crate) place: PathBuf,
+    pub(crate) destination: PathBuf,
     user: &'static str,
 }
 
-impl Handed {
+impl ServiceFile {
     /// The service gets the file as `copy` if an earlier run has made that copy, or if this one `may_copy` and the
     /// service's user cannot read `source`.
     pub(crate) fn new(
-        site: &Site,
+        instance: &Instance,
         source: &Path,
         (copy, may_copy): (&str, bool),
         user: &'static str,
     ) -> Self {
-        let copy = site.etc(copy);
-        let is_copied = copy.exists() || may_copy && site.is_system && !can_read(user, source);
+        let copy = instance.etc(copy);
+        let is_copied = copy.exists() || may_copy && instance.is_system && !can_read(user, source);
         Self {
             source: source.to_owned(),
-            place: if is_copied { copy } else { source.to_owned() },
+            destination: if is_copied { copy } else { source.to_owned() },
             user,
         }
     }
 
-    /// Creates the first copy, if the service needs one. A [`Renewal`] replaces it.
-    pub(crate) fn deliver(&self, site: &Site) -> Result {
+    /// Creates the first copy, if the service needs one. A [`CertificateRenewal`] replaces it.
+    pub(crate) fn deliver(&self, instance: &Instance) -> Result {
         let Self {
             source,
-            place,
+            destination,
             user,
         } = self;
 
-        if !place.exists() {
-            fs::create_dir_all(site.directory()).map_err(at(place))?;
-            files::replace(place, &files::read(source, LONGEST_FILE)?, Privacy::Secret)?;
+        if !destination.exists() {
+            fs::create_dir_all(instance.config_dir()).map_err(create_error(destination))?;
+            files::replace(
+                destination,
+                &files::read(source, MAX_FILE_LEN)?,
+                FileVisibility::Secret,
+            )?;
             let note = format!(
                 "{user} cannot read {}, so it has a copy. After each renewal, run `dta certificate install`.",
                 source.display()
@@ -67,17 +74,20 @@ impl Handed {
             print_wrapped("note: ", &note);
         }
 
-        match source == place {
+        match source == destination {
             true => Ok(()),
-            false => site.give(place, user),
+            false => instance.chown(destination, user),
         }
     }
 }
 
 /// Reads a chain and its key that an operator has named with these flags.
-pub(crate) fn brought([chain, key]: [&Path; 2], flags: [&'static str; 2]) -> Result<Identity> {
-    let pem = |key, path| Pem { key, path };
-    Ok(Identity::read_to_copy(
+pub(crate) fn read_supplied_identity(
+    [chain, key]: [&Path; 2],
+    flags: [&'static str; 2],
+) -> Result<TlsIdentity> {
+    let pem = |key, path| PemFileSetting { key, path };
+    Ok(TlsIdentity::read_ignoring_mode(
         pem(flags[0], chain),
         pem(flags[1], key),
     )?)
@@ -85,20 +95,20 @@ pub(crate) fn brought([chain, key]: [&Path; 2], flags: [&'static str; 2]) -> Res
 
 pub(crate) fn read_cas(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     let key = "--ca-file";
-    Ok(read_certificates(Pem { key, path })?)
+    Ok(read_certificates(PemFileSetting { key, path })?)
 }
 
 /// Whether a caller who trusts the CAs of this file, or else the public ones, can verify the chain.
-pub(crate) fn is_trusted(chain: &Chain, ca_file: Option<&Path>) -> Result<bool> {
+pub(crate) fn is_trusted(chain: &CertificateChain, ca_file: Option<&Path>) -> Result<bool> {
     let cas = ca_file.map(read_cas).transpose()?;
-    Ok(chain.verified(cas.as_deref()).is_some())
+    Ok(chain.verified_path(cas.as_deref()).is_some())
 }
 
 /// Refuses a certificate that did not verify under the CAs of `--ca-file`.
-pub(crate) fn expect_under_named_ca(new: &Certificate) -> Result {
+pub(crate) fn ensure_issued_by_named_ca(new: &ConfiguredCertificate) -> Result {
     match new.fault() {
-        _ if new.trust == Trust::Named => Ok(()),
-        Some(fault) => Err(refusal(Worse::Faulty(fault))),
+        _ if new.trust == ChainTrust::PrivateCa => Ok(()),
+        Some(fault) => Err(refusal(RenewalRegression::Faulty(fault))),
         None => Err(refused(format!(
             "--ca-file lacks the CA of the certificate, {}",
             new.chain.anchor()
@@ -107,26 +117,27 @@ pub(crate) fn expect_under_named_ca(new: &Certificate) -> Result {
     }
 }
 
-fn refusal(worse: Worse) -> Error {
-    Error::from(TlsError::Worse(worse)).with_exit(Exit::Refused)
+fn refusal(worse: RenewalRegression) -> Error {
+    Error::from(TlsError::Regression(worse)).with_exit(ExitKind::Refused)
 }
 
-pub(crate) fn recorded_ca(site: &Site) -> Option<PathBuf> {
-    Some(site.etc(CA_FILE)).filter(|file| file.exists())
+pub(crate) fn recorded_ca(instance: &Instance) -> Option<PathBuf> {
+    Some(instance.etc(CA_FILE)).filter(|file| file.exists())
 }
 
 /// The recorded CA, unless the proxy's certificate has since come from another.
-pub fn ca_of_proxy(site: &Site) -> Option<PathBuf> {
-    let proxy = Listener::of(&site.directory(), "proxy").and_then(|proxy| proxy.configured().ok());
-    recorded_ca(site)
+pub fn proxy_ca(instance: &Instance) -> Option<PathBuf> {
+    let proxy = TlsListenerConfig::find(&instance.config_dir(), "proxy")
+        .and_then(|proxy| proxy.configured_certificate().ok());
+    recorded_ca(instance)
         .filter(|ca| proxy.is_none_or(|it| is_trusted(&it.chain, Some(ca)).unwrap_or(false)))
 }
 
-pub(crate) fn record_ca(site: &Site, file: &Path) -> Result {
-    let pem = pem_of(&read_cas(file)?);
+pub(crate) fn record_ca(instance: &Instance, file: &Path) -> Result {
+    let pem = certificates_to_pem(&read_cas(file)?);
     Ok(files::replace(
-        &site.etc(CA_FILE),
+        &instance.etc(CA_FILE),
         pem.as_bytes(),
-        Privacy::Public,
+        FileVisibility::Public,
     )?)
 }

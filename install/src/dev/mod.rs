@@ -2,8 +2,8 @@
 //!
 //! `instance` creates the D-TA with the ordinary commands, and `processes` ensures that nothing is left running.
 
+mod instance;
 mod processes;
-mod stage;
 
 use std::env;
 use std::ffi::OsString;
@@ -13,17 +13,17 @@ use std::process::Command;
 
 use base::Result;
 use base::error::failed;
-use ceremony::rehearse::throw_away::{self, ThrowAway};
-use cli_support::console;
-use cli_support::files::at;
+use ceremony::rehearse::temp_dir::{self, LockedTempDir};
+use cli_support::instance_files::create_error;
+use cli_support::terminal_io;
 
-use self::processes::{Processes, Stop, code_of_signal};
-use self::stage::{CUSTOMER, HOST, Stage};
+use self::instance::{CUSTOMER, DevInstance, HOST};
+use self::processes::{ChildProcesses, StopReason, signal_exit_code};
 
 /// A later run removes the abandoned directories with this prefix, so it must be a name that no person would choose.
 const PREFIX: &str = "dta-throw-away-";
 /// A socket's path has at most 107 bytes, and the rest is needed below the temporary directory.
-const LONGEST_PLACE: usize = 50;
+const MAX_TEMP_PATH_LEN: usize = 50;
 
 const WARNING: &str =
     "This D-TA is no place for real keys: it keeps all its secrets in a temporary directory.";
@@ -45,16 +45,19 @@ pub struct DevArgs {
 
 /// Runs `dta dev`, and returns the exit code.
 pub fn dev(args: &DevArgs) -> Result<u8> {
-    let Some(mut processes) = Processes::of_supervisor()? else {
-        crate::questions::softhsm_module()?;
+    let Some(mut processes) = ChildProcesses::for_supervisor()? else {
+        crate::setup_args::softhsm_module()?;
         return processes::run_supervisor();
     };
 
-    let place = place();
-    throw_away::remove_forgotten(&place, PREFIX);
-    let directory = ThrowAway::make(&place, PREFIX).map_err(|error| {
+    let temp_dir = usable_temp_dir();
+    temp_dir::remove_abandoned(&temp_dir, PREFIX);
+    let directory = LockedTempDir::create(&temp_dir, PREFIX).map_err(|error| {
         failed(error)
-            .context(format!("cannot create a directory in {}", place.display()))
+            .context(format!(
+                "cannot create a directory in {}",
+                temp_dir.display()
+            ))
             .remedy_is("set TMPDIR to a directory in which you can write")
     })?;
 
@@ -63,45 +66,52 @@ pub fn dev(args: &DevArgs) -> Result<u8> {
     // A process that still runs could write new files.
     drop(processes);
     if let Err(error) = directory.close() {
-        console::print_complaint("warning: ", &format!("some files are left: {error}"));
+        terminal_io::print_diagnostic("warning: ", &format!("some files are left: {error}"));
     }
 
     match outcome {
         Ok(code) => Ok(code),
-        Err(Stop::Signal(signal)) => Ok(code_of_signal(signal)),
-        Err(Stop::Failure(error)) => Err(error),
+        Err(StopReason::Signal(signal)) => Ok(signal_exit_code(signal)),
+        Err(StopReason::Failure(error)) => Err(error),
     }
 }
 
 /// The temporary directory. `/tmp` takes the place of one that is missing or too deep, or whose name SoftHSM2, `PATH` or
 /// a shell would misread.
-fn place() -> PathBuf {
+fn usable_temp_dir() -> PathBuf {
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"/._-".contains(byte);
     let is_usable = |path: &PathBuf| {
         let bytes = path.as_os_str().as_encoded_bytes();
-        bytes.len() <= LONGEST_PLACE && bytes.iter().all(is_plain)
+        bytes.len() <= MAX_TEMP_PATH_LEN && bytes.iter().all(is_plain)
     };
 
     let wanted = env::temp_dir().canonicalize().ok();
     wanted.filter(is_usable).unwrap_or_else(|| "/tmp".into())
 }
 
-fn serve(args: &DevArgs, directory: &Path, processes: &mut Processes) -> Result<u8, Stop> {
-    console::note("Starting a throw-away D-TA...\n");
-    let mut stages = Vec::new();
+fn serve(
+    args: &DevArgs,
+    directory: &Path,
+    processes: &mut ChildProcesses,
+) -> Result<u8, StopReason> {
+    terminal_io::print_stderr("Starting a throw-away D-TA...\n");
+    let mut instances = Vec::new();
     for number in 1..=args.count {
-        stages.push(Stage::start(directory, number, processes)?);
+        instances.push(DevInstance::start(directory, number, processes)?);
     }
 
-    let check_servers =
-        |all: &Processes| stages.iter().try_for_each(|stage| stage.check_servers(all));
-    console::print_complaint("warning: ", WARNING);
+    let check_servers = |all: &ChildProcesses| {
+        instances
+            .iter()
+            .try_for_each(|instance| instance.check_servers(all))
+    };
+    terminal_io::print_diagnostic("warning: ", WARNING);
 
     let Some((program, arguments)) = args.command.split_first() else {
-        announce(&stages);
+        print_instructions(&instances);
         return match processes.wait_for(|all| check_servers(all).err()) {
             Ok(error) => Err(error.into()),
-            Err(Stop::Signal(_)) => Ok(0),
+            Err(StopReason::Signal(_)) => Ok(0),
             Err(failure) => Err(failure),
         };
     };
@@ -109,17 +119,20 @@ fn serve(args: &DevArgs, directory: &Path, processes: &mut Processes) -> Result<
     let mut command = Command::new(program);
     command
         .args(arguments)
-        .envs(stages.iter().flat_map(Stage::variables))
+        .envs(instances.iter().flat_map(DevInstance::variables))
         .env("PATH", search_path(directory)?)
         .env("no_proxy", proxy_exceptions())
         .env_remove("DTA_LOGIN_CONFIG");
 
     let code = match processes.spawn(&mut command) {
-        Ok(id) => processes.attend(id),
+        Ok(id) => processes.wait_for_command(id),
         Err(error) => {
             let what = format!("cannot run {}: {error}", program.display());
-            console::print_complaint("error: ", &what);
-            console::print_complaint("try: ", "name a program after `--`, and then its arguments");
+            terminal_io::print_diagnostic("error: ", &what);
+            terminal_io::print_diagnostic(
+                "try: ",
+                "name a program after `--`, and then its arguments",
+            );
 
             // A shell uses these two codes.
             match error.kind() {
@@ -130,7 +143,7 @@ fn serve(args: &DevArgs, directory: &Path, processes: &mut Processes) -> Result<
     };
 
     if let Err(error) = check_servers(processes) {
-        console::print_complaint("warning: ", &error.to_string());
+        terminal_io::print_diagnostic("warning: ", &error.to_string());
     }
     Ok(code)
 }
@@ -139,9 +152,9 @@ fn serve(args: &DevArgs, directory: &Path, processes: &mut Processes) -> Result<
 /// environment, so it gets a link in a new one.
 fn search_path(directory: &Path) -> Result<OsString> {
     let bin = directory.join("bin");
-    base::files::make_directories(&bin)?;
+    base::files::create_directories(&bin)?;
     let program = env::current_exe().map_err(failed)?;
-    std::os::unix::fs::symlink(program, bin.join("dta")).map_err(at(&bin))?;
+    std::os::unix::fs::symlink(program, bin.join("dta")).map_err(create_error(&bin))?;
 
     let mut path = bin.into_os_string();
     path.push(":");
@@ -159,27 +172,27 @@ fn proxy_exceptions() -> String {
     }
 }
 
-fn announce(stages: &[Stage]) {
-    for stage in stages {
-        let which = if stages.len() > 1 {
-            format!(" {}", stage.name())
+fn print_instructions(instances: &[DevInstance]) {
+    for instance in instances {
+        let which = if instances.len() > 1 {
+            format!(" {}", instance.name())
         } else {
             String::new()
         };
-        let address = stage.address;
+        let address = instance.address;
         println!("The D-TA{which} is unlocked at https://{address}, with the customer {CUSTOMER}.");
     }
 
     println!("\nIn another terminal, set these variables:");
-    for (name, path) in stages.iter().flat_map(Stage::variables) {
+    for (name, path) in instances.iter().flat_map(DevInstance::variables) {
         println!("  export {name}={}", path.display());
     }
-    if client::outbound::Outbound::of_environment().is_some() {
-        let list = base::paths::shell_word(Path::new(&proxy_exceptions()));
+    if client::outbound::OutboundProxy::of_environment().is_some() {
+        let list = base::paths::shell_quote(Path::new(&proxy_exceptions()));
         println!("  export no_proxy={list}");
     }
 
-    let config = stages[0].customer_config();
+    let config = instances[0].customer_config();
     println!("\nThen try:");
     println!("  dta request key --config {}", config.display());
     println!("\nCtrl-C stops the D-TA and removes its files.");

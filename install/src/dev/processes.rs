@@ -13,7 +13,7 @@ use std::{env, fs, io, thread};
 
 use base::error::failed;
 use base::{Error, Result};
-use cli_support::files::entries;
+use cli_support::instance_files::entries;
 use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper,
     set_parent_process_death_signal, wait, waitpid,
@@ -25,16 +25,16 @@ use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 /// Marks the supervisor, and holds the id of the process that has started it.
 const PARENT_VARIABLE: &str = "DTA_DEV_PARENT";
 /// How long a process may take to end after a signal, before it is killed.
-const GRACE: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(20);
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Why the work ends early.
-pub(super) enum Stop {
+pub(super) enum StopReason {
     Signal(i32),
     Failure(Error),
 }
 
-impl<E: Into<Error>> From<E> for Stop {
+impl<E: Into<Error>> From<E> for StopReason {
     fn from(error: E) -> Self {
         Self::Failure(error.into())
     }
@@ -53,28 +53,28 @@ pub(super) fn run_supervisor() -> Result<u8> {
 
     loop {
         if let Some(status) = supervisor.try_wait().map_err(failed)? {
-            return Ok(code_of(status));
+            return Ok(exit_code(status));
         }
         for signal in signals.wait() {
-            if signal.si_signo != SIGCHLD && !is_typed(signal.si_signo, signal.si_code) {
-                send(Pid::from_child(&supervisor), signal.si_signo);
+            if signal.si_signo != SIGCHLD && !is_from_terminal(signal.si_signo, signal.si_code) {
+                send_signal(Pid::from_child(&supervisor), signal.si_signo);
             }
         }
     }
 }
 
 /// The supervisor's children. A drop stops them all, and waits for that.
-pub(super) struct Processes {
+pub(super) struct ChildProcesses {
     signals: SignalsInfo<WithRawSiginfo>,
     /// Each child that was started here, with its status once it has ended.
     started: HashMap<Pid, Option<ExitStatus>>,
     /// The children that belong to the D-TA, with the pipes to their standard input.
-    own: Vec<(Pid, Option<ChildStdin>)>,
+    dta_children: Vec<(Pid, Option<ChildStdin>)>,
 }
 
-impl Processes {
+impl ChildProcesses {
     /// `None` unless this process is the supervisor.
-    pub(super) fn of_supervisor() -> Result<Option<Self>> {
+    pub(super) fn for_supervisor() -> Result<Option<Self>> {
         let Ok(parent) = env::var(PARENT_VARIABLE) else {
             return Ok(None);
         };
@@ -89,7 +89,7 @@ impl Processes {
         Ok(Some(Self {
             signals,
             started: HashMap::new(),
-            own: Vec::new(),
+            dta_children: Vec::new(),
         }))
     }
 
@@ -101,11 +101,11 @@ impl Processes {
     }
 
     /// Starts a process of the D-TA. Ctrl-C does not reach it, because the user's tests may need it for their teardown.
-    pub(super) fn spawn_own(&mut self, command: &mut Command) -> Result<Pid> {
+    pub(super) fn spawn_dta(&mut self, command: &mut Command) -> Result<Pid> {
         let child = command.process_group(0).spawn().map_err(failed)?;
         let id = Pid::from_child(&child);
         self.started.insert(id, None);
-        self.own.push((id, child.stdin));
+        self.dta_children.push((id, child.stdin));
         Ok(id)
     }
 
@@ -115,16 +115,19 @@ impl Processes {
     }
 
     /// Waits until `look` finds something, or a signal arrives.
-    pub(super) fn wait_for<T>(&mut self, look: impl Fn(&Self) -> Option<T>) -> Result<T, Stop> {
+    pub(super) fn wait_for<T>(
+        &mut self,
+        look: impl Fn(&Self) -> Option<T>,
+    ) -> Result<T, StopReason> {
         loop {
             self.reap();
             if let Some(signal) = self.signals.pending().next() {
-                return Err(Stop::Signal(signal.si_signo));
+                return Err(StopReason::Signal(signal.si_signo));
             }
             if let Some(found) = look(self) {
                 return Ok(found);
             }
-            thread::sleep(PAUSE);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -132,24 +135,24 @@ impl Processes {
     ///
     /// Ctrl-C is left to the command, which may be a debugger. Any other signal is passed on, but only the first, since
     /// both of our processes may have got it.
-    pub(super) fn attend(&mut self, command: Pid) -> u8 {
+    pub(super) fn wait_for_command(&mut self, command: Pid) -> u8 {
         let mut deadline = None;
         loop {
             self.reap();
             if let Some(status) = self.status(command) {
-                return code_of(status);
+                return exit_code(status);
             }
 
             for signal in self.signals.pending() {
-                if deadline.is_none() && !is_typed(signal.si_signo, signal.si_code) {
-                    send(command, signal.si_signo);
-                    deadline = Some(Instant::now() + GRACE);
+                if deadline.is_none() && !is_from_terminal(signal.si_signo, signal.si_code) {
+                    send_signal(command, signal.si_signo);
+                    deadline = Some(Instant::now() + GRACE_PERIOD);
                 }
             }
             if deadline.is_some_and(|deadline| Instant::now() > deadline) {
                 let _ = kill_process(command, Signal::KILL);
             }
-            thread::sleep(PAUSE);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -169,10 +172,10 @@ impl Processes {
     }
 }
 
-impl Drop for Processes {
+impl Drop for ChildProcesses {
     fn drop(&mut self) {
         // The D-TA has nothing to save.
-        for (id, _) in &self.own {
+        for (id, _) in &self.dta_children {
             if self.status(*id).is_none() {
                 let _ = kill_process(*id, Signal::KILL);
             }
@@ -182,15 +185,15 @@ impl Drop for Processes {
         // that this user cannot kill.
         let began = Instant::now();
         let mut asked = HashSet::new();
-        while self.reap() && began.elapsed() < 2 * GRACE {
+        while self.reap() && began.elapsed() < 2 * GRACE_PERIOD {
             for child in running_children() {
-                if began.elapsed() > GRACE {
+                if began.elapsed() > GRACE_PERIOD {
                     let _ = kill_process(child, Signal::KILL);
                 } else if asked.insert(child) {
                     let _ = kill_process(child, Signal::TERM);
                 }
             }
-            thread::sleep(PAUSE);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 }
@@ -221,25 +224,25 @@ fn is_under_nohup() -> bool {
 
 /// Whether the terminal has sent this signal, in which case the whole process group has it already. Only the kernel
 /// uses a positive `si_code`.
-fn is_typed(signal: i32, si_code: i32) -> bool {
+fn is_from_terminal(signal: i32, si_code: i32) -> bool {
     [SIGINT, SIGQUIT].contains(&signal) && si_code > 0
 }
 
-fn send(child: Pid, signal: i32) {
+fn send_signal(child: Pid, signal: i32) {
     if let Some(signal) = Signal::from_named_raw(signal) {
         // The child may be ending already.
         let _ = kill_process(child, signal);
     }
 }
 
-fn code_of(status: ExitStatus) -> u8 {
+fn exit_code(status: ExitStatus) -> u8 {
     match status.signal() {
-        Some(signal) => code_of_signal(signal),
+        Some(signal) => signal_exit_code(signal),
         None => status.code().unwrap_or(1) as u8,
     }
 }
 
 /// The exit code that a shell reports for a process that this signal has killed.
-pub(super) fn code_of_signal(signal: i32) -> u8 {
+pub(super) fn signal_exit_code(signal: i32) -> u8 {
     128 + signal as u8
 }

@@ -3,52 +3,55 @@
 use std::net::ToSocketAddrs;
 
 use base::Result;
-use base::error::causes;
+use base::error::error_chain;
 use login::settings::Origin;
-use server_support::certificates::{CA_FILE, Certificate, Trust};
+use server_support::certificates::{CA_FILE, ChainTrust, ConfiguredCertificate};
 
-use super::{DoctorTopic, Level, Visit, in_time};
-use crate::certificate::{Listener, is_trusted, served_at};
+use super::{DoctorTopic, FindingLevel, InstanceChecker, with_timeout};
+use crate::certificate::{TlsListenerConfig, fetch_served_chain, is_trusted};
 
 const TOPIC: DoctorTopic = DoctorTopic::Certificate;
-const RENEW: &str = "get a new one, and run `dta certificate install --tls-cert FILE --tls-key FILE`; no restart is needed";
+const RENEW_REMEDY: &str = "get a new one, and run `dta certificate install --tls-cert FILE --tls-key FILE`; no restart is needed";
 
-impl Visit<'_> {
+impl InstanceChecker<'_> {
     /// Checks the certificates of the link between a proxy and its authority.
-    pub(super) fn link_certificates(&mut self, read: Result<Vec<Certificate>>) {
-        for one in self.attempt(TOPIC, read).unwrap_or_default() {
+    pub(super) fn check_link_certificates(&mut self, read: Result<Vec<ConfiguredCertificate>>) {
+        for certificate in self.ok_or_record(TOPIC, read).unwrap_or_default() {
             let remedy = "replace it with a new one; no restart is needed";
-            if self.is_sound(&one, &format!("`{}`", one.key), remedy) {
-                self.ok(TOPIC, format!("`{}` has {} left", one.key, one.time_left()));
+            if self.check_validity(&certificate, &format!("`{}`", certificate.key), remedy) {
+                self.record_ok(
+                    TOPIC,
+                    format!("`{}` has {} left", certificate.key, certificate.time_left()),
+                );
             }
         }
     }
 
     /// Checks the certificate of the proxy, the portal or the console.
-    pub(super) fn public_certificate(&mut self, role: &str) {
-        let Some(listener) = Listener::of(&self.directory, role) else {
+    pub(super) fn check_public_certificate(&mut self, role: &str) {
+        let Some(listener) = TlsListenerConfig::find(&self.directory, role) else {
             return;
         };
 
         listener
             .files
             .iter()
-            .for_each(|file| self.readable(role, file));
-        self.secret_file(&listener.files[1], Level::Warn);
-        self.address_family(&listener);
+            .for_each(|file| self.check_readable(role, file));
+        self.check_secret_file(&listener.files[1], FindingLevel::Warn);
+        self.check_address_family(&listener);
 
-        let configured = self.attempt(TOPIC, listener.configured());
-        let served = listener.served().and_then(|served| {
-            let say = |error| {
+        let configured = self.ok_or_record(TOPIC, listener.configured_certificate());
+        let served = listener.served_certificate().and_then(|served| {
+            let record_failure = |error| {
                 let what = format!("a handshake with the {role} fails: {error}");
-                self.say(
-                    self.outage,
+                self.record(
+                    self.outage_level,
                     TOPIC,
                     what,
                     format!("read the log of `dta {role}`"),
                 );
             };
-            served.map_err(say).ok()
+            served.map_err(record_failure).ok()
         });
 
         let name = match role {
@@ -63,7 +66,7 @@ impl Visit<'_> {
             .is_some_and(|it| it.chain.certificates() == configured.chain.certificates());
         if let Some(served) = served.filter(|_| !is_served) {
             let left = served.time_left();
-            let (why, remedy) = match configured.worse_than(&served) {
+            let (why, remedy) = match configured.regression_from(&served) {
                 Some(worse) => (
                     format!("the new one {worse}"),
                     "run `dta certificate install` with the right files",
@@ -75,33 +78,38 @@ impl Visit<'_> {
             };
             let what =
                 format!("the {role} still serves an old certificate, with {left} left: {why}");
-            self.say(Level::Warn, TOPIC, what, remedy);
+            self.record(FindingLevel::Warn, TOPIC, what, remedy);
         }
 
-        self.judge(&configured, name, &listener, is_served);
+        self.check_trust(&configured, name, &listener, is_served);
     }
 
     /// Checks the certificate of a reverse proxy in front of the portal, at the address that browsers call.
-    pub(super) fn certificate_in_front(&mut self, origin: &Origin) {
+    pub(super) fn check_reverse_proxy_certificate(&mut self, origin: &Origin) {
         let host = origin.host();
         let port = origin.url().port_or_known_default().unwrap_or(443);
         let name = host.clone();
-        let shake = move || {
+        let handshake = move || {
             (name.as_str(), port)
                 .to_socket_addrs()
                 .ok()?
-                .find_map(|it| served_at(it, &name))
+                .find_map(|it| fetch_served_chain(it, &name))
         };
 
-        match in_time(shake).flatten() {
+        match with_timeout(handshake).flatten() {
             Some(Ok(chain)) => {
-                let served = Certificate::of_server(chain, Some(&host), &[]);
-                if let Some(concern) = served.concern() {
+                let served = ConfiguredCertificate::for_server(chain, Some(&host), &[]);
+                if let Some(concern) = served.warning() {
                     let what = format!("the certificate at {} {concern}", origin.as_str());
-                    return self.say(Level::Warn, TOPIC, what, "renew it at your reverse proxy");
+                    return self.record(
+                        FindingLevel::Warn,
+                        TOPIC,
+                        what,
+                        "renew it at your reverse proxy",
+                    );
                 }
 
-                self.ok(
+                self.record_ok(
                     TOPIC,
                     format!(
                         "{} serves one with {} left",
@@ -120,29 +128,40 @@ impl Visit<'_> {
                     "the certificate at {} is not checked: {why}",
                     origin.as_str()
                 );
-                self.say(Level::Next, TOPIC, what, "watch it from another machine");
+                self.record(
+                    FindingLevel::Next,
+                    TOPIC,
+                    what,
+                    "watch it from another machine",
+                );
             }
         }
     }
 
-    fn judge(&mut self, one: &Certificate, name: &str, listener: &Listener, is_served: bool) {
-        if let Some(fault) = one.fault_for_apple() {
+    fn check_trust(
+        &mut self,
+        certificate: &ConfiguredCertificate,
+        name: &str,
+        listener: &TlsListenerConfig,
+        is_served: bool,
+    ) {
+        if let Some(fault) = certificate.fault_for_apple() {
             let what = format!("{name} {fault}, so Apple's devices refuse it");
-            self.say(Level::Warn, TOPIC, what, RENEW);
+            self.record(FindingLevel::Warn, TOPIC, what, RENEW_REMEDY);
         }
-        if !self.is_sound(one, name, RENEW) {
+        if !self.check_validity(certificate, name, RENEW_REMEDY) {
             return;
         }
         if let Err(error) = listener.callers.cas() {
             let remedy = "put the certificate of the CA that callers trust into that file";
-            return self.say(Level::Warn, TOPIC, causes(&error), remedy);
+            return self.record(FindingLevel::Warn, TOPIC, error_chain(&error), remedy);
         }
 
-        let chain = &one.chain;
+        let chain = &certificate.chain;
         let anchor = chain.anchor();
         let file = &listener.callers.ca_file;
-        let trusted = match one.trust {
-            Trust::Named => format!(
+        let trusted = match certificate.trust {
+            ChainTrust::PrivateCa => format!(
                 "callers who trust {} accept it",
                 file.file_name().unwrap_or_default().display()
             ),
@@ -152,19 +171,19 @@ impl Visit<'_> {
                     file.display()
                 );
                 let remedy = "run `dta certificate install` with the whole chain. If callers trust another CA now, add --ca-file and --force";
-                return self.say(Level::Warn, TOPIC, what, remedy);
+                return self.record(FindingLevel::Warn, TOPIC, what, remedy);
             }
-            Trust::Public => "it is from a public CA".to_owned(),
+            ChainTrust::Public => "it is from a public CA".to_owned(),
             // A console often has the portal's CA.
             _ if is_trusted(chain, Some(&self.directory.join(CA_FILE))).unwrap_or(false) => {
                 format!("callers who trust {CA_FILE} accept it")
             }
-            _ if chain.is_bare() => {
+            _ if chain.is_leaf_only() => {
                 let what = format!(
                     "{name} lacks the certificate of its issuer {anchor}, so only callers who trust that very CA accept it"
                 );
-                return self.say(
-                    Level::Warn,
+                return self.record(
+                    FindingLevel::Warn,
                     TOPIC,
                     what,
                     "append the certificates of its CA to the file",
@@ -174,28 +193,38 @@ impl Visit<'_> {
         };
 
         let how = if is_served { "is served, and " } else { "" };
-        self.ok(
+        self.record_ok(
             TOPIC,
-            format!("{name} {how}has {} left; {trusted}", one.time_left()),
+            format!(
+                "{name} {how}has {} left; {trusted}",
+                certificate.time_left()
+            ),
         );
     }
 
     /// Reports what is wrong with the certificate, and returns whether it is valid and not yet due for renewal.
-    fn is_sound(&mut self, one: &Certificate, name: &str, remedy: &str) -> bool {
-        if let Some(surplus) = one.surplus() {
-            self.say(
-                Level::Warn,
+    fn check_validity(
+        &mut self,
+        certificate: &ConfiguredCertificate,
+        name: &str,
+        remedy: &str,
+    ) -> bool {
+        if let Some(surplus) = certificate.unused_certificates_warning() {
+            self.record(
+                FindingLevel::Warn,
                 TOPIC,
                 format!("{name} {surplus}"),
                 "put the right chain into the file",
             );
         }
 
-        let Some(concern) = one.concern() else {
+        let Some(concern) = certificate.warning() else {
             return true;
         };
-        let level = one.fault().map_or(Level::Warn, |_| Level::Fail);
-        self.say(level, TOPIC, format!("{name} {concern}"), remedy);
+        let level = certificate
+            .fault()
+            .map_or(FindingLevel::Warn, |_| FindingLevel::Fail);
+        self.record(level, TOPIC, format!("{name} {concern}"), remedy);
         false
     }
 }

@@ -2,25 +2,25 @@
 
 use quorum::ManifestChain;
 
-use super::{DoctorTopic, Level, Visit};
+use super::{DoctorTopic, FindingLevel, InstanceChecker};
 
-impl Visit<'_> {
+impl InstanceChecker<'_> {
     /// Warns of an unlock set that an earlier release dealt after the initial key ceremony. The D-TA works with such a
     /// set.
-    pub(super) fn unlock_set(&mut self, chain: &ManifestChain) {
+    pub(super) fn check_unlock_set(&mut self, chain: &ManifestChain) {
         let epoch = chain.current().unlock.epoch();
 
         if !chain.is_pinned() {
-            self.say(
-                Level::Warn,
+            self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Holders,
                 format!("the shares of epoch {epoch} do not pin their manifest, so former holders can deceive a holder who has no .seen file"),
                 "once the authority runs this release, reshare, if you like to the same holders (docs/guide/ceremonies/reshare.md)",
             );
         } else if chain.check_pinned().is_err() {
             // One in 16 million of the earlier releases' random ids looks marked.
-            self.say(
-                Level::Warn,
+            self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Holders,
                 format!("the set id of epoch {epoch} does not fit its manifest, so holders with this release refuse every request"),
                 "have the holders use release 0.5.0 until they have reshared (docs/specification/ceremonies.md)",
@@ -35,24 +35,24 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::doctor::Finding;
+    use crate::doctor::DoctorFinding;
 
     /// The findings for a chain of these manifests of the test vector.
-    fn findings(names: &[&str]) -> Vec<Finding> {
+    fn findings(names: &[&str]) -> Vec<DoctorFinding> {
         let vector = include_str!("../../../tests/vectors/set_id_v1.json");
         let vector: Value = serde_json::from_str(vector).unwrap();
         let manifest = |name: &&str| serde_json::from_value(vector["manifests"][name].clone());
         let manifests = names.iter().map(|name| manifest(name).unwrap());
         let chain = ManifestChain::verify(manifests.collect()).unwrap();
 
-        let mut visit = Visit {
+        let mut visit = InstanceChecker {
             installed: None,
             name: "east".to_owned(),
             directory: "/etc/dta/east".into(),
-            outage: Level::Fail,
+            outage_level: FindingLevel::Fail,
             findings: Vec::new(),
         };
-        visit.unlock_set(&chain);
+        visit.check_unlock_set(&chain);
         visit.findings
     }
 
@@ -74,7 +74,7 @@ mod tests {
             let [finding] = &findings(&["genesis", successor])[..] else {
                 panic!("{successor} should have one finding");
             };
-            assert!(finding.level == Level::Warn);
+            assert!(finding.level == FindingLevel::Warn);
             assert!(finding.what.starts_with(wanted), "{}", finding.what);
             assert!(finding.remedy.as_ref().unwrap().contains("reshare"));
         }

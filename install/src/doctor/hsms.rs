@@ -2,34 +2,35 @@
 
 use std::path::Path;
 
-use ceremony::cli::LACKS_A_GROUP;
-use hsm::{HsmChild, HsmClient, HsmError};
-use operator_protocol::operator::{HsmCheckpoint, HsmHealth, StatusReport};
+use ceremony::cli::MISSING_GROUP_REMEDY;
+use hsm::{HsmChildProcess, HsmClient, HsmError};
+use operator_protocol::operator::{HsmCheckpointStatus, HsmHealth, StatusReport};
 
-use super::{DoctorTopic, Level, Visit, in_time};
-use crate::hsms::HsmService;
+use super::{DoctorTopic, FindingLevel, InstanceChecker, with_timeout};
+use crate::hsms::HsmServiceConfig;
 
 const TOPIC: DoctorTopic = DoctorTopic::Hsm;
 
-impl Visit<'_> {
+impl InstanceChecker<'_> {
     /// Whether `hsm_socket` leads to another configuration than this directory's `hsm.toml`. That file is then a spare's,
     /// which the authority checks, or a removed HSM's.
     pub(super) fn uses_another_hsm_config(&self) -> bool {
-        let Some(site) = self.site() else {
+        let Some(instance) = self.instance() else {
             return false;
         };
-        HsmService::active(&site).is_some_and(|active| active.file != site.config("hsm"))
+        HsmServiceConfig::active(&instance)
+            .is_some_and(|active| active.file != instance.config_file("hsm"))
     }
 
     /// Logs in to the token of this directory's `hsm.toml`.
-    pub(super) fn hsm(&mut self, config: &hsm::Config) {
-        self.secret_file(Path::new(&config.pin_file.to_string()), Level::Warn);
+    pub(super) fn check_hsm(&mut self, config: &hsm::Config) {
+        self.check_secret_file(Path::new(&config.pin_file.to_string()), FindingLevel::Warn);
 
         let ask = |client: HsmClient| client.random(16).and_then(|_| client.token_info());
         let token = match HsmClient::connect(&config.socket) {
             Err(HsmError::NotRunning { .. }) => {
                 let program = std::env::current_exe().unwrap_or_else(|_| "dta".into());
-                HsmChild::spawn_with(
+                HsmChildProcess::spawn_with(
                     &program,
                     &self.directory.join("hsm.toml"),
                     &[("DTA_LOG".into(), "off".into())],
@@ -50,45 +51,45 @@ impl Visit<'_> {
             let error = base::Error::from(error);
             let remedy = match error.remedy() {
                 _ if is_the_pin || self.user("hsm").is_none() => return error,
-                Some(remedy) => format!("{remedy}; {LACKS_A_GROUP}"),
-                None => LACKS_A_GROUP.to_owned(),
+                Some(remedy) => format!("{remedy}; {MISSING_GROUP_REMEDY}"),
+                None => MISSING_GROUP_REMEDY.to_owned(),
             };
             error.remedy_is(remedy)
         };
 
         let token = token.map_err(explained);
-        if let Some(token) = self.attempt(TOPIC, token) {
-            self.ok(TOPIC, format!("logged in to token {}", token.id()));
+        if let Some(token) = self.ok_or_record(TOPIC, token) {
+            self.record_ok(TOPIC, format!("logged in to token {}", token.id()));
         }
     }
 
     /// Reports on every HSM of a running authority.
-    pub(super) fn hsms_of_the_authority(&mut self, status: &StatusReport) {
+    pub(super) fn check_authority_hsms(&mut self, status: &StatusReport) {
         if let Some(reason) = &status.hsm_reason {
             let remedy = status.hsm_remedy.as_deref();
-            self.say(
-                Level::Fail,
+            self.record(
+                FindingLevel::Fail,
                 TOPIC,
                 reason,
                 remedy.unwrap_or("start `dta hsm`, or check its log"),
             );
         } else {
-            self.hsm_checkpoint(status);
+            self.check_hsm_checkpoint(status);
         }
 
         for spare in status.spares() {
             let level = match spare.state {
-                HsmHealth::Ready => Level::Ok,
-                HsmHealth::NoSocket | HsmHealth::Unreachable => Level::Warn,
-                HsmHealth::Unusable => Level::Fail,
+                HsmHealth::Ready => FindingLevel::Ok,
+                HsmHealth::NoSocket | HsmHealth::Unreachable => FindingLevel::Warn,
+                HsmHealth::Unusable => FindingLevel::Fail,
             };
             let what = format!("the spare HSM {}", spare.describe());
-            self.say(level, TOPIC, what, spare.remedy_for_a_spare());
+            self.record(level, TOPIC, what, spare.spare_remedy());
         }
 
         for serial in &status.removed_with_keys {
-            self.say(
-                Level::Warn,
+            self.record(
+                FindingLevel::Warn,
                 TOPIC,
                 format!("the removed HSM {serial} may still have its keys, so whoever has it can ask for today's shares"),
                 "destroy them with `dta hsm remove --finish`; if that HSM is lost, reshare (docs/guide/ceremonies/reshare.md)",
@@ -97,15 +98,15 @@ impl Visit<'_> {
     }
 
     /// Whether the HSM would reveal an older snapshot of this machine.
-    fn hsm_checkpoint(&mut self, status: &StatusReport) {
+    fn check_hsm_checkpoint(&mut self, status: &StatusReport) {
         match &status.hsm_checkpoint {
-            Some(HsmCheckpoint::Ready) => {}
-            Some(HsmCheckpoint::Unsupported) => self.ok(
+            Some(HsmCheckpointStatus::Ready) => {}
+            Some(HsmCheckpointStatus::Unsupported) => self.record_ok(
                 TOPIC,
                 "the token has no data objects, so only the copy can reveal an older snapshot of this machine",
             ),
-            Some(HsmCheckpoint::Failed { reason }) => self.say(
-                Level::Warn,
+            Some(HsmCheckpointStatus::Failed { reason }) => self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Kept,
                 format!(
                     "the HSM did not store the last checkpoint, so an older snapshot of this machine could start \
@@ -113,8 +114,8 @@ impl Visit<'_> {
                 ),
                 "make room on the token, or fix what else the HSM reports; the authority tries again every minute",
             ),
-            None => self.say(
-                Level::Warn,
+            None => self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Kept,
                 "cannot tell whether the HSM would reveal an older snapshot, because the authority runs an earlier release",
                 "restart it when M holders can unlock it (docs/guide/site/upgrade.md)",
@@ -128,6 +129,6 @@ pub(super) fn refresh_tokens(config: &authority::Config) {
     for socket in std::iter::once(&config.hsm_socket).chain(&config.other_hsm_sockets) {
         let socket = socket.clone();
         // The status says what is wrong with an HSM that does not answer.
-        let _ = in_time(move || HsmClient::connect(&socket)?.refresh());
+        let _ = with_timeout(move || HsmClient::connect(&socket)?.refresh());
     }
 }

@@ -3,52 +3,59 @@
 use std::collections::BTreeMap;
 use std::path::{Path, absolute};
 
-use cli_support::Kind;
-use login::mail::moment;
-use login::settings::App;
-use login::{DAY, Durability};
+use cli_support::InstanceKind;
+use login::email::format_time;
+use login::settings::RegisteredApp;
+use login::{DAY, PostgresDurability};
 use login_server::portal;
-use login_server::verifier::operator::{Apps, Order};
-use login_server::verifier::{self, Cluster, Loaded, Status, database, standing, summary};
+use login_server::verifier::operator::{AppListResponse, LoginOperatorRequest};
+use login_server::verifier::{
+    self, LoadedVerifierConfig, LoginClusterStatus, VerifierStatus, cluster_sync, database,
+    status_text,
+};
 
-use super::outages::silence;
-use super::{DoctorTopic, Level, Visit};
-use crate::certificate::{Listener, is_trusted};
+use super::outages::probe_error;
+use super::{DoctorTopic, FindingLevel, InstanceChecker};
+use crate::certificate::{TlsListenerConfig, is_trusted};
 use crate::setup::key_set;
 
-impl Visit<'_> {
-    pub(super) fn login_service(&mut self) {
-        let verifier = self.read("verifier", Loaded::read);
-        if let Some(portal) = self.read("portal", |path| Ok(portal::Config::read(path)?)) {
-            self.portal(&portal, verifier.as_ref().map(|loaded| &loaded.config));
+impl InstanceChecker<'_> {
+    pub(super) fn check_login_service(&mut self) {
+        let verifier = self.read_config("verifier", LoadedVerifierConfig::read);
+        if let Some(portal) = self.read_config("portal", |path| Ok(portal::Config::read(path)?)) {
+            self.check_portal(&portal, verifier.as_ref().map(|loaded| &loaded.config));
         }
         if let Some(loaded) = &verifier {
-            self.verifier(loaded);
+            self.check_verifier(loaded);
         }
-        if let Some(console) = self.read("console", login_console::Config::read) {
-            self.console(&console, verifier.as_ref().map(|loaded| &loaded.config));
+        if let Some(console) = self.read_config("console", login_console::Config::read) {
+            self.check_console(&console, verifier.as_ref().map(|loaded| &loaded.config));
         }
-        self.saslauthd();
+        self.check_saslauthd();
     }
 
-    fn console(&mut self, config: &login_console::Config, verifier: Option<&verifier::Config>) {
-        const MOVE: &str = "follow \"The console's own user\" in docs/releases/0.4.0.md";
+    fn check_console(
+        &mut self,
+        config: &login_console::Config,
+        verifier: Option<&verifier::Config>,
+    ) {
+        const OWN_USER_REMEDY: &str = "follow \"The console's own user\" in docs/releases/0.4.0.md";
 
-        self.public_certificate("console");
+        self.check_public_certificate("console");
         if let Some(path) = &config.ca_file {
-            self.readable("console", path);
+            self.check_readable("console", path);
         }
 
-        if let Some(portal) =
-            Listener::of(&self.directory, "portal").and_then(|it| it.configured().ok())
+        if let Some(portal) = TlsListenerConfig::find(&self.directory, "portal")
+            .and_then(|it| it.configured_certificate().ok())
             && !is_trusted(&portal.chain, config.ca_file.as_deref()).unwrap_or(false)
         {
             let what = format!(
                 "the console does not trust the portal's CA, {}",
                 portal.chain.anchor()
             );
-            self.say(
-                Level::Warn,
+            self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Console,
                 what,
                 "name that CA's certificate as `ca_file` in console.toml",
@@ -59,13 +66,13 @@ impl Visit<'_> {
             return;
         };
         if verifier.operator_socket.exists()
-            && let Some(why) = silence("console", config.listen, None)
+            && let Some(why) = probe_error("console", config.listen, None)
         {
             if self.is_disabled("console") {
                 let start = format!("systemctl enable --now dta-console@{}", self.name);
-                self.say(Level::Next, DoctorTopic::Console, "it is off", start);
+                self.record(FindingLevel::Next, DoctorTopic::Console, "it is off", start);
             } else {
-                self.does_not_answer(self.level_when_down(true), "console", why);
+                self.record_no_answer(self.level_when_down(true), "console", why);
             }
         }
 
@@ -78,8 +85,8 @@ impl Visit<'_> {
             let what = format!(
                 "the console is the application {id}, but `help_desk.application` is {named}"
             );
-            self.say(
-                Level::Fail,
+            self.record(
+                FindingLevel::Fail,
                 DoctorTopic::Console,
                 what,
                 "make the two the same",
@@ -90,15 +97,20 @@ impl Visit<'_> {
         if shares_the_user {
             let what =
                 "the console runs as the verifier's user, so an intruder there has every account";
-            self.say(Level::Warn, DoctorTopic::Console, what, MOVE);
+            self.record(
+                FindingLevel::Warn,
+                DoctorTopic::Console,
+                what,
+                OWN_USER_REMEDY,
+            );
         } else if verifier.help_desk.is_none() {
             // Without units, a console that is started as the verifier's user still works.
-            let level = user.map_or(Level::Warn, |_| Level::Fail);
-            self.say(
+            let level = user.map_or(FindingLevel::Warn, |_| FindingLevel::Fail);
+            self.record(
                 level,
                 DoctorTopic::Console,
                 "verifier.toml has no `[help_desk]`",
-                MOVE,
+                OWN_USER_REMEDY,
             );
         } else if let Some(user) = user
             && verifier
@@ -107,12 +119,17 @@ impl Visit<'_> {
                 .all(|one| one.uid != user.uid)
         {
             let what = format!("`help_desk.users` in verifier.toml lacks {}", user.name);
-            self.say(Level::Fail, DoctorTopic::Permissions, what, "add that user");
+            self.record(
+                FindingLevel::Fail,
+                DoctorTopic::Permissions,
+                what,
+                "add that user",
+            );
         }
     }
 
     /// Without `-r`, saslauthd drops the domain of a name, and asks the login about another user.
-    fn saslauthd(&mut self) {
+    fn check_saslauthd(&mut self) {
         let read = |path: &str| std::fs::read_to_string(self.directory.join("../..").join(path));
         let follows_the_guide = read("pam.d/ldap").is_ok_and(|text| text.contains("dta-password"));
         let keeps_domains = read("default/saslauthd").map_or(true, |text| {
@@ -127,8 +144,8 @@ impl Visit<'_> {
         });
 
         if follows_the_guide && !keeps_domains {
-            self.say(
-                Level::Fail,
+            self.record(
+                FindingLevel::Fail,
                 DoctorTopic::Ldap,
                 "saslauthd drops the domain of a name, so the password of kim opens the entry of kim@corp.example",
                 "add -r to OPTIONS in /etc/default/saslauthd, and restart saslauthd",
@@ -136,21 +153,21 @@ impl Visit<'_> {
         }
     }
 
-    fn portal(&mut self, config: &portal::Config, verifier: Option<&verifier::Config>) {
-        self.public_certificate("portal");
-        self.socket_unit("portal", "listen", config.listen);
+    fn check_portal(&mut self, config: &portal::Config, verifier: Option<&verifier::Config>) {
+        self.check_public_certificate("portal");
+        self.check_socket_unit("portal", "listen", config.listen);
         if verifier.is_none_or(|verifier| verifier.operator_socket.exists())
-            && let Some(why) = silence("portal", config.listen, None)
+            && let Some(why) = probe_error("portal", config.listen, None)
         {
             // Not even a guided command may go on, since it would invite people to a dead page.
-            let level = verifier.map_or(self.outage, |_| Level::Fail);
-            self.does_not_answer(level, "portal", why);
+            let level = verifier.map_or(self.outage_level, |_| FindingLevel::Fail);
+            self.record_no_answer(level, "portal", why);
         }
 
         let Some(verifier) = verifier else { return };
         if absolute(&config.verifier_socket).ok() != absolute(&verifier.portal_socket).ok() {
-            self.say(
-                Level::Fail,
+            self.record(
+                FindingLevel::Fail,
                 DoctorTopic::Configuration,
                 "`verifier_socket` in portal.toml is not `portal_socket` in verifier.toml",
                 "make them the same",
@@ -160,8 +177,8 @@ impl Visit<'_> {
         if let Some(user) = self.user("portal")
             && verifier.portal_users.iter().all(|one| one.uid != user.uid)
         {
-            self.say(
-                Level::Fail,
+            self.record(
+                FindingLevel::Fail,
                 DoctorTopic::Permissions,
                 format!("`portal_users` in verifier.toml lacks {}", user.name),
                 "add that user",
@@ -172,26 +189,26 @@ impl Visit<'_> {
             && config.tls_cert.is_none()
             && verifier.page().is_https()
         {
-            self.certificate_in_front(verifier.page());
+            self.check_reverse_proxy_certificate(verifier.page());
         }
     }
 
-    fn verifier(&mut self, loaded: &Loaded) {
+    fn check_verifier(&mut self, loaded: &LoadedVerifierConfig) {
         let config = &loaded.config;
         config
             .files()
-            .for_each(|path| self.readable("verifier", path));
+            .for_each(|path| self.check_readable("verifier", path));
 
         // A verifier that runs has accepted its files. One that does not may have refused them.
         let level = if config.operator_socket.exists() {
-            Level::Warn
+            FindingLevel::Warn
         } else {
-            Level::Fail
+            FindingLevel::Fail
         };
         config
             .secret_files()
-            .for_each(|path| self.secret_file(path, level));
-        self.data_directory("verifier", &config.state_dir, 100, 0o077);
+            .for_each(|path| self.check_secret_file(path, level));
+        self.check_data_directory("verifier", &config.state_dir, 100, 0o077);
 
         for (topic, key, command) in [
             (DoctorTopic::Mail, "mail_command", &config.mail_command),
@@ -201,8 +218,8 @@ impl Visit<'_> {
                 .first()
                 .filter(|program| program.contains('/') && !Path::new(program).exists())
             {
-                self.say(
-                    Level::Fail,
+                self.record(
+                    FindingLevel::Fail,
                     topic,
                     format!("cannot find {program}"),
                     format!("install it, or correct `{key}`"),
@@ -213,32 +230,31 @@ impl Visit<'_> {
         if let Some(database) = &config.database
             && database.trusts_any_ca()
         {
-            self.say(
-                Level::Warn,
+            self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Database,
                 "any public CA or CA of this system can vouch for PostgreSQL, and a false server gets the password in the clear",
                 "set `database.ca_file` in verifier.toml to the certificate of the servers' own CA, and restart the verifier",
             );
         }
 
-        let status = config
-            .operator_socket
-            .exists()
-            .then(|| verifier::ask::<Status>(config, &Order::Status));
+        let status = config.operator_socket.exists().then(|| {
+            verifier::call_verifier::<VerifierStatus>(config, &LoginOperatorRequest::Status)
+        });
         match &status {
-            Some(Ok(Status {
+            Some(Ok(VerifierStatus {
                 cluster: Some(cluster),
                 ..
             })) => {
-                self.cluster(cluster);
-                self.pools(config, &cluster.durability, cluster.verifiers.len());
+                self.check_cluster(cluster);
+                self.check_pools(config, &cluster.durability, cluster.verifiers.len());
             }
             _ => {
                 if let Some(Some(durability)) =
-                    self.attempt(DoctorTopic::Database, database::durability(loaded))
+                    self.ok_or_record(DoctorTopic::Database, database::durability(loaded))
                 {
-                    self.durability(&durability);
-                    self.pools(config, &durability, 1);
+                    self.check_durability(&durability);
+                    self.check_pools(config, &durability, 1);
                 }
             }
         }
@@ -246,29 +262,29 @@ impl Visit<'_> {
         if status.is_none() {
             let start = match self.user("verifier") {
                 Some(_) => format!("systemctl enable --now dta-login@{}.target", self.name),
-                None => self.start_by_hand("verifier and portal"),
+                None => self.manual_start_hint("verifier and portal"),
             };
-            let level = self.level_when_down(config.state_dir.join(database::SEEN).exists());
-            self.say(
+            let level = self.level_when_down(config.state_dir.join(database::SEEN_DIR).exists());
+            self.record(
                 level,
                 DoctorTopic::Service,
                 "the verifier is not running",
                 start,
             );
         } else if let Some(status) =
-            status.and_then(|status| self.attempt(DoctorTopic::Service, status))
+            status.and_then(|status| self.ok_or_record(DoctorTopic::Service, status))
         {
-            self.logins(&status);
+            self.check_login_status(&status);
             if status.dtas.values().any(Option::is_some) {
-                self.proxy_of_shell(config);
+                self.check_shell_proxy(config);
             }
-            self.still_open(config);
+            self.check_remaining_setup(config);
         }
 
-        if self.directory.join(key_set::OLD_KEYS).exists() {
+        if self.directory.join(key_set::OLD_KEYS_FILE).exists() {
             let what = "a change of keys is not finished, and the old private keys are still here";
-            self.say(
-                Level::Fail,
+            self.record(
+                FindingLevel::Fail,
                 DoctorTopic::Keys,
                 what,
                 "run the same `dta login change` again",
@@ -276,27 +292,34 @@ impl Visit<'_> {
         }
 
         if !config.require_proof {
-            self.say(
-                Level::Warn,
+            self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Proof,
                 "logins without a proof of x are accepted, so each account is worth ten guesses a month at any stolen token",
                 "once the portals and your own programs send the proof, set `require_proof = true`",
             );
         }
 
-        let in_force = verifier::ask::<Apps>(config, &Order::Apps);
-        let apps = in_force.as_ref().map_or(&config.app, |site| &site.apps);
-        apps.iter().for_each(|app| self.joined_groups(config, app));
-        for doubt in
-            verifier::ask::<Vec<String>>(config, &Order::CheckSettings(None)).unwrap_or_default()
+        let in_force =
+            verifier::call_verifier::<AppListResponse>(config, &LoginOperatorRequest::Apps);
+        let apps = in_force
+            .as_ref()
+            .map_or(&config.app, |instance| &instance.apps);
+        apps.iter()
+            .for_each(|app| self.check_joined_groups(config, app));
+        for warning in verifier::call_verifier::<Vec<String>>(
+            config,
+            &LoginOperatorRequest::CheckSettings(None),
+        )
+        .unwrap_or_default()
         {
             let remedy = "if that is a slip, correct it with `dta app set`, in the console, or in verifier.toml";
-            self.say(Level::Warn, DoctorTopic::Names, doubt, remedy);
+            self.record(FindingLevel::Warn, DoctorTopic::Names, warning, remedy);
         }
 
         if config.stock_clients && !apps.iter().any(|app| app.stock) {
-            self.say(
-                Level::Warn,
+            self.record(
+                FindingLevel::Warn,
                 DoctorTopic::StockClients,
                 "MIRACL's client gets tokens for every application, with the user's name as `sub`",
                 "set `stock = true` in the [[app]] tables of those that use it",
@@ -304,8 +327,8 @@ impl Visit<'_> {
         }
 
         if apps.is_empty() {
-            self.say(
-                Level::Next,
+            self.record(
+                FindingLevel::Next,
                 DoctorTopic::Applications,
                 "none yet",
                 "dta app add NAME --redirect URL",
@@ -314,16 +337,16 @@ impl Visit<'_> {
     }
 
     /// Reports what a running login service still lacks: backups, monitoring, email and a console.
-    fn still_open(&mut self, config: &verifier::Config) {
-        if let Some(site) = self.site() {
-            self.backup_folder(&site, Kind::Login);
+    fn check_remaining_setup(&mut self, config: &verifier::Config) {
+        if let Some(instance) = self.instance() {
+            self.check_backup_folder(&instance, InstanceKind::Login);
         }
-        self.monitoring(config.monitor_listen);
+        self.check_monitoring(config.monitor_listen);
 
         if config.mail_command.is_empty() {
             let what = "none is sent, so nobody hears of a new device on their account";
-            self.say(
-                Level::Next,
+            self.record(
+                FindingLevel::Next,
                 DoctorTopic::Mail,
                 what,
                 "set `mail_command` in verifier.toml (docs/guide/login/users.md)",
@@ -331,8 +354,8 @@ impl Visit<'_> {
         }
 
         if !self.directory.join("console.toml").exists() {
-            self.say(
-                Level::Next,
+            self.record(
+                FindingLevel::Next,
                 DoctorTopic::Console,
                 "this machine has none",
                 "follow docs/reference/by-hand/login.md, if a help desk needs one",
@@ -341,13 +364,17 @@ impl Visit<'_> {
     }
 
     /// When the console of 0.4.0 saved an application, it joined its groups into one, with U+FFFD between them.
-    fn joined_groups(&mut self, config: &verifier::Config, app: &App) {
+    fn check_joined_groups(&mut self, config: &verifier::Config, app: &RegisteredApp) {
         // A directory's export can have that character in a real group's name.
         let is_joined = |group: &&String| {
-            let doubts =
-                || verifier::ask::<Vec<String>>(config, &Order::Doubts(vec![(*group).clone()]));
+            let warnings = || {
+                verifier::call_verifier::<Vec<String>>(
+                    config,
+                    &LoginOperatorRequest::Doubts(vec![(*group).clone()]),
+                )
+            };
             group.contains(char::REPLACEMENT_CHARACTER)
-                && !doubts().is_ok_and(|doubts| doubts.is_empty())
+                && !warnings().is_ok_and(|warnings| warnings.is_empty())
         };
 
         let joined = Vec::from_iter(app.groups.iter().filter(is_joined));
@@ -359,7 +386,7 @@ impl Visit<'_> {
         for group in &app.groups {
             let is_a_seam = |c| c == char::REPLACEMENT_CHARACTER && joined.contains(&group);
             for part in group.split(is_a_seam) {
-                remedy += &format!(" --group={}", base::paths::shell_word(Path::new(part)));
+                remedy += &format!(" --group={}", base::paths::shell_quote(Path::new(part)));
             }
         }
 
@@ -367,27 +394,31 @@ impl Visit<'_> {
             "an earlier console has joined the groups of {} into one that nobody is in, which shuts their members out",
             app.id
         );
-        self.say(Level::Fail, DoctorTopic::Applications, what, remedy);
+        self.record(FindingLevel::Fail, DoctorTopic::Applications, what, remedy);
     }
 
-    fn cluster(&mut self, cluster: &Cluster) {
-        self.durability(&cluster.durability);
+    fn check_cluster(&mut self, cluster: &LoginClusterStatus) {
+        self.check_durability(&cluster.durability);
         match cluster.agrees() {
-            true => self.ok(
+            true => self.record_ok(
                 DoctorTopic::Verifiers,
                 format!("{} running, all alike", cluster.verifiers.len()),
             ),
-            false => self.say(
-                Level::Warn,
+            false => self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Verifiers,
-                summary::VERIFIERS_DIFFER,
+                status_text::VERIFIERS_DIFFER,
                 "`dta status` lists them; copy the changed files to every machine, and reload",
             ),
         }
 
-        for odd in cluster.verifiers.iter().filter_map(summary::oddity) {
-            self.say(
-                Level::Warn,
+        for odd in cluster
+            .verifiers
+            .iter()
+            .filter_map(status_text::verifier_warning)
+        {
+            self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Verifiers,
                 odd,
                 "run `dta doctor` on that machine, and compare its files with another's",
@@ -395,11 +426,11 @@ impl Visit<'_> {
         }
     }
 
-    fn durability(&mut self, durability: &Durability) {
-        match summary::risk(durability) {
-            None => self.ok(DoctorTopic::Database, summary::NO_LOSS),
-            Some(risk) => self.say(
-                Level::Warn,
+    fn check_durability(&mut self, durability: &PostgresDurability) {
+        match status_text::durability_risk(durability) {
+            None => self.record_ok(DoctorTopic::Database, status_text::NO_LOSS),
+            Some(risk) => self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Database,
                 risk,
                 "run PostgreSQL with fsync and `synchronous_standby_names = 'ANY 1 (a, b)'` (docs/guide/login/several-machines.md)",
@@ -409,7 +440,12 @@ impl Visit<'_> {
 
     /// Checks the connection pools against the server's limit. Assumes that every pool is as large as this machine's,
     /// so the machine with the largest finds any excess.
-    fn pools(&mut self, config: &verifier::Config, server: &Durability, verifiers: usize) {
+    fn check_pools(
+        &mut self,
+        config: &verifier::Config,
+        server: &PostgresDurability,
+        verifiers: usize,
+    ) {
         let (Some(database), Some(limit)) = (&config.database, &server.connection_limit) else {
             return;
         };
@@ -417,98 +453,112 @@ impl Visit<'_> {
         let each = database.connections() as usize;
         let verifiers = verifiers.max(1);
         let wanted = each * verifiers;
-        let most = limit.most as usize;
+        let max = limit.most as usize;
         let set_by = &limit.set_by;
         let what = format!(
-            "the verifiers may open {wanted} ({verifiers} with {each} each), and {set_by} allows {most}"
+            "the verifiers may open {wanted} ({verifiers} with {each} each), and {set_by} allows {max}"
         );
-        let remedy = match most / verifiers {
+        let remedy = match max / verifiers {
             0 => "logins wait or fail at that limit: raise it".to_owned(),
             fair => format!(
                 "logins wait at that limit: raise it, or set `database.connections = {fair}` on each machine"
             ),
         };
 
-        let level = if wanted <= most {
-            Level::Ok
+        let level = if wanted <= max {
+            FindingLevel::Ok
         } else {
-            Level::Warn
+            FindingLevel::Warn
         };
-        self.say(level, DoctorTopic::Connections, what, remedy);
+        self.record(level, DoctorTopic::Connections, what, remedy);
     }
 
     /// Reports the findings in the D-TAs' logs. `outages` has the remedy for each D-TA that is failing.
-    fn logs(&mut self, logs: &verifier::Logs, outages: &BTreeMap<&str, &str>) {
+    fn check_dta_logs(&mut self, logs: &verifier::DtaLogsStatus, outages: &BTreeMap<&str, &str>) {
         let mut findings = logs.findings.clone();
         let forgotten =
-            crate::forgotten_customers(&self.directory.join("verifier.toml"), &findings);
+            crate::untracked_old_customers(&self.directory.join("verifier.toml"), &findings);
         findings.unsuspended.extend(
-            self.attempt(DoctorTopic::Keys, forgotten)
+            self.ok_or_record(DoctorTopic::Keys, forgotten)
                 .unwrap_or_default(),
         );
 
-        if let Some(alarm) = summary::theft(&logs.findings) {
-            let remedy = format!("{}. {}", summary::GET_NEW_KEYS, summary::UNLESS_MOVED);
-            self.say(Level::Fail, DoctorTopic::Logs, alarm, remedy);
-        } else if let Some(untold) = summary::untold(&logs.findings) {
+        if let Some(alarm) = status_text::key_theft_alarm(&logs.findings) {
+            let remedy = format!(
+                "{}. {}",
+                status_text::GET_NEW_KEYS,
+                status_text::UNLESS_MOVED
+            );
+            self.record(FindingLevel::Fail, DoctorTopic::Logs, alarm, remedy);
+        } else if let Some(untold) = status_text::unattributed_warning(&logs.findings) {
             let remedy = "compare the shares and revocations that `dta request log` counts with your enrolments, and run `dta login acknowledge`";
-            self.say(Level::Warn, DoctorTopic::Logs, untold, remedy);
+            self.record(FindingLevel::Warn, DoctorTopic::Logs, untold, remedy);
         } else if logs.unchecked.is_empty() && findings.unsuspended.is_empty() {
-            self.ok(
+            self.record_ok(
                 DoctorTopic::Logs,
                 "the D-TAs have logged no use of the signing key by others",
             );
         }
 
-        if let Some(what) = summary::unsuspended(&findings) {
+        if let Some(what) = status_text::unsuspended_warning(&findings) {
             // The operator may have confirmed a forgotten customer long ago, and an upgrade must not fail that
             // instance.
             let level = if logs.findings.unsuspended.is_empty() {
-                Level::Warn
+                FindingLevel::Warn
             } else {
-                Level::Fail
+                FindingLevel::Fail
             };
-            self.say(level, DoctorTopic::Logs, what, summary::HAVE_IT_SUSPENDED);
+            self.record(
+                level,
+                DoctorTopic::Logs,
+                what,
+                status_text::HAVE_IT_SUSPENDED,
+            );
         }
 
         for (dta, unchecked) in logs.unchecked.iter().filter(|(_, one)| one.is_overdue()) {
             // A D-TA that is sealed or down shows no log, whatever its release.
             let remedy = outages.get(dta.as_str()).copied();
-            self.say(
-                Level::Warn,
+            self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Logs,
-                summary::blind_spot(dta, unchecked),
+                status_text::unchecked_log_warning(dta, unchecked),
                 remedy.unwrap_or("have its operators upgrade it, or verify its audit log"),
             );
         }
     }
 
-    fn permits(&mut self, status: &Status) {
-        if let Some(permits) = status.permit_outage.and(summary::permits(status)) {
+    fn check_permits(&mut self, status: &VerifierStatus) {
+        if let Some(permits) = status.permit_outage.and(status_text::permits(status)) {
             let level = if status.is_out_of_permits() {
-                Level::Fail
+                FindingLevel::Fail
             } else {
-                Level::Warn
+                FindingLevel::Warn
             };
-            self.say(level, DoctorTopic::Permits, permits, summary::GET_PERMITS);
-        } else if let Some(until) = status.counts.covered_until {
-            let level = if until - verifier::now() > 2 * DAY {
-                Level::Ok
-            } else {
-                Level::Warn
-            };
-            self.say(
+            self.record(
                 level,
                 DoctorTopic::Permits,
-                format!("everybody is covered until {}", moment(until)),
+                permits,
+                status_text::GET_PERMITS,
+            );
+        } else if let Some(until) = status.counts.covered_until {
+            let level = if until - verifier::now() > 2 * DAY {
+                FindingLevel::Ok
+            } else {
+                FindingLevel::Warn
+            };
+            self.record(
+                level,
+                DoctorTopic::Permits,
+                format!("everybody is covered until {}", format_time(until)),
                 "ask the D-TAs for a week, with `dta login request --permit-days 7` (docs/reference/login/permits.md)",
             );
         }
     }
 
-    fn logins(
+    fn check_login_status(
         &mut self,
-        status @ Status {
+        status @ VerifierStatus {
             health,
             counts,
             dtas,
@@ -519,29 +569,36 @@ impl Visit<'_> {
             unapplied,
             logs,
             cluster: _,
-        }: &Status,
+        }: &VerifierStatus,
     ) {
         // With an outbound proxy, the fault may also be in that proxy or its settings.
-        let see_to_it = if self.directory.join(client::outbound::SETTINGS).exists() {
+        let default_remedy = if self
+            .directory
+            .join(client::outbound::SETTINGS_FILE)
+            .exists()
+        {
             "check outbound.env and outbound.password, or have the D-TA's operators start and unlock it"
         } else {
             "have the D-TA's operators start and unlock it"
         };
         // Where a D-TA is up and refused, it is no use to wait for it.
-        let any_remedy = remedies.values().next().map_or(see_to_it, String::as_str);
+        let any_remedy = remedies
+            .values()
+            .next()
+            .map_or(default_remedy, String::as_str);
 
         match health.reason.as_deref() {
-            None if status.is_out_of_permits() => self.ok(DoctorTopic::Service, "sessions and refresh tokens still work"),
-            None => self.ok(DoctorTopic::Service, "people can log in"),
-            Some("database") => self.say(
-                Level::Fail,
+            None if status.is_out_of_permits() => self.record_ok(DoctorTopic::Service, "sessions and refresh tokens still work"),
+            None => self.record_ok(DoctorTopic::Service, "people can log in"),
+            Some("database") => self.record(
+                FindingLevel::Fail,
                 DoctorTopic::Service,
                 "the database cannot be written, or something else has changed it",
                 "the verifier's log has the cause; free disk space, connect PostgreSQL's synchronous standby, or `dta restore FILE`",
             ),
-            Some(standing::KEEPS_OUT) => self.say(Level::Fail, DoctorTopic::Service, standing::OTHER_KEY, standing::OTHER_KEY_REMEDY),
-            Some(_) if !counts.waiting_for.is_empty() => self.say(
-                Level::Fail,
+            Some(cluster_sync::OTHER_KEY_REASON) => self.record(FindingLevel::Fail, DoctorTopic::Service, cluster_sync::OTHER_KEY, cluster_sync::OTHER_KEY_REMEDY),
+            Some(_) if !counts.waiting_for.is_empty() => self.record(
+                FindingLevel::Fail,
                 DoctorTopic::Service,
                 format!(
                     "the database was restored, and lacks revocations that only {} may know",
@@ -549,24 +606,25 @@ impl Visit<'_> {
                 ),
                 format!("{any_remedy}, or overrule with `dta login resume`"),
             ),
-            Some(_) => self.say(
-                Level::Fail,
+            Some(_) => self.record(
+                FindingLevel::Fail,
                 DoctorTopic::Service,
                 "no D-TA has sent its revocations since the start",
                 any_remedy,
             ),
         }
 
-        let remedy_at = |dta: &str| remedies.get(dta).map_or(see_to_it, String::as_str);
+        let remedy_at = |dta: &str| remedies.get(dta).map_or(default_remedy, String::as_str);
         let in_trouble = dtas.iter().filter(|(_, trouble)| trouble.is_some());
         let outages: BTreeMap<&str, &str> = in_trouble
             .map(|(dta, _)| (dta.as_str(), remedy_at(dta)))
             .collect();
-        logs.iter().for_each(|logs| self.logs(logs, &outages));
+        logs.iter()
+            .for_each(|logs| self.check_dta_logs(logs, &outages));
 
         if !unapplied.is_empty() {
-            self.say(
-                Level::Warn,
+            self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Applications,
                 format!(
                     "the change of {} in verifier.toml is not in force",
@@ -579,10 +637,10 @@ impl Visit<'_> {
         if let Some(trouble) = counts
             .last_import
             .as_ref()
-            .and_then(summary::import_trouble)
+            .and_then(status_text::import_warning)
         {
             let remedy = "read `journalctl -u 'dta-login-*port@*'`, and import the list again";
-            self.say(Level::Warn, DoctorTopic::Import, trouble, remedy);
+            self.record(FindingLevel::Warn, DoctorTopic::Import, trouble, remedy);
         }
 
         for (dta, trouble) in dtas
@@ -593,35 +651,49 @@ impl Visit<'_> {
                 Some(_) => trouble.clone(),
                 None => format!("nobody can enrol: {trouble}"),
             };
-            self.say(Level::Warn, DoctorTopic::Dta, finding, remedy_at(dta));
+            self.record(
+                FindingLevel::Warn,
+                DoctorTopic::Dta,
+                finding,
+                remedy_at(dta),
+            );
         }
 
         if let Some(spare) = *spare {
-            let level = if spare < 0 { Level::Warn } else { Level::Ok };
-            self.say(level, DoctorTopic::Group, summary::room(spare), any_remedy);
+            let level = if spare < 0 {
+                FindingLevel::Warn
+            } else {
+                FindingLevel::Ok
+            };
+            self.record(
+                level,
+                DoctorTopic::Group,
+                status_text::describe_spare(spare),
+                any_remedy,
+            );
         }
         if *lacks_lists == Some(true) {
-            self.say(
-                Level::Warn,
+            self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Revocations,
-                summary::FEW_LISTS,
+                status_text::FEW_LISTS,
                 any_remedy,
             );
         }
 
         if counts.owed > 0 {
-            self.say(
-                Level::Warn,
+            self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Revocations,
                 format!("{} not yet delivered to a D-TA", counts.owed),
                 "if the D-TA answers, check that the signing key has its revoke role",
             );
         }
 
-        self.permits(status);
+        self.check_permits(status);
         if counts.users == 0 {
-            self.say(
-                Level::Next,
+            self.record(
+                FindingLevel::Next,
                 DoctorTopic::Users,
                 "none yet",
                 "dta user add alice",

@@ -1,15 +1,15 @@
 //! `dta doctor`: checks an installation, running or not, and suggests a remedy for each finding. It changes nothing.
 
 mod certificates;
-mod hints;
 mod holders;
 mod hsms;
-mod kept;
 mod login;
 mod network;
+mod operations;
 mod outages;
 mod paths;
-mod upkeep;
+mod recoverability;
+mod remedies;
 
 use std::fs;
 use std::io;
@@ -20,24 +20,24 @@ use std::process::Command;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use base::error::{Context, causes, failed};
+use base::error::{ErrorContext, error_chain, failed};
 use base::time::unix_seconds;
-use base::{Exit, Result};
-use cli_support::files::can_read;
+use base::{ExitKind, Result};
+use cli_support::instance_files::can_read;
+use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::output::{is_json, print_json};
-use cli_support::socket::{SocketArgs, manifest_chain};
-use cli_support::{Kind, Site, SiteArgs};
-use operator_protocol::operator::{Hindrance, StatusReport};
+use cli_support::{Instance, InstanceArgs, InstanceKind};
+use operator_protocol::operator::{NotIssuingReason, StatusReport};
 use rustix::process::{Resource, getrlimit};
 use serde::Serialize;
 use server_support::config::load;
-use server_support::link::clock_warning;
 use server_support::process::free_bytes;
+use server_support::proxy_link::clock_warning;
 
-use crate::units;
+use crate::systemd_units;
 use cli_support::settings::is_same_socket;
 
-const DISK_PATIENCE: Duration = Duration::from_secs(10);
+const DISK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Check this machine's D-TAs and login services, and suggest a remedy for each finding.
 ///
@@ -49,9 +49,9 @@ const DISK_PATIENCE: Duration = Duration::from_secs(10);
 )]
 pub struct DoctorArgs {
     #[command(flatten)]
-    site: SiteArgs,
+    site: InstanceArgs,
     /// Check the configuration files in this directory.
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["SiteArgs", "root"], help_heading = cli_support::BY_PATH)]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["SiteArgs", "root"], help_heading = cli_support::BY_PATH_HEADING)]
     config_dir: Option<PathBuf>,
 }
 
@@ -59,40 +59,50 @@ pub fn doctor(args: &DoctorArgs) -> Result {
     match &args.config_dir {
         Some(directory) => {
             let name = directory.display().to_string();
-            report([Visit::findings(None, name, directory.clone(), Level::Fail)])
+            report([InstanceChecker::collect_findings(
+                None,
+                name,
+                directory.clone(),
+                FindingLevel::Fail,
+            )])
         }
         None => report(
-            chosen(&args.site)?
+            select_instances(&args.site)?
                 .iter()
-                .map(|site| visit(site, Level::Fail)),
+                .map(|instance| check_instance(instance, FindingLevel::Fail)),
         ),
     }
 }
 
 /// Runs every check of one instance for a guided command, and prints nothing. An outage is only a warning here, because
 /// the command may be about to end it.
-pub(crate) fn examine(site: &Site) -> Vec<Finding> {
-    visit(site, Level::Warn)
+pub(crate) fn examine(instance: &Instance) -> Vec<DoctorFinding> {
+    check_instance(instance, FindingLevel::Warn)
 }
 
-fn visit(site: &Site, outage: Level) -> Vec<Finding> {
-    Visit::findings(Some(site), site.name.clone(), site.directory(), outage)
+fn check_instance(instance: &Instance, outage_level: FindingLevel) -> Vec<DoctorFinding> {
+    InstanceChecker::collect_findings(
+        Some(instance),
+        instance.name.clone(),
+        instance.config_dir(),
+        outage_level,
+    )
 }
 
 /// Prints the findings of each instance, and fails if a check has failed.
-pub(crate) fn report(sites: impl IntoIterator<Item = Vec<Finding>>) -> Result {
+pub(crate) fn report(instances: impl IntoIterator<Item = Vec<DoctorFinding>>) -> Result {
     let mut findings = Vec::new();
-    for of_site in sites {
-        if let Some(first) = of_site.first().filter(|_| !is_json()) {
+    for instance_findings in instances {
+        if let Some(first) = instance_findings.first().filter(|_| !is_json()) {
             println!("{}", first.dta);
-            of_site.iter().for_each(Finding::print);
+            instance_findings.iter().for_each(DoctorFinding::print);
         }
-        findings.extend(of_site);
+        findings.extend(instance_findings);
     }
 
     let failures = findings
         .iter()
-        .filter(|one| one.level == Level::Fail)
+        .filter(|one| one.level == FindingLevel::Fail)
         .count();
     if is_json() {
         print_json(&serde_json::json!({ "ok": failures == 0, "findings": findings }))?;
@@ -107,19 +117,21 @@ pub(crate) fn report(sites: impl IntoIterator<Item = Vec<Finding>>) -> Result {
     }
 }
 
-fn chosen(args: &SiteArgs) -> Result<Vec<Site>> {
-    let all = Site::all(&args.root);
+fn select_instances(args: &InstanceArgs) -> Result<Vec<Instance>> {
+    let all = Instance::all(&args.root);
     if args.name.is_none() && !all.is_empty() {
         return Ok(all);
     }
 
-    let named = args.among("site", |site| all.iter().any(|one| one.name == site.name));
-    Ok(vec![named.with_exit(Exit::Failed)?])
+    let named = args.find_among("site", |instance| {
+        all.iter().any(|one| one.name == instance.name)
+    });
+    Ok(vec![named.with_exit(ExitKind::Failed)?])
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Level {
+pub(crate) enum FindingLevel {
     Ok,
     /// A step of the installation that is still to come.
     Next,
@@ -180,22 +192,22 @@ pub(crate) enum DoctorTopic {
 }
 
 #[derive(Serialize)]
-pub(crate) struct Finding {
+pub(crate) struct DoctorFinding {
     dta: String,
-    pub(crate) level: Level,
+    pub(crate) level: FindingLevel,
     pub(crate) topic: DoctorTopic,
     pub(crate) what: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) remedy: Option<String>,
 }
 
-impl Finding {
+impl DoctorFinding {
     fn print(&self) {
         let level = match self.level {
-            Level::Ok => "ok",
-            Level::Next => "next",
-            Level::Warn => "WARN",
-            Level::Fail => "FAIL",
+            FindingLevel::Ok => "ok",
+            FindingLevel::Next => "next",
+            FindingLevel::Warn => "WARN",
+            FindingLevel::Fail => "FAIL",
         };
         println!("  {level:<5}{:<14}{}", self.topic, self.what);
         if let Some(remedy) = &self.remedy {
@@ -205,45 +217,45 @@ impl Finding {
 }
 
 /// Runs the checks of one directory of configuration files, and collects their findings.
-struct Visit<'a> {
+struct InstanceChecker<'a> {
     /// `None` for a directory that the operator has named by its path.
-    installed: Option<&'a Site>,
+    installed: Option<&'a Instance>,
     name: String,
     directory: PathBuf,
     /// The level of a failed unit, and of a service that does not serve.
-    outage: Level,
-    findings: Vec<Finding>,
+    outage_level: FindingLevel,
+    findings: Vec<DoctorFinding>,
 }
 
-impl Visit<'_> {
-    fn findings(
-        installed: Option<&Site>,
+impl InstanceChecker<'_> {
+    fn collect_findings(
+        installed: Option<&Instance>,
         name: String,
         directory: PathBuf,
-        outage: Level,
-    ) -> Vec<Finding> {
-        let mut visit = Visit {
+        outage_level: FindingLevel,
+    ) -> Vec<DoctorFinding> {
+        let mut checker = InstanceChecker {
             installed,
             name,
             directory,
-            outage,
+            outage_level,
             findings: Vec::new(),
         };
-        visit.run();
-        visit.findings
+        checker.run();
+        checker.findings
     }
 
     fn run(&mut self) {
-        let hsm = self.read("hsm", |path| {
+        let hsm = self.read_config("hsm", |path| {
             hsm::Config::read(path).map_err(base::Error::from)
         });
-        let authority = self.read("authority", |path| Ok(load::<authority::Config>(path)?));
-        let proxy = self.read("proxy", |path| Ok(load::<proxy::Config>(path)?));
-        self.login_service();
+        let authority = self.read_config("authority", |path| Ok(load::<authority::Config>(path)?));
+        let proxy = self.read_config("proxy", |path| Ok(load::<proxy::Config>(path)?));
+        self.check_login_service();
 
         if self.findings.is_empty() {
-            return self.say(
-                Level::Fail,
+            return self.record(
+                FindingLevel::Fail,
                 DoctorTopic::Configuration,
                 "no configuration files here",
                 "name the directory that holds authority.toml",
@@ -251,8 +263,8 @@ impl Visit<'_> {
         }
 
         if self.is_being_restored() {
-            self.say(
-                Level::Next,
+            self.record(
+                FindingLevel::Next,
                 DoctorTopic::Restore,
                 "it is not finished",
                 "run the same `dta restore` again",
@@ -261,19 +273,19 @@ impl Visit<'_> {
 
         let hsm = hsm.filter(|_| !self.uses_another_hsm_config());
         if let Some(authority) = &authority {
-            self.agreement(hsm.as_ref(), authority, proxy.as_ref());
+            self.check_configs_agree(hsm.as_ref(), authority, proxy.as_ref());
         }
 
-        self.failed_units();
-        self.outbound_proxy();
-        self.clock();
+        self.check_failed_units();
+        self.check_outbound_proxy();
+        self.check_clock();
         if let Some(hsm) = &hsm {
-            self.hsm(hsm);
+            self.check_hsm(hsm);
         }
 
         if let Some(proxy) = &proxy {
-            self.public_certificate("proxy");
-            self.link_certificates(proxy::link_certificates(proxy));
+            self.check_public_certificate("proxy");
+            self.check_link_certificates(proxy::link_certificates(proxy));
 
             let link = [
                 &proxy.authority_cert,
@@ -285,44 +297,44 @@ impl Visit<'_> {
             proxy
                 .authority_key
                 .iter()
-                .for_each(|key| self.secret_file(key, Level::Warn));
+                .for_each(|key| self.check_secret_file(key, FindingLevel::Warn));
             for path in link {
-                self.readable("proxy", path);
+                self.check_readable("proxy", path);
             }
 
-            self.limit(
+            self.check_limit(
                 "proxy",
                 "LimitNOFILE",
                 Resource::Nofile,
                 proxy.needed_files(),
             );
-            self.socket_unit("proxy", "listen", proxy.listen);
+            self.check_socket_unit("proxy", "listen", proxy.listen);
         }
 
         if let Some(authority) = &authority {
-            self.authority(authority);
-            self.what_is_kept();
+            self.check_authority(authority);
+            self.check_recoverability();
         }
         if let Some(proxy) = &proxy {
-            self.proxy_answers(proxy, authority.as_ref());
+            self.check_proxy_answers(proxy, authority.as_ref());
         }
     }
 
     /// Reads and checks a role's configuration, if it exists. A host need not have all three roles.
-    fn read<T>(&mut self, role: &str, read: impl FnOnce(&Path) -> Result<T>) -> Option<T> {
+    fn read_config<T>(&mut self, role: &str, read: impl FnOnce(&Path) -> Result<T>) -> Option<T> {
         let path =
             Some(self.directory.join(format!("{role}.toml"))).filter(|path| path.exists())?;
-        let config = self.attempt(DoctorTopic::Configuration, read(&path));
+        let config = self.ok_or_record(DoctorTopic::Configuration, read(&path));
         if config.is_some() {
-            self.ok(DoctorTopic::Configuration, path.display());
-            self.readable(role, &path);
+            self.record_ok(DoctorTopic::Configuration, path.display());
+            self.check_readable(role, &path);
         }
 
-        self.relative_paths(role, &path);
+        self.check_relative_paths(role, &path);
         config
     }
 
-    fn agreement(
+    fn check_configs_agree(
         &mut self,
         hsm: Option<&hsm::Config>,
         authority: &authority::Config,
@@ -353,8 +365,8 @@ impl Visit<'_> {
             ),
         ] {
             if differs {
-                self.say(
-                    Level::Fail,
+                self.record(
+                    FindingLevel::Fail,
                     DoctorTopic::Configuration,
                     format!("{theirs} is not `{ours}` in authority.toml"),
                     "make them the same",
@@ -377,8 +389,8 @@ impl Visit<'_> {
             if let (Some(user), Some(allowed)) = (self.user(role), allowed)
                 && allowed.iter().all(|one| one.uid != user.uid)
             {
-                self.say(
-                    Level::Fail,
+                self.record(
+                    FindingLevel::Fail,
                     DoctorTopic::Permissions,
                     format!("{key} lacks {}", user.name),
                     "add that user",
@@ -387,8 +399,8 @@ impl Visit<'_> {
         }
     }
 
-    fn clock(&mut self) {
-        let said = Command::new("timeout")
+    fn check_clock(&mut self) {
+        let output = Command::new("timeout")
             .args([
                 "5",
                 "timedatectl",
@@ -398,26 +410,26 @@ impl Visit<'_> {
                 "NTPSynchronized",
             ])
             .output();
-        let what = match said.as_ref().map(|said| said.stdout.trim_ascii()) {
-            Ok(b"yes") => return self.ok(DoctorTopic::Clock, "synchronised by NTP"),
+        let what = match output.as_ref().map(|output| output.stdout.trim_ascii()) {
+            Ok(b"yes") => return self.record_ok(DoctorTopic::Clock, "synchronised by NTP"),
             Ok(b"no") => "not synchronised by NTP",
             _ => "cannot tell whether NTP synchronises it",
         };
 
-        self.say(
-            Level::Warn,
+        self.record(
+            FindingLevel::Warn,
             DoctorTopic::Clock,
             what,
             "run systemd-timesyncd or chrony: a 5-second lag fails every request",
         );
     }
 
-    fn authority(&mut self, config: &authority::Config) {
-        self.link_certificates(authority::certificates(config));
+    fn check_authority(&mut self, config: &authority::Config) {
+        self.check_link_certificates(authority::certificates(config));
         config
             .proxy_tls_key
             .iter()
-            .for_each(|key| self.secret_file(key, Level::Warn));
+            .for_each(|key| self.check_secret_file(key, FindingLevel::Warn));
         for path in [
             &config.proxy_tls_cert,
             &config.proxy_tls_key,
@@ -426,25 +438,25 @@ impl Visit<'_> {
         .into_iter()
         .flatten()
         {
-            self.readable("authority", path);
+            self.check_readable("authority", path);
         }
 
-        self.limit(
+        self.check_limit(
             "authority",
             "LimitNOFILE",
             Resource::Nofile,
             authority::NEEDED_FILES,
         );
-        self.limit("authority", "LimitMEMLOCK", Resource::Memlock, 4 << 20);
+        self.check_limit("authority", "LimitMEMLOCK", Resource::Memlock, 4 << 20);
         if let Some(address) = config.monitor_listen {
-            self.socket_unit("authority", "monitor_listen", address.get());
+            self.check_socket_unit("authority", "monitor_listen", address.get());
         }
 
-        let state = self.data_directory("authority", &config.state_dir, 1_024, 0o077);
-        let anchor = self.data_directory("authority", &config.anchor_dir, 1, 0o002);
+        let state = self.check_data_directory("authority", &config.state_dir, 1_024, 0o077);
+        let anchor = self.check_data_directory("authority", &config.anchor_dir, 1, 0o002);
         if state.is_some() && state == anchor {
-            self.say(
-                Level::Warn,
+            self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Disk,
                 "`anchor_dir` and `state_dir` share a disk",
                 "mount another disk there, so that one snapshot cannot roll back both",
@@ -452,51 +464,52 @@ impl Visit<'_> {
         }
 
         hsms::refresh_tokens(config);
-        let socket = SocketArgs::at(config.operator_socket.clone());
+        let socket = OperatorSocketArgs::from_path(config.operator_socket.clone());
         match socket.status() {
             Ok(status) => {
-                self.running(config, &status);
-                self.program(&status);
-                match self.site() {
-                    Some(site) => self.backup_folder(&site, Kind::Dta),
-                    None => self.last_backup(&status),
+                self.check_running_authority(config, &status);
+                self.check_program(&status);
+                match self.instance() {
+                    Some(instance) => self.check_backup_folder(&instance, InstanceKind::Dta),
+                    None => self.check_last_backup(&status),
                 }
 
                 if let Ok(chain) = manifest_chain(&socket) {
-                    if let Some(site) = self.site() {
-                        self.installed_vkey(&site, &chain);
+                    if let Some(instance) = self.instance() {
+                        self.check_installed_vkey(&instance, &chain);
                     }
-                    self.unlock_set(&chain);
+                    self.check_unlock_set(&chain);
                 }
-                self.monitoring(config.monitor_listen.map(|address| address.get()));
+                self.check_monitoring(config.monitor_listen.map(|address| address.get()));
             }
             Err(error) if config.operator_socket.exists() => {
-                drop(self.attempt::<StatusReport>(DoctorTopic::Service, Err(error)))
+                drop(self.ok_or_record::<StatusReport>(DoctorTopic::Service, Err(error)))
             }
             Err(_) if self.is_being_restored() => {}
-            Err(_) => self.not_running(config),
+            Err(_) => self.check_stopped_authority(config),
         }
     }
 
     fn is_being_restored(&self) -> bool {
-        let site = self.site();
-        in_time(move || site.as_ref().is_some_and(crate::restore::is_unfinished)) == Some(true)
+        let instance = self.instance();
+        with_timeout(move || instance.as_ref().is_some_and(crate::restore::is_unfinished))
+            == Some(true)
     }
 
-    fn not_running(&mut self, config: &authority::Config) {
-        if self.cannot_start(config) {
+    fn check_stopped_authority(&mut self, config: &authority::Config) {
+        if self.check_start_blocked(config) {
             return;
         }
 
         let name = self.name.clone();
         let database = config.state_dir.join("state.db");
-        if matches!(in_time(move || database.try_exists()), Some(Ok(false))) {
-            let remedy = match self.site() {
-                Some(site) => format!("dta found {name}{}", site.root_flag()),
+        if matches!(with_timeout(move || database.try_exists()), Some(Ok(false))) {
+            let remedy = match self.instance() {
+                Some(instance) => format!("dta found {name}{}", instance.root_flag()),
                 None => "follow docs/guide/dta/install.md".to_owned(),
             };
-            return self.say(
-                Level::Next,
+            return self.record(
+                FindingLevel::Next,
                 DoctorTopic::Ceremony,
                 "the D-TA is not founded yet",
                 remedy,
@@ -505,9 +518,9 @@ impl Visit<'_> {
 
         let start = match self.user("authority") {
             Some(_) => format!("systemctl enable --now dta@{name}.target"),
-            None => self.start_by_hand("hsm, authority and proxy"),
+            None => self.manual_start_hint("hsm, authority and proxy"),
         };
-        self.say(
+        self.record(
             self.level_when_down(outages::was_unlocked(config)),
             DoctorTopic::Service,
             "the authority is not running; backups are checked later",
@@ -515,25 +528,25 @@ impl Visit<'_> {
         );
     }
 
-    fn running(&mut self, config: &authority::Config, status: &StatusReport) {
-        match status.hindrance() {
-            None => self.ok(DoctorTopic::Service, "it is issuing"),
-            Some(one) => self.say(
-                if one == Hindrance::Sealed {
+    fn check_running_authority(&mut self, config: &authority::Config, status: &StatusReport) {
+        match status.not_issuing_reason() {
+            None => self.record_ok(DoctorTopic::Service, "it is issuing"),
+            Some(one) => self.record(
+                if one == NotIssuingReason::Sealed {
                     self.level_when_down(outages::was_unlocked(config))
                 } else {
-                    Level::Fail
+                    FindingLevel::Fail
                 },
                 DoctorTopic::Service,
-                one.what(),
-                format!("{}{}", one.remedy(), status.unless_practice()),
+                one.description(),
+                format!("{}{}", one.remedy(), status.practice_restore_caveat()),
             ),
         }
 
-        self.hsms_of_the_authority(status);
+        self.check_authority_hsms(status);
         if let Some(ahead) = status.clock_difference {
-            self.say(
-                Level::Fail,
+            self.record(
+                FindingLevel::Fail,
                 DoctorTopic::Clock,
                 clock_warning(ahead),
                 "correct it, then run `dta clock confirm`",
@@ -541,17 +554,17 @@ impl Visit<'_> {
         }
 
         for drill in status.drills.iter().filter(|drill| drill.overdue) {
-            self.say(
-                Level::Warn,
+            self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Backup,
                 format!("the {} set's drill is overdue", drill.kind),
-                kept::drill_remedy(drill),
+                recoverability::drill_remedy(drill),
             );
         }
     }
 
     /// Whether the authority runs `dta-authority` from beside this program, or else this program.
-    fn program(&mut self, status: &StatusReport) {
+    fn check_program(&mut self, status: &StatusReport) {
         let Ok(own) = std::env::current_exe() else {
             return;
         };
@@ -560,14 +573,14 @@ impl Visit<'_> {
             authority::sha256_of(path).is_ok_and(|hash| status.binary == Some(base::Hex(hash)))
         };
         if is_running(&own.with_file_name("dta-authority")) || is_running(&own) {
-            return self.ok(
+            return self.record_ok(
                 DoctorTopic::Program,
                 "the authority runs the installed program, so no upgrade waits for a restart",
             );
         }
 
-        self.say(
-            Level::Warn,
+        self.record(
+            FindingLevel::Warn,
             DoctorTopic::Program,
             "the authority runs another program than the installed one",
             "restart it when M holders can unlock it (docs/guide/site/upgrade.md)",
@@ -575,17 +588,17 @@ impl Visit<'_> {
     }
 
     /// Checks the age of the last backup of a D-TA that has no backup folder.
-    fn last_backup(&mut self, status: &StatusReport) {
+    fn check_last_backup(&mut self, status: &StatusReport) {
         match status
             .last_backup
             .map(|time| unix_seconds().saturating_sub(time) / 3_600)
         {
-            Some(hours @ ..48) => self.ok(
+            Some(hours @ ..48) => self.record_ok(
                 DoctorTopic::Backup,
                 format!("the last one is {hours} h old"),
             ),
-            _ => self.say(
-                Level::Warn,
+            _ => self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Backup,
                 "none was made in the last two days",
                 "run `dta backup --out FILE`, and see `systemctl list-timers 'dta-*'`",
@@ -594,7 +607,7 @@ impl Visit<'_> {
     }
 
     /// Checks the owner, mode and free space. Returns the device id.
-    fn data_directory(
+    fn check_data_directory(
         &mut self,
         role: &str,
         path: &Path,
@@ -604,15 +617,15 @@ impl Visit<'_> {
         let shown = path.display();
         let user = self.user(role);
         let directory = path.to_owned();
-        let look = move || {
+        let probe = move || {
             (
                 fs::read_dir(&directory).map(Iterator::count),
                 free_bytes(&directory),
             )
         };
-        let Some((_, free)) = in_time(look) else {
-            self.say(
-                Level::Fail,
+        let Some((_, free)) = with_timeout(probe) else {
+            self.record(
+                FindingLevel::Fail,
                 DoctorTopic::Disk,
                 format!("{shown} is not responding"),
                 "check the disk or the network mount that holds it",
@@ -625,35 +638,35 @@ impl Visit<'_> {
                 "mount its disk; for a new D-TA, create it for the service's user, mode 0700",
             )
         };
-        let found = self.attempt(
+        let metadata = self.ok_or_record(
             DoctorTopic::Permissions,
             fs::metadata(path).map_err(missing),
         )?;
-        let uid = user.as_ref().map_or(found.uid(), |user| user.uid);
+        let uid = user.as_ref().map_or(metadata.uid(), |user| user.uid);
         let owner = user.map_or_else(|| uid.to_string(), |user| user.name);
 
-        match first_not_of(uid, path, &found) {
+        match first_not_owned_by(uid, path, &metadata) {
             Ok(Some(other)) => {
                 let what = format!("{other:?} does not belong to user {owner}");
-                self.say(
-                    Level::Fail,
+                self.record(
+                    FindingLevel::Fail,
                     DoctorTopic::Permissions,
                     what,
                     format!("chown -R {owner} {shown}"),
                 );
             }
-            _ if found.mode() & forbidden_mode != 0 => self.say(
-                Level::Fail,
+            _ if metadata.mode() & forbidden_mode != 0 => self.record(
+                FindingLevel::Fail,
                 DoctorTopic::Permissions,
                 format!("{shown} is open to other users"),
                 format!("chmod 700 {shown}"),
             ),
-            Ok(None) => self.ok(
+            Ok(None) => self.record_ok(
                 DoctorTopic::Permissions,
                 format!("{shown} belongs to user {owner}"),
             ),
-            _ => self.say(
-                Level::Warn,
+            _ => self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Permissions,
                 format!("cannot inspect {shown}"),
                 "run it as root",
@@ -663,20 +676,24 @@ impl Visit<'_> {
         let free = free.unwrap_or(0) >> 20;
         let what = format!("{shown} has {free} MiB free");
         match free < wanted_mib {
-            true => self.say(
-                if free == 0 { Level::Fail } else { Level::Warn },
+            true => self.record(
+                if free == 0 {
+                    FindingLevel::Fail
+                } else {
+                    FindingLevel::Warn
+                },
                 DoctorTopic::Disk,
                 what,
                 "free space there; `dta audit archive --remove` moves old shards away",
             ),
-            false => self.ok(DoctorTopic::Disk, what),
+            false => self.record_ok(DoctorTopic::Disk, what),
         }
 
-        Some(found.dev())
+        Some(metadata.dev())
     }
 
-    fn readable(&mut self, role: &str, path: &Path) {
-        let Some(base::User { name, .. }) = self
+    fn check_readable(&mut self, role: &str, path: &Path) {
+        let Some(base::UnixUser { name, .. }) = self
             .user(role)
             .filter(|_| rustix::process::geteuid().is_root() && path.exists())
         else {
@@ -687,8 +704,8 @@ impl Visit<'_> {
             let remedy = format!(
                 "let group {name} read it and enter its parent directories, outside /home, /root, /tmp and /var/tmp"
             );
-            self.say(
-                Level::Fail,
+            self.record(
+                FindingLevel::Fail,
                 DoctorTopic::Permissions,
                 format!("{name} cannot read {}", path.display()),
                 remedy,
@@ -697,10 +714,11 @@ impl Visit<'_> {
     }
 
     /// Reports a secret file that its group can use. The services refuse a worse mode, which is reported with them.
-    fn secret_file(&mut self, path: &Path, level: Level) {
-        if let Err(error @ base::files::FileError::Shared { .. }) = base::files::check_secret(path)
+    fn check_secret_file(&mut self, path: &Path, level: FindingLevel) {
+        if let Err(error @ base::files::FileError::Shared { .. }) =
+            base::files::check_secret_permissions(path)
         {
-            self.say(
+            self.record(
                 level,
                 DoctorTopic::Permissions,
                 error.to_string(),
@@ -710,27 +728,27 @@ impl Visit<'_> {
     }
 
     /// Checks the unit's resource limit, or this shell's if there is no unit.
-    fn limit(&mut self, role: &str, key: &str, resource: Resource, needed: u64) {
+    fn check_limit(&mut self, role: &str, key: &str, resource: Resource, needed: u64) {
         let set = self
             .unit_values(role, "service", key)
             .pop()
-            .and_then(|value| units::limit(&value));
+            .and_then(|value| systemd_units::parse_limit(&value));
 
         match set.or(getrlimit(resource).maximum) {
-            Some(limit) if limit < needed => self.say(
-                Level::Warn,
+            Some(limit) if limit < needed => self.record(
+                FindingLevel::Warn,
                 DoctorTopic::Limits,
                 format!("{key} of the {role} is {limit}"),
                 format!("raise it to {needed} or more, in its unit or with ulimit"),
             ),
-            _ => self.ok(
+            _ => self.record_ok(
                 DoctorTopic::Limits,
                 format!("{key} of the {role} is enough"),
             ),
         }
     }
 
-    fn socket_unit(&mut self, role: &str, key: &str, address: SocketAddr) {
+    fn check_socket_unit(&mut self, role: &str, key: &str, address: SocketAddr) {
         let unit = self.unit(role, "socket");
         let streams = self.unit_values(role, "socket", "ListenStream");
         let fits = |stream: &String| {
@@ -739,7 +757,7 @@ impl Visit<'_> {
         };
 
         if streams.iter().any(fits) {
-            self.ok(
+            self.record_ok(
                 DoctorTopic::SocketUnit,
                 format!("{unit} listens on {address}"),
             );
@@ -748,15 +766,15 @@ impl Visit<'_> {
                 "{unit} listens on {}, but `{key}` is {address}",
                 streams.join(", ")
             );
-            self.say(
-                Level::Fail,
+            self.record(
+                FindingLevel::Fail,
                 DoctorTopic::SocketUnit,
                 what,
                 format!("change `{key}`, or ListenStream with `systemctl edit {unit}`"),
             );
         } else if role == "proxy" {
-            self.say(
-                Level::Warn,
+            self.record(
+                FindingLevel::Warn,
                 DoctorTopic::SocketUnit,
                 "none, so connections are refused while the proxy restarts",
                 "install the package, and use its units",
@@ -765,7 +783,7 @@ impl Visit<'_> {
     }
 
     fn unit(&self, role: &str, kind: &str) -> String {
-        match self.installed.is_some_and(|site| !site.is_named()) {
+        match self.installed.is_some_and(|instance| !instance.is_named()) {
             true => format!("dta-{role}.{kind}"),
             false => format!("dta-{role}@{}.{kind}", self.name),
         }
@@ -774,47 +792,47 @@ impl Visit<'_> {
     fn unit_values(&self, role: &str, kind: &str, key: &str) -> Vec<String> {
         match self.installed {
             None => Vec::new(),
-            Some(site) => units::values(&site.root, &self.unit(role, kind), key),
+            Some(instance) => systemd_units::values(&instance.root, &self.unit(role, kind), key),
         }
     }
 
     /// The user that systemd runs a role as.
-    fn user(&self, role: &str) -> Option<base::User> {
+    fn user(&self, role: &str) -> Option<base::UnixUser> {
         self.unit_values(role, "service", "User")
             .pop()?
             .try_into()
             .ok()
     }
 
-    fn attempt<T>(&mut self, topic: DoctorTopic, outcome: Result<T>) -> Option<T> {
+    fn ok_or_record<T>(&mut self, topic: DoctorTopic, outcome: Result<T>) -> Option<T> {
         outcome
             .inspect_err(|error| {
-                self.say(
-                    Level::Fail,
+                self.record(
+                    FindingLevel::Fail,
                     topic,
-                    causes(&error),
+                    error_chain(&error),
                     error.remedy().unwrap_or("see docs/reference/dta/repair.md"),
                 )
             })
             .ok()
     }
 
-    fn ok(&mut self, topic: DoctorTopic, what: impl ToString) {
-        self.say(Level::Ok, topic, what, "");
+    fn record_ok(&mut self, topic: DoctorTopic, what: impl ToString) {
+        self.record(FindingLevel::Ok, topic, what, "");
     }
 
-    fn say(
+    fn record(
         &mut self,
-        level: Level,
+        level: FindingLevel,
         topic: DoctorTopic,
         what: impl ToString,
         remedy: impl ToString,
     ) {
-        let remedy = (level != Level::Ok).then(|| match self.site() {
-            Some(site) => hints::naming(&site, &remedy.to_string()),
+        let remedy = (level != FindingLevel::Ok).then(|| match self.instance() {
+            Some(instance) => remedies::with_instance_name(&instance, &remedy.to_string()),
             None => remedy.to_string(),
         });
-        self.findings.push(Finding {
+        self.findings.push(DoctorFinding {
             dta: self.name.clone(),
             level,
             topic,
@@ -825,18 +843,22 @@ impl Visit<'_> {
 }
 
 /// Runs a probe that may hang, such as a read from a dead disk. On a timeout, the thread stays behind.
-fn in_time<T: Send + 'static>(look: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+fn with_timeout<T: Send + 'static>(probe: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     let (done, outcome) = mpsc::channel();
-    std::thread::spawn(move || done.send(look()).is_ok());
-    outcome.recv_timeout(DISK_PATIENCE).ok()
+    std::thread::spawn(move || done.send(probe()).is_ok());
+    outcome.recv_timeout(DISK_TIMEOUT).ok()
 }
 
 /// The first path in this tree that another user owns. It follows no link below the top.
-fn first_not_of(uid: u32, path: &Path, found: &fs::Metadata) -> io::Result<Option<PathBuf>> {
-    if found.uid() != uid {
+fn first_not_owned_by(
+    uid: u32,
+    path: &Path,
+    metadata: &fs::Metadata,
+) -> io::Result<Option<PathBuf>> {
+    if metadata.uid() != uid {
         return Ok(Some(path.to_owned()));
     }
-    if !found.is_dir() {
+    if !metadata.is_dir() {
         return Ok(None);
     }
 
@@ -847,7 +869,7 @@ fn first_not_of(uid: u32, path: &Path, found: &fs::Metadata) -> io::Result<Optio
         }
         match entry
             .metadata()
-            .and_then(|found| first_not_of(uid, &entry.path(), &found))
+            .and_then(|metadata| first_not_owned_by(uid, &entry.path(), &metadata))
         {
             Ok(None) => {}
             // A running service renames its drafts.
@@ -867,7 +889,7 @@ mod tests {
     fn a_draft_that_is_renamed_meanwhile_is_no_other_users_file() {
         let directory = tempfile::tempdir().unwrap();
         let top = directory.path();
-        let found = fs::metadata(top).unwrap();
+        let metadata = fs::metadata(top).unwrap();
         let draft = top.join("draft");
 
         let service = std::thread::spawn(move || {
@@ -877,10 +899,13 @@ mod tests {
             }
         });
         while !service.is_finished() {
-            assert_eq!(first_not_of(found.uid(), top, &found).unwrap(), None);
+            assert_eq!(
+                first_not_owned_by(metadata.uid(), top, &metadata).unwrap(),
+                None
+            );
         }
 
-        let foreign = first_not_of(found.uid() + 1, top, &found).unwrap();
+        let foreign = first_not_owned_by(metadata.uid() + 1, top, &metadata).unwrap();
         assert_eq!(foreign.as_deref(), Some(top));
     }
 }

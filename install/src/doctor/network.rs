@@ -2,20 +2,20 @@
 
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
 
-use client::outbound::{PASSWORD, SETTINGS};
+use client::outbound::{PASSWORD_FILE, SETTINGS_FILE};
 use login_server::verifier;
 
-use super::{DoctorTopic, Level, Visit, in_time};
-use crate::certificate::Listener;
-use crate::setup::outbound;
+use super::{DoctorTopic, FindingLevel, InstanceChecker, with_timeout};
+use crate::certificate::TlsListenerConfig;
+use crate::setup::outbound_proxy;
 
 const TOPIC: DoctorTopic = DoctorTopic::Network;
 const GUIDE: &str = "docs/reference/site/network.md";
 
-impl Visit<'_> {
+impl InstanceChecker<'_> {
     /// Warns of a listener on IPv4 alone whose name has an IPv6 address.
-    pub(super) fn address_family(&mut self, listener: &Listener) {
-        let Listener { role, listen, .. } = listener;
+    pub(super) fn check_address_family(&mut self, listener: &TlsListenerConfig) {
+        let TlsListenerConfig { role, listen, .. } = listener;
         let Some(host) = listener.host().filter(|host| *host != "localhost") else {
             return;
         };
@@ -28,7 +28,7 @@ impl Visit<'_> {
 
         let name = (host.to_owned(), 0);
         let look_up = move || name.to_socket_addrs().ok()?.find(SocketAddr::is_ipv6);
-        if let Some(address) = in_time(look_up).flatten() {
+        if let Some(address) = with_timeout(look_up).flatten() {
             let what = format!(
                 "{host} has the IPv6 address {}, but the {role} listens only on IPv4",
                 address.ip()
@@ -37,43 +37,46 @@ impl Visit<'_> {
                 "set `listen = \"[::]:{}\"` in {role}.toml, and change its socket unit ({GUIDE})",
                 listen.port()
             );
-            self.say(Level::Warn, TOPIC, what, remedy);
+            self.record(FindingLevel::Warn, TOPIC, what, remedy);
         }
     }
 
-    pub(super) fn outbound_proxy(&mut self) {
-        let read = outbound::of_directory(&self.directory);
-        let Some(proxy) = self.attempt(TOPIC, read).flatten() else {
+    pub(super) fn check_outbound_proxy(&mut self) {
+        let read = outbound_proxy::from_directory(&self.directory);
+        let Some(proxy) = self.ok_or_record(TOPIC, read).flatten() else {
             return;
         };
-        self.ok(
+        self.record_ok(
             TOPIC,
             format!(
-                "the services call out through {}, as {SETTINGS} says",
+                "the services call out through {}, as {SETTINGS_FILE} says",
                 proxy.url().unwrap_or_default()
             ),
         );
 
-        self.secret_file(&self.directory.join(PASSWORD), Level::Warn);
+        self.check_secret_file(&self.directory.join(PASSWORD_FILE), FindingLevel::Warn);
         for (role, file) in [
-            ("verifier", SETTINGS),
-            ("verifier", PASSWORD),
-            ("console", SETTINGS),
+            ("verifier", SETTINGS_FILE),
+            ("verifier", PASSWORD_FILE),
+            ("console", SETTINGS_FILE),
         ] {
-            if self.installed.is_some_and(|site| site.has(role)) {
-                self.readable(role, &self.directory.join(file));
+            if self
+                .installed
+                .is_some_and(|instance| instance.has_role(role))
+            {
+                self.check_readable(role, &self.directory.join(file));
             }
         }
     }
 
     /// For a verifier that cannot reach a D-TA: warns if the operator's shell has an outbound proxy that the verifier
     /// lacks.
-    pub(super) fn proxy_of_shell(&mut self, config: &verifier::Config) {
-        let file = self.directory.join(SETTINGS);
+    pub(super) fn check_shell_proxy(&mut self, config: &verifier::Config) {
+        let file = self.directory.join(SETTINGS_FILE);
         let customer = client::Config::load(&config.customer).ok();
         let Some(proxy) = customer
             .as_ref()
-            .and_then(outbound::of_shell)
+            .and_then(outbound_proxy::from_shell)
             .filter(|_| !file.exists())
         else {
             return;
@@ -82,6 +85,6 @@ impl Visit<'_> {
         let what = "this shell calls the D-TAs through https_proxy, but a service does not get that variable";
         let url = proxy.url().unwrap_or("http://HOST:PORT");
         let remedy = format!("write https_proxy={url} into {} ({GUIDE})", file.display());
-        self.say(Level::Warn, TOPIC, what, remedy);
+        self.record(FindingLevel::Warn, TOPIC, what, remedy);
     }
 }

@@ -6,50 +6,51 @@ use std::net::SocketAddr;
 use std::path::{Path, absolute};
 use std::process::Command;
 
-use audit::Event;
+use audit::AuditEvent;
+use audit::failure_latch::BLOCKED;
 use audit::files::anchor_path;
-use audit::latch::BLOCKED;
-use audit::reader::{JournalReader, Step};
-use audit::shards::Shard;
-use cli_support::files::entries;
-use operator_protocol::logbook::AUDIT_DIR;
-use operator_protocol::operator::Hindrance;
-use server_support::link::Health;
+use audit::journal_reader::{JournalItem, JournalReader};
+use audit::shards::LogShard;
+use cli_support::instance_files::entries;
+use operator_protocol::log_names::AUDIT_DIR;
+use operator_protocol::operator::NotIssuingReason;
+use server_support::proxy_link::IssuingHealth;
 
-use super::upkeep::ask_for_health;
-use super::{DoctorTopic, Level, Visit, in_time};
+use super::operations::fetch_health;
+use super::{DoctorTopic, FindingLevel, InstanceChecker, with_timeout};
 use crate::ping;
-use crate::steps::START_WITH;
+use crate::steps::START_WITH_VARIABLE;
 
 const TOPIC: DoctorTopic = DoctorTopic::Units;
 
-impl Visit<'_> {
+impl InstanceChecker<'_> {
     /// The level for a service that is down. That is only a next step in a new instance, in a restore, and for a guided
     /// command.
-    pub(super) fn level_when_down(&self, has_served: bool) -> Level {
-        if has_served && self.outage == Level::Fail && !self.is_being_restored() {
-            Level::Fail
+    pub(super) fn level_when_down(&self, has_served: bool) -> FindingLevel {
+        if has_served && self.outage_level == FindingLevel::Fail && !self.is_being_restored() {
+            FindingLevel::Fail
         } else {
-            Level::Next
+            FindingLevel::Next
         }
     }
 
     /// How to start these roles without systemd.
-    pub(super) fn start_by_hand(&self, roles: &str) -> String {
+    pub(super) fn manual_start_hint(&self, roles: &str) -> String {
         let etc = self.directory.display();
-        std::env::var(START_WITH)
+        std::env::var(START_WITH_VARIABLE)
             .unwrap_or_else(|_| format!("start `dta ROLE --config {etc}/ROLE.toml` for {roles}"))
     }
 
     /// Whether systemd runs this instance, and is not meant to start `role`.
     pub(super) fn is_disabled(&self, role: &str) -> bool {
-        let mut ask = Command::new("systemctl");
-        ask.args(["is-enabled", &self.unit(role, "service")]);
-        self.installed.is_some_and(|site| site.has_systemd())
-            && !ask.output().is_ok_and(|said| said.status.success())
+        let mut command = Command::new("systemctl");
+        command.args(["is-enabled", &self.unit(role, "service")]);
+        self.installed
+            .is_some_and(|instance| instance.has_systemd())
+            && !command.output().is_ok_and(|output| output.status.success())
     }
 
-    pub(super) fn proxy_answers(
+    pub(super) fn check_proxy_answers(
         &mut self,
         proxy: &proxy::Config,
         authority: Option<&authority::Config>,
@@ -58,36 +59,39 @@ impl Visit<'_> {
             // The authority's own finding says how to start all three.
             Some(authority) if !authority.operator_socket.exists() => return,
             // Proxies on other hosts may be serving, and their doctors know.
-            Some(authority) if authority.proxy_listen.is_some() => Level::Warn,
-            _ => self.outage,
+            Some(authority) if authority.proxy_listen.is_some() => FindingLevel::Warn,
+            _ => self.outage_level,
         };
 
-        if let Some(why) = silence("proxy", proxy.listen, Some(proxy.public_authority.port())) {
-            self.does_not_answer(level, "proxy", why);
+        if let Some(why) = probe_error("proxy", proxy.listen, Some(proxy.public_authority.port())) {
+            self.record_no_answer(level, "proxy", why);
         } else if authority.is_none()
             && let Some(monitor) = proxy.monitor_listen
         {
-            self.remote_authority(monitor.get());
+            self.check_remote_authority(monitor.get());
         }
     }
 
     /// Asks a proxy whether its authority on another host issues.
-    fn remote_authority(&mut self, monitor: SocketAddr) {
-        let health = ask_for_health(monitor)
-            .and_then(|reply| serde_json::from_slice::<Health>(reply.body().as_ref()).ok());
+    fn check_remote_authority(&mut self, monitor: SocketAddr) {
+        let health = fetch_health(monitor)
+            .and_then(|reply| serde_json::from_slice::<IssuingHealth>(reply.body().as_ref()).ok());
         if let Some(reason) = health.and_then(|health| health.reason) {
             let what = format!("the proxy answers, but nothing is issued: {reason}");
             let remedy = "read the proxy's log, and run the doctor on the authority's host";
-            self.say(self.outage, DoctorTopic::Service, what, remedy);
+            self.record(self.outage_level, DoctorTopic::Service, what, remedy);
         }
     }
 
-    pub(super) fn does_not_answer(&mut self, level: Level, role: &str, why: base::Error) {
-        let remedy = if self.installed.is_some_and(|site| site.has_systemd()) {
+    pub(super) fn record_no_answer(&mut self, level: FindingLevel, role: &str, why: base::Error) {
+        let remedy = if self
+            .installed
+            .is_some_and(|instance| instance.has_systemd())
+        {
             let unit = self.unit(role, "service");
             format!("read `journalctl -u {unit}`, and run `systemctl restart {unit}`")
         } else {
-            let start = std::env::var(START_WITH).unwrap_or_else(|_| {
+            let start = std::env::var(START_WITH_VARIABLE).unwrap_or_else(|_| {
                 format!(
                     "dta {role} --config {}/{role}.toml",
                     self.directory.display()
@@ -96,50 +100,54 @@ impl Visit<'_> {
             format!("read its log, and start it with `{start}`")
         };
 
-        self.say(level, DoctorTopic::Service, why, remedy);
+        self.record(level, DoctorTopic::Service, why, remedy);
     }
 
-    pub(super) fn failed_units(&mut self) {
-        if !self.installed.is_some_and(|site| site.has_systemd()) {
+    pub(super) fn check_failed_units(&mut self) {
+        if !self
+            .installed
+            .is_some_and(|instance| instance.has_systemd())
+        {
             return;
         }
 
-        let is_named = self.installed.is_some_and(|site| site.is_named());
+        let is_named = self.installed.is_some_and(|instance| instance.is_named());
         let pattern = self.unit(if is_named { "*" } else { "proxy" }, "*");
-        let shown = Command::new("systemctl")
+        let output = Command::new("systemctl")
             .args([
                 "show",
                 "--property=Id,ActiveState,SubState,NRestarts",
                 &pattern,
             ])
             .output();
-        let Some(shown) = shown.ok().filter(|shown| shown.status.success()) else {
-            return self.say(
-                Level::Warn,
+        let Some(output) = output.ok().filter(|output| output.status.success()) else {
+            return self.record(
+                FindingLevel::Warn,
                 TOPIC,
                 "systemd does not say whether one has failed",
                 "run it as root",
             );
         };
 
-        let shown = String::from_utf8_lossy(&shown.stdout);
-        let failures = Vec::from_iter(shown.split("\n\n").filter_map(failure));
+        let output = String::from_utf8_lossy(&output.stdout);
+        let failures = Vec::from_iter(output.split("\n\n").filter_map(parse_unit_failure));
         if failures.is_empty() {
-            self.ok(TOPIC, "none has failed");
+            self.record_ok(TOPIC, "none has failed");
         }
         for (unit, how) in failures {
             let remedy = format!(
                 "read `journalctl -u {unit}`, mend the cause, and run `systemctl start {unit}`"
             );
-            self.say(self.outage, TOPIC, format!("{unit} {how}"), remedy);
+            self.record(self.outage_level, TOPIC, format!("{unit} {how}"), remedy);
         }
     }
 
     /// Reports what would keep a stopped authority from starting. Returns whether it has found anything.
-    pub(super) fn cannot_start(&mut self, config: &authority::Config) -> bool {
+    pub(super) fn check_start_blocked(&mut self, config: &authority::Config) -> bool {
         let state = config.state_dir.clone();
         let anchor = config.anchor_dir.clone();
-        let Some((why, remedy)) = in_time(move || obstacle(&state, &anchor)).flatten() else {
+        let Some((why, remedy)) = with_timeout(move || start_blocker(&state, &anchor)).flatten()
+        else {
             return false;
         };
 
@@ -147,8 +155,8 @@ impl Visit<'_> {
             Some(_) => format!("`journalctl -u {}`", self.unit("authority", "service")),
             None => "the authority's log".to_owned(),
         };
-        self.say(
-            self.outage,
+        self.record(
+            self.outage_level,
             DoctorTopic::Service,
             format!("the authority cannot start: {why}"),
             format!("{remedy}; see also {log}"),
@@ -158,7 +166,7 @@ impl Visit<'_> {
 }
 
 /// Why this listener does not answer. `None` if it answers, or if the doctor has no way to it.
-pub(super) fn silence(
+pub(super) fn probe_error(
     role: &str,
     listen: SocketAddr,
     public_port: Option<u16>,
@@ -168,9 +176,9 @@ pub(super) fn silence(
         return None;
     }
 
-    let address = ping::address_of(role, listen, public_port)?;
+    let address = ping::listener_address(role, listen, public_port)?;
     address
-        .and_then(|address| ping::knock_at(role, address))
+        .and_then(|address| ping::probe_tcp(role, address))
         .err()
 }
 
@@ -178,12 +186,12 @@ pub(super) fn silence(
 /// then.
 pub(super) fn was_unlocked(config: &authority::Config) -> bool {
     let log = config.state_dir.join(AUDIT_DIR);
-    let look = move || {
-        let mut journal = Shard::open(&log).and_then(Shard::read).ok()?;
-        while let Step::Entry(entry) = journal.step().ok()? {
+    let scan = move || {
+        let mut journal = LogShard::open(&log).and_then(LogShard::into_reader).ok()?;
+        while let JournalItem::Entry(entry) = journal.read_next().ok()? {
             if matches!(
                 entry.event(),
-                Ok(Event::Unlocked { .. } | Event::ShardOpened { .. })
+                Ok(AuditEvent::Unlocked { .. } | AuditEvent::ShardOpened { .. })
             ) {
                 return Some(true);
             }
@@ -192,11 +200,11 @@ pub(super) fn was_unlocked(config: &authority::Config) -> bool {
     };
 
     // A log that cannot be read is no reason to excuse an outage.
-    in_time(look).flatten().unwrap_or(true)
+    with_timeout(scan).flatten().unwrap_or(true)
 }
 
 /// The name of a unit with these properties, and how it has failed.
-fn failure(properties: &str) -> Option<(&str, &'static str)> {
+fn parse_unit_failure(properties: &str) -> Option<(&str, &'static str)> {
     let value = |key| properties.lines().find_map(|line| line.strip_prefix(key));
     // A tunnel's unit belongs to no instance, even if it has the same name.
     let unit = value("Id=").filter(|unit| !unit.starts_with("dta-tunnel@"))?;
@@ -212,7 +220,7 @@ fn failure(properties: &str) -> Option<(&str, &'static str)> {
 }
 
 /// What is wrong with the two directories, and the remedy.
-fn obstacle(state: &Path, anchor: &Path) -> Option<(String, &'static str)> {
+fn start_blocker(state: &Path, anchor: &Path) -> Option<(String, &'static str)> {
     if !state.join("state.db").try_exists().ok()? {
         let why = format!("it has run before, but {} has no state.db", state.display());
         return (!entries(anchor).is_empty())
@@ -223,11 +231,11 @@ fn obstacle(state: &Path, anchor: &Path) -> Option<(String, &'static str)> {
     if log.join(BLOCKED).exists() {
         return Some((
             "its audit log is blocked".to_owned(),
-            Hindrance::Failed.remedy(),
+            NotIssuingReason::Failed.remedy(),
         ));
     }
 
-    let journal = match Shard::open(&log).and_then(Shard::read) {
+    let journal = match LogShard::open(&log).and_then(LogShard::into_reader) {
         Ok(journal) => journal,
         Err((file, error)) => {
             let remedy = "put the audit log back, or run `dta restore FOLDER`";
@@ -236,20 +244,20 @@ fn obstacle(state: &Path, anchor: &Path) -> Option<(String, &'static str)> {
     };
 
     let copy = anchor_path(anchor, &journal.origin().parse().ok()?);
-    let is_lost = !copy.try_exists().ok()? && has_used(journal, &absolute(anchor).ok()?);
+    let is_lost = !copy.try_exists().ok()? && has_used_anchor(journal, &absolute(anchor).ok()?);
     let why = format!(
         "{} has lost its copy of the last checkpoint",
         anchor.display()
     );
-    is_lost.then_some((why, audit::MOUNT_THE_ANCHOR))
+    is_lost.then_some((why, audit::MISSING_ANCHOR_REMEDY))
 }
 
 /// Whether the log records that it keeps a checkpoint in `anchor`. Each journal repeats that in its first entry.
-fn has_used(mut journal: JournalReader, anchor: &Path) -> bool {
-    while let Ok(Step::Entry(entry)) = journal.step() {
+fn has_used_anchor(mut journal: JournalReader, anchor: &Path) -> bool {
+    while let Ok(JournalItem::Entry(entry)) = journal.read_next() {
         let used = match entry.event() {
-            Ok(Event::AnchorAdded { directory }) => vec![directory],
-            Ok(Event::ShardOpened { anchors, .. }) => anchors,
+            Ok(AuditEvent::AnchorAdded { directory }) => vec![directory],
+            Ok(AuditEvent::ShardOpened { anchors, .. }) => anchors,
             _ => continue,
         };
         if used.iter().any(|one| Path::new(one) == anchor) {
@@ -273,10 +281,14 @@ mod tests {
             ("active", "running", 3, false),
             ("inactive", "dead", 3, false),
         ] {
-            let shown = format!(
+            let output = format!(
                 "NRestarts={restarts}\nId=dta-hsm@east.service\nActiveState={active}\nSubState={sub}"
             );
-            assert_eq!(failure(&shown).is_some(), has_failed, "{shown}");
+            assert_eq!(
+                parse_unit_failure(&output).is_some(),
+                has_failed,
+                "{output}"
+            );
         }
     }
 }

@@ -4,20 +4,20 @@ use std::path::{Path, absolute};
 
 use toml::{Table, Value};
 
-use super::{DoctorTopic, Level, Visit};
+use super::{DoctorTopic, FindingLevel, InstanceChecker};
 
 /// The directory against which a relative path is resolved.
 #[derive(Clone, Copy)]
-enum Start {
-    File,
+enum RelativePathBase {
+    ConfigFile,
     WorkingDirectory,
 }
 
-impl Visit<'_> {
-    pub(super) fn relative_paths(&mut self, role: &str, file: &Path) {
+impl InstanceChecker<'_> {
+    pub(super) fn check_relative_paths(&mut self, role: &str, file: &Path) {
         let table = base::text::read(file)
             .ok()
-            .and_then(|text| base::text::parse(&text, str::parse::<Table>).ok());
+            .and_then(|text| base::text::parse_or_tidy(&text, str::parse::<Table>).ok());
 
         let mut from_file = Vec::new();
         for (key, value) in table.iter().flatten() {
@@ -29,16 +29,16 @@ impl Visit<'_> {
             };
 
             for path in values.iter().filter_map(Value::as_str) {
-                match start(role, key, path) {
-                    Some(Start::File) => from_file.push(format!("`{key}`")),
-                    Some(Start::WorkingDirectory) => self.say(
-                        Level::Warn,
+                match relative_path_base(role, key, path) {
+                    Some(RelativePathBase::ConfigFile) => from_file.push(format!("`{key}`")),
+                    Some(RelativePathBase::WorkingDirectory) => self.record(
+                        FindingLevel::Warn,
                         DoctorTopic::Paths,
                         format!(
                             "`{key}` in {role}.toml counts from the working directory, not from the file: here it is \
                              {}, under systemd {}",
-                            shown(Path::new(path)),
-                            shown(&Path::new("/").join(path)),
+                            display_absolute(Path::new(path)),
+                            display_absolute(&Path::new("/").join(path)),
                         ),
                         "write the absolute path that you mean",
                     ),
@@ -49,9 +49,9 @@ impl Visit<'_> {
 
         from_file.dedup();
         if !from_file.is_empty() {
-            let directory = shown(&self.directory);
+            let directory = display_absolute(&self.directory);
             let keys = from_file.join(", ");
-            self.ok(
+            self.record_ok(
                 DoctorTopic::Paths,
                 format!("relative paths in {role}.toml count from {directory}: {keys}"),
             );
@@ -60,7 +60,7 @@ impl Visit<'_> {
 }
 
 /// `None` unless the value is a relative path.
-fn start(role: &str, key: &str, value: &str) -> Option<Start> {
+fn relative_path_base(role: &str, key: &str, value: &str) -> Option<RelativePathBase> {
     let is_path = [
         "socket", "sockets", "_dir", "_file", "_cert", "_key", "_keys", "_ca", "customer", "_share",
     ]
@@ -71,16 +71,16 @@ fn start(role: &str, key: &str, value: &str) -> Option<Start> {
         _ if Path::new(value).is_absolute() => None,
         (_, "pin_file") if value.starts_with("$CREDENTIALS_DIRECTORY") => None,
         // The system searches for a bare name.
-        (_, "module") => value.contains('/').then_some(Start::File),
-        (_, "mail_command" | "sms_command") => {
-            value.contains('/').then_some(Start::WorkingDirectory)
-        }
-        ("authority" | "proxy", _) => is_path.then_some(Start::WorkingDirectory),
-        _ => is_path.then_some(Start::File),
+        (_, "module") => value.contains('/').then_some(RelativePathBase::ConfigFile),
+        (_, "mail_command" | "sms_command") => value
+            .contains('/')
+            .then_some(RelativePathBase::WorkingDirectory),
+        ("authority" | "proxy", _) => is_path.then_some(RelativePathBase::WorkingDirectory),
+        _ => is_path.then_some(RelativePathBase::ConfigFile),
     }
 }
 
-fn shown(path: &Path) -> String {
+fn display_absolute(path: &Path) -> String {
     let whole = absolute(path).unwrap_or_else(|_| path.to_owned());
     whole.display().to_string()
 }

@@ -4,27 +4,32 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::conflict;
-use base::files::{self, Privacy};
+use base::files::{self, FileVisibility};
 use base::time::unix_seconds;
-use cli_support::Site;
-use cli_support::consent::confirm;
-use cli_support::console::{self, print_wrapped};
+use cli_support::Instance;
+use cli_support::confirmation::confirm;
+use cli_support::fingerprint::print_hash;
+use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
-use cli_support::socket::SocketArgs;
-use cli_support::words::print_hash;
-use operator_protocol::armour::Armoured;
-use operator_protocol::operator::{CustomerListReply, CustomerReport, Op};
-use quorum::Version1;
-use server_support::certificates::pem_of;
-use state::{CustomerId, Operation, PermitWindow, Policy};
-use wire::api::{CustomerStatus, Role, Suite};
+use cli_support::terminal_io::{self, print_wrapped};
+use operator_protocol::armour::ArmourKind;
+use operator_protocol::operator::{CustomerListReply, CustomerReport, OperatorOp};
+use quorum::FormatVersion1;
+use server_support::certificates::certificates_to_pem;
+use state::{CustomerId, CustomerPolicy, PermitWindow, PolicyOperation};
+use wire::api::{CustomerStatus, KeyRole, Suite};
 
-use super::Destination;
-use crate::certificate::{Listener, ca_of_proxy, is_trusted, read_cas};
-use crate::registration::{Answer, Request};
+use super::ArmourOutput;
+use crate::certificate::{TlsListenerConfig, is_trusted, proxy_ca, read_cas};
+use crate::registration::{CustomerRegistrationRequest, RegistrationAnswer};
 use crate::steps;
 
-const ROLES: [Role; 4] = [Role::Enrol, Role::Permit, Role::ServerShare, Role::Revoke];
+const ROLES: [KeyRole; 4] = [
+    KeyRole::Enrol,
+    KeyRole::Permit,
+    KeyRole::ServerShare,
+    KeyRole::Revoke,
+];
 
 /// Show what a login asks for, register it as a customer, and print the answer for it.
 ///
@@ -32,7 +37,7 @@ const ROLES: [Role; 4] = [Role::Enrol, Role::Permit, Role::ServerShare, Role::Re
 /// force, the command shows the difference and asks first.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta customer accept login.request > east.answer")]
-pub struct AcceptArgs {
+pub struct CustomerAcceptArgs {
     /// The text of `dta login request`. It may be a whole mail.
     #[arg(value_name = "FILE")]
     request: PathBuf,
@@ -49,20 +54,20 @@ pub struct AcceptArgs {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
-pub fn accept(args: &AcceptArgs) -> Result {
-    console::stand_aside();
-    let out = Destination::new(args.out.as_deref(), Armoured::LoginAnswer)?;
-    let request = steps::read(&args.request, Request::from_armour)?;
-    let site = args.socket.laid_out()?;
+pub fn accept(args: &CustomerAcceptArgs) -> Result {
+    terminal_io::redirect_to_stderr();
+    let out = ArmourOutput::new(args.out.as_deref(), ArmourKind::LoginAnswer)?;
+    let request = steps::read_armoured(&args.request, CustomerRegistrationRequest::from_armour)?;
+    let instance = args.socket.instance()?;
 
-    let proxy = site
+    let proxy = instance
         .as_ref()
-        .and_then(|site| Listener::of(&site.directory(), "proxy"));
+        .and_then(|instance| TlsListenerConfig::find(&instance.config_dir(), "proxy"));
     let chain = proxy
-        .and_then(|proxy| proxy.configured().ok())
+        .and_then(|proxy| proxy.configured_certificate().ok())
         .map(|it| it.chain);
     let is_known_by = |ca: Option<&Path>| {
         chain
@@ -70,14 +75,14 @@ pub fn accept(args: &AcceptArgs) -> Result {
             .is_none_or(|chain| is_trusted(chain, ca).unwrap_or(false))
     };
 
-    let recorded = site.as_ref().and_then(crate::certificate::recorded_ca);
-    let ca = (args.ca_file.clone()).or_else(|| site.as_ref().and_then(ca_of_proxy));
+    let recorded = instance.as_ref().and_then(crate::certificate::recorded_ca);
+    let ca = (args.ca_file.clone()).or_else(|| instance.as_ref().and_then(proxy_ca));
     let pem = ca
         .as_deref()
         .map(read_cas)
         .transpose()?
         .as_deref()
-        .map(pem_of);
+        .map(certificates_to_pem);
 
     let is_known = is_known_by(ca.as_deref());
     if !is_known {
@@ -88,22 +93,22 @@ pub fn accept(args: &AcceptArgs) -> Result {
         );
     }
 
-    let report = register(args, &request, site.as_ref())?;
-    if let Some((site, file)) = site
+    let report = register(args, &request, instance.as_ref())?;
+    if let Some((instance, file)) = instance
         .as_ref()
         .zip(ca)
         .filter(|_| is_known && recorded.is_none())
     {
         // An operator who is not root cannot record it, and passes it again next time.
-        let _ = crate::certificate::record_ca(site, &file);
+        let _ = crate::certificate::record_ca(instance, &file);
     }
 
-    let answer = Answer {
-        v: Version1,
+    let answer = RegistrationAnswer {
+        v: FormatVersion1,
         request: request.hash(),
         pins: report.customer_toml,
         ca: pem,
-        trial: site.is_some_and(|site| site.active_hsm_instance().is_trial()),
+        trial: instance.is_some_and(|instance| instance.active_hsm_instance().is_trial()),
     };
 
     if is_json() {
@@ -124,16 +129,21 @@ pub fn accept(args: &AcceptArgs) -> Result {
 }
 
 /// Returns the customer once all that the request asks for is in force.
-fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result<CustomerReport> {
+fn register(
+    args: &CustomerAcceptArgs,
+    request: &CustomerRegistrationRequest,
+    instance: Option<&Instance>,
+) -> Result<CustomerReport> {
     let socket = &args.socket;
     let key = request.signing_key()?;
     let name = args.name.as_ref().unwrap_or(&request.customer).to_string();
-    let show = || socket.call::<CustomerReport>(Op::CustomerShow { name: name.clone() });
+    let show = || socket.call::<CustomerReport>(OperatorOp::CustomerShow { name: name.clone() });
 
     // The registry has no place for the login's address, so a copy of the accepted request remembers it.
-    let copy = site.map(|site| site.etc(&format!("{name}.request")));
+    let copy = instance.map(|instance| instance.etc(&format!("{name}.request")));
     let accepted = copy.as_deref();
-    let accepted = accepted.and_then(|file| steps::read(file, Request::from_armour).ok());
+    let accepted = accepted
+        .and_then(|file| steps::read_armoured(file, CustomerRegistrationRequest::from_armour).ok());
 
     let is_new = !is_registered(socket, &name, &key.keyid())?;
     let customer = (!is_new).then(show).transpose()?;
@@ -143,23 +153,23 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
 
     let changes_policy = in_force
         .as_ref()
-        .is_none_or(|policy| *policy != granting(request, policy.clone()));
+        .is_none_or(|policy| *policy != apply_request(request, policy.clone()));
     if !changes_policy && accepted.as_ref() == Some(request) {
-        console::say(&format!(
+        terminal_io::print_line(&format!(
             "This login is the customer {name} already, and nothing is changed."
         ));
         // The first sender of this request may have been somebody else, who had added its public key to their own
         // customer.
-        warn_of(&others, &name);
+        warn_of_other_keys(&others, &name);
         return show();
     }
 
-    describe(request, &name, accepted.as_ref(), in_force.as_ref())?;
-    warn_of(&others, &name);
+    print_request(request, &name, accepted.as_ref(), in_force.as_ref())?;
+    warn_of_other_keys(&others, &name);
 
     // Without a copy, the request may well be the one that was accepted. A script may repeat that without --yes.
     let may_be_repeated = others.is_empty() && !changes_policy && accepted.is_none();
-    if may_be_repeated && !args.yes && !console::can_ask() {
+    if may_be_repeated && !args.yes && !terminal_io::can_ask() {
         return show();
     }
     confirm(
@@ -169,7 +179,7 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
     )?;
 
     if is_new {
-        socket.call::<CustomerReport>(Op::CustomerAdd {
+        socket.call::<CustomerReport>(OperatorOp::CustomerAdd {
             name: name.clone(),
             key_pem: key.to_pem(),
             suite: Suite::Ro,
@@ -180,33 +190,34 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
 
     // Another operator may have changed the customer while the question was open.
     let policy = serving_policy(show()?, &key.keyid())?;
-    let granted = granting(request, policy.clone());
+    let granted = apply_request(request, policy.clone());
     if granted != policy {
-        socket.call::<CustomerReport>(Op::PolicySet {
+        socket.call::<CustomerReport>(OperatorOp::PolicySet {
             name: name.clone(),
             policy: granted,
         })?;
     }
-    console::say(&format!("The customer {name} is registered."));
+    terminal_io::print_line(&format!("The customer {name} is registered."));
 
     // The answer is due whether or not the copy succeeds.
     if let Some(file) = &copy
-        && let Err(error) = files::replace(file, request.to_armour().as_bytes(), Privacy::Public)
+        && let Err(error) =
+            files::replace(file, request.to_armour().as_bytes(), FileVisibility::Public)
     {
         let warning = format!("no copy of the request is kept to compare the next with: {error}");
         print_wrapped("warning: ", &warning);
     }
 
     // No earlier backup has the new master key, or the new policy. A backup folder gets them when the command ends.
-    if changes_policy && site.is_none() {
+    if changes_policy && instance.is_none() {
         print_wrapped("", "Make a backup now, with `dta backup --out FILE`.");
     }
     show()
 }
 
 /// Whether the customer `name` exists. Refuses a name or a key that belongs to another customer.
-fn is_registered(socket: &SocketArgs, name: &str, keyid: &str) -> Result<bool> {
-    let CustomerListReply { customers } = socket.call(Op::CustomerList {})?;
+fn is_registered(socket: &OperatorSocketArgs, name: &str, keyid: &str) -> Result<bool> {
+    let CustomerListReply { customers } = socket.call(OperatorOp::CustomerList {})?;
     let has_key = |one: &&CustomerReport| one.signing_keys.iter().any(|key| key.keyid == keyid);
     match customers.iter().find(has_key) {
         Some(owner) if owner.name == name => Ok(true),
@@ -230,7 +241,7 @@ fn other_keys(customer: Option<&CustomerReport>, keyid: &str) -> Vec<String> {
     ids.filter(|id| id != keyid).collect()
 }
 
-fn warn_of(others: &[String], name: &str) {
+fn warn_of_other_keys(others: &[String], name: &str) {
     if !others.is_empty() {
         let warning = format!(
             "the customer {name} has other keys too, and whoever has held one of them may have its server share. Give \
@@ -243,7 +254,7 @@ fn warn_of(others: &[String], name: &str) {
 
 /// The customer's policy, if the D-TA serves this key as a login needs it. A request lifts no block that an operator
 /// has set.
-fn serving_policy(customer: CustomerReport, keyid: &str) -> Result<Policy> {
+fn serving_policy(customer: CustomerReport, keyid: &str) -> Result<CustomerPolicy> {
     const NEW_KEY: &str = "ask the login's operator for a request with a new key, and accept that under another --name";
     let name = customer.name;
     let policy = customer.policy.unwrap_or_default();
@@ -272,7 +283,10 @@ fn serving_policy(customer: CustomerReport, keyid: &str) -> Result<Policy> {
         let remedy = format!("to serve it again, run `dta customer resume {name}`");
         return refusal(format!("the customer {name} is suspended"), &remedy);
     }
-    if let Some(operation) = Operation::ALL.iter().find(|one| !policy.allows(**one)) {
+    if let Some(operation) = PolicyOperation::ALL
+        .iter()
+        .find(|one| !policy.allows(**one))
+    {
         let what = format!("the policy of the customer {name} forbids {operation}");
         let remedy =
             format!("to allow it, add it to `operations` with `dta customer policy set {name}`");
@@ -283,24 +297,24 @@ fn serving_policy(customer: CustomerReport, keyid: &str) -> Result<Policy> {
 }
 
 /// `policy` with the settings that a request decides. All other settings are the operator's.
-fn granting(request: &Request, policy: Policy) -> Policy {
-    Policy {
+fn apply_request(request: &CustomerRegistrationRequest, policy: CustomerPolicy) -> CustomerPolicy {
+    CustomerPolicy {
         permit_window_days: request.permit_window_days,
-        require_sealed: Operation::ALL.into(),
+        require_sealed: PolicyOperation::ALL.into(),
         ..policy
     }
 }
 
 /// Shows all that the request asks for. Under each line that accepting would change, it shows what holds until then.
-fn describe(
-    request: &Request,
+fn print_request(
+    request: &CustomerRegistrationRequest,
     name: &str,
-    accepted: Option<&Request>,
-    in_force: Option<&Policy>,
+    accepted: Option<&CustomerRegistrationRequest>,
+    in_force: Option<&CustomerPolicy>,
 ) -> Result {
     // No `..`, so that a new member of a request cannot be forgotten here.
-    let Request {
-        v: Version1,
+    let CustomerRegistrationRequest {
+        v: FormatVersion1,
         customer,
         issuer,
         key: _,
@@ -342,7 +356,7 @@ fn describe(
     let before = in_force.map(|policy| permits(policy.permit_window_days));
     line("permits", &permits(*permit_window_days), before.as_deref());
 
-    let is_lax = in_force.is_some_and(|it| it.require_sealed != Operation::ALL.into());
+    let is_lax = in_force.is_some_and(|it| it.require_sealed != PolicyOperation::ALL.into());
     let before = is_lax.then_some("not always sealed");
     line("replies", "always sealed to the caller", before);
 

@@ -4,52 +4,56 @@ use std::path::PathBuf;
 
 use base::error::{refused, usage};
 use base::{Error, Result};
-use cli_support::Site;
-use cli_support::console::print_wrapped;
-use cli_support::words::print_hash;
+use cli_support::Instance;
+use cli_support::fingerprint::print_hash;
+use cli_support::terminal_io::print_wrapped;
 use client::config::DtaPins;
 use client::{ClientError, DtaError};
 
-use super::TRIAL;
-use crate::registration::{Answer, Request};
+use super::TRIAL_WARNING;
+use crate::login_selector::REQUEST_FILE;
+use crate::registration::{CustomerRegistrationRequest, RegistrationAnswer};
 use crate::steps;
-use crate::which_login::REQUEST_FILE;
 
-pub(super) struct Received {
+pub(super) struct ReceivedAnswer {
     pub(super) file: PathBuf,
-    pub(super) answer: Answer,
+    pub(super) answer: RegistrationAnswer,
     pub(super) dta: DtaPins,
 }
 
-pub(super) fn request_of(site: &Site) -> Result<Request> {
-    if !site.etc(REQUEST_FILE).exists() {
-        return Err(
-            usage(format!("{} holds no request", site.directory().display()))
-                .remedy_is("run this command on the machine where you ran `dta login request`"),
-        );
+pub(super) fn load_request(instance: &Instance) -> Result<CustomerRegistrationRequest> {
+    if !instance.etc(REQUEST_FILE).exists() {
+        return Err(usage(format!(
+            "{} holds no request",
+            instance.config_dir().display()
+        ))
+        .remedy_is("run this command on the machine where you ran `dta login request`"));
     }
-    steps::read(&site.etc(REQUEST_FILE), Request::from_armour)
+    steps::read_armoured(
+        &instance.etc(REQUEST_FILE),
+        CustomerRegistrationRequest::from_armour,
+    )
 }
 
 /// Reads one answer from each D-TA, and checks that all answer this login service's request.
-pub(super) fn read(site: &Site, files: &[PathBuf]) -> Result<Vec<Received>> {
+pub(super) fn read(instance: &Instance, files: &[PathBuf]) -> Result<Vec<ReceivedAnswer>> {
     if files.is_empty() {
         return Ok(Vec::new());
     }
-    read_for(&request_of(site)?, "dta login request", files)
+    read_for(&load_request(instance)?, "dta login request", files)
 }
 
 /// Reads one answer from each D-TA, and checks that all answer `request`, which `command` prints.
 pub(super) fn read_for(
-    request: &Request,
+    request: &CustomerRegistrationRequest,
     command: &str,
     files: &[PathBuf],
-) -> Result<Vec<Received>> {
-    let mut answers: Vec<Received> = Vec::new();
+) -> Result<Vec<ReceivedAnswer>> {
+    let mut answers: Vec<ReceivedAnswer> = Vec::new();
     for file in files {
-        let answer = steps::read(file, Answer::from_armour)?;
+        let answer = steps::read_armoured(file, RegistrationAnswer::from_armour)?;
         let shown = file.display();
-        let dta = answer.dta()?;
+        let dta = answer.dta_pins()?;
 
         if answer.request != request.hash() {
             return Err(
@@ -67,20 +71,20 @@ pub(super) fn read_for(
         }
 
         let file = file.clone();
-        answers.push(Received { file, answer, dta });
+        answers.push(ReceivedAnswer { file, answer, dta });
     }
     Ok(answers)
 }
 
-impl Received {
-    pub(super) fn member_of<'a>(&self, config: &'a client::Config) -> Option<&'a DtaPins> {
+impl ReceivedAnswer {
+    pub(super) fn find_member<'a>(&self, config: &'a client::Config) -> Option<&'a DtaPins> {
         (config.dtas.iter()).find(|dta| dta.authority == self.dta.authority)
     }
 
-    pub(super) fn describe(&self) {
+    pub(super) fn print(&self) {
         print_wrapped("", &name_and_address(&self.dta));
         if self.answer.trial {
-            print_wrapped("TRIAL: ", TRIAL);
+            print_wrapped("TRIAL: ", TRIAL_WARNING);
         }
         print_hash("sha256", &self.answer.hash().0);
     }
@@ -91,7 +95,7 @@ pub(super) fn name_and_address(dta: &DtaPins) -> String {
 }
 
 /// Replaces the client's usual remedy, which is to edit `customer.toml`. Here that file is generated from the answers.
-pub(super) fn explained(error: Error) -> Error {
+pub(super) fn with_guided_remedy(error: Error) -> Error {
     let Some(ClientError::Dta { source, .. }) = error.downcast_ref() else {
         return error;
     };

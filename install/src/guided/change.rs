@@ -7,24 +7,24 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::{conflict, failed, usage};
-use cli_support::consent::confirm;
-use cli_support::console::{self, print_wrapped};
+use cli_support::confirmation::confirm;
 use cli_support::output::{is_json, print_json};
-use cli_support::{Kind, Site, settings};
+use cli_support::terminal_io::{self, print_wrapped};
+use cli_support::{Instance, InstanceKind, settings};
 use client::config::DtaPins;
-use client::{Client, Source, Survey, Wait, failure};
-use login_server::verifier::operator::Order;
-use login_server::verifier::{Config, Status, ask};
-use server_support::process::wait;
+use client::{CapabilitySurvey, Client, DtaSelection, SurveyWait, failure};
+use login_server::verifier::operator::LoginOperatorRequest;
+use login_server::verifier::{Config, VerifierStatus, call_verifier};
+use server_support::process::run_blocking;
 
-use super::answers::{self, Received};
-use super::{new_keys, theft};
+use super::answers::{self, ReceivedAnswer};
+use super::{new_keys, suspect_devices};
 use crate::backup;
-use crate::steps::{Dta, heading};
-use crate::which_login::WhichLogin;
+use crate::login_selector::LoginSelector;
+use crate::steps::{DtaSubprocess, print_heading};
 
 /// What an answer says about a D-TA itself, and not about the login's keys there.
-const ADDRESS: [&str; 5] = [
+const ENDPOINT_KEYS: [&str; 5] = [
     "url",
     "ca_file",
     "node_key",
@@ -40,7 +40,7 @@ const ADDRESS: [&str; 5] = [
 #[command(after_help = "Examples:\n  dta login change north.answer\n  \
     dta login change south.answer --remove north\n  \
     dta login change east.answer west.answer --stolen")]
-pub struct ChangeArgs {
+pub struct LoginChangeArgs {
     /// The text of `dta customer accept` from each new or changed D-TA. Each may be a whole mail.
     #[arg(value_name = "ANSWER")]
     pub(super) answers: Vec<PathBuf>,
@@ -61,7 +61,7 @@ pub struct ChangeArgs {
     pub(super) stolen: bool,
     /// With --stolen: when the theft may have happened, at the earliest, as 2030-01-31 or 2030-01-31T06:00:00Z.
     /// Revokes the devices that were added since. Without a time, those of the last 30 days are only listed.
-    #[arg(long, value_name = "TIME", value_parser = theft::past_time, requires = "stolen", conflicts_with = "from")]
+    #[arg(long, value_name = "TIME", value_parser = suspect_devices::parse_past_time, requires = "stolen", conflicts_with = "from")]
     pub(super) since: Option<login::Seconds>,
     /// With new keys: the file for a new recovery key [default after a theft, or if there is none: NAME-NUMBER.recovery-key].
     #[arg(long, value_name = "FILE")]
@@ -70,16 +70,16 @@ pub struct ChangeArgs {
     #[arg(long, value_name = "DIR", conflicts_with_all = ["answers", "remove", "threshold", "recovery_key"])]
     from: Option<PathBuf>,
     #[command(flatten)]
-    which: WhichLogin,
+    which: LoginSelector,
 }
 
-pub(super) fn change(args: &ChangeArgs) -> Result {
-    let site = args.which.for_change()?;
+pub(super) fn change(args: &LoginChangeArgs) -> Result {
+    let instance = args.which.for_change()?;
     if let Some(first) = &args.from {
-        return new_keys::take_from(&site, first, args.yes);
+        return new_keys::take_from(&instance, first, args.yes);
     }
-    if let Some(key_change) = new_keys::meant_by(&site, args)? {
-        return new_keys::change(&site, key_change, args);
+    if let Some(key_change) = new_keys::find_key_change(&instance, args)? {
+        return new_keys::change(&instance, key_change, args);
     }
     if args.stolen || args.recovery_key.is_some() {
         return Err(
@@ -88,16 +88,16 @@ pub(super) fn change(args: &ChangeArgs) -> Result {
         );
     }
 
-    let change = Change::new(&site, args.no_wait)?;
-    let pinned = change.pinned()?;
-    let answers = answers::read(&site, &args.answers)?;
+    let change = MembershipChange::new(&instance, args.no_wait)?;
+    let pinned = change.load_pins()?;
+    let answers = answers::read(&instance, &args.answers)?;
     let (old, new): (Vec<_>, Vec<_>) =
-        (answers.iter()).partition(|one| one.member_of(&pinned).is_some());
+        (answers.iter()).partition(|one| one.find_member(&pinned).is_some());
     let mut moved = Vec::new();
     for one in old {
-        moved.extend(has_moved(&change.config.customer, one)?.then_some(one));
+        moved.extend(has_endpoint_changed(&change.config.customer, one)?.then_some(one));
     }
-    let leaving = change.leaving(&pinned, &args.remove, &answers)?;
+    let leaving = change.leaving_members(&pinned, &args.remove, &answers)?;
 
     let in_force = pinned.together.group().map(|group| group.threshold());
     let parties = pinned
@@ -111,26 +111,26 @@ pub(super) fn change(args: &ChangeArgs) -> Result {
         || args.threshold.is_some_and(|it| Some(it) != in_force);
 
     if splits || !moved.is_empty() {
-        console::before_a_question(!args.yes);
-        heading(1, 4, "the D-TAs");
+        terminal_io::mirror_until_prompt(!args.yes);
+        print_heading(1, 4, "the D-TAs");
         for one in &moved {
             print_wrapped("", "This member has another address, CA or node key:");
-            one.describe();
+            one.print();
         }
         for one in &new {
             print_wrapped("", "This D-TA is new:");
-            one.describe();
+            one.print();
         }
         leaving
             .iter()
-            .for_each(|name| console::say(&format!("{name} leaves.")));
+            .for_each(|name| terminal_io::print_line(&format!("{name} leaves.")));
 
         if splits {
             print_wrapped(
                 "",
                 &format!(
                     "{} At the end, all wipe the keys that they have now.",
-                    meaning(threshold)
+                    describe_threshold(threshold)
                 ),
             );
         }
@@ -148,7 +148,7 @@ pub(super) fn change(args: &ChangeArgs) -> Result {
 
     moved.iter().try_for_each(|one| change.repin(one))?;
     if splits {
-        heading(2, 4, "the split");
+        print_heading(2, 4, "the split");
         let files = Vec::from_iter(new.iter().map(|one| &one.file));
         change.split(&files, &leaving, threshold)?;
     }
@@ -159,19 +159,19 @@ pub(super) fn change(args: &ChangeArgs) -> Result {
         );
     }
 
-    heading(3, 4, "the login");
-    change.put_in_force()?;
+    print_heading(3, 4, "the login");
+    change.activate()?;
 
     if splits || moved.is_empty() && in_force.is_some() && !change.is_finished() {
-        heading(4, 4, "the finish");
+        print_heading(4, 4, "the finish");
         // This run has not shown the split, and `dta request split` may have made it.
         if !splits {
-            Change::confirm_finish(args.yes)?;
+            MembershipChange::confirm_finish(args.yes)?;
         }
         change.finish()?;
     }
 
-    change.announce()
+    change.print_summary()
 }
 
 /// The usual threshold for so many parties.
@@ -179,14 +179,14 @@ pub(super) fn majority(parties: usize) -> u8 {
     u8::try_from(parties / 2 + 1).unwrap_or(u8::MAX).max(2)
 }
 
-pub(super) fn meaning(threshold: u8) -> String {
+pub(super) fn describe_threshold(threshold: u8) -> String {
     format!(
         "Any {threshold} of the D-TAs will be enough to serve the login, and to impersonate its users."
     )
 }
 
 /// Whether a member's answer has another address, CA or node key than the file `customer`.
-pub(super) fn has_moved(customer: &Path, answer: &Received) -> Result<bool> {
+pub(super) fn has_endpoint_changed(customer: &Path, answer: &ReceivedAnswer) -> Result<bool> {
     let sections = settings::read(customer)?
         .to_string()
         .parse::<toml::Table>()
@@ -209,9 +209,9 @@ pub(super) fn has_moved(customer: &Path, answer: &Received) -> Result<bool> {
     let ca = ca
         .transpose()?
         .as_deref()
-        .map(server_support::certificates::pem_of);
+        .map(server_support::certificates::certificates_to_pem);
 
-    let mut keys = ADDRESS.into_iter().filter(|key| *key != "ca_file");
+    let mut keys = ENDPOINT_KEYS.into_iter().filter(|key| *key != "ca_file");
     Ok(ca != answer.answer.ca || keys.any(|key| old.get(key) != new.get(key)))
 }
 
@@ -220,33 +220,33 @@ fn is_section_of(authority: Option<&str>, dta: &DtaPins) -> bool {
 }
 
 /// The steps of a change, which `dta login start` takes too.
-pub(super) struct Change<'a> {
-    site: &'a Site,
+pub(super) struct MembershipChange<'a> {
+    instance: &'a Instance,
     config: Config,
     no_wait: bool,
 }
 
-impl<'a> Change<'a> {
-    pub(super) fn new(site: &'a Site, no_wait: bool) -> Result<Self> {
-        let config = Config::read(&site.config("verifier"))?;
-        ask::<Status>(&config, &Order::Status)?;
+impl<'a> MembershipChange<'a> {
+    pub(super) fn new(instance: &'a Instance, no_wait: bool) -> Result<Self> {
+        let config = Config::read(&instance.config_file("verifier"))?;
+        call_verifier::<VerifierStatus>(&config, &LoginOperatorRequest::Status)?;
         Ok(Self {
-            site,
+            instance,
             config,
             no_wait,
         })
     }
 
-    pub(super) fn pinned(&self) -> Result<client::Config> {
-        client::Config::load(&self.config.customer).map_err(failure::config)
+    pub(super) fn load_pins(&self) -> Result<client::Config> {
+        client::Config::load(&self.config.customer).map_err(failure::from_config_error)
     }
 
     /// Those of `names` that are still members. An earlier run may have removed one, and given its name to a new member.
-    fn leaving(
+    fn leaving_members(
         &self,
         pinned: &client::Config,
         names: &[String],
-        answers: &[Received],
+        answers: &[ReceivedAnswer],
     ) -> Result<Vec<String>> {
         let before = client::Config::load(&self.config.customer.with_added_extension("old"));
         let named = |config: &client::Config, name: &str| {
@@ -280,10 +280,15 @@ impl<'a> Change<'a> {
     }
 
     /// Pins the address, CA and node keys from the answer, once a call to the D-TA has succeeded with them.
-    fn repin(&self, received: &Received) -> Result {
+    fn repin(&self, received: &ReceivedAnswer) -> Result {
         let file = &self.config.customer;
         let directory = self.config.customer.with_file_name("");
-        let new = settings::document(&received.answer.section(&directory, &[])?.to_string())?;
+        let new = settings::parse_document(
+            &received
+                .answer
+                .install_section(&directory, &[])?
+                .to_string(),
+        )?;
 
         let mut document = settings::read(file)?;
         let sections = document["dta"]
@@ -300,7 +305,7 @@ impl<'a> Change<'a> {
             .next()
             .ok_or_else(|| failed(format!("{} has no [[dta]] table for it", file.display())))?;
 
-        for key in ADDRESS {
+        for key in ENDPOINT_KEYS {
             match new.get(key) {
                 Some(value) => section[key] = value.clone(),
                 None => drop(section.remove(key)),
@@ -309,26 +314,27 @@ impl<'a> Change<'a> {
         drop(sections);
 
         let text = document.to_string();
-        let mut trial = client::Config::parse(&text, &directory).map_err(failure::config)?;
+        let mut trial =
+            client::Config::parse(&text, &directory).map_err(failure::from_config_error)?;
         let name = received
-            .member_of(&trial)
+            .find_member(&trial)
             .map(|dta| dta.name.clone())
             .unwrap_or_default();
 
         // Whether the D-TA's log is still the old one is a separate question, for `dta login accept-log`.
         let scratch = tempfile::tempdir().map_err(failed)?;
         trial.seen_dir = scratch.path().to_owned();
-        let client = Client::new(trial).map_err(failure::client)?;
-        let survey = wait(client.survey(Source::One(&name), &[], Wait::No))?;
+        let client = Client::new(trial).map_err(failure::from_client_error)?;
+        let survey = run_blocking(client.survey(DtaSelection::One(&name), &[], SurveyWait::No))?;
         survey
-            .and_then(Survey::answered)
-            .map_err(|error| answers::explained(failure::client(error)))?;
+            .and_then(CapabilitySurvey::answered)
+            .map_err(|error| answers::with_guided_remedy(failure::from_client_error(error)))?;
 
         Ok(base::files::replace_like(file, text.as_bytes(), file)?)
     }
 
-    fn split_command(&self, words: &str) -> Result<Dta> {
-        let split = Dta::new(words)?.with("--config", [&self.config.customer]);
+    fn split_command(&self, subcommand: &str) -> Result<DtaSubprocess> {
+        let split = DtaSubprocess::new(subcommand)?.with("--config", [&self.config.customer]);
         Ok(if self.no_wait {
             split.arg("--no-wait")
         } else {
@@ -356,12 +362,12 @@ impl<'a> Change<'a> {
     }
 
     /// Reloads the verifier and creates a backup, because earlier backups pin keys that the finish wipes.
-    pub(super) fn put_in_force(&self) -> Result {
-        ask::<()>(&self.config, &Order::Reload)?;
-        console::say("The verifier has reloaded its configuration.");
-        backup::make(self.site, Kind::Login)?;
+    pub(super) fn activate(&self) -> Result {
+        call_verifier::<()>(&self.config, &LoginOperatorRequest::Reload)?;
+        terminal_io::print_line("The verifier has reloaded its configuration.");
+        backup::create(self.instance, InstanceKind::Login)?;
 
-        let status: Status = ask(&self.config, &Order::Status)?;
+        let status: VerifierStatus = call_verifier(&self.config, &LoginOperatorRequest::Status)?;
         if status.cluster.is_some_and(|cluster| !cluster.agrees()) {
             return Err(conflict("other machines of this login still have the old configuration").remedy_is(format!(
                 "copy {} and the ca-*.pem files beside it to each, reload their verifiers, and run the same command again",
@@ -373,8 +379,8 @@ impl<'a> Change<'a> {
 
     /// Fails if the off-site backup is outdated. A login service restored from it would pin keys that the finish has
     /// wiped.
-    pub(super) fn expect_a_copy(&self) -> Result {
-        match backup::have_keys_left(self.site) {
+    pub(super) fn ensure_off_site_backup(&self) -> Result {
+        match backup::are_keys_off_site(self.instance) {
             Some(true) => {}
             None => print_wrapped(
                 "note: ",
@@ -385,7 +391,7 @@ impl<'a> Change<'a> {
                     conflict("no backup with the new configuration has left this machine")
                         .remedy_is(format!(
                             "{}. Then run the same command again",
-                            backup::copy::remedy(self.site, Kind::Login)
+                            backup::off_site::remedy(self.instance, InstanceKind::Login)
                         )),
                 );
             }
@@ -412,14 +418,14 @@ impl<'a> Change<'a> {
     /// Finishes the split without asking: the reload has taken the old keys out of use, and the operator has agreed to
     /// wipe them.
     pub(super) fn finish(&self) -> Result {
-        self.expect_a_copy()?;
+        self.ensure_off_site_backup()?;
         self.split_command("request split --finish")?
-            .without_questions()
+            .non_interactive()
             .run()
     }
 
-    fn announce(&self) -> Result {
-        let pinned = self.pinned()?;
+    fn print_summary(&self) -> Result {
+        let pinned = self.load_pins()?;
         let names = Vec::from_iter(pinned.dtas.iter().map(|dta| dta.name.as_str()));
         let threshold = pinned.together.group().map(|group| group.threshold());
         if is_json() {

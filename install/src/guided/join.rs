@@ -4,49 +4,49 @@ use std::time::Duration;
 
 use base::Result;
 use base::error::{conflict, usage};
-use ceremony::join::{JoinArgs, run_join};
-use cli_support::{Kind, console};
-use operator_protocol::operator::{CustomerReport, MasterKeyState, Op, SplitReport};
+use ceremony::join_split::{JoinSplitArgs, run_join};
+use cli_support::{InstanceKind, terminal_io};
+use operator_protocol::operator::{CustomerReport, MasterKeyState, OperatorOp, SplitReport};
 
 use crate::backup;
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
-pub struct WaitingJoinArgs {
+pub struct JoinAndWaitArgs {
     #[command(flatten)]
-    join: JoinArgs,
+    join: JoinSplitArgs,
     /// Then wait until this D-TA has its part, and make the backup without which the split cannot finish.
     #[arg(long, conflicts_with_all = ["request", "show", "abort"])]
     wait: bool,
 }
 
-pub fn join(WaitingJoinArgs { join, wait }: &WaitingJoinArgs) -> Result {
+pub fn join(JoinAndWaitArgs { join, wait }: &JoinAndWaitArgs) -> Result {
     if !wait {
         return run_join(join);
     }
 
     let socket = &join.socket;
     let name = || join.name.clone();
-    let site = socket.laid_out()?.ok_or_else(|| {
+    let instance = socket.instance()?.ok_or_else(|| {
         usage("--wait needs a D-TA that `dta found` or `dta setup` has laid out")
             .remedy_is("leave it out, and run `dta backup` once the customer has its new file")
     })?;
 
-    let has_a_new_part = || -> Result<bool> {
-        let customer: CustomerReport = socket.call(Op::CustomerShow { name: name() })?;
+    let has_new_share = || -> Result<bool> {
+        let customer: CustomerReport = socket.call(OperatorOp::CustomerShow { name: name() })?;
         let mut served = customer
             .keys
             .iter()
             .filter(|key| key.state != MasterKeyState::Retired);
         Ok(served.any(|key| key.part.is_some_and(|part| part.finished_at.is_none())))
     };
-    let split = || socket.call::<SplitReport>(Op::SplitGet { name: name() });
+    let split = || socket.call::<SplitReport>(OperatorOp::SplitGet { name: name() });
 
     // The threshold share may have arrived after an earlier run was stopped.
-    if split()? != SplitReport::default() || !has_a_new_part()? {
+    if split()? != SplitReport::default() || !has_new_share()? {
         run_join(join)?;
-        console::say(
+        terminal_io::print_line(
             "Waiting for the other members. If you stop this, run the same command again.",
         );
     }
@@ -57,14 +57,14 @@ pub fn join(WaitingJoinArgs { join, wait }: &WaitingJoinArgs) -> Result {
                 conflict("the holders' session has ended").remedy_is("run the same command again")
             );
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_INTERVAL);
     }
 
-    if !has_a_new_part()? {
+    if !has_new_share()? {
         return Err(conflict("the split has ended without a part for this D-TA")
             .remedy_is("ask the customer what has happened"));
     }
 
-    console::say("This D-TA has its part.");
-    backup::make(&site, Kind::Dta).map(drop)
+    terminal_io::print_line("This D-TA has its part.");
+    backup::create(&instance, InstanceKind::Dta).map(drop)
 }

@@ -8,73 +8,73 @@
 mod accept;
 mod answers;
 mod change;
-mod found;
+mod init;
 mod join;
-mod key_change;
+mod key_change_record;
 mod new_keys;
 pub(crate) mod plan;
 mod request;
 mod start;
-mod theft;
+mod suspect_devices;
 
 use std::path::Path;
 
 use base::Result;
 use base::error::conflict;
-use base::files::{self, Privacy};
-use operator_protocol::armour::{Armoured, LONGEST_ARMOUR};
+use base::files::{self, FileVisibility};
+use operator_protocol::armour::{ArmourKind, MAX_ARMOUR_LEN};
 
-pub use accept::{AcceptArgs, accept};
-pub use found::{FoundArgs, found};
-pub use join::{WaitingJoinArgs, join};
-pub use key_change::forgotten_customers;
+pub use accept::{CustomerAcceptArgs, accept};
+pub use init::{GuidedInitArgs, initialise};
+pub use join::{JoinAndWaitArgs, join};
+pub use key_change_record::untracked_old_customers;
 
-use crate::new_log::{LoginLogArgs, accept_for_login};
+use crate::accept_log::{LoginAcceptLogArgs, accept_for_login};
 
 /// What a D-TA on SoftHSM2 is good for.
-const TRIAL: &str = "SoftHSM2 keeps its keys on the machine's own disk. Use this D-TA for a trial, and not for real users.";
+const TRIAL_WARNING: &str = "SoftHSM2 keeps its keys on the machine's own disk. Use this D-TA for a trial, and not for real users.";
 
 /// `dta login ...`
 #[derive(Debug, clap::Subcommand)]
-pub enum LoginCommand {
-    Request(request::RequestArgs),
-    Start(Box<start::StartArgs>),
-    Change(change::ChangeArgs),
-    AcceptLog(LoginLogArgs),
+pub enum GuidedLoginCommand {
+    Request(request::LoginRequestArgs),
+    Start(Box<start::LoginStartArgs>),
+    Change(change::LoginChangeArgs),
+    AcceptLog(LoginAcceptLogArgs),
 }
 
-pub fn run_login(command: LoginCommand) -> Result {
+pub fn run_login(command: GuidedLoginCommand) -> Result {
     match command {
-        LoginCommand::Request(args) => request::request(&args),
-        LoginCommand::Start(mut args) => start::start(&mut args),
-        LoginCommand::Change(args) => change::change(&args),
-        LoginCommand::AcceptLog(args) => accept_for_login(&args),
+        GuidedLoginCommand::Request(args) => request::request(&args),
+        GuidedLoginCommand::Start(mut args) => start::start(&mut args),
+        GuidedLoginCommand::Change(args) => change::change(&args),
+        GuidedLoginCommand::AcceptLog(args) => accept_for_login(&args),
     }
 }
 
 /// Where a text for the other side goes: to the file of `--out`, or else to standard output.
-struct Destination<'a> {
+struct ArmourOutput<'a> {
     file: Option<&'a Path>,
-    kind: Armoured,
+    kind: ArmourKind,
 }
 
-impl<'a> Destination<'a> {
+impl<'a> ArmourOutput<'a> {
     /// Refuses a file that the text must not replace. Call this before the command changes anything.
-    fn new(file: Option<&'a Path>, kind: Armoured) -> Result<Self> {
+    fn new(file: Option<&'a Path>, kind: ArmourKind) -> Result<Self> {
         let destination = Self { file, kind };
-        destination.expect_replaceable()?;
+        destination.ensure_replaceable()?;
         Ok(destination)
     }
 
     /// A text replaces only an empty file, or one that holds a text of its kind and nothing else.
-    fn expect_replaceable(&self) -> Result {
+    fn ensure_replaceable(&self) -> Result {
         let Some(file) = self.file else {
             return Ok(());
         };
-        let Ok(found) = file.symlink_metadata() else {
+        let Ok(metadata) = file.symlink_metadata() else {
             return Ok(());
         };
-        if found.is_file() && (found.len() == 0 || self.is_earlier_output(file)) {
+        if metadata.is_file() && (metadata.len() == 0 || self.is_earlier_output(file)) {
             return Ok(());
         }
 
@@ -86,7 +86,7 @@ impl<'a> Destination<'a> {
     }
 
     fn is_earlier_output(&self, file: &Path) -> bool {
-        let Ok(text) = files::read(file, LONGEST_ARMOUR as u64) else {
+        let Ok(text) = files::read(file, MAX_ARMOUR_LEN as u64) else {
             return false;
         };
         let document = self.kind.read(&text);
@@ -100,7 +100,11 @@ impl<'a> Destination<'a> {
         };
 
         // The file may have appeared while a question was open.
-        self.expect_replaceable()?;
-        Ok(files::replace(file, text.as_bytes(), Privacy::Public)?)
+        self.ensure_replaceable()?;
+        Ok(files::replace(
+            file,
+            text.as_bytes(),
+            FileVisibility::Public,
+        )?)
     }
 }

@@ -6,53 +6,58 @@
 use std::path::{Path, PathBuf};
 
 use base::error::{conflict, failed, refused, usage};
-use base::files::{self, Privacy, raw};
-use base::text::Text;
-use base::words::{agreeing, counted};
+use base::files::{self, FileVisibility, low_level};
+use base::plural::{pluralise, pluralise_with};
+use base::text::ZeroizingText;
 use base::{Hash, Result};
-use cli_support::consent::confirm;
-use cli_support::console::{self, print_wrapped};
-use cli_support::files::at;
+use cli_support::confirmation::confirm;
+use cli_support::instance_files::create_error;
 use cli_support::output::{is_json, print_json};
-use cli_support::{Kind, Site, settings};
-use client::{Client, PermitDate, Source, failure};
+use cli_support::terminal_io::{self, print_wrapped};
+use cli_support::{Instance, InstanceKind, settings};
+use client::{Client, DtaSelection, PermitDate, failure};
 use login::id_tokens::IdTokenKey;
-use login::{MINUTE, Seconds, State};
-use login_server::verifier::operator::{Order, Owner};
-use login_server::verifier::standing::KEEPS_OUT;
-use login_server::verifier::{Config, Status, ask};
-use server_support::process::wait;
+use login::{DeviceState, MINUTE, Seconds};
+use login_server::verifier::cluster_sync::OTHER_KEY_REASON;
+use login_server::verifier::operator::{LoginOperatorRequest, UserView};
+use login_server::verifier::{Config, VerifierStatus, call_verifier};
+use server_support::process::run_blocking;
 use toml_edit::{DocumentMut, Item, value};
 use wire::api::CustomerStatus;
 use wire::keys::SigningKey;
 
-use super::answers::{self, Received};
-use super::change::{Change, ChangeArgs, meaning};
-use super::key_change::{Agreed, KeyChange, Unsuspended, WAITING_KEY};
-use super::theft::{self, Suspects};
+use super::answers::{self, ReceivedAnswer};
+use super::change::{LoginChangeArgs, MembershipChange, describe_threshold};
+use super::key_change_record::{
+    ConfirmedKeyChange, KeyChangeRecord, PENDING_KEY_FILE, UnsuspendedCustomer,
+};
+use super::suspect_devices::{self, SuspectDevices};
 use crate::backup::{self, recovery_key};
-use crate::registration::Answer;
-use crate::setup::join::keys_in;
-use crate::setup::key_set::{self, KeySet, OLD_KEYS};
+use crate::login_selector::REQUEST_FILE;
+use crate::registration::RegistrationAnswer;
+use crate::setup::join::read_key_set;
+use crate::setup::key_set::{self, LoginKeySet, OLD_KEYS_FILE};
 use crate::setup::login::{ID_TOKEN_KEYS, fetch_server_share};
-use crate::steps::{self, heading};
-use crate::which_login::REQUEST_FILE;
+use crate::steps::{self, print_heading};
 
-const ASK: &str = "dta login request --new-keys";
+const REQUEST_COMMAND: &str = "dta login request --new-keys";
 const DAYS_TO_MOVE: u32 = 30;
-const DAYS_TO_MOVE_AFTER_A_THEFT: u32 = 14;
-const CLOCKS_DIFFER: Seconds = 5 * MINUTE;
+const DAYS_TO_MOVE_AFTER_THEFT: u32 = 14;
+const MAX_CLOCK_SKEW: Seconds = 5 * MINUTE;
 const STEPS: usize = 4;
 
 /// The change of keys that this command begins, resumes or repeats. `None` if it is an ordinary change of D-TAs.
-pub(super) fn meant_by(site: &Site, args: &ChangeArgs) -> Result<Option<KeyChange>> {
-    let Some(key_change) = KeyChange::read(site)? else {
+pub(super) fn find_key_change(
+    instance: &Instance,
+    args: &LoginChangeArgs,
+) -> Result<Option<KeyChangeRecord>> {
+    let Some(key_change) = KeyChangeRecord::read(instance)? else {
         return Ok(None);
     };
-    let (command, answers_it) = command_of(args, &key_change)?;
+    let (command, answers_request) = hash_command(args, &key_change)?;
 
     let is_meant = match &key_change.agreed {
-        Some(agreed) if key_change.is_in_force(site) => {
+        Some(agreed) if key_change.is_in_force(instance) => {
             let is_bare =
                 args.answers.is_empty() && args.remove.is_empty() && args.threshold.is_none();
             let is_repeated = command == agreed.command;
@@ -68,50 +73,54 @@ pub(super) fn meant_by(site: &Site, args: &ChangeArgs) -> Result<Option<KeyChang
             let names_the_theft = is_bare && args.since.is_some();
             is_repeated || names_the_theft || !agreed.is_finished
         }
-        _ => answers_it,
+        _ => answers_request,
     };
     Ok(is_meant.then_some(key_change))
 }
 
 /// A hash of what the command asks for, and whether one of its answers is to the request for new keys.
-fn command_of(args: &ChangeArgs, key_change: &KeyChange) -> Result<(Hash, bool)> {
+fn hash_command(args: &LoginChangeArgs, key_change: &KeyChangeRecord) -> Result<(Hash, bool)> {
     let answers = args
         .answers
         .iter()
-        .map(|file| steps::read(file, Answer::from_armour));
+        .map(|file| steps::read_armoured(file, RegistrationAnswer::from_armour));
     let answers = answers.collect::<Result<Vec<_>>>()?;
-    let answers_it = answers
+    let answers_request = answers
         .iter()
         .any(|one| one.request == key_change.request.hash());
 
     let mut hashes = Vec::from_iter(answers.iter().map(|one| one.hash().to_string()));
     hashes.sort();
     let command = serde_json::json!([hashes, args.remove, args.threshold]).to_string();
-    Ok((base::sha256(command.as_bytes()), answers_it))
+    Ok((base::sha256(command.as_bytes()), answers_request))
 }
 
-pub(super) fn change(site: &Site, mut key_change: KeyChange, args: &ChangeArgs) -> Result {
+pub(super) fn change(
+    instance: &Instance,
+    mut key_change: KeyChangeRecord,
+    args: &LoginChangeArgs,
+) -> Result {
     let mut agreed = match key_change.agreed.clone() {
-        Some(agreed) if key_change.is_in_force(site) => agreed,
-        _ => switch(site, &mut key_change, args)?,
+        Some(agreed) if key_change.is_in_force(instance) => agreed,
+        _ => switch_keys(instance, &mut key_change, args)?,
     };
-    key_set::settle(site)?;
+    key_set::finalise(instance)?;
 
-    let config = Config::read(&site.config("verifier"))?;
+    let config = Config::read(&instance.config_file("verifier"))?;
     let was_stolen = config.previous.as_ref().is_some_and(|old| old.new_pin);
     if args.stolen && !was_stolen {
         return Err(conflict(
             "these keys are in force already, so --stolen cannot take effect any more",
         )
-        .remedy_is(format!("get newer ones with `{ASK}`")));
+        .remedy_is(format!("get newer ones with `{REQUEST_COMMAND}`")));
     }
 
     // The operator may learn the time of the theft only after the first run.
     if args.since.is_some() && args.since != agreed.stolen_since {
         agreed.stolen_since = args.since;
-        ask::<()>(&config, &Order::Reload)?;
+        call_verifier::<()>(&config, &LoginOperatorRequest::Reload)?;
 
-        console::before_a_question(!args.yes);
+        terminal_io::mirror_until_prompt(!args.yes);
         agreed.suspects(&config).preview()?;
         confirm(
             args.yes,
@@ -120,94 +129,106 @@ pub(super) fn change(site: &Site, mut key_change: KeyChange, args: &ChangeArgs) 
         )?;
 
         key_change.agreed = Some(agreed.clone());
-        key_change.save(site)?;
+        key_change.save(instance)?;
     }
 
-    heading(3, STEPS, "the database");
+    print_heading(3, STEPS, "the database");
     // After the change, the login may have asked for more days of permits.
     if !agreed.is_finished {
         let request = key_change.request.to_armour();
-        files::replace(&site.etc(REQUEST_FILE), request.as_bytes(), Privacy::Public)?;
+        files::replace(
+            &instance.etc(REQUEST_FILE),
+            request.as_bytes(),
+            FileVisibility::Public,
+        )?;
     }
-    raw::remove_if_there(&site.etc(WAITING_KEY)).map_err(at(&site.etc(WAITING_KEY)))?;
+    low_level::remove_if_exists(&instance.etc(PENDING_KEY_FILE))
+        .map_err(create_error(&instance.etc(PENDING_KEY_FILE)))?;
 
-    await_the_site(site, &config)?;
+    reload_and_wait(instance, &config)?;
     if was_stolen {
         let suspects = agreed.suspects(&config);
         suspects.revoke()?;
         suspects.report()?;
     }
 
-    if site.etc(OLD_KEYS).exists() {
+    if instance.etc(OLD_KEYS_FILE).exists() {
         // Without the old keys, the login cannot see who else uses them.
-        let unwatched = agreed.to_suspend.iter().map(Unsuspended::name);
-        ask::<()>(&config, &Order::AwaitSuspension(unwatched.collect()))?;
+        let unwatched = agreed.to_suspend.iter().map(UnsuspendedCustomer::name);
+        call_verifier::<()>(
+            &config,
+            &LoginOperatorRequest::AwaitSuspension(unwatched.collect()),
+        )?;
 
         // Earlier copies of the database open only with the old keys.
-        backup::make(site, Kind::Login)?;
-        key_set::delete_old(site)?;
-        console::say("The old private keys are deleted. That backup has them.");
+        backup::create(instance, InstanceKind::Login)?;
+        key_set::delete_old(instance)?;
+        terminal_io::print_line("The old private keys are deleted. That backup has them.");
     }
 
-    ask::<()>(&config, &Order::Reload)?;
+    call_verifier::<()>(&config, &LoginOperatorRequest::Reload)?;
     let in_use = key_change.request.signing_key()?.keyid();
-    end_the_alarm(&config, &in_use, was_stolen && !agreed.is_finished, &agreed)?;
+    acknowledge_alarm(&config, &in_use, was_stolen && !agreed.is_finished, &agreed)?;
 
-    heading(4, STEPS, "the backup");
-    let change = Change::new(site, args.no_wait)?;
+    print_heading(4, STEPS, "the backup");
+    let change = MembershipChange::new(instance, args.no_wait)?;
     if let Some(threshold) = agreed.threshold.filter(|_| !agreed.is_finished) {
-        if change.pinned()?.together.group().is_none() {
+        if change.load_pins()?.together.group().is_none() {
             // The split may wait for holders for days.
-            backup::make(site, Kind::Login)?;
-            say_what_is_left(&config, &agreed)?;
+            backup::create(instance, InstanceKind::Login)?;
+            print_next_steps(&config, &agreed)?;
             change.split(&[], &[], threshold)?;
         }
-        change.put_in_force()?;
+        change.activate()?;
         change.finish()?;
     }
 
     agreed.is_finished = true;
     key_change.agreed = Some(agreed.clone());
-    key_change.save(site)?;
+    key_change.save(instance)?;
 
-    if !backup::is_current(site, Kind::Login) {
-        backup::make(site, Kind::Login)?;
+    if !backup::is_current(instance, InstanceKind::Login) {
+        backup::create(instance, InstanceKind::Login)?;
     }
-    announce(site, &config, &agreed)?;
-    change.expect_a_copy()
+    print_summary(instance, &config, &agreed)?;
+    change.ensure_off_site_backup()
 }
 
 /// Checks the answers, asks the operator, and writes the new keys into the instance's files.
-fn switch(site: &Site, key_change: &mut KeyChange, args: &ChangeArgs) -> Result<Agreed> {
-    let config = Config::read(&site.config("verifier"))?;
-    let status: Status = ask(&config, &Order::Status)?;
-    let pinned = client::Config::load(&config.customer).map_err(failure::config)?;
-    let answers = answers::read_for(&key_change.request, ASK, &args.answers)?;
+fn switch_keys(
+    instance: &Instance,
+    key_change: &mut KeyChangeRecord,
+    args: &LoginChangeArgs,
+) -> Result<ConfirmedKeyChange> {
+    let config = Config::read(&instance.config_file("verifier"))?;
+    let status: VerifierStatus = call_verifier(&config, &LoginOperatorRequest::Status)?;
+    let pinned = client::Config::load(&config.customer).map_err(failure::from_config_error)?;
+    let answers = answers::read_for(&key_change.request, REQUEST_COMMAND, &args.answers)?;
     let has_alarm = status
         .logs
         .as_ref()
-        .is_some_and(|logs| logs.findings.open() > 0);
+        .is_some_and(|logs| logs.findings.unacknowledged() > 0);
     let is_stolen = args.stolen || has_alarm;
 
-    let key = usable_key(site, key_change, &status)?;
-    expect_a_settled_login(&status, is_stolen)?;
-    expect_new_customers(&config, &pinned, &answers)?;
-    let threshold = threshold_of(&pinned, &answers, args)?;
-    let recovery_key = new_recovery_key(site, key_change, args, is_stolen)?;
+    let key = usable_key(instance, key_change, &status)?;
+    ensure_ready_for_key_change(&status, is_stolen)?;
+    ensure_new_customers(&config, &pinned, &answers)?;
+    let threshold = validate_membership(&pinned, &answers, args)?;
+    let recovery_key = new_recovery_key(instance, key_change, args, is_stolen)?;
 
-    console::before_a_question(!args.yes);
-    heading(1, STEPS, "the D-TAs");
-    answers.iter().for_each(Received::describe);
+    terminal_io::mirror_until_prompt(!args.yes);
+    print_heading(1, STEPS, "the D-TAs");
+    answers.iter().for_each(ReceivedAnswer::print);
     for name in &args.remove {
-        console::say(&format!("{name} leaves."));
+        terminal_io::print_line(&format!("{name} leaves."));
     }
-    describe(&config, &status, is_stolen, threshold);
-    print_wrapped("note: ", &key_change.age(site));
+    print_consequences(&config, &status, is_stolen, threshold);
+    print_wrapped("note: ", &key_change.key_age_note(instance));
 
-    let suspects = Suspects {
+    let suspects = SuspectDevices {
         config: &config,
         since: if is_stolen {
-            theft::ask_when(args)?
+            suspect_devices::ask_theft_time(args)?
         } else {
             None
         },
@@ -220,70 +241,77 @@ fn switch(site: &Site, key_change: &mut KeyChange, args: &ChangeArgs) -> Result<
         "nothing was changed; if the words differ, ask for that answer again",
     )?;
 
-    heading(2, STEPS, "the new keys");
+    print_heading(2, STEPS, "the new keys");
     // Whoever has copied the key while it waited may have used it since the D-TAs accepted it.
-    let expect_key = Order::ExpectKey {
+    let expect_key = LoginOperatorRequest::ExpectKey {
         keyid: key.verifying_key().keyid(),
-        made: key_change.made - CLOCKS_DIFFER,
+        made: key_change.made - MAX_CLOCK_SKEW,
     };
-    ask::<()>(&config, &expect_key)?;
+    call_verifier::<()>(&config, &expect_key)?;
 
-    let keys = NewKeys {
-        site,
+    let keys = KeySetBuilder {
+        instance,
         config: &config,
         number: key_change.number,
     };
-    let keys = keys.make(key, &pinned, &answers, is_stolen)?;
+    let keys = keys.build(key, &pinned, &answers, is_stolen)?;
 
-    let mut to_suspend = still_serving(pinned, &answers)?;
-    if let Some(stock) = config
+    let mut to_suspend = find_unsuspended(pinned, &answers)?;
+    if let Some(miracl) = config
         .stock_customer
         .as_ref()
         .filter(|_| is_stolen && config.stock_clients)
     {
-        let stock = client::Config::load(stock).map_err(failure::config)?;
-        to_suspend.extend(still_serving(stock, &answers)?);
+        let miracl = client::Config::load(miracl).map_err(failure::from_config_error)?;
+        to_suspend.extend(find_unsuspended(miracl, &answers)?);
     }
 
-    let agreed = Agreed {
-        command: command_of(args, key_change)?.0,
+    let agreed = ConfirmedKeyChange {
+        command: hash_command(args, key_change)?.0,
         threshold,
         to_suspend,
         stolen_since: suspects.since,
         is_finished: false,
     };
     key_change.agreed = Some(agreed.clone());
-    key_change.save(site)?;
+    key_change.save(instance)?;
 
     // An attacker's device must not get into the console under the new keys, even if this command stops halfway.
     suspects.revoke()?;
 
     // A timer may back the new keys up as soon as they are here.
     if let Some(file) = recovery_key {
-        recovery_key::adopt(site, &file)?;
+        recovery_key::configure(instance, &file)?;
     }
-    keys.install(site)?;
-    console::say(&format!(
+    keys.install(instance)?;
+    terminal_io::print_line(&format!(
         "{} names the new keys.",
-        site.config("verifier").display()
+        instance.config_file("verifier").display()
     ));
     Ok(agreed)
 }
 
-fn usable_key(site: &Site, key_change: &KeyChange, status: &Status) -> Result<SigningKey> {
-    let ask_again =
-        |what| conflict(what).remedy_is(format!("run `{ASK}` again, and get new answers"));
+fn usable_key(
+    instance: &Instance,
+    key_change: &KeyChangeRecord,
+    status: &VerifierStatus,
+) -> Result<SigningKey> {
+    let ask_again = |what| {
+        conflict(what).remedy_is(format!(
+            "run `{REQUEST_COMMAND}` again, and get new answers"
+        ))
+    };
     if key_change.may_be_stolen(Some(status)) {
         return Err(ask_again(
             "the alarm began after the request for new keys, so the thief may have that key too",
         ));
     }
 
-    let key = key_change.waiting_key(site);
+    let key = key_change.pending_key(instance);
     key.ok_or_else(|| ask_again("this machine no longer has the signing key of that request"))
 }
 
-fn expect_a_settled_login(status: &Status, is_stolen: bool) -> Result {
+fn ensure_ready_for_key_change(status: &VerifierStatus, is_stolen: bool) -> Result {
     let refusal = |what: &str, remedy: &str| {
         Err(conflict(format!("{what}; nothing was changed")).remedy_is(remedy))
     };
@@ -309,7 +337,7 @@ fn expect_a_settled_login(status: &Status, is_stolen: bool) -> Result {
             "upgrade them all, or stop those that `dta status` names",
         );
     }
-    if status.health.reason.as_deref() == Some(KEEPS_OUT) {
+    if status.health.reason.as_deref() == Some(OTHER_KEY_REASON) {
         return refusal(
             "this verifier's signing key is not the site's",
             "put the site's key back into customer.toml, and reload",
@@ -325,7 +353,7 @@ fn expect_a_settled_login(status: &Status, is_stolen: bool) -> Result {
         return refusal(
             &format!(
                 "{} not moved to the present keys yet",
-                agreeing(counts.devices_to_move, "device has", "devices have")
+                pluralise_with(counts.devices_to_move, "device has", "devices have")
             ),
             "wait until they have, or until their last day. After a theft, pass --stolen, and invite them again",
         );
@@ -335,7 +363,11 @@ fn expect_a_settled_login(status: &Status, is_stolen: bool) -> Result {
 
 /// Refuses answers that name the old customer or its keys. An operator may have added the new signing key to the old
 /// customer, whose master key the attacker has used.
-fn expect_new_customers(config: &Config, pinned: &client::Config, answers: &[Received]) -> Result {
+fn ensure_new_customers(
+    config: &Config,
+    pinned: &client::Config,
+    answers: &[ReceivedAnswer],
+) -> Result {
     let earlier = config
         .previous
         .as_ref()
@@ -347,7 +379,7 @@ fn expect_new_customers(config: &Config, pinned: &client::Config, answers: &[Rec
             .chain(earlier.iter().flat_map(|it| &it.dtas))
     };
 
-    for Received { file, dta, .. } in answers {
+    for ReceivedAnswer { file, dta, .. } in answers {
         let has_old_name =
             old().any(|one| one.authority == dta.authority && one.customer == dta.customer);
         let mut old_keys = old().flat_map(|one| one.keys.values());
@@ -364,10 +396,10 @@ fn expect_new_customers(config: &Config, pinned: &client::Config, answers: &[Rec
 }
 
 /// Checks that each party has answered once or leaves. Returns the threshold of the new group, if there is to be one.
-fn threshold_of(
+fn validate_membership(
     pinned: &client::Config,
-    answers: &[Received],
-    args: &ChangeArgs,
+    answers: &[ReceivedAnswer],
+    args: &LoginChangeArgs,
 ) -> Result<Option<u8>> {
     let group = pinned.together.group();
     if let Some(name) = args
@@ -383,7 +415,7 @@ fn threshold_of(
     let answering = Vec::from_iter(
         answers
             .iter()
-            .filter_map(|one| Some(&one.member_of(pinned)?.name)),
+            .filter_map(|one| Some(&one.find_member(pinned)?.name)),
     );
     for dta in &pinned.dtas {
         let is_of_its_party = |name: &&String| {
@@ -418,7 +450,7 @@ fn threshold_of(
     if answers.len() < needed {
         return Err(usage(format!(
             "it takes {} today to impersonate a user, and only {} would be left",
-            counted(needed, "D-TA"),
+            pluralise(needed, "D-TA"),
             answers.len()
         ))
         .remedy_is("have another D-TA accept the request, and pass its answer too"));
@@ -438,20 +470,24 @@ fn threshold_of(
 /// The file for the recovery key of later backups. A theft needs a new one. A login without any needs its first, or no backup
 /// would have the keys that this command deletes.
 fn new_recovery_key(
-    site: &Site,
-    key_change: &KeyChange,
-    args: &ChangeArgs,
+    instance: &Instance,
+    key_change: &KeyChangeRecord,
+    args: &LoginChangeArgs,
     is_stolen: bool,
 ) -> Result<Option<PathBuf>> {
-    let usual = PathBuf::from(format!("{}-{}.recovery-key", site.name, key_change.number));
-    let is_needed = is_stolen || !recovery_key::is_adopted(site);
+    let usual = PathBuf::from(format!(
+        "{}-{}.recovery-key",
+        instance.name, key_change.number
+    ));
+    let is_needed = is_stolen || !recovery_key::is_configured(instance);
     let Some(file) = args.recovery_key.clone().or(is_needed.then_some(usual)) else {
         return Ok(None);
     };
 
     // An interrupted run has made the file. One that the operator has not named may be from before a restore.
     let is_from_before = key_change.agreed.is_none() && file.is_file();
-    if is_from_before && (args.recovery_key.is_none() || recovery_key::is_in_use(site, &file)?) {
+    if is_from_before && (args.recovery_key.is_none() || recovery_key::is_in_use(instance, &file)?)
+    {
         return Err(
             conflict(format!("{} is an old recovery key", file.display()))
                 .remedy_is("name a new file with --recovery-key"),
@@ -461,25 +497,32 @@ fn new_recovery_key(
     Ok(Some(file))
 }
 
-fn describe(config: &Config, status: &Status, is_stolen: bool, threshold: Option<u8>) {
-    let say = |text: &str| print_wrapped("  - ", text);
-    console::say("\nThe login gets a new signing key, server share and ID token keys.");
-    say("All sessions, refresh tokens and invitations end. Users, groups and applications stay.");
+fn print_consequences(
+    config: &Config,
+    status: &VerifierStatus,
+    is_stolen: bool,
+    threshold: Option<u8>,
+) {
+    let print_item = |text: &str| print_wrapped("  - ", text);
+    terminal_io::print_line("\nThe login gets a new signing key, server share and ID token keys.");
+    print_item(
+        "All sessions, refresh tokens and invitations end. Users, groups and applications stay.",
+    );
 
     let pin = if is_stolen {
         ", and gets a new PIN"
     } else {
         ""
     };
-    say(&format!(
+    print_item(&format!(
         "Each device moves at its next login within {} days{pin}.",
         days_to_move(is_stolen)
     ));
 
     if status.counts.devices_to_move > 0 {
-        say(&format!(
+        print_item(&format!(
             "{}.",
-            agreeing(
+            pluralise_with(
                 status.counts.devices_to_move,
                 "device under an even earlier key needs an invitation",
                 "devices under an even earlier key need invitations"
@@ -488,53 +531,53 @@ fn describe(config: &Config, status: &Status, is_stolen: bool, threshold: Option
     }
 
     if let Some(threshold) = threshold {
-        say(&format!(
+        print_item(&format!(
             "The login needs all D-TAs until they have split the new key. {}",
-            meaning(threshold)
+            describe_threshold(threshold)
         ));
     }
     if !is_stolen {
         return;
     }
 
-    say("Backups get a new recovery key.");
+    print_item("Backups get a new recovery key.");
     if config.stock_clients {
-        say("MIRACL's client is turned off, because its devices cannot move.");
+        print_item("MIRACL's client is turned off, because its devices cannot move.");
     }
 
-    console::say("\nThe thief may also have these, which you must replace yourself:");
-    say("the TLS keys of the portal and the console, with `dta certificate install`");
+    terminal_io::print_line("\nThe thief may also have these, which you must replace yourself:");
+    print_item("the TLS keys of the portal and the console, with `dta certificate install`");
     if config.database.is_some() {
-        say("the password of PostgreSQL");
+        print_item("the password of PostgreSQL");
     }
-    say("the credentials of `copy-backup`, of the mail command and of an outbound proxy");
+    print_item("the credentials of `copy-backup`, of the mail command and of an outbound proxy");
 }
 
 fn days_to_move(is_stolen: bool) -> u32 {
     if is_stolen {
-        DAYS_TO_MOVE_AFTER_A_THEFT
+        DAYS_TO_MOVE_AFTER_THEFT
     } else {
         DAYS_TO_MOVE
     }
 }
 
 /// Generates a set of keys in memory.
-struct NewKeys<'a> {
-    site: &'a Site,
+struct KeySetBuilder<'a> {
+    instance: &'a Instance,
     config: &'a Config,
     number: u32,
 }
 
-impl NewKeys<'_> {
-    fn make(
+impl KeySetBuilder<'_> {
+    fn build(
         &self,
         key: SigningKey,
         pinned: &client::Config,
-        answers: &[Received],
+        answers: &[ReceivedAnswer],
         is_stolen: bool,
-    ) -> Result<KeySet> {
+    ) -> Result<LoginKeySet> {
         let Self {
-            site,
+            instance,
             config,
             number,
         } = *self;
@@ -544,16 +587,16 @@ impl NewKeys<'_> {
         let previous_file = format!("before-{number}.toml");
         let mut secrets = vec![(
             key_file.clone(),
-            Text::new(key.to_pem().map_err(failed)?.to_string()),
+            ZeroizingText::new(key.to_pem().map_err(failed)?.to_string()),
         )];
 
-        let mut customer = self.customer(pinned, answers)?;
-        let mut trial = client::Config::parse(&customer.to_string(), &site.directory())
-            .map_err(failure::config)?;
+        let mut customer = self.new_customer_config(pinned, answers)?;
+        let mut trial = client::Config::parse(&customer.to_string(), &instance.config_dir())
+            .map_err(failure::from_config_error)?;
         trial.key = Some(key);
         secrets.push((
             share_file.clone(),
-            fetch_server_share(site, trial).map_err(answers::explained)?,
+            fetch_server_share(instance, trial).map_err(answers::with_guided_remedy)?,
         ));
         customer.insert("key_file".into(), key_file.into());
 
@@ -570,7 +613,7 @@ impl NewKeys<'_> {
         let mut previous = toml_edit::Table::new();
         previous.set_dotted(true);
         previous["customer"] = value(&previous_file);
-        previous["server_share"] = value(key_set::name_in(site, &config.server_share));
+        previous["server_share"] = value(key_set::config_path(instance, &config.server_share));
         previous["last_day"] = value(last_day.to_string());
         previous["new_pin"] = value(is_stolen);
         previous["detached"] = value(true);
@@ -580,28 +623,34 @@ impl NewKeys<'_> {
         settings["id_token_keys"] = value(id_token_keys);
         settings["previous"] = Item::Table(previous);
 
-        Ok(KeySet {
+        Ok(LoginKeySet {
             customer: customer.to_string(),
             settings,
-            texts: vec![(site.etc(&previous_file), self.old_pins()?.to_string())],
+            texts: vec![(instance.etc(&previous_file), self.old_pins()?.to_string())],
             secrets,
         })
     }
 
     /// The new `customer.toml`, without its signing key. It keeps the old one's time limits, and the D-TAs' names.
-    fn customer(&self, pinned: &client::Config, answers: &[Received]) -> Result<toml::Table> {
+    fn new_customer_config(
+        &self,
+        pinned: &client::Config,
+        answers: &[ReceivedAnswer],
+    ) -> Result<toml::Table> {
         let mut taken = Vec::from_iter(pinned.dtas.iter().map(|dta| dta.name.clone()));
         let mut sections = Vec::new();
         for one in answers {
-            let mut section = one.answer.section(&self.site.directory(), &taken)?;
-            if let Some(member) = one.member_of(pinned) {
+            let mut section = one
+                .answer
+                .install_section(&self.instance.config_dir(), &taken)?;
+            if let Some(member) = one.find_member(pinned) {
                 section.insert("name".into(), member.name.clone().into());
             }
             taken.extend(section["name"].as_str().map(str::to_owned));
             sections.push(section);
         }
 
-        let mut customer = self.old_customer()?;
+        let mut customer = self.old_customer_config()?;
         customer.retain(|key, _| !["key_file", "group", "together"].contains(&key));
         customer.insert("dta".into(), sections.into());
         Ok(customer)
@@ -609,11 +658,11 @@ impl NewKeys<'_> {
 
     /// The old `customer.toml` for `[previous]`. It names no file but the old signing key.
     fn old_pins(&self) -> Result<toml::Table> {
-        let mut pins = self.old_customer()?;
+        let mut pins = self.old_customer_config()?;
         if let Some(toml::Value::String(key)) = pins.get_mut("key_file") {
-            *key = key_set::name_in(
-                self.site,
-                &raw::directory(&self.config.customer).join(&*key),
+            *key = key_set::config_path(
+                self.instance,
+                &low_level::parent_directory(&self.config.customer).join(&*key),
             );
         }
 
@@ -628,7 +677,7 @@ impl NewKeys<'_> {
         Ok(pins)
     }
 
-    fn old_customer(&self) -> Result<toml::Table> {
+    fn old_customer_config(&self) -> Result<toml::Table> {
         settings::read(&self.config.customer)?
             .to_string()
             .parse()
@@ -638,18 +687,23 @@ impl NewKeys<'_> {
 
 /// The D-TAs of `old` that do not say that they have suspended it, each with the customer's name there. Only those that
 /// have answered the request are asked, since the others may be gone.
-fn still_serving(mut old: client::Config, answers: &[Received]) -> Result<Vec<Unsuspended>> {
+fn find_unsuspended(
+    mut old: client::Config,
+    answers: &[ReceivedAnswer],
+) -> Result<Vec<UnsuspendedCustomer>> {
     let dtas = old.dtas.clone();
     let scratch = tempfile::tempdir().map_err(failed)?;
     old.seen_dir = scratch.path().to_owned();
-    let client = Client::new(old).map_err(failure::client)?;
+    let client = Client::new(old).map_err(failure::from_client_error)?;
 
     let mut serving = Vec::new();
     for dta in dtas {
         let mut account = None;
         if answers.iter().any(|one| one.dta.authority == dta.authority) {
-            let said = wait(client.authorities(Source::One(&dta.name)))?;
-            account = said.ok().and_then(|mut said| said.pop()?.1.customer);
+            let replies = run_blocking(client.authorities(DtaSelection::One(&dta.name)))?;
+            account = replies
+                .ok()
+                .and_then(|mut replies| replies.pop()?.1.customer);
         }
 
         if account
@@ -658,7 +712,7 @@ fn still_serving(mut old: client::Config, answers: &[Received]) -> Result<Vec<Un
         {
             let was_served = account.is_some();
             let customer = dta.customer.or(account.map(|it| it.id));
-            serving.push(Unsuspended {
+            serving.push(UnsuspendedCustomer {
                 dta: dta.name,
                 customer: customer.unwrap_or_else(|| "NAME".to_owned()),
                 was_served,
@@ -669,36 +723,41 @@ fn still_serving(mut old: client::Config, answers: &[Received]) -> Result<Vec<Un
 }
 
 /// Reloads the verifier, and returns once the database is sealed under the new keys and people can log in.
-fn await_the_site(site: &Site, config: &Config) -> Result {
-    ask::<()>(config, &Order::Reload)?;
+fn reload_and_wait(instance: &Instance, config: &Config) -> Result {
+    call_verifier::<()>(config, &LoginOperatorRequest::Reload)?;
 
-    let status: Status = ask(config, &Order::Status)?;
-    let keeps_out = status.health.reason.as_deref() == Some(KEEPS_OUT);
+    let status: VerifierStatus = call_verifier(config, &LoginOperatorRequest::Status)?;
+    let keeps_out = status.health.reason.as_deref() == Some(OTHER_KEY_REASON);
     if keeps_out && status.cluster.is_some_and(|cluster| !cluster.agrees()) {
         return Err(conflict("the login's other machines still have the old keys, and only they serve").remedy_is(format!(
             "copy {} to each, and run `dta login change --from COPY` there. Then run the same command here again",
-            site.directory().display()
+            instance.config_dir().display()
         )));
     }
 
-    if !steps::comes_true(|| steps::lets_people_in(site)) {
-        return Err(steps::lets_nobody_in(site));
+    if !steps::wait_until(|| steps::is_login_ready(instance)) {
+        return Err(steps::login_not_ready_error(instance));
     }
-    console::say("The database is sealed under the new keys, and people can log in.");
+    terminal_io::print_line("The database is sealed under the new keys, and people can log in.");
     Ok(())
 }
 
 /// Acknowledges what was done with the old keys, if this change `answers_a_theft`. An alarm about the key `in_use` stays,
 /// and so does one about keys that a D-TA is known to serve.
-fn end_the_alarm(config: &Config, in_use: &str, answers_a_theft: bool, agreed: &Agreed) -> Result {
-    let status: Status = ask(config, &Order::Status)?;
+fn acknowledge_alarm(
+    config: &Config,
+    in_use: &str,
+    answers_a_theft: bool,
+    agreed: &ConfirmedKeyChange,
+) -> Result {
+    let status: VerifierStatus = call_verifier(config, &LoginOperatorRequest::Status)?;
     let findings = status.logs.unwrap_or_default().findings;
-    let is_open = findings.open() > 0;
+    let is_open = findings.unacknowledged() > 0;
 
     if is_open && !answers_a_theft || findings.unknown.iter().any(|one| one.keyid == in_use) {
         return Err(
             conflict("an alarm is open, which these keys do not answer").remedy_is(format!(
-                "find out how keys leave the login, and get newer ones with `{ASK}`"
+                "find out how keys leave the login, and get newer ones with `{REQUEST_COMMAND}`"
             )),
         );
     }
@@ -706,16 +765,22 @@ fn end_the_alarm(config: &Config, in_use: &str, answers_a_theft: bool, agreed: &
     let mut old = agreed.to_suspend.iter();
     let is_served = old.any(|one| one.was_served && findings.unsuspended.contains(&one.name()));
     if answers_a_theft && !is_served && (is_open || findings.cannot_tell_at.is_some()) {
-        ask::<Status>(config, &Order::Acknowledge(findings.found))?;
+        call_verifier::<VerifierStatus>(
+            config,
+            &LoginOperatorRequest::Acknowledge(findings.found),
+        )?;
         // A verifier of 0.6.0 forgets the old customers at every acknowledgement.
-        ask::<()>(config, &Order::AwaitSuspension(findings.unsuspended))?;
-        console::say("The alarm about the old signing key is acknowledged.");
+        call_verifier::<()>(
+            config,
+            &LoginOperatorRequest::AwaitSuspension(findings.unsuspended),
+        )?;
+        terminal_io::print_line("The alarm about the old signing key is acknowledged.");
     }
     Ok(())
 }
 
-fn announce(site: &Site, config: &Config, agreed: &Agreed) -> Result {
-    let pinned = client::Config::load(&config.customer).map_err(failure::config)?;
+fn print_summary(instance: &Instance, config: &Config, agreed: &ConfirmedKeyChange) -> Result {
+    let pinned = client::Config::load(&config.customer).map_err(failure::from_config_error)?;
     let dtas = Vec::from_iter(pinned.dtas.iter().map(|dta| dta.name.as_str()));
     let last_day = config.previous.as_ref().map(|old| old.last_day.to_string());
     if is_json() {
@@ -738,9 +803,9 @@ fn announce(site: &Site, config: &Config, agreed: &Agreed) -> Result {
         "",
         &format!("\nThe login has new keys from {}.{until}", dtas.join(", ")),
     );
-    say_what_is_left(config, agreed)?;
+    print_next_steps(config, agreed)?;
 
-    if let Some(file) = recovery_key::left_behind(site) {
+    if let Some(file) = recovery_key::secret_key_on_machine(instance) {
         print_wrapped(
             "Next: ",
             &format!("take the recovery key {} off this machine.", file.display()),
@@ -749,12 +814,12 @@ fn announce(site: &Site, config: &Config, agreed: &Agreed) -> Result {
     Ok(())
 }
 
-fn say_what_is_left(config: &Config, agreed: &Agreed) -> Result {
-    let status: Status = ask(config, &Order::Status)?;
+fn print_next_steps(config: &Config, agreed: &ConfirmedKeyChange) -> Result {
+    let status: VerifierStatus = call_verifier(config, &LoginOperatorRequest::Status)?;
     let open = status.logs.unwrap_or_default().findings.unsuspended;
 
-    for Unsuspended { dta, customer, .. } in &agreed.to_suspend {
-        let customer = base::paths::shell_word(Path::new(customer));
+    for UnsuspendedCustomer { dta, customer, .. } in &agreed.to_suspend {
+        let customer = base::paths::shell_quote(Path::new(customer));
         let next = format!(
             "the old keys may work at {dta} until its operator has run `dta customer suspend {customer}`."
         );
@@ -780,17 +845,17 @@ fn say_what_is_left(config: &Config, agreed: &Agreed) -> Result {
 
 /// The users with a device under the old key that a D-TA lists, and that nobody has revoked here.
 fn blocked_users(config: &Config) -> Result<Vec<String>> {
-    let mut owners: Vec<Owner> = ask(config, &Order::List)?;
+    let mut owners: Vec<UserView> = call_verifier(config, &LoginOperatorRequest::List)?;
     owners.retain(|owner| {
         let mut devices = owner.devices.iter();
-        devices.any(|it| it.old_key && it.state == State::Revoked && !it.listed_by.is_empty())
+        devices.any(|it| it.old_key && it.state == DeviceState::Revoked && !it.listed_by.is_empty())
     });
     Ok(owners.into_iter().map(|owner| owner.user.name).collect())
 }
 
 /// `dta login change --from`: gives a further machine the keys that the first one has made. Its verifier may be stopped.
-pub(super) fn take_from(site: &Site, first: &Path, is_agreed: bool) -> Result {
-    let own = Config::read(&site.config("verifier"))?;
+pub(super) fn take_from(instance: &Instance, first: &Path, is_agreed: bool) -> Result {
+    let own = Config::read(&instance.config_file("verifier"))?;
     let theirs = Config::read(&first.join("verifier.toml"))?;
     let refusal = |what: &str| {
         Err(refused(format!("{} {what}", first.display())).remedy_is(
@@ -802,11 +867,11 @@ pub(super) fn take_from(site: &Site, first: &Path, is_agreed: bool) -> Result {
         return refusal("is not of a login that shares its database with this machine");
     }
 
-    let number = KeyChange::number_of(&theirs);
+    let number = KeyChangeRecord::key_number(&theirs);
     let Some(previous) = theirs
         .previous
         .as_ref()
-        .filter(|it| it.detached && number >= KeyChange::number_of(&own))
+        .filter(|it| it.detached && number >= KeyChangeRecord::key_number(&own))
     else {
         return refusal("has no newer keys than this machine");
     };
@@ -814,7 +879,7 @@ pub(super) fn take_from(site: &Site, first: &Path, is_agreed: bool) -> Result {
         return refusal("is from the middle of a change");
     }
 
-    let keys = keys_in(site, first)?;
+    let keys = read_key_set(instance, first)?;
     confirm(
         is_agreed,
         "Replace all keys of the login on this machine?",
@@ -822,17 +887,21 @@ pub(super) fn take_from(site: &Site, first: &Path, is_agreed: bool) -> Result {
     )?;
 
     if previous.new_pin {
-        recovery_key::follow(site, first)?;
+        recovery_key::copy_from_peer(instance, first)?;
     }
-    keys.install(site)?;
-    if let Ok(request) = files::read(&first.join(REQUEST_FILE), base::text::LONGEST_FILE) {
-        files::replace(&site.etc(REQUEST_FILE), &request, Privacy::Public)?;
+    keys.install(instance)?;
+    if let Ok(request) = files::read(&first.join(REQUEST_FILE), base::text::MAX_FILE_LEN) {
+        files::replace(
+            &instance.etc(REQUEST_FILE),
+            &request,
+            FileVisibility::Public,
+        )?;
     }
-    key_set::delete_old(site)?;
+    key_set::delete_old(instance)?;
 
-    let is_running = steps::login_status(site).is_some();
+    let is_running = steps::login_status(instance).is_some();
     if is_running {
-        ask::<()>(&own, &Order::Reload)?;
+        call_verifier::<()>(&own, &LoginOperatorRequest::Reload)?;
     }
 
     if is_json() {

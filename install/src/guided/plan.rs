@@ -6,33 +6,33 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::{conflict, failed, usage};
-use base::files::{self, Privacy};
-use ceremony::cli::last_plan;
-use ceremony::cli::plan_file::{PlanFile, read_approvals, read_people};
+use base::files::{self, FileVisibility};
+use ceremony::cli::current_set_plan;
+use ceremony::cli::plan_file::{PlanFile, read_approvals, read_public_files};
 use ceremony::keys::public_path;
 use ceremony::recover::check_plan;
-use cli_support::Site;
-use cli_support::consent::confirm;
-use cli_support::console::{self, Needed, print_wrapped};
+use cli_support::Instance;
+use cli_support::confirmation::confirm;
+use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
 use operator_protocol::holder::HolderName;
 use operator_protocol::plan::template::write_approval;
-use operator_protocol::plan::{ApprovalPlan, Plan, SetPlan};
+use operator_protocol::plan::{ApprovalPlan, CeremonyPlan, HolderSetPlan};
 use quorum::ManifestChain;
 
-use crate::questions::ask;
-use crate::steps::Dta;
+use crate::setup_args::flag_or_prompt;
+use crate::steps::DtaSubprocess;
 
-const HOLDERS: Needed = Needed {
+const HOLDERS: RequiredInput = RequiredInput {
     what: "the holders",
-    instead: "pass --holder-pub for each, or --plan",
+    remedy: "pass --holder-pub for each, or --plan",
 };
-const QUORUM: Needed = Needed {
+const QUORUM: RequiredInput = RequiredInput {
     what: "the number of holders who are needed",
-    instead: "pass --m, and --domain-m for a domain set",
+    remedy: "pass --m, and --domain-m for a domain set",
 };
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
-pub(crate) struct PeopleArgs {
+pub(crate) struct ParticipantArgs {
     /// The public file that a holder has made with `dta holder new`; repeat for each holder.
     #[arg(long = "holder-pub", value_name = "FILE")]
     pub(crate) holders: Vec<PathBuf>,
@@ -56,41 +56,41 @@ pub(crate) struct PeopleArgs {
     pub(crate) approvals: Vec<PathBuf>,
 }
 
-pub(crate) struct Planning<'a> {
-    pub(crate) site: &'a Site,
-    pub(crate) args: &'a PeopleArgs,
+pub(crate) struct CeremonyPlanner<'a> {
+    pub(crate) instance: &'a Instance,
+    pub(crate) args: &'a ParticipantArgs,
     pub(crate) file: &'a Path,
     /// The passphrase file of each new holder, unless they type their passphrase.
     pub(crate) passphrases: &'a [PathBuf],
     /// Whether the operator has passed `--yes`.
     pub(crate) yes: bool,
     /// `None` for an initial key ceremony.
-    pub(crate) recovered: Option<Recovered<'a>>,
+    pub(crate) recovery: Option<RecoveryTarget<'a>>,
 }
 
 /// The D-TA that a plan recovers.
 #[derive(Clone, Copy)]
-pub(crate) struct Recovered<'a> {
+pub(crate) struct RecoveryTarget<'a> {
     pub(crate) backup: &'a Path,
     pub(crate) chain: &'a ManifestChain,
 }
 
-impl Planning<'_> {
+impl CeremonyPlanner<'_> {
     /// Writes the plan unless it exists, shows it, and asks whether to carry it out. Returns its approvals.
-    pub(crate) fn agree(&self) -> Result<Vec<PathBuf>> {
+    pub(crate) fn confirm_plan(&self) -> Result<Vec<PathBuf>> {
         let shown = self.file.display();
         if self.file.exists() {
-            self.expect_flags_in_plan(
+            self.ensure_flags_match_plan(
                 "remove it, or leave out the flags that name people to carry it out",
             )?;
         } else {
-            files::create(self.file, &self.draft()?, Privacy::Public)?;
+            files::create(self.file, &self.draft()?, FileVisibility::Public)?;
         }
 
-        if let Some(recovered) = self.recovered {
+        if let Some(recovery) = self.recovery {
             check_plan(
                 &PlanFile::read(self.file)?.plan(false)?,
-                recovered.chain.current(),
+                recovery.chain.current(),
             )
             .map_err(|error| {
                 let remedy = format!(
@@ -102,14 +102,14 @@ impl Planning<'_> {
         }
 
         let text = fs::read(self.file).ok();
-        console::before_a_question(!self.yes);
-        Dta::new("ceremony check")?.arg(self.file).run()?;
-        let approvals = self.approvals()?;
+        terminal_io::mirror_until_prompt(!self.yes);
+        DtaSubprocess::new("ceremony check")?.arg(self.file).run()?;
+        let approvals = self.collect_approvals()?;
 
-        let (question, again, for_others) = match self.recovered {
+        let (question, again, for_others) = match self.recovery {
             None => (
                 "Found the D-TA by this plan?",
-                format!("`dta found {}`", self.site.name),
+                format!("`dta found {}`", self.instance.name),
                 format!(
                     "For an admin set, say no, and write {shown} anew with `dta ceremony plan`."
                 ),
@@ -144,16 +144,16 @@ impl Planning<'_> {
     }
 
     /// Refuses flags that contradict the plan. Returns the plan.
-    pub(crate) fn expect_flags_in_plan(&self, remedy: &str) -> Result<Plan> {
+    pub(crate) fn ensure_flags_match_plan(&self, remedy: &str) -> Result<CeremonyPlan> {
         let plan = PlanFile::read(self.file)?.plan(false)?;
         let args = self.args;
-        let made = args
+        let generated = args
             .new_holders
             .iter()
             .map(|name| public_path(Path::new(""), name));
-        let holders = Vec::from_iter(args.holders.iter().cloned().chain(made));
+        let holders = Vec::from_iter(args.holders.iter().cloned().chain(generated));
 
-        let keys_of = |set: Option<&SetPlan>| {
+        let keys_of = |set: Option<&HolderSetPlan>| {
             Vec::from_iter(
                 set.into_iter()
                     .flat_map(|set| &set.holders)
@@ -165,12 +165,12 @@ impl Planning<'_> {
             .iter()
             .flat_map(|approval| &approval.approvers);
 
-        let are = |files: &[PathBuf], planned: Vec<_>| {
-            let given =
-                read_people(files).map(|all| Vec::from_iter(all.iter().map(|it| it.sign_key)));
+        let keys_match = |files: &[PathBuf], planned: Vec<_>| {
+            let given = read_public_files(files)
+                .map(|all| Vec::from_iter(all.iter().map(|it| it.sign_key)));
             files.is_empty() || given.is_ok_and(|given| given == planned)
         };
-        let is_m = |given: Option<u8>, set: Option<&SetPlan>| {
+        let is_m = |given: Option<u8>, set: Option<&HolderSetPlan>| {
             given.is_none_or(|m| set.is_some_and(|set| set.threshold.m() == m))
         };
 
@@ -179,14 +179,14 @@ impl Planning<'_> {
         let flags = [
             (
                 "--holder-pub or --new-holder",
-                are(&holders, keys_of(unlock)),
+                keys_match(&holders, keys_of(unlock)),
             ),
             ("--m", is_m(args.m, unlock)),
-            ("--domain-pub", are(&args.domain, keys_of(domain))),
+            ("--domain-pub", keys_match(&args.domain, keys_of(domain))),
             ("--domain-m", is_m(args.domain_m, domain)),
             (
                 "--approver-pub",
-                are(&args.approvers, approvers.map(|it| it.sign_key).collect()),
+                keys_match(&args.approvers, approvers.map(|it| it.sign_key).collect()),
             ),
             (
                 "--approval",
@@ -205,7 +205,7 @@ impl Planning<'_> {
     }
 
     /// Refuses to go on until enough approvers have signed.
-    fn approvals(&self) -> Result<Vec<PathBuf>> {
+    fn collect_approvals(&self) -> Result<Vec<PathBuf>> {
         let mut given = self.args.approvals.clone();
         if PlanFile::read(self.file)?.plan(false)?.approval.is_none() {
             return match given.is_empty() {
@@ -221,7 +221,7 @@ impl Planning<'_> {
         }
 
         let shown = self.file.display();
-        let plan = PlanFile::approved(self.file, &given)?.plan(false)?;
+        let plan = PlanFile::read_approved(self.file, &given)?.plan(false)?;
         read_approvals(&given, &plan).map_err(|error| {
             error.remedy_is(format!(
                 "send {shown} to the approvers, who each run `dta ceremony approve {shown} --holder-key FILE`. Put their \
@@ -232,28 +232,28 @@ impl Planning<'_> {
     }
 
     fn draft(&self) -> Result<Vec<u8>> {
-        let plan = match self.recovered {
-            None => self.sets_of_founding()?,
-            Some(recovered) => self.set_of_recovery(recovered)?,
+        let plan = match self.recovery {
+            None => self.init_plan_command()?,
+            Some(recovery) => self.recovery_plan_command(recovery)?,
         };
 
         let mut approvers = self.args.approvers.clone();
-        let kept = match self.recovered {
-            Some(recovered) if approvers.is_empty() => self.approvers_to_keep(recovered.chain)?,
+        let kept = match self.recovery {
+            Some(recovery) if approvers.is_empty() => self.approvers_to_keep(recovery.chain)?,
             _ => None,
         };
 
-        if self.offers() && approvers.is_empty() && kept.is_none() {
+        if self.is_interactive() && approvers.is_empty() && kept.is_none() {
             print_wrapped(
                 "",
                 "Approvers sign the plan beforehand. Without two or more, everybody must trust you to have named the right holders.",
             );
-            approvers = self.ask_for("approver", 2, true)?;
+            approvers = self.ask_for_people("approver", 2, true)?;
         }
 
         let plan = plan
             .with("--approver-pub", approvers)
-            .with("--hsm-config", [self.site.config("hsm")]);
+            .with("--hsm-config", [self.instance.config_file("hsm")]);
         let mut text = String::from_utf8(plan.output()?).map_err(failed)?;
         if let Some(approval) = &kept {
             write_approval(&mut text, approval);
@@ -263,8 +263,8 @@ impl Planning<'_> {
 
     /// Asks whether a recovery keeps the approvers of the last plan. Enter never drops them.
     fn approvers_to_keep(&self, chain: &ManifestChain) -> Result<Option<ApprovalPlan>> {
-        let mut last = last_plan::find(self.site, chain);
-        if last.is_none() && self.offers() {
+        let mut last = current_set_plan::find(self.instance, chain);
+        if last.is_none() && self.is_interactive() {
             last = ask_for_last_plan(chain)?;
         }
         let Some(approval) = last.and_then(|plan| plan.approval) else {
@@ -273,11 +273,11 @@ impl Planning<'_> {
         let names = Vec::from_iter(approval.approvers.iter().map(|it| it.name.as_str())).join(", ");
 
         // A script that names no approvers does not expect to wait for approvals.
-        if !self.offers() {
+        if !self.is_interactive() {
             let warning = format!(
                 "these approvers lose that role, because --approver-pub is missing: {names}"
             );
-            console::print_complaint("warning: ", &warning);
+            terminal_io::print_diagnostic("warning: ", &warning);
             return Ok(None);
         }
 
@@ -288,26 +288,30 @@ impl Planning<'_> {
                 approval.m
             ),
         );
-        let are_replaced = console::ask_yes("Name other approvers, or none? Enter keeps these.")?;
+        let are_replaced =
+            terminal_io::ask_yes("Name other approvers, or none? Enter keeps these.")?;
         Ok((!are_replaced).then_some(approval))
     }
 
     /// Whether to ask about the optional parts of a plan.
-    fn offers(&self) -> bool {
-        !self.yes && console::can_ask()
+    fn is_interactive(&self) -> bool {
+        !self.yes && terminal_io::can_ask()
     }
 
-    fn set_of_recovery(&self, Recovered { backup, chain }: Recovered<'_>) -> Result<Dta> {
+    fn recovery_plan_command(
+        &self,
+        RecoveryTarget { backup, chain }: RecoveryTarget<'_>,
+    ) -> Result<DtaSubprocess> {
         let manifest = chain.current();
         let m = self.args.m.unwrap_or(manifest.unlock.threshold().m());
-        Ok(Dta::new("ceremony plan")?
+        Ok(DtaSubprocess::new("ceremony plan")?
             .with("--authority", [manifest.authority.as_str()])
             .with("--recovers", [backup])
             .with("--m", [m.to_string()])
             .with("--holder-pub", &self.args.holders))
     }
 
-    fn sets_of_founding(&self) -> Result<Dta> {
+    fn init_plan_command(&self) -> Result<DtaSubprocess> {
         let args = self.args;
         let mut holders = args.holders.clone();
         let mut passphrases = self.passphrases.iter();
@@ -315,27 +319,27 @@ impl Planning<'_> {
             holders.push(self.new_holder(name, passphrases.next())?);
         }
         if holders.is_empty() {
-            HOLDERS.check()?;
+            HOLDERS.ensure_can_ask()?;
             print_wrapped(
                 "",
                 "Each holder makes a key on their own machine, with `dta holder new NAME`, and sends you \
                  NAME.holder.pub. For a trial, type a name in place of a file.",
             );
-            holders = self.ask_for("holder", 1, false)?;
+            holders = self.ask_for_people("holder", 1, false)?;
         }
-        let m = threshold(args.m, holders.len(), "holders must come to unlock it")?;
+        let m = ask_threshold(args.m, holders.len(), "holders must come to unlock it")?;
 
         let mut domain = args.domain.clone();
-        if self.offers() && domain.is_empty() {
+        if self.is_interactive() && domain.is_empty() {
             print_wrapped(
                 "",
                 "A domain set is a second group of holders. Without one, the D-TA is lost for good when its HSM breaks.",
             );
-            domain = self.ask_for("domain holder", 1, true)?;
+            domain = self.ask_for_people("domain holder", 1, true)?;
         }
 
         let domain_m = (!domain.is_empty()).then(|| {
-            threshold(
+            ask_threshold(
                 args.domain_m,
                 domain.len(),
                 "domain holders must come to recover it",
@@ -343,8 +347,8 @@ impl Planning<'_> {
         });
         let domain_m = domain_m.transpose()?;
 
-        Ok(Dta::new("ceremony plan")?
-            .with("--authority", [&self.site.name])
+        Ok(DtaSubprocess::new("ceremony plan")?
+            .with("--authority", [&self.instance.name])
             .with("--m", [m])
             .with("--holder-pub", holders)
             .with("--domain-m", domain_m)
@@ -352,18 +356,18 @@ impl Planning<'_> {
     }
 
     /// Asks for the public files of at least `min` people.
-    fn ask_for(&self, who: &str, fewest: usize, is_optional: bool) -> Result<Vec<PathBuf>> {
+    fn ask_for_people(&self, who: &str, min: usize, is_optional: bool) -> Result<Vec<PathBuf>> {
         let mut people = Vec::new();
         loop {
             let end = match people.len() {
                 0 if is_optional => " (Enter: none)",
-                count if count >= fewest => " (Enter: no more)",
+                count if count >= min => " (Enter: no more)",
                 _ => "",
             };
             let prompt = format!("public file of {who} {}{end}: ", people.len() + 1);
-            let typed = console::ask_path(&prompt, HOLDERS)?;
+            let typed = terminal_io::ask_path(&prompt, HOLDERS)?;
 
-            let before = read_people(&people)?;
+            let before = read_public_files(&people)?;
             match typed.parse::<HolderName>() {
                 _ if typed.is_empty() && !end.is_empty() => return Ok(people),
                 _ if typed.is_empty() => {}
@@ -373,20 +377,22 @@ impl Planning<'_> {
                         true => format!("{} exists already. Use that key?", public.display()),
                         false => format!("Make a key for {name} on this machine?"),
                     };
-                    if console::ask_yes(&question)? {
+                    if terminal_io::ask_yes(&question)? {
                         people.push(self.new_holder(&name, None)?);
                     }
                 }
-                _ => match read_people(&[PathBuf::from(&typed)]) {
+                _ => match read_public_files(&[PathBuf::from(&typed)]) {
                     Ok(_) => people.push(typed.into()),
-                    Err(error) => console::complain(&base::error::causes(&error), error.remedy()),
+                    Err(error) => {
+                        terminal_io::print_error(&base::error::error_chain(&error), error.remedy())
+                    }
                 },
             }
 
             // The plan would refuse a repeated person too, but only once it is written.
-            for new in read_people(&people[before.len()..])? {
+            for new in read_public_files(&people[before.len()..])? {
                 if before.iter().any(|earlier| earlier.name == new.name) {
-                    console::complain(
+                    terminal_io::print_error(
                         &format!("you have named {} already", new.name),
                         Some("name somebody else"),
                     );
@@ -403,25 +409,25 @@ impl Planning<'_> {
             let note = format!("{name} keeps the key in {}.", public.display());
             print_wrapped("note: ", &note);
         } else {
-            let new = Dta::new("holder new")?.arg(name.as_str());
+            let new = DtaSubprocess::new("holder new")?.arg(name.as_str());
             new.with("--passphrase-file", passphrase).run()?;
         }
         Ok(public)
     }
 }
 
-fn ask_for_last_plan(chain: &ManifestChain) -> Result<Option<Plan>> {
+fn ask_for_last_plan(chain: &ManifestChain) -> Result<Option<CeremonyPlan>> {
     print_wrapped(
         "",
         "If this D-TA has approvers, name the plan of its last founding, reshare or recovery to keep them.",
     );
 
-    ask(None, "the last plan, or the word none: ", HOLDERS, |text| {
+    flag_or_prompt(None, "the last plan, or the word none: ", HOLDERS, |text| {
         if text == "none" {
             return Ok(None);
         }
-        match last_plan::read(Path::new(text)) {
-            Some(plan) if last_plan::fits(&plan, chain) => Ok(Some(plan)),
+        match current_set_plan::read(Path::new(text)) {
+            Some(plan) if current_set_plan::matches_chain(&plan, chain) => Ok(Some(plan)),
             Some(_) => Err(format!(
                 "{text} is not the plan that dealt this backup's shares"
             )),
@@ -431,14 +437,14 @@ fn ask_for_last_plan(chain: &ManifestChain) -> Result<Option<Plan>> {
 }
 
 /// How many of `n` people are needed. `what` ends the question.
-fn threshold(given: Option<u8>, n: usize, what: &str) -> Result<String> {
-    let most = n / 2 + 1;
-    let m = ask(
+fn ask_threshold(given: Option<u8>, n: usize, what: &str) -> Result<String> {
+    let majority = n / 2 + 1;
+    let m = flag_or_prompt(
         given.map(usize::from).or((n == 1).then_some(1)),
-        &format!("how many of the {n} {what} [{most}]: "),
+        &format!("how many of the {n} {what} [{majority}]: "),
         QUORUM,
         |text| match text.parse() {
-            _ if text.is_empty() => Ok(most),
+            _ if text.is_empty() => Ok(majority),
             Ok(m) if (1..=n).contains(&m) => Ok(m),
             _ => Err(format!("expected a number from 1 to {n}")),
         },

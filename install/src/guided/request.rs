@@ -4,27 +4,27 @@ use std::path::PathBuf;
 
 use base::Result;
 use base::error::{conflict, failed, usage};
-use base::files::{self, Privacy};
-use cli_support::console::{self, print_wrapped};
+use base::files::{self, FileVisibility};
+use cli_support::fingerprint::print_hash;
 use cli_support::output::{is_json, print_json};
-use cli_support::words::print_hash;
-use cli_support::{Site, VERIFIER};
+use cli_support::terminal_io::{self, print_wrapped};
+use cli_support::{Instance, VERIFIER_USER};
 use login::settings::Origin;
 use login_server::verifier::Config;
-use operator_protocol::armour::Armoured;
-use quorum::Version1;
+use operator_protocol::armour::ArmourKind;
+use quorum::FormatVersion1;
 use state::{CustomerId, PermitWindow};
-use wire::keys::{Algorithm, SigningKey};
+use wire::keys::{SignatureAlgorithm, SigningKey};
 
-use super::Destination;
-use super::key_change::KeyChange;
-use crate::registration::Request;
-use crate::setup::key_set::OLD_KEYS;
+use super::ArmourOutput;
+use super::key_change_record::KeyChangeRecord;
+use crate::login_selector::{LoginSelector, REQUEST_FILE};
+use crate::registration::CustomerRegistrationRequest;
+use crate::setup::key_set::OLD_KEYS_FILE;
 use crate::steps;
-use crate::which_login::{REQUEST_FILE, WhichLogin};
 use client::failure;
 
-const USUAL_DAYS: u32 = PermitWindow::OF_NEW_CUSTOMERS.days();
+const DEFAULT_PERMIT_DAYS: u32 = PermitWindow::FOR_NEW_CUSTOMERS.days();
 
 /// Make a login's signing key, and print the text that asks D-TAs to serve it.
 ///
@@ -34,7 +34,7 @@ const USUAL_DAYS: u32 = PermitWindow::OF_NEW_CUSTOMERS.days();
     after_help = "Examples:\n  dta login request https://login.example > login.request\n  \
     dta login request --new-keys > login.request"
 )]
-pub struct RequestArgs {
+pub struct LoginRequestArgs {
     /// The address at which people and applications will reach the login. It can never change. A login that is set up
     /// knows it.
     #[arg(value_name = "URL")]
@@ -53,30 +53,38 @@ pub struct RequestArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "json")]
     out: Option<PathBuf>,
     #[command(flatten)]
-    which: WhichLogin,
+    which: LoginSelector,
 }
 
-pub(super) fn request(args: &RequestArgs) -> Result {
-    console::stand_aside();
-    let out = Destination::new(args.out.as_deref(), Armoured::LoginRequest)?;
+pub(super) fn request(args: &LoginRequestArgs) -> Result {
+    terminal_io::redirect_to_stderr();
+    let out = ArmourOutput::new(args.out.as_deref(), ArmourKind::LoginRequest)?;
     if args.new_keys {
-        let site = args.which.for_change()?;
-        return show(&for_new_keys(&site, args)?, &out, "`dta login change`");
-    }
-
-    let site = args.which.for_request(args.issuer.as_ref())?;
-    if site.has("authority") {
-        return Err(
-            conflict(format!("a D-TA on this machine is called {}", site.name))
-                .remedy_is("give the login another --site"),
+        let instance = args.which.for_change()?;
+        return print_request(
+            &request_new_keys(&instance, args)?,
+            &out,
+            "`dta login change`",
         );
     }
 
-    let file = site.etc(REQUEST_FILE);
-    let is_set_up = site.has("verifier");
+    let instance = args.which.for_request(args.issuer.as_ref())?;
+    if instance.has_role("authority") {
+        return Err(conflict(format!(
+            "a D-TA on this machine is called {}",
+            instance.name
+        ))
+        .remedy_is("give the login another --site"));
+    }
+
+    let file = instance.etc(REQUEST_FILE);
+    let is_set_up = instance.has_role("verifier");
     let earlier = match (file.exists(), is_set_up) {
-        (true, _) => Some(steps::read(&file, Request::from_armour)?),
-        (false, true) => Some(of_set_up(&site, args)?),
+        (true, _) => Some(steps::read_armoured(
+            &file,
+            CustomerRegistrationRequest::from_armour,
+        )?),
+        (false, true) => Some(request_from_config(&instance, args)?),
         (false, false) => None,
     };
 
@@ -87,25 +95,26 @@ pub(super) fn request(args: &RequestArgs) -> Result {
     let customer = match (&args.customer, &earlier) {
         (Some(customer), _) => customer.clone(),
         (None, Some(earlier)) => earlier.customer.clone(),
-        (None, None) => usual_name(&issuer)?,
+        (None, None) => default_customer_name(&issuer)?,
     };
-    expect_name_for_people(&customer)?;
+    ensure_not_machine_customer(&customer)?;
 
     let days = (args.permit_days).or(earlier.as_ref().map(|it| it.permit_window_days.days()));
-    let request = Request {
-        v: Version1,
+    let request = CustomerRegistrationRequest {
+        v: FormatVersion1,
         customer,
         issuer,
-        permit_window_days: PermitWindow::new(days.unwrap_or(USUAL_DAYS)).map_err(usage)?,
+        permit_window_days: PermitWindow::new(days.unwrap_or(DEFAULT_PERMIT_DAYS))
+            .map_err(usage)?,
         key: match is_set_up {
-            true => key_in_use(&pins(&site)?)?,
-            false => signing_key(&site)?.verifying_key().to_pem(),
+            true => key_in_use(&load_pins(&instance)?)?,
+            false => load_or_generate_key(&instance)?.verifying_key().to_pem(),
         },
     };
 
     // A login that is set up may have replaced its signing key since, and may ask for another number of days.
     let earlier = earlier.map(|earlier| match is_set_up {
-        true => Request {
+        true => CustomerRegistrationRequest {
             key: request.key.clone(),
             permit_window_days: request.permit_window_days,
             ..earlier
@@ -125,24 +134,33 @@ pub(super) fn request(args: &RequestArgs) -> Result {
         }));
     }
 
-    files::replace(&file, request.to_armour().as_bytes(), Privacy::Public)?;
+    files::replace(
+        &file,
+        request.to_armour().as_bytes(),
+        FileVisibility::Public,
+    )?;
 
     let next = match is_set_up {
         true => "`dta login change`, unless you only ask for more days",
         false => "`dta login start`",
     };
-    show(&request, &out, next)
+    print_request(&request, &out, next)
 }
 
 /// The request of a login that is to become a new customer. An earlier run may have made it.
-fn for_new_keys(site: &Site, args: &RequestArgs) -> Result<Request> {
-    let last = KeyChange::read(site)?;
-    if site.etc(OLD_KEYS).exists() && last.as_ref().is_some_and(|last| last.is_in_force(site)) {
+fn request_new_keys(
+    instance: &Instance,
+    args: &LoginRequestArgs,
+) -> Result<CustomerRegistrationRequest> {
+    let last = KeyChangeRecord::read(instance)?;
+    if instance.etc(OLD_KEYS_FILE).exists()
+        && last.as_ref().is_some_and(|last| last.is_in_force(instance))
+    {
         return Err(conflict("the last change of keys is not finished")
             .remedy_is("finish it with `dta login change`, and then ask again"));
     }
 
-    let is_as_asked = |request: &Request| {
+    let is_as_asked = |request: &CustomerRegistrationRequest| {
         args.customer
             .as_ref()
             .is_none_or(|name| *name == request.customer)
@@ -151,45 +169,49 @@ fn for_new_keys(site: &Site, args: &RequestArgs) -> Result<Request> {
                 .is_none_or(|days| days == request.permit_window_days.days())
     };
 
-    let number_in_use = KeyChange::number_of(&Config::read(&site.config("verifier"))?);
+    let number_in_use =
+        KeyChangeRecord::key_number(&Config::read(&instance.config_file("verifier"))?);
     // A D-TA may have accepted the last request, so its number is never used again.
     let number = number_in_use
         .max(last.as_ref().map_or(1, |last| last.number))
         .saturating_add(1);
 
     if let Some(last) = last
-        && last.is_waiting(site)
+        && last.is_pending(instance)
         && is_as_asked(&last.request)
-        && !last.may_be_stolen(steps::login_status(site).as_ref())
+        && !last.may_be_stolen(steps::login_status(instance).as_ref())
     {
-        print_wrapped("note: ", &last.age(site));
+        print_wrapped("note: ", &last.key_age_note(instance));
         return Ok(last.request);
     }
 
-    let in_use = if site.etc(REQUEST_FILE).exists() {
-        steps::read(&site.etc(REQUEST_FILE), Request::from_armour)?
+    let in_use = if instance.etc(REQUEST_FILE).exists() {
+        steps::read_armoured(
+            &instance.etc(REQUEST_FILE),
+            CustomerRegistrationRequest::from_armour,
+        )?
     } else {
-        of_set_up(site, args)?
+        request_from_config(instance, args)?
     };
     let customer = match &args.customer {
         Some(customer) => customer.clone(),
-        None => renumbered(&in_use.customer, number_in_use, number)?,
+        None => next_customer_name(&in_use.customer, number_in_use, number)?,
     };
-    expect_name_for_people(&customer)?;
+    ensure_not_machine_customer(&customer)?;
     let days = args.permit_days.unwrap_or(in_use.permit_window_days.days());
 
-    let key = SigningKey::generate(Algorithm::Ed25519).map_err(failed)?;
-    let request = Request {
+    let key = SigningKey::generate(SignatureAlgorithm::Ed25519).map_err(failed)?;
+    let request = CustomerRegistrationRequest {
         customer,
         key: key.verifying_key().to_pem(),
         permit_window_days: PermitWindow::new(days).map_err(usage)?,
         ..in_use
     };
-    Ok(KeyChange::ask(site, number, request, &key)?.request)
+    Ok(KeyChangeRecord::create(instance, number, request, &key)?.request)
 }
 
 /// `login-example-2` after `login-example`, and then `login-example-3`.
-fn renumbered(in_use: &CustomerId, number_in_use: u32, number: u32) -> Result<CustomerId> {
+fn next_customer_name(in_use: &CustomerId, number_in_use: u32, number: u32) -> Result<CustomerId> {
     let ending = format!("-{number_in_use}");
     let stem = in_use
         .as_str()
@@ -199,7 +221,7 @@ fn renumbered(in_use: &CustomerId, number_in_use: u32, number: u32) -> Result<Cu
     name.map_err(|error| usage(error).remedy_is("choose one with --customer"))
 }
 
-fn expect_name_for_people(customer: &CustomerId) -> Result {
+fn ensure_not_machine_customer(customer: &CustomerId) -> Result {
     if customer.as_str().ends_with(mpin::pass::CUSTOMER_SUFFIX) {
         return Err(usage(format!("the name {customer} is kept for machines"))
             .remedy_is("choose another with --customer"));
@@ -208,7 +230,11 @@ fn expect_name_for_people(customer: &CustomerId) -> Result {
 }
 
 /// Prints the request with its fingerprint. `next` names the command that takes the answers.
-fn show(request: &Request, out: &Destination<'_>, next: &str) -> Result {
+fn print_request(
+    request: &CustomerRegistrationRequest,
+    out: &ArmourOutput<'_>,
+    next: &str,
+) -> Result {
     if is_json() {
         let text = request.to_armour();
         let hash = request.hash();
@@ -228,37 +254,40 @@ fn show(request: &Request, out: &Destination<'_>, next: &str) -> Result {
     Ok(())
 }
 
-fn usual_name(issuer: &Origin) -> Result<CustomerId> {
+fn default_customer_name(issuer: &Origin) -> Result<CustomerId> {
     let name = issuer.host().replace('.', "-").parse();
     name.map_err(|error| usage(error).remedy_is("choose one with --customer"))
 }
 
 /// Reconstructs the request of a login service that `dta setup` has set up without one.
-fn of_set_up(site: &Site, args: &RequestArgs) -> Result<Request> {
-    let issuer = Config::read(&site.config("verifier"))?.issuer;
-    let pins = pins(site)?;
+fn request_from_config(
+    instance: &Instance,
+    args: &LoginRequestArgs,
+) -> Result<CustomerRegistrationRequest> {
+    let issuer = Config::read(&instance.config_file("verifier"))?.issuer;
+    let pins = load_pins(instance)?;
     let pinned = pins
         .dtas
         .iter()
         .find_map(|dta| dta.customer.as_ref()?.parse().ok());
 
-    Ok(Request {
-        v: Version1,
+    Ok(CustomerRegistrationRequest {
+        v: FormatVersion1,
         customer: args
             .customer
             .clone()
             .or(pinned)
-            .map_or_else(|| usual_name(&issuer), Ok)?,
+            .map_or_else(|| default_customer_name(&issuer), Ok)?,
         issuer,
         key: key_in_use(&pins)?,
-        permit_window_days: PermitWindow::new(args.permit_days.unwrap_or(USUAL_DAYS))
+        permit_window_days: PermitWindow::new(args.permit_days.unwrap_or(DEFAULT_PERMIT_DAYS))
             .map_err(usage)?,
     })
 }
 
-fn pins(site: &Site) -> Result<client::Config> {
-    let config = Config::read(&site.config("verifier"))?;
-    client::Config::load(&config.customer).map_err(failure::config)
+fn load_pins(instance: &Instance) -> Result<client::Config> {
+    let config = Config::read(&instance.config_file("verifier"))?;
+    client::Config::load(&config.customer).map_err(failure::from_config_error)
 }
 
 fn key_in_use(pins: &client::Config) -> Result<String> {
@@ -270,12 +299,17 @@ fn key_in_use(pins: &client::Config) -> Result<String> {
 }
 
 /// Generates the signing key unless an earlier run has done so, and returns it.
-fn signing_key(site: &Site) -> Result<SigningKey> {
-    let directory = site.directory();
+fn load_or_generate_key(instance: &Instance) -> Result<SigningKey> {
+    let directory = instance.config_dir();
     std::fs::create_dir_all(&directory)
         .map_err(|error| failed(format!("cannot create {}: {error}", directory.display())))?;
 
-    let new = SigningKey::generate(Algorithm::Ed25519).and_then(|key| key.to_pem());
-    site.secret("customer.key", new.map_err(failed)?.as_bytes(), VERIFIER)?;
-    client::config::read_signing_key(&site.etc("customer.key")).map_err(failure::config)
+    let new = SigningKey::generate(SignatureAlgorithm::Ed25519).and_then(|key| key.to_pem());
+    instance.write_secret(
+        "customer.key",
+        new.map_err(failed)?.as_bytes(),
+        VERIFIER_USER,
+    )?;
+    client::config::read_signing_key(&instance.etc("customer.key"))
+        .map_err(failure::from_config_error)
 }

@@ -3,35 +3,37 @@
 use std::path::PathBuf;
 
 use base::error::{conflict, failed, usage};
-use base::files::{self, Privacy};
-use base::{Exit, Result};
-use cli_support::consent::confirm;
-use cli_support::console::{self, Needed, print_wrapped};
+use base::files::{self, FileVisibility};
+use base::{ExitKind, Result};
+use cli_support::confirmation::confirm;
 use cli_support::output::{is_json, print_json};
-use cli_support::settings::expect_copy;
-use cli_support::{Kind, Site};
+use cli_support::settings::ensure_same_file_content;
+use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
+use cli_support::{Instance, InstanceKind};
 use client::failure;
 use login::settings::Origin;
-use login::users::Person;
+use login::users::UserUpdate;
 use login::{HOUR, Seconds};
-use login_server::verifier::operator::{Delivery, Order, Outcome, Owner};
+use login_server::verifier::operator::{
+    InvitationDelivery, InvitationOutcome, LoginOperatorRequest, UserView,
+};
 use login_server::verifier::{self, Config};
-use server_support::backups::Stamp;
+use server_support::backup_stamps::BackupStampFile;
 
-use super::answers::{self, Received, name_and_address};
-use super::change::{Change, has_moved, majority, meaning};
+use super::answers::{self, ReceivedAnswer, name_and_address};
+use super::change::{MembershipChange, describe_threshold, has_endpoint_changed, majority};
 use crate::backup::{self, recovery_key};
-use crate::doctor::Level;
-use crate::questions::{ListenArgs, LoginArgs, ask};
-use crate::setup::console::{ADMINISTRATORS, Console, ConsoleArgs};
-use crate::setup::login::{self as setup, Login};
-use crate::steps::{self, heading};
-use crate::which_login::WhichLogin;
+use crate::doctor::FindingLevel;
+use crate::login_selector::LoginSelector;
+use crate::setup::console::{ADMINISTRATORS, ConsoleSetup, ConsoleSetupArgs};
+use crate::setup::login::{self as setup, LoginSetup};
+use crate::setup_args::{ListenArgs, LoginSetupArgs, flag_or_prompt};
+use crate::steps::{self, print_heading};
 
-const INVITATION_LIFE: Seconds = 72 * HOUR;
-const ADMINISTRATOR: Needed = Needed {
+const INVITATION_LIFETIME: Seconds = 72 * HOUR;
+const ADMINISTRATOR: RequiredInput = RequiredInput {
     what: "the first administrator's name",
-    instead: "pass --admin",
+    remedy: "pass --admin",
 };
 
 /// Take the D-TAs' answers, set up and start the login with its console, and invite the first administrator.
@@ -43,7 +45,7 @@ const ADMINISTRATOR: Needed = Needed {
     after_help = "Examples:\n  dta login start east.answer west.answer\n  \
     dta login start east.answer west.answer --admin alice --self-signed --yes"
 )]
-pub struct StartArgs {
+pub struct LoginStartArgs {
     /// The text of `dta customer accept` from each D-TA. Each may be a whole mail.
     #[arg(value_name = "ANSWER", required = true)]
     answers: Vec<PathBuf>,
@@ -71,18 +73,18 @@ pub struct StartArgs {
     #[command(flatten)]
     listener: ListenArgs,
     #[command(flatten)]
-    login: LoginArgs,
+    login: LoginSetupArgs,
     #[command(flatten)]
-    console: ConsoleArgs,
+    console: ConsoleSetupArgs,
     #[command(flatten)]
-    which: WhichLogin,
+    which: LoginSelector,
 }
 
-pub(super) fn start(args: &mut StartArgs) -> Result {
+pub(super) fn start(args: &mut LoginStartArgs) -> Result {
     args.listener.is_guided = true;
-    let site = args.which.requested()?;
-    let request = answers::request_of(&site)?;
-    let answers = answers::read(&site, &args.answers)?;
+    let instance = args.which.find_requested()?;
+    let request = answers::load_request(&instance)?;
+    let answers = answers::read(&instance, &args.answers)?;
 
     if answers.len() == 1 && !args.single_dta {
         return Err(
@@ -97,70 +99,77 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
     }
 
     // From `verifier.toml` on, the D-TAs are pinned. Setup writes the console's file last.
-    let is_pinned = site.has("verifier");
+    let is_pinned = instance.has_role("verifier");
     let admin = match is_pinned {
         true => args.admin.clone(),
         false => Some(ask_for_admin(args.admin.clone())?),
     };
     if is_pinned {
-        describe_pinned(&site, &answers)?;
+        check_pinned_dtas(&instance, &answers)?;
     }
 
-    if is_pinned && site.has("console") {
-        apply_flags(&site, args)?;
-        let directory = site.directory();
-        console::say(&format!(
+    if is_pinned && instance.has_role("console") {
+        apply_flags(&instance, args)?;
+        let directory = instance.config_dir();
+        terminal_io::print_line(&format!(
             "This login is set up already, in {}.",
             directory.display()
         ));
     } else {
-        let console = Console::of(&args.console, &request.issuer)?;
+        let console = ConsoleSetup::new(&args.console, &request.issuer)?;
         if !is_pinned {
-            console::before_a_question(!args.yes);
-            heading(1, 4, "the D-TAs");
-            answers.iter().for_each(Received::describe);
+            terminal_io::mirror_until_prompt(!args.yes);
+            print_heading(1, 4, "the D-TAs");
+            answers.iter().for_each(ReceivedAnswer::print);
             confirm(
                 args.yes,
                 "Has each D-TA's operator read the same words to you, and are these all?",
                 "the same command asks again; if the words differ, ask for that answer again",
             )?;
-            write_customer(&site, &answers)?;
+            write_customer(&instance, &answers)?;
         }
 
-        heading(2, 4, "this machine");
-        let login = Login {
+        print_heading(2, 4, "this machine");
+        let login = LoginSetup {
             issuer: &request.issuer,
-            customer: &site.etc("customer.toml"),
+            customer: &instance.etc("customer.toml"),
             console: Some(&console),
         };
-        setup::set_up(&site, &args.login, &args.listener, &login).map_err(answers::explained)?;
+        setup::set_up(&instance, &args.login, &args.listener, &login)
+            .map_err(answers::with_guided_remedy)?;
     }
-    keep_recovery_key(&site, args)?;
+    ensure_recovery_key(&instance, args)?;
 
-    heading(3, 4, "the services");
-    let units = [Kind::Login.target(&site.name), site.unit("console")];
+    print_heading(3, 4, "the services");
+    let units = [
+        InstanceKind::Login.systemd_target(&instance.name),
+        instance.unit("console"),
+    ];
     let roles = ["verifier", "portal", "console"];
-    steps::start(&site, &[&units[0], &units[1]], &roles, || {
-        steps::lets_people_in(&site)
+    steps::start_services(&instance, &[&units[0], &units[1]], &roles, || {
+        steps::is_login_ready(&instance)
     })?;
 
-    if Stamp::Made.age(&site.folder(Kind::Login)).is_none() {
-        backup::make(&site, Kind::Login)?;
+    if BackupStampFile::LastBackup
+        .age(&instance.backup_folder(InstanceKind::Login))
+        .is_none()
+    {
+        backup::create(&instance, InstanceKind::Login)?;
     }
-    steps::check(&site, &[Level::Warn, Level::Fail])?;
+    steps::run_doctor(&instance, &[FindingLevel::Warn, FindingLevel::Fail])?;
 
-    let config = Config::read(&site.config("verifier"))?;
-    form_group(&site, args)?;
+    let config = Config::read(&instance.config_file("verifier"))?;
+    form_group(&instance, args)?;
 
-    heading(4, 4, "the first administrator");
-    let first = first_administrator(&config, admin.clone(), args.keep_invitation)?;
+    print_heading(4, 4, "the first administrator");
+    let first = invite_first_admin(&config, admin.clone(), args.keep_invitation)?;
     if !is_json() {
-        backup::say_what_to_keep(&site, Kind::Login);
-        steps::say_what_is_open(&site);
+        backup::print_what_to_keep(&instance, InstanceKind::Login);
+        steps::print_remaining_steps(&instance);
     }
-    announce(&site, &request.issuer, &first)?;
+    print_summary(&instance, &request.issuer, &first)?;
 
-    match admin.filter(|_| matches!(first, First::Past)) {
+    match admin.filter(|_| matches!(first, FirstAdminOutcome::NobodyInvited)) {
         Some(name) => Err(conflict(
             "--admin cannot take effect any more: the login has its first administrator",
         )
@@ -172,47 +181,49 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
 }
 
 /// Applies the flags to a login service that is already set up.
-fn apply_flags(site: &Site, args: &StartArgs) -> Result {
-    args.login.expect_in_force(site)?;
-    let is_in_use = Stamp::Made.age(&site.folder(Kind::Login)).is_some();
-    args.listener.apply(site, "portal", is_in_use)?;
+fn apply_flags(instance: &Instance, args: &LoginStartArgs) -> Result {
+    args.login.ensure_matches_config(instance)?;
+    let is_in_use = BackupStampFile::LastBackup
+        .age(&instance.backup_folder(InstanceKind::Login))
+        .is_some();
+    args.listener.apply(instance, "portal", is_in_use)?;
 
     // Behind a reverse proxy, only the console needs the CA.
-    if site.setting("portal", "tls_cert").is_empty() {
-        let copy = site
+    if instance.setting("portal", "tls_cert").is_empty() {
+        let copy = instance
             .setting("console", "ca_file")
             .pop()
             .unwrap_or("ca_file".to_owned());
-        expect_copy(
+        ensure_same_file_content(
             "--ca-file",
             args.listener.certificate.ca_file.as_deref(),
-            &site.etc(&copy),
+            &instance.etc(&copy),
         )?;
     }
-    args.console.apply(site)
+    args.console.apply(instance)
 }
 
-fn keep_recovery_key(site: &Site, args: &StartArgs) -> Result {
-    let usual = PathBuf::from(format!("{}.recovery-key", site.name));
+fn ensure_recovery_key(instance: &Instance, args: &LoginStartArgs) -> Result {
+    let usual = PathBuf::from(format!("{}.recovery-key", instance.name));
     match &args.recovery_key {
-        given if !recovery_key::is_adopted(site) => {
-            recovery_key::adopt(site, given.as_ref().unwrap_or(&usual))
+        given if !recovery_key::is_configured(instance) => {
+            recovery_key::configure(instance, given.as_ref().unwrap_or(&usual))
         }
-        Some(file) if !recovery_key::is_in_use(site, file)? => Err(conflict(
+        Some(file) if !recovery_key::is_in_use(instance, file)? => Err(conflict(
             "--recovery-key cannot take effect any more: the login has another",
         )
         .remedy_is(format!(
             "leave the flag out, or replace the key with `{}`",
-            recovery_key::command(site)
+            recovery_key::setup_command(instance)
         ))),
         _ => Ok(()),
     }
 }
 
 /// Offers a group if there are three D-TAs or more, or goes on with one that an earlier run has begun.
-fn form_group(site: &Site, args: &StartArgs) -> Result {
-    let change = Change::new(site, args.no_wait)?;
-    let pinned = change.pinned()?;
+fn form_group(instance: &Instance, args: &LoginStartArgs) -> Result {
+    let change = MembershipChange::new(instance, args.no_wait)?;
+    let pinned = change.load_pins()?;
     let parties = pinned.dtas.len();
     let in_force = pinned.together.group().map(|it| it.threshold());
 
@@ -225,8 +236,8 @@ fn form_group(site: &Site, args: &StartArgs) -> Result {
         }
         (_, Some(_)) if change.is_finished() => return Ok(()),
         (Some(_), Some(_)) => {
-            change.put_in_force()?;
-            Change::confirm_finish(args.yes)?;
+            change.activate()?;
+            MembershipChange::confirm_finish(args.yes)?;
             return change.finish();
         }
         // Another command may have made this split, and nobody has asked this one to wipe a key.
@@ -244,9 +255,10 @@ fn form_group(site: &Site, args: &StartArgs) -> Result {
             let what = format!(
                 "\nThe login now needs all {parties} D-TAs. They can form a group instead, if their operators and holders are at hand."
             );
-            console::before_a_question(!args.yes);
-            print_wrapped("", &format!("{what} {}", meaning(threshold)));
-            if args.yes || !console::can_ask() || !console::ask_yes("Form that group now?")? {
+            terminal_io::mirror_until_prompt(!args.yes);
+            print_wrapped("", &format!("{what} {}", describe_threshold(threshold)));
+            if args.yes || !terminal_io::can_ask() || !terminal_io::ask_yes("Form that group now?")?
+            {
                 print_wrapped(
                     "",
                     &format!("For that, run `dta login change --threshold {threshold}`."),
@@ -258,13 +270,13 @@ fn form_group(site: &Site, args: &StartArgs) -> Result {
     };
 
     change.split(&[], &[], threshold)?;
-    change.put_in_force()?;
+    change.activate()?;
     change.finish()
 }
 
 fn ask_for_admin(given: Option<String>) -> Result<String> {
     let prompt = "user name of the first administrator: ";
-    ask(given, prompt, ADMINISTRATOR, |text| {
+    flag_or_prompt(given, prompt, ADMINISTRATOR, |text| {
         Some(text.to_owned())
             .filter(|it| !it.is_empty())
             .ok_or("type a name".to_owned())
@@ -273,15 +285,15 @@ fn ask_for_admin(given: Option<String>) -> Result<String> {
 
 /// Writes `customer.toml` and its certificates as setup would copy them. Until setup has begun, other answers may replace
 /// them.
-fn write_customer(site: &Site, answers: &[Received]) -> Result {
+fn write_customer(instance: &Instance, answers: &[ReceivedAnswer]) -> Result {
     let mut tables = Vec::new();
     let mut names = Vec::new();
-    for (at, Received { answer, .. }) in answers.iter().enumerate() {
-        let mut table = answer.table_among(&names)?;
+    for (at, ReceivedAnswer { answer, .. }) in answers.iter().enumerate() {
+        let mut table = answer.table_with_unique_name(&names)?;
         names.extend(table["name"].as_str().map(str::to_owned));
         if let Some(ca) = &answer.ca {
-            let file = setup::ca_file(at + 1);
-            files::replace(&site.etc(&file), ca.as_bytes(), Privacy::Public)?;
+            let file = setup::ca_file_name(at + 1);
+            files::replace(&instance.etc(&file), ca.as_bytes(), FileVisibility::Public)?;
             table.insert("ca_file".into(), file.into());
         }
         tables.push(table);
@@ -291,23 +303,23 @@ fn write_customer(site: &Site, answers: &[Received]) -> Result {
         ("key_file".to_owned(), "customer.key".into()),
         ("dta".to_owned(), tables.into()),
     ]);
-    let path = site.etc("customer.toml");
+    let path = instance.etc("customer.toml");
     Ok(files::replace(
         &path,
         file.to_string().as_bytes(),
-        Privacy::Public,
+        FileVisibility::Public,
     )?)
 }
 
 /// Shows the D-TAs that an earlier run has pinned. This run keeps them, so it asks nothing about the D-TAs' answers.
-fn describe_pinned(site: &Site, answers: &[Received]) -> Result {
-    let path = Config::read(&site.config("verifier"))?.customer;
-    let pinned = client::Config::load(&path).map_err(failure::config)?;
+fn check_pinned_dtas(instance: &Instance, answers: &[ReceivedAnswer]) -> Result {
+    let path = Config::read(&instance.config_file("verifier"))?.customer;
+    let pinned = client::Config::load(&path).map_err(failure::from_config_error)?;
 
     for one in answers {
-        let how = match one.member_of(&pinned) {
+        let how = match one.find_member(&pinned) {
             None => "without that",
-            Some(_) if has_moved(&path, one)? => "with another answer of the",
+            Some(_) if has_endpoint_changed(&path, one)? => "with another answer of the",
             Some(_) => continue,
         };
         let what = format!(
@@ -331,7 +343,7 @@ fn describe_pinned(site: &Site, answers: &[Received]) -> Result {
 }
 
 /// What a run has done about the first administrator.
-enum First {
+enum FirstAdminOutcome {
     Invited {
         name: String,
         url: String,
@@ -341,43 +353,46 @@ enum First {
     /// This administrator has logged in already.
     Enrolled(String),
     /// The login is past its first invitation, and the run has invited nobody.
-    Past,
+    NobodyInvited,
 }
 
 /// Invites the first administrator, or replaces that invitation while nobody has used it. `name` is the one that the
 /// operator has given so far.
-fn first_administrator(
+fn invite_first_admin(
     config: &Config,
     name: Option<String>,
     keep_invitation: bool,
-) -> Result<First> {
-    let users: Vec<Owner> = verifier::ask(config, &Order::List)?;
-    let is_admin = |one: &Owner| one.user.is_in(ADMINISTRATORS);
-    let has_logged_in = |one: &Owner| one.devices.iter().any(|it| it.last_login.is_some());
+) -> Result<FirstAdminOutcome> {
+    let users: Vec<UserView> = verifier::call_verifier(config, &LoginOperatorRequest::List)?;
+    let is_admin = |one: &UserView| one.user.is_in(ADMINISTRATORS);
+    let has_logged_in = |one: &UserView| one.devices.iter().any(|it| it.last_login.is_some());
     let is_in_use = users.iter().any(has_logged_in);
     let is_first_run = !is_in_use && !users.iter().any(is_admin);
     if name.is_none() && !is_first_run {
-        return Ok(First::Past);
+        return Ok(FirstAdminOutcome::NobodyInvited);
     }
 
     let name = ask_for_admin(name)?;
-    let known = match verifier::ask::<Owner>(config, &Order::Show(name.clone())) {
-        Err(error) if error.exit() == Exit::Refused => None,
+    let known = match verifier::call_verifier::<UserView>(
+        config,
+        &LoginOperatorRequest::Show(name.clone()),
+    ) {
+        Err(error) if error.exit() == ExitKind::Refused => None,
         shown => Some(shown?),
     };
 
-    let delivery = Delivery {
-        life: INVITATION_LIFE,
+    let delivery = InvitationDelivery {
+        life: INVITATION_LIFETIME,
         by_mail: false,
     };
-    let order = match known {
+    let request = match known {
         None if is_first_run => {
-            let person = Person {
+            let person = UserUpdate {
                 name: name.clone(),
                 groups: Some(vec![ADMINISTRATORS.to_owned()]),
-                ..Person::default()
+                ..UserUpdate::default()
             };
-            Order::Add(person, delivery)
+            LoginOperatorRequest::Add(person, delivery)
         }
         Some(user) if !is_admin(&user) => {
             return Err(
@@ -386,54 +401,56 @@ fn first_administrator(
                 ),
             );
         }
-        Some(admin) if has_logged_in(&admin) => return Ok(First::Enrolled(name)),
-        Some(_) if keep_invitation => return Ok(First::Waiting(name)),
+        Some(admin) if has_logged_in(&admin) => return Ok(FirstAdminOutcome::Enrolled(name)),
+        Some(_) if keep_invitation => return Ok(FirstAdminOutcome::Waiting(name)),
         Some(_) if !users.iter().any(|one| is_admin(one) && has_logged_in(one)) => {
-            console::say(&format!(
+            terminal_io::print_line(&format!(
                 "Any earlier invitation of {name} no longer works."
             ));
-            Order::Invite(name.clone(), delivery)
+            LoginOperatorRequest::Invite(name.clone(), delivery)
         }
-        _ => return Ok(First::Past),
+        _ => return Ok(FirstAdminOutcome::NobodyInvited),
     };
 
-    let outcome: Outcome = verifier::ask(config, &order)?;
+    let outcome: InvitationOutcome = verifier::call_verifier(config, &request)?;
     for warning in &outcome.changes.warnings {
-        console::print_complaint("warning: ", warning);
+        terminal_io::print_diagnostic("warning: ", warning);
     }
 
     let url = outcome.invitations.into_iter().find_map(|one| one.url);
     let url = url.ok_or_else(|| failed("the verifier has made no invitation"))?;
     let url = url.0.to_string();
-    Ok(First::Invited { name, url })
+    Ok(FirstAdminOutcome::Invited { name, url })
 }
 
-fn announce(site: &Site, issuer: &Origin, first: &First) -> Result {
-    let address = login_console::Config::read(&site.config("console"))?.url;
+fn print_summary(instance: &Instance, issuer: &Origin, first: &FirstAdminOutcome) -> Result {
+    let address = login_console::Config::read(&instance.config_file("console"))?.url;
     let issuer = issuer.as_str();
     let url = address.as_str();
     if is_json() {
         let invitation = match first {
-            First::Invited { url, .. } => Some(url),
-            First::Waiting(_) | First::Enrolled(_) | First::Past => None,
+            FirstAdminOutcome::Invited { url, .. } => Some(url),
+            FirstAdminOutcome::Waiting(_)
+            | FirstAdminOutcome::Enrolled(_)
+            | FirstAdminOutcome::NobodyInvited => None,
         };
         return print_json(
             &serde_json::json!({ "issuer": issuer, "console": url, "invitation": invitation }),
         );
     }
 
-    console::say(&format!(
+    terminal_io::print_line(&format!(
         "\nThe login is at {issuer}, and its console at {url}."
     ));
     if let Some(port) = address.url().port().filter(|_| !address.is_https()) {
         let forward = format!("ssh -L {port}:localhost:{port} THIS-MACHINE");
-        console::say(&format!(
+        terminal_io::print_line(&format!(
             "From another machine, reach the console with: {forward}"
         ));
     }
 
-    if site.etc("ca.pem").exists() {
-        let ca = site.etc("ca.pem");
+    if instance.etc("ca.pem").exists() {
+        let ca = instance.etc("ca.pem");
         print_wrapped(
             "",
             &format!("Browsers and applications must trust {}.", ca.display()),
@@ -441,20 +458,22 @@ fn announce(site: &Site, issuer: &Origin, first: &First) -> Result {
     }
 
     match first {
-        First::Invited { name, url } => {
-            console::say(&format!(
+        FirstAdminOutcome::Invited { name, url } => {
+            terminal_io::print_line(&format!(
                 "\nGive this invitation only to {name}, who opens it within three days and chooses a PIN:\n\n  {url}"
             ));
             return Ok(());
         }
-        First::Waiting(name) => console::say(&format!(
+        FirstAdminOutcome::Waiting(name) => terminal_io::print_line(&format!(
             "{name} keeps the earlier invitation, unless it has expired."
         )),
-        First::Enrolled(name) => console::say(&format!("{name} has enrolled already.")),
-        First::Past => {}
+        FirstAdminOutcome::Enrolled(name) => {
+            terminal_io::print_line(&format!("{name} has enrolled already."))
+        }
+        FirstAdminOutcome::NobodyInvited => {}
     }
 
-    console::say(&format!(
+    terminal_io::print_line(&format!(
         "\nThe login is set up, so this command has invited nobody. To invite somebody:\n\n  \
          dta user add NAME                 a new user\n  \
          dta user add NAME --group {ADMINISTRATORS}  a new administrator\n  \

@@ -4,13 +4,13 @@ use std::path::PathBuf;
 
 use base::Result;
 use base::error::usage;
-use cli_support::{BY_PATH, SiteArgs, plain_path};
+use cli_support::{BY_PATH_HEADING, InstanceArgs, parse_unit_safe_path};
 
-use crate::questions::{CertificateArgs, existing, label};
+use crate::setup_args::{CertificateArgs, existing_file, parse_token_label};
 
-const DTA: &str = "For a D-TA";
-const RECOVERY: &str = "For a D-TA whose HSM is lost";
-const LOGIN: &str = "For a login";
+const DTA_HEADING: &str = "For a D-TA";
+const RECOVERY_HEADING: &str = "For a D-TA whose HSM is lost";
+const LOGIN_HEADING: &str = "For a login";
 
 /// Bring a D-TA or a login back from a backup, also on another machine or a new HSM.
 ///
@@ -40,21 +40,21 @@ pub struct RestoreArgs {
     #[command(flatten)]
     pub(super) certificate: CertificateArgs,
     #[command(flatten)]
-    pub(super) dta: DtaArgs,
+    pub(super) dta: DtaRestoreArgs,
     #[command(flatten)]
-    pub(super) login: LoginArgs,
+    pub(super) login: LoginRestoreArgs,
     #[command(flatten, next_help_heading = None)]
-    pub(super) site: SiteArgs,
+    pub(super) site: InstanceArgs,
 }
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
-#[command(next_help_heading = DTA)]
-pub(super) struct DtaArgs {
+#[command(next_help_heading = DTA_HEADING)]
+pub(super) struct DtaRestoreArgs {
     /// Put the backup in the place of a state that still opens. That state is kept.
     #[arg(long)]
     pub(super) replace: bool,
     /// The directory on another disk for the last checkpoint [default: as before].
-    #[arg(long, value_name = "DIR", value_parser = plain_path)]
+    #[arg(long, value_name = "DIR", value_parser = parse_unit_safe_path)]
     pub(super) anchor_dir: Option<PathBuf>,
     /// The directory of the audit log, if that has survived elsewhere. The log then goes on.
     #[arg(long, value_name = "DIR")]
@@ -68,7 +68,7 @@ pub(super) struct DtaArgs {
     #[command(flatten)]
     pub(super) token: TokenArgs,
     /// For scripts: a holder's key file, called NAME.holder; repeat for each holder who takes part.
-    #[arg(long = "holder-key", value_name = "FILE", value_parser = existing, requires = "shares")]
+    #[arg(long = "holder-key", value_name = "FILE", value_parser = existing_file, requires = "shares")]
     pub(super) holder_keys: Vec<PathBuf>,
     /// For scripts: the passphrase of each --holder-key.
     #[arg(long = "passphrase-file", value_name = "FILE")]
@@ -77,7 +77,7 @@ pub(super) struct DtaArgs {
     #[arg(long = "share", value_name = "FILE|DIR", requires = "holder_keys")]
     pub(super) shares: Vec<PathBuf>,
     /// Have the domain set recover the D-TA on an HSM that it has never used.
-    #[arg(long, help_heading = RECOVERY)]
+    #[arg(long, help_heading = RECOVERY_HEADING)]
     pub(super) new_hsm: bool,
     #[command(flatten)]
     pub(super) recovery: RecoveryArgs,
@@ -86,31 +86,31 @@ pub(super) struct DtaArgs {
 #[derive(Debug, Default, PartialEq, clap::Args)]
 pub(super) struct TokenArgs {
     /// The PKCS#11 library of the HSM [default: as before].
-    #[arg(long, value_name = "FILE", value_parser = existing)]
+    #[arg(long, value_name = "FILE", value_parser = existing_file)]
     pub(super) module: Option<PathBuf>,
     /// The label of its token [default: as before].
-    #[arg(long, value_name = "LABEL", value_parser = label)]
+    #[arg(long, value_name = "LABEL", value_parser = parse_token_label)]
     pub(super) token_label: Option<String>,
     /// The token's serial number, if its label does not tell it from others.
     #[arg(long, value_name = "SERIAL")]
     pub(super) token_serial: Option<String>,
     /// A file of mode 0600 with the token's user PIN. It is copied.
-    #[arg(long, value_name = "FILE", value_parser = existing)]
+    #[arg(long, value_name = "FILE", value_parser = existing_file)]
     pub(super) pin_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
-#[command(next_help_heading = RECOVERY)]
+#[command(next_help_heading = RECOVERY_HEADING)]
 #[group(requires = "new_hsm")]
 pub(super) struct RecoveryArgs {
     /// A customer's customer.toml, whose keys vouch for the backup; repeat for several.
-    #[arg(long, value_name = "FILE", value_parser = existing)]
+    #[arg(long, value_name = "FILE", value_parser = existing_file)]
     pub(super) pins: Vec<PathBuf>,
     /// Recover although no customer's file is at hand.
     #[arg(long, conflicts_with = "pins")]
     pub(super) without_pins: bool,
     /// The old log's last checkpoint, from a witness or a customer.
-    #[arg(long, value_name = "FILE", value_parser = existing)]
+    #[arg(long, value_name = "FILE", value_parser = existing_file)]
     pub(super) checkpoint: Option<PathBuf>,
     /// The public file of an unlock holder from now on; repeat for each [default: the same holders].
     #[arg(long = "holder-pub", value_name = "FILE")]
@@ -130,8 +130,8 @@ pub(super) struct RecoveryArgs {
 }
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
-#[command(next_help_heading = LOGIN)]
-pub(super) struct LoginArgs {
+#[command(next_help_heading = LOGIN_HEADING)]
+pub(super) struct LoginRestoreArgs {
     /// The file or the pipe with the recovery key, or - for standard input [default: a hidden prompt].
     #[arg(long, value_name = "FILE")]
     pub(super) recovery_key: Option<PathBuf>,
@@ -141,7 +141,7 @@ pub(super) struct LoginArgs {
     #[arg(long, conflicts_with = "recovery_key")]
     pub(super) unverified: bool,
     /// For a database file: the login's verifier.toml [default: $DTA_LOGIN_CONFIG].
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["SiteArgs", "root", "recovery_key"], help_heading = BY_PATH)]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["SiteArgs", "root", "recovery_key"], help_heading = BY_PATH_HEADING)]
     pub(super) config: Option<PathBuf>,
 }
 
@@ -151,15 +151,15 @@ pub(super) struct PostgresArgs {
     #[arg(long, value_name = "URL")]
     pub(super) database: Option<String>,
     /// A file of mode 0600 with the database's password. It is copied.
-    #[arg(long, value_name = "FILE", value_parser = existing)]
+    #[arg(long, value_name = "FILE", value_parser = existing_file)]
     pub(super) database_password_file: Option<PathBuf>,
     /// The certificate of the database's private CA. It is copied.
-    #[arg(long, value_name = "FILE", value_parser = existing)]
+    #[arg(long, value_name = "FILE", value_parser = existing_file)]
     pub(super) database_ca_file: Option<PathBuf>,
 }
 
 /// Refuses a group of flags that cannot take effect, if any of them is given.
-pub(super) fn expect_none<T: Default + PartialEq>(flags: &T, why: &str) -> Result {
+pub(super) fn ensure_no_flags<T: Default + PartialEq>(flags: &T, why: &str) -> Result {
     if *flags == T::default() {
         return Ok(());
     }

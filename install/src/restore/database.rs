@@ -4,41 +4,43 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::{refused, usage};
-use base::words::counted;
-use cli_support::consent::confirm;
-use cli_support::console;
-use cli_support::{Kind, RESTORING, Site, output};
-use login::{Restored, Trust};
-use login_server::verifier::{Loaded, database};
+use base::plural::pluralise;
+use cli_support::confirmation::confirm;
+use cli_support::terminal_io;
+use cli_support::{Instance, InstanceKind, RESTORE_MARKER, output};
+use login::{BackupTrust, LoginRestoreReport};
+use login_server::verifier::{LoadedVerifierConfig, database};
 
 use super::args::{PostgresArgs, RestoreArgs};
-use super::source::Source;
+use super::backup_source::BackupSource;
 
 /// Whether the operator wants only the database. One file of a backup folder means the whole login service, unless that
 /// is already on this machine.
-pub(super) fn is_meant(args: &RestoreArgs, source: &Source) -> bool {
+pub(super) fn is_database_only(args: &RestoreArgs, source: &BackupSource) -> bool {
     if source.configuration.is_none() || args.login.unverified || args.login.config.is_some() {
         return true;
     }
-    let is_here = by_path(args).is_some() || has_a_login(args);
+    let is_here = explicit_config(args).is_some() || has_login(args);
     is_here && !args.path.is_dir() && args.login.recovery_key.is_none()
 }
 
-fn by_path(args: &RestoreArgs) -> Option<PathBuf> {
+fn explicit_config(args: &RestoreArgs) -> Option<PathBuf> {
     let variable = std::env::var_os("DTA_LOGIN_CONFIG").filter(|_| !args.site.is_given());
     args.login.config.clone().or(variable.map(PathBuf::from))
 }
 
-fn has_a_login(args: &RestoreArgs) -> bool {
-    let is_whole = |site: &Site| site.has("verifier") && !site.etc(RESTORING).exists();
-    Site::all(&args.site.root).iter().any(is_whole)
+fn has_login(args: &RestoreArgs) -> bool {
+    let is_whole = |instance: &Instance| {
+        instance.has_role("verifier") && !instance.etc(RESTORE_MARKER).exists()
+    };
+    Instance::all(&args.site.root).iter().any(is_whole)
 }
 
-pub(super) fn run(args: &RestoreArgs, source: &Source) -> Result {
+pub(super) fn run(args: &RestoreArgs, source: &BackupSource) -> Result {
     let file = source.state.display();
-    let config = match by_path(args) {
+    let config = match explicit_config(args) {
         Some(config) => config,
-        None if has_a_login(args) => args.site.find(Kind::Login)?.config("verifier"),
+        None if has_login(args) => args.site.find(InstanceKind::Login)?.config_file("verifier"),
         None => {
             let what = format!(
                 "{file} is a login's database without its secrets, and no login is set up on this machine"
@@ -65,16 +67,16 @@ pub(super) fn run(args: &RestoreArgs, source: &Source) -> Result {
     }
 
     if args.check {
-        let users = try_out(
-            &Loaded::read(&config)?,
+        let users = dry_run(
+            &LoadedVerifierConfig::read(&config)?,
             &source.state,
             trust(flags.unverified),
         )?;
-        let facts = serde_json::json!({ "ok": true, "kind": Kind::Login, "backup": source.state, "users": users });
+        let facts = serde_json::json!({ "ok": true, "kind": InstanceKind::Login, "backup": source.state, "users": users });
         return output::print(&facts, |_| {
-            console::say(&format!(
+            terminal_io::print_line(&format!(
                 "This database would do. It has {}.",
-                counted(users, "user")
+                pluralise(users, "user")
             ))
         });
     }
@@ -91,29 +93,37 @@ pub(super) fn run(args: &RestoreArgs, source: &Source) -> Result {
 
 /// Puts `file` in the place of the database of the stopped verifier that `config` configures.
 pub fn restore_database(config: &Path, file: &Path, is_unverified: bool) -> Result {
-    let restored = database::restore(&Loaded::read(config)?, file, trust(is_unverified))?;
-    output::print(&restored, announce)
+    let restored = database::restore(
+        &LoadedVerifierConfig::read(config)?,
+        file,
+        trust(is_unverified),
+    )?;
+    output::print(&restored, print_summary)
 }
 
 /// Restores `file` in a temporary directory. Returns its number of users.
-pub(super) fn try_out(loaded: &Loaded, file: &Path, trust: Trust) -> Result<u32> {
-    let scratch = super::private_scratch(&std::env::temp_dir())?;
-    Ok(database::try_out(loaded, file, trust, scratch.path())?.users)
+pub(super) fn dry_run(
+    loaded: &LoadedVerifierConfig,
+    file: &Path,
+    trust: BackupTrust,
+) -> Result<u32> {
+    let scratch = super::private_temp_dir(&std::env::temp_dir())?;
+    Ok(database::test_restore(loaded, file, trust, scratch.path())?.users)
 }
 
-fn trust(is_unverified: bool) -> Trust {
+fn trust(is_unverified: bool) -> BackupTrust {
     if is_unverified {
-        Trust::Operator
+        BackupTrust::Operator
     } else {
-        Trust::Macs
+        BackupTrust::Macs
     }
 }
 
-fn announce(restored: &Restored) {
-    let note = |line: &str| console::note(&format!("{line}\n"));
+fn print_summary(restored: &LoginRestoreReport) {
+    let note = |line: &str| terminal_io::print_stderr(&format!("{line}\n"));
     println!(
         "restored {}; invitations and sessions have ended",
-        counted(restored.users, "user")
+        pluralise(restored.users, "user")
     );
 
     if !restored.verified {

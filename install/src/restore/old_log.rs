@@ -5,27 +5,27 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use audit::files::anchor_path;
-use audit::{Checkpoint, Event};
-use auditor::{Filter, VerifyOptions, anchored_checkpoint};
+use audit::{AuditEvent, Checkpoint};
+use auditor::{EntryFilter, LogVerifyOptions, anchored_checkpoint};
 use base::Result;
-use base::error::{Context, conflict, refused};
+use base::error::{ErrorContext, conflict, refused};
 use base::time::unix_seconds;
-use ceremony::restore::{changes_after, checkpoint_of, expect_entries_since};
-use cli_support::Kind;
-use cli_support::files::entries;
-use operator_protocol::logbook::AUDIT_DIR;
-use server_support::backups::Stamp;
+use ceremony::restore::{backup_checkpoint, changes_after, ensure_entries_since};
+use cli_support::InstanceKind;
+use cli_support::instance_files::entries;
+use operator_protocol::log_names::AUDIT_DIR;
+use server_support::backup_stamps::BackupStampFile;
 
 use super::dta::DtaRestore;
-use super::is_same_place;
-use super::staging::{STATE, rename};
-use crate::backup::{OLD_LOGS, log_in};
+use super::is_same_path;
+use super::state_swap::{STATE_FILE, rename};
+use crate::backup::{OLD_LOGS_DIR, log_copy_path};
 
 /// What a log begins with.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Beginning {
+pub(super) enum RestoredLogStart {
     /// The log is older than this restore, and goes on.
-    Earlier,
+    Continued,
     Restore,
     Recovery,
 }
@@ -39,14 +39,14 @@ impl DtaRestore<'_> {
 
         let own = self.staging.state_dir.join(AUDIT_DIR);
         if !entries(&own).is_empty() {
-            return self.expect_whole(own).map(Some);
+            return self.ensure_complete_log(own).map(Some);
         }
 
         // The folder's copy counts only if the anchor shows that nothing was signed after it. Otherwise the D-TA would
         // sign other entries in the place of lost ones.
         let copy = self
-            .anchored()
-            .and_then(|last| self.verify_copy(Some(&last)).ok()?);
+            .anchor_checkpoint()
+            .and_then(|last| self.verify_log_copy(Some(&last)).ok()?);
         Ok(copy.map(|(log, _)| log))
     }
 
@@ -58,10 +58,11 @@ impl DtaRestore<'_> {
 
         // A recovery begins a new log, and takes the old one only as evidence.
         let is_in_a_folder = log.canonicalize().is_ok_and(|real| {
-            real.parent()
-                .is_some_and(|folder| Stamp::Made.path(folder).exists() && real == log_in(folder))
+            real.parent().is_some_and(|folder| {
+                BackupStampFile::LastBackup.path(folder).exists() && real == log_copy_path(folder)
+            })
         });
-        if is_in_a_folder && !self.flags.new_hsm && self.anchored().is_none() {
+        if is_in_a_folder && !self.flags.new_hsm && self.anchor_checkpoint().is_none() {
             let what = format!(
                 "{} ends at the backup, and customers may have seen later entries",
                 log.display()
@@ -69,11 +70,11 @@ impl DtaRestore<'_> {
             return Err(refused(what).remedy_is("name the directory `audit` of the old state, or leave out --audit to begin a new log"));
         }
 
-        self.expect_whole(log).map(Some)
+        self.ensure_complete_log(log).map(Some)
     }
 
-    fn expect_whole(&self, log: PathBuf) -> Result<PathBuf> {
-        self.verify(&log, self.anchored().as_ref(), Vec::new()).map_err(|error| {
+    fn ensure_complete_log(&self, log: PathBuf) -> Result<PathBuf> {
+        self.verify_log(&log, self.anchor_checkpoint().as_ref(), Vec::new()).map_err(|error| {
             error.remedy_is(
                 "if the D-TA now runs on another machine, do not restore it here. Otherwise name the newest copy of \
                  the log with --audit, or give the log up with --log-is-lost",
@@ -82,18 +83,18 @@ impl DtaRestore<'_> {
         Ok(log)
     }
 
-    pub(super) fn expect_no_later_changes(&self, log: &Path) -> Result {
+    pub(super) fn ensure_no_later_changes(&self, log: &Path) -> Result {
         let mut latest = None;
         let mut first = None;
-        auditor::show(log, &Filter::default(), |entry| {
+        auditor::show(log, &EntryFilter::default(), |entry| {
             first.get_or_insert(entry.index);
             latest = entry.generation().or(latest);
             ControlFlow::Continue(())
         })?;
 
-        let since = checkpoint_of(&self.backup)?.head().size;
+        let since = backup_checkpoint(&self.backup)?.head().size;
         if !self.flags.new_hsm {
-            expect_entries_since(since, first.unwrap_or_default())?;
+            ensure_entries_since(since, first.unwrap_or_default())?;
         }
 
         // An earlier restore may have gone back to this very generation.
@@ -111,7 +112,10 @@ impl DtaRestore<'_> {
 
     /// Verifies the folder's log against the backup, and against a later checkpoint. Returns that log and its number of
     /// entries, or `None` if this kind of backup has no log.
-    pub(super) fn verify_copy(&self, later: Option<&Checkpoint>) -> Result<Option<(PathBuf, u64)>> {
+    pub(super) fn verify_log_copy(
+        &self,
+        later: Option<&Checkpoint>,
+    ) -> Result<Option<(PathBuf, u64)>> {
         let source = &self.restore.source;
         let Some(folder) = source
             .folder
@@ -125,14 +129,14 @@ impl DtaRestore<'_> {
             let mut shards = entries(&folder.join(AUDIT_DIR));
             // A restore needs no archived shard, and reading them all can take long.
             shards.retain(|shard| self.restore.args.check && shard.join("checkpoint").exists());
-            let log = log_in(folder);
-            let size = self.verify(&log, later, shards)?;
+            let log = log_copy_path(folder);
+            let size = self.verify_log(&log, later, shards)?;
             Ok(Some((log, size)))
         };
 
         // A backup from before an earlier restore belongs to one of the old logs.
         verify(folder).or_else(|error| {
-            let old = entries(&folder.join(OLD_LOGS));
+            let old = entries(&folder.join(OLD_LOGS_DIR));
             old.iter()
                 .find_map(|folder| verify(folder).ok())
                 .ok_or_else(|| {
@@ -144,16 +148,21 @@ impl DtaRestore<'_> {
     }
 
     /// Verifies a log against the backup's checkpoint and `later`. Returns its number of entries.
-    fn verify(&self, log: &Path, later: Option<&Checkpoint>, shards: Vec<PathBuf>) -> Result<u64> {
+    fn verify_log(
+        &self,
+        log: &Path,
+        later: Option<&Checkpoint>,
+        shards: Vec<PathBuf>,
+    ) -> Result<u64> {
         let mut known = vec![(
             self.restore.source.state.clone(),
-            checkpoint_of(&self.backup)?,
+            backup_checkpoint(&self.backup)?,
         )];
         known.extend(later.map(|later| (self.anchor_file(), later.clone())));
-        let options = VerifyOptions {
+        let options = LogVerifyOptions {
             known,
             shards,
-            ..VerifyOptions::default()
+            ..LogVerifyOptions::default()
         };
 
         let report = auditor::verify(log, &self.key, options)
@@ -167,34 +176,34 @@ impl DtaRestore<'_> {
 
     /// Renames the ended log's last checkpoint. It is evidence, but the authority would refuse the new log because of
     /// it.
-    pub(super) fn put_anchor_aside(&self) -> Result {
+    pub(super) fn move_anchor_aside(&self) -> Result {
         let anchor = self.anchor_file();
         if !anchor.exists() {
             return Ok(());
         }
         let kept = anchor.with_added_extension(format!("until-{}", unix_seconds()));
-        self.site
-            .as_user(Kind::Dta.user(), || rename(&anchor, &kept))
+        self.instance
+            .run_as_user(InstanceKind::Dta.user(), || rename(&anchor, &kept))
     }
 
     /// A restore for practice, below another root, must leave the checkpoint of the live D-TA alone, even of a stopped one.
-    pub(super) fn expect_own_anchor(&self) -> Result {
+    pub(super) fn ensure_own_anchor(&self) -> Result {
         let original = |key| {
             self.restore
                 .configuration
                 .setting("authority", key)
                 .map(PathBuf::from)
         };
-        if original("anchor_dir").is_none_or(|anchor| !is_same_place(&anchor, &self.anchor)) {
+        if original("anchor_dir").is_none_or(|anchor| !is_same_path(&anchor, &self.anchor)) {
             return Ok(());
         }
 
         let runs = original("operator_socket").is_some_and(|socket| {
-            socket != self.site.operator_socket() && UnixStream::connect(socket).is_ok()
+            socket != self.instance.operator_socket() && UnixStream::connect(socket).is_ok()
         });
         // A directory that this user cannot read may well hold a state.
         let has_state = original("state_dir")
-            .is_some_and(|directory| directory.join(STATE).try_exists().unwrap_or(true));
+            .is_some_and(|directory| directory.join(STATE_FILE).try_exists().unwrap_or(true));
         let verb = if runs {
             "runs"
         } else if has_state && self.restore.is_below_another_root {
@@ -212,29 +221,37 @@ impl DtaRestore<'_> {
     }
 
     /// The last checkpoint, if the disk of `anchor_dir` has survived.
-    pub(super) fn anchored(&self) -> Option<Checkpoint> {
+    pub(super) fn anchor_checkpoint(&self) -> Option<Checkpoint> {
         anchored_checkpoint(&self.anchor, &self.key).ok()?
     }
 
-    pub(super) fn beginning_in(&self, state_dir: &Path) -> Beginning {
+    pub(super) fn log_start_in(&self, state_dir: &Path) -> RestoredLogStart {
         // If the timer has added a backup since the restore began, the first entry names the earlier one.
         let source = &self.restore.source;
         let begun = source
             .state
-            .with_file_name(self.restore.begun().unwrap_or_default());
+            .with_file_name(self.restore.backup_in_progress().unwrap_or_default());
         let own = ceremony::cli::backup::read_backup(&begun)
             .map_or(self.backup.sha256(), |it| it.sha256());
 
-        let mut beginning = Beginning::Earlier;
+        let mut log_start = RestoredLogStart::Continued;
         // The authority's start says what is wrong with a log that cannot be read.
-        let _ = auditor::show(&state_dir.join(AUDIT_DIR), &Filter::default(), |entry| {
-            beginning = match entry.event() {
-                Ok(Event::Restored { backup, .. }) if backup.0 == own => Beginning::Restore,
-                Ok(Event::CeremonyRecover { backup, .. }) if backup.0 == own => Beginning::Recovery,
-                _ => Beginning::Earlier,
-            };
-            ControlFlow::Break(())
-        });
-        beginning
+        let _ = auditor::show(
+            &state_dir.join(AUDIT_DIR),
+            &EntryFilter::default(),
+            |entry| {
+                log_start = match entry.event() {
+                    Ok(AuditEvent::Restored { backup, .. }) if backup.0 == own => {
+                        RestoredLogStart::Restore
+                    }
+                    Ok(AuditEvent::CeremonyRecover { backup, .. }) if backup.0 == own => {
+                        RestoredLogStart::Recovery
+                    }
+                    _ => RestoredLogStart::Continued,
+                };
+                ControlFlow::Break(())
+            },
+        );
+        log_start
     }
 }

@@ -4,22 +4,22 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::failed;
-use base::files::{self, Privacy};
-use base::text::LONGEST_FILE;
+use base::files::{self, FileVisibility};
+use base::text::MAX_FILE_LEN;
 use ceremony::recover::read_pins;
-use cli_support::console::{Needed, print_wrapped};
-use cli_support::files::entries;
+use cli_support::instance_files::entries;
+use cli_support::terminal_io::{RequiredInput, print_wrapped};
 
 use super::dta::DtaRestore;
-use crate::backup::VKEY;
-use crate::guided::plan::{PeopleArgs, Planning, Recovered};
-use crate::questions::{ask, existing};
-use crate::steps::{self, Dta};
-use crate::unlock::share_among;
+use crate::backup::VKEY_FILE;
+use crate::guided::plan::{CeremonyPlanner, ParticipantArgs, RecoveryTarget};
+use crate::setup_args::{existing_file, flag_or_prompt};
+use crate::steps::{self, DtaSubprocess};
+use crate::unlock::find_share_file;
 
-const PINS: Needed = Needed {
+const PINS: RequiredInput = RequiredInput {
     what: "a customer's file that vouches for the backup",
-    instead: "pass --pins with a customer.toml, or --without-pins if none is available",
+    remedy: "pass --pins with a customer.toml, or --without-pins if none is available",
 };
 
 impl DtaRestore<'_> {
@@ -29,74 +29,76 @@ impl DtaRestore<'_> {
     }
 
     /// The directory for the new shares and the ceremony's records.
-    pub(super) fn records(&self) -> PathBuf {
-        format!("{}-recovery-{}", self.site.name, self.next_epoch()).into()
+    pub(super) fn records_dir(&self) -> PathBuf {
+        format!("{}-recovery-{}", self.instance.name, self.next_epoch()).into()
     }
 
     fn plan_file(&self) -> PathBuf {
         let given = self.flags.recovery.plan.clone();
-        given.unwrap_or_else(|| self.records().with_extension("toml"))
+        given.unwrap_or_else(|| self.records_dir().with_extension("toml"))
     }
 
     /// Refuses early what the ceremony would: a script without evidence, and a file that is about other D-TAs.
-    pub(super) fn expect_usable_pins(&self) -> Result {
+    pub(super) fn ensure_usable_pins(&self) -> Result {
         let flags = &self.flags.recovery;
         if self.flags.new_hsm
             && !self.restore.args.check
             && flags.pins.is_empty()
             && !flags.without_pins
         {
-            PINS.check()?;
+            PINS.ensure_can_ask()?;
         }
         read_pins(&flags.pins, self.backup.chain().authority_id()).map(drop)
     }
 
     /// Has the operator agree to a plan. Returns the ceremony that carries it out.
-    pub(super) fn plan_recovery(&self, surviving_log: Option<&Path>) -> Result<Dta> {
+    pub(super) fn plan_recovery(&self, surviving_log: Option<&Path>) -> Result<DtaSubprocess> {
         let flags = &self.flags.recovery;
-        let people = PeopleArgs {
+        let people = ParticipantArgs {
             holders: flags.holders.clone(),
             m: flags.m,
             approvers: flags.approvers.clone(),
             approvals: flags.approvals.clone(),
-            ..PeopleArgs::default()
+            ..ParticipantArgs::default()
         };
-        let planning = Planning {
-            site: self.site,
+        let planner = CeremonyPlanner {
+            instance: self.instance,
             args: &people,
             file: &self.plan_file(),
             passphrases: &[],
             yes: self.restore.args.yes,
-            recovered: Some(Recovered {
+            recovery: Some(RecoveryTarget {
                 backup: &self.restore.source.state,
                 chain: self.backup.chain(),
             }),
         };
 
-        let approvals = planning.agree()?;
-        let pins = self.pins()?;
+        let approvals = planner.confirm_plan()?;
+        let pins = self.ask_for_pins()?;
 
         // The new log names the latest checkpoint that is known. The folder's copy of the log would not contain that.
         let checkpoint = flags
             .checkpoint
             .clone()
-            .or_else(|| self.anchored().map(|_| self.anchor_file()));
+            .or_else(|| self.anchor_checkpoint().map(|_| self.anchor_file()));
         let log = match surviving_log {
-            None if checkpoint.is_none() => {
-                self.verify_copy(None).ok().flatten().map(|(log, _)| log)
-            }
+            None if checkpoint.is_none() => self
+                .verify_log_copy(None)
+                .ok()
+                .flatten()
+                .map(|(log, _)| log),
             log => log.map(Path::to_owned),
         };
 
-        let words = if pins.is_empty() {
+        let subcommand = if pins.is_empty() {
             "ceremony recover --without-pins"
         } else {
             "ceremony recover"
         };
         let yes = if self.restore.args.yes { " --yes" } else { "" };
-        Ok(Dta::new(&format!("{words}{yes}"))?
+        Ok(DtaSubprocess::new(&format!("{subcommand}{yes}"))?
             .arg(self.plan_file())
-            .with("--out", [self.records()])
+            .with("--out", [self.records_dir()])
             .with("--approval", approvals)
             .with("--pins", pins)
             .with("--checkpoint", checkpoint)
@@ -106,7 +108,7 @@ impl DtaRestore<'_> {
             .with("--passphrase-file", &self.flags.passphrase_files))
     }
 
-    fn pins(&self) -> Result<Vec<PathBuf>> {
+    fn ask_for_pins(&self) -> Result<Vec<PathBuf>> {
         let flags = &self.flags.recovery;
         if flags.without_pins || !flags.pins.is_empty() {
             return Ok(flags.pins.clone());
@@ -116,11 +118,11 @@ impl DtaRestore<'_> {
             "",
             "Whoever has the lost HSM could have signed this backup. A customer's customer.toml shows that it has the true keys.",
         );
-        ask(None, "a customer.toml, or the word none: ", PINS, |text| {
+        flag_or_prompt(None, "a customer.toml, or the word none: ", PINS, |text| {
             if text == "none" {
                 return Ok(Vec::new());
             }
-            let files = vec![existing(text)?];
+            let files = vec![existing_file(text)?];
             read_pins(&files, self.backup.chain().authority_id())
                 .map_err(|error| error.to_string())?;
             Ok(files)
@@ -142,14 +144,14 @@ impl DtaRestore<'_> {
                 .roster()
                 .iter()
                 .position(|holder| name == holder.name.as_str())?;
-            share_among(&files, &set_id, position + 1).cloned()
+            find_share_file(&files, &set_id, position + 1).cloned()
         };
         self.flags.holder_keys.iter().filter_map(share_of).collect()
     }
 
     /// Verifies the ceremony's records, and installs the new node key on this machine.
     pub(super) fn adopt_new_node(&self) -> Result {
-        let records = self.records();
+        let records = self.records_dir();
         if !records.exists() {
             let what = format!(
                 "the recovery's records are not verified yet, and {} is not here",
@@ -160,26 +162,26 @@ impl DtaRestore<'_> {
         }
 
         steps::verify_records(&records, &self.plan_file())?;
-        let plan = files::read_text(&self.plan_file(), LONGEST_FILE)?;
-        ceremony::cli::last_plan::keep(self.site, self.next_epoch(), &plan);
+        let plan = files::read_text(&self.plan_file(), MAX_FILE_LEN)?;
+        ceremony::cli::current_set_plan::store(self.instance, self.next_epoch(), &plan);
 
-        let installed = self.site.etc(VKEY);
-        self.keep_old(&installed)?;
+        let installed = self.instance.etc(VKEY_FILE);
+        self.save_original(&installed)?;
         files::replace(
             &installed,
-            &files::read(&records.join(VKEY), LONGEST_FILE)?,
-            Privacy::Public,
+            &files::read(&records.join(VKEY_FILE), MAX_FILE_LEN)?,
+            FileVisibility::Public,
         )?;
         Ok(())
     }
 
-    pub(super) fn say_what_follows_recovery(&self) {
-        let site = self.site;
+    pub(super) fn print_steps_after_recovery(&self) {
+        let instance = self.instance;
         let next = |what: &str| print_wrapped("Next: ", what);
         next(&format!(
             "each holder copies their new share from {}. Delete it there only after that copy has passed a drill. \
              If the old HSM turns up, destroy its keys.",
-            self.records().display()
+            self.records_dir().display()
         ));
         if self.backup.chain().current().admin.is_some() {
             next(
@@ -189,15 +191,15 @@ impl DtaRestore<'_> {
 
         next(&format!(
             "give each customer the new node key, which is in {}.",
-            site.etc(VKEY).display()
+            instance.etc(VKEY_FILE).display()
         ));
-        for request in entries(&site.directory()) {
+        for request in entries(&instance.config_dir()) {
             if request.extension().is_some_and(|it| it == "request") {
                 next(&format!(
                     "run `dta customer accept {} --site {}{}`. That login's operator passes the answer to `dta login change`.",
                     request.display(),
-                    site.name,
-                    site.root_flag()
+                    instance.name,
+                    instance.root_flag()
                 ));
             }
         }

@@ -5,21 +5,24 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::usage;
-use cli_support::Site;
+use cli_support::Instance;
 use login::settings::Origin;
 use toml::Value;
 
-use super::login::{path, socket};
-use crate::certificate::{Handed, Listener, Renewal, Source, brought, is_trusted};
-use crate::questions::{existing, expect_free, usual_address};
+use super::login::{path_value, socket_value};
+use crate::certificate::{
+    CertificateRenewal, CertificateSource, ServiceFile, TlsListenerConfig, is_trusted,
+    read_supplied_identity,
+};
+use crate::setup_args::{default_listen_address, ensure_address_free, existing_file};
 
 pub(crate) const ADMINISTRATORS: &str = "admins";
 const HELP_DESK: &str = "helpdesk";
-const USUAL_URL: &str = "http://localhost:8444";
+const DEFAULT_URL: &str = "http://localhost:8444";
 const USER: &str = "dta-console";
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct ConsoleArgs {
+pub(crate) struct ConsoleSetupArgs {
     /// The console's address. With https it needs a host name of its own, which only the help desk should reach
     /// [default: `http://localhost:8444`].
     #[arg(long, value_name = "URL")]
@@ -28,19 +31,19 @@ pub(crate) struct ConsoleArgs {
     #[arg(long, value_name = "ADDRESS:PORT")]
     console_listen: Option<SocketAddr>,
     /// The console's certificate chain.
-    #[arg(long, value_name = "FILE", value_parser = existing, requires = "console_key")]
+    #[arg(long, value_name = "FILE", value_parser = existing_file, requires = "console_key")]
     console_cert: Option<PathBuf>,
     /// Its private key.
-    #[arg(long, value_name = "FILE", value_parser = existing, requires = "console_cert")]
+    #[arg(long, value_name = "FILE", value_parser = existing_file, requires = "console_cert")]
     console_key: Option<PathBuf>,
 }
 
-impl ConsoleArgs {
+impl ConsoleSetupArgs {
     /// For a console that is set up: applies the flags for its certificate, and refuses another address.
-    pub(crate) fn apply(&self, site: &Site) -> Result {
+    pub(crate) fn apply(&self, instance: &Instance) -> Result {
         let url = self.console.as_ref().map(Origin::as_str);
-        site.expect_setting("--console", url, ("console", "url"))?;
-        site.expect_setting(
+        instance.ensure_setting("--console", url, ("console", "url"))?;
+        instance.ensure_setting(
             "--console-listen",
             self.console_listen,
             ("console", "listen"),
@@ -49,26 +52,29 @@ impl ConsoleArgs {
         let Some(chain) = &self.console_cert else {
             return Ok(());
         };
-        let Some(listener) = Listener::of(&site.directory(), "console") else {
-            return site.expect_setting(
+        let Some(listener) = TlsListenerConfig::find(&instance.config_dir(), "console") else {
+            return instance.ensure_setting(
                 "--console-cert",
                 Some(chain.display()),
                 ("console", "tls_cert"),
             );
         };
 
-        let renewal = Renewal {
-            source: Source::Files(chain, self.console_key.as_deref()),
+        let renewal = CertificateRenewal {
+            source: CertificateSource::Files(chain, self.console_key.as_deref()),
             ca_file: None,
             force: false,
         };
-        renewal.apply(site, &listener)
+        renewal.apply(instance, &listener)
     }
 }
 
 /// Fails unless the console, which calls the portal, will trust the portal's chain.
-pub(super) fn expect_trust_in([chain, key]: &[Handed; 2], ca_file: Option<&Path>) -> Result {
-    let read = brought([&chain.source, &key.source], ["--tls-cert", "--tls-key"])?;
+pub(super) fn ensure_portal_trusted(
+    [chain, key]: &[ServiceFile; 2],
+    ca_file: Option<&Path>,
+) -> Result {
+    let read = read_supplied_identity([&chain.source, &key.source], ["--tls-cert", "--tls-key"])?;
     if is_trusted(&read.chain, ca_file)? {
         return Ok(());
     }
@@ -83,21 +89,21 @@ pub(super) fn expect_trust_in([chain, key]: &[Handed; 2], ca_file: Option<&Path>
 }
 
 /// A console's validated settings, before anything is written.
-pub(crate) struct Console<'a> {
-    args: &'a ConsoleArgs,
+pub(crate) struct ConsoleSetup<'a> {
+    args: &'a ConsoleSetupArgs,
     url: Origin,
     listen: SocketAddr,
 }
 
-impl<'a> Console<'a> {
-    pub(crate) fn of(args: &'a ConsoleArgs, issuer: &Origin) -> Result<Self> {
+impl<'a> ConsoleSetup<'a> {
+    pub(crate) fn new(args: &'a ConsoleSetupArgs, issuer: &Origin) -> Result<Self> {
         let url = &args
             .console
             .clone()
-            .map_or_else(|| USUAL_URL.parse().map_err(usage), Ok)?;
+            .map_or_else(|| DEFAULT_URL.parse().map_err(usage), Ok)?;
         let listen = match args.console_listen {
             Some(listen) => listen,
-            None => usual_address(url.authority())?,
+            None => default_listen_address(url.authority())?,
         };
 
         // Cookies know no ports.
@@ -107,7 +113,7 @@ impl<'a> Console<'a> {
         }
 
         if let Some((chain, key)) = args.console_cert.as_ref().zip(args.console_key.as_ref()) {
-            brought([chain, key], ["--console-cert", "--console-key"])?;
+            read_supplied_identity([chain, key], ["--console-cert", "--console-key"])?;
         } else if !listen.ip().is_loopback() {
             return Err(usage("the console has no certificate").remedy_is(
                 "pass --console-cert and --console-key, or a loopback address as --console-listen behind a reverse proxy",
@@ -121,7 +127,7 @@ impl<'a> Console<'a> {
             ))
             .remedy_is("give --console or --console-listen a port above 1023"));
         }
-        expect_free(listen, "give the console another port with --console")?;
+        ensure_address_free(listen, "give the console another port with --console")?;
 
         Ok(Self {
             args,
@@ -140,29 +146,34 @@ impl<'a> Console<'a> {
         )
     }
 
-    pub(super) fn write(&self, site: &Site, issuer: &Origin, ca_file: Option<&Path>) -> Result {
-        let port = site.monitor_ports().nth(1).unwrap_or_default();
+    pub(super) fn write(
+        &self,
+        instance: &Instance,
+        issuer: &Origin,
+        ca_file: Option<&Path>,
+    ) -> Result {
+        let port = instance.monitor_ports().nth(1).unwrap_or_default();
         let mut keys = vec![
             ("listen", self.listen.to_string().into()),
             ("url", self.url.as_str().into()),
             ("issuer", issuer.as_str().into()),
-            ("verifier_socket", socket(site, "console.sock")),
+            ("verifier_socket", socket_value(instance, "console.sock")),
             ("monitor_listen", format!("127.0.0.1:{port}").into()),
         ];
 
-        let ca_file = crate::certificate::recorded_ca(site).or(ca_file.map(Path::to_owned));
+        let ca_file = crate::certificate::recorded_ca(instance).or(ca_file.map(Path::to_owned));
         for (key, file, copy) in [
             ("tls_cert", &self.args.console_cert, "console.pem"),
             ("tls_key", &self.args.console_key, "console.key"),
             ("ca_file", &ca_file, "console-ca.pem"),
         ] {
             if let Some(file) = file {
-                let file = Handed::new(site, file, (copy, true), USER);
-                file.deliver(site)?;
-                keys.push((key, path(&file.place)));
+                let file = ServiceFile::new(instance, file, (copy, true), USER);
+                file.deliver(instance)?;
+                keys.push((key, path_value(&file.destination)));
             }
         }
 
-        site.write_missing(&[site.configuration("console", &keys)])
+        instance.write_missing(&[instance.render_config("console", &keys)])
     }
 }

@@ -3,23 +3,23 @@
 use std::path::{Path, PathBuf};
 
 use base::error::failed;
-use base::text::{LONGEST_FILE, Text};
-use base::{Error, Exit, Result, files};
-use cli_support::settings::{document, values};
-use cli_support::{Site, VERIFIER};
+use base::text::{MAX_FILE_LEN, ZeroizingText};
+use base::{Error, ExitKind, Result, files};
+use cli_support::settings::{parse_document, values};
+use cli_support::{Instance, VERIFIER_USER};
 use login_server::verifier::{Config, database};
 use toml_edit::{Item, Value};
 
-use super::key_set::KeySet;
-use super::login::{Portal, make_directories, own_keys};
-use super::outbound;
-use crate::questions::SetupArgs;
+use super::key_set::LoginKeySet;
+use super::login::{PortalSetup, create_directories, machine_settings};
+use super::outbound_proxy;
+use crate::setup_args::SetupArgs;
 
-pub(super) fn join(site: &Site, args: &SetupArgs, first: &Path) -> Result {
+pub(super) fn join(instance: &Instance, args: &SetupArgs, first: &Path) -> Result {
     let config = Config::read(&first.join("verifier.toml"))?;
     if config.database.is_none() {
         return Err(Error::new(
-            Exit::Refused,
+            ExitKind::Refused,
             "this login keeps its data in login.db, which only one machine can use",
         )
         .remedy_is(
@@ -27,25 +27,25 @@ pub(super) fn join(site: &Site, args: &SetupArgs, first: &Path) -> Result {
         ));
     }
 
-    let portal = Portal::of(site, &args.login, &args.listener, config.page())?;
-    let proxy_of_first = outbound::of_directory(first)?;
-    let mut copies = Copies {
-        site,
+    let portal = PortalSetup::new(instance, &args.login, &args.listener, config.page())?;
+    let proxy_of_first = outbound_proxy::from_directory(first)?;
+    let mut copies = PeerConfigFiles {
+        instance,
         first,
         texts: portal.texts.to_vec(),
         secrets: Vec::new(),
         logo: None,
     };
-    copies.verifier()?;
-    let Copies {
+    copies.add_verifier_config()?;
+    let PeerConfigFiles {
         texts,
         secrets,
         logo,
         ..
     } = copies;
 
-    let secret_paths = Vec::from_iter(secrets.iter().map(|(name, _)| site.etc(name)));
-    site.refuse_others(
+    let secret_paths = Vec::from_iter(secrets.iter().map(|(name, _)| instance.etc(name)));
+    instance.ensure_same_or_absent(
         (texts.iter().map(|(path, text)| (path, text.as_bytes()))).chain(
             secret_paths
                 .iter()
@@ -53,52 +53,52 @@ pub(super) fn join(site: &Site, args: &SetupArgs, first: &Path) -> Result {
         ),
     )?;
 
-    make_directories(site)?;
-    site.write_missing(&texts)?;
+    create_directories(instance)?;
+    instance.write_missing(&texts)?;
     for (name, text) in &secrets {
-        site.secret(name, text.as_bytes(), VERIFIER)?;
+        instance.write_secret(name, text.as_bytes(), VERIFIER_USER)?;
     }
     if let Some((path, bytes)) = logo {
-        files::replace(&path, &bytes, files::Privacy::Public)?;
+        files::replace(&path, &bytes, files::FileVisibility::Public)?;
     }
 
     // This machine may be in another network than the first, so its shell's proxy takes precedence.
-    let customer = Config::read(&site.config("verifier"))?.customer;
-    let customer = client::Config::load(&customer).map_err(client::failure::config)?;
-    let proxy = outbound::of_shell(&customer).or(proxy_of_first);
-    outbound::pass_on(site, proxy, &config.issuer)?;
+    let customer = Config::read(&instance.config_file("verifier"))?.customer;
+    let customer = client::Config::load(&customer).map_err(client::failure::from_config_error)?;
+    let proxy = outbound_proxy::from_shell(&customer).or(proxy_of_first);
+    outbound_proxy::write_settings(instance, proxy, &config.issuer)?;
 
-    portal.certify(site, &args.listener)?;
-    database::set_up(&site.config("verifier"), true)
+    portal.install_certificate(instance, &args.listener)?;
+    database::set_up(&instance.config_file("verifier"), true)
 }
 
 /// The new keys in `first`, which is a copy of the directory of the machine that has changed them.
-pub(crate) fn keys_in(site: &Site, first: &Path) -> Result<KeySet> {
-    let mut copies = Copies {
-        site,
+pub(crate) fn read_key_set(instance: &Instance, first: &Path) -> Result<LoginKeySet> {
+    let mut copies = PeerConfigFiles {
+        instance,
         first,
         texts: Vec::new(),
         secrets: Vec::new(),
         logo: None,
     };
-    let mut settings = document(&copies.read(&mut "verifier.toml".into())?.1)?;
+    let mut settings = parse_document(&copies.read(&mut "verifier.toml".into())?.1)?;
 
     let (_, customer) = copies.read(&mut "customer.toml".into())?;
-    let mut customer = document(&customer)?;
-    copies.named_in(customer.as_item_mut())?;
-    copies.secret(&mut settings["server_share"])?;
-    copies.secret(&mut settings["id_token_keys"])?;
-    copies.secret(&mut settings["previous"]["server_share"])?;
+    let mut customer = parse_document(&customer)?;
+    copies.add_files_in_item(customer.as_item_mut())?;
+    copies.add_secret_file(&mut settings["server_share"])?;
+    copies.add_secret_file(&mut settings["id_token_keys"])?;
+    copies.add_secret_file(&mut settings["previous"]["server_share"])?;
 
     // The first machine keeps the old signing key until the database opens without it. No other machine needs it.
     for path in values(&mut settings["previous"]["customer"]) {
         let (name, pins) = copies.read(path)?;
-        let mut pins = document(&pins)?;
+        let mut pins = parse_document(&pins)?;
         pins.remove("key_file");
-        copies.keep(&name, pins.to_string())?;
+        copies.add_text(&name, pins.to_string())?;
     }
 
-    Ok(KeySet {
+    Ok(LoginKeySet {
         customer: customer.to_string(),
         settings,
         texts: copies.texts,
@@ -107,88 +107,92 @@ pub(crate) fn keys_in(site: &Site, first: &Path) -> Result<KeySet> {
 }
 
 /// The files that `verifier.toml` names, and those that they name. All end up beside it.
-struct Copies<'a> {
-    site: &'a Site,
+struct PeerConfigFiles<'a> {
+    instance: &'a Instance,
     first: &'a Path,
     texts: Vec<(PathBuf, String)>,
-    secrets: Vec<(String, Text)>,
+    secrets: Vec<(String, ZeroizingText)>,
     logo: Option<(PathBuf, Vec<u8>)>,
 }
 
-impl Copies<'_> {
-    fn verifier(&mut self) -> Result {
-        let mut file = document(&self.read(&mut "verifier.toml".into())?.1)?;
-        for (key, value) in own_keys(self.site) {
+impl PeerConfigFiles<'_> {
+    fn add_verifier_config(&mut self) -> Result {
+        let mut file = parse_document(&self.read(&mut "verifier.toml".into())?.1)?;
+        for (key, value) in machine_settings(self.instance) {
             file[key] = value.to_string().parse().map_err(failed)?;
         }
 
         for (key, item) in file.iter_mut() {
             match key.get() {
-                "customer" | "stock_customer" => self.customer(item)?,
-                "server_share" | "stock_server_share" | "id_token_keys" => self.secret(item)?,
-                "database" => self.named_in(item)?,
-                "previous" => {
-                    self.customer(&mut item["customer"])?;
-                    self.secret(&mut item["server_share"])?;
+                "customer" | "stock_customer" => self.add_customer_config(item)?,
+                "server_share" | "stock_server_share" | "id_token_keys" => {
+                    self.add_secret_file(item)?
                 }
-                "application_ca_file" => self.copy(item)?,
+                "database" => self.add_files_in_item(item)?,
+                "previous" => {
+                    self.add_customer_config(&mut item["customer"])?;
+                    self.add_secret_file(&mut item["server_share"])?;
+                }
+                "application_ca_file" => self.add_public_file(item)?,
                 "logo" => {
                     for path in values(item) {
-                        let (name, bytes) =
-                            self.take(path, |source| files::read(source, LONGEST_FILE))?;
-                        self.logo = Some((self.site.etc(&name), bytes.to_vec()));
+                        let (name, bytes) = self
+                            .read_and_relocate(path, |source| files::read(source, MAX_FILE_LEN))?;
+                        self.logo = Some((self.instance.etc(&name), bytes.to_vec()));
                     }
                 }
                 _ => {}
             }
         }
 
-        self.keep("verifier.toml", file.to_string())
+        self.add_text("verifier.toml", file.to_string())
     }
 
-    fn customer(&mut self, item: &mut Item) -> Result {
+    fn add_customer_config(&mut self, item: &mut Item) -> Result {
         for path in values(item) {
             let (name, text) = self.read(path)?;
-            let mut file = document(&text)?;
-            self.named_in(file.as_item_mut())?;
-            self.keep(&name, file.to_string())?;
+            let mut file = parse_document(&text)?;
+            self.add_files_in_item(file.as_item_mut())?;
+            self.add_text(&name, file.to_string())?;
         }
         Ok(())
     }
 
     /// Copies the keys, passwords and certificates that a table names, at any depth.
-    fn named_in(&mut self, item: &mut Item) -> Result {
+    fn add_files_in_item(&mut self, item: &mut Item) -> Result {
         if let Some(tables) = item.as_array_of_tables_mut() {
-            return tables.iter_mut().try_for_each(|table| self.named_by(table));
+            return tables
+                .iter_mut()
+                .try_for_each(|table| self.add_files_in_table(table));
         }
         item.as_table_like_mut()
-            .map_or(Ok(()), |table| self.named_by(table))
+            .map_or(Ok(()), |table| self.add_files_in_table(table))
     }
 
-    fn named_by(&mut self, table: &mut dyn toml_edit::TableLike) -> Result {
+    fn add_files_in_table(&mut self, table: &mut dyn toml_edit::TableLike) -> Result {
         for (key, item) in table.iter_mut() {
             match key.get() {
-                "key_file" | "password_file" => self.secret(item)?,
-                "ca_file" => self.copy(item)?,
-                _ => self.named_in(item)?,
+                "key_file" | "password_file" => self.add_secret_file(item)?,
+                "ca_file" => self.add_public_file(item)?,
+                _ => self.add_files_in_item(item)?,
             }
         }
         Ok(())
     }
 
-    fn copy(&mut self, item: &mut Item) -> Result {
+    fn add_public_file(&mut self, item: &mut Item) -> Result {
         for path in values(item) {
             let (name, text) = self.read(path)?;
-            self.keep(&name, text.to_string())?;
+            self.add_text(&name, text.to_string())?;
         }
         Ok(())
     }
 
-    fn secret(&mut self, item: &mut Item) -> Result {
+    fn add_secret_file(&mut self, item: &mut Item) -> Result {
         for path in values(item) {
             let (name, text) = self.read(path)?;
             match self.secrets.iter().find(|(known, _)| *known == name) {
-                Some((_, other)) if **other != *text => return Err(clash(&name)),
+                Some((_, other)) if **other != *text => return Err(name_clash_error(&name)),
                 Some(_) => {}
                 None => self.secrets.push((name, text)),
             }
@@ -196,22 +200,22 @@ impl Copies<'_> {
         Ok(())
     }
 
-    fn keep(&mut self, name: &str, text: String) -> Result {
-        let path = self.site.etc(name);
+    fn add_text(&mut self, name: &str, text: String) -> Result {
+        let path = self.instance.etc(name);
         match self.texts.iter().find(|(known, _)| *known == path) {
-            Some((_, other)) if *other != text => return Err(clash(name)),
+            Some((_, other)) if *other != text => return Err(name_clash_error(name)),
             Some(_) => {}
             None => self.texts.push((path, text)),
         }
         Ok(())
     }
 
-    fn read(&self, path: &mut Value) -> Result<(String, Text)> {
-        self.take(path, |source| files::read_text(source, LONGEST_FILE))
+    fn read(&self, path: &mut Value) -> Result<(String, ZeroizingText)> {
+        self.read_and_relocate(path, |source| files::read_text(source, MAX_FILE_LEN))
     }
 
     /// Reads the file from the copy, and shortens `path` to its name. An absolute path is one of the other machine.
-    fn take<T>(
+    fn read_and_relocate<T>(
         &self,
         path: &mut Value,
         read: fn(&Path) -> std::result::Result<T, files::FileError>,
@@ -238,9 +242,9 @@ impl Copies<'_> {
     }
 }
 
-fn clash(name: &str) -> Error {
+fn name_clash_error(name: &str) -> Error {
     Error::new(
-        Exit::Conflict,
+        ExitKind::Conflict,
         format!("two different files are called {name}"),
     )
     .remedy_is("rename one of them on the other machine, and copy the directory again")

@@ -7,36 +7,36 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use base::Result;
-use base::files::{self, Draft, Privacy, raw};
-use base::text::{LONGEST_FILE, Text};
-use cli_support::console::print_wrapped;
-use cli_support::files::at;
-use cli_support::{Site, VERIFIER, settings};
-use login_server::verifier::{Config, Loaded};
+use base::files::{self, DraftFile, FileVisibility, low_level};
+use base::text::{MAX_FILE_LEN, ZeroizingText};
+use cli_support::instance_files::create_error;
+use cli_support::terminal_io::print_wrapped;
+use cli_support::{Instance, VERIFIER_USER, settings};
+use login_server::verifier::{Config, LoadedVerifierConfig};
 use toml_edit::DocumentMut;
 
 /// In a login's directory, while a change is not finished: the files of the old keys, one name a line.
-pub(crate) const OLD_KEYS: &str = "old-keys";
+pub(crate) const OLD_KEYS_FILE: &str = "old-keys";
 const CUSTOMER: &str = "customer.toml";
 /// Stands in for `customer.toml` while that file still pins the old keys.
 const NEXT_CUSTOMER: &str = "next-customer.toml";
 /// The keys of `verifier.toml` that a set replaces, beside `customer`.
-const REPLACED: [&str; 3] = ["server_share", "id_token_keys", "previous"];
+const REPLACED_SETTINGS: [&str; 3] = ["server_share", "id_token_keys", "previous"];
 
-pub(crate) struct KeySet {
+pub(crate) struct LoginKeySet {
     /// The text of the new `customer.toml`.
     pub(crate) customer: String,
-    /// A `verifier.toml` that has the new values of [`REPLACED`].
+    /// A `verifier.toml` that has the new values of [`REPLACED_SETTINGS`].
     pub(crate) settings: DocumentMut,
     pub(crate) texts: Vec<(PathBuf, String)>,
-    pub(crate) secrets: Vec<(String, Text)>,
+    pub(crate) secrets: Vec<(String, ZeroizingText)>,
 }
 
-impl KeySet {
+impl LoginKeySet {
     /// Writes these keys, and points the instance's configuration at them. The caller reloads the verifier.
-    pub(crate) fn install(&self, site: &Site) -> Result {
-        cli_support::files::use_usual_umask();
-        let file = site.config("verifier");
+    pub(crate) fn install(&self, instance: &Instance) -> Result {
+        cli_support::instance_files::set_default_umask();
+        let file = instance.config_file("verifier");
         let in_use = Config::read(&file)?.key_files()?;
 
         let texts = self
@@ -46,42 +46,47 @@ impl KeySet {
         let secrets = self
             .secrets
             .iter()
-            .map(|(name, text)| (site.etc(name), text.as_bytes()));
+            .map(|(name, text)| (instance.etc(name), text.as_bytes()));
         let wanted = Vec::from_iter(
             texts
                 .chain(secrets)
                 .filter(|(path, _)| in_use.contains(path)),
         );
-        site.refuse_others(wanted.iter().map(|(path, content)| (path, *content)))?;
+        instance.ensure_same_or_absent(wanted.iter().map(|(path, content)| (path, *content)))?;
 
         for (path, text) in &self.texts {
-            files::replace(path, text.as_bytes(), Privacy::Public)?;
+            files::replace(path, text.as_bytes(), FileVisibility::Public)?;
         }
         for (name, text) in &self.secrets {
-            site.put(&site.etc(name), text.as_bytes(), (VERIFIER, None), 0o600)?;
+            instance.write_file(
+                &instance.etc(name),
+                text.as_bytes(),
+                (VERIFIER_USER, None),
+                0o600,
+            )?;
         }
         files::replace(
-            &site.etc(NEXT_CUSTOMER),
+            &instance.etc(NEXT_CUSTOMER),
             self.customer.as_bytes(),
-            Privacy::Public,
+            FileVisibility::Public,
         )?;
 
         // A verifier must be able to start with the new file.
         let text = self.applied_to(settings::read(&file)?).to_string();
         let trial = file.with_added_extension("new");
         files::replace_like(&trial, text.as_bytes(), &file)?;
-        let loaded = Loaded::read(&trial);
-        fs::remove_file(&trial).map_err(at(&trial))?;
+        let loaded = LoadedVerifierConfig::read(&trial);
+        fs::remove_file(&trial).map_err(create_error(&trial))?;
         loaded?;
 
-        list_as_old(site, in_use)?;
+        list_as_old(instance, in_use)?;
         files::replace_like(&file, text.as_bytes(), &file)?;
-        settle(site)
+        finalise(instance)
     }
 
     fn applied_to(&self, mut verifier: DocumentMut) -> DocumentMut {
         verifier["customer"] = toml_edit::value(NEXT_CUSTOMER);
-        for key in REPLACED {
+        for key in REPLACED_SETTINGS {
             verifier.insert(key, self.settings[key].clone());
         }
 
@@ -99,33 +104,37 @@ impl KeySet {
 }
 
 /// Gives the new `customer.toml` its usual name, which the manual's commands use. It does nothing a second time.
-pub(crate) fn settle(site: &Site) -> Result {
-    let next = site.etc(NEXT_CUSTOMER);
-    let usual = site.etc(CUSTOMER);
-    if site.setting("verifier", "customer") == [NEXT_CUSTOMER] {
+pub(crate) fn finalise(instance: &Instance) -> Result {
+    let next = instance.etc(NEXT_CUSTOMER);
+    let usual = instance.etc(CUSTOMER);
+    if instance.setting("verifier", "customer") == [NEXT_CUSTOMER] {
         // These are about the last split of the old key.
         for record in ["split", "old"].map(|ending| usual.with_added_extension(ending)) {
-            raw::remove_if_there(&record).map_err(at(&record))?;
+            low_level::remove_if_exists(&record).map_err(create_error(&record))?;
         }
-        files::replace(&usual, &files::read(&next, LONGEST_FILE)?, Privacy::Public)?;
-        site.change("verifier", &[("customer", Some(CUSTOMER.to_owned()))])?;
+        files::replace(
+            &usual,
+            &files::read(&next, MAX_FILE_LEN)?,
+            FileVisibility::Public,
+        )?;
+        instance.update_settings("verifier", &[("customer", Some(CUSTOMER.to_owned()))])?;
     }
 
-    raw::remove_if_there(&next).map_err(at(&next))?;
-    delete_drafts(site)
+    low_level::remove_if_exists(&next).map_err(create_error(&next))?;
+    delete_drafts(instance)
 }
 
 /// A killed run may have left a private key in a draft, where it would outlast the key's own file.
-pub(crate) fn delete_drafts(site: &Site) -> Result {
-    for draft in Draft::left_in(&site.directory()) {
-        raw::remove_if_there(&draft).map_err(at(&draft))?;
+pub(crate) fn delete_drafts(instance: &Instance) -> Result {
+    for draft in DraftFile::leftovers_in(&instance.config_dir()) {
+        low_level::remove_if_exists(&draft).map_err(create_error(&draft))?;
     }
     Ok(())
 }
 
 /// Deletes the old private keys. Only call this if the database opens without them, or another machine still has them.
-pub(crate) fn delete_old(site: &Site) -> Result {
-    let config = Config::read(&site.config("verifier"))?;
+pub(crate) fn delete_old(instance: &Instance) -> Result {
+    let config = Config::read(&instance.config_file("verifier"))?;
     if let Some(previous) = config.previous.as_ref().filter(|it| it.detached) {
         let mut pins = settings::read(&previous.customer)?;
         if pins.remove("key_file").is_some() {
@@ -134,15 +143,22 @@ pub(crate) fn delete_old(site: &Site) -> Result {
         }
     }
 
-    let in_use = Vec::from_iter(config.key_files()?.iter().filter_map(|file| real(file)));
-    let is_old = |file: &PathBuf| real(file).is_some_and(|file| !in_use.contains(&file));
-    for file in listed(site)?
+    let in_use = Vec::from_iter(
+        config
+            .key_files()?
+            .iter()
+            .filter_map(|file| real_path(file)),
+    );
+    let is_old = |file: &PathBuf| real_path(file).is_some_and(|file| !in_use.contains(&file));
+    for file in read_old_key_list(instance)?
         .iter()
-        .map(|name| site.etc(name))
+        .map(|name| instance.etc(name))
         .filter(is_old)
     {
-        if real(raw::directory(&file)) == real(&site.directory()) && !file.is_symlink() {
-            fs::remove_file(&file).map_err(at(&file))?;
+        if real_path(low_level::parent_directory(&file)) == real_path(&instance.config_dir())
+            && !file.is_symlink()
+        {
+            fs::remove_file(&file).map_err(create_error(&file))?;
         } else {
             let note = format!(
                 "the login no longer uses {}. Delete it, unless another program does.",
@@ -152,14 +168,14 @@ pub(crate) fn delete_old(site: &Site) -> Result {
         }
     }
 
-    let list = site.etc(OLD_KEYS);
-    raw::remove_if_there(&list).map_err(at(&list))
+    let list = instance.etc(OLD_KEYS_FILE);
+    low_level::remove_if_exists(&list).map_err(create_error(&list))
 }
 
 /// The path by which a file in the instance's directory names `file`. A restore may put that directory below another
 /// root.
-pub(crate) fn name_in(site: &Site, file: &Path) -> String {
-    let below = file.strip_prefix(site.directory()).map(Path::to_owned);
+pub(crate) fn config_path(instance: &Instance, file: &Path) -> String {
+    let below = file.strip_prefix(instance.config_dir()).map(Path::to_owned);
     let name = below.or_else(|_| std::path::absolute(file));
     name.unwrap_or_else(|_| file.to_owned())
         .display()
@@ -167,29 +183,29 @@ pub(crate) fn name_in(site: &Site, file: &Path) -> String {
 }
 
 /// Adds files to the list of old keys. An interrupted run may have listed others already.
-fn list_as_old(site: &Site, old: Vec<PathBuf>) -> Result {
-    let mut names = listed(site)?;
-    names.extend(old.iter().map(|file| name_in(site, file)));
+fn list_as_old(instance: &Instance, old: Vec<PathBuf>) -> Result {
+    let mut names = read_old_key_list(instance)?;
+    names.extend(old.iter().map(|file| config_path(instance, file)));
     names.sort();
     names.dedup();
 
     let text = names.join("\n") + "\n";
     Ok(files::replace(
-        &site.etc(OLD_KEYS),
+        &instance.etc(OLD_KEYS_FILE),
         text.as_bytes(),
-        Privacy::Public,
+        FileVisibility::Public,
     )?)
 }
 
-fn listed(site: &Site) -> Result<Vec<String>> {
-    let list = site.etc(OLD_KEYS);
+fn read_old_key_list(instance: &Instance) -> Result<Vec<String>> {
+    let list = instance.etc(OLD_KEYS_FILE);
     if !list.exists() {
         return Ok(Vec::new());
     }
-    let text = files::read_text(&list, LONGEST_FILE)?;
+    let text = files::read_text(&list, MAX_FILE_LEN)?;
     Ok(text.lines().map(str::to_owned).collect())
 }
 
-fn real(path: &Path) -> Option<PathBuf> {
+fn real_path(path: &Path) -> Option<PathBuf> {
     path.canonicalize().ok()
 }

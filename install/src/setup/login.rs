@@ -4,56 +4,56 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use base::error::failed;
-use base::text::Text;
-use base::{Error, Exit, Result, files};
-use cli_support::files::at;
-use cli_support::{Kind, Site, VERIFIER};
-use client::{Client, Source, Which};
-use login::id_tokens::{Algorithm, IdTokenKey};
+use base::text::ZeroizingText;
+use base::{Error, ExitKind, Result, files};
+use cli_support::instance_files::create_error;
+use cli_support::{Instance, InstanceKind, VERIFIER_USER};
+use client::{Client, DtaSelection, KeySelection};
+use login::id_tokens::{IdTokenKey, JwtAlgorithm};
 use login::settings::Origin;
-use login_server::verifier::{Database, ThroughVerifier, database};
+use login_server::verifier::{CommandRequestRecorder, PostgresConfig, database};
 use toml::Value;
 
-use super::console::{Console, expect_trust_in};
-use super::outbound;
-use crate::certificate::Handed;
-use crate::questions::{ListenArgs, LoginArgs};
+use super::console::{ConsoleSetup, ensure_portal_trusted};
+use super::outbound_proxy;
+use crate::certificate::ServiceFile;
+use crate::setup_args::{ListenArgs, LoginSetupArgs};
 use client::failure;
-use server_support::process::wait;
+use server_support::process::run_blocking;
 
 pub(crate) const DATABASE_PASSWORD: &str = "database.password";
 pub(crate) const DATABASE_CA: &str = "database-ca.pem";
-pub(crate) const ID_TOKEN_KEYS: [(&str, Algorithm); 2] = [
-    ("id-token-rs256.pem", Algorithm::Rs256),
-    ("id-token-es256.pem", Algorithm::Es256),
+pub(crate) const ID_TOKEN_KEYS: [(&str, JwtAlgorithm); 2] = [
+    ("id-token-rs256.pem", JwtAlgorithm::Rs256),
+    ("id-token-es256.pem", JwtAlgorithm::Es256),
 ];
 
-pub(crate) struct Login<'a> {
+pub(crate) struct LoginSetup<'a> {
     pub(crate) issuer: &'a Origin,
     /// The login service's `customer.toml`.
     pub(crate) customer: &'a Path,
-    pub(crate) console: Option<&'a Console<'a>>,
+    pub(crate) console: Option<&'a ConsoleSetup<'a>>,
 }
 
 pub(crate) fn set_up(
-    site: &Site,
-    args: &LoginArgs,
+    instance: &Instance,
+    args: &LoginSetupArgs,
     listener: &ListenArgs,
-    login: &Login<'_>,
+    login: &LoginSetup<'_>,
 ) -> Result {
-    let Login {
+    let LoginSetup {
         issuer,
         customer,
         console,
     } = *login;
 
-    let portal = Portal::of(site, args, listener, issuer)?;
+    let portal = PortalSetup::new(instance, args, listener, issuer)?;
     let ca_file = listener.certificate.ca_file.as_deref();
-    if let (Some(_), Some(given)) = (console, &portal.given) {
-        expect_trust_in(given, ca_file)?;
+    if let (Some(_), Some(given)) = (console, &portal.supplied_certificate) {
+        ensure_portal_trusted(given, ca_file)?;
     }
 
-    let config = client::Config::load(customer).map_err(failure::config)?;
+    let config = client::Config::load(customer).map_err(failure::from_config_error)?;
     let key = config
         .key
         .as_ref()
@@ -61,88 +61,109 @@ pub(crate) fn set_up(
         .to_pem()
         .map_err(failed)?;
 
-    let mut texts = copy_of_customer(site, customer)?;
-    let (file, keys) = verifier(site, args, issuer);
+    let mut texts = customer_files(instance, customer)?;
+    let (file, keys) = verifier_config(instance, args, issuer);
     texts.push((
         file,
-        keys + &console.map(Console::verifier_tables).unwrap_or_default(),
+        keys + &console
+            .map(ConsoleSetup::verifier_tables)
+            .unwrap_or_default(),
     ));
     texts.extend(portal.texts.iter().cloned());
     if let Some(ca) = &args.database_ca_file {
-        let text = files::read_text(ca, base::text::LONGEST_FILE)?;
-        texts.push((site.etc(DATABASE_CA), text.to_string()));
+        let text = files::read_text(ca, base::text::MAX_FILE_LEN)?;
+        texts.push((instance.etc(DATABASE_CA), text.to_string()));
     }
 
     // Running setup again must not fail over the line that an earlier release did not write.
     texts.retain(|(path, text)| {
         fs::read_to_string(path).ok() != Some(text.replace("require_proof = true\n", ""))
     });
-    site.refuse_others(texts.iter().map(|(path, text)| (path, text.as_bytes())))?;
+    instance.ensure_same_or_absent(texts.iter().map(|(path, text)| (path, text.as_bytes())))?;
 
     // Do these before writing anything, since the database may be down and a D-TA sealed.
     if let Some(url) = &args.database {
         let password = args.database_password_file.clone();
         let ca = args.database_ca_file.clone();
-        if database::has_a_login(&Database::new(url, password, ca))? && !site.has("verifier") {
+        if database::has_a_login(&PostgresConfig::new(url, password, ca))?
+            && !instance.has_role("verifier")
+        {
             return Err(
-                Error::new(Exit::Conflict, "this database has a login already")
+                Error::new(ExitKind::Conflict, "this database has a login already")
                     .remedy_is("add this machine to it with --join, or name an empty database"),
             );
         }
     }
 
-    login_server::verifier::Config::expect_people(&config)?;
-    client::outbound::follow(&site.directory());
-    let proxy = outbound::of_shell(&config);
-    let share = fetch_server_share(site, config)?;
+    login_server::verifier::Config::ensure_not_machine_customer(&config)?;
+    client::outbound::use_settings_in(&instance.config_dir());
+    let proxy = outbound_proxy::from_shell(&config);
+    let share = fetch_server_share(instance, config)?;
 
-    make_directories(site)?;
-    site.write_missing(&texts)?;
-    outbound::pass_on(site, proxy, issuer)?;
+    create_directories(instance)?;
+    instance.write_missing(&texts)?;
+    outbound_proxy::write_settings(instance, proxy, issuer)?;
 
-    site.secret("customer.key", key.as_bytes(), VERIFIER)?;
-    site.secret("server-share", share.as_bytes(), VERIFIER)?;
+    instance.write_secret("customer.key", key.as_bytes(), VERIFIER_USER)?;
+    instance.write_secret("server-share", share.as_bytes(), VERIFIER_USER)?;
     for (file, algorithm) in ID_TOKEN_KEYS {
-        site.secret(file, IdTokenKey::generate(algorithm).as_bytes(), VERIFIER)?;
+        instance.write_secret(
+            file,
+            IdTokenKey::generate(algorithm).as_bytes(),
+            VERIFIER_USER,
+        )?;
     }
     if let Some(file) = &args.database_password_file {
-        site.secret(
+        instance.write_secret(
             DATABASE_PASSWORD,
             &files::read_secret(file, 1_024)?,
-            VERIFIER,
+            VERIFIER_USER,
         )?;
     }
 
-    portal.certify(site, listener)?;
-    database::set_up(&site.config("verifier"), false)?;
-    console.map_or(Ok(()), |console| console.write(site, issuer, ca_file))
+    portal.install_certificate(instance, listener)?;
+    database::set_up(&instance.config_file("verifier"), false)?;
+    console.map_or(Ok(()), |console| console.write(instance, issuer, ca_file))
 }
 
 /// The server share of all these D-TAs, as its file has it.
-pub(crate) fn fetch_server_share(site: &Site, config: client::Config) -> Result<Text> {
-    let client = Client::new(config).map_err(failure::client)?;
+pub(crate) fn fetch_server_share(
+    instance: &Instance,
+    config: client::Config,
+) -> Result<ZeroizingText> {
+    let client = Client::new(config).map_err(failure::from_client_error)?;
     // This login may be running already.
-    if let Some(login) = ThroughVerifier::of(&site.config("verifier"), &site.etc("customer.toml")) {
+    if let Some(login) = CommandRequestRecorder::for_customer(
+        &instance.config_file("verifier"),
+        &instance.etc("customer.toml"),
+    ) {
         client.keep_notes_in(std::sync::Arc::new(login));
     }
 
-    let issued = wait(client.server_share(Which::Only, Source::All))?.map_err(failure::client)?;
-    Ok(Text::new(hex::encode(issued.share.to_compressed())))
+    let issued = run_blocking(client.server_share(KeySelection::Only, DtaSelection::All))?
+        .map_err(failure::from_client_error)?;
+    Ok(ZeroizingText::new(hex::encode(
+        issued.share.to_compressed(),
+    )))
 }
 
-pub(crate) fn make_directories(site: &Site) -> Result {
-    for directory in [site.usual_state(Kind::Login), site.folder(Kind::Login)] {
-        site.private_directory(&directory, VERIFIER)?;
+pub(crate) fn create_directories(instance: &Instance) -> Result {
+    for directory in [
+        instance.default_state_dir(InstanceKind::Login),
+        instance.backup_folder(InstanceKind::Login),
+    ] {
+        instance.create_private_directory(&directory, VERIFIER_USER)?;
     }
-    let sockets = site.sockets(Kind::Login);
-    fs::create_dir_all(&sockets).map_err(at(&sockets))?;
-    site.give(&sockets, VERIFIER)
+    let sockets = instance.socket_dir(InstanceKind::Login);
+    fs::create_dir_all(&sockets).map_err(create_error(&sockets))?;
+    instance.chown(&sockets, VERIFIER_USER)
 }
 
 /// The copies of `customer.toml` and its certificates to store next to `verifier.toml`.
-fn copy_of_customer(site: &Site, path: &Path) -> Result<Vec<(PathBuf, String)>> {
-    let read = |path: &Path| files::read_text(path, base::text::LONGEST_FILE);
-    let mut table = base::text::parse(&read(path)?, str::parse::<toml::Table>).map_err(failed)?;
+fn customer_files(instance: &Instance, path: &Path) -> Result<Vec<(PathBuf, String)>> {
+    let read = |path: &Path| files::read_text(path, base::text::MAX_FILE_LEN);
+    let mut table =
+        base::text::parse_or_tidy(&read(path)?, str::parse::<toml::Table>).map_err(failed)?;
     table.insert("key_file".to_owned(), "customer.key".into());
 
     let mut texts = Vec::new();
@@ -155,23 +176,27 @@ fn copy_of_customer(site: &Site, path: &Path) -> Result<Vec<(PathBuf, String)>> 
     {
         if let Some(Value::String(file)) = dta.get_mut("ca_file") {
             let text = read(&path.with_file_name("").join(&*file))?.to_string();
-            *file = ca_file(number);
-            texts.push((site.etc(file), text));
+            *file = ca_file_name(number);
+            texts.push((instance.etc(file), text));
         }
     }
 
-    texts.push((site.etc("customer.toml"), table.to_string()));
+    texts.push((instance.etc("customer.toml"), table.to_string()));
     Ok(texts)
 }
 
 /// The name of the copy of a D-TA's CA. The first D-TA has the number 1.
-pub(crate) fn ca_file(number: usize) -> String {
+pub(crate) fn ca_file_name(number: usize) -> String {
     format!("dta-{number}-ca.pem")
 }
 
-fn verifier(site: &Site, args: &LoginArgs, issuer: &Origin) -> (PathBuf, String) {
+fn verifier_config(
+    instance: &Instance,
+    args: &LoginSetupArgs,
+    issuer: &Origin,
+) -> (PathBuf, String) {
     let mut keys = vec![("issuer", issuer.as_str().into())];
-    let [of_sockets @ .., monitor] = own_keys(site);
+    let [of_sockets @ .., monitor] = machine_settings(instance);
     keys.extend(of_sockets);
     keys.extend([
         ("customer", "customer.toml".into()),
@@ -203,52 +228,55 @@ fn verifier(site: &Site, args: &LoginArgs, issuer: &Origin) -> (PathBuf, String)
             .filter_map(|(key, text)| Some((key, text?.into()))),
     );
 
-    site.configuration("verifier", &keys)
+    instance.render_config("verifier", &keys)
 }
 
 /// The keys of `verifier.toml` that are about this machine.
-pub(super) fn own_keys(site: &Site) -> [(&'static str, Value); 5] {
-    let users = Vec::from_iter(site.is_system.then_some("dta-portal"));
+pub(super) fn machine_settings(instance: &Instance) -> [(&'static str, Value); 5] {
+    let users = Vec::from_iter(instance.is_system.then_some("dta-portal"));
     [
-        ("portal_socket", socket(site, "verifier.sock")),
+        ("portal_socket", socket_value(instance, "verifier.sock")),
         ("portal_users", users.into()),
-        ("operator_socket", socket(site, "operator.sock")),
-        ("state_dir", path(&site.usual_state(Kind::Login))),
-        monitor(site, 0),
+        ("operator_socket", socket_value(instance, "operator.sock")),
+        (
+            "state_dir",
+            path_value(&instance.default_state_dir(InstanceKind::Login)),
+        ),
+        monitor_setting(instance, 0),
     ]
 }
 
 /// This machine's portal, before anything is written.
-pub(super) struct Portal {
+pub(super) struct PortalSetup {
     pub(super) texts: [(PathBuf, String); 2],
     /// The host name in the portal's certificate. `None` if it does not speak TLS.
     host: Option<String>,
     /// The chain and the key, unless setup makes them.
-    given: Option<[Handed; 2]>,
+    supplied_certificate: Option<[ServiceFile; 2]>,
 }
 
-impl Portal {
-    pub(super) fn of(
-        site: &Site,
-        args: &LoginArgs,
+impl PortalSetup {
+    pub(super) fn new(
+        instance: &Instance,
+        args: &LoginSetupArgs,
         listener: &ListenArgs,
         issuer: &Origin,
     ) -> Result<Self> {
         let has_tls = issuer.is_https() && !args.behind_proxy;
         let given = if has_tls {
-            listener.certificate(site, "dta-portal")?
+            listener.certificate(instance, "dta-portal")?
         } else {
             if listener.is_guided {
-                listener.certificate.expect_none("portal")?;
+                listener.certificate.ensure_none("portal")?;
             } else {
-                listener.certificate.warn_of_any();
+                listener.certificate.warn_if_given();
             }
             None
         };
 
         let url = issuer.url();
-        let listen = listener.listen(
-            site,
+        let listen = listener.listen_address(
+            instance,
             "portal",
             &format!(
                 "{}:{}",
@@ -258,19 +286,22 @@ impl Portal {
         )?;
         if !has_tls && !listen.ip().is_loopback() {
             return Err(Error::new(
-                Exit::Usage,
+                ExitKind::Usage,
                 "without TLS, --listen must be a loopback address",
             ));
         }
 
         let mut keys = vec![
             ("listen", listen.to_string().into()),
-            ("verifier_socket", socket(site, "verifier.sock")),
-            monitor(site, 1),
+            ("verifier_socket", socket_value(instance, "verifier.sock")),
+            monitor_setting(instance, 1),
         ];
         if has_tls {
-            let [chain, key] = super::tls_files(site, given.as_ref());
-            keys.extend([("tls_cert", path(&chain)), ("tls_key", path(&key))]);
+            let [chain, key] = super::tls_files(instance, given.as_ref());
+            keys.extend([
+                ("tls_cert", path_value(&chain)),
+                ("tls_key", path_value(&key)),
+            ]);
         }
 
         let mut proxies = Vec::from_iter(args.balancers.iter().map(ToString::to_string));
@@ -286,29 +317,35 @@ impl Portal {
 
         Ok(Self {
             texts: [
-                site.configuration("portal", &keys),
-                super::socket_unit(site, "portal", listen),
+                instance.render_config("portal", &keys),
+                super::socket_unit(instance, "portal", listen),
             ],
             host: has_tls.then(|| issuer.host()),
-            given,
+            supplied_certificate: given,
         })
     }
 
-    pub(super) fn certify(&self, site: &Site, listener: &ListenArgs) -> Result {
-        let deliver = |host: &String| listener.deliver(site, self.given.as_ref(), ("portal", host));
+    pub(super) fn install_certificate(&self, instance: &Instance, listener: &ListenArgs) -> Result {
+        let deliver = |host: &String| {
+            listener.install_certificate(
+                instance,
+                self.supplied_certificate.as_ref(),
+                ("portal", host),
+            )
+        };
         self.host.as_ref().map_or(Ok(()), deliver)
     }
 }
 
-pub(super) fn socket(site: &Site, name: &str) -> Value {
-    path(&site.sockets(Kind::Login).join(name))
+pub(super) fn socket_value(instance: &Instance, name: &str) -> Value {
+    path_value(&instance.socket_dir(InstanceKind::Login).join(name))
 }
 
-fn monitor(site: &Site, offset: u16) -> (&'static str, Value) {
-    let port = site.monitor_port() + offset;
+fn monitor_setting(instance: &Instance, offset: u16) -> (&'static str, Value) {
+    let port = instance.monitor_port() + offset;
     ("monitor_listen", format!("127.0.0.1:{port}").into())
 }
 
-pub(super) fn path(path: &Path) -> Value {
+pub(super) fn path_value(path: &Path) -> Value {
     path.display().to_string().into()
 }

@@ -4,7 +4,7 @@ pub(crate) mod console;
 pub(crate) mod join;
 pub(crate) mod key_set;
 pub(crate) mod login;
-pub(crate) mod outbound;
+pub(crate) mod outbound_proxy;
 
 use std::fs;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -14,95 +14,114 @@ use std::process::Command;
 use base::Result;
 use base::error::failed;
 use ceremony::cli::SERVICE_USER;
-use cli_support::files::at;
-use cli_support::{Kind, Site};
+use cli_support::instance_files::create_error;
+use cli_support::{Instance, InstanceKind};
 use zeroize::Zeroizing;
 
-use self::login::Login;
-use super::certificate::Handed;
+use self::login::LoginSetup;
+use super::certificate::ServiceFile;
 use super::doctor;
-use super::questions::{Answers, DtaArgs, ListenArgs, SetupArgs};
+use super::setup_args::{DtaSetupArgs, DtaSetupInputs, ListenArgs, SetupArgs};
 
 pub fn setup(args: SetupArgs) -> Result {
-    let site = |users: &[&str]| Site::new(&args.name, &args.place.root, users);
+    let instance = |users: &[&str]| Instance::new(&args.name, &args.place.root, users);
     match (&args.join, args.issuer.as_ref().zip(args.customer.as_ref())) {
-        (Some(first), _) => join::join(&site(Kind::Login.users())?, &args, first)?,
+        (Some(first), _) => join::join(&instance(InstanceKind::Login.users())?, &args, first)?,
         (None, Some((issuer, customer))) => {
-            let login = Login {
+            let login = LoginSetup {
                 issuer,
                 customer,
                 console: None,
             };
             login::set_up(
-                &site(Kind::Login.users())?,
+                &instance(InstanceKind::Login.users())?,
                 &args.login,
                 &args.listener,
                 &login,
             )?;
         }
-        (None, None) => set_up_dta(&site(Kind::Dta.users())?, &args.dta, &args.listener)?,
+        (None, None) => set_up_dta(
+            &instance(InstanceKind::Dta.users())?,
+            &args.dta,
+            &args.listener,
+        )?,
     }
 
-    doctor::report([doctor::examine(&Site::at(&args.name, &args.place.root))])
+    doctor::report([doctor::examine(&Instance::at(&args.name, &args.place.root))])
 }
 
-pub(crate) fn set_up_dta(site: &Site, args: &DtaArgs, listener: &ListenArgs) -> Result {
-    let answers = args.answers(site, listener)?;
-    let anchor = (args.anchor_dir.clone()).unwrap_or_else(|| site.usual_anchor());
-    let texts = texts(site, &answers, &anchor);
+pub(crate) fn set_up_dta(
+    instance: &Instance,
+    args: &DtaSetupArgs,
+    listener: &ListenArgs,
+) -> Result {
+    let inputs = args.collect_inputs(instance, listener)?;
+    let anchor = (args.anchor_dir.clone()).unwrap_or_else(|| instance.default_anchor_dir());
+    let texts = config_files(instance, &inputs, &anchor);
 
-    let pin_file = site.etc("pin");
-    let pin = answers.pin.as_ref().map(|pin| (&pin_file, pin.as_bytes()));
+    let pin_file = instance.etc("pin");
+    let pin = inputs.pin.as_ref().map(|pin| (&pin_file, pin.as_bytes()));
     let wanted = texts
         .iter()
         .map(|(path, text)| (path, text.as_bytes()))
         .chain(pin);
-    site.refuse_others(wanted)?;
+    instance.ensure_same_or_absent(wanted)?;
 
-    for path in [anchor, site.usual_state(Kind::Dta), site.folder(Kind::Dta)] {
-        site.private_directory(&path, "dta-authority")?;
+    for path in [
+        anchor,
+        instance.default_state_dir(InstanceKind::Dta),
+        instance.backup_folder(InstanceKind::Dta),
+    ] {
+        instance.create_private_directory(&path, "dta-authority")?;
     }
-    socket_directory(site)?;
-    site.write_missing(&texts)?;
+    create_socket_directory(instance)?;
+    instance.write_missing(&texts)?;
 
-    match &answers.pin {
+    match &inputs.pin {
         // Root loads the module as this file's owner, so a ceremony meets what the service will meet.
         Some(pin) if !pin_file.exists() => {
-            site.put(&pin_file, pin.as_bytes(), (SERVICE_USER, None), 0o600)?
+            instance.write_file(&pin_file, pin.as_bytes(), (SERVICE_USER, None), 0o600)?
         }
         Some(_) => {}
-        None => software_token(site)?,
+        None => create_software_token(instance)?,
     }
 
-    let host = answers.public_authority.host();
-    listener.deliver(site, answers.certificate.as_ref(), ("proxy", &host))
+    let host = inputs.public_authority.host();
+    listener.install_certificate(instance, inputs.certificate.as_ref(), ("proxy", &host))
 }
 
 /// Every non-secret file, with its text.
-fn texts(site: &Site, answers: &Answers, anchor: &Path) -> Vec<(PathBuf, String)> {
+fn config_files(
+    instance: &Instance,
+    inputs: &DtaSetupInputs,
+    anchor: &Path,
+) -> Vec<(PathBuf, String)> {
     let path = |path: &Path| toml::Value::from(path.display().to_string());
-    let socket = |name: &str| path(&site.sockets(Kind::Dta).join(name));
-    let users = |name: &str| toml::Value::from(Vec::from_iter(site.is_system.then_some(name)));
-    let port = site.monitor_port();
+    let socket = |name: &str| path(&instance.socket_dir(InstanceKind::Dta).join(name));
+    let users = |name: &str| toml::Value::from(Vec::from_iter(instance.is_system.then_some(name)));
+    let port = instance.monitor_port();
     let [monitor, proxy_monitor] = [port, port + 1].map(|port| format!("127.0.0.1:{port}"));
-    let public = || ("public_authority", answers.public_authority.as_str().into());
-    let [chain, key] = tls_files(site, answers.certificate.as_ref());
+    let public = || ("public_authority", inputs.public_authority.as_str().into());
+    let [chain, key] = tls_files(instance, inputs.certificate.as_ref());
 
     let mut texts = vec![
-        site.configuration(
+        instance.render_config(
             "hsm",
             &[
-                ("module", path(&answers.module)),
-                ("token_label", answers.token_label.as_str().into()),
+                ("module", path(&inputs.module)),
+                ("token_label", inputs.token_label.as_str().into()),
                 ("pin_file", "$CREDENTIALS_DIRECTORY/pin".into()),
                 ("socket", socket("hsm.sock")),
                 ("allow_users", users("dta-authority")),
             ],
         ),
-        site.configuration(
+        instance.render_config(
             "authority",
             &[
-                ("state_dir", path(&site.usual_state(Kind::Dta))),
+                (
+                    "state_dir",
+                    path(&instance.default_state_dir(InstanceKind::Dta)),
+                ),
                 ("anchor_dir", path(anchor)),
                 ("hsm_socket", socket("hsm.sock")),
                 ("operator_socket", socket("operator.sock")),
@@ -112,10 +131,10 @@ fn texts(site: &Site, answers: &Answers, anchor: &Path) -> Vec<(PathBuf, String)
                 ("monitor_listen", monitor.as_str().into()),
             ],
         ),
-        site.configuration(
+        instance.render_config(
             "proxy",
             &[
-                ("listen", answers.listen.to_string().into()),
+                ("listen", inputs.listen.to_string().into()),
                 public(),
                 ("tls_cert", path(&chain)),
                 ("tls_key", path(&key)),
@@ -123,24 +142,24 @@ fn texts(site: &Site, answers: &Answers, anchor: &Path) -> Vec<(PathBuf, String)
                 ("monitor_listen", proxy_monitor.into()),
             ],
         ),
-        socket_unit(site, "proxy", answers.listen),
-        site.drop_in(
+        socket_unit(instance, "proxy", inputs.listen),
+        instance.systemd_drop_in(
             "authority",
             "socket",
             format!("[Socket]\nListenStream=\nListenStream={monitor}\n"),
         ),
-        site.drop_in(
+        instance.systemd_drop_in(
             "authority",
             "service",
             format!("[Service]\nReadWritePaths=\"{}\"\n", anchor.display()),
         ),
     ];
 
-    if answers.pin.is_none() {
-        let tokens = site.tokens();
-        let conf = site.etc("softhsm2.conf");
+    if inputs.pin.is_none() {
+        let tokens = instance.softhsm_dir();
+        let conf = instance.etc("softhsm2.conf");
         texts.push((
-            site.etc("hsm.env"),
+            instance.etc("hsm.env"),
             format!("SOFTHSM2_CONF=\"{}\"\n", conf.display()),
         ));
         texts.push((
@@ -156,9 +175,9 @@ fn texts(site: &Site, answers: &Answers, anchor: &Path) -> Vec<(PathBuf, String)
 }
 
 /// The drop-in that has a socket unit listen on `address`.
-fn socket_unit(site: &Site, role: &str, address: SocketAddr) -> (PathBuf, String) {
+fn socket_unit(instance: &Instance, role: &str, address: SocketAddr) -> (PathBuf, String) {
     let listening = |on: String| format!("[Socket]\nListenStream=\nListenStream={on}\n");
-    let (file, text) = site.drop_in(role, "socket", listening(address.to_string()));
+    let (file, text) = instance.systemd_drop_in(role, "socket", listening(address.to_string()));
     let is_written = fs::read_to_string(&file).is_ok_and(|found| found == text);
     if is_written || address.ip() != Ipv6Addr::UNSPECIFIED {
         return (file, text);
@@ -172,45 +191,45 @@ fn socket_unit(site: &Site, role: &str, address: SocketAddr) -> (PathBuf, String
 }
 
 /// Where a listener finds its chain and its key.
-fn tls_files(site: &Site, given: Option<&[Handed; 2]>) -> [PathBuf; 2] {
+fn tls_files(instance: &Instance, given: Option<&[ServiceFile; 2]>) -> [PathBuf; 2] {
     match given {
-        Some(files) => files.each_ref().map(|file| file.place.clone()),
-        None => [site.etc("tls.pem"), site.etc("tls.key")],
+        Some(files) => files.each_ref().map(|file| file.destination.clone()),
+        None => [instance.etc("tls.pem"), instance.etc("tls.key")],
     }
 }
 
 /// Creates the socket directory the same way as the units do at each start.
-pub(crate) fn socket_directory(site: &Site) -> Result {
-    let path = site.sockets(Kind::Dta);
-    fs::create_dir_all(&path).map_err(at(&path))?;
-    if site.is_system {
+pub(crate) fn create_socket_directory(instance: &Instance) -> Result {
+    let path = instance.socket_dir(InstanceKind::Dta);
+    fs::create_dir_all(&path).map_err(create_error(&path))?;
+    if instance.is_system {
         Command::new("install")
             .args(["-d", "-g", "dta", "-m", "1771"])
             .arg(&path)
             .status()
-            .map_err(at(&path))?;
+            .map_err(create_error(&path))?;
     }
     Ok(())
 }
 
 /// Creates a SoftHSM2 token with random PINs. The service's user owns the PIN file, so that ceremonies run by root load
 /// SoftHSM2 as that user too.
-pub(crate) fn software_token(site: &Site) -> Result {
-    site.private_directory(&site.tokens(), "dta-hsm")?;
+pub(crate) fn create_software_token(instance: &Instance) -> Result {
+    instance.create_private_directory(&instance.softhsm_dir(), "dta-hsm")?;
     for (file, user) in [("pin", "dta-hsm"), ("so-pin", "root")] {
         let mut random = Zeroizing::new([0; 16]);
         getrandom::fill(random.as_mut()).map_err(|error| failed(error.to_string()))?;
-        site.secret(
+        instance.write_secret(
             file,
             Zeroizing::new(hex::encode(random.as_slice())).as_bytes(),
             user,
         )?;
     }
 
-    let so_pin = hsm::PinSource::File(site.etc("so-pin")).read()?;
-    hsm::make_software_token(
+    let so_pin = hsm::HsmPinSource::File(instance.etc("so-pin")).read()?;
+    hsm::create_software_token(
         &std::env::current_exe().map_err(failed)?,
-        &site.config("hsm"),
+        &instance.config_file("hsm"),
         &so_pin,
     )
     .map_err(base::Error::from)

@@ -9,14 +9,14 @@
 //! `pages` has the HTML.
 #![forbid(unsafe_code)]
 
-mod entry;
-mod events;
-mod orders;
+mod actions;
+mod app_fields;
+mod event_query;
 mod pages;
-pub mod party;
+pub mod relying_party;
 mod routes;
-mod terms;
-mod verifier;
+mod sessions;
+mod verifier_client;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -24,23 +24,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::error::failed;
-use base::{Error, Exit, Result};
-use listener::Terms;
+use base::{Error, ExitKind, Result};
+use listener::ConnectionSettings;
 use login::settings::{HelpDesk, Origin};
 use login_server::verifier::help_desk::socket_beside;
 use serde::Deserialize;
-use server_support::certificates::{Callers, Renewed};
-use server_support::config::Loopback;
-use server_support::link::Health;
-use server_support::listen::Inherited;
-use server_support::monitor::{self, Monitored, Scrape};
-use server_support::process::{self, Shutdown};
-use server_support::tls::{Oldest, PublicServer};
+use server_support::certificates::{CertificateRequirements, ReloadingTlsConfig};
+use server_support::config::LoopbackAddr;
+use server_support::monitoring::{self, MetricsScrape, MonitoredProcess};
+use server_support::process::{self, ShutdownSignal};
+use server_support::proxy_link::IssuingHealth;
+use server_support::tcp_listeners::InheritedListeners;
+use server_support::tls::{MinTlsVersion, PublicTlsConfig};
 
-use self::entry::Console;
-use self::verifier::Verifier;
+use self::sessions::ConsoleServer;
+use self::verifier_client::VerifierClient;
 
-const MOST_CONNECTIONS: u32 = 256;
+const MAX_CONNECTIONS: u32 = 256;
 
 /// `docs/samples/console.toml` explains each key.
 #[derive(Debug, Deserialize)]
@@ -54,7 +54,7 @@ pub struct Config {
     client_id: Option<String>,
     pub ca_file: Option<PathBuf>,
     verifier_socket: Option<PathBuf>,
-    monitor_listen: Option<Loopback>,
+    monitor_listen: Option<LoopbackAddr>,
     /// `group` and `operator_socket` come from older releases, whose console made its own decisions and used the
     /// operator socket.
     group: Option<String>,
@@ -86,14 +86,14 @@ impl Config {
         self.client_id.as_deref().unwrap_or("console")
     }
 
-    fn verifier(&self) -> Result<Verifier> {
+    fn verifier(&self) -> Result<VerifierClient> {
         let beside = || self.operator_socket.as_deref().map(socket_beside);
         let socket = self
             .verifier_socket
             .clone()
             .or_else(beside)
             .ok_or_else(|| {
-                Error::new(Exit::Usage, "console.toml has no `verifier_socket`")
+                Error::new(ExitKind::Usage, "console.toml has no `verifier_socket`")
                     .remedy_is("name console.sock, which is beside the verifier's operator socket")
             })?;
 
@@ -103,51 +103,54 @@ impl Config {
             protected_groups: Vec::new(),
             admin_group: None,
         });
-        Ok(Verifier { socket, claimed })
+        Ok(VerifierClient {
+            socket,
+            legacy_help_desk: claimed,
+        })
     }
 }
 
 /// Runs the process until it is told to stop.
 pub fn run(file: &Path) -> Result {
-    let inherited = Inherited::take();
-    process::begin(server_support::reload::name_changes(file))?;
+    let inherited = InheritedListeners::take();
+    process::init_server(server_support::config_reload::log_changed_keys(file))?;
     let config = Config::read(file)?;
-    login_server::web::use_proxy_beside(file);
+    login_server::http_client::use_proxy_beside(file);
 
     process::runtime()
         .map_err(failed)?
         .block_on(serve(file, config, inherited))
 }
 
-async fn serve(file: &Path, config: Config, inherited: Inherited) -> Result {
-    let shutdown = Shutdown::on_signals().map_err(failed)?;
+async fn serve(file: &Path, config: Config, inherited: InheritedListeners) -> Result {
+    let shutdown = ShutdownSignal::on_signals().map_err(failed)?;
     let listen = config.listen;
     let tls = match (&config.tls_cert, &config.tls_key) {
-        (Some(chain), Some(key)) => Some(listener::certificate(
+        (Some(chain), Some(key)) => Some(listener::load_certificate(
             chain,
             key,
-            Callers::of("console", file, Some(config.url.host())),
-            Oldest::Tls13,
+            CertificateRequirements::for_role("console", file, Some(config.url.host())),
+            MinTlsVersion::Tls13,
         )?),
         (None, None) if listen.ip().is_loopback() => None,
         _ => {
             return Err(Error::new(
-                Exit::Usage,
+                ExitKind::Usage,
                 "set both `tls_cert` and `tls_key`, or neither and a loopback address in `listen`",
             ));
         }
     };
 
-    let console = Arc::new(Console::new(&config)?);
+    let console = Arc::new(ConsoleServer::new(&config)?);
     let listeners = inherited.or_bind(Some(listen)).await.map_err(|error| {
         failed(format!("cannot listen on {listen}: {error}"))
             .remedy_is("check that the `listen` address is free, and its port above 1023")
     })?;
 
     if let Some(address) = config.monitor_listen {
-        let metrics = Arc::new(Metrics(tls.clone()));
-        tokio::spawn(monitor::serve(
-            Inherited::default(),
+        let metrics = Arc::new(ConsoleMetrics(tls.clone()));
+        tokio::spawn(monitoring::serve(
+            InheritedListeners::default(),
             Some(address.get()),
             metrics,
         ));
@@ -156,29 +159,29 @@ async fn serve(file: &Path, config: Config, inherited: Inherited) -> Result {
     tracing::info!(%listen, "listening");
     process::notify_ready();
 
-    let connections = listener::places(MOST_CONNECTIONS, MOST_CONNECTIONS);
-    let terms = || Terms {
+    let connections = listener::connection_queue(MAX_CONNECTIONS, MAX_CONNECTIONS);
+    let terms = || ConnectionSettings {
         connections: Arc::clone(&connections),
         tls: tls.as_ref().map(|tls| tls.get()),
-        opening: Duration::from_secs(10),
-        header: Duration::from_secs(30),
-        idle: Duration::from_secs(60),
+        opening_timeout: Duration::from_secs(10),
+        header_timeout: Duration::from_secs(30),
+        idle_timeout: Duration::from_secs(60),
     };
     listener::serve(listeners, shutdown, || (terms(), Arc::clone(&console))).await;
     Ok(())
 }
 
 /// Reports on the TLS certificate, which is the one thing in a console that can go wrong unnoticed.
-struct Metrics(Option<Arc<Renewed<Arc<PublicServer>>>>);
+struct ConsoleMetrics(Option<Arc<ReloadingTlsConfig<Arc<PublicTlsConfig>>>>);
 
-impl Monitored for Metrics {
+impl MonitoredProcess for ConsoleMetrics {
     const ROLE: &str = "console";
 
-    async fn health(self: &Arc<Self>) -> Health {
-        Health::unless(None)
+    async fn health(self: &Arc<Self>) -> IssuingHealth {
+        IssuingHealth::from_reason(None)
     }
 
-    async fn measure(self: &Arc<Self>, scrape: &mut Scrape) {
+    async fn measure(self: &Arc<Self>, scrape: &mut MetricsScrape) {
         if let Some(tls) = &self.0 {
             tls.measure(scrape);
         }

@@ -4,89 +4,92 @@
 pub(crate) mod administration;
 pub(crate) mod app_form;
 mod health;
-pub(crate) mod powers;
+pub(crate) mod privileges;
 pub(crate) mod review;
 pub(crate) mod users;
 
 use std::collections::BTreeMap;
 
-use base::words::counted;
+use base::plural::pluralise;
 use login::api::{DeviceView, SessionKind, SessionView};
-use login::applications::Form;
+use login::applications::FormParams;
+use login::email::format_time;
 use login::ids::UserId;
-use login::mail::moment;
-use login::names::visible;
-use login::{Event, Seconds, Secret, State, Tally, User};
-use login_server::link::HTML;
-use login_server::portal::files::FILES;
-use login_server::verifier::Status;
-use login_server::verifier::operator::{Invited, Outcome, Owner};
-use login_server::verifier::summary::{theft, unknown_request};
+use login::name_normalisation::strip_invisible;
+use login::{DailyLoginCounts, DeviceState, LoginEvent, Seconds, SecretText, User};
+use login_server::portal::page_assets::PAGE_ASSETS;
+use login_server::portal_protocol::HTML;
+use login_server::verifier::VerifierStatus;
+use login_server::verifier::operator::{InvitationOutcome, InvitationView, UserView};
+use login_server::verifier::status_text::{key_theft_alarm, unknown_request};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use qrcode::QrCode;
 use qrcode::render::svg;
-use server_support::http::{Reply, reply};
+use server_support::http::{BufferedResponse, reply};
 
-use crate::events::Found;
+use crate::event_query::EventPage;
 
 /// The limit on suggestions for one field. A browser becomes slow with more.
-pub(crate) const MOST_SUGGESTED: usize = 500;
-const FAILED: &str = "the console got no usable answer from the login. If you have sent a change, check whether it was made. \
+pub(crate) const MAX_SUGGESTIONS: usize = 500;
+const FAILURE_MESSAGE: &str = "the console got no usable answer from the login. If you have sent a change, check whether it was made. \
                       If this goes on, tell the login's operator, who finds the cause in the console's log";
 const NO_EVENTS: &str = "Nothing has happened yet.";
 
 /// What every page of a session has.
-pub(crate) struct Frame<'a> {
+pub(crate) struct PageContext<'a> {
     /// The path of the request.
     pub(crate) path: &'a str,
     pub(crate) name: &'a str,
-    pub(crate) administers: bool,
+    pub(crate) is_admin: bool,
     /// The names of the applications, by their ids.
     pub(crate) apps: &'a BTreeMap<String, String>,
     /// When an import last set the users' groups, if the next one will do so too.
     pub(crate) groups_imported_at: Option<Seconds>,
-    pub(crate) token: &'a Secret,
+    pub(crate) csrf_token: &'a SecretText,
     pub(crate) logout: &'a str,
 }
 
-pub(crate) fn file(path: &str) -> Option<Reply> {
+pub(crate) fn static_file(path: &str) -> Option<BufferedResponse> {
     let (media_type, content) = match path {
         "/console.css" => (
             "text/css",
             [
-                &FILES["/page.css"].content[..],
+                &PAGE_ASSETS["/page.css"].content[..],
                 include_bytes!("console.css"),
             ]
             .concat(),
         ),
-        "/icon.svg" => ("image/svg+xml", FILES[path].content.to_vec()),
+        "/icon.svg" => ("image/svg+xml", PAGE_ASSETS[path].content.to_vec()),
         _ => return None,
     };
     Some(reply(200, media_type, content, None))
 }
 
-pub(crate) fn address_of(name: &str) -> String {
-    format!("/user?name={}", in_query(name))
+pub(crate) fn user_url(name: &str) -> String {
+    format!("/user?name={}", url_encode(name))
 }
 
-pub(crate) fn address_of_group(group: &str) -> String {
-    format!("/group?name={}", in_query(group))
+pub(crate) fn group_url(group: &str) -> String {
+    format!("/group?name={}", url_encode(group))
 }
 
 /// What a person reads about an error. They can act on a refusal. The causes of a failure go to the log.
 pub(crate) fn reason_for(error: &base::Error) -> String {
-    if error.exit() == base::Exit::Refused {
+    if error.exit() == base::ExitKind::Refused {
         return error.to_string();
     }
 
-    tracing::warn!(error = base::error::causes(error), "a request has failed");
-    FAILED.to_owned()
+    tracing::warn!(
+        error = base::error::error_chain(error),
+        "a request has failed"
+    );
+    FAILURE_MESSAGE.to_owned()
 }
 
 /// The error page for somebody who has no session.
-pub(crate) fn problem(status: u16, error: &base::Error) -> Reply {
+pub(crate) fn error_page(status: u16, error: &base::Error) -> BufferedResponse {
     let content = html! {
-        p { (sentence(&reason_for(error))) }
+        p { (format_reason(&reason_for(error))) }
         p { a href="/" { "Go to the start" } }
     };
     page(status, "That did not work", html! {}, content)
@@ -94,7 +97,7 @@ pub(crate) fn problem(status: u16, error: &base::Error) -> Reply {
 
 /// The page for somebody whose session ended before they sent a form. It has a link and no button, because a form may
 /// lead to this site only.
-pub(crate) fn kept() -> Reply {
+pub(crate) fn session_ended_page() -> BufferedResponse {
     let content = html! {
         p {
             "Your session has ended, so nothing has changed yet. The console has kept what you typed. "
@@ -105,8 +108,13 @@ pub(crate) fn kept() -> Reply {
     page(403, "Confirm that it is you", html! {}, content)
 }
 
-impl Frame<'_> {
-    pub(crate) fn overview(&self, status: &Status, days: &[Tally], events: &[Event]) -> Reply {
+impl PageContext<'_> {
+    pub(crate) fn overview(
+        &self,
+        status: &VerifierStatus,
+        days: &[DailyLoginCounts],
+        events: &[LoginEvent],
+    ) -> BufferedResponse {
         let counts = &status.counts;
         let logs = status.logs.clone().unwrap_or_default();
         let figures = [
@@ -117,12 +125,12 @@ impl Frame<'_> {
         ];
 
         let content = html! {
-            @if let Some(alarm) = theft(&logs.findings) {
+            @if let Some(alarm) = key_theft_alarm(&logs.findings) {
                 h2 { "Alarm" }
-                p { strong { "Signing key" } (badge(Tone::Error, &alarm)) }
+                p { strong { "Signing key" } (badge(BadgeColour::Error, &alarm)) }
                 (unknown_requests(&logs.findings))
                 p { "Tell the login's operator now. The login needs new keys." }
-                @if self.administers {
+                @if self.is_admin {
                     (self.form("/acknowledge", html! { (hidden("last", &logs.findings.found.to_string())) button { "Acknowledge" } }))
                 }
             }
@@ -142,23 +150,23 @@ impl Frame<'_> {
     /// A user's page. `protected_group` puts the user out of the help desk's reach. `groups` are those to suggest.
     pub(crate) fn user(
         &self,
-        owner: &Owner,
-        events: &[Event],
-        shield: Option<&String>,
+        user_view: &UserView,
+        events: &[LoginEvent],
+        protected_group: Option<&String>,
         groups: &[String],
-    ) -> Reply {
-        let Owner {
+    ) -> BufferedResponse {
+        let UserView {
             user,
             devices,
             shares_address_with,
             ..
-        } = owner;
+        } = user_view;
 
         let state = match (user.is_disabled(), user.is_unlisted()) {
-            (false, _) => badge(Tone::Good, "enabled"),
-            (true, false) => badge(Tone::Notice, "disabled"),
+            (false, _) => badge(BadgeColour::Good, "enabled"),
+            (true, false) => badge(BadgeColour::Notice, "disabled"),
             (true, true) => badge(
-                Tone::Notice,
+                BadgeColour::Notice,
                 "disabled, because the last import did not list this user",
             ),
         };
@@ -166,35 +174,35 @@ impl Frame<'_> {
             ("State", state),
             (
                 "Name",
-                html! { (visible(&user.display_name().unwrap_or_default())) },
+                html! { (strip_invisible(&user.display_name().unwrap_or_default())) },
             ),
-            ("Mail address", address_with_source(owner)),
+            ("Mail address", address_with_source(user_view)),
             (
                 "Same address",
-                html! { (visible(&shares_address_with.join(", "))) },
+                html! { (strip_invisible(&shares_address_with.join(", "))) },
             ),
             (
                 "Groups",
-                html! { @if !self.administers { (visible(&user.groups.join(", "))) } },
+                html! { @if !self.is_admin { (strip_invisible(&user.groups.join(", "))) } },
             ),
         ]);
 
         let row = |device: &DeviceView| {
             let address = format!(
                 "/revoke?name={}&device={}",
-                in_query(&user.name),
+                url_encode(&user.name),
                 device.identity
             );
             vec![
                 html! { (device.label) },
                 badge(
-                    Tone::Notice.unless(device.state == State::Active),
+                    BadgeColour::Notice.unless(device.state == DeviceState::Active),
                     device.state.as_str(),
                 ),
-                html! { (moment(device.enrolled_at)) " by " (maker_of(device, devices)) },
-                html! { (moment(device.last_login.unwrap_or_default())) },
+                html! { (format_time(device.enrolled_at)) " by " (inviter_label(device, devices)) },
+                html! { (format_time(device.last_login.unwrap_or_default())) },
                 html! {
-                    @if device.state.is_kept() && shield.is_none() {
+                    @if device.state.is_shown_to_owner() && protected_group.is_none() {
                         a href=(address) aria-label={ "Revoke: " (device.label) } { "Revoke" }
                     }
                 },
@@ -210,25 +218,25 @@ impl Frame<'_> {
         let content = html! {
             (facts)
             div.actions {
-                @if let Some(group) = shield {
+                @if let Some(group) = protected_group {
                     p { "Only an administrator or an operator can change a member of the group " (group) "." }
                 } @else {
-                    (self.actions_on(owner))
+                    (self.actions_on(user_view))
                 }
             }
-            @if self.administers { (self.administration_of(user, groups)) }
+            @if self.is_admin { (self.admin_section(user, groups)) }
             h2 { "Devices" }
             (devices)
-            @if let Some(sessions) = &owner.sessions {
+            @if let Some(sessions) = &user_view.sessions {
                 h2 { "Sessions" }
-                (self.sessions(user, sessions, shield.is_none()))
-                @if shield.is_none() && !sessions.is_empty() {
-                    div.actions { (self.form("/end-sessions", html! { (naming(user)) button { "End all sessions" } })) }
+                (self.sessions(user, sessions, protected_group.is_none()))
+                @if protected_group.is_none() && !sessions.is_empty() {
+                    div.actions { (self.form("/end-sessions", html! { (hidden_user_fields(user)) button { "End all sessions" } })) }
                 }
             }
             h2 { "Events" }
             (self.event_table(events, NO_EVENTS))
-            p { a href={ "/events?name=" (in_query(&user.name)) } { "All events of this user" } }
+            p { a href={ "/events?name=" (url_encode(&user.name)) } { "All events of this user" } }
         };
         self.page(200, &user.name, content)
     }
@@ -244,11 +252,11 @@ impl Frame<'_> {
                 SessionKind::Terminal => format!("{app}, in a terminal"),
             };
 
-            let end = html! { (naming(user)) (hidden("session", &session.id)) button aria-label={ "End: " (place) } { "End" } };
+            let end = html! { (hidden_user_fields(user)) (hidden("session", &session.id)) button aria-label={ "End: " (place) } { "End" } };
             vec![
                 html! { (place) },
-                html! { (moment(session.began)) " on " (session.device) },
-                html! { (moment(session.last_used)) },
+                html! { (format_time(session.began)) " on " (session.device) },
+                html! { (format_time(session.last_used)) },
                 html! { @if may_end { (self.form("/end-session", end)) } },
             ]
         };
@@ -265,10 +273,10 @@ impl Frame<'_> {
     /// `found` is a page of events, or the mistake in the filter. `names` are users to suggest.
     pub(crate) fn events(
         &self,
-        query: &Form,
-        found: Result<Found, String>,
+        query: &FormParams,
+        found: Result<EventPage, String>,
         names: &[String],
-    ) -> Reply {
+    ) -> BufferedResponse {
         let typed = |name| query.get(name).unwrap_or_default();
         let content = html! {
             form role="search" action="/events" {
@@ -278,7 +286,7 @@ impl Frame<'_> {
                     "Kind"
                     select name="what" {
                         option value="" { "all" }
-                        @for kind in Event::KINDS { option selected[*kind == typed("what")] { (kind) } }
+                        @for kind in LoginEvent::KINDS { option selected[*kind == typed("what")] { (kind) } }
                     }
                 }
                 label { "Up to this day (UTC)" input type="date" name="day" value=(typed("day")); }
@@ -287,7 +295,7 @@ impl Frame<'_> {
                 (suggestions("app", self.apps.keys()))
             }
             @match &found {
-                Ok(Found { events, older }) => {
+                Ok(EventPage { events, older }) => {
                     (self.event_table(events, "No event fits this filter."))
                     @if let Some(older) = older { p { a href=(older) { "Older events" } } }
                 },
@@ -297,20 +305,23 @@ impl Frame<'_> {
         self.page(found.map_or(409, |_| 200), "Events", content)
     }
 
-    fn actions_on(&self, owner: &Owner) -> Markup {
-        let user = &owner.user;
-        let form = |path, fields: Markup| self.form(path, html! { (naming(user)) (fields) });
+    fn actions_on(&self, user_view: &UserView) -> Markup {
+        let user = &user_view.user;
+        let form =
+            |path, fields: Markup| self.form(path, html! { (hidden_user_fields(user)) (fields) });
 
         if user.is_disabled() {
             // A verifier of 0.5.0 does not say who has disabled the user.
-            let is_the_desks = owner.disabled_by_help_desk.unwrap_or(!user.is_unlisted());
-            if !self.administers && !is_the_desks {
+            let is_the_desks = user_view
+                .disabled_by_help_desk
+                .unwrap_or(!user.is_unlisted());
+            if !self.is_admin && !is_the_desks {
                 return html! { p { "Only an administrator or an operator can enable this user." } };
             }
             return form("/enable", html! { button.main { "Enable" } });
         }
 
-        let needs_confirming = owner
+        let needs_confirming = user_view
             .address_source()
             .is_some_and(|source| source.needs_confirming);
 
@@ -326,27 +337,35 @@ impl Frame<'_> {
         }
     }
 
-    pub(crate) fn revoking(&self, owner: &Owner, device: &DeviceView) -> Reply {
+    pub(crate) fn revoke_device_page(
+        &self,
+        user_view: &UserView,
+        device: &DeviceView,
+    ) -> BufferedResponse {
         let fields = html! {
-            (hidden("name", &owner.user.name))
+            (hidden("name", &user_view.user.name))
             (hidden("device", &device.identity.to_string()))
-            (tick("lost", "It is lost or stolen", true))
+            (checkbox("lost", "It is lost or stolen", true))
             button.main { "Revoke for good" }
         };
         let content = html! {
-            p { "This device of " (link(&owner.user.name)) " is signed out at once, and can never sign in again." }
+            p { "This device of " (user_link(&user_view.user.name)) " is signed out at once, and can never sign in again." }
             (self.form("/revoke", fields))
         };
         self.page(200, &format!("Revoke “{}”?", device.label), content)
     }
 
     /// `typed` fills the form again after a `mistake`.
-    pub(crate) fn adding(&self, typed: &Form, mistake: Option<&str>) -> Reply {
+    pub(crate) fn add_user_page(
+        &self,
+        typed: &FormParams,
+        mistake: Option<&str>,
+    ) -> BufferedResponse {
         let values = ["name", "full_name", "email"].map(|name| typed.get(name).unwrap_or_default());
         let fields = html! {
             (person_fields(values))
             (alert(mistake))
-            (tick("mail", "Send the invitation by mail", typed.get("mail").is_some()))
+            (checkbox("mail", "Send the invitation by mail", typed.get("mail").is_some()))
             button.main { "Add and invite" }
         };
 
@@ -360,28 +379,28 @@ impl Frame<'_> {
         self.page(mistake.map_or(200, |_| 409), "Add a user", content)
     }
 
-    pub(crate) fn invited(&self, outcome: &Outcome) -> Reply {
+    pub(crate) fn invitation_page(&self, outcome: &InvitationOutcome) -> BufferedResponse {
         let content = html! {
-            @for warning in &outcome.changes.warnings { p { (badge(Tone::Notice, warning)) } }
+            @for warning in &outcome.changes.warnings { p { (badge(BadgeColour::Notice, warning)) } }
             @for one in &outcome.invitations { (invitation(one)) }
         };
         self.page(200, "Invitation", content)
     }
 
-    pub(crate) fn mistake(&self, status: u16, text: &str) -> Reply {
+    pub(crate) fn error_page(&self, status: u16, text: &str) -> BufferedResponse {
         self.page(
             status,
             "That did not work",
-            html! { p { (sentence(text)) } },
+            html! { p { (format_reason(text)) } },
         )
     }
 
     /// Newest first.
-    fn event_table(&self, events: &[Event], if_empty: &str) -> Markup {
-        let row = |event: &Event| {
+    fn event_table(&self, events: &[LoginEvent], if_empty: &str) -> Markup {
+        let row = |event: &LoginEvent| {
             vec![
-                html! { (moment(event.at)) },
-                html! { (self.told(event)) @if let Some(detail) = &event.detail { small { (detail) } } },
+                html! { (format_time(event.at)) },
+                html! { (self.describe_event(event)) @if let Some(detail) = &event.detail { small { (detail) } } },
                 html! { (event.address) },
             ]
         };
@@ -389,7 +408,7 @@ impl Frame<'_> {
         table("Events", &["Time", "Event", "From"], rows, if_empty)
     }
 
-    fn told(&self, event: &Event) -> Markup {
+    fn describe_event(&self, event: &LoginEvent) -> Markup {
         let Some(sentence) = event.sentence() else {
             return html! { (event.what) " " (event.user) };
         };
@@ -400,7 +419,7 @@ impl Frame<'_> {
         };
         let user = match event.user.parse::<UserId>() {
             Ok(_) => html! { em { "(removed user)" } },
-            Err(_) => link(&event.user),
+            Err(_) => user_link(&event.user),
         };
 
         html! {
@@ -413,10 +432,10 @@ impl Frame<'_> {
     }
 
     fn form(&self, path: &str, fields: Markup) -> Markup {
-        html! { form method="post" action=(path) { (hidden("token", &self.token.0)) (fields) } }
+        html! { form method="post" action=(path) { (hidden("token", &self.csrf_token.0)) (fields) } }
     }
 
-    fn page(&self, status: u16, title: &str, content: Markup) -> Reply {
+    fn page(&self, status: u16, title: &str, content: Markup) -> BufferedResponse {
         let item = |path: &str, name: &str| {
             let current = if path == self.path {
                 Some("page")
@@ -432,11 +451,11 @@ impl Frame<'_> {
                 (item("/users", "Users"))
                 (item("/add", "Add a user"))
                 (item("/events", "Events"))
-                @if self.administers {
+                @if self.is_admin {
                     (item("/groups", "Groups"))
                     (item("/apps", "Applications"))
                 }
-                a href=(self.logout) { "Sign out " (visible(self.name)) }
+                a href=(self.logout) { "Sign out " (strip_invisible(self.name)) }
             }
         };
         page(status, title, links, content)
@@ -453,12 +472,12 @@ fn section_of(path: &str) -> Option<&'static str> {
     }
 }
 
-fn unknown_requests(findings: &login::dta_logs::Findings) -> Markup {
+fn unknown_requests(findings: &login::dta_logs::DtaLogFindings) -> Markup {
     html! { ul { @for request in &findings.unknown { li { (unknown_request(request)) } } } }
 }
 
-fn page(status: u16, title: &str, links: Markup, content: Markup) -> Reply {
-    let title = visible(title);
+fn page(status: u16, title: &str, links: Markup, content: Markup) -> BufferedResponse {
+    let title = strip_invisible(title);
     let whole = html! {
         (DOCTYPE)
         html lang="en" {
@@ -475,9 +494,9 @@ fn page(status: u16, title: &str, links: Markup, content: Markup) -> Reply {
     reply(status, HTML, whole.into_string().into(), None)
 }
 
-fn invitation(one: &Invited) -> Markup {
-    let whom = link(&one.name);
-    let until = moment(one.expires);
+fn invitation(one: &InvitationView) -> Markup {
+    let whom = user_link(&one.name);
+    let until = format_time(one.expires);
     let Some(url) = &one.url else {
         let address = one.email.as_deref().unwrap_or_default();
         return html! { p { "The invitation for " (whom) " was sent to " (address) ". It works until " (until) "." } };
@@ -500,28 +519,28 @@ fn invitation(one: &Invited) -> Markup {
 }
 
 /// The user's mail address, and who gave it at the console.
-fn address_with_source(owner: &Owner) -> Markup {
+fn address_with_source(user_view: &UserView) -> Markup {
     html! {
-        @if let Some(address) = &owner.user.email { (address) }
-        @if let Some(source) = owner.address_source() {
-            ", given by " (visible(&source.given_by))
+        @if let Some(address) = &user_view.user.email { (address) }
+        @if let Some(source) = user_view.address_source() {
+            ", given by " (strip_invisible(&source.given_by))
             @if source.needs_confirming {
-                div { (badge(Tone::Notice, "It invites nobody until somebody confirms it. Ask the user first.")) }
+                div { (badge(BadgeColour::Notice, "It invites nobody until somebody confirms it. Ask the user first.")) }
             }
         }
     }
 }
 
 /// Who made the invitation of `device`, which is one of `all`.
-fn maker_of(device: &DeviceView, all: &[DeviceView]) -> String {
+fn inviter_label(device: &DeviceView, all: &[DeviceView]) -> String {
     let sponsor = all
         .iter()
         .find(|one| Some(one.identity) == device.added_by.device());
-    sponsor.map_or_else(|| device.added_by.for_people(), |one| one.label.clone())
+    sponsor.map_or_else(|| device.added_by.display_name(), |one| one.label.clone())
 }
 
 /// A list, so that a screen reader gets the figures and a narrow screen can wrap it.
-fn chart(days: &[Tally]) -> Markup {
+fn chart(days: &[DailyLoginCounts]) -> Markup {
     let most = days
         .iter()
         .map(|day| day.logins + day.wrong_pins)
@@ -529,15 +548,15 @@ fn chart(days: &[Tally]) -> Markup {
         .unwrap_or(0)
         .max(1);
 
-    let bar = |day: &Tally| {
+    let bar = |day: &DailyLoginCounts| {
         let [right, wrong] =
             [day.logins, day.wrong_pins].map(|count| 100.0 * f64::from(count) / f64::from(most));
-        let date = &moment(day.from)[..10];
+        let date = &format_time(day.from)[..10];
         let (logins, wrong_pins) = (day.logins, day.wrong_pins);
         let said = format!(
             "{date}: {}, {}",
-            counted(logins, "login"),
-            counted(wrong_pins, "wrong PIN")
+            pluralise(logins, "login"),
+            pluralise(wrong_pins, "wrong PIN")
         );
         let rounded = |length: f64| format!("{length:.1}");
 
@@ -555,7 +574,7 @@ fn chart(days: &[Tally]) -> Markup {
 
     html! {
         ol.chart { @for day in days { (bar(day)) } }
-        p.legend { (badge(Tone::Good, "logins")) (badge(Tone::Notice, "wrong PINs")) "Days end at midnight UTC." }
+        p.legend { (badge(BadgeColour::Good, "logins")) (badge(BadgeColour::Notice, "wrong PINs")) "Days end at midnight UTC." }
     }
 }
 
@@ -601,7 +620,7 @@ fn search(text: &str, more: Markup) -> Markup {
 
 /// The colour of a badge.
 #[derive(Clone, Copy, PartialEq)]
-enum Tone {
+enum BadgeColour {
     Good,
     /// Amber: worth knowing, though nothing has failed.
     Notice,
@@ -609,66 +628,66 @@ enum Tone {
     Error,
 }
 
-impl Tone {
+impl BadgeColour {
     fn unless(self, is_good: bool) -> Self {
         if is_good { Self::Good } else { self }
     }
 }
 
-fn badge(tone: Tone, text: &str) -> Markup {
-    html! { span.badge.notice[tone == Tone::Notice].bad[tone == Tone::Error] { (visible(text)) } }
+fn badge(tone: BadgeColour, text: &str) -> Markup {
+    html! { span.badge.notice[tone == BadgeColour::Notice].bad[tone == BadgeColour::Error] { (strip_invisible(text)) } }
 }
 
-fn link(name: &str) -> Markup {
-    html! { a href=(address_of(name)) { (visible(name)) } }
+fn user_link(name: &str) -> Markup {
+    html! { a href=(user_url(name)) { (strip_invisible(name)) } }
 }
 
 fn group_link(group: &str) -> Markup {
-    html! { a href=(address_of_group(group)) { (visible(group)) } }
+    html! { a href=(group_url(group)) { (strip_invisible(group)) } }
 }
 
-fn listed(all: &[String], show: fn(&str) -> Markup) -> Markup {
+fn comma_separated(all: &[String], show: fn(&str) -> Markup) -> Markup {
     html! { @for (at, one) in all.iter().enumerate() { @if at > 0 { ", " } (show(one)) } }
 }
 
 /// The fields for the name, the full name and the email address, filled with these values.
 fn person_fields([name, full_name, email]: [&str; 3]) -> Markup {
     html! {
-        (input("name", "User name", name, Need::Required))
-        (input("full_name", "Full name", full_name, Need::Optional))
-        (input("email", "Mail address", email, Need::Optional))
+        (input("name", "User name", name, FieldRequirement::Required))
+        (input("full_name", "Full name", full_name, FieldRequirement::Optional))
+        (input("email", "Mail address", email, FieldRequirement::Optional))
     }
 }
 
 #[derive(PartialEq)]
-enum Need {
+enum FieldRequirement {
     Required,
     Optional,
 }
 
-fn input(name: &str, label: &str, value: &str, need: Need) -> Markup {
-    html! { label { (label) input name=(name) value=(value) autocomplete="off" required[need == Need::Required]; } }
+fn input(name: &str, label: &str, value: &str, requirement: FieldRequirement) -> Markup {
+    html! { label { (label) input name=(name) value=(value) autocomplete="off" required[requirement == FieldRequirement::Required]; } }
 }
 
 /// An empty field that is required, and for which the browser suggests these values.
-fn suggesting(name: &str, label: &str, values: &[String]) -> Markup {
+fn input_with_suggestions(name: &str, label: &str, values: &[String]) -> Markup {
     html! { label { (label) input name=(name) list=(name) autocomplete="off" required; } (suggestions(name, values)) }
 }
 
 fn suggestions<'v>(id: &str, values: impl IntoIterator<Item = &'v String>) -> Markup {
-    html! { datalist id=(id) { @for value in values.into_iter().take(MOST_SUGGESTED) { option value=(value) {} } } }
+    html! { datalist id=(id) { @for value in values.into_iter().take(MAX_SUGGESTIONS) { option value=(value) {} } } }
 }
 
-fn tick(name: &str, label: &str, is_set: bool) -> Markup {
+fn checkbox(name: &str, label: &str, is_set: bool) -> Markup {
     html! { label.tick { input type="checkbox" name=(name) checked[is_set]; (label) } }
 }
 
 fn alert(mistake: Option<&str>) -> Markup {
-    html! { @if let Some(mistake) = mistake { p id="message" role="alert" { (sentence(mistake)) } } }
+    html! { @if let Some(mistake) = mistake { p id="message" role="alert" { (format_reason(mistake)) } } }
 }
 
 /// The fields by which a form names this very user.
-fn naming(user: &User) -> Markup {
+fn hidden_user_fields(user: &User) -> Markup {
     html! { (hidden("name", &user.name)) (hidden("sub", &user.id.to_string())) }
 }
 
@@ -677,15 +696,15 @@ fn hidden(name: &str, value: &str) -> Markup {
 }
 
 /// A message without its advice for the command line.
-fn sentence(message: &str) -> String {
+fn format_reason(message: &str) -> String {
     let plain = message
         .split_once("; ")
         .filter(|(_, advice)| advice.contains("`dta "))
         .map_or(message, |(what, _)| what);
     let stop = if plain.ends_with('?') { "" } else { "." };
-    format!("Reason: {}{stop}", visible(plain))
+    format!("Reason: {}{stop}", strip_invisible(plain))
 }
 
-fn in_query(text: &str) -> String {
+fn url_encode(text: &str) -> String {
     url::form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }

@@ -2,242 +2,278 @@
 
 mod administration;
 
-use base::Exit;
+use base::ExitKind;
 use base::error::refused;
-use login::applications::Form;
-use login::help_desk::Change;
+use login::applications::FormParams;
+use login::help_desk::HelpDeskChange;
 use login::settings::HelpDesk;
-use login::{Event, Secret, UserFilter};
-use login_server::verifier::help_desk::Order;
-use login_server::verifier::operator::Owner;
+use login::{LoginEvent, SecretText, UserFilter};
+use login_server::verifier::help_desk::HelpDeskRequest;
+use login_server::verifier::operator::UserView;
 use serde::de::DeserializeOwned;
-use server_support::http::{Reply, see_other};
+use server_support::http::{BufferedResponse, see_other};
 
-use crate::events::{self, EVENTS_AT_ONCE, Found};
-use crate::orders::Asked;
-use crate::pages::users::{USERS_AT_ONCE, filter_of};
-use crate::pages::{self, Frame};
-use crate::verifier::{Declined, Verifier};
+use crate::actions::ConsoleAction;
+use crate::event_query::{self, EVENTS_PER_PAGE, EventPage};
+use crate::pages::users::{USERS_PER_PAGE, parse_filter};
+use crate::pages::{self, PageContext};
+use crate::verifier_client::{ConsoleActionError, VerifierClient};
 
-const DAYS: u16 = 14;
-pub(crate) const NOTHING_HERE: &str = "there is nothing at this address";
+const CHART_DAYS: u16 = 14;
+pub(crate) const NOT_FOUND_MESSAGE: &str = "there is nothing at this address";
 
-type Page = Result<Reply, Declined>;
+type PageResult = Result<BufferedResponse, ConsoleActionError>;
 
 /// One request of a member.
-pub(crate) struct Visit<'a> {
-    pub(crate) verifier: &'a Verifier,
-    pub(crate) access_token: &'a Secret,
+pub(crate) struct ConsoleRequest<'a> {
+    pub(crate) verifier: &'a VerifierClient,
+    pub(crate) access_token: &'a SecretText,
     /// The help desk's settings, used only to leave out the buttons that the verifier would refuse.
     pub(crate) desk: &'a HelpDesk,
     pub(crate) admin_group: Option<&'a str>,
-    pub(crate) frame: Frame<'a>,
+    pub(crate) context: PageContext<'a>,
 }
 
 /// What has become of an action.
-pub(crate) enum Acted {
+pub(crate) enum ActionOutcome {
     /// The action was carried out, or refused.
-    Settled(Reply),
+    Done(BufferedResponse),
     /// Nothing has changed. The reply leads to the PIN or to the review, for which the action must be kept.
-    Waits(Reply),
+    Pending(BufferedResponse),
 }
 
-impl Visit<'_> {
-    pub(crate) async fn show(&self, path: &str, query: &Form) -> Reply {
-        let frame = &self.frame;
+impl ConsoleRequest<'_> {
+    pub(crate) async fn show(&self, path: &str, query: &FormParams) -> BufferedResponse {
+        let context = &self.context;
         let field = |name| query.get(name).unwrap_or_default();
         let page = async {
             Ok(match path {
                 "/" => {
-                    let latest = Order::Events {
+                    let latest = HelpDeskRequest::Events {
                         name: None,
                         most: 15,
                         filter: None,
                     };
-                    let days: Vec<_> = self.order(Order::Days(DAYS)).await?;
-                    let events: Vec<_> = self.order(latest).await?;
-                    frame.overview(&self.order(Order::Status).await?, &days, &events)
+                    let days: Vec<_> = self.send(HelpDeskRequest::Days(CHART_DAYS)).await?;
+                    let events: Vec<_> = self.send(latest).await?;
+                    context.overview(&self.send(HelpDeskRequest::Status).await?, &days, &events)
                 }
                 "/users" => {
-                    let filter = filter_of(query);
-                    let search = Order::Search {
+                    let filter = parse_filter(query);
+                    let search = HelpDeskRequest::Search {
                         text: field("q").to_owned(),
-                        most: USERS_AT_ONCE + 1,
+                        most: USERS_PER_PAGE + 1,
                         // A verifier of 0.5.0 refuses a filter, and can still show the first page.
                         filter: (filter != UserFilter::default()).then_some(filter),
                     };
-                    let found: Vec<Owner> = self.order(search).await?;
-                    frame.users(field("q"), filter, &found)
+                    let found: Vec<UserView> = self.send(search).await?;
+                    context.users(field("q"), filter, &found)
                 }
                 "/user" => {
-                    let owner = self.owner(field("name")).await?;
+                    let user_view = self.fetch_user(field("name")).await?;
                     let events: Vec<_> = self
-                        .order(Order::Events {
-                            name: Some(owner.user.name.clone()),
+                        .send(HelpDeskRequest::Events {
+                            name: Some(user_view.user.name.clone()),
                             most: 50,
                             filter: None,
                         })
                         .await?;
-                    let shield = self.desk.shield_of(&owner.user);
-                    let groups = match frame.administers {
+                    let protected_group = self.desk.protected_group_of(&user_view.user);
+                    let groups = match context.is_admin {
                         true => self.group_names().await,
                         false => Vec::new(),
                     };
-                    frame.user(
-                        &owner,
+                    context.user(
+                        &user_view,
                         &events,
-                        shield.filter(|_| !frame.administers),
+                        protected_group.filter(|_| !context.is_admin),
                         &groups,
                     )
                 }
                 "/events" => self.events(query).await?,
                 "/revoke" => {
-                    let owner = self.owner(field("name")).await?;
-                    let device = owner
+                    let user_view = self.fetch_user(field("name")).await?;
+                    let device = user_view
                         .devices
                         .iter()
                         .find(|device| device.identity.to_string() == field("device"));
-                    frame.revoking(
-                        &owner,
+                    context.revoke_device_page(
+                        &user_view,
                         device.ok_or_else(|| {
-                            Declined::Other(refused("this user has no such device"))
+                            ConsoleActionError::Other(refused("this user has no such device"))
                         })?,
                     )
                 }
-                "/add" => frame.adding(query, None),
+                "/add" => context.add_user_page(query, None),
                 _ => self.show_to_administrator(path, query).await?,
             })
         };
 
-        self.explained(page.await)
+        self.page_or_error(page.await)
     }
 
-    async fn events(&self, query: &Form) -> Page {
+    async fn events(&self, query: &FormParams) -> PageResult {
         let found = match self.find_events(query).await {
-            Err(Declined::Other(error)) if error.exit() == Exit::Refused => Err(error.to_string()),
+            Err(ConsoleActionError::Other(error)) if error.exit() == ExitKind::Refused => {
+                Err(error.to_string())
+            }
             found => Ok(found?),
         };
-        Ok(self.frame.events(query, found, &self.user_names().await))
+        Ok(self.context.events(query, found, &self.user_names().await))
     }
 
-    async fn find_events(&self, query: &Form) -> Result<Found, Declined> {
-        let no_date = || Declined::Other(refused("the day must be a date such as 2030-01-31"));
-        let filter = events::filter_of(query).ok_or_else(no_date)?;
-        let order = Order::Events {
-            name: events::typed(query, "name"),
-            most: EVENTS_AT_ONCE as u32 + 1,
+    async fn find_events(&self, query: &FormParams) -> Result<EventPage, ConsoleActionError> {
+        let no_date =
+            || ConsoleActionError::Other(refused("the day must be a date such as 2030-01-31"));
+        let filter = event_query::parse_filter(query).ok_or_else(no_date)?;
+        let request = HelpDeskRequest::Events {
+            name: event_query::non_empty_field(query, "name"),
+            most: EVENTS_PER_PAGE as u32 + 1,
             filter: Some(filter.clone()),
         };
 
-        let mut more: Vec<Event> = self.order(order).await?;
-        let events = more.split_off(more.len().saturating_sub(EVENTS_AT_ONCE));
-        let older = events::older_than(&events, query, &filter).filter(|_| !more.is_empty());
-        Ok(Found { events, older })
+        let mut more: Vec<LoginEvent> = self.send(request).await?;
+        let events = more.split_off(more.len().saturating_sub(EVENTS_PER_PAGE));
+        let older =
+            event_query::older_page_url(&events, query, &filter).filter(|_| !more.is_empty());
+        Ok(EventPage { events, older })
     }
 
     /// User names to suggest in a field. Errors are ignored, since the page works without suggestions.
     async fn user_names(&self) -> Vec<String> {
         let text = String::new();
-        let most = pages::MOST_SUGGESTED as u32;
-        let found: Vec<Owner> = self
-            .order(Order::Search {
+        let most = pages::MAX_SUGGESTIONS as u32;
+        let found: Vec<UserView> = self
+            .send(HelpDeskRequest::Search {
                 text,
                 most,
                 filter: None,
             })
             .await
             .unwrap_or_default();
-        found.into_iter().map(|owner| owner.user.name).collect()
+        found
+            .into_iter()
+            .map(|user_view| user_view.user.name)
+            .collect()
     }
 
     /// Shows what `action` would do, and offers a button that carries it out. `ticket` ties that button to this action.
-    pub(crate) async fn review(&self, asked: &Asked, ticket: &Secret) -> Reply {
+    pub(crate) async fn review(
+        &self,
+        action: &ConsoleAction,
+        ticket: &SecretText,
+    ) -> BufferedResponse {
         let page = async {
-            let review = match asked {
-                Asked::Add { user, by_mail } => pages::review::of_adding(user, *by_mail),
-                Asked::Change { name, change } => {
-                    pages::review::of_change(&self.owner(name).await?, change)
+            let review = match action {
+                ConsoleAction::Add { user, by_mail } => pages::review::for_add_user(user, *by_mail),
+                ConsoleAction::Change { name, change } => {
+                    pages::review::for_help_desk_change(&self.fetch_user(name).await?, change)
                 }
-                Asked::User { name, order, .. } => {
-                    let owner = self.owner(name).await?;
-                    pages::review::of_user(&owner, order, self.desk, &self.frame)
+                ConsoleAction::User { name, request, .. } => {
+                    let user_view = self.fetch_user(name).await?;
+                    pages::review::for_user_change(&user_view, request, self.desk, &self.context)
                 }
-                Asked::App { id, order, .. } => self.review_app(id, order).await?,
-                Asked::Remind => pages::review::of_reminding(),
-                Asked::Acknowledge(last) => {
-                    let status: login_server::verifier::Status = self.order(Order::Status).await?;
-                    pages::review::of_acknowledging(status.logs.unwrap_or_default().findings, *last)
+                ConsoleAction::App { id, request, .. } => self.review_app(id, request).await?,
+                ConsoleAction::Remind => pages::review::for_reminders(),
+                ConsoleAction::Acknowledge(last) => {
+                    let status: login_server::verifier::VerifierStatus =
+                        self.send(HelpDeskRequest::Status).await?;
+                    pages::review::for_acknowledgement(
+                        status.logs.unwrap_or_default().findings,
+                        *last,
+                    )
                 }
             };
-            Ok(self.frame.review(review, ticket))
+            Ok(self.context.review(review, ticket))
         };
 
-        self.explained(page.await)
+        self.page_or_error(page.await)
     }
 
     /// Carries out `action`. `form` is what it was read from, and fills the page again after a mistake.
-    pub(crate) async fn act(&self, asked: Asked, form: &Form) -> Acted {
-        if let Err(declined) = self.expect_the_same_user(&asked, form).await {
-            return Acted::Settled(self.explained(Err(declined)));
+    pub(crate) async fn perform(&self, action: ConsoleAction, form: &FormParams) -> ActionOutcome {
+        if let Err(declined) = self.ensure_same_user(&action, form).await {
+            return ActionOutcome::Done(self.page_or_error(Err(declined)));
         }
 
-        let page = match asked {
-            Asked::Add { user, by_mail } => match self.order(Order::Add { user, by_mail }).await {
-                Err(Declined::Other(error)) if error.exit() == Exit::Refused => {
-                    Ok(self.frame.adding(form, Some(&error.to_string())))
+        let page = match action {
+            ConsoleAction::Add { user, by_mail } => {
+                match self.send(HelpDeskRequest::Add { user, by_mail }).await {
+                    Err(ConsoleActionError::Other(error)) if error.exit() == ExitKind::Refused => {
+                        Ok(self.context.add_user_page(form, Some(&error.to_string())))
+                    }
+                    added => added.map(|added| self.context.invitation_page(&added)),
                 }
-                added => added.map(|added| self.frame.invited(&added)),
-            },
-            Asked::Change { name, change } => self.change(name, change).await,
-            Asked::User { name, order, seen } => self.change_user(name, order, seen, form).await,
-            Asked::App { id, order, seen } => self.change_app(&id, order, seen, form).await,
-            Asked::Acknowledge(last) => self.acknowledge(last).await,
-            Asked::Remind => self.remind().await,
+            }
+            ConsoleAction::Change { name, change } => self.change(name, change).await,
+            ConsoleAction::User {
+                name,
+                request,
+                seen,
+            } => self.change_user(name, request, seen, form).await,
+            ConsoleAction::App { id, request, seen } => {
+                self.change_app(&id, request, seen, form).await
+            }
+            ConsoleAction::Acknowledge(last) => self.acknowledge(last).await,
+            ConsoleAction::Remind => self.remind().await,
         };
 
         match page {
-            Err(Declined::NeedsPin) => Acted::Waits(self.frame.asking_for_pin()),
-            Err(Declined::NeedsReview) => Acted::Waits(see_other(pages::review::REVIEW)),
-            page => Acted::Settled(self.explained(page)),
+            Err(ConsoleActionError::NeedsPin) => {
+                ActionOutcome::Pending(self.context.pin_required_page())
+            }
+            Err(ConsoleActionError::NeedsReview) => {
+                ActionOutcome::Pending(see_other(pages::review::REVIEW_PATH))
+            }
+            page => ActionOutcome::Done(self.page_or_error(page)),
         }
     }
 
     /// An action names its user, and that name may have passed to somebody else while the user's page was open.
-    async fn expect_the_same_user(&self, asked: &Asked, form: &Form) -> Result<(), Declined> {
-        match asked.user().zip(form.get("sub")) {
-            Some((name, sub)) if self.owner(name).await?.user.id.to_string() != sub => Err(
-                Declined::Other(refused(format!("{name} is now the name of another user"))),
-            ),
+    async fn ensure_same_user(
+        &self,
+        action: &ConsoleAction,
+        form: &FormParams,
+    ) -> Result<(), ConsoleActionError> {
+        match action.user().zip(form.get("sub")) {
+            Some((name, sub)) if self.fetch_user(name).await?.user.id.to_string() != sub => {
+                Err(ConsoleActionError::Other(refused(format!(
+                    "{name} is now the name of another user"
+                ))))
+            }
             _ => Ok(()),
         }
     }
 
-    async fn change(&self, name: String, change: Change) -> Page {
-        let is_invitation = matches!(change, Change::Invite { .. });
-        let order = Order::Change { name, change };
+    async fn change(&self, name: String, change: HelpDeskChange) -> PageResult {
+        let is_invitation = matches!(change, HelpDeskChange::Invite { .. });
+        let request = HelpDeskRequest::Change { name, change };
         match is_invitation {
-            true => (self.order(order).await).map(|made| self.frame.invited(&made)),
-            false => (self.order(order).await)
-                .map(|changed: Owner| see_other(&pages::address_of(&changed.user.name))),
+            true => (self.send(request).await).map(|made| self.context.invitation_page(&made)),
+            false => (self.send(request).await)
+                .map(|changed: UserView| see_other(&pages::user_url(&changed.user.name))),
         }
     }
 
-    fn explained(&self, page: Page) -> Reply {
+    fn page_or_error(&self, page: PageResult) -> BufferedResponse {
         page.unwrap_or_else(|declined| {
             let error = base::Error::from(declined);
             let status = match error.exit() {
-                Exit::Refused => 409,
+                ExitKind::Refused => 409,
                 _ => 503,
             };
-            self.frame.mistake(status, &pages::reason_for(&error))
+            self.context.error_page(status, &pages::reason_for(&error))
         })
     }
 
-    async fn owner(&self, name: &str) -> Result<Owner, Declined> {
-        self.order(Order::Show(name.to_owned())).await
+    async fn fetch_user(&self, name: &str) -> Result<UserView, ConsoleActionError> {
+        self.send(HelpDeskRequest::Show(name.to_owned())).await
     }
 
-    async fn order<T: DeserializeOwned>(&self, order: Order) -> Result<T, Declined> {
-        self.verifier.order(self.access_token, order).await
+    async fn send<T: DeserializeOwned>(
+        &self,
+        request: HelpDeskRequest,
+    ) -> Result<T, ConsoleActionError> {
+        self.verifier.send(self.access_token, request).await
     }
 }

@@ -4,9 +4,9 @@ use base::Hex;
 use mpin::Identity;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{DeviceId, Maker, UserId};
-use crate::records::State;
-use crate::{Seconds, Secret};
+use crate::ids::{DeviceId, InvitedBy, UserId};
+use crate::records::DeviceState;
+use crate::{Seconds, SecretText};
 
 /// How a device identifies itself. Neither part is stored or logged.
 #[derive(Clone, Serialize, Deserialize)]
@@ -50,8 +50,8 @@ pub struct DeviceView {
     pub user: UserId,
     pub label: String,
     /// Also `revoked` while `listed_by` names a D-TA.
-    pub state: State,
-    pub added_by: Maker,
+    pub state: DeviceState,
+    pub added_by: InvitedBy,
     pub enrolled_at: Seconds,
     pub last_login: Option<Seconds>,
     pub wrong_in_a_row: u32,
@@ -110,18 +110,18 @@ pub enum SessionKind {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Code {
-    pub code: Secret,
+pub struct InvitationLookupRequest {
+    pub code: SecretText,
 }
 
 /// The user that an invitation is for.
 #[derive(Serialize, Deserialize)]
-pub struct Invited {
+pub struct InvitationLookupResponse {
     pub user: UserId,
     pub name: String,
     pub label: Option<String>,
     pub pin_digits: u32,
-    /// Absent at an earlier release, which would refuse an [`Enrol`] with `proof_v2`.
+    /// Absent at an earlier release, which would refuse an [`EnrolRequest`] with `proof_v2`.
     #[serde(default)]
     pub takes_proof_v2: bool,
     /// Too few D-TAs give shares right now, so the device should not ask for a PIN. The verifier's process sets this.
@@ -131,8 +131,8 @@ pub struct Invited {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Enrol {
-    pub code: Secret,
+pub struct EnrolRequest {
+    pub code: SecretText,
     pub device: DeviceName,
     pub label: String,
     /// The X25519 key to which the D-TAs encrypt their shares.
@@ -145,7 +145,7 @@ pub struct Enrol {
 /// Why the user types the PIN.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(tag = "to", rename_all = "kebab-case", deny_unknown_fields)]
-pub enum Purpose {
+pub enum PinPurpose {
     /// `request` is the value that `/authorize` passed to the page.
     SignIn {
         request: Option<String>,
@@ -168,7 +168,7 @@ pub enum Purpose {
     Renew,
     /// Lets another screen in, which shows `code`.
     Approve {
-        code: Secret,
+        code: SecretText,
     },
     /// `signature` is the device's JWS over the text of `request`.
     Sign {
@@ -180,21 +180,21 @@ pub enum Purpose {
 /// Asks whether a right PIN on this device would get it what it wants.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Admission {
+pub struct AdmissionCheckRequest {
     pub device: DeviceName,
-    pub wanted: Wanted,
+    pub wanted: AdmissionPurpose,
 }
 
 /// The purposes that an application's groups can refuse, without what only the PIN's step adds.
 #[derive(Deserialize)]
 #[serde(tag = "to", rename_all = "kebab-case", deny_unknown_fields)]
-pub enum Wanted {
+pub enum AdmissionPurpose {
     GetPassword {
         application: Option<String>,
         state: Option<String>,
     },
     Approve {
-        code: Secret,
+        code: SecretText,
     },
     Sign {
         request: String,
@@ -203,25 +203,25 @@ pub enum Wanted {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Begin {
+pub struct BeginLoginRequest {
     pub device: DeviceName,
-    pub purpose: Purpose,
+    pub purpose: PinPurpose,
     pub day: Option<u32>,
     pub u: Hex<48>,
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct Begun {
+pub struct LoginChallenge {
     pub login: String,
     pub y: Hex<32>,
-    /// Absent at an earlier release, which would refuse a [`Finish`] with a proof.
+    /// Absent at an earlier release, which would refuse a [`FinishLoginRequest`] with a proof.
     #[serde(default)]
     pub takes_proof: bool,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Finish {
+pub struct FinishLoginRequest {
     pub login: String,
     pub v: Hex<48>,
     /// The device key's signature over [`signed_text`]: `r || s`.
@@ -243,7 +243,7 @@ pub fn signed_text(
 
 /// The reply to a correct PIN.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Accepted {
+pub struct PinAcceptedResponse {
     pub name: String,
     /// Wrong PINs on this device since its last login.
     pub wrong: u32,
@@ -253,16 +253,16 @@ pub struct Accepted {
     pub onward: Option<String>,
     /// Where to go next: the inviting site after an enrolment, a form with its password, or the application with its
     /// code.
-    pub redirect: Option<Secret>,
+    pub redirect: Option<SecretText>,
     /// The code, password or digits that were asked for.
-    pub code: Option<Secret>,
+    pub code: Option<SecretText>,
     /// The URL that enrols a device with that code.
-    pub url: Option<Secret>,
+    pub url: Option<SecretText>,
 }
 
 /// What the page needs to know about an application's request.
 #[derive(Serialize)]
-pub struct Asked {
+pub struct AuthorizationRequestView {
     pub application: String,
     /// What people know it by, if not by its id.
     pub name: Option<String>,
@@ -282,27 +282,27 @@ pub struct Asked {
 
 /// How a person returns to the application whose request is stale.
 #[derive(Serialize)]
-pub struct WayBack {
+pub struct AppReturnLink {
     /// The name that people know the application by.
     pub application: String,
-    pub address: Secret,
+    pub address: SecretText,
     /// The browser sent no mark: it has been closed since, or it blocks cookies.
     pub lacks_cookie: bool,
 }
 
 /// Whether a device is under the previous master key.
 #[derive(Default, Serialize, Deserialize)]
-pub struct Moving {
+pub struct DeviceKeyMoveStatus {
     pub moves: bool,
     pub new_pin: bool,
-    /// Only with `new_pin`: as [`Invited::no_shares`]. The device should move another time.
+    /// Only with `new_pin`: as [`InvitationLookupResponse::no_shares`]. The device should move another time.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_shares: bool,
 }
 
 /// What a phone shows before it approves another screen.
 #[derive(Serialize)]
-pub struct Approval {
+pub struct ApprovalPrompt {
     pub application: String,
     /// As that screen describes itself.
     pub browser: String,
@@ -311,14 +311,14 @@ pub struct Approval {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub needs: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub terminal: Option<Terminal>,
+    pub terminal: Option<TerminalApprovalDetails>,
 }
 
 /// A screen that is a program without a browser.
 #[derive(Serialize)]
-pub struct Terminal {
+pub struct TerminalApprovalDetails {
     /// For the person to compare, since a link spares them the typing (RFC 8628, section 5.4).
-    pub code: Secret,
+    pub code: SecretText,
     /// The terminal gets a refresh token.
     pub stays: bool,
     /// For how long its refresh tokens work.
@@ -330,11 +330,11 @@ pub struct Terminal {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub roles: bool,
     /// The APIs for which the terminal can get tokens.
-    pub apis: Vec<Api>,
+    pub apis: Vec<ApiAccessView>,
 }
 
 #[derive(Serialize)]
-pub struct Api {
+pub struct ApiAccessView {
     pub name: String,
     pub resource: String,
     /// The API's scopes that the terminal gets, as far as the person's groups allow them.
@@ -343,7 +343,7 @@ pub struct Api {
 }
 
 #[derive(Serialize)]
-pub struct Account {
+pub struct AccountView {
     pub name: String,
     /// The device that started this session.
     pub device: DeviceId,

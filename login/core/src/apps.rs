@@ -8,15 +8,15 @@ use serde_json::{Value, json};
 use subtle::ConstantTimeEq;
 use url::{Host, Url};
 
-use crate::access::{ACR, SERVICE};
-use crate::claims::ClaimRule;
-use crate::id_tokens::Algorithm;
-use crate::names::is_name;
-use crate::records::{Grant, User};
-use crate::settings::{SCOPES, ScopeRule, is_safe};
+use crate::access::{ACR, SERVICE_SUB_PREFIX};
+use crate::custom_claims::ClaimRule;
+use crate::id_tokens::JwtAlgorithm;
+use crate::name_normalisation::is_valid_name;
+use crate::records::{OAuthGrant, User};
+use crate::settings::{SCOPES, ScopeRule, is_secure_url};
 
 /// A browser handles these itself, so no application on the device can own them.
-const BROWSERS_SCHEMES: [&str; 13] = [
+const BROWSER_SCHEMES: [&str; 13] = [
     "about",
     "blob",
     "data",
@@ -35,7 +35,7 @@ const BROWSERS_SCHEMES: [&str; 13] = [
 /// An `[[app]]` of `verifier.toml`; `docs/samples/verifier.toml` explains each key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct App {
+pub struct RegisteredApp {
     pub id: String,
     pub name: Option<String>,
     pub secret_sha256: Option<Hash>,
@@ -74,7 +74,7 @@ pub struct App {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub service_groups: Vec<String>,
     #[serde(default)]
-    pub algorithm: Algorithm,
+    pub algorithm: JwtAlgorithm,
     #[serde(default)]
     pub may_enrol: bool,
     #[serde(default)]
@@ -90,7 +90,7 @@ pub struct App {
     pub may_sign: bool,
 }
 
-impl App {
+impl RegisteredApp {
     /// Reports the first mistake in `apps`.
     pub fn check_all(apps: &[Self]) -> Result<(), String> {
         for (at, app) in apps.iter().enumerate() {
@@ -98,8 +98,8 @@ impl App {
                 .iter()
                 .any(|other| other.id == app.id)
                 .then(|| "this id is already in use".to_owned());
-            let clash = || app.clash_with(&apps[..at]);
-            if let Some(mistake) = twice.or_else(clash).or_else(|| app.mistake()) {
+            let clash = || app.resource_conflict(&apps[..at]);
+            if let Some(mistake) = twice.or_else(clash).or_else(|| app.find_mistake()) {
                 return Err(format!("application {:?}: {mistake}", app.id));
             }
         }
@@ -108,14 +108,14 @@ impl App {
     }
 
     /// Each of two APIs with one `resource` would take the other's tokens.
-    pub fn clash_with(&self, others: &[Self]) -> Option<String> {
+    pub fn resource_conflict(&self, others: &[Self]) -> Option<String> {
         let resource = self.resource.as_ref()?;
         let has_it = |other: &&Self| other.id != self.id && other.resource == self.resource;
         let owner = &others.iter().find(has_it)?.id;
         Some(format!("{resource:?} is already the resource of {owner}"))
     }
 
-    fn mistake_about_apis(&self) -> Option<String> {
+    fn find_api_mistake(&self) -> Option<String> {
         if self.public && (self.introspect || self.client_credentials) {
             return Some("`introspect` and `client_credentials` need a secret".to_owned());
         }
@@ -144,7 +144,7 @@ impl App {
         // RFC 8707, section 2. Such a URI has a colon, so it is no application's id, and no ID token's audience.
         let is_resource = |text: &str| {
             let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"#*".contains(&byte);
-            is_name(text) && text.bytes().all(is_plain) && Url::parse(text).is_ok()
+            is_valid_name(text) && text.bytes().all(is_plain) && Url::parse(text).is_ok()
         };
 
         let of_rules = self.allowed_scopes.iter().map(|rule| &rule.resource);
@@ -155,7 +155,7 @@ impl App {
         ))
     }
 
-    fn mistake(&self) -> Option<String> {
+    fn find_mistake(&self) -> Option<String> {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         if !(1..=64).contains(&self.id.len()) || !self.id.bytes().all(is_plain) {
             return Some("its id must be 1 to 64 characters from a-z A-Z 0-9 . _ -".to_owned());
@@ -178,21 +178,22 @@ impl App {
         }
 
         if let Some(mistake) = self
-            .mistake_about_apis()
-            .or_else(|| self.mistake_in_claims())
-            .or_else(|| self.mistake_in_scopes())
+            .find_api_mistake()
+            .or_else(|| self.find_claims_mistake())
+            .or_else(|| self.find_scopes_mistake())
         {
             return Some(mistake);
         }
 
-        if let Some(bad) = self.addresses().find(|text| !is_address(text)) {
+        if let Some(bad) = self.addresses().find(|text| !is_valid_redirect_uri(text)) {
             return Some(format!(
                 "{bad:?} must be a full https URL (http only on localhost) or have a native application's own scheme, without # or *"
             ));
         }
 
-        let is_reachable =
-            |text: &&String| is_address(text) && text.parse().is_ok_and(|url| is_safe(&url));
+        let is_reachable = |text: &&String| {
+            is_valid_redirect_uri(text) && text.parse().is_ok_and(|url| is_secure_url(&url))
+        };
         if let Some(bad) = self
             .backchannel_logout
             .iter()
@@ -213,7 +214,7 @@ impl App {
             .name
             .iter()
             .chain(self.named_groups().map(|(_, group)| group))
-            .find(|text| !is_name(text))
+            .find(|text| !is_valid_name(text))
         {
             return Some(format!("{bad:?} is not a valid name"));
         }
@@ -264,7 +265,7 @@ impl App {
     }
 
     /// Whether `address` is one of `registered`. A public application may listen on any port of loopback.
-    pub(crate) fn has_among(&self, registered: &[String], address: &str) -> bool {
+    pub(crate) fn is_registered_uri(&self, registered: &[String], address: &str) -> bool {
         let on_loopback = without_port(address).filter(|_| self.public);
         registered.iter().any(|known| {
             known == address || (on_loopback.is_some() && without_port(known) == on_loopback)
@@ -272,7 +273,7 @@ impl App {
     }
 
     /// Whether any program on the person's device could have asked in its name, and get the code (RFC 8252, section 8.6).
-    pub(crate) fn can_be_posed_as(&self, redirect: &str) -> bool {
+    pub(crate) fn can_be_impersonated(&self, redirect: &str) -> bool {
         let Ok(url) = Url::parse(redirect) else {
             return true;
         };
@@ -302,7 +303,7 @@ impl App {
 
     /// What the application may know of `user` by these scopes.
     pub(crate) fn claims(&self, user: &User, scopes: &[String]) -> Value {
-        let mut claims = self.own_claims(&user.groups);
+        let mut claims = self.custom_claims(&user.groups);
         claims["sub"] = json!(user.id);
 
         for scope in scopes.iter().filter(|scope| self.may_see(scope)) {
@@ -337,17 +338,17 @@ impl App {
 
     /// What this application may know of a user for whom `client` calls it. The client can read a JWT, so it holds only
     /// the scopes and groups that both may see. `asked` are the scopes of the login and of this API that the token is for.
-    pub(crate) fn claims_of_a_call(
+    pub(crate) fn api_claims_for_user(
         &self,
         client: &Self,
         user: &User,
-        grant: &Grant,
+        grant: &OAuthGrant,
         asked: &[&str],
     ) -> Value {
         let is_seen =
             |scope: &&str| asked.contains(scope) && self.may_see(scope) && client.may_see(scope);
         let mut scopes = Vec::from_iter(SCOPES.into_iter().filter(is_seen).map(str::to_owned));
-        scopes.extend(client.granted_at(self, &user.groups, asked));
+        scopes.extend(client.granted_scopes(self, &user.groups, asked));
 
         let mut claims = self.claims(user, &scopes);
         if let Some(Value::Array(groups)) = claims.get_mut("groups") {
@@ -358,16 +359,16 @@ impl App {
         claims["scope"] = json!(scopes.join(" "));
         claims["auth_time"] = json!(grant.began);
         claims["acr"] = json!(ACR);
-        claims["amr"] = grant.methods();
+        claims["amr"] = grant.amr();
         claims
     }
 
     /// What this API may know of `service`, which has asked for these scopes. Its groups need no scope, because many
     /// programs cannot send one for a service.
-    pub(crate) fn claims_of_a_service(&self, service: &Self, asked: &[&str]) -> Value {
+    pub(crate) fn api_claims_for_service(&self, service: &Self, asked: &[&str]) -> Value {
         let groups = &service.service_groups;
-        let mut claims = self.own_claims(groups);
-        claims["sub"] = json!(format!("{SERVICE}{}", service.id));
+        let mut claims = self.custom_claims(groups);
+        claims["sub"] = json!(format!("{SERVICE_SUB_PREFIX}{}", service.id));
         claims["client_id"] = json!(service.id);
 
         if !groups.is_empty() && self.may_see("groups") {
@@ -375,7 +376,7 @@ impl App {
             claims["groups"] = json!(Vec::from_iter(visible));
         }
         if !asked.is_empty() {
-            claims["scope"] = json!(service.granted_at(self, groups, asked).join(" "));
+            claims["scope"] = json!(service.granted_scopes(self, groups, asked).join(" "));
         }
 
         claims
@@ -387,14 +388,14 @@ impl App {
     }
 }
 
-fn is_address(text: &str) -> bool {
+fn is_valid_redirect_uri(text: &str) -> bool {
     // `shop:8080/back` lacks its `https://`, and only looks like a scheme of its own.
     let is_own = |url: &Url| {
         url.scheme().contains('.')
-            || !(BROWSERS_SCHEMES.contains(&url.scheme())
+            || !(BROWSER_SCHEMES.contains(&url.scheme())
                 || url.path().starts_with(|c: char| c.is_ascii_digit()))
     };
-    exact_url(text).is_some_and(|url| is_safe(&url) || is_own(&url))
+    exact_url(text).is_some_and(|url| is_secure_url(&url) || is_own(&url))
 }
 
 /// Only the verifier's call shows whether the host is on a private network.

@@ -4,34 +4,38 @@ use std::fs::File;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use sql::{Access, End, Unconfirmed};
+use sql::{PendingCommit, TransactionAccess, TransactionEnd};
 
-use crate::access::Flow;
-use crate::events::{EventFilter, What};
-use crate::ids::{DeviceId, Epoch, Era, UserId};
-use crate::records::{Event, Tally};
-use crate::secrets::Label;
-use crate::settings::{App, Settings};
-use crate::store::{Budget, Database, Note, Store, Today};
-use crate::{DAY, Key, Refusal, Result, Seconds, budgets};
+use crate::access::AccessFlow;
+use crate::events::{EventFilter, LoginEventKind};
+use crate::ids::{DatabaseEra, DeviceId, PageEpoch, UserId};
+use crate::records::{DailyLoginCounts, LoginEvent};
+use crate::secrets::MacLabel;
+use crate::settings::{LoginSettings, RegisteredApp};
+use crate::store::{EventsToday, LoginDatabase, LoginStore, NewLoginEvent, UsageQuota};
+use crate::{DAY, LoginRefusal, MacKey, Result, Seconds, quotas};
 
 /// A login may wait for one or two batches at each of its commits.
-const TURN: Duration = Duration::from_millis(4);
-const MOST_IN_A_TURN: usize = 200;
+const MAX_BATCH_DURATION: Duration = Duration::from_millis(4);
+const MAX_BATCH_LEN: usize = 200;
 
 /// The service at one moment, for one caller.
-pub struct Login<'a> {
-    pub(crate) store: Store<'a>,
-    pub(crate) settings: &'a Settings,
+pub struct LoginContext<'a> {
+    pub(crate) store: LoginStore<'a>,
+    pub(crate) settings: &'a LoginSettings,
     pub(crate) now: Seconds,
     pub(crate) began: Instant,
     pub(crate) address: &'a str,
 }
 
-impl<'a> Login<'a> {
+impl<'a> LoginContext<'a> {
     /// # Errors
     /// If the database is unreachable, or something else has replaced it or changed its schema.
-    pub fn new(database: &'a Database, settings: &'a Settings, address: &'a str) -> Result<Self> {
+    pub fn new(
+        database: &'a LoginDatabase,
+        settings: &'a LoginSettings,
+        address: &'a str,
+    ) -> Result<Self> {
         let store = database.store(settings)?;
         Ok(Self {
             now: store.head().now,
@@ -43,7 +47,7 @@ impl<'a> Login<'a> {
     }
 
     /// When this returns `Ok`, all of `work` is on disk. After an error none of it is, except after
-    /// [`Refusal::NotAllowed`], whose event must stay. A nested call joins the outer transaction.
+    /// [`LoginRefusal::NotAllowed`], whose event must stay. A nested call joins the outer transaction.
     pub fn atomically<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
         self.store.atomically(|| match work() {
             Err(error) if !error.commits() => Err(error),
@@ -51,26 +55,26 @@ impl<'a> Login<'a> {
         })?
     }
 
-    /// See [`sql::Session::ahead_of_commit`].
-    pub fn ahead_of_commit<T>(&self, work: impl FnOnce() -> T) -> Unconfirmed<T> {
+    /// See [`sql::SqlSession::with_deferred_commit`].
+    pub fn ahead_of_commit<T>(&self, work: impl FnOnce() -> T) -> PendingCommit<T> {
         self.store.ahead_of_commit(work)
     }
 
     /// Runs long work as many short transactions, between which logins can go on.
-    pub(crate) fn in_turns<I>(
+    pub(crate) fn in_batches<I>(
         &self,
-        access: Access,
+        access: TransactionAccess,
         items: impl IntoIterator<Item = I>,
         mut work: impl FnMut(I) -> Result<()>,
     ) -> Result<()> {
         let mut items = items.into_iter().peekable();
         while items.peek().is_some() {
-            self.store.transaction(access, End::Commit, || {
+            self.store.transaction(access, TransactionEnd::Commit, || {
                 let began = Instant::now();
                 // PostgreSQL does its part later, so the time alone is no bound.
-                for item in items.by_ref().take(MOST_IN_A_TURN) {
+                for item in items.by_ref().take(MAX_BATCH_LEN) {
                     work(item)?;
-                    if began.elapsed() > TURN {
+                    if began.elapsed() > MAX_BATCH_DURATION {
                         break;
                     }
                 }
@@ -82,8 +86,9 @@ impl<'a> Login<'a> {
     }
 
     /// Returns the result of `work`, and rolls back its changes.
-    pub fn on_trial<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
-        self.store.transaction(Access::Shared, End::RollBack, work)
+    pub fn dry_run<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        self.store
+            .transaction(TransactionAccess::Shared, TransactionEnd::RollBack, work)
     }
 
     /// The database's time when this decision began.
@@ -91,14 +96,14 @@ impl<'a> Login<'a> {
         self.now
     }
 
-    pub fn era(&self) -> Era {
+    pub fn era(&self) -> DatabaseEra {
         self.store.head().era
     }
 
     /// Authenticates logins in progress. They end with the era, because the record of their use may be lost.
-    pub(crate) fn fleeting(&self) -> Key {
+    pub(crate) fn era_key(&self) -> MacKey {
         let era = self.era().to_string();
-        Key::derive(&*self.settings.key.bytes(Label::Fleeting, &[&era]))
+        MacKey::derive(&*self.settings.key.tag_bytes(MacLabel::EraKey, &[&era]))
     }
 
     pub fn today(&self) -> u32 {
@@ -107,9 +112,12 @@ impl<'a> Login<'a> {
 
     /// Deletes what has expired. Old events stay while the verifiers differ, since this one's period may be the wrong one.
     pub fn sweep(&self) -> Result<()> {
-        let crew = self.recent_crew()?;
-        let keep_events = if crew.iter().all(|one| one.settings == crew[0].settings) {
-            self.settings.keep_events
+        let members = self.recent_cluster_members()?;
+        let keep_events = if members
+            .iter()
+            .all(|one| one.settings == members[0].settings)
+        {
+            self.settings.event_retention
         } else {
             Seconds::MAX
         };
@@ -123,16 +131,16 @@ impl<'a> Login<'a> {
     }
 
     /// Whether this verifier has the instance's signing key. If not, neither accepts the other's codes and cookies.
-    pub fn has_the_sites_key(&self) -> Result<bool> {
+    pub fn has_instance_key(&self) -> Result<bool> {
         self.store.has_signing_key(self.settings)
     }
 
     /// Makes the database open under this verifier's keys alone. A new signing key ends all sessions and invitations,
     /// and begins an era in which the rows have another key.
-    pub fn follow_keys(&mut self) -> Result<()> {
-        let whole_since = self.whole_since()?;
+    pub fn adopt_keys(&mut self) -> Result<()> {
+        let whole_since = self.notes_complete_since()?;
         let before = self.era();
-        self.store.follow_keys(self.settings)?;
+        self.store.adopt_keys(self.settings)?;
 
         match whole_since {
             Some(since) if self.era() != before => self.carry_notes_over(since),
@@ -141,26 +149,26 @@ impl<'a> Login<'a> {
     }
 
     /// The last `limit` events, for all users or for this one, oldest first.
-    pub fn events(&self, user: Option<UserId>, most: u32) -> Result<Vec<Event>> {
-        self.events_by(user, &EventFilter::default(), most)
+    pub fn events(&self, user: Option<UserId>, limit: u32) -> Result<Vec<LoginEvent>> {
+        self.filtered_events(user, &EventFilter::default(), limit)
     }
 
     /// As [`Self::events`], with only those that pass the filter.
-    pub fn events_by(
+    pub fn filtered_events(
         &self,
         user: Option<UserId>,
         filter: &EventFilter,
-        most: u32,
-    ) -> Result<Vec<Event>> {
-        self.store.events(user, filter, most)
+        limit: u32,
+    ) -> Result<Vec<LoginEvent>> {
+        self.store.events(user, filter, limit)
     }
 
     /// The last `count` days in UTC, oldest first.
-    pub fn days(&self, count: u32) -> Result<Vec<Tally>> {
+    pub fn daily_counts(&self, count: u32) -> Result<Vec<DailyLoginCounts>> {
         let tally = |ago: u32| {
             let from = (self.now / DAY - Seconds::from(ago)) * DAY;
             let (logins, wrong_pins) = self.store.count_pins(from, from + DAY)?;
-            Ok(Tally {
+            Ok(DailyLoginCounts {
                 from,
                 logins,
                 wrong_pins,
@@ -170,19 +178,19 @@ impl<'a> Login<'a> {
     }
 
     /// `None` until the first clean-up or restore.
-    pub fn epoch(&self) -> Option<Epoch> {
+    pub fn epoch(&self) -> Option<PageEpoch> {
         self.store.epoch()
     }
 
     /// Where to send a browser for the PIN page.
-    pub(crate) fn page(&self) -> String {
-        let path = self.epoch().map_or_else(|| "/".to_owned(), Epoch::path);
+    pub(crate) fn page_url(&self) -> String {
+        let path = self.epoch().map_or_else(|| "/".to_owned(), PageEpoch::path);
         format!("{}{path}", self.settings.page)
     }
 
-    pub(crate) fn apps_with(&self, flow: Flow) -> impl Iterator<Item = &'a App> {
+    pub(crate) fn apps_with(&self, flow: AccessFlow) -> impl Iterator<Item = &'a RegisteredApp> {
         let apps = self.settings.apps.iter();
-        apps.filter(move |app| flow.is_on_at(app, self))
+        apps.filter(move |app| flow.is_enabled_for(app, self))
     }
 
     /// The caller's network, for the quotas of people without an account: an IPv4 address, or a /64 of IPv6.
@@ -198,9 +206,9 @@ impl<'a> Login<'a> {
         }
     }
 
-    pub(crate) fn can_afford(&self, budgets: &[Budget]) -> Result<bool> {
-        for budget in budgets {
-            if self.store.left_of(budget, self.now)? == 0 {
+    pub(crate) fn has_quota(&self, quotas: &[UsageQuota]) -> Result<bool> {
+        for quota in quotas {
+            if self.store.remaining_quota(quota, self.now)? == 0 {
                 return Ok(false);
             }
         }
@@ -208,115 +216,122 @@ impl<'a> Login<'a> {
     }
 
     /// Spends one unit of each quota, or nothing if one of them is used up.
-    pub(crate) fn afford(&self, budgets: &[Budget]) -> Result<bool> {
-        if !self.can_afford(budgets)? {
+    pub(crate) fn try_spend(&self, quotas: &[UsageQuota]) -> Result<bool> {
+        if !self.has_quota(quotas)? {
             return Ok(false);
         }
 
-        budgets
+        quotas
             .iter()
-            .try_for_each(|budget| self.store.spend(budget, self.now, None))?;
+            .try_for_each(|quota| self.store.spend(quota, self.now, None))?;
         Ok(true)
     }
 
-    pub(crate) fn spend_or_refuse(&self, user: UserId, budget: Budget) -> Result<()> {
-        match self.as_user(user, |_| self.afford(&[budget]))? {
+    pub(crate) fn spend_or_refuse(&self, user: UserId, quota: UsageQuota) -> Result<()> {
+        match self.with_user_lock(user, |_| self.try_spend(&[quota]))? {
             true => Ok(()),
-            false => Err(Refusal::TooMany.into()),
+            false => Err(LoginRefusal::TooMany.into()),
         }
     }
 
-    pub(crate) fn note(
+    pub(crate) fn record_event(
         &self,
-        what: What,
+        kind: LoginEventKind,
         user: UserId,
         device: Option<DeviceId>,
         client: Option<&str>,
     ) -> Result<()> {
-        self.record(&Note::about(what, user, device, client))
+        self.record(&NewLoginEvent::for_user(kind, user, device, client))
     }
 
-    pub(crate) fn note_with(&self, what: What, user: UserId, detail: &str) -> Result<()> {
-        self.record(&Note {
+    pub(crate) fn record_event_with_detail(
+        &self,
+        kind: LoginEventKind,
+        user: UserId,
+        detail: &str,
+    ) -> Result<()> {
+        self.record(&NewLoginEvent {
             user: Some(user),
             detail: Some(detail),
-            ..Note::of(what)
+            ..NewLoginEvent::new(kind)
         })
     }
 
-    pub(crate) fn record(&self, note: &Note<'_>) -> Result<()> {
+    pub(crate) fn record(&self, event: &NewLoginEvent<'_>) -> Result<()> {
         self.store
-            .record(std::slice::from_ref(note), self.now, self.address)
+            .insert_events(std::slice::from_ref(event), self.now, self.address)
     }
 
     /// The same event about each of a few users.
-    pub(crate) fn note_all(
+    pub(crate) fn record_event_for_all(
         &self,
-        what: What,
+        kind: LoginEventKind,
         users: &[UserId],
         client: Option<&str>,
     ) -> Result<()> {
-        let note = |user: &UserId| Note {
+        let event = |user: &UserId| NewLoginEvent {
             user: Some(*user),
             client,
-            ..Note::of(what)
+            ..NewLoginEvent::new(kind)
         };
-        let notes = Vec::from_iter(users.iter().map(note));
-        self.store.record(&notes, self.now, self.address)
+        let events = Vec::from_iter(users.iter().map(event));
+        self.store.insert_events(&events, self.now, self.address)
     }
 
     /// Records an event that a user can cause at will. A flood of them must not fill the disk, lock the user out, or
     /// hide another event. So each kind has a quota of its own, and beyond it events are summed up instead of dropped.
     /// The first event of a device at an application always gets a row. Refreshes come all day, so they are summed up
     /// from the start.
-    pub(crate) fn note_routine(
+    pub(crate) fn record_routine_event(
         &self,
-        what: What,
+        kind: LoginEventKind,
         user: UserId,
         device: Option<DeviceId>,
         client: Option<&str>,
     ) -> Result<()> {
-        self.note_counted(what, user, device, client, None)
+        self.record_counted_event(kind, user, device, client, None)
     }
 
-    /// Does the work of [`Self::note_routine`]. With `today`, it need not ask the store for the day's events.
-    pub(crate) fn note_counted(
+    /// Does the work of [`Self::record_routine_event`]. With `today`, it need not ask the store for the day's events.
+    pub(crate) fn record_counted_event(
         &self,
-        what: What,
+        kind: LoginEventKind,
         user: UserId,
         device: Option<DeviceId>,
         client: Option<&str>,
-        today: Option<Today>,
+        today: Option<EventsToday>,
     ) -> Result<()> {
-        let note = Note::about(what, user, device, client);
+        let event = NewLoginEvent::for_user(kind, user, device, client);
         let midnight = self.midnight();
         let rows = match &today {
             Some(today) => today.rows,
-            None => self.store.count_events(&note, midnight)?,
+            None => self.store.count_events(&event, midnight)?,
         };
 
-        let is_refresh = what == What::TokenRefreshed;
-        let singles = if is_refresh { 0 } else { budgets::EVENTS };
+        let is_refresh = kind == LoginEventKind::TokenRefreshed;
+        let singles = if is_refresh { 0 } else { quotas::EVENTS };
         if rows < singles {
-            return self.record(&note);
+            return self.record(&event);
         }
 
-        let address = (rows < singles + budgets::SUMS_BY_ADDRESS).then_some(self.address);
+        let address = (rows < singles + quotas::SUMS_BY_ADDRESS).then_some(self.address);
         let is_usual = is_refresh && address.is_some();
         let sum = match today {
             Some(today) if is_usual => today.sum,
-            _ => self.store.last_alike(&note, address, midnight)?,
+            _ => self.store.last_matching_event(&event, address, midnight)?,
         };
 
         let Some(sum) = sum else {
-            return self.record(&note);
+            return self.record(&event);
         };
-        self.store.add_to(&sum, self.now)?;
+        self.store.add_to_aggregate(&sum, self.now)?;
 
         // A clean-up must know that the times of some logins are lost.
-        match is_usual || (self.store).has_event(user, What::EventsDropped, midnight, self.now)? {
+        match is_usual
+            || (self.store).has_event(user, LoginEventKind::EventsDropped, midnight, self.now)?
+        {
             true => Ok(()),
-            false => self.note(What::EventsDropped, user, None, None),
+            false => self.record_event(LoginEventKind::EventsDropped, user, None, None),
         }
     }
 

@@ -7,14 +7,14 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] LoginRefusal),
     /// An OAuth error, with its description.
     #[error("{code}: {1}", code = .0.code())]
-    OAuth(OAuth, &'static str),
+    OAuth(OAuthErrorCode, &'static str),
     /// A mistake in an operator's or a site's request.
     #[error("{0}")]
     Mistake(String),
-    #[error("{name}: {0}", name = name_of(.0))]
+    #[error("{name}: {0}", name = database_name(.0))]
     Database(sql::Error),
     /// Something else has changed a row, a value or a part of the schema.
     #[error("the database was changed by something else: {0} is not as the verifier left it")]
@@ -33,15 +33,15 @@ pub(crate) const TOO_LATE: &str = "another request was first";
 impl From<sql::Error> for Error {
     fn from(error: sql::Error) -> Self {
         match error {
-            sql::Error::Nul => Refusal::Malformed.into(),
-            sql::Error::Unmet(OTHER_ERA) => Refusal::Unavailable.into(),
-            sql::Error::Unmet(TOO_LATE) => Refusal::Expired.into(),
+            sql::Error::Nul => LoginRefusal::Malformed.into(),
+            sql::Error::Unmet(OTHER_ERA) => LoginRefusal::Unavailable.into(),
+            sql::Error::Unmet(TOO_LATE) => LoginRefusal::Expired.into(),
             other => Self::Database(other),
         }
     }
 }
 
-fn name_of(error: &sql::Error) -> &'static str {
+fn database_name(error: &sql::Error) -> &'static str {
     match error {
         sql::Error::Postgres(_) | sql::Error::Certificate { .. } => "PostgreSQL",
         _ => "login.db",
@@ -50,11 +50,11 @@ fn name_of(error: &sql::Error) -> &'static str {
 
 impl Error {
     /// The part of the error that an unauthenticated caller may see.
-    pub fn refusal(&self) -> Refusal {
+    pub fn refusal(&self) -> LoginRefusal {
         match self {
             Self::Refused(refusal) => *refusal,
-            Self::OAuth(..) | Self::Mistake(_) => Refusal::Malformed,
-            _ => Refusal::Unavailable,
+            Self::OAuth(..) | Self::Mistake(_) => LoginRefusal::Malformed,
+            _ => LoginRefusal::Unavailable,
         }
     }
 
@@ -66,7 +66,7 @@ impl Error {
     /// The gate's refusal of somebody outside an application's groups comes with an event. So the transaction commits all
     /// the same, with what it has used up or refunded.
     pub(crate) fn commits(&self) -> bool {
-        matches!(self, Self::Refused(Refusal::NotAllowed))
+        matches!(self, Self::Refused(LoginRefusal::NotAllowed))
     }
 
     pub(crate) fn is_rolled_back_refusal(&self) -> bool {
@@ -75,7 +75,7 @@ impl Error {
 }
 
 /// `None` in place of a refusal.
-pub(crate) fn unless_refused<T>(outcome: Result<T>) -> Result<Option<T>> {
+pub(crate) fn none_if_refused<T>(outcome: Result<T>) -> Result<Option<T>> {
     match outcome {
         Err(Error::Refused(_)) => Ok(None),
         outcome => outcome.map(Some),
@@ -84,7 +84,7 @@ pub(crate) fn unless_refused<T>(outcome: Result<T>) -> Result<Option<T>> {
 
 /// The error that an application receives (RFC 6749, sections 4.1.2.1 and 5.2, and the specifications that add to them).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OAuth {
+pub enum OAuthErrorCode {
     AccessDenied,
     AuthorizationPending,
     ExpiredToken,
@@ -114,7 +114,7 @@ pub enum OAuth {
     UnsupportedTokenType,
 }
 
-impl OAuth {
+impl OAuthErrorCode {
     pub const fn because(self, description: &'static str) -> Error {
         Error::OAuth(self, description)
     }
@@ -147,7 +147,7 @@ impl OAuth {
 /// The error that a device receives: `{"error":CODE}`. The page has a text `error.CODE` for each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(tag = "error", rename_all = "kebab-case")]
-pub enum Refusal {
+pub enum LoginRefusal {
     #[error("the request is malformed")]
     Malformed,
     #[error("the invitation is unknown, used or expired")]
@@ -204,7 +204,7 @@ pub enum Refusal {
     Unavailable,
 }
 
-impl Refusal {
+impl LoginRefusal {
     pub fn code(self) -> String {
         serde_json::json!(self)["error"]
             .as_str()

@@ -3,13 +3,13 @@
 use serde::{Deserialize, Serialize};
 
 use crate::Seconds;
-use crate::records::Event;
+use crate::records::LoginEvent;
 
 /// Which events to list. The default takes all.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EventFilter {
-    /// One of [`Event::KINDS`].
+    /// One of [`LoginEvent::KINDS`].
     pub what: Option<String>,
     pub client: Option<String>,
     /// The time of the newest event to list.
@@ -22,7 +22,7 @@ pub struct EventFilter {
     Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::EnumString, strum::VariantNames,
 )]
 #[strum(serialize_all = "kebab-case")]
-pub(crate) enum What {
+pub(crate) enum LoginEventKind {
     UserAdded,
     UserChanged,
     UserDisabled,
@@ -84,7 +84,7 @@ pub(crate) enum What {
     EventsDropped,
 }
 
-impl What {
+impl LoginEventKind {
     pub(crate) fn name(self) -> &'static str {
         self.into()
     }
@@ -151,16 +151,16 @@ impl What {
     }
 }
 
-impl Event {
-    pub const KINDS: &[&str] = <What as strum::VariantNames>::VARIANTS;
+impl LoginEvent {
+    pub const KINDS: &[&str] = <LoginEventKind as strum::VariantNames>::VARIANTS;
 
     /// What has happened, with `{user}` and `{app}` in the place of those names. `None` for a later release's event.
     pub fn sentence(&self) -> Option<&'static str> {
         Some(match (self.what.parse().ok()?, self.user.is_empty()) {
-            (What::AppAdded, true) => "An operator added the application {app}",
-            (What::AppChanged, true) => "An operator changed the application {app}",
-            (What::AppRemoved, true) => "An operator removed the application {app}",
-            (What::SessionEnded, _) if self.client.is_none() => {
+            (LoginEventKind::AppAdded, true) => "An operator added the application {app}",
+            (LoginEventKind::AppChanged, true) => "An operator changed the application {app}",
+            (LoginEventKind::AppRemoved, true) => "An operator removed the application {app}",
+            (LoginEventKind::SessionEnded, _) if self.client.is_none() => {
                 "A browser of {user} was signed out"
             }
             (what, _) => what.sentence(),

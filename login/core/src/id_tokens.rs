@@ -14,32 +14,32 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use zeroize::Zeroizing;
 
-use crate::access::Minted;
-use crate::{Error, Key, Result};
+use crate::access::MintedCredential;
+use crate::{Error, MacKey, Result};
 
 /// RFC 9068, section 2.1.
-const ACCESS: &str = "at+jwt";
+const ACCESS_TOKEN_TYP: &str = "at+jwt";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
-pub enum Algorithm {
+pub enum JwtAlgorithm {
     #[default]
     Rs256,
     Es256,
 }
 
-impl From<Algorithm> for jsonwebtoken::Algorithm {
-    fn from(algorithm: Algorithm) -> Self {
+impl From<JwtAlgorithm> for jsonwebtoken::Algorithm {
+    fn from(algorithm: JwtAlgorithm) -> Self {
         match algorithm {
-            Algorithm::Rs256 => Self::RS256,
-            Algorithm::Es256 => Self::ES256,
+            JwtAlgorithm::Rs256 => Self::RS256,
+            JwtAlgorithm::Es256 => Self::ES256,
         }
     }
 }
 
 /// What a signed token is for. Its `typ` says so, and no application takes one for the other.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum JwtKind {
     Identity,
     Logout,
     /// An access token for an API (RFC 9068).
@@ -50,15 +50,15 @@ pub(crate) enum Kind {
 
 #[derive(Clone)]
 pub struct IdTokenKey {
-    algorithm: Algorithm,
-    private: Arc<Signer>,
+    algorithm: JwtAlgorithm,
+    private: Arc<JwtKeyPair>,
     public: Jwk,
     /// A key derived from the private key, which protects the key of `login.db`'s MACs.
-    guard: Key,
+    wrapping_key: MacKey,
 }
 
 /// A private key that is parsed only once. For RSA, parsing takes as long as signing.
-enum Signer {
+enum JwtKeyPair {
     Rsa(KeyPair),
     Ecdsa(EcdsaKeyPair),
 }
@@ -67,8 +67,8 @@ impl IdTokenKey {
     /// `None` unless it is an RSA key of at least 2,048 bits, or a P-256 key in PKCS#8.
     pub fn from_pem(pem: &[u8]) -> Option<Self> {
         let (algorithm, private) = match EncodingKey::from_rsa_pem(pem) {
-            Ok(key) => (Algorithm::Rs256, key),
-            Err(_) => (Algorithm::Es256, EncodingKey::from_ec_pem(pem).ok()?),
+            Ok(key) => (JwtAlgorithm::Rs256, key),
+            Err(_) => (JwtAlgorithm::Es256, EncodingKey::from_ec_pem(pem).ok()?),
         };
 
         let mut public = Jwk::from_encoding_key(&private, algorithm.into()).ok()?;
@@ -77,10 +77,10 @@ impl IdTokenKey {
 
         Some(Self {
             algorithm,
-            guard: Key::derive(private.as_bytes()),
+            wrapping_key: MacKey::derive(private.as_bytes()),
             private: Arc::new(match algorithm {
-                Algorithm::Rs256 => Signer::Rsa(KeyPair::from_der(private.as_bytes()).ok()?),
-                Algorithm::Es256 => Signer::Ecdsa(
+                JwtAlgorithm::Rs256 => JwtKeyPair::Rsa(KeyPair::from_der(private.as_bytes()).ok()?),
+                JwtAlgorithm::Es256 => JwtKeyPair::Ecdsa(
                     EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, private.as_bytes())
                         .ok()?,
                 ),
@@ -93,11 +93,11 @@ impl IdTokenKey {
     ///
     /// # Panics
     /// If the system's random number generator fails.
-    pub fn generate(algorithm: Algorithm) -> Zeroizing<String> {
+    pub fn generate(algorithm: JwtAlgorithm) -> Zeroizing<String> {
         let body = match algorithm {
-            Algorithm::Rs256 => KeyPair::generate(KeySize::Rsa2048)
+            JwtAlgorithm::Rs256 => KeyPair::generate(KeySize::Rsa2048)
                 .and_then(|key| Ok(BASE64_STANDARD.encode(key.as_der()?.as_ref()))),
-            Algorithm::Es256 => EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING)
+            JwtAlgorithm::Es256 => EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING)
                 .and_then(|key| Ok(BASE64_STANDARD.encode(key.to_pkcs8v1()?))),
         };
         let body = Zeroizing::new(body.expect("the system has random numbers"));
@@ -113,13 +113,13 @@ impl IdTokenKey {
     }
 
     /// A JWS in its compact form (RFC 7515, section 7.1).
-    fn sign(&self, kind: Kind, claims: &Value) -> Option<String> {
+    fn sign(&self, kind: JwtKind, claims: &Value) -> Option<String> {
         let mut header = Header::new(self.algorithm.into());
         let typ = match kind {
-            Kind::Identity => "JWT",
-            Kind::Access => ACCESS,
-            Kind::Logout => "logout+jwt",
-            Kind::Certificate => "dvs+jwt",
+            JwtKind::Identity => "JWT",
+            JwtKind::Access => ACCESS_TOKEN_TYP,
+            JwtKind::Logout => "logout+jwt",
+            JwtKind::Certificate => "dvs+jwt",
         };
         header.typ = Some(typ.to_owned());
         header.kid.clone_from(&self.public.common.key_id);
@@ -135,13 +135,13 @@ impl IdTokenKey {
         let message = signed.as_bytes();
         let random = &SystemRandom::new();
         let signature = match &*self.private {
-            Signer::Rsa(key) => {
+            JwtKeyPair::Rsa(key) => {
                 let mut signature = vec![0; key.public_modulus_len()];
                 key.sign(&RSA_PKCS1_SHA256, random, message, &mut signature)
                     .ok()?;
                 signature
             }
-            Signer::Ecdsa(key) => key.sign(random, message).ok()?.as_ref().to_vec(),
+            JwtKeyPair::Ecdsa(key) => key.sign(random, message).ok()?.as_ref().to_vec(),
         };
 
         Some(format!(
@@ -155,28 +155,28 @@ impl IdTokenKey {
 pub struct IdTokenKeys(pub Vec<IdTokenKey>);
 
 impl IdTokenKeys {
-    pub fn algorithms(&self) -> Vec<Algorithm> {
-        [Algorithm::Rs256, Algorithm::Es256]
+    pub fn algorithms(&self) -> Vec<JwtAlgorithm> {
+        [JwtAlgorithm::Rs256, JwtAlgorithm::Es256]
             .into_iter()
             .filter(|one| self.0.iter().any(|key| key.algorithm == *one))
             .collect()
     }
 
-    pub fn published(&self) -> JwkSet {
+    pub fn jwks(&self) -> JwkSet {
         JwkSet {
             keys: self.0.iter().map(|key| key.public.clone()).collect(),
         }
     }
 
-    pub(crate) fn guards(&self) -> impl Iterator<Item = &Key> {
-        self.0.iter().map(|key| &key.guard)
+    pub(crate) fn wrapping_keys(&self) -> impl Iterator<Item = &MacKey> {
+        self.0.iter().map(|key| &key.wrapping_key)
     }
 
     pub(crate) fn sign(
         &self,
-        algorithm: Algorithm,
-        kind: Kind,
-        claims: &Minted<Value>,
+        algorithm: JwtAlgorithm,
+        kind: JwtKind,
+        claims: &MintedCredential<Value>,
     ) -> Result<String> {
         let signed = self
             .0
@@ -189,7 +189,7 @@ impl IdTokenKeys {
     }
 
     /// The claims of a token that one of these keys signed. Checks neither expiry nor audience.
-    pub(crate) fn read<T: DeserializeOwned>(&self, token: &str) -> Option<T> {
+    pub(crate) fn verify_signature<T: DeserializeOwned>(&self, token: &str) -> Option<T> {
         self.0.iter().find_map(|key| {
             let mut rules = Validation::new(key.algorithm.into());
             (rules.validate_exp, rules.validate_aud) = (false, false);
@@ -201,14 +201,20 @@ impl IdTokenKeys {
         })
     }
 
-    /// As [`Self::read`], but only for an access token.
-    pub(crate) fn read_access<T: DeserializeOwned>(&self, token: &str) -> Option<T> {
+    /// As [`Self::verify_signature`], but only for an access token.
+    pub(crate) fn verify_access_token_signature<T: DeserializeOwned>(
+        &self,
+        token: &str,
+    ) -> Option<T> {
         let typ = jsonwebtoken::decode_header(token).ok()?.typ?;
-        (typ == ACCESS).then(|| self.read(token))?
+        (typ == ACCESS_TOKEN_TYP).then(|| self.verify_signature(token))?
     }
 
     /// The claims of a token that names a key which is none of these. They are not verified.
-    pub(crate) fn read_under_another_key<T: DeserializeOwned>(&self, token: &str) -> Option<T> {
+    pub(crate) fn unverified_claims_of_unknown_key<T: DeserializeOwned>(
+        &self,
+        token: &str,
+    ) -> Option<T> {
         let named = jsonwebtoken::decode_header(token).ok()?.kid?;
         let is_named = |key: &IdTokenKey| key.public.common.key_id.as_ref() == Some(&named);
         let claims = token

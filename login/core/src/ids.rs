@@ -47,15 +47,15 @@ id!(
 );
 id!(
     /// A mail in the outbox.
-    LetterId, 16
+    OutboxEmailId, 16
 );
 id!(
     /// A random part of the page's path. A browser has nothing cached under a path that nobody could guess.
-    Epoch, 8
+    PageEpoch, 8
 );
 id!(
     /// A time in which the database has lost no commit. A restart, a fail-over and a restore each begin a new one.
-    Era, 8
+    DatabaseEra, 8
 );
 
 impl From<Identity> for DeviceId {
@@ -72,27 +72,27 @@ impl From<DeviceId> for Identity {
 
 impl SessionId {
     /// The prefix of the id of a session that belongs to no browser. The store tells the two kinds apart by it.
-    pub(crate) const OF_ITS_OWN: &str = "00000000";
+    pub(crate) const STANDALONE_PREFIX: &str = "00000000";
 
-    pub(crate) fn of_a_browser() -> Self {
+    pub(crate) fn new_for_browser() -> Self {
         let mut id = crate::random();
         id.0[0] |= 0x10;
         Self(id)
     }
 
     /// For a PIN that was typed for one code: at a phone, for a terminal, or for a signature.
-    pub(crate) fn of_its_own() -> Self {
+    pub(crate) fn new_standalone() -> Self {
         let mut id = crate::random();
-        id.0[..Self::OF_ITS_OWN.len() / 2].fill(0);
+        id.0[..Self::STANDALONE_PREFIX.len() / 2].fill(0);
         Self(id)
     }
 
-    pub(crate) fn is_of_a_browser(self) -> bool {
-        !self.to_string().starts_with(Self::OF_ITS_OWN)
+    pub(crate) fn is_browser_session(self) -> bool {
+        !self.to_string().starts_with(Self::STANDALONE_PREFIX)
     }
 }
 
-impl Epoch {
+impl PageEpoch {
     /// `/e/EPOCH/`
     pub fn path(self) -> String {
         format!("/e/{self}/")
@@ -107,10 +107,10 @@ impl Epoch {
 }
 
 /// Who made an invitation. As text: `operator`, `mail`, `app:ID`, `app:ID:SUB:NAME`, or a device's identity.
-/// A member's `ID` ends in the suffix of its [`Channel`].
+/// A member's `ID` ends in the suffix of its [`InvitationChannel`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
-pub enum Maker {
+pub enum InvitedBy {
     Operator,
     /// Somebody who typed the user's name on the page.
     Mail,
@@ -121,34 +121,34 @@ pub enum Maker {
         app: String,
         id: UserId,
         name: String,
-        channel: Channel,
+        channel: InvitationChannel,
     },
     Device(DeviceId),
 }
 
 /// How a member of the help desk may have got hold of an invitation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Channel {
+pub enum InvitationChannel {
     /// The member requested the invitation.
     Console,
     /// Somebody else had it mailed to an address that the member gave.
     Address,
     /// A visitor of the page asked for it, and it was mailed to an address that the member gave.
-    AskedMail,
+    RequestedEmail,
 }
 
-impl Channel {
+impl InvitationChannel {
     /// No application's id has a slash, so an earlier release refuses an invitation with a suffix.
     fn suffix(self) -> &'static str {
         match self {
             Self::Console => "",
             Self::Address => "/address",
-            Self::AskedMail => "/mail",
+            Self::RequestedEmail => "/mail",
         }
     }
 }
 
-impl Maker {
+impl InvitedBy {
     pub fn device(&self) -> Option<DeviceId> {
         match self {
             Self::Device(device) => Some(*device),
@@ -157,10 +157,10 @@ impl Maker {
     }
 
     /// The inviter's name in events and lists.
-    pub fn for_people(&self) -> String {
+    pub fn display_name(&self) -> String {
         match self {
             Self::Member { name, channel, .. } => match channel {
-                Channel::Console => format!("console {name}"),
+                InvitationChannel::Console => format!("console {name}"),
                 _ => format!("mail to an address from console {name}"),
             },
             other => other.to_string(),
@@ -170,12 +170,12 @@ impl Maker {
     /// Whether an operator or somebody at the console requested the invitation.
     pub(crate) fn is_staff(&self) -> bool {
         match self {
-            Self::Member { channel, .. } => *channel != Channel::AskedMail,
+            Self::Member { channel, .. } => *channel != InvitationChannel::RequestedEmail,
             other => *other == Self::Operator,
         }
     }
 
-    fn through(app: &str) -> Self {
+    fn parse_app_or_member(app: &str) -> Self {
         let member = || {
             let (app, rest) = app.split_once(':')?;
             let (text, name) = rest.split_once(':')?;
@@ -184,9 +184,13 @@ impl Maker {
                 .ok()
                 .filter(|id: &UserId| id.to_string() == text)?;
 
-            let (app, channel) = [Channel::Address, Channel::AskedMail, Channel::Console]
-                .into_iter()
-                .find_map(|channel| Some((app.strip_suffix(channel.suffix())?, channel)))?;
+            let (app, channel) = [
+                InvitationChannel::Address,
+                InvitationChannel::RequestedEmail,
+                InvitationChannel::Console,
+            ]
+            .into_iter()
+            .find_map(|channel| Some((app.strip_suffix(channel.suffix())?, channel)))?;
             let [app, name] = [app, name].map(str::to_owned);
             Some(Self::Member {
                 app,
@@ -199,7 +203,7 @@ impl Maker {
     }
 }
 
-impl fmt::Display for Maker {
+impl fmt::Display for InvitedBy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Operator => f.write_str("operator"),
@@ -216,26 +220,26 @@ impl fmt::Display for Maker {
     }
 }
 
-impl FromStr for Maker {
+impl FromStr for InvitedBy {
     type Err = <DeviceId as FromStr>::Err;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         Ok(match (text, text.strip_prefix("app:")) {
             ("operator", _) => Self::Operator,
             ("mail", _) => Self::Mail,
-            (_, Some(app)) => Self::through(app),
+            (_, Some(app)) => Self::parse_app_or_member(app),
             _ => Self::Device(text.parse()?),
         })
     }
 }
 
-impl From<Maker> for String {
-    fn from(maker: Maker) -> Self {
-        maker.to_string()
+impl From<InvitedBy> for String {
+    fn from(invited_by: InvitedBy) -> Self {
+        invited_by.to_string()
     }
 }
 
-impl TryFrom<String> for Maker {
+impl TryFrom<String> for InvitedBy {
     type Error = <Self as FromStr>::Err;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {

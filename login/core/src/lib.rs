@@ -1,6 +1,6 @@
 //! The decisions of the login service, and its database.
 //!
-//! There is no HTTP here. A [`Login`] decides one request, and the [`Database`] stores what it decided. Many decide at
+//! There is no HTTP here. A [`LoginContext`] decides one request, and the [`LoginDatabase`] stores what it decided. Many decide at
 //! once, on one machine or on several. Of the workspace's crates, this one may use only `base`, `mpin` and `sql`.
 //!
 //! Each folder calls only those below it:
@@ -22,49 +22,50 @@
 
 pub mod access;
 pub mod api;
+pub mod app_registry;
 pub mod applications;
 mod apps;
-mod budgets;
-mod chores;
-mod claims;
+pub mod cluster_members;
 mod context;
-pub mod crew;
+mod custom_claims;
 mod directory;
 pub mod dta_logs;
+pub mod email;
 mod error;
 mod events;
 mod flows;
 pub mod id_tokens;
 pub mod ids;
-pub mod mail;
-pub mod names;
+mod jobs;
+pub mod name_normalisation;
 pub mod outbox;
 mod private_files;
 mod proof;
+mod quotas;
 mod records;
-pub mod registry;
 mod scopes;
 mod secrets;
 pub mod settings;
 mod store;
 #[cfg(test)]
 mod tests;
-pub mod words;
+pub mod translations;
 
-pub use context::Login;
-pub use directory::revocations::{Ending, Listing};
-pub use directory::{addresses, devices, imports, invitations, roster, users};
-pub(crate) use error::unless_refused;
-pub use error::{Error, OAuth, Refusal, Result};
+pub use context::LoginContext;
+pub use directory::revocations::{DeviceEndReason, RevocationListExtent};
+pub use directory::{devices, imports, invitations, provenance, roster, users};
+pub(crate) use error::none_if_refused;
+pub use error::{Error, LoginRefusal, OAuthErrorCode, Result};
 pub use events::EventFilter;
-pub use flows::pin::{Counted, Tested};
-pub use flows::{administration, help_desk, stock};
-pub use proof::sessions::Browser;
-pub use proof::tries::Finished;
-pub use records::{Event, Only, State, Tally, User, UserFilter};
-pub use secrets::{Key, Secret, random};
+pub use flows::pin::{CountedPinAnswer, TestedPinAnswer};
+pub use flows::{administration, help_desk, miracl};
+pub use proof::browser_sessions::BrowserCookies;
+pub use proof::pin_attempts::SuccessfulLogin;
+pub use records::{DailyLoginCounts, DeviceState, LoginEvent, User, UserFilter, UserStatusFilter};
+pub use secrets::{MacKey, SecretText, random};
 pub use store::{
-    ConnectionLimit, Database, Durability, Found, Lease, Past, Place, Restored, Trust,
+    BackupTrust, ConnectionLimit, DatabaseLocation, DatabaseStartupState, JobLease, LoginDatabase,
+    LoginRestoreReport, PostgresDurability, StateDirHistory,
 };
 
 /// Seconds since 1970, or a number of seconds.

@@ -1,18 +1,21 @@
 //! Whether the verifier refuses a secret file that a group can use. Earlier releases accepted one, so their logins must
 //! keep starting.
 
-use crate::{Login, Result};
+use crate::{LoginContext, Result};
 
 /// The row of the table `site`.
-const DEMANDED: &str = "private files";
+const PRIVATE_FILES_ROW: &str = "private files";
 
-impl Login<'_> {
+impl LoginContext<'_> {
     /// For the set-up of a new login.
-    pub fn demand_private_files(&self) -> Result<()> {
-        self.atomically(|| self.store.put_site_value(DEMANDED, &true))
+    pub fn require_private_files(&self) -> Result<()> {
+        self.atomically(|| self.store.put_instance_value(PRIVATE_FILES_ROW, &true))
     }
 
-    pub fn demands_private_files(&self) -> Result<bool> {
-        Ok(self.store.site_value(DEMANDED)?.unwrap_or_default())
+    pub fn requires_private_files(&self) -> Result<bool> {
+        Ok(self
+            .store
+            .instance_value(PRIVATE_FILES_ROW)?
+            .unwrap_or_default())
     }
 }

@@ -1,4 +1,4 @@
-//! The records in the store. Each row has a MAC over all its fields, except for [`Event`].
+//! The records in the store. Each row has a MAC over all its fields, except for [`LoginEvent`].
 
 use std::collections::BTreeMap;
 
@@ -6,8 +6,10 @@ use base::Hex;
 use serde::{Deserialize, Serialize};
 
 use crate::Seconds;
-use crate::ids::{Channel, DeviceId, Era, LetterId, Maker, MasterId, SessionId, UserId};
-use crate::names::mailbox;
+use crate::ids::{
+    DatabaseEra, DeviceId, InvitationChannel, InvitedBy, MasterId, OutboxEmailId, SessionId, UserId,
+};
+use crate::name_normalisation::normalise_email;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
@@ -54,11 +56,11 @@ impl User {
     pub fn has_address(&self, address: &str) -> bool {
         self.email
             .as_ref()
-            .is_some_and(|own| mailbox(own) == mailbox(address))
+            .is_some_and(|own| normalise_email(own) == normalise_email(address))
     }
 
     pub fn is_in(&self, group: &str) -> bool {
-        crate::names::is_among(&self.groups, group)
+        crate::name_normalisation::contains_group(&self.groups, group)
     }
 }
 
@@ -66,7 +68,7 @@ impl User {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct UserFilter {
-    pub only: Option<Only>,
+    pub only: Option<UserStatusFilter>,
     /// How many users to leave out, because an earlier page has shown them.
     pub skip: u32,
 }
@@ -74,7 +76,7 @@ pub struct UserFilter {
 /// A kind of user that the help desk looks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Only {
+pub enum UserStatusFilter {
     /// Enabled, and without a device that works.
     NoDevice,
     /// Enabled, and with a locked device.
@@ -104,7 +106,7 @@ mod whether {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum State {
+pub enum DeviceState {
     Active,
     /// Locked permanently after too many wrong PINs.
     Locked,
@@ -114,7 +116,7 @@ pub enum State {
     Revoked,
 }
 
-impl State {
+impl DeviceState {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Active => "active",
@@ -125,13 +127,13 @@ impl State {
     }
 
     /// Whether the user still sees such a device among their own.
-    pub fn is_kept(self) -> bool {
+    pub fn is_shown_to_owner(self) -> bool {
         matches!(self, Self::Active | Self::Locked)
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Device {
+pub(crate) struct DeviceRecord {
     pub(crate) identity: DeviceId,
     pub(crate) user: UserId,
     /// Orders the user's devices, since several can enrol in one second.
@@ -139,15 +141,15 @@ pub(crate) struct Device {
     pub(crate) label: String,
     /// The device's master key. After a change of keys, the device gets a clear refusal and spends no attempts.
     pub(crate) master: MasterId,
-    pub(crate) added_by: Maker,
+    pub(crate) added_by: InvitedBy,
     /// When the device's invitation was created. A portal that was compromised after that may have seen the invitation.
     pub(crate) invited_at: Seconds,
     pub(crate) enrolled_at: Seconds,
     /// `None` until its first login has used up its invitation.
     pub(crate) last_login: Option<Seconds>,
     pub(crate) wrong_in_a_row: u32,
-    /// The state that this service has given the device. [`Self::standing`] also takes the D-TAs' lists into account.
-    pub(crate) state: State,
+    /// The state that this service has given the device. [`Self::effective_state`] also takes the D-TAs' lists into account.
+    pub(crate) state: DeviceState,
     /// A D-TA has not confirmed its revocation yet.
     pub(crate) owed: bool,
     /// The device's revocation was over the user's quota, so the D-TAs were not told.
@@ -160,11 +162,11 @@ pub(crate) struct Device {
     pub(crate) moved: Option<bool>,
 }
 
-impl Device {
-    pub(crate) fn standing(&self) -> State {
+impl DeviceRecord {
+    pub(crate) fn effective_state(&self) -> DeviceState {
         match self.listed_by.is_empty() {
             true => self.state,
-            false => State::Revoked,
+            false => DeviceState::Revoked,
         }
     }
 
@@ -177,13 +179,13 @@ impl Device {
 /// What a single-use code is good for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Use {
+pub(crate) enum CodePurpose {
     Enrol,
     /// A device under the previous master key enrols its successor.
     Move,
     /// A password for one application, which `label` names.
     Password,
-    /// The steps of [`crate::stock`], in their order. None of them enrols a PIN page device.
+    /// The steps of [`crate::miracl`], in their order. None of them enrols a PIN page device.
     QuickCode,
     Activation,
     FirstLogin,
@@ -193,13 +195,13 @@ pub(crate) enum Use {
 
 /// An invitation or another single-use code.
 #[derive(Clone, Debug)]
-pub(crate) struct SingleUse {
+pub(crate) struct SingleUseCode {
     /// A keyed hash of the code, so a copy of the database gives no code.
     pub(crate) hash: String,
     pub(crate) user: UserId,
-    pub(crate) purpose: Use,
+    pub(crate) purpose: CodePurpose,
     /// The inviter and the time are those of the enrolment's first code, whatever step it has reached.
-    pub(crate) made_by: Maker,
+    pub(crate) made_by: InvitedBy,
     pub(crate) made_at: Seconds,
     pub(crate) expires: Seconds,
     pub(crate) label: Option<String>,
@@ -213,7 +215,7 @@ pub(crate) struct SingleUse {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Session {
+pub(crate) struct BrowserSession {
     /// A keyed hash of the cookie.
     pub(crate) hash: String,
     pub(crate) sid: SessionId,
@@ -228,7 +230,7 @@ pub(crate) struct Session {
 /// An approval, or an authorization code and later the tokens that it bought. `access::grants` has a type for each. The
 /// row repeats its session's fields, because a token outlasts a session that has merely run out.
 #[derive(Clone, Debug)]
-pub(crate) struct Grant {
+pub(crate) struct OAuthGrant {
     /// A keyed hash of the code. It stays, so that a second use of the code can end the token.
     pub(crate) hash: String,
     pub(crate) token_hash: Option<String>,
@@ -236,7 +238,7 @@ pub(crate) struct Grant {
     pub(crate) user: UserId,
     pub(crate) device: DeviceId,
     pub(crate) began: Seconds,
-    pub(crate) authorization: Authorization,
+    pub(crate) authorization: AuthorizationParams,
     pub(crate) expires: Seconds,
     /// A keyed hash of the one refresh token that is valid now.
     pub(crate) refresh_hash: Option<String>,
@@ -248,7 +250,7 @@ pub(crate) struct Grant {
 
 /// What an application has asked for, and what its code is bound to.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Authorization {
+pub(crate) struct AuthorizationParams {
     pub(crate) client: String,
     pub(crate) redirect: String,
     pub(crate) scopes: Vec<String>,
@@ -256,10 +258,10 @@ pub(crate) struct Authorization {
     pub(crate) challenge: Option<String>,
     /// In PostgreSQL a code ends with its era, since a fail-over may have lost its use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) era: Option<Era>,
+    pub(crate) era: Option<DatabaseEra>,
     /// Only if the PIN was typed for this code alone.
     #[serde(default, rename = "occasion", skip_serializing_if = "Option::is_none")]
-    pub(crate) via: Option<Via>,
+    pub(crate) via: Option<SessionlessApproval>,
     /// The API that all its access tokens are for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) resource: Option<String>,
@@ -269,18 +271,18 @@ pub(crate) struct Authorization {
     /// The claims that the parameter `claims` has asked of `/userinfo`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) claims: Vec<String>,
-    /// The scopes of APIs that the request has asked for, until its [`Offer`] has them.
+    /// The scopes of APIs that the request has asked for, until its [`GrantCeiling`] has them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) api_scopes: Vec<String>,
     /// A browser's request has none yet, and neither has a grant that a verifier of 0.4.0 has written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) offer: Option<Offer>,
+    pub(crate) offer: Option<GrantCeiling>,
 }
 
 /// What an application could have when it got its code, or when its terminal asked. The grant gets no more, whatever the
 /// application is given later (RFC 9700, section 4.14.2). Whoever approves a terminal sees all of this.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Offer {
+pub(crate) struct GrantCeiling {
     pub(crate) resources: Vec<String>,
     /// For how long refresh tokens work. `None` if the grant gets none.
     pub(crate) refresh_life: Option<Seconds>,
@@ -289,7 +291,7 @@ pub(crate) struct Offer {
     pub(crate) scopes: BTreeMap<String, Vec<String>>,
 }
 
-impl Authorization {
+impl AuthorizationParams {
     pub(crate) fn scopes_of_token(&self) -> &[String] {
         self.narrowed.as_ref().unwrap_or(&self.scopes)
     }
@@ -314,13 +316,13 @@ impl Authorization {
     }
 
     /// How long the grant's refresh tokens work, if the settings allow `longest` now.
-    pub(crate) fn refresh_life(&self, longest: Seconds) -> Seconds {
+    pub(crate) fn refresh_lifetime(&self, longest: Seconds) -> Seconds {
         let offered = self.offer.as_ref().and_then(|offer| offer.refresh_life);
         offered.map_or(longest, |offered| offered.min(longest))
     }
 
     pub(crate) fn covers(&self, resource: &str) -> bool {
-        let is_offered = |offer: &Offer| offer.resources.iter().any(|one| one == resource);
+        let is_offered = |offer: &GrantCeiling| offer.resources.iter().any(|one| one == resource);
         self.resource.as_ref().is_none_or(|only| only == resource)
             && self.offer.as_ref().is_none_or(is_offered)
     }
@@ -329,19 +331,19 @@ impl Authorization {
 /// How a code came without a browser's session.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Via {
+pub(crate) enum SessionlessApproval {
     /// A phone has approved it for another screen.
     Phone,
     /// A person has approved it for a terminal, by the device grant.
     Terminal,
     /// With the device's signature, a JWS.
-    Signed(Detail, String),
+    Signed(AuthorizationDetail, String),
 }
 
 /// The one member of `authorization_details` (RFC 9396).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "lowercase", deny_unknown_fields)]
-pub(crate) enum Detail {
+pub(crate) enum AuthorizationDetail {
     Sign {
         text: String,
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -351,7 +353,7 @@ pub(crate) enum Detail {
 
 /// A request that waits for a person.
 #[derive(Clone, Debug)]
-pub(crate) struct Waiting {
+pub(crate) struct PendingRequestRow {
     /// A hash of the request's code or address, under the key of the era.
     pub(crate) hash: String,
     /// Whose quota the request counts against.
@@ -362,8 +364,8 @@ pub(crate) struct Waiting {
 
 /// An email that is still to be sent. Its text is composed when it leaves, so the outbox holds no code.
 #[derive(Clone, Debug)]
-pub(crate) struct Letter {
-    pub(crate) id: LetterId,
+pub(crate) struct OutboxEmail {
+    pub(crate) id: OutboxEmailId,
     pub(crate) user: UserId,
     /// The device that it announces. Without one, it is an invitation.
     pub(crate) device: Option<DeviceId>,
@@ -377,7 +379,7 @@ pub(crate) struct Letter {
 
 /// An update to a user. `None` keeps a field, and an empty value clears it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Person {
+pub struct UserUpdate {
     pub name: String,
     pub email: Option<String>,
     pub groups: Option<Vec<String>>,
@@ -394,7 +396,7 @@ pub struct Person {
 
 /// A user's mail address that somebody gave at the console.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct GivenAddress {
+pub(crate) struct ConsoleGivenEmail {
     pub(crate) user: UserId,
     pub(crate) address: String,
     /// The console's application.
@@ -403,13 +405,13 @@ pub(crate) struct GivenAddress {
     pub(crate) member_name: String,
     /// The group that let the member into the console.
     pub(crate) group: String,
-    /// The member's entry in [`Tenures`] for that group.
+    /// The member's entry in [`MemberTenures`] for that group.
     pub(crate) tenure: Hex<16>,
 }
 
-impl GivenAddress {
+impl ConsoleGivenEmail {
     /// A verifier of an earlier release may have changed the user's address, and left this record.
-    pub(crate) fn is_of(&self, user: &User) -> bool {
+    pub(crate) fn is_current_for(&self, user: &User) -> bool {
         self.user == user.id && user.email.as_ref() == Some(&self.address)
     }
 
@@ -422,8 +424,8 @@ impl GivenAddress {
         )
     }
 
-    pub(crate) fn maker(&self, channel: Channel) -> Maker {
-        Maker::Member {
+    pub(crate) fn invited_by(&self, channel: InvitationChannel) -> InvitedBy {
+        InvitedBy::Member {
             app: self.app.clone(),
             id: self.member,
             name: self.member_name.clone(),
@@ -434,42 +436,42 @@ impl GivenAddress {
 
 /// For each group by which one member has given addresses, a random name for the member's present time in that group.
 /// Forgetting the name ends all those addresses at once, and for good.
-pub(crate) type Tenures = BTreeMap<String, Hex<16>>;
+pub(crate) type MemberTenures = BTreeMap<String, Hex<16>>;
 
 /// A named value that holds for the whole instance, as JSON.
-pub(crate) struct SiteValue {
+pub(crate) struct InstanceValue {
     pub(crate) name: String,
     pub(crate) content: String,
 }
 
 /// A part of an import that is under way.
 #[derive(Debug)]
-pub(crate) struct Batch {
+pub(crate) struct ImportBatch {
     pub(crate) number: i64,
-    pub(crate) steps: Vec<Step>,
+    pub(crate) steps: Vec<ImportStep>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Step {
-    Add(Person),
+pub(crate) enum ImportStep {
+    Add(UserUpdate),
     /// The update may include a new name.
-    Update(UserId, Person),
+    Update(UserId, UserUpdate),
     Disable(UserId),
     Enable(UserId),
-    HandOut(Handout),
+    HandOut(InvitationHandout),
 }
 
 /// The invitations of an import, which the operator has not received yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Handout {
+pub(crate) struct InvitationHandout {
     pub(crate) made_at: Seconds,
     pub(crate) expires: Seconds,
     pub(crate) by_mail: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Event {
+pub struct LoginEvent {
     pub at: Seconds,
     pub what: String,
     /// The user's name, or the `sub` of one who was removed. Empty if it is about an application.
@@ -482,7 +484,7 @@ pub struct Event {
 
 /// What one day's events add up to.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Tally {
+pub struct DailyLoginCounts {
     pub from: Seconds,
     pub logins: u32,
     pub wrong_pins: u32,

@@ -18,7 +18,7 @@ use crate::Seconds;
 /// Crockford's base32, which leaves out the letters that people misread.
 const ALPHABET: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 
-const LONG: usize = 43;
+const LONG_SECRET_LEN: usize = 43;
 
 /// # Panics
 /// If the system's random number generator fails.
@@ -30,30 +30,30 @@ pub fn random<const N: usize>() -> Hex<N> {
 
 /// Text that grants access. It is wiped on drop, and `Debug` does not show it.
 #[derive(Clone, Serialize, Deserialize, ZeroizeOnDrop)]
-pub struct Secret(pub String);
+pub struct SecretText(pub String);
 
-impl Secret {
+impl SecretText {
     /// 215 bits, for programs and URLs.
-    pub fn long() -> Self {
-        Self::of_length::<LONG>()
+    pub fn random_long() -> Self {
+        Self::random_of_length::<LONG_SECRET_LEN>()
     }
 
     /// 50 bits, for people to type within minutes.
-    pub(crate) fn short() -> Self {
-        Self::of_length::<10>()
+    pub(crate) fn random_short() -> Self {
+        Self::random_of_length::<10>()
     }
 
-    fn of_length<const N: usize>() -> Self {
-        Self::spelt(&*Zeroizing::new(random::<N>().0))
+    fn random_of_length<const N: usize>() -> Self {
+        Self::encode(&*Zeroizing::new(random::<N>().0))
     }
 
-    /// As long as [`Self::long`], but whoever has `key` can make it again from `name`.
-    pub(crate) fn derived(key: &Key, label: Label<'_>, name: &str) -> Self {
-        let halves = Zeroizing::new(["1", "2"].map(|half| *key.bytes(label, &[half, name])));
-        Self::spelt(&halves.as_flattened()[..LONG])
+    /// As long as [`Self::random_long`], but whoever has `key` can make it again from `name`.
+    pub(crate) fn derive(key: &MacKey, label: MacLabel<'_>, name: &str) -> Self {
+        let halves = Zeroizing::new(["1", "2"].map(|half| *key.tag_bytes(label, &[half, name])));
+        Self::encode(&halves.as_flattened()[..LONG_SECRET_LEN])
     }
 
-    fn spelt(bytes: &[u8]) -> Self {
+    fn encode(bytes: &[u8]) -> Self {
         Self(
             bytes
                 .iter()
@@ -63,13 +63,13 @@ impl Secret {
     }
 
     /// A short code, grouped as the page shows it.
-    pub(crate) fn in_halves(&self) -> Self {
+    pub(crate) fn hyphenated(&self) -> Self {
         let (first, second) = self.0.split_at(self.0.len() / 2);
         Self([first, second].join("-"))
     }
 
     /// Normalises the case and grouping of a typed code.
-    pub(crate) fn as_meant(&self) -> Self {
+    pub(crate) fn normalised(&self) -> Self {
         let meant = |typed: char| match typed.to_ascii_uppercase() {
             'O' => '0',
             'I' | 'L' => '1',
@@ -86,7 +86,7 @@ impl Secret {
     }
 }
 
-impl fmt::Debug for Secret {
+impl fmt::Debug for SecretText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secret(..)")
     }
@@ -94,16 +94,16 @@ impl fmt::Debug for Secret {
 
 /// What a keyed hash or a packed value is for, so that none passes for another. The texts are part of stored formats.
 #[derive(Clone, Copy)]
-pub(crate) enum Label<'a> {
+pub(crate) enum MacLabel<'a> {
     Application,
     Approval,
     Code,
     Cookie,
     DeviceCode,
     Digits,
-    Fleeting,
+    EraKey,
     Invitation,
-    LetterCode,
+    EmailCode,
     Login,
     Logout,
     NextAccessToken,
@@ -119,16 +119,16 @@ pub(crate) enum Label<'a> {
     Session,
     Settings,
     Shares,
-    StockLogin,
+    MiraclLogin,
     Ticket,
     Token,
     /// An application's request, in the browser with this mark.
-    RequestOf(&'a Secret),
+    RequestOf(&'a SecretText),
     /// What version 1 of the database used.
-    OfVersion1(&'a str),
+    Version1(&'a str),
 }
 
-impl<'a> Label<'a> {
+impl<'a> MacLabel<'a> {
     fn text(self) -> Cow<'a, str> {
         Cow::Borrowed(match self {
             Self::Application => "application",
@@ -137,9 +137,9 @@ impl<'a> Label<'a> {
             Self::Cookie => "cookie",
             Self::DeviceCode => "device code",
             Self::Digits => "digits",
-            Self::Fleeting => "fleeting",
+            Self::EraKey => "fleeting",
             Self::Invitation => "invitation",
-            Self::LetterCode => "derived code",
+            Self::EmailCode => "derived code",
             Self::Login => "login",
             Self::Logout => "logout",
             Self::NextAccessToken => "next access token",
@@ -155,20 +155,20 @@ impl<'a> Label<'a> {
             Self::Session => "session",
             Self::Settings => "settings",
             Self::Shares => "shares",
-            Self::StockLogin => "stock login",
+            Self::MiraclLogin => "stock login",
             Self::Ticket => "ticket",
             Self::Token => "token",
             Self::RequestOf(mark) => return format!("request of {}", mark.0).into(),
-            Self::OfVersion1(text) => text,
+            Self::Version1(text) => text,
         })
     }
 }
 
-/// An HMAC-SHA256 key. Every message begins with a `Label`.
+/// An HMAC-SHA256 key. Every message begins with a `MacLabel`.
 #[derive(Clone)]
-pub struct Key(Arc<hmac::Key>);
+pub struct MacKey(Arc<hmac::Key>);
 
-impl Key {
+impl MacKey {
     pub fn derive(secret: &[u8]) -> Self {
         let derived = hmac::sign(
             &hmac::Key::new(hmac::HMAC_SHA256, b"dta login key v1"),
@@ -180,17 +180,19 @@ impl Key {
         )))
     }
 
-    pub(crate) fn tag(&self, label: Label<'_>, parts: &[&str]) -> String {
-        BASE64.encode(self.bytes(label, parts))
+    pub(crate) fn tag(&self, label: MacLabel<'_>, parts: &[&str]) -> String {
+        BASE64.encode(self.tag_bytes(label, parts))
     }
 
-    pub(crate) fn bytes(&self, label: Label<'_>, parts: &[&str]) -> Zeroizing<[u8; 32]> {
-        let mut tagger = self.tagger();
-        tagger.part(label.text().as_bytes());
-        parts.iter().for_each(|part| tagger.part(part.as_bytes()));
+    pub(crate) fn tag_bytes(&self, label: MacLabel<'_>, parts: &[&str]) -> Zeroizing<[u8; 32]> {
+        let mut builder = self.mac_builder();
+        builder.add_part(label.text().as_bytes());
+        parts
+            .iter()
+            .for_each(|part| builder.add_part(part.as_bytes()));
 
         Zeroizing::new(
-            tagger
+            builder
                 .0
                 .sign()
                 .as_ref()
@@ -199,42 +201,42 @@ impl Key {
         )
     }
 
-    pub(crate) fn tagger(&self) -> Tagger {
-        Tagger(hmac::Context::with_key(&self.0))
+    pub(crate) fn mac_builder(&self) -> MacBuilder {
+        MacBuilder(hmac::Context::with_key(&self.0))
     }
 
-    pub(crate) fn vouches(&self, tag: &str, label: Label<'_>, parts: &[&str]) -> bool {
-        same(tag, &self.tag(label, parts))
+    pub(crate) fn verify_tag(&self, tag: &str, label: MacLabel<'_>, parts: &[&str]) -> bool {
+        constant_time_eq(tag, &self.tag(label, parts))
     }
 
     /// A nonce, and `plain` under AES-256-GCM with a key for this purpose.
-    pub(crate) fn seal(&self, label: Label<'_>, purpose: &[&str], plain: &[u8]) -> Vec<u8> {
+    pub(crate) fn encrypt(&self, label: MacLabel<'_>, purpose: &[&str], plain: &[u8]) -> Vec<u8> {
         let nonce = random::<NONCE_LEN>().0;
-        let mut sealed = plain.to_vec();
+        let mut ciphertext = plain.to_vec();
         let tag = self
             .cipher(label, purpose)
-            .seal_in_place_separate_tag(Nonce::from(&nonce), Aad::empty(), &mut sealed)
+            .seal_in_place_separate_tag(Nonce::from(&nonce), Aad::empty(), &mut ciphertext)
             .expect("it is within the limit of GCM");
-        [&nonce, &sealed[..], tag.as_ref()].concat()
+        [&nonce, &ciphertext[..], tag.as_ref()].concat()
     }
 
-    pub(crate) fn open(
+    pub(crate) fn decrypt(
         &self,
-        label: Label<'_>,
+        label: MacLabel<'_>,
         purpose: &[&str],
-        sealed: &[u8],
+        ciphertext: &[u8],
     ) -> Option<Zeroizing<Vec<u8>>> {
-        let (nonce, sealed) = sealed.split_first_chunk::<NONCE_LEN>()?;
+        let (nonce, ciphertext) = ciphertext.split_first_chunk::<NONCE_LEN>()?;
         let cipher = self.cipher(label, purpose);
-        let mut plain = Zeroizing::new(sealed.to_vec());
+        let mut plain = Zeroizing::new(ciphertext.to_vec());
         let opened = cipher.open_in_place(Nonce::from(nonce), Aad::empty(), &mut plain);
         let length = opened.ok()?.len();
         plain.truncate(length);
         Some(plain)
     }
 
-    fn cipher(&self, label: Label<'_>, purpose: &[&str]) -> LessSafeKey {
-        let key = UnboundKey::new(&AES_256_GCM, &*self.bytes(label, purpose));
+    fn cipher(&self, label: MacLabel<'_>, purpose: &[&str]) -> LessSafeKey {
+        let key = UnboundKey::new(&AES_256_GCM, &*self.tag_bytes(label, purpose));
         LessSafeKey::new(key.expect("it has 32 bytes"))
     }
 
@@ -245,7 +247,7 @@ impl Key {
     /// reader also needs a row, or the device's key.
     pub(crate) fn pack(
         &self,
-        label: Label<'_>,
+        label: MacLabel<'_>,
         value: &impl Serialize,
         expires: Seconds,
     ) -> String {
@@ -255,22 +257,22 @@ impl Key {
 
     pub(crate) fn unpack<T: DeserializeOwned>(
         &self,
-        label: Label<'_>,
+        label: MacLabel<'_>,
         text: &str,
         now: Seconds,
     ) -> Option<T> {
-        Some(self.unpack_dated(label, text, now)?.1)
+        Some(self.unpack_with_expiry(label, text, now)?.1)
     }
 
     /// The expiry and the value.
-    pub(crate) fn unpack_dated<T: DeserializeOwned>(
+    pub(crate) fn unpack_with_expiry<T: DeserializeOwned>(
         &self,
-        label: Label<'_>,
+        label: MacLabel<'_>,
         text: &str,
         now: Seconds,
     ) -> Option<(Seconds, T)> {
         text.split_once('.')
-            .filter(|(body, tag)| self.vouches(tag, label, &[body]))?;
+            .filter(|(body, tag)| self.verify_tag(tag, label, &[body]))?;
         let (expires, value) = Self::read_unverified(text)?;
         (now < expires).then_some((expires, value))
     }
@@ -283,19 +285,19 @@ impl Key {
 }
 
 /// Computes a tag from parts. Each part goes in with its length, so no two lists of parts have the same tag.
-pub(crate) struct Tagger(hmac::Context);
+pub(crate) struct MacBuilder(hmac::Context);
 
-impl Tagger {
-    pub(crate) fn part(&mut self, bytes: &[u8]) {
+impl MacBuilder {
+    pub(crate) fn add_part(&mut self, bytes: &[u8]) {
         self.0.update(&(bytes.len() as u64).to_be_bytes());
         self.0.update(bytes);
     }
 
-    pub(crate) fn tag(self) -> String {
+    pub(crate) fn finish(self) -> String {
         BASE64.encode(self.0.sign())
     }
 }
 
-pub(crate) fn same(one: &str, other: &str) -> bool {
+pub(crate) fn constant_time_eq(one: &str, other: &str) -> bool {
     one.as_bytes().ct_eq(other.as_bytes()).into()
 }

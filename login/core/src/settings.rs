@@ -5,53 +5,53 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use base::Hex;
-use mpin::server::{PermitPolicy, Verifier};
+use mpin::server::{MpinVerifier, PermitPolicy};
 use mpin::{Commitment, ServerShare};
 use serde::{Deserialize, Serialize};
 use url::{Host, Url};
 
 use crate::Seconds;
-pub use crate::apps::App;
-pub use crate::claims::ClaimRule;
+pub use crate::apps::RegisteredApp;
+pub use crate::custom_claims::ClaimRule;
 use crate::id_tokens::IdTokenKeys;
 use crate::ids::MasterId;
-use crate::names::folded;
+use crate::name_normalisation::fold_name;
 use crate::records::User;
 pub use crate::scopes::ScopeRule;
-use crate::secrets::{Key, Label};
-use crate::words::Words;
+use crate::secrets::{MacKey, MacLabel};
+use crate::translations::Words;
 
 pub const SCOPES: [&str; 4] = ["openid", "profile", "email", "groups"];
 
 /// The settings of the login service. A clone shares the keys with its original.
 #[derive(Clone)]
-pub struct Settings {
+pub struct LoginSettings {
     pub issuer: Origin,
     /// Where people see the PIN page.
     pub page: Origin,
     /// A key derived from the customer's signing key. Codes and cookies are stored as hashes under it.
-    pub key: Key,
+    pub key: MacKey,
     pub id_tokens: IdTokenKeys,
-    pub master: Master,
-    pub previous: Option<Previous>,
+    pub master: LoginMasterKey,
+    pub previous: Option<PreviousMasterKey>,
     /// The master key for MIRACL's client, if that client is enabled.
-    pub stock: Option<Master>,
-    /// The applications in force, which [`crate::registry`] decides.
-    pub apps: Vec<App>,
+    pub miracl: Option<LoginMasterKey>,
+    /// The applications in force, which [`crate::app_registry`] decides.
+    pub apps: Vec<RegisteredApp>,
     pub help_desk: Option<HelpDesk>,
     pub pin_digits: u32,
     pub session_idle: Seconds,
-    pub session_life: Seconds,
+    pub session_lifetime: Seconds,
     /// From the PIN to the end of a chain of refresh tokens.
-    pub refresh_life: Seconds,
+    pub refresh_lifetime: Seconds,
     /// A chain that is not refreshed for so long ends.
     pub refresh_idle: Seconds,
-    pub keep_events: Seconds,
+    pub event_retention: Seconds,
     /// What people know the site by, if not by its host.
     pub site_name: Option<String>,
-    pub words: Words,
+    pub translations: Words,
     /// Whether there is a command that sends mail.
-    pub sends_mail: bool,
+    pub sends_email: bool,
     pub mail_recovery: bool,
     /// How many invitations visitors of the page can have mailed in an hour, all together.
     pub mails_per_hour: u32,
@@ -59,13 +59,13 @@ pub struct Settings {
     pub require_proof: bool,
 }
 
-impl Settings {
-    pub fn app(&self, id: &str) -> Option<&App> {
+impl LoginSettings {
+    pub fn app(&self, id: &str) -> Option<&RegisteredApp> {
         self.apps.iter().find(|app| app.id == id)
     }
 
     /// Every place where the settings name a group.
-    pub(crate) fn named_groups(&self) -> impl Iterator<Item = NamedGroup<'_>> {
+    pub(crate) fn named_groups(&self) -> impl Iterator<Item = GroupReference<'_>> {
         let of_apps = self.apps.iter().flat_map(|app| {
             let named = app.named_groups();
             named.map(|(key, group)| (Some(&*app.id), key, group))
@@ -86,7 +86,7 @@ impl Settings {
 
         of_apps
             .chain(of_the_desk)
-            .map(|(app, key, group)| NamedGroup {
+            .map(|(app, key, group)| GroupReference {
                 app,
                 key,
                 group,
@@ -94,27 +94,27 @@ impl Settings {
             })
     }
 
-    pub(crate) fn site(&self) -> &str {
+    pub(crate) fn display_name(&self) -> &str {
         self.site_name.as_deref().unwrap_or(self.page.authority())
     }
 
     /// The applications that MIRACL's client may name: those that opted in, or all while none has.
-    pub fn stock_apps(&self) -> impl Iterator<Item = &App> {
+    pub fn miracl_apps(&self) -> impl Iterator<Item = &RegisteredApp> {
         let is_chosen = self.apps.iter().any(|app| app.stock);
         self.apps.iter().filter(move |app| app.stock || !is_chosen)
     }
 
     /// Tells signing keys apart, and says nothing else about them.
     pub fn key_id(&self) -> String {
-        self.key.tag(Label::Settings, &[])
+        self.key.tag(MacLabel::Settings, &[])
     }
 
-    pub(crate) fn masters(&self) -> impl Iterator<Item = &Master> {
+    pub(crate) fn masters(&self) -> impl Iterator<Item = &LoginMasterKey> {
         let previous = self.previous.iter().map(|previous| &previous.master);
         [&self.master]
             .into_iter()
             .chain(previous)
-            .chain(&self.stock)
+            .chain(&self.miracl)
     }
 
     /// Whether a device under this master key shows a time permit.
@@ -124,8 +124,8 @@ impl Settings {
     }
 
     /// The master keys whose devices are revoked at the D-TAs of `master`: its own, and a detached one that it follows.
-    pub(crate) fn revoked_with(&self, master: &Master) -> Vec<MasterId> {
-        let served_by = |one: &Master| {
+    pub(crate) fn revoked_with(&self, master: &LoginMasterKey) -> Vec<MasterId> {
+        let served_by = |one: &LoginMasterKey| {
             if one.is_detached() {
                 self.master.id
             } else {
@@ -138,14 +138,18 @@ impl Settings {
     }
 
     /// The name of each list of revocations, with its D-TA.
-    pub(crate) fn lists(&self) -> impl Iterator<Item = (String, &String)> {
-        self.masters()
-            .flat_map(|master| master.dtas.iter().map(|dta| (master.list_of(dta), dta)))
+    pub(crate) fn revocation_lists(&self) -> impl Iterator<Item = (String, &String)> {
+        self.masters().flat_map(|master| {
+            master
+                .dtas
+                .iter()
+                .map(|dta| (master.revocation_list_name(dta), dta))
+        })
     }
 }
 
 /// A group that the settings name.
-pub(crate) struct NamedGroup<'s> {
+pub(crate) struct GroupReference<'s> {
     /// The id of the application that names it. `None` for `[help_desk]`.
     pub(crate) app: Option<&'s str>,
     pub(crate) key: &'static str,
@@ -170,14 +174,15 @@ pub struct HelpDesk {
 
 impl HelpDesk {
     /// The groups whose members are out of the help desk's reach.
-    pub fn shields(&self) -> impl Iterator<Item = &String> {
+    pub fn all_protected_groups(&self) -> impl Iterator<Item = &String> {
         let protected = self.protected_groups.iter().chain(&self.admin_group);
         [&self.group].into_iter().chain(protected)
     }
 
     /// Whether the members of `group` are out of the help desk's reach. The case of its name does not count.
     pub fn protects(&self, group: &str) -> bool {
-        self.shields().any(|one| folded(one) == folded(group))
+        self.all_protected_groups()
+            .any(|one| fold_name(one) == fold_name(group))
     }
 
     /// The first of `groups` that is out of the help desk's reach, and that `user` does not have yet.
@@ -188,36 +193,37 @@ impl HelpDesk {
     }
 
     /// The group that puts this user out of the help desk's reach. A mistake in its case must not lift that.
-    pub fn shield_of(&self, user: &User) -> Option<&String> {
-        let own = Vec::from_iter(user.groups.iter().map(|group| folded(group)));
-        self.shields().find(|group| own.contains(&folded(group)))
+    pub fn protected_group_of(&self, user: &User) -> Option<&String> {
+        let own = Vec::from_iter(user.groups.iter().map(|group| fold_name(group)));
+        self.all_protected_groups()
+            .find(|group| own.contains(&fold_name(group)))
     }
 }
 
 /// The master key before a rotation. Its devices move to the new one as they log in.
 #[derive(Clone)]
-pub struct Previous {
-    pub master: Master,
+pub struct PreviousMasterKey {
+    pub master: LoginMasterKey,
     /// The end of its last day.
     pub until: Seconds,
     /// Whether devices need a new PIN, because the key may have leaked, and with it the PINs of stolen tokens.
     pub new_pin: bool,
     /// A key derived from the signing key of a detached customer. It only decrypts what is not encrypted under the new
     /// keys yet.
-    pub old_key: Option<Key>,
+    pub old_key: Option<MacKey>,
 }
 
 /// A server's view of one master key from each D-TA, or of a group's key.
 #[derive(Clone)]
-pub struct Master {
+pub struct LoginMasterKey {
     pub id: MasterId,
     /// The names of the D-TAs. A detached key has none.
     pub dtas: Vec<String>,
     pub permits: PermitPolicy,
-    pub(crate) verifier: Arc<Verifier>,
+    pub(crate) verifier: Arc<MpinVerifier>,
 }
 
-impl Master {
+impl LoginMasterKey {
     /// `None` if `share` does not come from these D-TAs. With such a share, every PIN would be wrong.
     ///
     /// `of_group` is the commitment of the group that they form, if they do. It is the sum of the pins from before the
@@ -236,7 +242,7 @@ impl Master {
             id: MasterId(Hex(*whole.to_compressed().first_chunk()?)),
             dtas,
             permits,
-            verifier: Arc::new(Verifier::new(share, permits)),
+            verifier: Arc::new(MpinVerifier::new(share, permits)),
         })
     }
 
@@ -246,7 +252,7 @@ impl Master {
     }
 
     /// A D-TA keeps one list for each customer, and so for each master key here.
-    pub(crate) fn list_of(&self, dta: &str) -> String {
+    pub(crate) fn revocation_list_name(&self, dta: &str) -> String {
         format!("{} {dta}", self.id)
     }
 }
@@ -288,7 +294,7 @@ impl FromStr for Origin {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let url = Url::parse(text).ok().filter(is_safe);
+        let url = Url::parse(text).ok().filter(is_secure_url);
         let origin = url.and_then(|url| {
             Some(url.origin().ascii_serialization())
                 .filter(|origin| url.as_str() == format!("{origin}/"))
@@ -314,7 +320,7 @@ impl fmt::Display for Origin {
 }
 
 /// Whether traffic to this URL is safe from eavesdropping on the network.
-pub fn is_safe(url: &Url) -> bool {
+pub fn is_secure_url(url: &Url) -> bool {
     match (url.scheme(), url.host()) {
         ("https", _) => true,
         ("http", Some(Host::Domain(name))) => name == "localhost" || name.ends_with(".localhost"),

@@ -5,24 +5,24 @@
 #![forbid(unsafe_code)]
 
 use base::Hex;
-use base::hpke::PrivateKey;
-use mpin::device::{DatedPermit, Device, Ephemeral, Factors};
+use base::hpke::HpkePrivateKey;
+use mpin::device::{DatedPermit, Device, EphemeralScalar, LoginFactors};
 use mpin::group::Combine;
 use mpin::{
-    Challenge, ClientShare, Commitment, Day, Identity, IdentityPoint, Pin, ShareProof, Statement,
-    Suite, TimePermit, Token,
+    ChallengeScalar, ClientShare, Commitment, Day, DeviceToken, Identity, IdentityPoint, Pin,
+    ShareProof, ShareStatement, Suite, TimePermit,
 };
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+type DeviceResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 /// The suite that all these devices use. With this suite, a stored permit cannot be used to test PINs.
 pub const SUITE: Suite = Suite::Ro;
 
 /// One D-TA's reply, encrypted to the device, and the values to verify it against.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct SealedShare {
+pub struct EncryptedEnrolmentShare {
     pub dta: String,
     pub commitment: Hex<48>,
     /// What the D-TA's proof is bound to.
@@ -39,9 +39,9 @@ pub struct SealedShare {
 /// The reply to `/api/enrol`. A group's is an object, so a page that can only add shares fails instead.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(untagged)]
-pub enum Shares {
+pub enum EnrolmentShares {
     /// One from each D-TA. All are needed.
-    All(Vec<SealedShare>),
+    All(Vec<EncryptedEnrolmentShare>),
     /// From the members of a group. Good ones with `threshold` different numbers are enough.
     Group {
         threshold: u8,
@@ -56,12 +56,12 @@ pub enum Shares {
 pub struct NumberedShare {
     pub number: u8,
     #[serde(flatten)]
-    pub sealed: SealedShare,
+    pub sealed: EncryptedEnrolmentShare,
 }
 
 /// A new token, and what became of each share.
-pub struct Enrolled {
-    pub token: Token,
+pub struct DeviceEnrolment {
+    pub token: DeviceToken,
     /// The D-TAs whose shares are good.
     pub verified: Vec<String>,
     /// For each share that a group did without: whose it is, and what is wrong with it.
@@ -70,32 +70,32 @@ pub struct Enrolled {
 
 /// The combined permit for one day. Days count from 1970.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Permit {
+pub struct DailyTimePermit {
     pub day: u32,
     pub permit: Hex<48>,
 }
 
 /// Decrypts and verifies each share, combines them, and subtracts the PIN.
-pub fn token(
-    key: &PrivateKey,
-    shares: &Shares,
+pub fn extract_token(
+    key: &HpkePrivateKey,
+    shares: &EnrolmentShares,
     identity: &Identity,
     pin: &Pin,
-) -> Outcome<Enrolled> {
+) -> DeviceResult<DeviceEnrolment> {
     let point = IdentityPoint::hash(SUITE, identity);
     let mut verified = Vec::new();
     let mut wrong = Vec::new();
-    let mut check = |sealed: &SealedShare| {
-        open(key, sealed, &point)
-            .inspect(|_| verified.push(sealed.dta.clone()))
-            .map_err(|error| format!("the share of D-TA {}: {error}", sealed.dta))
+    let mut check = |encrypted: &EncryptedEnrolmentShare| {
+        decrypt_share(key, encrypted, &point)
+            .inspect(|_| verified.push(encrypted.dta.clone()))
+            .map_err(|error| format!("the share of D-TA {}: {error}", encrypted.dta))
     };
 
     let share = match shares {
-        Shares::All(all) => {
+        EnrolmentShares::All(all) => {
             ClientShare::combine(&all.iter().map(check).collect::<Result<Vec<_>, _>>()?)?
         }
-        Shares::Group {
+        EnrolmentShares::Group {
             threshold,
             commitment,
             shares,
@@ -103,13 +103,19 @@ pub fn token(
             // A vector that grows would leave copies of the shares behind.
             let mut good = Vec::with_capacity(shares.len());
             let mut commitments = Vec::new();
-            for NumberedShare { number, sealed } in shares {
-                match check(sealed) {
+            for NumberedShare {
+                number,
+                sealed: encrypted,
+            } in shares
+            {
+                match check(encrypted) {
                     Ok(_) if good.iter().any(|(other, _)| other == number) => {}
                     Ok(share) => {
                         good.push((*number, share));
-                        commitments
-                            .push((*number, Commitment::from_compressed(&sealed.commitment.0)?));
+                        commitments.push((
+                            *number,
+                            Commitment::from_compressed(&encrypted.commitment.0)?,
+                        ));
                     }
                     Err(reason) => wrong.push(reason),
                 }
@@ -132,28 +138,28 @@ pub fn token(
         }
     };
 
-    Ok(Enrolled {
-        token: Token::extract(share, &point, pin)?,
+    Ok(DeviceEnrolment {
+        token: DeviceToken::extract(share, &point, pin)?,
         verified,
         wrong,
     })
 }
 
 /// Combines the token, PIN and permit.
-pub fn device(
+pub fn build_device(
     identity: &Identity,
-    token: &Token,
+    token: &DeviceToken,
     pin: &Pin,
-    permit: Option<Permit>,
-) -> Outcome<Device> {
-    let factors = Factors {
+    permit: Option<DailyTimePermit>,
+) -> DeviceResult<Device> {
+    let factors = LoginFactors {
         suite: SUITE,
         identity,
         token,
         pin,
     };
 
-    let Some(Permit { day, permit }) = permit else {
+    let Some(DailyTimePermit { day, permit }) = permit else {
         return Ok(Device::without_permit(&factors)?);
     };
     let day = Day::new(day);
@@ -161,25 +167,34 @@ pub fn device(
     Ok(Device::with_permit(&factors, &DatedPermit { day, permit })?)
 }
 
-fn open(key: &PrivateKey, sealed: &SealedShare, point: &IdentityPoint) -> Outcome<ClientShare> {
+fn decrypt_share(
+    key: &HpkePrivateKey,
+    encrypted: &EncryptedEnrolmentShare,
+    point: &IdentityPoint,
+) -> DeviceResult<ClientShare> {
     #[derive(Deserialize)]
-    struct Reply<'a> {
+    struct ShareWithProof<'a> {
         share: &'a str,
         proof: &'a str,
     }
 
     let body = key
-        .open(&sealed.enc.0, &sealed.info, &sealed.ciphertext, &[])
+        .open(
+            &encrypted.enc.0,
+            &encrypted.info,
+            &encrypted.ciphertext,
+            &[],
+        )
         .ok_or("it is not sealed to this device")?;
-    let reply: Reply<'_> =
+    let reply: ShareWithProof<'_> =
         serde_json::from_slice(&body).map_err(|_| "it is not a share with a proof")?;
 
-    let share = ClientShare::from_compressed(&*secret::<48>(reply.share)?)?;
-    let commitment = Commitment::from_compressed(&sealed.commitment.0)?;
+    let share = ClientShare::from_compressed(&*decode_secret::<48>(reply.share)?)?;
+    let commitment = Commitment::from_compressed(&encrypted.commitment.0)?;
     ShareProof::from_bytes(&hex::decode(reply.proof)?)?.verify(
         &commitment,
-        &[Statement::client_share(point, &share)],
-        &sealed.context,
+        &[ShareStatement::client_share(point, &share)],
+        &encrypted.context,
     )?;
     Ok(share)
 }
@@ -187,12 +202,12 @@ fn open(key: &PrivateKey, sealed: &SealedShare, point: &IdentityPoint) -> Outcom
 /// A JSON request from the page's script. Secrets are borrowed, so wiping the request wipes them too.
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Request<'a> {
+enum PinPageRequest<'a> {
     /// Derives an X25519 public key from 32 random bytes.
     Recipient { seed: &'a str },
     Token {
         seed: &'a str,
-        shares: Shares,
+        shares: EnrolmentShares,
         identity: Hex<32>,
         pin: &'a str,
     },
@@ -201,7 +216,7 @@ enum Request<'a> {
         identity: Hex<32>,
         token: &'a str,
         pin: &'a str,
-        permit: Option<Permit>,
+        permit: Option<DailyTimePermit>,
         x: &'a str,
         y: Option<Hex<32>>,
         login: Option<&'a str>,
@@ -209,17 +224,19 @@ enum Request<'a> {
 }
 
 /// Answers one request of the page's script.
-pub fn answer(request: &[u8]) -> Outcome<Zeroizing<Vec<u8>>> {
+pub fn handle_request(request: &[u8]) -> DeviceResult<Zeroizing<Vec<u8>>> {
     let bytes = match serde_json::from_slice(request).map_err(|_| "cannot parse the request")? {
-        Request::Recipient { seed } => PrivateKey::derive(&*secret(seed)?).public().to_vec(),
-        Request::Token {
+        PinPageRequest::Recipient { seed } => HpkePrivateKey::derive(&*decode_secret(seed)?)
+            .public()
+            .to_vec(),
+        PinPageRequest::Token {
             seed,
             shares,
             identity,
             pin,
         } => {
-            let key = PrivateKey::derive(&*secret(seed)?);
-            token(
+            let key = HpkePrivateKey::derive(&*decode_secret(seed)?);
+            extract_token(
                 &key,
                 &shares,
                 &Identity::from_bytes(identity.0),
@@ -229,7 +246,7 @@ pub fn answer(request: &[u8]) -> Outcome<Zeroizing<Vec<u8>>> {
             .to_compressed()
             .to_vec()
         }
-        Request::Prove {
+        PinPageRequest::Prove {
             identity,
             token,
             pin,
@@ -238,19 +255,19 @@ pub fn answer(request: &[u8]) -> Outcome<Zeroizing<Vec<u8>>> {
             y,
             login,
         } => {
-            let token = Token::from_compressed(&*secret::<48>(token)?)?;
-            let device = device(
+            let token = DeviceToken::from_compressed(&*decode_secret::<48>(token)?)?;
+            let device = build_device(
                 &Identity::from_bytes(identity.0),
                 &token,
                 &Pin::from_digits(pin)?,
                 permit,
             )?;
 
-            let pass = device.begin_with(Ephemeral::from_random(&*secret(x)?)?);
+            let pass = device.begin_with(EphemeralScalar::from_random(&*decode_secret(x)?)?);
             let proof = login.map(|login| pass.proof(login.as_bytes()).to_bytes());
             let point = match y {
                 None => *pass.u(),
-                Some(y) => pass.respond(&Challenge::from_be_bytes(&y.0)?)?,
+                Some(y) => pass.respond(&ChallengeScalar::from_be_bytes(&y.0)?)?,
             };
             point
                 .to_compressed()
@@ -263,7 +280,7 @@ pub fn answer(request: &[u8]) -> Outcome<Zeroizing<Vec<u8>>> {
     Ok(Zeroizing::new(bytes))
 }
 
-fn secret<const N: usize>(digits: &str) -> Outcome<Zeroizing<[u8; N]>> {
+fn decode_secret<const N: usize>(digits: &str) -> DeviceResult<Zeroizing<[u8; N]>> {
     let mut bytes = Zeroizing::new([0; N]);
     hex::decode_to_slice(digits, &mut *bytes).map_err(|_| "expected hex digits")?;
     Ok(bytes)

@@ -1,5 +1,5 @@
 //! The two processes of the login service. [`portal`] faces the public, and [`verifier`] holds the secrets and
-//! `login.db`. [`link`] is the protocol between them.
+//! `login.db`. [`portal_protocol`] is the protocol between them.
 //!
 //! The portal stores no secret but its TLS key, yet it has to be trusted: it serves the page, and the keys by which
 //! applications check ID tokens.
@@ -8,8 +8,8 @@
 //! of the D-TAs, and may not use the crates that hold their state or reach their HSMs.
 #![forbid(unsafe_code)]
 
-pub mod link;
+pub mod http_client;
 pub mod portal;
-mod private;
+pub mod portal_protocol;
+mod private_networks;
 pub mod verifier;
-pub mod web;

@@ -13,14 +13,14 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::Server;
+use crate::PostgresConnectOptions;
 
 /// A script that stops the server when the script's standard input closes. So no server outlives its test, however the
 /// test ends.
 const SUPERVISOR: &str = r#""$1" -D data >>log 2>&1 </dev/null & read -r keep; kill -QUIT $! 2>/dev/null; wait; [ -n "$keep" ] || rm -rf "$PWD""#;
 
 /// Whether this run of the login's tests is the one on PostgreSQL.
-pub fn is_chosen() -> bool {
+pub fn is_postgres_run() -> bool {
     std::env::var("DTA_TEST_DATABASE").is_ok_and(|kind| kind == "postgres")
 }
 
@@ -28,7 +28,7 @@ pub fn is_chosen() -> bool {
 ///
 /// `packaging/scripts/test.sh` gives each run an empty directory for templates, so none is older than the program under
 /// test. Without that directory, `make` runs each time.
-pub fn made_once(name: &str, directories: &[&Path], make: impl FnOnce()) {
+pub fn create_from_template(name: &str, directories: &[&Path], make: impl FnOnce()) {
     let Some(templates) = std::env::var_os("DTA_TEST_TEMPLATES") else {
         return make();
     };
@@ -59,17 +59,17 @@ pub fn made_once(name: &str, directories: &[&Path], make: impl FnOnce()) {
 /// What one thread has sent to PostgreSQL. Connecting and preparing a statement do not count, because a connection does
 /// each only once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Traffic {
+pub struct PostgresTraffic {
     pub transactions: usize,
     pub round_trips: usize,
     pub statements: usize,
 }
 
 thread_local! {
-    static TRAFFIC: Cell<Traffic> = Cell::default();
+    static TRAFFIC: Cell<PostgresTraffic> = Cell::default();
 }
 
-impl Traffic {
+impl PostgresTraffic {
     /// Runs `work`, and adds what it sends.
     pub fn record<T>(&mut self, work: impl FnOnce() -> T) -> T {
         TRAFFIC.set(*self);
@@ -93,36 +93,37 @@ impl Traffic {
 }
 
 /// A PostgreSQL cluster that has the role `dta`, and listens on a Unix socket in its directory.
-pub struct Cluster {
+pub struct TestPostgresCluster {
     directory: tempfile::TempDir,
     port: u16,
     supervisor: Option<Child>,
 }
 
-impl Cluster {
+impl TestPostgresCluster {
     /// The cluster for all tests of this process that leave the server alone.
     pub fn shared() -> &'static Self {
-        static SHARED: LazyLock<Cluster> = LazyLock::new(|| Cluster::running("fsync = off"));
+        static SHARED: LazyLock<TestPostgresCluster> =
+            LazyLock::new(|| TestPostgresCluster::start_new("fsync = off"));
         &SHARED
     }
 
     /// `settings` are lines of `postgresql.conf`.
-    pub fn running(settings: &str) -> Self {
-        let mut cluster = Self::made(5432);
+    pub fn start_new(settings: &str) -> Self {
+        let mut cluster = Self::create(5432);
         cluster.configure(settings);
         cluster.start(&[]);
         cluster
     }
 
     /// Creates a cluster without starting it. Over TCP, the cluster asks for TLS and a password.
-    pub fn made(port: u16) -> Self {
+    pub fn create(port: u16) -> Self {
         let cluster = Self::empty(port);
-        made_once("postgres", &[&cluster.path("data")], || {
+        create_from_template("postgres", &[&cluster.path("data")], || {
             let flags = "-D data -U postgres -E UTF8 --no-locale --no-sync -A trust";
-            cluster.tool("initdb", flags);
+            cluster.run_tool("initdb", flags);
         });
 
-        cluster.put(
+        cluster.write_private_file(
             "data/pg_hba.conf",
             "local all all trust\nlocal replication all trust\nhostssl all all 127.0.0.1/32 scram-sha-256\n",
         );
@@ -131,11 +132,11 @@ impl Cluster {
     }
 
     /// Creates a standby, which follows this cluster once it is started. The primary knows it by the name "standby".
-    pub fn standby(&self, port: u16) -> Self {
+    pub fn create_standby(&self, port: u16) -> Self {
         let standby = Self::empty(port);
         let host = self.directory.path().display();
         let port = self.port;
-        standby.tool(
+        standby.run_tool(
             "pg_basebackup",
             &format!("-D data -U postgres -h {host} -p {port} -R -c fast --no-sync"),
         );
@@ -157,9 +158,9 @@ impl Cluster {
     }
 
     /// Writes a file that only the server can read.
-    pub fn put(&self, name: &str, text: &str) {
+    pub fn write_private_file(&self, name: &str, text: &str) {
         fs::write(self.path(name), text).unwrap();
-        own(&self.path(name), 0o600);
+        chown_to_server(&self.path(name), 0o600);
     }
 
     /// Starts the server. If the server is running, this first stops it as a crash would.
@@ -201,7 +202,7 @@ impl Cluster {
     }
 
     /// Returns the name of a new, empty database that belongs to `dta`.
-    pub fn database(&self) -> String {
+    pub fn create_database(&self) -> String {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let name = format!("login{}", NEXT.fetch_add(1, Ordering::Relaxed));
         self.sql("postgres", &format!("CREATE DATABASE {name} OWNER dta"));
@@ -214,8 +215,8 @@ impl Cluster {
         format!("postgres://dta@/{database}?host={host}&port={port}")
     }
 
-    pub fn server(&self, database: &str) -> Server {
-        Server::new(&self.url(database).parse().unwrap(), None, None, 16).unwrap()
+    pub fn server(&self, database: &str) -> PostgresConnectOptions {
+        PostgresConnectOptions::new(&self.url(database).parse().unwrap(), None, None, 16).unwrap()
     }
 
     /// Runs statements as the superuser, and returns what they print.
@@ -254,7 +255,7 @@ impl Cluster {
         let parent = Some(std::env::temp_dir()).filter(|path| path.starts_with("/dev/shm"));
         let parent = parent.unwrap_or_else(|| "/tmp".into());
         let directory = tempfile::TempDir::with_prefix_in("dta-postgres-", parent).unwrap();
-        own(directory.path(), 0o755);
+        chown_to_server(directory.path(), 0o755);
 
         Self {
             directory,
@@ -263,7 +264,7 @@ impl Cluster {
         }
     }
 
-    fn tool(&self, name: &str, arguments: &str) {
+    fn run_tool(&self, name: &str, arguments: &str) {
         output_of(self.command(program(name)).args(arguments.split(' '))).unwrap();
     }
 
@@ -277,24 +278,24 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
+impl Drop for TestPostgresCluster {
     fn drop(&mut self) {
         self.stop();
     }
 }
 
 /// PgBouncer in transaction mode, in front of one database of a cluster.
-pub struct Pooler {
+pub struct TestPgBouncer {
     directory: tempfile::TempDir,
     supervisor: Child,
     /// Whether this PgBouncer is recent enough to carry prepared statements.
     pub carries_prepared_statements: bool,
 }
 
-impl Pooler {
+impl TestPgBouncer {
     /// Starts Debian's PgBouncer, unless `DTA_TEST_PGBOUNCER` names another. The pooler has at most `connections`
     /// connections to the server.
-    pub fn before(cluster: &Cluster, database: &str, connections: usize) -> Self {
+    pub fn start(cluster: &TestPostgresCluster, database: &str, connections: usize) -> Self {
         let debians = concat!(
             env!("CARGO_MANIFEST_DIR"),
             "/../../target/pgbouncer/usr/sbin/pgbouncer"
@@ -304,7 +305,7 @@ impl Pooler {
         let minor: u32 = version.split('.').nth(1).unwrap().parse().unwrap();
 
         let directory = tempfile::TempDir::with_prefix_in("dta-pooler-", "/tmp").unwrap();
-        own(directory.path(), 0o755);
+        chown_to_server(directory.path(), 0o755);
         let here = directory.path().display();
         let there = cluster.directory.path().display();
 
@@ -346,7 +347,7 @@ impl Pooler {
     }
 }
 
-impl Drop for Pooler {
+impl Drop for TestPgBouncer {
     fn drop(&mut self) {
         // Waiting closes its standard input.
         self.supervisor.wait().unwrap();
@@ -356,12 +357,12 @@ impl Drop for Pooler {
 /// The user and the group for the server if the tests run as root, because the server refuses to run as root.
 fn unprivileged_user() -> Option<(u32, u32)> {
     rustix::process::geteuid().is_root().then(|| {
-        let user = base::User::try_from("nobody".to_owned()).unwrap();
+        let user = base::UnixUser::try_from("nobody".to_owned()).unwrap();
         (user.uid, user.account().unwrap().1)
     })
 }
 
-fn own(path: &Path, mode: u32) {
+fn chown_to_server(path: &Path, mode: u32) {
     let (uid, gid) = unprivileged_user().unzip();
     chown(path, uid, gid).unwrap();
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();

@@ -15,9 +15,9 @@
 //! | settings once for each connection, and generic plans | `postgres/connection.rs` |
 //! | reuse of connections | `postgres/pool.rs`, `sqlite/mod.rs` |
 //! | checkpoints in the background | `sqlite/checkpoint.rs` |
-//! | asynchronous commit | [`Session::commit_asynchronously`] |
-//! | a cached row | [`Session::cache_row`] |
-//! | a task that waits for the commit | [`Session::ahead_of_commit`] |
+//! | asynchronous commit | [`SqlSession::commit_asynchronously`] |
+//! | a cached row | [`SqlSession::cache_row`] |
+//! | a task that waits for the commit | [`SqlSession::with_deferred_commit`] |
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -34,8 +34,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 pub use self::blocking::block_in_place;
-pub use self::postgres::{Address, Postgres, Server};
-pub use self::sqlite::{CommitObserver, Sqlite};
+pub use self::postgres::{PostgresConnectOptions, PostgresDatabase, PostgresUrl};
+pub use self::sqlite::{CommitObserver, SqliteDatabase};
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -52,7 +52,7 @@ pub enum Error {
     /// A text value contains NUL. PostgreSQL cannot store NUL, so this crate refuses it on both databases.
     #[error("text cannot contain the character NUL")]
     Nul,
-    /// See [`Session::require`].
+    /// See [`SqlSession::require_change`].
     #[error("{0}")]
     Unmet(&'static str),
 }
@@ -67,43 +67,43 @@ impl From<rusqlite::Error> for Error {
 ///
 /// The caller's own error stays in the generic function that the caller has called. The code for both databases sees
 /// only this type, so it is compiled once, and not once for each closure.
-enum Abort {
+enum AbortReason {
     /// The caller's closure has returned an error.
     Caller,
     Database(Error),
 }
 
-impl From<Error> for Abort {
+impl From<Error> for AbortReason {
     fn from(error: Error) -> Self {
         Self::Database(error)
     }
 }
 
 /// The work of a transaction. It is called at most once.
-type Work<'w> = &'w mut dyn FnMut() -> Result<(), Abort>;
+type TransactionWork<'w> = &'w mut dyn FnMut() -> Result<(), AbortReason>;
 
 /// Takes the rows of a query, one at a time.
-type RowSink<'s> = &'s mut dyn FnMut(Vec<Value>) -> Result<(), Abort>;
+type RowSink<'s> = &'s mut dyn FnMut(Vec<SqlValue>) -> Result<(), AbortReason>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Value {
+pub enum SqlValue {
     Null,
     Integer(i64),
     Text(String),
     Bytes(Vec<u8>),
 }
 
-pub enum Database {
-    Sqlite(Sqlite),
-    Postgres(Postgres),
+pub enum SqlDatabase {
+    Sqlite(SqliteDatabase),
+    Postgres(PostgresDatabase),
 }
 
 /// What a transaction does. This decides which other transactions it waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
+pub enum TransactionAccess {
     /// The transaction only reads, and sees the database as of one moment. No other transaction waits for it.
     Snapshot,
-    /// The transaction writes beside others, and guards what it checks with [`Session::lock`].
+    /// The transaction writes beside others, and guards what it checks with [`SqlSession::lock`].
     Shared,
     /// The transaction writes while no other does.
     Exclusive,
@@ -111,30 +111,30 @@ pub enum Access {
 
 /// How a transaction ends if its work succeeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum TransactionEnd {
     Commit,
     RollBack,
 }
 
 /// One caller's use of a database. Outside a transaction, each query sees what has been committed by then.
-pub struct Session<'d> {
-    link: Link<'d>,
-    access: Cell<Option<Access>>,
+pub struct SqlSession<'d> {
+    backend: BackendSession<'d>,
+    access: Cell<Option<TransactionAccess>>,
 }
 
-enum Link<'d> {
-    Sqlite(Box<sqlite::Session<'d>>),
-    Postgres(Box<postgres::Session<'d>>),
+enum BackendSession<'d> {
+    Sqlite(Box<sqlite::SqliteSession<'d>>),
+    Postgres(Box<postgres::PostgresSession<'d>>),
 }
 
 /// A result that the caller can take only after its commit is durable.
 #[must_use]
-pub struct Unconfirmed<T> {
+pub struct PendingCommit<T> {
     value: T,
-    commit: Option<Arc<sqlite::Outcome>>,
+    commit: Option<Arc<sqlite::CommitOutcome>>,
 }
 
-impl<T> Unconfirmed<T> {
+impl<T> PendingCommit<T> {
     pub async fn confirmed(self) -> Result<T> {
         if let Some(commit) = &self.commit {
             commit.wait().await?;
@@ -143,29 +143,29 @@ impl<T> Unconfirmed<T> {
     }
 }
 
-impl Database {
-    pub fn session(&self) -> Result<Session<'_>> {
-        Ok(Session {
-            link: match self {
-                Self::Sqlite(sqlite) => Link::Sqlite(Box::new(sqlite.session()?)),
-                Self::Postgres(postgres) => Link::Postgres(Box::new(postgres.session()?)),
+impl SqlDatabase {
+    pub fn session(&self) -> Result<SqlSession<'_>> {
+        Ok(SqlSession {
+            backend: match self {
+                Self::Sqlite(sqlite) => BackendSession::Sqlite(Box::new(sqlite.session()?)),
+                Self::Postgres(postgres) => BackendSession::Postgres(Box::new(postgres.session()?)),
             },
             access: Cell::new(None),
         })
     }
 }
 
-impl Session<'_> {
+impl SqlSession<'_> {
     /// Runs `work` in a transaction. Returns `Ok` only once the commit is durable, unless `work` calls
-    /// [`Self::commit_asynchronously`] or runs within [`Self::ahead_of_commit`]. The session never repeats a commit. If
+    /// [`Self::commit_asynchronously`] or runs within [`Self::with_deferred_commit`]. The session never repeats a commit. If
     /// `work` returns an error, nothing has changed. A nested call joins the outer transaction.
     ///
     /// # Panics
     /// If a nested call asks for a rollback, or for an access that the outer transaction does not give.
     pub fn transaction<T, E: From<Error>>(
         &self,
-        access: Access,
-        end: End,
+        access: TransactionAccess,
+        end: TransactionEnd,
         work: impl FnOnce() -> Result<T, E>,
     ) -> Result<T, E> {
         let mut work = Some(work);
@@ -174,27 +174,37 @@ impl Session<'_> {
             result = work.take().map(|work| work());
             match result {
                 Some(Ok(_)) => Ok(()),
-                _ => Err(Abort::Caller),
+                _ => Err(AbortReason::Caller),
             }
         });
 
         match (ended, result) {
-            (Err(Abort::Database(error)), _) => Err(error.into()),
+            (Err(AbortReason::Database(error)), _) => Err(error.into()),
             (_, Some(result)) => result,
             (_, None) => unreachable!("only the database's error keeps the work from running"),
         }
     }
 
-    fn run_transaction(&self, access: Access, end: End, work: Work<'_>) -> Result<(), Abort> {
+    fn run_transaction(
+        &self,
+        access: TransactionAccess,
+        end: TransactionEnd,
+        work: TransactionWork<'_>,
+    ) -> Result<(), AbortReason> {
         if let Some(outer) = self.access.get() {
-            assert!(end == End::Commit && [access, Access::Exclusive].contains(&outer));
+            assert!(
+                end == TransactionEnd::Commit
+                    && [access, TransactionAccess::Exclusive].contains(&outer)
+            );
             return work();
         }
 
         self.access.set(Some(access));
-        let done = match &self.link {
-            Link::Sqlite(session) => session.transaction(access, end, work),
-            Link::Postgres(session) => block_in_place(|| session.transaction(access, end, work)),
+        let done = match &self.backend {
+            BackendSession::Sqlite(session) => session.transaction(access, end, work),
+            BackendSession::Postgres(session) => {
+                block_in_place(|| session.transaction(access, end, work))
+            }
         };
         self.access.set(None);
         done
@@ -204,74 +214,81 @@ impl Session<'_> {
     ///
     /// Gain: no thread is blocked while the group commit waits. There is no separate figure.
     ///
-    /// Invariant: the result of `work` stays in [`Unconfirmed`] until the commit is durable, and the session's next use
+    /// Invariant: the result of `work` stays in [`PendingCommit`] until the commit is durable, and the session's next use
     /// waits for the commit too. Within `work`, a transaction returns before its commit, so `work` must do nothing
     /// outside the database that rests on the commit.
-    pub fn ahead_of_commit<T>(&self, work: impl FnOnce() -> T) -> Unconfirmed<T> {
-        let (value, commit) = match &self.link {
-            Link::Sqlite(session) => session.ahead_of_commit(work),
-            Link::Postgres(_) => (work(), None),
+    pub fn with_deferred_commit<T>(&self, work: impl FnOnce() -> T) -> PendingCommit<T> {
+        let (value, commit) = match &self.backend {
+            BackendSession::Sqlite(session) => session.with_deferred_commit(work),
+            BackendSession::Postgres(_) => (work(), None),
         };
-        Unconfirmed { value, commit }
+        PendingCommit { value, commit }
     }
 
     /// The access of the open transaction, or `None` outside a transaction.
-    pub fn access(&self) -> Option<Access> {
+    pub fn access(&self) -> Option<TransactionAccess> {
         self.access.get()
     }
 
     /// Takes the lock `name` until the open transaction ends. Later queries see what the lock's last holder committed.
     /// SQLite has only one writer, so it needs no lock.
     pub fn lock(&self, name: &str) -> Result<()> {
-        match (&self.link, self.access.get()) {
-            (Link::Postgres(session), Some(Access::Shared)) => session.lock(name),
+        match (&self.backend, self.access.get()) {
+            (BackendSession::Postgres(session), Some(TransactionAccess::Shared)) => {
+                session.lock(name)
+            }
             _ => Ok(()),
         }
     }
 
     /// Runs a statement in the open transaction. On PostgreSQL, the session queues the statement until the next query
     /// or the commit, and that call returns the statement's error.
-    pub fn run(&self, sql: &str, values: Vec<Value>) -> Result<()> {
+    pub fn run(&self, sql: &str, values: Vec<SqlValue>) -> Result<()> {
         debug_assert!(self.access.get().is_some(), "{sql}");
         refuse_nul(&values)?;
-        match &self.link {
-            Link::Sqlite(session) => session.count(sql, &values).map(drop),
-            Link::Postgres(session) => session.run(sql, values),
+        match &self.backend {
+            BackendSession::Sqlite(session) => session.count_changes(sql, &values).map(drop),
+            BackendSession::Postgres(session) => session.run(sql, values),
         }
     }
 
     /// Runs a statement that must change a row, as [`Self::run`] does. If it changes none, the transaction fails with
     /// [`Error::Unmet`] and `what`, which must have no apostrophe.
-    pub fn require(&self, sql: &str, values: Vec<Value>, what: &'static str) -> Result<()> {
+    pub fn require_change(
+        &self,
+        sql: &str,
+        values: Vec<SqlValue>,
+        what: &'static str,
+    ) -> Result<()> {
         debug_assert!(self.access.get().is_some(), "{sql}");
         refuse_nul(&values)?;
 
-        match &self.link {
-            Link::Sqlite(session) => {
-                let is_met = session.count(sql, &values)? > 0;
+        match &self.backend {
+            BackendSession::Sqlite(session) => {
+                let is_met = session.count_changes(sql, &values)? > 0;
                 is_met.then_some(()).ok_or(Error::Unmet(what))
             }
-            Link::Postgres(session) => {
+            BackendSession::Postgres(session) => {
                 session.require_row(&format!("{sql} RETURNING 1"), values, what)
             }
         }
     }
 
-    /// Runs a query that must find a row. It is queued, and fails the transaction, like a statement of [`Self::require`].
-    pub fn require_row(&self, sql: &str, values: Vec<Value>, what: &'static str) -> Result<()> {
+    /// Runs a query that must find a row. It is queued, and fails the transaction, like a statement of [`Self::require_change`].
+    pub fn require_row(&self, sql: &str, values: Vec<SqlValue>, what: &'static str) -> Result<()> {
         debug_assert!(self.access.get().is_some(), "{sql}");
         refuse_nul(&values)?;
 
-        match &self.link {
-            Link::Sqlite(_) => {
+        match &self.backend {
+            BackendSession::Sqlite(_) => {
                 let mut is_met = false;
-                self.each(sql, &values, |_| {
+                self.for_each_row(sql, &values, |_| {
                     is_met = true;
                     Ok::<_, Error>(())
                 })?;
                 is_met.then_some(()).ok_or(Error::Unmet(what))
             }
-            Link::Postgres(session) => session.require_row(sql, values, what),
+            BackendSession::Postgres(session) => session.require_row(sql, values, what),
         }
     }
 
@@ -282,7 +299,7 @@ impl Session<'_> {
     /// Invariant: a crash of the server can lose this commit, but only if no durable commit has followed it. So the
     /// transaction must grant nothing until a later, durable transaction uses what it wrote.
     pub fn commit_asynchronously(&self) {
-        if let Link::Postgres(session) = &self.link {
+        if let BackendSession::Postgres(session) = &self.backend {
             session.commit_asynchronously();
         }
     }
@@ -293,82 +310,87 @@ impl Session<'_> {
     ///
     /// Invariant: only this connection returns the row, only before `until`, and never behind a pooler. No write drops
     /// the row, so the caller must tolerate a row of that age, or check it again in its transaction.
-    pub fn cache_row(&self, row: Vec<Value>, until: Instant) {
-        if let Link::Postgres(session) = &self.link {
+    pub fn cache_row(&self, row: Vec<SqlValue>, until: Instant) {
+        if let BackendSession::Postgres(session) = &self.backend {
             session.cache_row(row, until);
         }
     }
 
     /// The row from [`Self::cache_row`], unless it has expired. Only a direct connection to PostgreSQL returns one, and
     /// only while its pool is busy.
-    pub fn cached_row(&self) -> Option<Vec<Value>> {
-        match &self.link {
-            Link::Sqlite(_) => None,
-            Link::Postgres(session) => session.cached_row(),
+    pub fn cached_row(&self) -> Option<Vec<SqlValue>> {
+        match &self.backend {
+            BackendSession::Sqlite(_) => None,
+            BackendSession::Postgres(session) => session.cached_row(),
         }
     }
 
     /// Runs a statement in the open transaction at once, and returns how many rows it changed.
-    pub fn count(&self, sql: &str, values: &[Value]) -> Result<u64> {
+    pub fn count_changes(&self, sql: &str, values: &[SqlValue]) -> Result<u64> {
         debug_assert!(self.access.get().is_some(), "{sql}");
         refuse_nul(values)?;
-        match &self.link {
-            Link::Sqlite(session) => session.count(sql, values),
-            Link::Postgres(session) => session.count(sql, values),
+        match &self.backend {
+            BackendSession::Sqlite(session) => session.count_changes(sql, values),
+            BackendSession::Postgres(session) => session.count_changes(sql, values),
         }
     }
 
     /// Runs statements without parameters. They are not translated, so write them in the dialect of this session's
     /// database.
-    pub fn script(&self, sql: &str) -> Result<()> {
-        match &self.link {
-            Link::Sqlite(session) => session.script(sql),
-            Link::Postgres(session) => session.script(sql),
+    pub fn run_script(&self, sql: &str) -> Result<()> {
+        match &self.backend {
+            BackendSession::Sqlite(session) => session.run_script(sql),
+            BackendSession::Postgres(session) => session.run_script(sql),
         }
     }
 
     /// Runs a query and hands its rows to `take` as they arrive, so they need not fit into memory. On PostgreSQL,
     /// `take` must not use this session.
-    pub fn each<E: From<Error>>(
+    pub fn for_each_row<E: From<Error>>(
         &self,
         sql: &str,
-        values: &[Value],
-        mut take: impl FnMut(Vec<Value>) -> Result<(), E>,
+        values: &[SqlValue],
+        mut take: impl FnMut(Vec<SqlValue>) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut taken = Ok(());
         let ended = self.run_query(sql, values, &mut |row| {
             taken = take(row);
             match taken {
                 Ok(()) => Ok(()),
-                Err(_) => Err(Abort::Caller),
+                Err(_) => Err(AbortReason::Caller),
             }
         });
 
         match ended {
-            Err(Abort::Database(error)) => Err(error.into()),
+            Err(AbortReason::Database(error)) => Err(error.into()),
             _ => taken,
         }
     }
 
-    fn run_query(&self, sql: &str, values: &[Value], take: RowSink<'_>) -> Result<(), Abort> {
+    fn run_query(
+        &self,
+        sql: &str,
+        values: &[SqlValue],
+        take: RowSink<'_>,
+    ) -> Result<(), AbortReason> {
         refuse_nul(values)?;
-        match &self.link {
-            Link::Sqlite(session) => session.each(sql, values, take),
-            Link::Postgres(session) => session.each(sql, values, take),
+        match &self.backend {
+            BackendSession::Sqlite(session) => session.for_each_row(sql, values, take),
+            BackendSession::Postgres(session) => session.for_each_row(sql, values, take),
         }
     }
 
     /// The clause that makes a `SELECT` lock its rows, and skip the rows that another transaction has locked.
     pub fn skip_locked(&self) -> &'static str {
-        match self.link {
-            Link::Sqlite(_) => "",
-            Link::Postgres(_) => "FOR NO KEY UPDATE SKIP LOCKED",
+        match self.backend {
+            BackendSession::Sqlite(_) => "",
+            BackendSession::Postgres(_) => "FOR NO KEY UPDATE SKIP LOCKED",
         }
     }
 }
 
-fn refuse_nul(values: &[Value]) -> Result<()> {
-    let has_nul = |value: &Value| matches!(value, Value::Text(text) if text.contains('\0'));
+fn refuse_nul(values: &[SqlValue]) -> Result<()> {
+    let has_nul = |value: &SqlValue| matches!(value, SqlValue::Text(text) if text.contains('\0'));
     match values.iter().any(has_nul) {
         true => Err(Error::Nul),
         false => Ok(()),

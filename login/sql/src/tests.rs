@@ -7,21 +7,21 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::Access::{Exclusive, Shared, Snapshot};
-use crate::End::{Commit, RollBack};
-use crate::harness::{Cluster, Pooler};
-use crate::postgres::{Route, translated};
+use crate::TransactionAccess::{Exclusive, Shared, Snapshot};
+use crate::TransactionEnd::{Commit, RollBack};
+use crate::harness::{TestPgBouncer, TestPostgresCluster};
+use crate::postgres::{ConnectionRoute, translate};
 use crate::{
-    Address, CommitObserver, Database, Error, Link, Postgres, Result, Server, Session, Sqlite,
-    Value,
+    BackendSession, CommitObserver, Error, PostgresConnectOptions, PostgresDatabase, PostgresUrl,
+    Result, SqlDatabase, SqlSession, SqlValue, SqliteDatabase,
 };
 
 const ADD: &str = "UPDATE account SET user = user + 1";
 
 #[derive(Default)]
-struct Commits(AtomicI64);
+struct CommitCounter(AtomicI64);
 
-impl CommitObserver for Commits {
+impl CommitObserver for CommitCounter {
     fn counting_statement(&self) -> &'static str {
         "SELECT 0"
     }
@@ -40,60 +40,63 @@ impl CommitObserver for Commits {
     }
 }
 
-fn with_account(database: Database) -> Database {
+fn with_account(database: SqlDatabase) -> SqlDatabase {
     let session = database.session().unwrap();
     let sql = r#"CREATE TABLE account ("user" BIGINT); INSERT INTO account VALUES (0)"#;
     session
-        .transaction(Exclusive, Commit, || session.script(sql))
+        .transaction(Exclusive, Commit, || session.run_script(sql))
         .unwrap();
     drop(session);
     database
 }
 
-fn on_postgres(cluster: &Cluster) -> Database {
-    with_account(Database::Postgres(Postgres::new(
-        cluster.server(&cluster.database()),
+fn on_postgres(cluster: &TestPostgresCluster) -> SqlDatabase {
+    with_account(SqlDatabase::Postgres(PostgresDatabase::new(
+        cluster.server(&cluster.create_database()),
     )))
 }
 
-fn on_both(test: impl Fn(&Database)) {
+fn on_both(test: impl Fn(&SqlDatabase)) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("db");
     std::fs::write(&path, "").unwrap();
-    let mut sqlite = Sqlite::open(&path).unwrap();
-    sqlite.serve(Arc::new(Commits::default())).unwrap();
-    test(&with_account(Database::Sqlite(sqlite)));
-    test(&on_postgres(Cluster::shared()));
+    let mut sqlite = SqliteDatabase::open(&path).unwrap();
+    sqlite
+        .enable_wal(Arc::new(CommitCounter::default()))
+        .unwrap();
+    test(&with_account(SqlDatabase::Sqlite(sqlite)));
+    test(&on_postgres(TestPostgresCluster::shared()));
     test(&pooled().0);
 }
 
-fn pooled() -> (Database, Pooler) {
-    let name = Cluster::shared().database();
-    let pooler = Pooler::before(Cluster::shared(), &name, 3);
-    let server = Server::new(&pooler.url().parse().unwrap(), None, None, 16).unwrap();
-    let database = with_account(Database::Postgres(Postgres::new(server)));
+fn pooled() -> (SqlDatabase, TestPgBouncer) {
+    let name = TestPostgresCluster::shared().create_database();
+    let pooler = TestPgBouncer::start(TestPostgresCluster::shared(), &name, 3);
+    let server =
+        PostgresConnectOptions::new(&pooler.url().parse().unwrap(), None, None, 16).unwrap();
+    let database = with_account(SqlDatabase::Postgres(PostgresDatabase::new(server)));
     (database, pooler)
 }
 
-fn route(session: &Session<'_>) -> Route {
-    match &session.link {
-        Link::Postgres(session) => session.route(),
-        Link::Sqlite(_) => panic!("it has none"),
+fn route(session: &SqlSession<'_>) -> ConnectionRoute {
+    match &session.backend {
+        BackendSession::Postgres(session) => session.route(),
+        BackendSession::Sqlite(_) => panic!("it has none"),
     }
 }
 
-fn row(session: &Session<'_>, sql: &str, values: &[Value]) -> Result<Vec<Value>> {
+fn row(session: &SqlSession<'_>, sql: &str, values: &[SqlValue]) -> Result<Vec<SqlValue>> {
     let mut last = Vec::new();
-    session.each(sql, values, |row| {
+    session.for_each_row(sql, values, |row| {
         last = row;
         Ok::<_, Error>(())
     })?;
     Ok(last)
 }
 
-fn balance(session: &Session<'_>) -> i64 {
+fn balance(session: &SqlSession<'_>) -> i64 {
     match row(session, "SELECT user FROM account", &[]).unwrap()[..] {
-        [Value::Integer(balance)] => balance,
+        [SqlValue::Integer(balance)] => balance,
         ref other => panic!("{other:?}"),
     }
 }
@@ -103,16 +106,16 @@ fn values_come_back_as_they_went_and_nul_goes_nowhere() {
     on_both(|database| {
         let session = database.session().unwrap();
         let values = [
-            Value::Integer(i64::MIN),
-            Value::Text("user's ?1 ø".to_owned()),
-            Value::Bytes(vec![0, 255]),
-            Value::Null,
+            SqlValue::Integer(i64::MIN),
+            SqlValue::Text("user's ?1 ø".to_owned()),
+            SqlValue::Bytes(vec![0, 255]),
+            SqlValue::Null,
         ];
         assert_eq!(
             row(&session, "SELECT ?1, ?2, ?3, ?4", &values).unwrap(),
             values
         );
-        let nul = row(&session, "SELECT ?1", &[Value::Text("a\0".to_owned())]);
+        let nul = row(&session, "SELECT ?1", &[SqlValue::Text("a\0".to_owned())]);
         assert!(matches!(nul, Err(Error::Nul)));
     });
 }
@@ -127,7 +130,7 @@ fn of_many_at_once_each_sees_the_last_and_one_that_fails_or_panics_undoes_only_i
             let end = if number % 4 == 1 { RollBack } else { Commit };
             session.transaction(Shared, end, || {
                 session.lock("account")?;
-                let next = Value::Integer(balance(&session) + 1);
+                let next = SqlValue::Integer(balance(&session) + 1);
                 session.run("UPDATE account SET user = ?1", vec![next])?;
                 match number % 4 {
                     2 => session.run("UPDATE nothing SET user = 1", Vec::new()),
@@ -158,7 +161,7 @@ fn a_task_gets_its_result_after_the_commit_and_one_that_is_dropped_holds_up_nobo
         // With a second session about, a batch waits for others.
         let [session, other] = [(); 2].map(|()| database.session().unwrap());
         let add = || session.transaction(Shared, Commit, || session.run(ADD, Vec::new()));
-        let unconfirmed = session.ahead_of_commit(|| {
+        let unconfirmed = session.with_deferred_commit(|| {
             add()?;
             let seen = balance(&session);
             add().map(|()| seen)
@@ -166,7 +169,7 @@ fn a_task_gets_its_result_after_the_commit_and_one_that_is_dropped_holds_up_nobo
         let seen = runtime.block_on(unconfirmed.confirmed()).unwrap().unwrap();
         assert_eq!((seen, balance(&other)), (1, 2));
 
-        drop(session.ahead_of_commit(add));
+        drop(session.with_deferred_commit(add));
         add().unwrap();
         assert_eq!(balance(&other), 4);
     });
@@ -193,7 +196,7 @@ fn a_requirement_that_is_not_met_undoes_its_transaction_even_if_the_caller_looks
             session.transaction(Shared, Commit, || {
                 session.run(ADD, Vec::new())?;
                 let sql = "UPDATE account SET user = user + 10 WHERE user = ?1";
-                session.require(sql, vec![Value::Integer(balance)], "too late")
+                session.require_change(sql, vec![SqlValue::Integer(balance)], "too late")
             })
         };
         add_if(1).unwrap();
@@ -204,14 +207,14 @@ fn a_requirement_that_is_not_met_undoes_its_transaction_even_if_the_caller_looks
         let find = |balance| {
             session.transaction(Shared, Commit, || {
                 let sql = "SELECT 1 FROM account WHERE user = ?1";
-                session.require_row(sql, vec![Value::Integer(balance)], "not there")
+                session.require_row(sql, vec![SqlValue::Integer(balance)], "not there")
             })
         };
         find(22).unwrap();
         assert!(matches!(find(21), Err(Error::Unmet("not there"))));
     });
 
-    let database = on_postgres(Cluster::shared());
+    let database = on_postgres(TestPostgresCluster::shared());
     let session = database.session().unwrap();
     let careless = session.transaction(Shared, Commit, || {
         session.require_row("SELECT 1 WHERE false", Vec::new(), "never")?;
@@ -224,15 +227,19 @@ fn a_requirement_that_is_not_met_undoes_its_transaction_even_if_the_caller_looks
 
 #[test]
 fn a_statement_is_prepared_once() {
-    let database = on_postgres(Cluster::shared());
+    let database = on_postgres(TestPostgresCluster::shared());
     let session = database.session().unwrap();
-    assert_eq!(route(&session), Route::Direct);
+    assert_eq!(route(&session), ConnectionRoute::Direct);
     assert_eq!([balance(&session), balance(&session)], [0, 0]);
     let sql = "SELECT generic_plans FROM pg_prepared_statements WHERE statement LIKE 'SELECT _user_ FROM account'";
-    assert_eq!(row(&session, sql, &[]).unwrap(), [Value::Integer(2)]);
+    assert_eq!(row(&session, sql, &[]).unwrap(), [SqlValue::Integer(2)]);
 
     // It was prepared for other types than these.
-    for value in [Value::Integer(1), Value::Null, Value::Text("a".to_owned())] {
+    for value in [
+        SqlValue::Integer(1),
+        SqlValue::Null,
+        SqlValue::Text("a".to_owned()),
+    ] {
         let values = [value];
         assert_eq!(row(&session, "SELECT ?1", &values).unwrap(), values);
     }
@@ -243,22 +250,23 @@ fn a_pooler_is_noticed_and_no_setting_stays_behind_it() {
     let (database, pooler) = pooled();
     let session = database.session().unwrap();
     let expected = match pooler.carries_prepared_statements {
-        true => Route::PreparingPooler,
-        false => Route::PlainPooler,
+        true => ConnectionRoute::PreparingPooler,
+        false => ConnectionRoute::PlainPooler,
     };
     assert_eq!(route(&session), expected);
-    let patience = || row(&session, "SELECT current_setting('lock_timeout')", &[]);
+    let lock_timeout = || row(&session, "SELECT current_setting('lock_timeout')", &[]);
     for _ in 0..3 {
-        let inside = session.transaction(Shared, Commit, patience);
-        let [inside, outside] = [inside, patience()].map(Result::unwrap);
-        assert_eq!(inside, [Value::Text("15s".to_owned())]);
-        assert_eq!(outside, [Value::Text("0".to_owned())]);
+        let inside = session.transaction(Shared, Commit, lock_timeout);
+        let [inside, outside] = [inside, lock_timeout()].map(Result::unwrap);
+        assert_eq!(inside, [SqlValue::Text("15s".to_owned())]);
+        assert_eq!(outside, [SqlValue::Text("0".to_owned())]);
     }
 }
 
 #[test]
 fn a_transaction_is_read_committed_even_if_the_servers_default_is_stricter() {
-    let cluster = Cluster::running("fsync = off\ndefault_transaction_isolation = serializable");
+    let cluster =
+        TestPostgresCluster::start_new("fsync = off\ndefault_transaction_isolation = serializable");
     let database = on_postgres(&cluster);
     let session = database.session().unwrap();
     let level = || {
@@ -269,19 +277,19 @@ fn a_transaction_is_read_committed_even_if_the_servers_default_is_stricter() {
         )
     };
     let level = session.transaction(Shared, Commit, level).unwrap();
-    assert_eq!(level, [Value::Text("read committed".to_owned())]);
+    assert_eq!(level, [SqlValue::Text("read committed".to_owned())]);
 }
 
 #[test]
 fn a_cached_row_stays_with_its_direct_connection_and_serves_only_a_busy_pool_in_time() {
-    let cached = vec![Value::Integer(7)];
+    let cached = vec![SqlValue::Integer(7)];
     let later = Instant::now() + Duration::from_secs(3_600);
     let (behind, _pooler) = pooled();
-    for (database, found) in [(on_postgres(Cluster::shared()), 1), (behind, 0)] {
+    for (database, found) in [(on_postgres(TestPostgresCluster::shared()), 1), (behind, 0)] {
         database.session().unwrap().cache_row(cached.clone(), later);
         assert_eq!(database.session().unwrap().cached_row(), None);
         let sessions = [(); 8].map(|()| database.session().unwrap());
-        let cached_rows = || Vec::from_iter(sessions.iter().filter_map(Session::cached_row));
+        let cached_rows = || Vec::from_iter(sessions.iter().filter_map(SqlSession::cached_row));
         assert_eq!(cached_rows(), vec![cached.clone(); found]);
         sessions[0].cache_row(cached.clone(), Instant::now());
         assert!(cached_rows().is_empty());
@@ -290,7 +298,7 @@ fn a_cached_row_stays_with_its_direct_connection_and_serves_only_a_busy_pool_in_
 
 #[test]
 fn a_connection_that_the_server_has_closed_meanwhile_is_not_used() {
-    let cluster = Cluster::running("fsync = off");
+    let cluster = TestPostgresCluster::start_new("fsync = off");
     let database = on_postgres(&cluster);
     let end = "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = 'dta'";
     assert_eq!(cluster.sql("postgres", end), "t");
@@ -299,7 +307,7 @@ fn a_connection_that_the_server_has_closed_meanwhile_is_not_used() {
 
 #[test]
 fn a_crash_loses_an_asynchronous_commit_only_if_no_other_has_followed_it() {
-    let mut cluster = Cluster::running("fsync = off\nautovacuum = off");
+    let mut cluster = TestPostgresCluster::start_new("fsync = off\nautovacuum = off");
     let database = on_postgres(&cluster);
     // With this process frozen, only a commit that waits for the log writes it.
     let writer = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'";
@@ -312,7 +320,7 @@ fn a_crash_loses_an_asynchronous_commit_only_if_no_other_has_followed_it() {
                 session.commit_asynchronously();
             }
             let sql = "UPDATE account SET user = user + ?1";
-            session.run(sql, vec![Value::Integer(amount)])
+            session.run(sql, vec![SqlValue::Integer(amount)])
         };
         session.transaction(Shared, Commit, add).unwrap();
     }
@@ -324,7 +332,7 @@ fn a_crash_loses_an_asynchronous_commit_only_if_no_other_has_followed_it() {
 
 #[test]
 fn a_commit_whose_wait_for_the_standby_is_cancelled_has_failed() {
-    let cluster = Cluster::running("fsync = off\nclient_min_messages = error");
+    let cluster = TestPostgresCluster::start_new("fsync = off\nclient_min_messages = error");
     let database = on_postgres(&cluster);
     cluster.sql(
         "postgres",
@@ -355,14 +363,14 @@ fn a_commit_whose_wait_for_the_standby_is_cancelled_has_failed() {
 #[test]
 fn only_parameters_and_the_word_user_outside_text_are_translated() {
     assert_eq!(
-        translated("SELECT user.id, user_name, 'user ?1' FROM user WHERE a=?12 AND user"),
+        translate("SELECT user.id, user_name, 'user ?1' FROM user WHERE a=?12 AND user"),
         r#"SELECT "user".id, user_name, 'user ?1' FROM "user" WHERE a=$12 AND "user""#
     );
 }
 
 #[test]
 fn an_address_is_whole_and_gives_up_neither_tls_nor_a_password() {
-    let plain: Address = "postgres://dta@db1,db2:5433/login".parse().unwrap();
+    let plain: PostgresUrl = "postgres://dta@db1,db2:5433/login".parse().unwrap();
     for same in [
         " postgresql://dta@db1:5432,db2:5433/login?sslmode=verify-full\n",
         "postgres://db1,db2:5433/login?target_session_attrs=read-write&user=dta",
@@ -386,6 +394,9 @@ fn an_address_is_whole_and_gives_up_neither_tls_nor_a_password() {
         ("mysql://dta@db1/login", "expected"),
         ("host=db1 user=dta dbname=login", "expected"),
     ] {
-        assert!(url.parse::<Address>().unwrap_err().contains(said), "{url}");
+        assert!(
+            url.parse::<PostgresUrl>().unwrap_err().contains(said),
+            "{url}"
+        );
     }
 }

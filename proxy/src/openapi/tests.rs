@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use wire::ProblemType;
 use wire::api::{
-    ClientShareReply, ClientShareRequest, CustomerStatus, Encoding, FieldError, Introduction,
-    LiftRequest, LogPage, LogProofs, MAX_DAYS, MAX_DOCUMENT_CHUNKS, MAX_IDENTITIES,
-    MAX_PROOF_SIZES, MAX_REVOCATIONS, PermitChunk, RevocationInfo, RevocationList, RevokeRequest,
-    Role, ServerShareReply, ServerShareRequest, Suite, TimePermitReply, TimePermitRequest,
+    AuthorityReply, ClientShareReply, ClientShareRequest, CustomerStatus, FieldError, KeyRole,
+    LiftRevocationRequest, LogPage, LogProofs, MAX_DAYS, MAX_DOCUMENT_CHUNKS, MAX_IDENTITIES,
+    MAX_PROOF_SIZES, MAX_REVOCATIONS, PermitChunk, PointEncoding, RevocationInfo, RevocationList,
+    RevokeRequest, ServerShareReply, ServerShareRequest, Suite, TimePermitReply, TimePermitRequest,
 };
-use wire::chunk_line::Line;
+use wire::chunk_line::StreamLine;
 use wire::sealed::SealedReply;
 
 use super::*;
-use server_support::routes::Call;
+use server_support::routes::ApiCall;
 
 fn document() -> Value {
     serde_json::from_str(OPENAPI).unwrap()
@@ -61,7 +61,7 @@ fn the_paths_and_methods_are_those_of_the_code_and_no_others() {
             documented.insert(format!("{} {path}", method.to_uppercase()));
         }
     }
-    let mut served: BTreeSet<_> = Call::ALL
+    let mut served: BTreeSet<_> = ApiCall::ALL
         .iter()
         .map(|call| format!("{} {}", call.method(), call.path()))
         .collect();
@@ -78,7 +78,7 @@ fn the_paths_and_methods_are_those_of_the_code_and_no_others() {
 fn each_call_has_its_body_limit_its_credentials_and_its_operation_id() {
     let document = document();
     let mut ids = BTreeSet::new();
-    for call in Call::ALL {
+    for call in ApiCall::ALL {
         let method = call.method().as_str().to_lowercase();
         let operation = &document["paths"][call.path()][&method];
         let id = operation["operationId"].as_str().unwrap();
@@ -86,12 +86,16 @@ fn each_call_has_its_body_limit_its_credentials_and_its_operation_id() {
         let limit = operation["requestBody"]["x-max-bytes"].as_u64();
         assert_eq!(limit.unwrap_or(0), call.body_limit() as u64, "{id}");
         let mut schemes = BTreeSet::new();
-        for way in operation["security"].as_array().unwrap() {
-            schemes.extend(members(way));
-            let open = way.as_object().unwrap().is_empty();
+        for route in operation["security"].as_array().unwrap() {
+            schemes.extend(members(route));
+            let open = route.as_object().unwrap().is_empty();
             assert!(!(open && call.needs_signature()), "{id}");
         }
-        assert_eq!(schemes.contains("ticket"), call.takes().is_some(), "{id}");
+        assert_eq!(
+            schemes.contains("ticket"),
+            call.ticket_operation().is_some(),
+            "{id}"
+        );
         assert!(schemes.contains("signature"), "{id}");
         let statuses = members(&operation["responses"]);
         assert!(statuses.contains("200") && statuses.contains("503"), "{id}");
@@ -177,11 +181,11 @@ fn names_and_limits_are_those_of_the_code() {
     let document = document();
     let named = |name| strings(&schema(&document, name)["enum"]);
     let all = |names: Vec<&str>| names.into_iter().map(String::from).collect::<BTreeSet<_>>();
-    let encodings = Encoding::ALL.iter().map(|value| value.as_str());
+    let encodings = PointEncoding::ALL.iter().map(|value| value.as_str());
     assert_eq!(named("Encoding"), all(encodings.collect()));
     let suites = Suite::ALL.iter().map(|value| value.as_str());
     assert_eq!(named("Suite"), all(suites.collect()));
-    let roles = Role::ALL.iter().map(|value| value.as_str());
+    let roles = KeyRole::ALL.iter().map(|value| value.as_str());
     assert_eq!(named("Role"), all(roles.collect()));
     let statuses = CustomerStatus::ALL.iter().map(|value| value.as_str());
     assert_eq!(named("CustomerStatus"), all(statuses.collect()));
@@ -270,7 +274,11 @@ fn the_requests_are_those_that_the_code_reads() {
         RevokeRequest::parse,
         RevokeRequest::to_json,
     );
-    requests_are_true("LiftRequest", LiftRequest::parse, LiftRequest::to_json);
+    requests_are_true(
+        "LiftRequest",
+        LiftRevocationRequest::parse,
+        LiftRevocationRequest::to_json,
+    );
 }
 
 /// A reply's example must have every member and survive a round trip. Without a required member, it must fail to parse.
@@ -328,17 +336,21 @@ fn the_replies_are_those_that_the_code_writes() {
     );
     replies_are_true("LogProofs", LogProofs::parse, LogProofs::to_json);
     replies_are_true("LogPage", LogPage::parse, LogPage::to_json);
-    replies_are_true("AuthorityInfo", Introduction::parse, Introduction::to_json);
+    replies_are_true(
+        "AuthorityInfo",
+        AuthorityReply::parse,
+        AuthorityReply::to_json,
+    );
 }
 
 #[test]
 fn the_lines_of_a_stream_are_those_that_the_code_reads() {
     let document = document();
     let line = example(&document, "ChunkLine");
-    let read = |line: &Value| Line::parse(line.to_string().as_bytes());
-    assert!(matches!(read(&line), Ok(Line::Chunk(_))));
+    let read = |line: &Value| StreamLine::parse(line.to_string().as_bytes());
+    assert!(matches!(read(&line), Ok(StreamLine::Chunk(_))));
     let broken = json!({ "problem": example(&document, "Problem") });
-    assert!(matches!(read(&broken), Ok(Line::Broken(_))));
+    assert!(matches!(read(&broken), Ok(StreamLine::Aborted(_))));
     for (name, line) in [("ChunkLine", line), ("BrokenLine", broken)] {
         let schema = schema(&document, name);
         assert_eq!(members(&line), members(&schema["properties"]), "{name}");
@@ -355,9 +367,9 @@ fn every_member_has_a_type_and_every_example_what_is_required() {
     for (name, schema) in document["components"]["schemas"].as_object().unwrap() {
         for (member, holds) in schema["properties"].as_object().into_iter().flatten() {
             let holds = resolved(&document, holds);
-            let said = ["type", "enum", "const", "oneOf", "items"];
+            let message = ["type", "enum", "const", "oneOf", "items"];
             assert!(
-                said.iter().any(|word| holds.get(word).is_some()),
+                message.iter().any(|word| holds.get(word).is_some()),
                 "{name}: {member}"
             );
         }

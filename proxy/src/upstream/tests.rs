@@ -50,9 +50,9 @@ async fn asked(
     tokio::spawn(connection);
     let mut request = Request::new(Bytes::new());
     *request.uri_mut() = internal_uri("/v1/client-shares");
-    Link {
+    AuthorityLink {
         streams: sender,
-        lane: None,
+        fast_path: None,
     }
     .send(request)
     .await
@@ -79,7 +79,7 @@ async fn a_short_reply_that_breaks_off_is_a_refusal_and_not_an_answer_without_an
 
 #[tokio::test]
 async fn a_long_reply_is_passed_on_as_it_comes() {
-    let length = 2 * usize::try_from(SHORT_REPLY).unwrap();
+    let length = 2 * usize::try_from(MAX_BUFFERED_REPLY_LEN).unwrap();
     let cut = Arc::new(Notify::new());
     let body = asked(length, Some(Arc::clone(&cut))).await;
     let body = body.unwrap().into_body();
@@ -89,7 +89,7 @@ async fn a_long_reply_is_passed_on_as_it_comes() {
 }
 
 /// The view of an authority that checks nothing. It answers each request with the fields that have reached it.
-pub(crate) async fn credulous_authority(snapshot: Snapshot) -> View {
+pub(crate) async fn echo_authority(snapshot: RegistrySnapshot) -> AuthorityView {
     let (near, far) = duplex(1 << 16);
     let echo = service_fn(|request: Request<Incoming>| async move {
         let fields = format!("forwarded {:?}", request.headers());
@@ -104,9 +104,9 @@ pub(crate) async fn credulous_authority(snapshot: Snapshot) -> View {
     tokio::spawn(connection);
     read_snapshot(
         snapshot,
-        Link {
+        AuthorityLink {
             streams,
-            lane: None,
+            fast_path: None,
         },
         "dta.example",
     )

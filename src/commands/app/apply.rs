@@ -4,18 +4,18 @@
 
 use base::Result;
 use cli_support::output;
-use login::registry::Comparison;
+use login::app_registry::AppComparison;
 use serde_json::json;
 
-use super::change::{agree_to, apply_tables, compare_tables};
-use crate::commands::login::verifier_client::Common;
+use super::change::{apply_tables, compare_tables, confirm_differences};
+use crate::commands::login::verifier_client::VerifierArgs;
 
-pub(super) fn run(common: &Common, dry_run: bool) -> Result {
-    let Comparison { differences, seen } = compare_tables(common)?;
+pub(super) fn run(verifier_args: &VerifierArgs, dry_run: bool) -> Result {
+    let AppComparison { differences, seen } = compare_tables(verifier_args)?;
     if !dry_run {
-        agree_to(&differences, "Apply these tables?")?;
-        apply_tables(common, seen)?;
-        common.doubts_about_settings(None).warn();
+        confirm_differences(&differences, "Apply these tables?")?;
+        apply_tables(verifier_args, seen)?;
+        verifier_args.settings_warnings(None).warn();
     }
 
     let ids = Vec::from_iter(differences.iter().map(|one| &*one.id));

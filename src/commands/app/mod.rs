@@ -2,47 +2,47 @@
 
 mod apply;
 mod change;
-mod example;
+mod example_app;
 
 use std::path::PathBuf;
 
 use base::error::refused;
-use base::files::{self, Privacy};
-use base::{Error, Exit, Result};
+use base::files::{self, FileVisibility};
+use base::{Error, ExitKind, Result};
 use cli_support::output;
-use login::Secret;
-use login::id_tokens::{Algorithm, IdTokenKey};
-use login::settings::{App, ClaimRule, ScopeRule};
-use login_server::verifier::standing::behind;
+use login::SecretText;
+use login::id_tokens::{IdTokenKey, JwtAlgorithm};
+use login::settings::{ClaimRule, RegisteredApp, ScopeRule};
+use login_server::verifier::cluster_sync::tables_differ_message;
 use serde_json::json;
 
-use self::change::{Changed, change, in_force};
-use self::example::ExampleArgs;
-use crate::commands::login::verifier_client::Common;
+use self::change::{AppChangeResult, change, current_apps};
+use self::example_app::ExampleAppArgs;
+use crate::commands::login::verifier_client::VerifierArgs;
 
 /// Register the applications that people log in to.
 #[derive(Debug, clap::Args)]
-pub(crate) struct AppCommand {
+pub(crate) struct AppArgs {
     #[command(flatten)]
-    common: Common,
+    common: VerifierArgs,
     #[command(subcommand)]
-    command: Command,
+    command: AppSubcommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum AppSubcommand {
     /// Register an application, and print its secret once.
     #[command(
         after_help = "Example: dta app add grafana --redirect https://grafana.example/login/generic_oauth"
     )]
-    Add(AddArgs),
+    Add(AppAddArgs),
     /// Change an application. A list replaces the old one, an empty value clears a setting, and `=false` turns a switch off.
     #[command(after_help = "Example: dta app set grafana --group admins --refresh-tokens=false")]
     Set {
         /// The application's client id.
         id: String,
         #[command(flatten)]
-        terms: Terms,
+        terms: AppSettingsArgs,
     },
     /// List the applications.
     #[command(after_help = "Example: dta app list")]
@@ -78,23 +78,23 @@ enum Command {
         #[arg(long)]
         es256: bool,
     },
-    Example(ExampleArgs),
+    Example(ExampleAppArgs),
 }
 
 #[derive(Debug, clap::Args)]
-struct AddArgs {
+struct AppAddArgs {
     /// The application's client id.
     id: String,
     /// The application runs in a browser or on a phone: it has no secret, and must use PKCE.
     #[arg(long)]
     public: bool,
     #[command(flatten)]
-    terms: Terms,
+    terms: AppSettingsArgs,
 }
 
 /// What `add` and `set` have in common.
 #[derive(Debug, clap::Args)]
-struct Terms {
+struct AppSettingsArgs {
     /// The exact URL that users return to after a login; repeat for several.
     #[arg(long, value_name = "URL")]
     redirect: Option<Vec<String>>,
@@ -187,16 +187,16 @@ struct Terms {
     password_form: Option<String>,
 }
 
-impl Terms {
-    fn applied_to(self, old: App) -> App {
+impl AppSettingsArgs {
+    fn apply_to(self, old: RegisteredApp) -> RegisteredApp {
         let list = |new: Option<Vec<String>>| {
             new.map(|list| Vec::from_iter(list.into_iter().filter(|one| !one.is_empty())))
         };
         let text =
             |new: Option<String>, old: Option<String>| new.or(old).filter(|text| !text.is_empty());
         let rules = |new: Option<Vec<String>>, old: Vec<ClaimRule>| match new {
-            Some(words) => {
-                let rows = words.as_chunks::<3>().0.iter().cloned();
+            Some(values) => {
+                let rows = values.as_chunks::<3>().0.iter().cloned();
                 Vec::from_iter(rows.map(|[name, group, value]| ClaimRule { name, group, value }))
             }
             None if self.no_claims => Vec::new(),
@@ -207,17 +207,17 @@ impl Terms {
             .allow_scope
             .chunks(2)
             .chain(self.allow_group_scope.chunks(3));
-        let mut allowed_scopes = Vec::from_iter(given.map(|words| ScopeRule {
-            resource: words[0].clone(),
-            scope: words[1].clone(),
-            group: words.get(2).cloned(),
+        let mut allowed_scopes = Vec::from_iter(given.map(|values| ScopeRule {
+            resource: values[0].clone(),
+            scope: values[1].clone(),
+            group: values.get(2).cloned(),
         }));
         if allowed_scopes.is_empty() && !self.no_allowed_scopes {
             allowed_scopes = old.allowed_scopes;
         }
         allowed_scopes.retain(|rule| !rule.scope.is_empty());
 
-        App {
+        RegisteredApp {
             redirect: list(self.redirect).unwrap_or(old.redirect),
             logout_redirect: list(self.logout_redirect).unwrap_or(old.logout_redirect),
             backchannel_logout: text(self.backchannel_logout, old.backchannel_logout),
@@ -253,91 +253,96 @@ impl Terms {
     }
 }
 
-pub(crate) fn run_app(AppCommand { common, command }: AppCommand) -> Result {
+pub(crate) fn run_app(
+    AppArgs {
+        common: verifier_args,
+        command,
+    }: AppArgs,
+) -> Result {
     match command {
-        Command::Add(args) => add(&common, args),
-        Command::Set { id, terms } => {
-            let changed = change(&common, &id, |old| {
-                Ok(Some(terms.applied_to(known(old, &id)?)))
+        AppSubcommand::Add(args) => add(&verifier_args, args),
+        AppSubcommand::Set { id, terms } => {
+            let changed = change(&verifier_args, &id, |old| {
+                Ok(Some(terms.apply_to(require_app(old, &id)?)))
             })?;
-            output::print(&changed.new, |new| new.iter().for_each(print))?;
+            output::print(&changed.new, |new| new.iter().for_each(print_app))?;
             changed.outcome
         }
-        Command::List => {
-            let site = in_force(&common)?;
-            if !site.differing.is_empty() {
-                eprintln!("note: {}", behind(&site.differing));
+        AppSubcommand::List => {
+            let current = current_apps(&verifier_args)?;
+            if !current.differing.is_empty() {
+                eprintln!("note: {}", tables_differ_message(&current.differing));
             }
-            output::print(&site.apps, |apps| apps.iter().for_each(print))
+            output::print(&current.apps, |apps| apps.iter().for_each(print_app))
         }
-        Command::NewSecret { id } => {
-            let secret = Secret::long();
-            let changed = change(&common, &id, |old| match known(old, &id)? {
-                App { public: true, .. } => {
+        AppSubcommand::NewSecret { id } => {
+            let secret = SecretText::random_long();
+            let changed = change(&verifier_args, &id, |old| match require_app(old, &id)? {
+                RegisteredApp { public: true, .. } => {
                     Err(refused(format!("{id} is public, and has no secret")))
                 }
-                old => Ok(Some(App {
+                old => Ok(Some(RegisteredApp {
                     secret_sha256: Some(base::sha256(secret.0.as_bytes())),
                     ..old
                 })),
             })?;
-            announce(changed, &id, Some(&secret))
+            print_credentials(changed, &id, Some(&secret))
         }
-        Command::Remove { id } => {
+        AppSubcommand::Remove { id } => {
             // A table that is left here of an application that is gone can be removed too.
-            let has_table = common.config()?.app.iter().any(|app| app.id == id);
+            let has_table = verifier_args.config()?.app.iter().any(|app| app.id == id);
             let remove = |old| match has_table {
                 true => Ok(None),
-                false => known(old, &id).map(|_| None),
+                false => require_app(old, &id).map(|_| None),
             };
-            change(&common, &id, remove)?.outcome?;
+            change(&verifier_args, &id, remove)?.outcome?;
             output::print(&json!({ "removed": id }), |_| println!("removed {id}"))
         }
-        Command::Apply { dry_run } => apply::run(&common, dry_run),
-        Command::NewKey { out, es256 } => {
+        AppSubcommand::Apply { dry_run } => apply::run(&verifier_args, dry_run),
+        AppSubcommand::NewKey { out, es256 } => {
             files::create(
                 &out,
                 IdTokenKey::generate(algorithm(es256)).as_bytes(),
-                Privacy::Secret,
+                FileVisibility::Secret,
             )?;
             output::print(&json!({ "file": out }), |_| {
                 println!("wrote {}", out.display())
             })
         }
-        Command::Example(args) => example::run(args),
+        AppSubcommand::Example(args) => example_app::run(args),
     }
 }
 
-fn add(common: &Common, args: AddArgs) -> Result {
-    let secret = (!args.public).then(Secret::long);
-    let app = args.terms.applied_to(App {
+fn add(verifier_args: &VerifierArgs, args: AppAddArgs) -> Result {
+    let secret = (!args.public).then(SecretText::random_long);
+    let app = args.terms.apply_to(RegisteredApp {
         id: args.id,
         secret_sha256: secret
             .as_ref()
             .map(|secret| base::sha256(secret.0.as_bytes())),
         public: args.public,
-        ..App::default()
+        ..RegisteredApp::default()
     });
 
     let is_of_apis = app.resource.is_some() || app.client_credentials;
     if app.redirect.is_empty() && !is_of_apis && !app.may_enrol && !app.radius && !app.device_grant
     {
         return Err(Error::new(
-            Exit::Usage,
+            ExitKind::Usage,
             "an application needs --redirect, unless it has --device-grant, --resource, --client-credentials, --may-enrol or --radius",
         ));
     }
 
-    let changed = change(common, &app.id, |old| match old {
-        Some(App { id, .. }) => Err(refused(format!(
+    let changed = change(verifier_args, &app.id, |old| match old {
+        Some(RegisteredApp { id, .. }) => Err(refused(format!(
             "application {id:?}: this id is already in use"
         ))),
         None => Ok(Some(app.clone())),
     })?;
-    announce(changed, &app.id, secret.as_ref())
+    print_credentials(changed, &app.id, secret.as_ref())
 }
 
-fn print(app: &App) {
+fn print_app(app: &RegisteredApp) {
     let groups = (!app.groups.is_empty()).then(|| format!("only {}", app.groups.join(", ")));
     let api = app.resource.as_ref().map(|uri| format!("API {uri}"));
     let calls = (!app.may_call.is_empty()).then(|| format!("calls {}", app.may_call.join(", ")));
@@ -355,7 +360,7 @@ fn print(app: &App) {
     );
 }
 
-fn flags(app: &App) -> impl Iterator<Item = &str> {
+fn flags(app: &RegisteredApp) -> impl Iterator<Item = &str> {
     [
         ("public", app.public),
         ("may_enrol", app.may_enrol),
@@ -381,7 +386,7 @@ fn flags(app: &App) -> impl Iterator<Item = &str> {
     .filter_map(|(key, is_set)| is_set.then_some(key))
 }
 
-fn announce(changed: Changed, id: &str, secret: Option<&Secret>) -> Result {
+fn print_credentials(changed: AppChangeResult, id: &str, secret: Option<&SecretText>) -> Result {
     let issuer = changed.issuer;
     output::print(
         &json!({ "issuer": issuer, "client_id": id, "client_secret": secret }),
@@ -396,7 +401,7 @@ fn announce(changed: Changed, id: &str, secret: Option<&Secret>) -> Result {
     changed.outcome
 }
 
-fn known(app: Option<App>, id: &str) -> Result<App> {
+fn require_app(app: Option<RegisteredApp>, id: &str) -> Result<RegisteredApp> {
     app.ok_or_else(|| {
         refused(format!(
             "there is no application {id:?}; see `dta app list`"
@@ -404,10 +409,10 @@ fn known(app: Option<App>, id: &str) -> Result<App> {
     })
 }
 
-fn algorithm(es256: bool) -> Algorithm {
+fn algorithm(es256: bool) -> JwtAlgorithm {
     if es256 {
-        Algorithm::Es256
+        JwtAlgorithm::Es256
     } else {
-        Algorithm::Rs256
+        JwtAlgorithm::Rs256
     }
 }

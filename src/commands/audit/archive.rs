@@ -2,22 +2,22 @@
 
 use std::path::PathBuf;
 
-use audit::{Clock, Progress, SHARD_STAYS_DAYS, SystemClock, Timestamp};
-use auditor::{ArchiveError, Archived};
-use base::{Error, Exit, Result};
+use audit::{Clock, ReadProgress, SHARD_RETENTION_DAYS, SystemClock, Timestamp};
+use auditor::{ArchiveError, ArchivedShard};
+use base::{Error, ExitKind, Result};
 use cli_support::output::{is_json, print_json};
 use serde_json::json;
-use server_support::owner::GiveBack;
+use server_support::file_ownership::ChownOnDrop;
 
-use super::out::as_text;
-use super::reading::Bar;
-use super::which_log::WhichLog;
+use super::json_path::lossy_path;
+use super::log_location::LogLocationArgs;
+use super::log_reading::VerifyProgressBar;
 
 /// Arguments of `dta audit archive`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ArchiveArgs {
     #[command(flatten)]
-    log: WhichLog,
+    log: LogLocationArgs,
     /// An existing directory for the archive. Each shard gets its own subdirectory.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
@@ -30,22 +30,22 @@ pub(crate) struct ArchiveArgs {
 pub(super) fn archive(args: ArchiveArgs) -> Result {
     let (log, key) = args.log.open(&[])?;
     let now = SystemClock.now().wall.unix_millis();
-    let before = Timestamp::from_unix_millis(now.saturating_sub(SHARD_STAYS_DAYS * 86_400_000));
+    let before = Timestamp::from_unix_millis(now.saturating_sub(SHARD_RETENTION_DAYS * 86_400_000));
     let before = args.remove.then_some(before);
 
-    let mut bar = Bar::default();
-    let mut progress = |progress: Progress| bar.at(progress);
+    let mut bar = VerifyProgressBar::default();
+    let mut progress = |progress: ReadProgress| bar.update(progress);
     let outcome = auditor::archive(&log, &key, &args.out, before, Some(&mut progress));
     bar.clear();
 
-    let mut shards = outcome.map_err(refusal)?;
+    let mut shards = outcome.map_err(archive_error)?;
     for shard in &shards {
-        drop(GiveBack::part(&shard.path, &args.out));
+        drop(ChownOnDrop::for_path(&shard.path, &args.out));
     }
 
     if is_json() {
         for shard in &mut shards {
-            shard.path = as_text(&shard.path);
+            shard.path = lossy_path(&shard.path);
         }
         return print_json(&json!({ "shards": shards }));
     }
@@ -54,12 +54,12 @@ pub(super) fn archive(args: ArchiveArgs) -> Result {
         println!("this log has no closed shards yet");
     }
     for shard in &shards {
-        println!("{}", line(shard));
+        println!("{}", describe_shard(shard));
     }
     Ok(())
 }
 
-fn line(shard: &Archived) -> String {
+fn describe_shard(shard: &ArchivedShard) -> String {
     let copied = if shard.was_there {
         "already archived"
     } else {
@@ -80,11 +80,11 @@ fn line(shard: &Archived) -> String {
     )
 }
 
-fn refusal(error: ArchiveError) -> Error {
+fn archive_error(error: ArchiveError) -> Error {
     let exit = match &error {
-        ArchiveError::Verify(error) if error.is_verdict() => Exit::Refused,
-        ArchiveError::Occupied { .. } => Exit::Conflict,
-        _ => Exit::Failed,
+        ArchiveError::Verify(error) if error.is_verdict() => ExitKind::Refused,
+        ArchiveError::Occupied { .. } => ExitKind::Conflict,
+        _ => ExitKind::Failed,
     };
     let remedy = error.remedy();
     Error::new(exit, error).with_remedy(remedy)
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn a_line_says_what_became_of_a_shard() {
-        let mut shard = Archived {
+        let mut shard = ArchivedShard {
             first: 300,
             end: 310,
             closed: Timestamp::from_unix_millis(1_795_200_480_123),
@@ -105,8 +105,10 @@ mod tests {
             removed: false,
         };
         let said = "entries 300 to 309, closed 2026-11-20T18:48:00.123Z: copied, verified: archive/000000000300";
-        assert_eq!(line(&shard), said);
+        assert_eq!(describe_shard(&shard), said);
         (shard.was_there, shard.removed) = (true, true);
-        assert!(line(&shard).contains(": already archived, verified, removed from the log: "));
+        assert!(
+            describe_shard(&shard).contains(": already archived, verified, removed from the log: ")
+        );
     }
 }

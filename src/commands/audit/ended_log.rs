@@ -7,26 +7,26 @@ use std::cmp::Reverse;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use audit::files::shown;
-use audit::{Checkpoint, CheckpointFault, NoteError, TreeHead, VerifierKey};
-use auditor::{ConsistencyProof, ProveError};
-use base::error::causes;
-use base::words::counted;
+use audit::files::printable_path;
+use audit::{Checkpoint, InvalidCheckpointError, SignedNoteError, TreeHead, VerifierKey};
+use auditor::{BuildProofError, ConsistencyProof};
+use base::error::error_chain;
+use base::plural::pluralise;
 use serde_json::{Value, json};
 
-use super::input;
-use super::seen_dir::{self, ForkFile};
-use super::words::entries;
+use super::entry_counts::entries;
+use super::input_files;
+use super::seen_dir::{self, ForkProofFile};
 
 /// The evidence that somebody has stored of a log that has ended.
-pub(super) struct EndedLog {
+pub(super) struct EndedLogEvidence {
     /// A folder in `old-logs`, or a holder's checkpoint file.
-    place: PathBuf,
+    location: PathBuf,
     /// The checkpoints with a valid signature, each with its file.
     checkpoints: Vec<(PathBuf, TreeHead)>,
     forks: Vec<ProvedFork>,
     /// How many checkpoints have no signature by the auditor's key, as after a recovery.
-    of_other_keys: u64,
+    unknown_key_count: u64,
     /// What is wrong with each damaged file. Damage is one reason to accept a new log, so it is no error.
     damage: Vec<String>,
 }
@@ -34,56 +34,60 @@ pub(super) struct EndedLog {
 /// A valid proof that a log of `shown` entries does not begin with an earlier one of `stored` entries.
 struct ProvedFork {
     path: PathBuf,
-    kept: u64,
+    stored: u64,
     shown: u64,
 }
 
 /// An ended log, compared with the log that the auditor has verified.
-pub(super) struct Comparison<'a> {
-    ended: &'a EndedLog,
+pub(super) struct EndedLogComparison<'a> {
+    ended: &'a EndedLogEvidence,
     /// The largest checkpoint that the verified log does not contain, with its file.
     lost: Option<&'a (PathBuf, TreeHead)>,
     /// Why a part of the evidence is not checked.
     unchecked: Vec<String>,
 }
 
-impl EndedLog {
+impl EndedLogEvidence {
     /// Reads a folder in `old-logs`.
-    pub(super) fn in_folder(folder: &Path, key: &VerifierKey) -> io::Result<Self> {
-        let mut ended = Self::at(folder);
-        for file in seen_dir::files(folder, key.origin())? {
+    pub(super) fn from_folder(folder: &Path, key: &VerifierKey) -> io::Result<Self> {
+        let mut ended = Self::new(folder);
+        for file in seen_dir::evidence_files(folder, key.origin())? {
             if let Err(error) = ended.read(&file, key) {
-                ended.damage.push(causes(&error));
+                ended.damage.push(error_chain(&error));
             }
         }
         Ok(ended)
     }
 
     /// Takes the signed notes of one ended log in a holder's checkpoint file.
-    pub(super) fn in_history(path: &Path, notes: &[String], key: &VerifierKey) -> Self {
-        let mut ended = Self::at(path);
+    pub(super) fn from_checkpoint_file(path: &Path, notes: &[String], key: &VerifierKey) -> Self {
+        let mut ended = Self::new(path);
         for note in notes {
             ended.add(path, note, key);
         }
         ended
     }
 
-    pub(super) fn place(&self) -> &Path {
-        &self.place
+    pub(super) fn location(&self) -> &Path {
+        &self.location
     }
 
     /// Compares the checkpoints with the tiles of the log in `directory`, which is verified up to `signed`.
     /// Without `signed`, that log has failed its verification, and only the old log's own evidence counts.
-    pub(super) fn compare(&self, directory: &Path, signed: Option<TreeHead>) -> Comparison<'_> {
+    pub(super) fn compare(
+        &self,
+        directory: &Path,
+        signed: Option<TreeHead>,
+    ) -> EndedLogComparison<'_> {
         let mut unchecked = self.damage.clone();
-        if self.of_other_keys > 0 {
-            let count = counted(self.of_other_keys, "checkpoint");
+        if self.unknown_key_count > 0 {
+            let count = pluralise(self.unknown_key_count, "checkpoint");
             unchecked.push(format!("--vkey lacks the key of {count}"));
         }
 
         let Some(signed) = signed else {
             unchecked.push("the comparison needs a log that verifies".to_owned());
-            return Comparison {
+            return EndedLogComparison {
                 ended: self,
                 lost: None,
                 unchecked,
@@ -100,7 +104,7 @@ impl EndedLog {
             let old = Checkpoint::remembered(checkpoint.1);
             match ConsistencyProof::make(directory, &old, &signed) {
                 Ok(_) => continue,
-                Err(ProveError::Fork { .. } | ProveError::Backwards { .. }) => {
+                Err(BuildProofError::Fork { .. } | BuildProofError::Backwards { .. }) => {
                     lost = Some(checkpoint);
                 }
                 Err(error) => unchecked.push(format!("the comparison needs the tiles: {error}")),
@@ -108,43 +112,43 @@ impl EndedLog {
             break;
         }
 
-        Comparison {
+        EndedLogComparison {
             ended: self,
             lost,
             unchecked,
         }
     }
 
-    fn at(place: &Path) -> Self {
+    fn new(location: &Path) -> Self {
         Self {
-            place: place.to_owned(),
+            location: location.to_owned(),
             checkpoints: Vec::new(),
             forks: Vec::new(),
-            of_other_keys: 0,
+            unknown_key_count: 0,
             damage: Vec::new(),
         }
     }
 
     fn read(&mut self, file: &Path, key: &VerifierKey) -> base::Result {
         if !seen_dir::is_fork(file) {
-            self.add(file, &input::CHECKPOINT.read(file)?, key);
+            self.add(file, &input_files::CHECKPOINT.read(file)?, key);
             return Ok(());
         }
 
-        let fork = ForkFile::read(file)?;
-        let kept = self.add(file, &fork.kept, key);
+        let fork = ForkProofFile::read(file)?;
+        let stored = self.add(file, &fork.kept, key);
         let shown = self.add(file, &fork.shown, key);
-        let (Some(kept), Some(shown)) = (kept, shown) else {
+        let (Some(stored), Some(shown)) = (stored, shown) else {
             let why = format!("{} needs two valid signatures", file.display());
             return Err(base::error::failed(why));
         };
-        if !fork.separates(kept, shown) {
-            return Err(input::FORK.refuse(file, "its hashes do not show a contradiction"));
+        if !fork.proves_fork(stored, shown) {
+            return Err(input_files::FORK.refuse(file, "its hashes do not show a contradiction"));
         }
 
         self.forks.push(ProvedFork {
             path: file.to_owned(),
-            kept: kept.size,
+            stored: stored.size,
             shown: shown.size,
         });
         Ok(())
@@ -157,17 +161,19 @@ impl EndedLog {
                 self.checkpoints.push((file.to_owned(), checkpoint.head()));
                 return Some(checkpoint.head());
             }
-            Err(CheckpointFault::Note(NoteError::Unsigned { .. })) => self.of_other_keys += 1,
+            Err(InvalidCheckpointError::Note(SignedNoteError::Unsigned { .. })) => {
+                self.unknown_key_count += 1
+            }
             Err(fault) => {
-                let error = input::CHECKPOINT.refuse(file, fault);
-                self.damage.push(causes(&error));
+                let error = input_files::CHECKPOINT.refuse(file, fault);
+                self.damage.push(error_chain(&error));
             }
         }
         None
     }
 }
 
-impl Comparison<'_> {
+impl EndedLogComparison<'_> {
     pub(super) fn print(&self) {
         println!("{}", self.headline());
         for line in self.evidence() {
@@ -176,8 +182,8 @@ impl Comparison<'_> {
     }
 
     pub(super) fn headline(&self) -> String {
-        let place = shown(&self.ended.place);
-        format!("ACCEPTED: a new log, in the place of the one in {place}")
+        let location = printable_path(&self.ended.location);
+        format!("ACCEPTED: a new log, in the place of the one in {location}")
     }
 
     /// What is left of the old log, and what the auditor should do, in lines.
@@ -186,17 +192,20 @@ impl Comparison<'_> {
         for fork in &self.ended.forks {
             lines.push(format!(
                 "FORK: the D-TA signed {}, and then {} that do not begin with them",
-                entries(fork.kept),
+                entries(fork.stored),
                 fork.shown
             ));
-            lines.push(format!("the proof is valid: {}", shown(&fork.path)));
+            lines.push(format!(
+                "the proof is valid: {}",
+                printable_path(&fork.path)
+            ));
         }
 
         if let Some((path, head)) = self.lost {
             lines.push(format!(
                 "this log does not contain the checkpoint of {} in {}",
                 entries(head.size),
-                shown(path)
+                printable_path(path)
             ));
         } else if self.ended.checkpoints.is_empty() && self.unchecked.is_empty() {
             lines.push("no checkpoint of the old log is left".to_owned());
@@ -206,7 +215,7 @@ impl Comparison<'_> {
 
         for why in &self.unchecked {
             // The reason names a file, and somebody else chose that name.
-            lines.push(format!("NOT CHECKED: {}", shown(Path::new(why))));
+            lines.push(format!("NOT CHECKED: {}", printable_path(Path::new(why))));
         }
         lines.push("ask the operators which restore or recovery explains this".to_owned());
         lines
@@ -214,9 +223,13 @@ impl Comparison<'_> {
 
     pub(super) fn to_json(&self) -> Value {
         let text = |path: &Path| path.display().to_string();
-        let fork = |ProvedFork { path, kept, shown }: &ProvedFork| {
+        let fork = |ProvedFork {
+                        path,
+                        stored,
+                        shown,
+                    }: &ProvedFork| {
             json!({
-                "path": text(path), "kept": kept, "shown": shown,
+                "path": text(path), "kept": stored, "shown": shown,
             })
         };
         let lost = |(path, head): &(PathBuf, TreeHead)| {
@@ -226,7 +239,7 @@ impl Comparison<'_> {
         };
 
         json!({
-            "path": text(&self.ended.place),
+            "path": text(&self.ended.location),
             "forks": Vec::from_iter(self.ended.forks.iter().map(fork)),
             "lost": self.lost.map(lost),
             "unchecked": self.unchecked,

@@ -3,18 +3,20 @@
 use std::io::{BufWriter, Write};
 use std::path::PathBuf;
 
-use audit::Entry;
-use auditor::Outcome;
+use audit::LogEntry;
+use auditor::EntryOutcome;
 use base::Result;
-use base::files::{self, Draft, Privacy};
+use base::files::{self, DraftFile, FileVisibility};
 use cli_support::output::{is_json, print_json};
 use serde_json::{Map, Value, json};
 
+use super::entry_counts;
 use super::filter::FilterArgs;
-use super::out::as_text;
-use super::reading::{Bar, Read, next, refusal_with, signed_entries};
-use super::which_log::WhichLog;
-use super::words;
+use super::json_path::lossy_path;
+use super::log_location::LogLocationArgs;
+use super::log_reading::{
+    LogReadSummary, VerifyProgressBar, next_entry, open_signed_entries, read_error_with,
+};
 use crate::csv;
 
 /// Arguments of `dta audit export`.
@@ -23,21 +25,21 @@ pub(crate) struct ExportArgs {
     #[command(flatten)]
     what: FilterArgs,
     #[command(flatten)]
-    log: WhichLog,
+    log: LogLocationArgs,
     /// A checkpoint that you saw earlier, or your NAME.holder.seen. The log must contain everything it covers, and is
     /// read up to that point (repeatable).
     #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
     /// ndjson: the entries byte for byte, one per line. csv: a table for spreadsheets.
-    #[arg(long, value_enum, default_value_t = Format::Ndjson)]
-    format: Format,
+    #[arg(long, value_enum, default_value_t = ExportFormat::Ndjson)]
+    format: ExportFormat,
     /// The file to create; it must not exist.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Format {
+enum ExportFormat {
     Ndjson,
     Csv,
 }
@@ -50,58 +52,60 @@ const COLUMNS: [&str; 12] = [
 
 /// Writes the selected entries. The file appears only after everything has been verified.
 pub(super) fn export(args: ExportArgs) -> Result {
-    files::refuse_existing(&args.out)?;
+    files::ensure_absent(&args.out)?;
     let (log, key) = args.log.open(&args.what.shard)?;
     let filter = args.what.filter()?;
 
-    let draft = Draft::of(&args.out, Privacy::Secret)?;
-    let failed = |error| draft.not_written(error);
+    let draft = DraftFile::new(&args.out, FileVisibility::Secret)?;
+    let failed = |error| draft.write_error(error);
     let mut out = BufWriter::new(draft.file());
-    let mut entries = signed_entries(&log, &key, &args.what.shard, &args.seen)?;
-    if args.format == Format::Csv {
+    let mut entries = open_signed_entries(&log, &key, &args.what.shard, &args.seen)?;
+    if args.format == ExportFormat::Csv {
         let head = csv::line(COLUMNS);
         out.write_all(head.as_bytes()).map_err(failed)?;
     }
 
     let mut exported = 0_u64;
-    let mut bar = Bar::default();
-    while let Some(entry) = next(&mut entries, &mut bar).map_err(refusal_with(&args.what.shard))? {
-        if !filter.admits(&entry) {
+    let mut bar = VerifyProgressBar::default();
+    while let Some(entry) =
+        next_entry(&mut entries, &mut bar).map_err(read_error_with(&args.what.shard))?
+    {
+        if !filter.matches(&entry) {
             continue;
         }
         exported += 1;
         match args.format {
-            Format::Ndjson => out.write_all(&[entry.bytes, b"\n"].concat()),
-            Format::Csv => out.write_all(row(&entry).as_bytes()),
+            ExportFormat::Ndjson => out.write_all(&[entry.bytes, b"\n"].concat()),
+            ExportFormat::Csv => out.write_all(csv_row(&entry).as_bytes()),
         }
         .map_err(failed)?;
     }
     bar.clear();
 
-    let read = Read::of(&entries)?;
+    let read = LogReadSummary::from_entries(&entries)?;
     out.into_inner()
         .map_err(|error| failed(error.into_error()))?;
     draft.create()?;
 
     if is_json() {
         return print_json(&read.to_json(json!({
-            "out": as_text(&args.out), "exported": exported,
+            "out": lossy_path(&args.out), "exported": exported,
         })));
     }
 
     println!(
         "exported: {} to {}",
-        words::entries(exported),
+        entry_counts::entries(exported),
         args.out.display()
     );
     read.print();
     Ok(())
 }
 
-fn row(entry: &Entry<'_>) -> String {
+fn csv_row(entry: &LogEntry<'_>) -> String {
     let mut fields: Map<String, Value> = entry.fields();
-    let outcome = Outcome::of(&fields).name();
-    let holders = auditor::holders(&fields).join(" ");
+    let outcome = EntryOutcome::from_fields(&fields).name();
+    let holders = auditor::named_holders(&fields).join(" ");
     for own in ["v", "index", "time", "event"] {
         fields.remove(own);
     }

@@ -2,25 +2,25 @@
 
 use std::path::PathBuf;
 
-use audit::{LogKey, Origin};
-use auditor::{LogKeyFile, MAX_LOG_KEY_FILE};
-use base::files::{self, Privacy};
-use base::{Error, Exit, Result};
-use cli_support::console::{self, Needed};
+use audit::{LogKey, LogOrigin};
+use auditor::{LogKeyFile, MAX_LOG_KEY_FILE_LEN};
+use base::files::{self, FileVisibility};
+use base::{Error, ExitKind, Result};
+use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
-use cli_support::socket::SocketArgs;
-use operator_protocol::operator::{ManifestChainReply, Op};
+use cli_support::terminal_io::{self, RequiredInput};
+use operator_protocol::operator::{ManifestChainReply, OperatorOp};
 use quorum::ManifestChain;
 use serde_json::json;
 use wire::api::AuthorityIdHex;
 use wire::sealed::{RecipientKey, ReplyContext, SealedReply};
 use zeroize::Zeroizing;
 
-use super::out::as_text;
+use super::json_path::lossy_path;
 
-const NAME: Needed = Needed {
+const NAME: RequiredInput = RequiredInput {
     what: "the name of the D-TA",
-    instead: "pass --yes NAME, or run it on a terminal",
+    remedy: "pass --yes NAME, or run it on a terminal",
 };
 
 /// Arguments of `dta audit export-key`.
@@ -33,28 +33,30 @@ pub(crate) struct ExportKeyArgs {
     #[arg(long, value_name = "NAME")]
     yes: Option<String>,
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
 /// Asks for confirmation, fetches the key and writes it. The authority logs the export.
 pub(super) fn export_key(args: ExportKeyArgs) -> Result {
-    files::refuse_existing(&args.out)?;
+    files::ensure_absent(&args.out)?;
 
-    let reply: ManifestChainReply = args.socket.call(Op::ManifestChain {})?;
-    let chain = chain(reply)?;
+    let reply: ManifestChainReply = args.socket.call(OperatorOp::ManifestChain {})?;
+    let chain = verify_chain(reply)?;
     let name = chain.current().authority.to_string();
     confirm(&args, &name)?;
 
     // Test the output file first: an export is logged even if the key cannot be saved.
-    files::try_out(&args.out, MAX_LOG_KEY_FILE)?;
+    files::ensure_writable(&args.out, MAX_LOG_KEY_FILE_LEN)?;
     let file = LogKeyFile {
-        origin: Origin::of_authority(chain.authority_id().as_bytes()),
-        key: ask(&args.socket, *chain.authority_id().as_bytes())?,
+        origin: LogOrigin::of_authority(chain.authority_id().as_bytes()),
+        key: fetch_log_key(&args.socket, *chain.authority_id().as_bytes())?,
     };
-    files::create(&args.out, file.to_text().as_bytes(), Privacy::Secret)?;
+    files::create(&args.out, file.to_text().as_bytes(), FileVisibility::Secret)?;
 
     if is_json() {
-        return print_json(&json!({ "out": as_text(&args.out), "log": file.origin.to_string() }));
+        return print_json(
+            &json!({ "out": lossy_path(&args.out), "log": file.origin.to_string() }),
+        );
     }
     println!("written: {}", args.out.display());
     println!("log:     {}", file.origin);
@@ -63,30 +65,30 @@ pub(super) fn export_key(args: ExportKeyArgs) -> Result {
 }
 
 /// Fetches the log key, encrypted to a one-time key that is discarded afterwards.
-fn ask(socket: &SocketArgs, authority: [u8; 32]) -> Result<LogKey> {
+fn fetch_log_key(socket: &OperatorSocketArgs, authority: [u8; 32]) -> Result<LogKey> {
     let failed = |error: &dyn std::fmt::Display| {
         Error::new(
-            Exit::Failed,
+            ExitKind::Failed,
             format!("the authority sent no log key: {error}"),
         )
     };
 
     let mut random = Zeroizing::new([0; 32]);
-    getrandom::fill(random.as_mut_slice()).map_err(|error| Error::new(Exit::Failed, error))?;
+    getrandom::fill(random.as_mut_slice()).map_err(|error| Error::new(ExitKind::Failed, error))?;
     let own = RecipientKey::derive(&random);
     let recipient = own.public();
 
-    let reply: SealedReply = socket.call(Op::LogKey { recipient })?;
+    let reply: SealedReply = socket.call(OperatorOp::LogKey { recipient })?;
     let context = ReplyContext::of_log_key(AuthorityIdHex::from_bytes(authority));
     let opened = reply.open(&own, &context).map_err(|error| failed(&error))?;
     let key = <&[u8; 32]>::try_from(opened.as_slice()).map_err(|error| failed(&error))?;
     Ok(LogKey::from_bytes(key))
 }
 
-fn chain(reply: ManifestChainReply) -> Result<ManifestChain> {
+fn verify_chain(reply: ManifestChainReply) -> Result<ManifestChain> {
     let failed = |error: String| {
         Error::new(
-            Exit::Failed,
+            ExitKind::Failed,
             format!("the authority's manifests are invalid: {error}"),
         )
     };
@@ -98,20 +100,20 @@ fn confirm(args: &ExportKeyArgs, name: &str) -> Result {
     let given = match &args.yes {
         Some(yes) => yes.clone(),
         None => {
-            NAME.check()?;
-            console::print_complaint(
+            NAME.ensure_can_ask()?;
+            terminal_io::print_diagnostic(
                 "",
                 "Anyone with the log key can test identities against the whole log, for as long as the log is kept. \
                  You cannot revoke the key. This export is logged.",
             );
-            console::ask(&format!("Type {name} to export it: "), NAME)?
+            terminal_io::ask(&format!("Type {name} to export it: "), NAME)?
         }
     };
 
     match given == name {
         true => Ok(()),
         false => Err(Error::new(
-            Exit::Usage,
+            ExitKind::Usage,
             format!("the D-TA is called {name:?}, not {given:?}: nothing was exported"),
         )
         .remedy_is("enter the name of the D-TA whose log key you want")),

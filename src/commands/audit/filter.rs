@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use audit::{Event, EventName, Timestamp};
-use auditor::{Filter, Outcome};
+use audit::{AuditEvent, EventName, Timestamp};
+use auditor::{EntryFilter, EntryOutcome};
 use base::Result;
 use base::time::{check_period, parse_since, parse_until};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -25,7 +25,7 @@ pub(super) struct FilterArgs {
     holder: Option<String>,
     /// Only entries with this outcome: good, refused or failed.
     #[arg(long, value_name = "OUTCOME")]
-    outcome: Option<Outcome>,
+    outcome: Option<EntryOutcome>,
     /// Only entries from this day or time on: 2026-11-20, or 2026-11-20T18:48:00Z (UTC).
     #[arg(long, value_name = "TIME", value_parser = parse_since)]
     since: Option<Timestamp>,
@@ -36,9 +36,9 @@ pub(super) struct FilterArgs {
 
 impl FilterArgs {
     /// Converts the flags to the library's filter.
-    pub(super) fn filter(&self) -> Result<Filter> {
+    pub(super) fn filter(&self) -> Result<EntryFilter> {
         check_period(self.since, self.until)?;
-        Ok(Filter {
+        Ok(EntryFilter {
             events: self.event.clone(),
             customer: self.customer.clone(),
             holder: self.holder.clone(),
@@ -51,25 +51,25 @@ impl FilterArgs {
 
 /// Parses the value of `--event`. Its error lists all names.
 fn event_name_parser() -> impl TypedValueParser<Value = EventName> {
-    PossibleValuesParser::new(Event::NAMES)
+    PossibleValuesParser::new(AuditEvent::NAMES)
         .map(|name| EventName::parse(&name).expect("every listed name is an event's"))
 }
 
-const A_DAY: u64 = 86_400_000;
+const DAY_MILLIS: u64 = 86_400_000;
 
 /// The start of a report's first day.
 pub(super) fn parse_first_day(text: &str) -> Result<Timestamp, String> {
-    whole_days(parse_since(text)?)
+    ensure_midnight(parse_since(text)?)
 }
 
 /// The start of the day after a report's last day.
 pub(super) fn parse_last_day(text: &str) -> Result<Timestamp, String> {
-    whole_days(parse_until(text)?)
+    ensure_midnight(parse_until(text)?)
 }
 
 /// Accepts only midnight. Otherwise the report would omit part of a day, or include more than was requested.
-fn whole_days(moment: Timestamp) -> Result<Timestamp, String> {
-    match moment.unix_millis().is_multiple_of(A_DAY) {
+fn ensure_midnight(moment: Timestamp) -> Result<Timestamp, String> {
+    match moment.unix_millis().is_multiple_of(DAY_MILLIS) {
         true => Ok(moment),
         false => {
             Err("a report covers whole days: expected a date such as 2026-11-20 (UTC)".to_owned())

@@ -4,24 +4,26 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use audit::{Entry, Event, EventName, IdentityTag, LogKey};
-use auditor::{LogKeyFile, MAX_LOG_KEY_FILE};
-use base::words::{agreeing, counted};
-use base::{Error, Exit, Hex, Result};
-use cli_support::console::{self, Needed};
+use audit::{AuditEvent, EventName, IdentityTag, LogEntry, LogKey};
+use auditor::{LogKeyFile, MAX_LOG_KEY_FILE_LEN};
+use base::plural::{pluralise, pluralise_with};
+use base::{Error, ExitKind, Hex, Result};
 use cli_support::output::{is_json, print_json};
+use cli_support::terminal_io::{self, RequiredInput};
 use mpin::{Identity, IdentityPoint, Suite};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::input::{self, MAX_IDENTITY_FILE};
-use super::reading::{Bar, Read as WasRead, next, refusal_with, signed_entries};
-use super::show::line;
-use super::which_log::WhichLog;
+use super::input_files::{self, MAX_IDENTITY_FILE};
+use super::log_location::LogLocationArgs;
+use super::log_reading::{
+    LogReadSummary as WasRead, VerifyProgressBar, next_entry, open_signed_entries, read_error_with,
+};
+use super::show::format_entry;
 
-const IDENTITY: Needed = Needed {
+const IDENTITY: RequiredInput = RequiredInput {
     what: "the identity",
-    instead: "pass --identity-file FILE, or run it on a terminal",
+    remedy: "pass --identity-file FILE, or run it on a terminal",
 };
 
 /// Arguments of `dta audit find`.
@@ -31,7 +33,7 @@ pub(crate) struct FindArgs {
     #[arg(long, value_name = "DIR")]
     shard: Vec<PathBuf>,
     #[command(flatten)]
-    log: WhichLog,
+    log: LogLocationArgs,
     /// A checkpoint that you saw earlier, or your NAME.holder.seen. The log must contain everything it covers, and is
     /// read up to that point (repeatable).
     #[arg(long, value_name = "FILE")]
@@ -58,7 +60,7 @@ pub(super) fn find(args: FindArgs) -> Result {
             file.origin,
             vkey.origin()
         );
-        return Err(Error::new(Exit::Refused, what)
+        return Err(Error::new(ExitKind::Refused, what)
             .remedy_is("pass a log key and a verifier key from the same authority"));
     }
 
@@ -68,18 +70,20 @@ pub(super) fn find(args: FindArgs) -> Result {
         file.key.tag(&point.to_compressed())
     });
 
-    let mut entries = signed_entries(&log, &vkey, &args.shard, &args.seen)?;
-    let mut found = Found::default();
-    let mut commitment = Commitment::default();
-    let mut bar = Bar::default();
-    while let Some(entry) = next(&mut entries, &mut bar).map_err(refusal_with(&args.shard))? {
-        commitment.look_at(&entry, &file.key);
-        found.look_at(&entry, &tags);
+    let mut entries = open_signed_entries(&log, &vkey, &args.shard, &args.seen)?;
+    let mut found = IdentityMatches::default();
+    let mut commitment = LogKeyCommitments::default();
+    let mut bar = VerifyProgressBar::default();
+    while let Some(entry) =
+        next_entry(&mut entries, &mut bar).map_err(read_error_with(&args.shard))?
+    {
+        commitment.apply(&entry, &file.key);
+        found.apply(&entry, &tags);
     }
     bar.clear();
 
     commitment.check(&args.key)?;
-    let read = WasRead::of(&entries)?;
+    let read = WasRead::from_entries(&entries)?;
 
     if is_json() {
         return print_json(&read.to_json(json!({
@@ -90,22 +94,22 @@ pub(super) fn find(args: FindArgs) -> Result {
 
     found.lines.iter().for_each(|line| println!("{line}"));
     println!("{}", found.answer(&read));
-    println!("key:      {}", commitment.said());
+    println!("key:      {}", commitment.describe());
     read.print();
     Ok(())
 }
 
 /// The log's commitments to the key behind its identity tags.
 #[derive(Default)]
-struct Commitment {
+struct LogKeyCommitments {
     /// The first entry that names this key.
     first: Option<u64>,
     /// The first entry that names a different key.
     other: Option<u64>,
 }
 
-impl Commitment {
-    fn look_at(&mut self, entry: &Entry<'_>, key: &LogKey) {
+impl LogKeyCommitments {
+    fn apply(&mut self, entry: &LogEntry<'_>, key: &LogKey) {
         if !matches!(
             entry.event,
             Some(EventName::Unlocked | EventName::ShardOpened)
@@ -115,7 +119,8 @@ impl Commitment {
 
         let check = match entry.event() {
             Ok(
-                Event::Unlocked { log_key_check, .. } | Event::ShardOpened { log_key_check, .. },
+                AuditEvent::Unlocked { log_key_check, .. }
+                | AuditEvent::ShardOpened { log_key_check, .. },
             ) => log_key_check,
             _ => None,
         };
@@ -139,10 +144,10 @@ impl Commitment {
             path.display()
         );
         let remedy = "export the log key again: dta audit export-key";
-        Err(Error::new(Exit::Refused, what).remedy_is(remedy))
+        Err(Error::new(ExitKind::Refused, what).remedy_is(remedy))
     }
 
-    fn said(&self) -> String {
+    fn describe(&self) -> String {
         match self.first {
             Some(index) => format!("matches this log: entry {index} commits to it"),
             None => {
@@ -154,7 +159,7 @@ impl Commitment {
 
 /// The log's entries about one identity.
 #[derive(Default)]
-struct Found {
+struct IdentityMatches {
     /// The number of entries per event.
     counts: BTreeMap<String, u64>,
     entries: Vec<Value>,
@@ -164,8 +169,8 @@ struct Found {
     revoked: BTreeMap<String, bool>,
 }
 
-impl Found {
-    fn look_at(&mut self, entry: &Entry<'_>, tags: &[IdentityTag]) {
+impl IdentityMatches {
+    fn apply(&mut self, entry: &LogEntry<'_>, tags: &[IdentityTag]) {
         // Only these events have tags. Parsing every entry would dominate the run time.
         let has_tags = matches!(
             entry.event,
@@ -210,7 +215,7 @@ impl Found {
             self.revoked.insert(customer.clone(), is_revoked);
         }
 
-        self.lines.push(shortened(entry, tags));
+        self.lines.push(line_without_tags(entry, tags));
         self.entries.push(json!({
             "index": entry.index, "time": entry.time, "event": entry.event_text(),
             "customer": fields.get("customer"), "key": fields.get("key"),
@@ -224,7 +229,7 @@ impl Found {
         let place = match (read.begin, read.tail) {
             (0, 0) => String::new(),
             (begin, 0) => format!(" in the entries from {begin} on"),
-            (0, _) => format!(" in the first {}", counted(size, "entry")),
+            (0, _) => format!(" in the first {}", pluralise(size, "entry")),
             (begin, _) => format!(" in the entries from {begin} on, before entry {size}"),
         };
 
@@ -237,12 +242,12 @@ impl Found {
 
         // A refused request is read only up to the reason for refusal. So only a refusal for a revoked identity names
         // the identity.
-        let permits = agreeing(
+        let permits = pluralise_with(
             of(EventName::TimePermits),
             "entry with time permits",
             "entries with time permits",
         );
-        let refused = counted(of(EventName::Refused), "request");
+        let refused = pluralise(of(EventName::Refused), "request");
         let revoked = self.revoked_by(read);
         format!("{issued}\nalso:     {permits}, {refused} refused as revoked\nrevoked:  {revoked}")
     }
@@ -255,29 +260,29 @@ impl Found {
         };
 
         let when = if read.tail == 0 { "now" } else { "by then" };
-        let mut said = match by(true) {
+        let mut text = match by(true) {
             none if none.is_empty() => format!("by no customer {when}"),
             customers => format!("{when} by {customers}"),
         };
 
         let lifted = by(false);
         if !lifted.is_empty() {
-            said.push_str(&format!("; lifted by {lifted}"));
+            text.push_str(&format!("; lifted by {lifted}"));
         }
 
         if read.begin > 0 {
             let begin = read.begin;
-            said.push_str(&format!(
+            text.push_str(&format!(
                 "; NOT KNOWN: other revocations before entry {begin}"
             ));
         }
-        said
+        text
     }
 }
 
 /// The entry's line without the tags of the other identities in it.
-fn shortened(entry: &Entry<'_>, tags: &[IdentityTag]) -> String {
-    let mut text = line(entry);
+fn line_without_tags(entry: &LogEntry<'_>, tags: &[IdentityTag]) -> String {
+    let mut text = format_entry(entry);
     for list in [" identities=[", " revoked=["] {
         if let Some((before, rest)) = text.split_once(list) {
             let (_, after) = rest.split_once(']').unwrap_or_default();
@@ -291,11 +296,12 @@ fn shortened(entry: &Entry<'_>, tags: &[IdentityTag]) -> String {
 }
 
 fn read_log_key(path: &Path) -> Result<LogKeyFile> {
-    let text = input::secret(path, MAX_LOG_KEY_FILE as u64)?;
+    let text = input_files::read_secret(path, MAX_LOG_KEY_FILE_LEN as u64)?;
 
     LogKeyFile::parse(&text).map_err(|error| {
         let what = format!("{} is not a log key: {error}", path.display());
-        Error::new(Exit::Failed, what).remedy_is("pass the file that `dta audit export-key` wrote")
+        Error::new(ExitKind::Failed, what)
+            .remedy_is("pass the file that `dta audit export-key` wrote")
     })
 }
 
@@ -303,17 +309,17 @@ fn identity(args: &FindArgs) -> Result<Identity> {
     let text = match (&args.identity, &args.identity_file) {
         (Some(text), _) => Zeroizing::new(text.clone()),
         (None, Some(path)) => read_identity(path)?,
-        (None, None) => Zeroizing::new(console::ask("identity (64 digits): ", IDENTITY)?),
+        (None, None) => Zeroizing::new(terminal_io::ask("identity (64 digits): ", IDENTITY)?),
     };
     Identity::from_hex(text.trim()).map_err(|error| {
-        Error::new(Exit::Usage, format!("this is not an identity: {error}"))
+        Error::new(ExitKind::Usage, format!("this is not an identity: {error}"))
             .remedy_is("enter the SHA-256 of the mpin_id, as 64 hexadecimal digits")
     })
 }
 
 fn read_identity(path: &Path) -> Result<Zeroizing<String>> {
     if path != Path::new("-") {
-        return Ok(Zeroizing::new(input::IDENTITY.read(path)?));
+        return Ok(Zeroizing::new(input_files::IDENTITY.read(path)?));
     }
 
     let mut text = Zeroizing::new(String::new());
@@ -321,7 +327,7 @@ fn read_identity(path: &Path) -> Result<Zeroizing<String>> {
     let read = input.take(MAX_IDENTITY_FILE).read_to_string(&mut text);
     read.map_err(|error| {
         let what = format!("cannot read standard input: {error}");
-        Error::new(Exit::Failed, what)
+        Error::new(ExitKind::Failed, what)
     })?;
     Ok(text)
 }

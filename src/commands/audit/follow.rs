@@ -4,29 +4,29 @@ use std::path::{Path, PathBuf};
 
 use audit::{Checkpoint, Timestamp, VerifierKey};
 use auditor::{ConsistencyProof, CosignatureError, WitnessKey};
-use base::error::{causes, failed, refused, usage};
-use base::files::{self, Privacy};
+use base::error::{error_chain, failed, refused, usage};
+use base::files::{self, FileVisibility};
+use base::plural::{pluralise, pluralise_with};
 use base::time::unix_seconds;
-use base::words::{agreeing, counted};
-use base::{Error, Exit, Result};
+use base::{Error, ExitKind, Result};
 use bytes::Bytes;
 use cli_support::output::{is_json, print_json};
-use client::{ClientError, DtaError, Follower, Unproved, failure};
+use client::{ClientError, DtaError, LogFollower, MissingProof, failure};
 use http::Response;
 use http::header::CONTENT_TYPE;
-use login::settings::is_safe;
-use login_server::web::Agent;
+use login::settings::is_secure_url;
+use login_server::http_client::HttpUserAgent;
 use serde_json::json;
-use server_support::certificates::{pem_of, read_certificates};
-use server_support::process::wait;
-use server_support::tls::Pem;
+use server_support::certificates::{certificates_to_pem, read_certificates};
+use server_support::process::run_blocking;
+use server_support::tls::PemFileSetting;
 use url::Url;
 
-use super::input;
-use super::witness::{ASK_FOR_THE_KEY, read_witness};
+use super::input_files;
+use super::witness::{WITNESS_KEY_REMEDY, read_witness};
 
 /// How often a witness may name another size before the run gives up. Other followers may be sending checkpoints too.
-const MOST_TRIES: usize = 4;
+const MAX_ATTEMPTS: usize = 4;
 
 /// Arguments of `dta audit follow`.
 #[derive(Debug, clap::Args)]
@@ -54,22 +54,22 @@ pub(crate) struct FollowArgs {
     accept_new_log: bool,
 }
 
-struct Witness {
+struct RemoteWitness {
     key: WitnessKey,
     /// The address of `add-checkpoint`.
     url: Url,
 }
 
 /// Why a witness has not cosigned.
-enum Uncosigned {
+enum CosignFailure {
     /// The witness gave no usable answer, and may well cosign at the next run.
-    Silent(String),
+    NoAnswer(String),
     Refused(Error),
 }
 
 /// What a reply to `add-checkpoint` means.
 #[derive(Debug, PartialEq, Eq)]
-enum Answer {
+enum WitnessReply {
     /// The body of a success, which should be signature lines.
     Lines(String),
     /// The witness wants a proof from this size.
@@ -77,65 +77,67 @@ enum Answer {
     /// The log does not extend the one that the witness has cosigned.
     OtherLog,
     /// The reply says nothing about the log, for this reason.
-    Silence(String),
+    NoAnswer(String),
 }
 
 pub(super) fn follow(args: &FollowArgs) -> Result {
-    let key = input::verifier_key(&args.vkey)?;
+    let key = input_files::read_verifier_key(&args.vkey)?;
     let witnesses = args
         .witnesses
         .chunks(2)
-        .map(|pair| Witness::of(&pair[0], &pair[1]));
+        .map(|pair| RemoteWitness::parse(&pair[0], &pair[1]));
     let witnesses = witnesses.collect::<Result<Vec<_>>>()?;
 
     let ca = args.ca_file.as_deref().map(|path| {
-        read_certificates(Pem {
+        read_certificates(PemFileSetting {
             key: "--ca-file",
             path,
         })
     });
-    let ca = ca.transpose()?.as_deref().map(pem_of);
-    let follower = Follower::new(&args.url, ca.as_deref(), key.clone(), &args.dir);
+    let ca = ca.transpose()?.as_deref().map(certificates_to_pem);
+    let follower = LogFollower::new(&args.url, ca.as_deref(), key.clone(), &args.dir);
     let follower = follower.map_err(|why| usage(format!("--url: {why}")))?;
-    let agent = Agent::new(args.witness_ca_file.as_deref())?;
+    let agent = HttpUserAgent::new(args.witness_ca_file.as_deref())?;
 
-    wait(async {
-        let explained = |error| explained(&args.url, error);
+    run_blocking(async {
+        let explain = |error| explain_error(&args.url, error);
         if args.accept_new_log {
-            let kept = follower.begin_anew().await.map_err(explained)?;
-            cli_support::console::print_complaint(
+            let stored = follower.begin_anew().await.map_err(explain)?;
+            cli_support::terminal_io::print_diagnostic(
                 "note: ",
-                &format!("the old evidence is in {}", kept.display()),
+                &format!("the old evidence is in {}", stored.display()),
             );
         }
 
-        let (latest, unproved) = follower.follow().await.map_err(explained)?;
+        let (latest, unproved) = follower.follow().await.map_err(explain)?;
         let mut errors = Vec::from_iter(
             unproved
                 .iter()
                 .filter(|it| it.is_overdue())
-                .map(|it| crate::commands::request::unproved(&args.url, it)),
+                .map(|it| crate::commands::request::unproved_log_error(&args.url, it)),
         );
 
-        let mut told = Vec::new();
+        let mut results = Vec::new();
         for witness in &witnesses {
-            let outcome = witness.have_cosigned(&follower, &key, agent.clone()).await;
-            let last = witness.last(follower.evidence(), &key);
+            let outcome = witness
+                .request_cosignature(&follower, &key, agent.clone())
+                .await;
+            let last = witness.last_cosigned(follower.evidence(), &key);
             let why = outcome.as_ref().err().map(|why| match why {
-                Uncosigned::Silent(why) => why.clone(),
-                Uncosigned::Refused(error) => causes(error),
+                CosignFailure::NoAnswer(why) => why.clone(),
+                CosignFailure::Refused(error) => error_chain(error),
             });
             errors.extend(
                 outcome
                     .err()
-                    .and_then(|why| witness.verdict(why, last.map(|(_, time)| time))),
+                    .and_then(|why| witness.reportable_error(why, last.map(|(_, time)| time))),
             );
-            told.push((witness.key.name(), last, why));
+            results.push((witness.key.name(), last, why));
         }
 
         let size = latest.head().size;
         if is_json() {
-            let each = told.iter().map(|(name, last, why)| {
+            let each = results.iter().map(|(name, last, why)| {
                 json!({ "name": name.as_str(), "size": last.map(|it| it.0), "time": last.map(|it| it.1), "error": why })
             });
             let root = latest.head().root;
@@ -147,17 +149,17 @@ pub(super) fn follow(args: &FollowArgs) -> Result {
                 None => {
                     println!(
                         "followed: {} every earlier checkpoint",
-                        agreeing(size, "entry, which contains", "entries, which contain")
+                        pluralise_with(size, "entry, which contains", "entries, which contain")
                     )
                 }
-                Some(Unproved { why, .. }) => {
-                    println!("followed: {}, NOT PROVED: {why}", counted(size, "entry"))
+                Some(MissingProof { why, .. }) => {
+                    println!("followed: {}, NOT PROVED: {why}", pluralise(size, "entry"))
                 }
             }
-            for (name, last, why) in &told {
+            for (name, last, why) in &results {
                 match (why, last) {
                     (None, Some((size, time))) => {
-                        println!("cosigned: {} by {name} at {time}", counted(size, "entry"))
+                        println!("cosigned: {} by {name} at {time}", pluralise(size, "entry"))
                     }
                     _ => println!(
                         "NOT COSIGNED by {name}: {}",
@@ -167,14 +169,14 @@ pub(super) fn follow(args: &FollowArgs) -> Result {
             }
         }
 
-        errors.sort_by_key(|error| error.exit() != Exit::Refused);
+        errors.sort_by_key(|error| error.exit() != ExitKind::Refused);
         errors.into_iter().next().map_or(Ok(()), Err)
     })?
 }
 
 /// Adds the exit code and the remedy to an error. Exit code 4 is an alarm here, so a D-TA that merely does not answer
 /// must not cause it.
-fn explained(url: &str, error: DtaError) -> Error {
+fn explain_error(url: &str, error: DtaError) -> Error {
     let is_about_the_log = matches!(error, DtaError::Log(_));
     let error = ClientError::Dta {
         dta: url.to_owned(),
@@ -185,11 +187,11 @@ fn explained(url: &str, error: DtaError) -> Error {
         _ if error.is_disk_full() => {
             failed(error.why_unread()).remedy_is("free some space for --dir, and run this again")
         }
-        (true, _) => failure::client(error).remedy_is(
+        (true, _) => failure::from_client_error(error).remedy_is(
             "keep --dir as evidence, and warn everyone who relies on the log. Only if the operators confirm a restore, \
              run this once with --accept-new-log",
         ),
-        (false, true) => failure::client(error).remedy_is(
+        (false, true) => failure::from_client_error(error).remedy_is(
             "check that --dir is writable, and that --vkey is this D-TA's and has all its keys. After a recovery, run this \
              once with the new --vkey and --accept-new-log",
         ),
@@ -198,10 +200,10 @@ fn explained(url: &str, error: DtaError) -> Error {
     }
 }
 
-impl Witness {
-    fn of(key: &str, prefix: &str) -> Result<Self> {
+impl RemoteWitness {
+    fn parse(key: &str, prefix: &str) -> Result<Self> {
         let url = Url::parse(&format!("{}/add-checkpoint", prefix.trim_end_matches('/')));
-        let url = url.ok().filter(is_safe).ok_or_else(|| {
+        let url = url.ok().filter(is_secure_url).ok_or_else(|| {
             usage(format!(
                 "--witness: {prefix:?} is neither an https address nor one on this machine"
             ))
@@ -215,7 +217,7 @@ impl Witness {
                 let name = key.split('+').next().unwrap_or_default();
                 let what =
                     format!("--witness: cannot use the key that begins with {name:?}: {error}");
-                return Err(usage(what).remedy_is(ASK_FOR_THE_KEY));
+                return Err(usage(what).remedy_is(WITNESS_KEY_REMEDY));
             }
             Err(_) => read_witness(Path::new(key))?,
         };
@@ -228,41 +230,44 @@ impl Witness {
     }
 
     /// The size and the time of the last checkpoint that this witness has cosigned here.
-    fn last(&self, directory: &Path, log: &VerifierKey) -> Option<(u64, Timestamp)> {
+    fn last_cosigned(&self, directory: &Path, log: &VerifierKey) -> Option<(u64, Timestamp)> {
         let checkpoint = Checkpoint::read(&self.file(directory), log).ok()?;
-        Some((checkpoint.head().size, self.key.cosigned(&checkpoint).ok()?))
+        Some((
+            checkpoint.head().size,
+            self.key.verify_cosignature(&checkpoint).ok()?,
+        ))
     }
 
     /// Asks the witness to cosign the latest checkpoint. Does so even if the log has not grown, because the
     /// cosignature's time is worth having.
-    async fn have_cosigned(
+    async fn request_cosignature(
         &self,
-        follower: &Follower,
+        follower: &LogFollower,
         log: &VerifierKey,
-        mut agent: Agent,
-    ) -> Result<(), Uncosigned> {
-        let silent = |error: &dyn std::error::Error| Uncosigned::Silent(causes(error));
+        mut agent: HttpUserAgent,
+    ) -> Result<(), CosignFailure> {
+        let no_answer = |error: &dyn std::error::Error| CosignFailure::NoAnswer(error_chain(error));
         let mut old = self
-            .last(follower.evidence(), log)
+            .last_cosigned(follower.evidence(), log)
             .map_or(0, |(size, _)| size);
 
-        for _ in 0..MOST_TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let (latest, proof) = follower
                 .proof_from(old)
                 .await
-                .map_err(|error| silent(&error))?;
+                .map_err(|error| no_answer(&error))?;
             let proof: ConsistencyProof = match proof {
                 Some(proof) => proof,
                 None if old > latest.head().size => {
-                    return Err(self.contradicts(&format!(
+                    return Err(self.contradiction(&format!(
                         "has cosigned {}, more than the log has",
-                        counted(old, "entry")
+                        pluralise(old, "entry")
                     )));
                 }
                 None => {
-                    return Err(Uncosigned::Silent(format!(
+                    return Err(CosignFailure::NoAnswer(format!(
                         "the D-TA gives no valid proof from {}",
-                        counted(old, "entry")
+                        pluralise(old, "entry")
                     )));
                 }
             };
@@ -270,57 +275,64 @@ impl Witness {
             let reply = agent
                 .post(&self.url, "text/plain", proof.to_string().into_bytes())
                 .await;
-            let reply = reply.map_err(|error| silent(&error))?;
+            let reply = reply.map_err(|error| no_answer(&error))?;
 
-            match Answer::of(&reply, old) {
-                Answer::Lines(lines) => return self.keep(&latest, &lines, follower.evidence()),
-                Answer::OtherSize(size) => old = size,
-                Answer::OtherLog => {
-                    let how = format!("has cosigned another log of {}", counted(old, "entry"));
-                    return Err(self.contradicts(&how));
+            match WitnessReply::from_response(&reply, old) {
+                WitnessReply::Lines(lines) => {
+                    return self.store_cosignature(&latest, &lines, follower.evidence());
                 }
-                Answer::Silence(why) => return Err(Uncosigned::Silent(why)),
+                WitnessReply::OtherSize(size) => old = size,
+                WitnessReply::OtherLog => {
+                    let how = format!("has cosigned another log of {}", pluralise(old, "entry"));
+                    return Err(self.contradiction(&how));
+                }
+                WitnessReply::NoAnswer(why) => return Err(CosignFailure::NoAnswer(why)),
             }
         }
 
-        Err(Uncosigned::Silent(
+        Err(CosignFailure::NoAnswer(
             "it names another size each time".to_owned(),
         ))
     }
 
     /// Saves the checkpoint in `directory`, with the witness's cosignature from among these signature lines.
-    fn keep(&self, latest: &Checkpoint, lines: &str, directory: &Path) -> Result<(), Uncosigned> {
-        let cosigned = match self.key.take_answer(latest, lines) {
+    fn store_cosignature(
+        &self,
+        latest: &Checkpoint,
+        lines: &str,
+        directory: &Path,
+    ) -> Result<(), CosignFailure> {
+        let cosigned = match self.key.attach_cosignature(latest, lines) {
             Ok(cosigned) => cosigned,
             // Many web servers answer every address with a page.
             Err(CosignatureError::None { .. }) => {
                 let why = "its address answers without a cosignature by that key";
-                return Err(Uncosigned::Silent(why.to_owned()));
+                return Err(CosignFailure::NoAnswer(why.to_owned()));
             }
             Err(error) => {
                 let what = format!("the witness {} answers, but {error}", self.key.name());
                 let remedy = "check the witness's key and address, and tell its operator";
-                return Err(Uncosigned::Refused(refused(what).remedy_is(remedy)));
+                return Err(CosignFailure::Refused(refused(what).remedy_is(remedy)));
             }
         };
 
         let file = self.file(directory);
-        let kept = files::replace(&file, cosigned.note().as_bytes(), Privacy::Public);
-        kept.map_err(|error| Uncosigned::Refused(error.into()))
+        let stored = files::replace(&file, cosigned.note().as_bytes(), FileVisibility::Public);
+        stored.map_err(|error| CosignFailure::Refused(error.into()))
     }
 
-    fn contradicts(&self, how: &str) -> Uncosigned {
-        Uncosigned::Refused(refused(format!("the witness {} {how}", self.key.name())).remedy_is(
+    fn contradiction(&self, how: &str) -> CosignFailure {
+        CosignFailure::Refused(refused(format!("the witness {} {how}", self.key.name())).remedy_is(
             "the log was rewritten or has begun anew: ask the witness's operator for its checkpoint, and warn everyone who relies on the log",
         ))
     }
 
     /// The error to report, if any. A witness that does not answer is an error only once its last cosignature is an
     /// hour old.
-    fn verdict(&self, why: Uncosigned, last: Option<Timestamp>) -> Option<Error> {
+    fn reportable_error(&self, why: CosignFailure, last: Option<Timestamp>) -> Option<Error> {
         let since = match (&why, last) {
-            (Uncosigned::Silent(_), Some(last))
-                if unix_seconds().saturating_sub(last.unix_seconds()) <= Unproved::PATIENCE =>
+            (CosignFailure::NoAnswer(_), Some(last))
+                if unix_seconds().saturating_sub(last.unix_seconds()) <= MissingProof::PATIENCE =>
             {
                 return None;
             }
@@ -329,8 +341,8 @@ impl Witness {
         };
 
         Some(match why {
-            Uncosigned::Refused(error) => error,
-            Uncosigned::Silent(why) => failed(format!(
+            CosignFailure::Refused(error) => error,
+            CosignFailure::NoAnswer(why) => failed(format!(
                 "the witness {} has not cosigned {since}: {why}",
                 self.key.name()
             ))
@@ -341,12 +353,12 @@ impl Witness {
     }
 }
 
-impl Answer {
+impl WitnessReply {
     /// Reads the reply to a proof from `old` entries.
     ///
     /// A web server in front of the witness, or in its place, has error pages of its own. A witness's 400, 403 and 404
     /// look just like them, so only a 409 or a 422 in a witness's form counts against the log.
-    fn of(reply: &Response<Bytes>, old: u64) -> Self {
+    fn from_response(reply: &Response<Bytes>, old: u64) -> Self {
         let status = reply.status().as_u16();
         let text = String::from_utf8_lossy(reply.body());
         let body = text.trim();
@@ -362,16 +374,16 @@ impl Answer {
         match (status, body.parse::<u64>()) {
             (200, _) => Self::Lines(text.into_owned()),
             (409, Ok(size)) if size != old => Self::OtherSize(size),
-            _ if is_a_page => Self::Silence(format!(
+            _ if is_a_page => Self::NoAnswer(format!(
                 "its address answers with a web server's error page (status {status})"
             )),
             (422, _) | (409, Ok(_)) if can_contradict => Self::OtherLog,
             // The witness of transparency-dev gives this answer to another root of the same size.
             (409, _) if can_contradict && body.is_empty() => Self::OtherLog,
-            (403 | 404, _) => Self::Silence(format!(
+            (403 | 404, _) => Self::NoAnswer(format!(
                 "no witness at its address knows this log and its key (status {status})"
             )),
-            _ => Self::Silence(format!("its address answers with status {status}")),
+            _ => Self::NoAnswer(format!("its address answers with status {status}")),
         }
     }
 }
@@ -381,22 +393,28 @@ impl Answer {
 mod tests {
     use super::*;
 
-    fn answer(status: u16, media_type: &str, body: &'static str, old: u64) -> Answer {
+    fn answer(status: u16, media_type: &str, body: &'static str, old: u64) -> WitnessReply {
         let reply = Response::builder().status(status);
         let reply = reply.header(CONTENT_TYPE, media_type);
-        Answer::of(&reply.body(Bytes::from(body)).unwrap(), old)
+        WitnessReply::from_response(&reply.body(Bytes::from(body)).unwrap(), old)
     }
 
     #[test]
     fn only_a_witness_that_has_cosigned_something_can_contradict_the_log() {
         let size = answer(409, "text/x.tlog.size", "12\n", 7);
-        assert_eq!(size, Answer::OtherSize(12));
+        assert_eq!(size, WitnessReply::OtherSize(12));
 
         for (status, body) in [(422, ""), (422, "bad consistency proof\n"), (409, "")] {
-            assert_eq!(answer(status, "text/plain", body, 7), Answer::OtherLog);
+            assert_eq!(
+                answer(status, "text/plain", body, 7),
+                WitnessReply::OtherLog
+            );
 
             let why = format!("its address answers with status {status}");
-            assert_eq!(answer(status, "text/plain", body, 0), Answer::Silence(why));
+            assert_eq!(
+                answer(status, "text/plain", body, 0),
+                WitnessReply::NoAnswer(why)
+            );
         }
     }
 
@@ -411,7 +429,7 @@ mod tests {
                 ("application/json", r#"{"detail":"Not here"}"#),
             ] {
                 let said = answer(status, media_type, body, 7);
-                assert_eq!(said, Answer::Silence(why.clone()));
+                assert_eq!(said, WitnessReply::NoAnswer(why.clone()));
             }
         }
 
@@ -429,7 +447,7 @@ mod tests {
             ),
         ] {
             let said = answer(status, "text/plain", body, 7);
-            assert_eq!(said, Answer::Silence(why.to_owned()));
+            assert_eq!(said, WitnessReply::NoAnswer(why.to_owned()));
         }
     }
 }

@@ -5,30 +5,30 @@
 
 mod archive;
 mod ended_log;
+mod entry_counts;
 mod export;
 mod export_key;
 mod filter;
 mod find;
 mod follow;
-mod input;
-mod out;
+mod input_files;
+mod json_path;
+mod log_location;
+mod log_reading;
 mod prove;
-mod reading;
 mod report;
 mod restore_tiles;
-mod seen;
+mod seen_checkpoints;
 mod seen_dir;
 mod show;
 mod unblock;
 mod verify;
 mod vkey;
-mod which_log;
 mod witness;
-mod words;
 
 use base::Result;
 
-pub use self::seen_dir::ForkFile;
+pub use self::seen_dir::ForkProofFile;
 
 /// Commands on the audit log.
 #[derive(Debug, clap::Subcommand)]
@@ -36,7 +36,7 @@ pub(crate) enum AuditCommand {
     /// Check every entry, the tree and the signature, and report the first bad entry.
     ///
     /// Example: dta audit verify --log east-audit --vkey authority.vkey
-    Verify(verify::VerifyArgs),
+    Verify(verify::AuditVerifyArgs),
     /// Write a proof that an entry is in the log, or that the log has only grown.
     ///
     /// Example: dta audit prove --log east-audit --vkey authority.vkey --entry 1234 --out 1234.tlog-proof
@@ -63,7 +63,7 @@ pub(crate) enum AuditCommand {
     /// --json prints each entry on a line, exactly as it is stored. --with-origin adds the member `origin`.
     ///
     /// Example: dta audit show --site east --event refused --since 2026-11-01 --until 2026-11-07
-    Show(show::ShowArgs),
+    Show(show::AuditShowArgs),
     /// Verify all signed entries, and write some or all of them to a new file.
     ///
     /// Example: dta audit export --log east-audit --vkey authority.vkey --format csv --since 2026-11-01 --until 2026-11-30 --out november.csv
@@ -79,7 +79,7 @@ pub(crate) enum AuditCommand {
     /// Write an HTML report on a period, with the verification result at the top.
     ///
     /// Example: dta audit report --log east-audit --vkey authority.vkey --from 2026-11-01 --to 2026-11-30 --out november.html
-    Report(report::ReportArgs),
+    Report(report::AuditReportArgs),
     /// Print the verifier key of a running authority. Auditors should take it from the ceremony's papers instead.
     ///
     /// Example: dta audit vkey > authority.vkey

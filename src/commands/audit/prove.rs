@@ -3,20 +3,20 @@
 use std::path::{Path, PathBuf};
 
 use audit::Checkpoint;
-use auditor::{ConsistencyProof, InclusionProof, ProofError, ProveError};
-use base::files::{self, Privacy};
-use base::words::counted;
-use base::{Error, Exit, Result};
+use auditor::{BuildProofError, ConsistencyProof, InclusionProof, InvalidProofError};
+use base::files::{self, FileVisibility};
+use base::plural::pluralise;
+use base::{Error, ExitKind, Result};
 use cli_support::output::{is_json, print_json};
 use serde_json::json;
 
-use super::which_log::WhichLog;
-use super::{input, seen, words};
+use super::log_location::LogLocationArgs;
+use super::{entry_counts, input_files, seen_checkpoints};
 
 /// The statement to prove.
 #[derive(Debug, clap::Args)]
 #[group(id = "what", required = true, multiple = false)]
-pub(crate) struct What {
+pub(crate) struct ProofSubjectArgs {
     /// Prove that the entry with this index is in the log.
     #[arg(long, value_name = "INDEX")]
     entry: Option<u64>,
@@ -29,9 +29,9 @@ pub(crate) struct What {
 #[derive(Debug, clap::Args)]
 pub(crate) struct ProveArgs {
     #[command(flatten)]
-    log: WhichLog,
+    log: LogLocationArgs,
     #[command(flatten)]
-    what: What,
+    what: ProofSubjectArgs,
     /// Prove against this checkpoint instead of the log's latest.
     #[arg(long, value_name = "FILE")]
     checkpoint: Option<PathBuf>,
@@ -63,38 +63,38 @@ pub(crate) struct CheckProofArgs {
 pub(super) fn prove(args: ProveArgs) -> Result {
     let (log, key) = args.log.open(args.shard.as_slice())?;
     let checkpoint = match args.checkpoint {
-        Some(kept) => input::kept_checkpoint(&kept, &key)?,
-        None => input::judged_checkpoint(&log.join("checkpoint"), &key)?,
+        Some(stored) => input_files::read_stored_checkpoint(&stored, &key)?,
+        None => input_files::verify_checkpoint(&log.join("checkpoint"), &key)?,
     };
 
     let size = checkpoint.head().size;
-    let (text, said) = match (args.what.entry, args.what.since) {
+    let (text, summary) = match (args.what.entry, args.what.since) {
         (Some(index), _) => {
             let proof = match &args.shard {
-                Some(shard) => InclusionProof::make_from_shard(&log, &checkpoint, index, shard),
-                None => InclusionProof::make(&log, &checkpoint, index),
+                Some(shard) => InclusionProof::build_from_shard(&log, &checkpoint, index, shard),
+                None => InclusionProof::build(&log, &checkpoint, index),
             };
-            let proof = proof.map_err(cannot)?;
+            let proof = proof.map_err(prove_error)?;
             (proof.to_string(), format!("entry {index} is one of {size}"))
         }
         (None, Some(old)) => {
-            let old = seen::read_one(&old, &key)?;
-            let proof = ConsistencyProof::make(&log, &old, &checkpoint).map_err(cannot)?;
-            let said = format!(
+            let old = seen_checkpoints::read_one(&old, &key)?;
+            let proof = ConsistencyProof::make(&log, &old, &checkpoint).map_err(prove_error)?;
+            let summary = format!(
                 "the first {} of {size} entries are unchanged",
                 old.head().size
             );
-            (proof.to_string(), said)
+            (proof.to_string(), summary)
         }
         (None, None) => unreachable!("clap asks for one of the two"),
     };
 
-    files::create(&args.out, text.as_bytes(), Privacy::Public)?;
+    files::create(&args.out, text.as_bytes(), FileVisibility::Public)?;
     let out = args.out.display();
     match is_json() {
         true => print_json(&json!({ "proof": out.to_string(), "size": size })),
         false => {
-            println!("proved: {said}");
+            println!("proved: {summary}");
             println!("wrote:  {out}");
             Ok(())
         }
@@ -102,54 +102,54 @@ pub(super) fn prove(args: ProveArgs) -> Result {
 }
 
 pub(super) fn check_proof(args: CheckProofArgs) -> Result {
-    let key = input::verifier_key(&args.vkey)?;
-    let text = input::PROOF.read(&args.proof)?;
+    let key = input_files::read_verifier_key(&args.vkey)?;
+    let text = input_files::PROOF.read(&args.proof)?;
 
-    let refused = |error: ProofError| {
+    let refused = |error: InvalidProofError| {
         let remedy = error.remedy();
         let proof = args.proof.display();
         let (exit, what) = match error {
-            ProofError::OfGrowth | ProofError::OfEntry => {
-                (Exit::Usage, format!("{proof}: {error}"))
+            InvalidProofError::OfGrowth | InvalidProofError::OfEntry => {
+                (ExitKind::Usage, format!("{proof}: {error}"))
             }
-            _ => (Exit::Refused, format!("{proof} is refused: {error}")),
+            _ => (ExitKind::Refused, format!("{proof} is refused: {error}")),
         };
         Error::new(exit, what).with_remedy(remedy)
     };
 
-    let (checkpoint, said, fields) = match args.since {
+    let (checkpoint, summary, fields) = match args.since {
         Some(old) => {
-            let old = seen::read_one(&old, &key)?.head();
+            let old = seen_checkpoints::read_one(&old, &key)?.head();
             let proof = ConsistencyProof::parse(&text).map_err(refused)?;
             let checkpoint = proof.check(old, &key).map_err(refused)?;
-            let said = format!(
+            let summary = format!(
                 "the log of {} begins with the {} that you knew",
-                counted(checkpoint.head().size, "entry"),
+                pluralise(checkpoint.head().size, "entry"),
                 old.size
             );
-            (checkpoint, said, json!({ "old": old.size }))
+            (checkpoint, summary, json!({ "old": old.size }))
         }
         None => {
             let proof = InclusionProof::parse(&text).map_err(refused)?;
             let checkpoint = proof.check(&key).map_err(refused)?;
             let entry = String::from_utf8_lossy(proof.entry()).into_owned();
-            let said = format!(
+            let summary = format!(
                 "entry {} of {}\n{entry}",
                 proof.index(),
                 checkpoint.head().size
             );
             (
                 checkpoint,
-                said,
+                summary,
                 json!({ "index": proof.index(), "entry": entry }),
             )
         }
     };
 
     if let Some(expected) = args.checkpoint {
-        compare(
+        ensure_same_head(
             &checkpoint,
-            &input::kept_checkpoint(&expected, &key)?,
+            &input_files::read_stored_checkpoint(&expected, &key)?,
             &expected,
         )?;
     }
@@ -162,16 +162,16 @@ pub(super) fn check_proof(args: CheckProofArgs) -> Result {
         return print_json(&fields);
     }
 
-    println!("proved: {said}");
+    println!("proved: {summary}");
     println!(
         "signed: {}, root {}",
-        words::entries(checkpoint.head().size),
+        entry_counts::entries(checkpoint.head().size),
         checkpoint.head().root
     );
     Ok(())
 }
 
-fn compare(found: &Checkpoint, expected: &Checkpoint, path: &Path) -> Result {
+fn ensure_same_head(found: &Checkpoint, expected: &Checkpoint, path: &Path) -> Result {
     let found = found.head();
     let expected = expected.head();
     if found == expected {
@@ -180,7 +180,7 @@ fn compare(found: &Checkpoint, expected: &Checkpoint, path: &Path) -> Result {
 
     let what = format!(
         "the proof is for a log of {}, but {} covers {}",
-        counted(found.size, "entry"),
+        pluralise(found.size, "entry"),
         path.display(),
         expected.size
     );
@@ -188,14 +188,14 @@ fn compare(found: &Checkpoint, expected: &Checkpoint, path: &Path) -> Result {
         true => "keep both as evidence: one key signed two different logs of the same size",
         false => "create the proof for your checkpoint: dta audit prove --checkpoint FILE",
     };
-    Err(Error::new(Exit::Refused, what).remedy_is(remedy))
+    Err(Error::new(ExitKind::Refused, what).remedy_is(remedy))
 }
 
 /// Maps a failure to create a proof.
-pub(super) fn cannot(error: ProveError) -> Error {
+pub(super) fn prove_error(error: BuildProofError) -> Error {
     let exit = match error.is_verdict() {
-        true => Exit::Refused,
-        false => Exit::Failed,
+        true => ExitKind::Refused,
+        false => ExitKind::Failed,
     };
     let remedy = error.remedy();
     Error::new(exit, error).with_remedy(remedy)

@@ -3,20 +3,20 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use audit::{Origin, TreeHead};
+use audit::{LogOrigin, TreeHead};
 use base::Result;
-use base::text::signed_note;
+use base::text::tidy_signed_note;
 use serde::Deserialize;
 use wire::api::LogProof;
 
-use super::input;
+use super::input_files;
 
 const FORK: &str = "fork";
 
 /// The files that hold checkpoints of one log, or a proof that it has forked.
 ///
 /// `directory` is a `seen_dir`, one of the folders in its `old-logs`, or a folder of evidence in either.
-pub(super) fn files(directory: &Path, origin: &Origin) -> io::Result<Vec<PathBuf>> {
+pub(super) fn evidence_files(directory: &Path, origin: &LogOrigin) -> io::Result<Vec<PathBuf>> {
     let mut files = client::checkpoints_in(directory, origin)?;
 
     let fork = directory.join("evidence").join(stem(origin)).join(FORK);
@@ -25,7 +25,7 @@ pub(super) fn files(directory: &Path, origin: &Origin) -> io::Result<Vec<PathBuf
     }
 
     // An old log has its evidence in `evidence-1`, and in further folders if its acceptance was interrupted.
-    let mut folders = base::files::raw::entries(directory)?;
+    let mut folders = base::files::low_level::entries(directory)?;
     folders.retain(|folder| name(folder).starts_with("evidence-") && folder.is_dir());
     if directory.join(FORK).exists() || directory.join("latest.checkpoint").exists() {
         folders.push(directory.to_owned());
@@ -33,7 +33,7 @@ pub(super) fn files(directory: &Path, origin: &Origin) -> io::Result<Vec<PathBuf
 
     for folder in folders {
         files.extend(
-            base::files::raw::entries(&folder)?
+            base::files::low_level::entries(&folder)?
                 .into_iter()
                 .filter(|file| is_evidence(file)),
         );
@@ -42,9 +42,9 @@ pub(super) fn files(directory: &Path, origin: &Origin) -> io::Result<Vec<PathBuf
 }
 
 /// The folders of the logs with this origin that have ended, oldest first.
-pub(super) fn old_logs(directory: &Path, origin: &Origin) -> io::Result<Vec<PathBuf>> {
+pub(super) fn old_logs(directory: &Path, origin: &LogOrigin) -> io::Result<Vec<PathBuf>> {
     let prefix = format!("{}.", stem(origin));
-    let mut folders = base::files::raw::entries(&directory.join("old-logs"))?;
+    let mut folders = base::files::low_level::entries(&directory.join("old-logs"))?;
 
     // An interrupted acceptance leaves the evidence in a folder whose name begins with a dot.
     folders.retain(|folder| name(folder).trim_start_matches('.').starts_with(&prefix));
@@ -58,7 +58,7 @@ pub(super) fn is_fork(file: &Path) -> bool {
 
 /// The file `fork`, before any of it is checked.
 #[derive(Debug, Deserialize)]
-pub struct ForkFile {
+pub struct ForkProofFile {
     /// The signed note that the customer had kept.
     pub kept: String,
     /// The signed note that the D-TA showed later.
@@ -66,10 +66,10 @@ pub struct ForkFile {
     proof: LogProof,
 }
 
-impl ForkFile {
+impl ForkProofFile {
     pub(super) fn read(path: &Path) -> Result<Self> {
-        let text = input::FORK.read(path)?;
-        Self::parse(&text).map_err(|error| input::FORK.refuse(path, error))
+        let text = input_files::FORK.read(path)?;
+        Self::parse(&text).map_err(|error| input_files::FORK.refuse(path, error))
     }
 
     /// Parses the file's text.
@@ -78,14 +78,14 @@ impl ForkFile {
 
         // Reading has tidied the text, which turns the dash of a signature line into a hyphen.
         Ok(Self {
-            kept: signed_note(&fork.kept),
-            shown: signed_note(&fork.shown),
+            kept: tidy_signed_note(&fork.kept),
+            shown: tidy_signed_note(&fork.shown),
             proof: fork.proof,
         })
     }
 
     /// Whether the proof shows that the log `shown` begins with other entries than those of the log `kept`.
-    pub fn separates(&self, kept: TreeHead, shown: TreeHead) -> bool {
+    pub fn proves_fork(&self, kept: TreeHead, shown: TreeHead) -> bool {
         let beginning = TreeHead {
             size: kept.size,
             root: self.proof.root,
@@ -95,7 +95,7 @@ impl ForkFile {
 }
 
 /// What the names of a log's files begin with.
-fn stem(origin: &Origin) -> String {
+fn stem(origin: &LogOrigin) -> String {
     origin.as_str().replace('/', "-")
 }
 

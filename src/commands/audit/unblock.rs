@@ -2,20 +2,20 @@
 
 use std::path::PathBuf;
 
-use audit::{Log, OpenError, Operator, Options};
-use base::{Error, Exit, Result};
+use audit::{AuditLog, LogOptions, OpenLogError, OperatorIdentity};
+use base::{Error, ExitKind, Result};
 use cli_support::output::{is_json, print_json};
 use serde_json::json;
-use server_support::owner::refuse_root_in;
+use server_support::file_ownership::refuse_root_in;
 
-use super::which_log::WhichLog;
+use super::log_location::LogLocationArgs;
 
 /// Arguments of `dta audit unblock`.
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("log", |flag| flag.requires("anchor")))]
 pub(crate) struct UnblockArgs {
     #[command(flatten)]
-    log: WhichLog,
+    log: LogLocationArgs,
     /// With --log: the authority's `anchor_dir`.
     #[arg(long, value_name = "DIR")]
     anchor: Option<PathBuf>,
@@ -27,24 +27,24 @@ pub(super) fn unblock(args: UnblockArgs) -> Result {
     refuse_root_in(&log)?;
     let anchor = match args.anchor {
         Some(named) => named,
-        None => args.log.dta()?.path("authority", "anchor_dir")?,
+        None => args.log.dta()?.path_setting("authority", "anchor_dir")?,
     };
 
-    let options = Options {
+    let options = LogOptions {
         anchor_dir: Some(anchor),
-        ..Options::default()
+        ..LogOptions::default()
     };
-    let operator = Operator {
+    let operator = OperatorIdentity {
         uid: rustix::process::getuid().as_raw(),
-        claimed_login_uid: cli_support::socket::login_uid(),
+        claimed_login_uid: cli_support::operator_client::login_uid(),
     };
 
-    let cleared = Log::unblock(&log, &key, options, operator).map_err(|error| {
+    let cleared = AuditLog::unblock(&log, &key, options, operator).map_err(|error| {
         let exit = match error {
-            OpenError::InUse { .. } => Exit::Conflict,
-            OpenError::Io { .. } => Exit::Failed,
-            OpenError::Append(_) => Exit::AuditBlocked,
-            _ => Exit::Refused,
+            OpenLogError::InUse { .. } => ExitKind::Conflict,
+            OpenLogError::Io { .. } => ExitKind::Failed,
+            OpenLogError::Append(_) => ExitKind::AuditBlocked,
+            _ => ExitKind::Refused,
         };
         let remedy = error.remedy();
         Error::new(exit, error).with_remedy(remedy)

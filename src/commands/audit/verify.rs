@@ -2,27 +2,28 @@
 
 use std::path::{Path, PathBuf};
 
-use audit::{Checkpoint, Progress, Timestamp, TreeHead};
-use auditor::{CosignatureError, Impossible, VerifyError, VerifyOptions, WitnessKey};
-use base::words::{agreeing, counted};
-use base::{Error, Exit, Result};
+use audit::{Checkpoint, ReadProgress, Timestamp, TreeHead};
+use auditor::{CosignatureError, ImpossibleEntry, LogVerifyError, LogVerifyOptions, WitnessKey};
+use base::plural::{pluralise, pluralise_with};
+use base::{Error, ExitKind, Result};
 use cli_support::output::{is_json, print_json};
 use serde_json::{Value, json};
 
-use super::ended_log::Comparison;
-use super::out::as_text;
-use super::reading::{
-    Bar, OUTDATED, is_of_the_log, missing, refusal_with, refuse_impossible, said_of,
+use super::ended_log::EndedLogComparison;
+use super::entry_counts::{describe_signed, entries};
+use super::json_path::lossy_path;
+use super::log_location::LogLocationArgs;
+use super::log_reading::{
+    OUTDATED, VerifyProgressBar, describe_missing_shards, describe_outdated, ensure_plausible,
+    is_log_at_fault, read_error_with,
 };
-use super::which_log::WhichLog;
-use super::words::{entries, which_are_signed};
-use super::{seen, witness};
+use super::{seen_checkpoints, witness};
 
 /// Arguments of `dta audit verify`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct VerifyArgs {
+pub(crate) struct AuditVerifyArgs {
     #[command(flatten)]
-    log: WhichLog,
+    log: LogLocationArgs,
     /// A checkpoint that you saw earlier, a holder's NAME.holder.seen, or a customer's or a follower's directory. The
     /// log must contain everything it covers (repeatable).
     #[arg(long, value_name = "FILE")]
@@ -40,16 +41,16 @@ pub(crate) struct VerifyArgs {
 }
 
 /// What to do about a missing tile that can be derived.
-const UNDERIVED: &str = "free disk space: the authority derives it then or at its next start; or run `dta audit \
+const UNDERIVED_TILE_REMEDY: &str = "free disk space: the authority derives it then or at its next start; or run `dta audit \
  restore-tiles`";
 
-pub(super) fn verify(args: VerifyArgs) -> Result {
+pub(super) fn verify(args: AuditVerifyArgs) -> Result {
     let (log, key) = args.log.open(&args.shard)?;
-    let seen = seen::read_all(&args.seen, &key)?;
+    let seen = seen_checkpoints::read_all(&args.seen, &key)?;
     let known = seen.checkpoints;
     let from = match args.from {
         Some(path) => {
-            let checkpoint = seen::read_one(&path, &key)?;
+            let checkpoint = seen_checkpoints::read_one(&path, &key)?;
             Some((path, checkpoint))
         }
         None => None,
@@ -59,9 +60,9 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
     let witnesses = args.witness.iter().map(|path| witness::read_witness(path));
     let witnesses: Vec<WitnessKey> = witnesses.collect::<Result<_>>()?;
 
-    let mut bar = Bar::default();
-    let mut progress = |progress: Progress| bar.at(progress);
-    let options = VerifyOptions {
+    let mut bar = VerifyProgressBar::default();
+    let mut progress = |progress: ReadProgress| bar.update(progress);
+    let options = LogVerifyOptions {
         known: known.clone(),
         from,
         shards: args.shard.clone(),
@@ -73,15 +74,17 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
     let mut report = match outcome {
         Ok(report) => report,
         Err(error) => {
-            if is_json() && is_of_the_log(&error, &args.shard) {
-                print_json(&failure(&error))?;
+            if is_json() && is_log_at_fault(&error, &args.shard) {
+                print_json(&failure_json(&error))?;
             }
-            return Err(refusal_with(&args.shard)(error));
+            return Err(read_error_with(&args.shard)(error));
         }
     };
 
-    let witnessed = witnesses.iter().map(|witness| witnessed(witness, &known));
-    let witnessed: Vec<Witnessed> = witnessed.collect::<Result<_>>()?;
+    let witnessed = witnesses
+        .iter()
+        .map(|witness| largest_cosigned(witness, &known));
+    let witnessed: Vec<CosignatureSummary> = witnessed.collect::<Result<_>>()?;
 
     let signed = TreeHead {
         size: report.signed,
@@ -90,23 +93,23 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
     let accepted = Vec::from_iter(seen.ended.iter().map(|old| old.compare(&log, Some(signed))));
 
     if is_json() {
-        report.underived_tile = report.underived_tile.as_deref().map(as_text);
+        report.underived_tile = report.underived_tile.as_deref().map(lossy_path);
         if let Some(outdated) = &mut report.outdated {
-            outdated.newer = as_text(&outdated.newer);
+            outdated.newer = lossy_path(&outdated.newer);
         }
 
         let mut fields =
-            serde_json::to_value(&report).map_err(|error| Error::new(Exit::Failed, error))?;
+            serde_json::to_value(&report).map_err(|error| Error::new(ExitKind::Failed, error))?;
         fields["verified"] = report.impossible.is_empty().into();
         if !witnessed.is_empty() {
-            fields["witnessed"] = witnessed.iter().map(Witnessed::to_json).collect();
+            fields["witnessed"] = witnessed.iter().map(CosignatureSummary::to_json).collect();
         }
         if !accepted.is_empty() {
-            fields["accepted"] = accepted.iter().map(Comparison::to_json).collect();
+            fields["accepted"] = accepted.iter().map(EndedLogComparison::to_json).collect();
         }
 
         print_json(&fields)?;
-        return refuse_impossible(report.impossible_count);
+        return ensure_plausible(report.impossible_count);
     }
 
     let read = entries(report.size - report.begin);
@@ -127,7 +130,7 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
         );
     }
     if report.lacks_shards {
-        let [what, remedy] = missing(&report);
+        let [what, remedy] = describe_missing_shards(&report);
         println!("MISSING:  {what}");
         println!("          {remedy}");
     }
@@ -136,7 +139,7 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
         Some(1) => println!("tiles:    1 file matches the entries"),
         Some(tiles) => println!(
             "tiles:    {} the entries",
-            agreeing(tiles, "file matches", "files match")
+            pluralise_with(tiles, "file matches", "files match")
         ),
         None => println!("tiles:    none here"),
     }
@@ -144,14 +147,14 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
         println!(
             "          {} is not derived yet; {}",
             path.display(),
-            which_are_signed(report.signed, report.size)
+            describe_signed(report.signed, report.size)
         );
-        println!("          {UNDERIVED}");
+        println!("          {UNDERIVED_TILE_REMEDY}");
     }
 
     println!("signed:   {}, root {}", entries(report.signed), report.root);
     if let Some(outdated) = &report.outdated {
-        println!("OLDER:    {}", said_of(outdated));
+        println!("OLDER:    {}", describe_outdated(outdated));
         println!("          {OUTDATED}");
     }
 
@@ -161,8 +164,8 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
         1 => println!("seen:     1 earlier checkpoint is part of this log"),
         seen => println!("seen:     {seen} earlier checkpoints are part of this log"),
     }
-    accepted.iter().for_each(Comparison::print);
-    for Witnessed { name, size, time } in &witnessed {
+    accepted.iter().for_each(EndedLogComparison::print);
+    for CosignatureSummary { name, size, time } in &witnessed {
         println!("witness:  {} by {name} at {time}", entries(*size));
     }
 
@@ -182,57 +185,60 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
         1 => println!("unsigned: the last entry has no checkpoint yet"),
         tail => println!(
             "unsigned: the last {} no checkpoint yet",
-            agreeing(tail, "entry has", "entries have")
+            pluralise_with(tail, "entry has", "entries have")
         ),
     }
     if report.torn_bytes > 0 {
         println!(
             "torn:     {} at the end, an incomplete entry",
-            counted(report.torn_bytes, "byte")
+            pluralise(report.torn_bytes, "byte")
         );
     }
 
     for path in &report.passed_over {
         println!("ignored:  {path} is not part of a log");
     }
-    for Impossible { index, time, what } in &report.impossible {
+    for ImpossibleEntry { index, time, what } in &report.impossible {
         println!("IMPOSSIBLE: entry {index}, {time}: {what}");
     }
 
-    refuse_impossible(report.impossible_count)
+    ensure_plausible(report.impossible_count)
 }
 
 /// The largest checkpoint that a witness cosigned.
-struct Witnessed {
+struct CosignatureSummary {
     name: String,
     size: u64,
     time: Timestamp,
 }
 
-impl Witnessed {
+impl CosignatureSummary {
     fn to_json(&self) -> Value {
         json!({ "name": self.name, "size": self.size, "time": self.time })
     }
 }
 
 /// The largest of these checkpoints that the witness cosigned.
-fn witnessed(witness: &WitnessKey, seen: &[(PathBuf, Checkpoint)]) -> Result<Witnessed> {
+fn largest_cosigned(
+    witness: &WitnessKey,
+    seen: &[(PathBuf, Checkpoint)],
+) -> Result<CosignatureSummary> {
     const REMEDY: &str = "pass --seen with the file that `dta audit witness cosign` wrote";
     let refused = |error: CosignatureError, path: &Path| {
-        Error::new(Exit::Refused, format!("{}: {error}", path.display())).remedy_is(REMEDY)
+        Error::new(ExitKind::Refused, format!("{}: {error}", path.display())).remedy_is(REMEDY)
     };
 
-    let mut best: Option<Witnessed> = None;
+    let mut best: Option<CosignatureSummary> = None;
     let mut none = None;
     // A holder's record is not a signed note.
     let notes = seen.iter().filter(|(_, seen)| !seen.note().is_empty());
     for (path, checkpoint) in notes {
-        match witness.cosigned(checkpoint) {
+        match witness.verify_cosignature(checkpoint) {
             Ok(time) => {
                 let size = checkpoint.head().size;
                 if best.as_ref().is_none_or(|best| best.size <= size) {
                     let name = witness.name().to_string();
-                    best = Some(Witnessed { name, size, time });
+                    best = Some(CosignatureSummary { name, size, time });
                 }
             }
             Err(error @ CosignatureError::None { .. }) => none = Some(refused(error, path)),
@@ -245,21 +251,21 @@ fn witnessed(witness: &WitnessKey, seen: &[(PathBuf, Checkpoint)]) -> Result<Wit
         (None, Some(error)) => Err(error),
         (None, None) => {
             let what = "none of the --seen files is a signed note, so none can carry a cosignature";
-            Err(Error::new(Exit::Failed, what).remedy_is(REMEDY))
+            Err(Error::new(ExitKind::Failed, what).remedy_is(REMEDY))
         }
     }
 }
 
 /// The `--json` output of a failed verification. The error also goes to standard error as text.
-fn failure(error: &VerifyError) -> Value {
+fn failure_json(error: &LogVerifyError) -> Value {
     let mut fields = json!({ "verified": false, "error": error.to_string() });
     match error {
-        VerifyError::BadEntry(bad) => {
+        LogVerifyError::BadEntry(bad) => {
             fields["path"] = bad.path.display().to_string().into();
             fields["index"] = bad.index.into();
             fields["offset"] = bad.offset.into();
         }
-        VerifyError::Rewritten {
+        LogVerifyError::Rewritten {
             index,
             offset,
             path,
@@ -269,7 +275,7 @@ fn failure(error: &VerifyError) -> Value {
             fields["index"] = (*index).into();
             fields["offset"] = (*offset).into();
         }
-        VerifyError::Disputed {
+        LogVerifyError::Disputed {
             entries,
             offset,
             path,
@@ -279,7 +285,7 @@ fn failure(error: &VerifyError) -> Value {
             fields["index"] = entries.start.into();
             fields["offset"] = (*offset).into();
         }
-        VerifyError::Tile(tile) | VerifyError::ArchivedTile(tile) => {
+        LogVerifyError::Tile(tile) | LogVerifyError::ArchivedTile(tile) => {
             fields["path"] = tile.path().display().to_string().into();
         }
         _ => {}

@@ -1,15 +1,15 @@
 //! `dta audit vkey`: the verifier key of a running authority, from the manifests that its holders signed.
 
 use base::Result;
+use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::output::{is_json, print_json};
-use cli_support::socket::{SocketArgs, manifest_chain};
-use operator_protocol::logbook::verifier_of_all;
+use operator_protocol::log_names::verifier_for_all_nodes;
 use serde_json::json;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct VkeyArgs {
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
 pub(super) fn vkey(args: &VkeyArgs) -> Result {
@@ -19,7 +19,7 @@ pub(super) fn vkey(args: &VkeyArgs) -> Result {
         .node_keys
         .first()
         .expect("a verified manifest has a node");
-    let text = verifier_of_all(&chain, node).to_file();
+    let text = verifier_for_all_nodes(&chain, node).to_file();
 
     if is_json() {
         return print_json(&json!({ "verifier_key": text }));

@@ -8,27 +8,27 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use audit::{Checkpoint, Clock, Origin, SystemClock, VerifierKey};
+use audit::{Checkpoint, Clock, LogOrigin, SystemClock, VerifierKey};
 use auditor::{ConsistencyProof, WitnessKey, WitnessKeyError, WitnessSecret};
-use base::files::{self, Privacy};
-use base::words::counted;
-use base::{Error, Exit, Result};
+use base::files::{self, FileVisibility};
+use base::plural::pluralise;
+use base::{Error, ExitKind, Result};
 use cli_support::output::{is_json, print_json};
 use serde_json::json;
-use server_support::owner::GiveBack;
+use server_support::file_ownership::ChownOnDrop;
 
-use super::input;
-use super::out::as_text;
-use super::prove::cannot;
+use super::input_files;
+use super::json_path::lossy_path;
+use super::prove::prove_error;
 
 /// The private key's file name in a witness's directory.
-const SECRET: &str = "witness.key";
+const SECRET_KEY_FILE: &str = "witness.key";
 /// The public key's file name in a witness's directory.
-const PUBLIC: &str = "witness.vkey";
+const PUBLIC_KEY_FILE: &str = "witness.vkey";
 /// The size limit of a key file, in bytes.
-const MAX_KEY_FILE: u64 = 1_024;
+const MAX_KEY_FILE_LEN: u64 = 1_024;
 /// The remedy for a witness's key that `dta` cannot use.
-pub(super) const ASK_FOR_THE_KEY: &str =
+pub(super) const WITNESS_KEY_REMEDY: &str =
     "ask the witness's operator for its Ed25519 key for cosignature/v1";
 
 /// `dta audit witness ...`
@@ -37,7 +37,7 @@ pub(crate) enum WitnessCommand {
     /// Create a witness's key and directory.
     ///
     /// Example: dta audit witness new-key --name witness.example/one --out witness
-    NewKey(NewKeyArgs),
+    NewKey(NewWitnessKeyArgs),
     /// Cosign a log's checkpoint, if the log has only grown since the last one.
     ///
     /// With --log it reads the log's files. An offline witness uses --checkpoint and --proof instead.
@@ -48,10 +48,10 @@ pub(crate) enum WitnessCommand {
 
 /// Arguments of `dta audit witness new-key`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct NewKeyArgs {
+pub(crate) struct NewWitnessKeyArgs {
     /// The witness's name, a URL without its scheme.
     #[arg(long, value_name = "NAME")]
-    name: Origin,
+    name: LogOrigin,
     /// The witness's directory. An existing key is left unchanged.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
@@ -67,7 +67,7 @@ pub(crate) struct CosignArgs {
     #[arg(long, value_name = "FILE")]
     vkey: PathBuf,
     #[command(flatten)]
-    source: Source,
+    source: CosignSourceArgs,
     /// The proof that the log extends the last checkpoint, from `dta audit prove --since LAST`.
     #[arg(long, value_name = "FILE", requires = "checkpoint")]
     proof: Option<PathBuf>,
@@ -81,7 +81,7 @@ pub(crate) struct CosignArgs {
 
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]
-struct Source {
+struct CosignSourceArgs {
     /// The log's directory, with `checkpoint` and `tile`.
     #[arg(long, value_name = "DIR")]
     log: Option<PathBuf>,
@@ -97,63 +97,71 @@ pub(super) fn run(command: WitnessCommand) -> Result {
     }
 }
 
-fn new_key(args: NewKeyArgs) -> Result {
+fn new_key(args: NewWitnessKeyArgs) -> Result {
     let secret =
-        WitnessSecret::random(args.name).map_err(|error| Error::new(Exit::Failed, error))?;
-    files::make_directories(&args.out)?;
+        WitnessSecret::random(args.name).map_err(|error| Error::new(ExitKind::Failed, error))?;
+    files::create_directories(&args.out)?;
     let line = zeroize::Zeroizing::new(format!("{}\n", *secret.to_line()));
-    files::create(&args.out.join(SECRET), line.as_bytes(), Privacy::Secret)?;
+    files::create(
+        &args.out.join(SECRET_KEY_FILE),
+        line.as_bytes(),
+        FileVisibility::Secret,
+    )?;
 
     let public = secret.public().to_string();
     let file = format!("{public}\n");
-    files::create(&args.out.join(PUBLIC), file.as_bytes(), Privacy::Public)?;
-    for name in [SECRET, PUBLIC] {
-        drop(GiveBack::part(&args.out.join(name), &args.out));
+    files::create(
+        &args.out.join(PUBLIC_KEY_FILE),
+        file.as_bytes(),
+        FileVisibility::Public,
+    )?;
+    for name in [SECRET_KEY_FILE, PUBLIC_KEY_FILE] {
+        drop(ChownOnDrop::for_path(&args.out.join(name), &args.out));
     }
 
     if is_json() {
-        return print_json(&json!({ "witness": as_text(&args.out), "vkey": public }));
+        return print_json(&json!({ "witness": lossy_path(&args.out), "vkey": public }));
     }
-    println!("written: {}", args.out.join(SECRET).display());
+    println!("written: {}", args.out.join(SECRET_KEY_FILE).display());
     println!("public:  {public}");
     Ok(())
 }
 
 fn cosign(args: CosignArgs) -> Result {
-    files::refuse_existing(&args.out)?;
-    let key = input::verifier_key(&args.vkey)?;
+    files::ensure_absent(&args.out)?;
+    let key = input_files::read_verifier_key(&args.vkey)?;
     if let Some(log) = &args.source.log {
-        input::log(log)?;
+        input_files::ensure_log(log)?;
     }
 
     let secret = read_secret(&args.witness)?;
     let _lock = lock(&args.witness)?;
-    let kept = kept(&args.witness, &key);
-    let last = match kept.exists() {
-        true => Some(input::judged_checkpoint(&kept, &key)?),
+    let last_path = last_cosigned_path(&args.witness, &key);
+    let last = match last_path.exists() {
+        true => Some(input_files::verify_checkpoint(&last_path, &key)?),
         false => None,
     };
     check_begin(&args, last.is_some(), &key)?;
 
-    let (new, proof) = bring(&args, last.as_ref(), &key)?;
+    let (new, proof) = load_checkpoint_and_proof(&args, last.as_ref(), &key)?;
     let proof = proof.as_ref().map(|proof| (proof, &key));
     let cosigned = secret
         .cosign(&new, last.as_ref(), proof, SystemClock.now().wall)
         .map_err(|error| {
             let remedy = error.remedy();
-            Error::new(Exit::Refused, error).with_remedy(remedy)
+            Error::new(ExitKind::Refused, error).with_remedy(remedy)
         })?;
 
     // Store the checkpoint before releasing the cosignature, so that a crash cannot make this witness forget it.
     let note = cosigned.note().as_bytes();
-    files::replace(&kept, note, Privacy::Secret)?;
-    drop(GiveBack::part(&kept, &args.witness));
-    files::create(&args.out, note, Privacy::Public)?;
+    files::replace(&last_path, note, FileVisibility::Secret)?;
+    drop(ChownOnDrop::for_path(&last_path, &args.witness));
+    files::create(&args.out, note, FileVisibility::Public)?;
 
     let head = cosigned.head();
     if is_json() {
         return print_json(&json!({
-            "out": as_text(&args.out), "witness": secret.public().name().to_string(),
+            "out": lossy_path(&args.out), "witness": secret.public().name().to_string(),
             "size": head.size, "root": head.root.to_string(),
             "since": last.map(|last| last.head().size),
         }));
@@ -161,13 +169,13 @@ fn cosign(args: CosignArgs) -> Result {
 
     println!(
         "cosigned: {}, root {}",
-        counted(head.size, "entry"),
+        pluralise(head.size, "entry"),
         head.root
     );
     match last {
         Some(last) => println!(
             "since:    {}, all unchanged",
-            counted(last.head().size, "entry")
+            pluralise(last.head().size, "entry")
         ),
         None => println!("since:    nothing: this is the first checkpoint of this log"),
     }
@@ -190,33 +198,36 @@ fn check_begin(args: &CosignArgs, has_last: bool, key: &VerifierKey) -> Result {
     };
 
     let what = format!("{what}, {}", key.origin());
-    Err(Error::new(Exit::Conflict, what).remedy_is(remedy))
+    Err(Error::new(ExitKind::Conflict, what).remedy_is(remedy))
 }
 
 /// Loads the new checkpoint, and the proof that it extends the last one.
-fn bring(
+fn load_checkpoint_and_proof(
     args: &CosignArgs,
     last: Option<&Checkpoint>,
     key: &VerifierKey,
 ) -> Result<(Checkpoint, Option<ConsistencyProof>)> {
     if let Some(path) = &args.source.checkpoint {
         let proof = args.proof.as_ref().map(|path| {
-            let text = input::PROOF.read(path)?;
+            let text = input_files::PROOF.read(path)?;
             ConsistencyProof::parse(&text).map_err(|error| {
                 let remedy = error.remedy();
                 let what = format!("{} is refused: {error}", path.display());
-                Error::new(Exit::Refused, what).with_remedy(remedy)
+                Error::new(ExitKind::Refused, what).with_remedy(remedy)
             })
         });
-        return Ok((input::judged_checkpoint(path, key)?, proof.transpose()?));
+        return Ok((
+            input_files::verify_checkpoint(path, key)?,
+            proof.transpose()?,
+        ));
     }
 
     let log = args.source.log.as_ref().expect("clap asks for one of two");
-    let new = input::judged_checkpoint(&log.join("checkpoint"), key)?;
+    let new = input_files::verify_checkpoint(&log.join("checkpoint"), key)?;
     let proof = match last {
         // A tree that has not grown is checked without a proof.
         Some(last) if last.head().size < new.head().size => {
-            Some(ConsistencyProof::make(log, last, &new).map_err(cannot)?)
+            Some(ConsistencyProof::make(log, last, &new).map_err(prove_error)?)
         }
         _ => None,
     };
@@ -224,17 +235,17 @@ fn bring(
 }
 
 /// The path of the last cosigned checkpoint of a log.
-fn kept(witness: &Path, key: &VerifierKey) -> PathBuf {
+fn last_cosigned_path(witness: &Path, key: &VerifierKey) -> PathBuf {
     let name = key.origin().as_str().replace('/', "-");
     witness.join(format!("{name}.cosigned"))
 }
 
 /// Only one process at a time may read and replace the stored checkpoint.
 fn lock(witness: &Path) -> Result<File> {
-    let path = witness.join(SECRET);
+    let path = witness.join(SECRET_KEY_FILE);
     let failed = |error: std::io::Error| {
         let what = format!("cannot lock {}: {error}", path.display());
-        Error::new(Exit::Conflict, what)
+        Error::new(ExitKind::Conflict, what)
             .remedy_is("wait until the other `dta audit witness` is done")
     };
 
@@ -245,24 +256,24 @@ fn lock(witness: &Path) -> Result<File> {
 }
 
 fn read_secret(witness: &Path) -> Result<WitnessSecret> {
-    let path = witness.join(SECRET);
-    let text = input::secret(&path, MAX_KEY_FILE)?;
+    let path = witness.join(SECRET_KEY_FILE);
+    let text = input_files::read_secret(&path, MAX_KEY_FILE_LEN)?;
 
     WitnessSecret::parse(text.trim_end()).map_err(|error| {
         let what = format!("{} is not a witness key: {error}", path.display());
-        Error::new(Exit::Refused, what)
+        Error::new(ExitKind::Refused, what)
             .remedy_is("pass the directory that `dta audit witness new-key` created")
     })
 }
 
 /// Reads a witness's public key.
 pub(super) fn read_witness(path: &Path) -> Result<WitnessKey> {
-    let text = input::WITNESS_KEY.read(path)?;
+    let text = input_files::WITNESS_KEY.read(path)?;
     let key = text.trim_end().parse();
     key.map_err(|error| {
-        let refusal = input::WITNESS_KEY.refuse(path, error);
+        let refusal = input_files::WITNESS_KEY.refuse(path, error);
         match error {
-            WitnessKeyError::KeyType(_) => refusal.remedy_is(ASK_FOR_THE_KEY),
+            WitnessKeyError::KeyType(_) => refusal.remedy_is(WITNESS_KEY_REMEDY),
             _ => refusal,
         }
     })

@@ -1,26 +1,26 @@
 //! `dta customer ...`: add, list, show, suspend, resume, rotate, retire, join, and a customer's signing keys.
 
-mod change;
-mod key;
+mod customer_report;
 mod policy;
+mod signing_keys;
 
 use std::path::{Path, PathBuf};
 
 use base::time::unix_seconds;
-use base::{Error, Exit, Result};
-use cli_support::console::{self, Needed};
+use base::{Error, ExitKind, Result};
+use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
-use cli_support::socket::SocketArgs;
-use operator_protocol::operator::{CustomerListReply, CustomerReport, MasterKeyState, Op};
+use cli_support::terminal_io::{self, RequiredInput};
+use operator_protocol::operator::{CustomerListReply, CustomerReport, MasterKeyState, OperatorOp};
 use quorum::Timestamp;
 use thiserror::Error;
-use wire::api::{KeyVersion, RevocationList, Role, Suite};
+use wire::api::{KeyRole, KeyVersion, RevocationList, Suite};
 
-use self::change::{change, describe, print_report};
-use self::key::KeyCommand;
+use self::customer_report::{call_and_print, describe, print_report};
 use self::policy::PolicyCommand;
+use self::signing_keys::SigningKeyCommand;
 use crate::customer_keys::read_public_key;
-use install::{AcceptArgs, accept};
+use install::{CustomerAcceptArgs, accept};
 
 /// `dta customer ...`
 #[derive(Debug, clap::Subcommand)]
@@ -29,46 +29,46 @@ pub(crate) enum CustomerCommand {
     ///
     /// Prints the lines that the customer adds to customer.toml.
     #[command(after_help = "Example: dta customer add acme --key acme.pub.pem")]
-    Add(AddArgs),
-    Accept(AcceptArgs),
+    Add(CustomerAddArgs),
+    Accept(CustomerAcceptArgs),
     /// List all customers.
     #[command(after_help = "Example: dta customer list --json")]
-    List(ListArgs),
+    List(CustomerListArgs),
     /// Show one customer: keys, roles, commitments.
     #[command(after_help = "Example: dta customer show acme")]
-    Show(NameArgs),
+    Show(CustomerNameArgs),
     /// Issue nothing to a customer until it is resumed.
     #[command(after_help = "Example: dta customer suspend acme")]
-    Suspend(NameArgs),
+    Suspend(CustomerNameArgs),
     /// Serve a suspended customer again.
     #[command(after_help = "Example: dta customer resume acme")]
-    Resume(NameArgs),
+    Resume(CustomerNameArgs),
     /// Create a customer's next master key. Both keys are served until the old one is retired.
     ///
     /// From then on, each request must name its master key in `key`. Prints the lines for the customer's customer.toml,
     /// which pin both keys.
     #[command(after_help = "Example: dta customer rotate acme")]
-    Rotate(RotateArgs),
+    Rotate(CustomerRotateArgs),
     /// Permanently take a master key out of service and wipe its secret.
     ///
     /// Devices enrolled under the key can no longer log in with new permits. Shows each key's last use, and asks you to
     /// type the customer's name. Without a terminal, repeat the key's version with --yes.
     #[command(after_help = "Example: dta customer retire acme k1")]
-    Retire(RetireArgs),
-    Join(install::WaitingJoinArgs),
+    Retire(CustomerRetireArgs),
+    Join(install::JoinAndWaitArgs),
     /// List the identities that a customer has revoked.
     #[command(after_help = "Example: dta customer revocations acme")]
-    Revocations(NameArgs),
+    Revocations(CustomerNameArgs),
     /// Show and set what a customer may request, and at what rate.
     #[command(subcommand)]
     Policy(PolicyCommand),
     /// Add and revoke a customer's signing keys.
     #[command(subcommand)]
-    Key(KeyCommand),
+    Key(SigningKeyCommand),
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct AddArgs {
+pub(crate) struct CustomerAddArgs {
     /// The customer's name: 1 to 64 characters from a-z 0-9 -
     name: String,
     /// The customer's first public signing key, Ed25519 or P-256: PEM, JWK or raw.
@@ -82,7 +82,7 @@ pub(crate) struct AddArgs {
     accept_milagro_risk: bool,
     /// What the signing key may request (repeatable; default: enrol, permit, server-share, revoke).
     #[arg(long = "role", value_name = "ROLE")]
-    roles: Vec<Role>,
+    roles: Vec<KeyRole>,
     /// A second public key, which may only lift revocations. Keep it apart from the first.
     #[arg(long, value_name = "FILE")]
     lift_key: Option<PathBuf>,
@@ -94,25 +94,25 @@ pub(crate) struct AddArgs {
     #[arg(long, value_name = "FILE")]
     ca_file: Option<String>,
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct ListArgs {
+pub(crate) struct CustomerListArgs {
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct NameArgs {
+pub(crate) struct CustomerNameArgs {
     /// The customer's name.
     name: String,
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct RotateArgs {
+pub(crate) struct CustomerRotateArgs {
     /// The customer's name.
     name: String,
     /// How identities are hashed to the curve under the new key: RO, NU or MILAGRO [default: same as the current key].
@@ -122,11 +122,11 @@ pub(crate) struct RotateArgs {
     #[arg(long)]
     accept_milagro_risk: bool,
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct RetireArgs {
+pub(crate) struct CustomerRetireArgs {
     /// The customer's name.
     name: String,
     /// The master key's version, such as k1.
@@ -139,7 +139,7 @@ pub(crate) struct RetireArgs {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
 pub(crate) fn run_customer(command: CustomerCommand) -> Result {
@@ -147,20 +147,28 @@ pub(crate) fn run_customer(command: CustomerCommand) -> Result {
         CustomerCommand::Add(args) => add(args),
         CustomerCommand::Accept(args) => accept(&args),
         CustomerCommand::List(args) => list(&args.socket),
-        CustomerCommand::Show(args) => on_one(&args, |name| Op::CustomerShow { name }),
-        CustomerCommand::Suspend(args) => on_one(&args, |name| Op::CustomerSuspend { name }),
-        CustomerCommand::Resume(args) => on_one(&args, |name| Op::CustomerResume { name }),
+        CustomerCommand::Show(args) => {
+            call_for_customer(&args, |name| OperatorOp::CustomerShow { name })
+        }
+        CustomerCommand::Suspend(args) => {
+            call_for_customer(&args, |name| OperatorOp::CustomerSuspend { name })
+        }
+        CustomerCommand::Resume(args) => {
+            call_for_customer(&args, |name| OperatorOp::CustomerResume { name })
+        }
         CustomerCommand::Rotate(args) => rotate(args),
         CustomerCommand::Retire(args) => retire(args),
         CustomerCommand::Join(args) => install::join(&args),
-        CustomerCommand::Revocations(NameArgs { name, socket }) => revocations(&socket, &name),
+        CustomerCommand::Revocations(CustomerNameArgs { name, socket }) => {
+            revocations(&socket, &name)
+        }
         CustomerCommand::Policy(command) => policy::run(command),
-        CustomerCommand::Key(command) => key::run(command),
+        CustomerCommand::Key(command) => signing_keys::run(command),
     }
 }
 
 #[derive(Debug, Error)]
-pub(crate) enum CustomerError {
+pub(crate) enum CustomerCommandError {
     #[error(
         "suite MILAGRO cannot keep time permits and client shares apart: anybody who may enrol can create tomorrow's \
          permit for any identity, so revocation cannot be enforced"
@@ -172,18 +180,18 @@ pub(crate) enum CustomerError {
     NamesDiffer { key: KeyVersion, yes: KeyVersion },
 }
 
-impl From<CustomerError> for Error {
-    fn from(error: CustomerError) -> Self {
+impl From<CustomerCommandError> for Error {
+    fn from(error: CustomerCommandError) -> Self {
         let (exit, remedy) = match &error {
-            CustomerError::MilagroRisk => (
-                Exit::Refused,
+            CustomerCommandError::MilagroRisk => (
+                ExitKind::Refused,
                 "use --suite RO for new customers, or pass --accept-milagro-risk for devices on Milagro's curve BLS381",
             ),
-            CustomerError::NotConfirmed { .. } => {
-                (Exit::Refused, "type the customer's name when asked")
+            CustomerCommandError::NotConfirmed { .. } => {
+                (ExitKind::Refused, "type the customer's name when asked")
             }
-            CustomerError::NamesDiffer { .. } => (
-                Exit::Usage,
+            CustomerCommandError::NamesDiffer { .. } => (
+                ExitKind::Usage,
                 "check which key you want to retire, and name it in both places",
             ),
         };
@@ -191,11 +199,11 @@ impl From<CustomerError> for Error {
     }
 }
 
-fn add(args: AddArgs) -> Result {
-    warn_of(args.suite, args.accept_milagro_risk)?;
+fn add(args: CustomerAddArgs) -> Result {
+    check_suite(args.suite, args.accept_milagro_risk)?;
 
     let key_pem = read_key(&args.key)?;
-    let op = Op::CustomerAdd {
+    let op = OperatorOp::CustomerAdd {
         name: args.name,
         key_pem,
         suite: args.suite,
@@ -216,63 +224,63 @@ fn add(args: AddArgs) -> Result {
     );
     report.customer_toml = report.customer_toml.replacen("[[dta]]\n", &head, 1);
 
-    hand_out(&report)
+    print_customer_config(&report)
 }
 
 /// The private CA of this D-TA's certificate, without which the customer's first request would fail.
-fn own_ca_file(socket: &SocketArgs) -> Option<String> {
-    let file = install::ca_of_proxy(&socket.laid_out().ok()??)?;
+fn own_ca_file(socket: &OperatorSocketArgs) -> Option<String> {
+    let file = install::proxy_ca(&socket.instance().ok()??)?;
     let file = std::path::absolute(file).ok()?.display().to_string();
     eprintln!("send the customer {file} too; its `ca_file` must name that copy");
     Some(file)
 }
 
-const NU_IS_FOR: &str =
+const NU_NOTE: &str =
     "suite NU: a stock MIRACL Core device hashes the raw id, and cannot log in under a permit";
-const MILAGRO_IS_FOR: &str = "suite MILAGRO is only for clients built on Milagro's curve BLS381; devices on BN254CX, \
+const MILAGRO_NOTE: &str = "suite MILAGRO is only for clients built on Milagro's curve BLS381; devices on BN254CX, \
  which existing clients use, must enrol again";
 
-fn warn_of(suite: Suite, accepted: bool) -> Result<(), CustomerError> {
-    let fits = match suite {
+fn check_suite(suite: Suite, accepted: bool) -> Result<(), CustomerCommandError> {
+    let note = match suite {
         Suite::Ro => None,
-        Suite::Nu => Some(NU_IS_FOR),
-        Suite::Milagro => Some(MILAGRO_IS_FOR),
+        Suite::Nu => Some(NU_NOTE),
+        Suite::Milagro => Some(MILAGRO_NOTE),
     };
-    if let Some(fits) = fits {
-        console::print_complaint("note: ", fits);
+    if let Some(note) = note {
+        terminal_io::print_diagnostic("note: ", note);
     }
 
     if suite != Suite::Milagro {
         return Ok(());
     }
     if !accepted {
-        return Err(CustomerError::MilagroRisk);
+        return Err(CustomerCommandError::MilagroRisk);
     }
-    console::print_complaint("warning: ", &CustomerError::MilagroRisk.to_string());
+    terminal_io::print_diagnostic("warning: ", &CustomerCommandError::MilagroRisk.to_string());
     Ok(())
 }
 
-fn rotate(args: RotateArgs) -> Result {
+fn rotate(args: CustomerRotateArgs) -> Result {
     if let Some(suite) = args.suite {
-        warn_of(suite, args.accept_milagro_risk)?;
+        check_suite(suite, args.accept_milagro_risk)?;
     }
 
-    let op = Op::CustomerRotate {
+    let op = OperatorOp::CustomerRotate {
         name: args.name,
         suite: args.suite,
     };
     let report: CustomerReport = args.socket.call(op)?;
-    hand_out(&report)
+    print_customer_config(&report)
 }
 
-fn retire(args: RetireArgs) -> Result {
+fn retire(args: CustomerRetireArgs) -> Result {
     match args.yes {
         Some(yes) if yes == args.key => {}
-        Some(yes) => return Err(CustomerError::NamesDiffer { key: args.key, yes }.into()),
-        None => confirm(&args)?,
+        Some(yes) => return Err(CustomerCommandError::NamesDiffer { key: args.key, yes }.into()),
+        None => confirm_retirement(&args)?,
     }
 
-    let op = Op::CustomerRetire {
+    let op = OperatorOp::CustomerRetire {
         name: args.name,
         key: args.key,
         force: args.force,
@@ -286,7 +294,7 @@ fn retire(args: RetireArgs) -> Result {
             "{} is retired, but {} may still need it ({used}). Only an earlier backup restores it",
             args.key, report.name
         );
-        console::print_complaint("warning: ", &warning);
+        terminal_io::print_diagnostic("warning: ", &warning);
     }
     print_report(&report)
 }
@@ -314,10 +322,10 @@ fn recent_use(report: &CustomerReport, key: KeyVersion, now: u64) -> Option<Stri
 }
 
 /// Shows what will be lost and each key's last use, and asks the operator to type the customer's name.
-fn confirm(args: &RetireArgs) -> Result {
-    Needed::NAME_AGAIN.check()?;
+fn confirm_retirement(args: &CustomerRetireArgs) -> Result {
+    RequiredInput::KEY_NAME_CONFIRMATION.ensure_can_ask()?;
     let name = args.name.clone();
-    let report: CustomerReport = args.socket.call(Op::CustomerShow { name })?;
+    let report: CustomerReport = args.socket.call(OperatorOp::CustomerShow { name })?;
     eprint!("{}", describe(&report));
 
     let keys = report.keys.iter();
@@ -325,10 +333,10 @@ fn confirm(args: &RetireArgs) -> Result {
         let key = master.info.key;
         let used = recent_use(&report, key, unix_seconds())
             .unwrap_or_else(|| format!("not used in the last {IN_USE_DAYS} days"));
-        console::print_complaint(&format!("{key}: "), &used);
+        terminal_io::print_diagnostic(&format!("{key}: "), &used);
     }
 
-    console::print_complaint(
+    terminal_io::print_diagnostic(
         "",
         &format!(
             "Devices enrolled under {} will get no more permits. Its secret will be wiped for good.",
@@ -337,14 +345,14 @@ fn confirm(args: &RetireArgs) -> Result {
     );
 
     let question = format!("Type the customer's name to retire {}: ", args.key);
-    let typed = console::ask(&question, Needed::NAME_AGAIN)?;
+    let typed = terminal_io::ask(&question, RequiredInput::KEY_NAME_CONFIRMATION)?;
     if typed != args.name {
-        return Err(CustomerError::NotConfirmed { name: report.name }.into());
+        return Err(CustomerCommandError::NotConfirmed { name: report.name }.into());
     }
     Ok(())
 }
 
-fn hand_out(report: &CustomerReport) -> Result {
+fn print_customer_config(report: &CustomerReport) -> Result {
     if is_json() {
         return print_json(report);
     }
@@ -356,8 +364,8 @@ fn hand_out(report: &CustomerReport) -> Result {
     Ok(())
 }
 
-fn list(socket: &SocketArgs) -> Result {
-    let reply: CustomerListReply = socket.call(Op::CustomerList {})?;
+fn list(socket: &OperatorSocketArgs) -> Result {
+    let reply: CustomerListReply = socket.call(OperatorOp::CustomerList {})?;
     if is_json() {
         return print_json(&reply);
     }
@@ -389,12 +397,12 @@ fn list(socket: &SocketArgs) -> Result {
 }
 
 /// Fetches and prints every page of a customer's revocations.
-fn revocations(socket: &SocketArgs, name: &str) -> Result {
+fn revocations(socket: &OperatorSocketArgs, name: &str) -> Result {
     let mut all = Vec::new();
     let mut after = None;
     let unnamed = loop {
         let name = name.to_owned();
-        let page: RevocationList = socket.call(Op::Revocations { name, after })?;
+        let page: RevocationList = socket.call(OperatorOp::Revocations { name, after })?;
         all.extend(page.revocations);
         after = page.next;
         if after.is_none() {
@@ -408,7 +416,10 @@ fn revocations(socket: &SocketArgs, name: &str) -> Result {
 
     println!("{name}: {} revoked", all.len());
     if unnamed > 0 {
-        println!("  {}", crate::customer_keys::without_names(unnamed));
+        println!(
+            "  {}",
+            crate::customer_keys::unnamed_revocations_note(unnamed)
+        );
     }
     for info in &all {
         println!("  {}  from {} on", info.identity, info.effective_from);
@@ -416,8 +427,8 @@ fn revocations(socket: &SocketArgs, name: &str) -> Result {
     Ok(())
 }
 
-fn on_one(args: &NameArgs, op: impl FnOnce(String) -> Op) -> Result {
-    change(&args.socket, op(args.name.clone()))
+fn call_for_customer(args: &CustomerNameArgs, op: impl FnOnce(String) -> OperatorOp) -> Result {
+    call_and_print(&args.socket, op(args.name.clone()))
 }
 
 fn read_key(path: &Path) -> Result<String> {

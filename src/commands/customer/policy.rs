@@ -3,62 +3,62 @@
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use base::{Error, Exit, Result};
+use base::{Error, ExitKind, Result};
+use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
-use cli_support::socket::SocketArgs;
-use operator_protocol::operator::{CustomerReport, Op};
+use operator_protocol::operator::{CustomerReport, OperatorOp};
 use server_support::config;
-use state::{Operation, Policy};
+use state::{CustomerPolicy, PolicyOperation};
 
 /// `dta customer policy ...`
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum PolicyCommand {
     /// Print a customer's policy in the format that `set` reads.
     #[command(after_help = "Example: dta customer policy show acme > policy.toml")]
-    Show(ShowArgs),
+    Show(PolicyShowArgs),
     /// Set a customer's policy from a file. Settings that the file omits return to their defaults.
     ///
     /// A file without any setting is refused. Each limit that the new policy loosens is named on standard error.
     ///
     /// The audit log records the old and the new policy. New restrictions take effect before this command returns.
     #[command(after_help = "Example: dta customer policy set acme --file policy.toml")]
-    Set(SetArgs),
+    Set(PolicySetArgs),
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct ShowArgs {
+pub(crate) struct PolicyShowArgs {
     /// The customer's name.
     name: String,
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct SetArgs {
+pub(crate) struct PolicySetArgs {
     /// The customer's name.
     name: String,
     /// The complete policy, in TOML.
     #[arg(long, value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
 pub(super) fn run(command: PolicyCommand) -> Result {
     match command {
-        PolicyCommand::Show(ShowArgs { name, socket }) => {
-            let report: CustomerReport = socket.call(Op::CustomerShow { name })?;
+        PolicyCommand::Show(PolicyShowArgs { name, socket }) => {
+            let report: CustomerReport = socket.call(OperatorOp::CustomerShow { name })?;
             print(&report)
         }
-        PolicyCommand::Set(SetArgs { name, file, socket }) => {
+        PolicyCommand::Set(PolicySetArgs { name, file, socket }) => {
             let (policy, written) = read(&file, &name)?;
-            let show = Op::CustomerShow { name: name.clone() };
+            let show = OperatorOp::CustomerShow { name: name.clone() };
             let before: CustomerReport = socket.call(show)?;
-            let report: CustomerReport = socket.call(Op::PolicySet { name, policy })?;
+            let report: CustomerReport = socket.call(OperatorOp::PolicySet { name, policy })?;
 
             let both = before.policy.as_ref().zip(report.policy.as_ref());
-            for (key, how) in both.map_or_else(Vec::new, |(old, new)| loosened(old, new)) {
-                let why = match sets(&written, &key) {
+            for (key, how) in both.map_or_else(Vec::new, |(old, new)| loosened_settings(old, new)) {
+                let why = match has_key(&written, &key) {
                     true => "",
                     false => " (the default, because the file omits it)",
                 };
@@ -67,7 +67,7 @@ pub(super) fn run(command: PolicyCommand) -> Result {
 
             if let Some((old, new)) = both
                 && new.permit_window_days < old.permit_window_days
-                && !sets(&written, "permit_window_days")
+                && !has_key(&written, "permit_window_days")
             {
                 eprintln!(
                     "shortened `permit_window_days`: from {} to {} (because the file omits it)",
@@ -83,8 +83,8 @@ pub(super) fn run(command: PolicyCommand) -> Result {
 
 /// Reads a policy, and refuses a file that sets nothing. That would lift every restriction, and is usually what a
 /// failed `policy show >FILE` left.
-fn read(file: &Path, customer: &str) -> Result<(Policy, toml::Table)> {
-    let (policy, config::Source { table: written, .. }) = config::load_with_source(file)?;
+fn read(file: &Path, customer: &str) -> Result<(CustomerPolicy, toml::Table)> {
+    let (policy, config::ConfigSnapshot { table: written, .. }) = config::load_with_source(file)?;
     let is_setting = |value: &toml::Value| value.as_table().is_none_or(|table| !table.is_empty());
     if written.values().any(is_setting) {
         return Ok((policy, written));
@@ -94,27 +94,27 @@ fn read(file: &Path, customer: &str) -> Result<(Policy, toml::Table)> {
         "the policy file {} is empty: expected at least one setting; nothing was changed",
         file.display()
     );
-    Err(Error::new(Exit::Usage, what).remedy_is(format!(
+    Err(Error::new(ExitKind::Usage, what).remedy_is(format!(
         "edit the output of `dta customer policy show {customer}`; to return to the defaults, write only \
          `permit_window_days = 7`"
     )))
 }
 
 /// Whether the file has this dotted key.
-fn sets(table: &toml::Table, key: &str) -> bool {
+fn has_key(table: &toml::Table, key: &str) -> bool {
     match key.split_once('.') {
         Some((outer, inner)) => table
             .get(outer)
             .and_then(toml::Value::as_table)
-            .is_some_and(|table| sets(table, inner)),
+            .is_some_and(|table| has_key(table, inner)),
         None => table.contains_key(key),
     }
 }
 
 /// Each key by which `new` allows something that `old` refuses, and what that is.
-fn loosened(old: &Policy, new: &Policy) -> Vec<(String, String)> {
+fn loosened_settings(old: &CustomerPolicy, new: &CustomerPolicy) -> Vec<(String, String)> {
     // No `..`, so that a new setting cannot be forgotten here.
-    let Policy {
+    let CustomerPolicy {
         operations,
         permit_window_days,
         max_batch,
@@ -130,7 +130,7 @@ fn loosened(old: &Policy, new: &Policy) -> Vec<(String, String)> {
     let addresses = match (old.ip_ranges.is_empty(), ip_ranges.is_empty()) {
         (true, _) => None,
         (false, true) => Some("now allows every address".to_owned()),
-        (false, false) => listed(
+        (false, false) => format_list(
             "now allows",
             ip_ranges
                 .iter()
@@ -141,7 +141,7 @@ fn loosened(old: &Policy, new: &Policy) -> Vec<(String, String)> {
     let settings = [
         (
             "operations",
-            listed("now allows", operations.difference(&old.operations)),
+            format_list("now allows", operations.difference(&old.operations)),
         ),
         (
             "permit_window_days",
@@ -150,26 +150,26 @@ fn loosened(old: &Policy, new: &Policy) -> Vec<(String, String)> {
         ("max_batch", raised(old.max_batch, *max_batch)),
         (
             "suites",
-            listed("now allows", suites.map(|suite| suite.as_str())),
+            format_list("now allows", suites.map(|suite| suite.as_str())),
         ),
         ("ip_ranges", addresses),
         (
             "require_sealed",
-            listed(
+            format_list(
                 "no longer covers",
                 old.require_sealed.difference(require_sealed),
             ),
         ),
         (
             "origins",
-            listed(
+            format_list(
                 "now allows",
                 origins.difference(&old.origins).map(|one| one.as_str()),
             ),
         ),
     ];
 
-    let rates = Operation::ALL.into_iter().flat_map(|operation| {
+    let rates = PolicyOperation::ALL.into_iter().flat_map(|operation| {
         let old = old.rate(operation);
         let new = new.rate(operation);
         [
@@ -186,16 +186,17 @@ fn loosened(old: &Policy, new: &Policy) -> Vec<(String, String)> {
     all.filter_map(|(key, how)| Some((key, how?))).collect()
 }
 
-fn listed(words: &str, items: impl Iterator<Item = impl Display>) -> Option<String> {
+fn format_list(prefix: &str, items: impl Iterator<Item = impl Display>) -> Option<String> {
     let items: Vec<_> = items.map(|item| item.to_string()).collect();
-    (!items.is_empty()).then(|| format!("{words} {}", items.join(", ")))
+    (!items.is_empty()).then(|| format!("{prefix} {}", items.join(", ")))
 }
 
 fn print(report: &CustomerReport) -> Result {
     if is_json() {
         return print_json(&serde_json::json!(report.policy));
     }
-    let text = toml::to_string(&report.policy).map_err(|error| Error::new(Exit::Failed, error))?;
+    let text =
+        toml::to_string(&report.policy).map_err(|error| Error::new(ExitKind::Failed, error))?;
     print!("{text}");
     Ok(())
 }

@@ -3,18 +3,18 @@
 
 use std::path::PathBuf;
 
-use base::{Error, Exit, Result, files};
+use base::{Error, ExitKind, Result, files};
 use client::mpin_id::MpinId;
-use mpin::{Identity, IdentityPoint, Token};
+use mpin::{DeviceToken, Identity, IdentityPoint};
 
-use super::fetch::Dtas;
+use super::fetch::ShareFetcher;
 use super::files::DeviceFile;
 use super::pin;
-use crate::commands::request::KeyChoice;
+use crate::commands::request::MasterKeyArgs;
 
 /// `dta device enroll`
 #[derive(Debug, clap::Args)]
-pub(crate) struct EnrollArgs {
+pub(crate) struct DeviceEnrollArgs {
     /// The customer's configuration: its D-TAs and pins.
     #[arg(long, value_name = "FILE", required_unless_present = "invitation")]
     config: Option<PathBuf>,
@@ -31,17 +31,17 @@ pub(crate) struct EnrollArgs {
     #[arg(long, value_name = "FILE")]
     device: PathBuf,
     #[command(flatten)]
-    key: KeyChoice,
+    key: MasterKeyArgs,
     /// Read the PIN from the first line of this file instead of asking for it.
     #[arg(long, value_name = "FILE")]
     pin_file: Option<PathBuf>,
 }
 
 /// Enrols a device. Checks the file name and the PIN before it contacts any D-TA.
-pub(super) fn run(args: EnrollArgs) -> Result {
-    files::refuse_existing(&args.device)?;
+pub(super) fn run(args: DeviceEnrollArgs) -> Result {
+    files::ensure_absent(&args.device)?;
     if let Some(invitation) = &args.invitation {
-        return super::service::enrol(
+        return super::portal_client::enrol(
             invitation,
             &args.device,
             args.ca_file.as_deref(),
@@ -53,16 +53,16 @@ pub(super) fn run(args: EnrollArgs) -> Result {
         .config
         .zip(args.id)
         .expect("both are required without an invitation");
-    let dtas = Dtas::of(&config, &args.key)?;
-    let mpin_id = MpinId::new(&id).map_err(|error| Error::new(Exit::Failed, error))?;
+    let dtas = ShareFetcher::open(&config, &args.key)?;
+    let mpin_id = MpinId::new(&id).map_err(|error| Error::new(ExitKind::Failed, error))?;
     let pin = pin::choose(args.pin_file.as_deref(), None)?;
 
     let mpin_id = mpin_id.as_str().as_bytes().to_vec();
     let identity = Identity::of_mpin_id(&mpin_id);
     let (share, suite) = dtas.client_share(&identity)?;
     let point = IdentityPoint::hash(suite, &identity);
-    let token = Token::extract(share, &point, &pin)
-        .map_err(|error| Error::new(Exit::Failed, error).remedy_is("another PIN"))?;
+    let token = DeviceToken::extract(share, &point, &pin)
+        .map_err(|error| Error::new(ExitKind::Failed, error).remedy_is("another PIN"))?;
     DeviceFile::new(mpin_id, suite, token).write(&args.device)?;
 
     println!("enrolled {id} in {}", args.device.display());

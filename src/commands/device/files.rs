@@ -6,9 +6,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use base::files::{self, Privacy};
-use base::{Error, Exit, Result};
-use mpin::{DecodeError, Identity, ServerShare, Suite, Token, UnknownSuite};
+use base::files::{self, FileVisibility};
+use base::{Error, ExitKind, Result};
+use mpin::{DecodeError, DeviceToken, Identity, ServerShare, Suite, UnknownSuite};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use zeroize::{Zeroize, Zeroizing};
@@ -19,11 +19,11 @@ const VERSION: u8 = 1;
 pub struct DeviceFile {
     mpin_id: Vec<u8>,
     suite: Suite,
-    token: Token,
+    token: DeviceToken,
 }
 
 impl DeviceFile {
-    pub(super) fn new(mpin_id: Vec<u8>, suite: Suite, token: Token) -> Self {
+    pub(super) fn new(mpin_id: Vec<u8>, suite: Suite, token: DeviceToken) -> Self {
         Self {
             mpin_id,
             suite,
@@ -43,46 +43,48 @@ impl DeviceFile {
         self.suite
     }
 
-    pub(super) fn token(&self) -> &Token {
+    pub(super) fn token(&self) -> &DeviceToken {
         &self.token
     }
 
     /// Writes a new file, mode 0600.
     pub fn write(&self, path: &Path) -> Result {
-        let stored = Stored {
+        let stored = DeviceFileJson {
             version: VERSION,
             mpin_id: hex::encode(&self.mpin_id),
             suite: self.suite.to_string(),
             token: hex::encode(self.token.to_compressed()),
         };
         let text = serde_json::to_vec(&stored).map(Zeroizing::new);
-        let text = text.map_err(|error| Error::new(Exit::Failed, error))?;
-        Ok(files::create(path, &text, Privacy::Secret)?)
+        let text = text.map_err(|error| Error::new(ExitKind::Failed, error))?;
+        Ok(files::create(path, &text, FileVisibility::Secret)?)
     }
 
-    pub fn read(path: &Path) -> Result<Self, FileError> {
+    pub fn read(path: &Path) -> Result<Self, DeviceFileError> {
         let text = read(path)?;
-        let stored: Stored = serde_json::from_str(&text).map_err(|source| FileError::Json {
-            path: path.to_owned(),
-            source,
-        })?;
+        let stored: DeviceFileJson =
+            serde_json::from_str(&text).map_err(|source| DeviceFileError::Json {
+                path: path.to_owned(),
+                source,
+            })?;
         if stored.version != VERSION {
             let path = path.to_owned();
             let found = stored.version;
-            return Err(FileError::Version { path, found });
+            return Err(DeviceFileError::Version { path, found });
         }
 
         let suite = stored.suite.parse();
-        let suite = suite.map_err(|source| FileError::Suite {
+        let suite = suite.map_err(|source| DeviceFileError::Suite {
             path: path.to_owned(),
             source,
         })?;
 
         let token = unhex(path, "token", &stored.token)?;
-        let token = Token::from_compressed(&token).map_err(|source| FileError::Point {
-            path: path.to_owned(),
-            source,
-        })?;
+        let token =
+            DeviceToken::from_compressed(&token).map_err(|source| DeviceFileError::Point {
+                path: path.to_owned(),
+                source,
+            })?;
 
         Ok(Self {
             mpin_id: unhex(path, "mpin_id", &stored.mpin_id)?.to_vec(),
@@ -93,9 +95,9 @@ impl DeviceFile {
 }
 
 /// Reads a combined server share: 192 hexadecimal digits.
-pub fn read_server_share(path: &Path) -> Result<ServerShare, FileError> {
+pub fn read_server_share(path: &Path) -> Result<ServerShare, DeviceFileError> {
     let bytes = unhex(path, "server share", read(path)?.trim())?;
-    ServerShare::from_compressed(&bytes).map_err(|source| FileError::Point {
+    ServerShare::from_compressed(&bytes).map_err(|source| DeviceFileError::Point {
         path: path.to_owned(),
         source,
     })
@@ -103,32 +105,36 @@ pub fn read_server_share(path: &Path) -> Result<ServerShare, FileError> {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Stored {
+struct DeviceFileJson {
     version: u8,
     mpin_id: String,
     suite: String,
     token: String,
 }
 
-impl Drop for Stored {
+impl Drop for DeviceFileJson {
     fn drop(&mut self) {
         self.token.zeroize();
     }
 }
 
-fn read(path: &Path) -> Result<Zeroizing<String>, FileError> {
+fn read(path: &Path) -> Result<Zeroizing<String>, DeviceFileError> {
     base::text::read(path)
-        .map(|text| base::text::trimmed(&text))
-        .map_err(|source| FileError::Read {
+        .map(|text| base::text::tidy_and_trim(&text))
+        .map_err(|source| DeviceFileError::Read {
             path: path.to_owned(),
             source,
         })
 }
 
-fn unhex(path: &Path, field: &'static str, text: &str) -> Result<Zeroizing<Vec<u8>>, FileError> {
+fn unhex(
+    path: &Path,
+    field: &'static str,
+    text: &str,
+) -> Result<Zeroizing<Vec<u8>>, DeviceFileError> {
     hex::decode(text)
         .map(Zeroizing::new)
-        .map_err(|_| FileError::Hex {
+        .map_err(|_| DeviceFileError::Hex {
             path: path.to_owned(),
             field,
         })
@@ -136,7 +142,7 @@ fn unhex(path: &Path, field: &'static str, text: &str) -> Result<Zeroizing<Vec<u
 
 /// Why a file could not be read or written.
 #[derive(Debug, Error)]
-pub enum FileError {
+pub enum DeviceFileError {
     #[error("cannot read {}", path.display())]
     Read { path: PathBuf, source: io::Error },
     #[error("{} is not a device file", path.display())]
@@ -154,9 +160,9 @@ pub enum FileError {
     Point { path: PathBuf, source: DecodeError },
 }
 
-impl From<FileError> for Error {
-    fn from(error: FileError) -> Self {
-        Error::new(Exit::Failed, error)
+impl From<DeviceFileError> for Error {
+    fn from(error: DeviceFileError) -> Self {
+        Error::new(ExitKind::Failed, error)
             .remedy_is("check the file name; `dta device enroll` creates a device file")
     }
 }

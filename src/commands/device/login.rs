@@ -4,21 +4,23 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 
 use base::time::unix_seconds;
-use base::{Error, Exit, Result};
-use mpin::device::{DatedPermit, Device, DeviceError, Factors};
-use mpin::server::Login;
-use mpin::{Challenge, Day, ScalarError};
+use base::{Error, ExitKind, Result};
+use mpin::device::{DatedPermit, Device, DeviceError, LoginFactors};
+use mpin::server::LoginVerdict;
+use mpin::{ChallengeScalar, Day, ScalarError};
 use thiserror::Error;
 
-use super::fetch::Dtas;
+use super::fetch::ShareFetcher;
 use super::files::DeviceFile;
-use super::messages::{Answer, Hello, LineError, Lines, Reply, VERSION};
 use super::pin;
-use crate::commands::request::KeyChoice;
+use super::test_server_protocol::{
+    ChallengeResponse, DeviceHello, JsonLineError, JsonLineStream, TestServerReply, VERSION,
+};
+use crate::commands::request::MasterKeyArgs;
 
 /// `dta device login`
 #[derive(Debug, clap::Args)]
-pub(crate) struct LoginArgs {
+pub(crate) struct DeviceLoginArgs {
     /// The device file that `dta device enroll` created.
     #[arg(long, value_name = "FILE")]
     device: PathBuf,
@@ -32,7 +34,7 @@ pub(crate) struct LoginArgs {
     #[arg(long, value_name = "FILE", group = "permit", requires = "server")]
     config: Option<PathBuf>,
     #[command(flatten)]
-    key: KeyChoice,
+    key: MasterKeyArgs,
     /// Log in without a time permit.
     #[arg(long, group = "permit", requires = "server")]
     no_permit: bool,
@@ -45,9 +47,9 @@ pub(crate) struct LoginArgs {
 }
 
 /// Logs in and prints the result.
-pub(super) fn run(args: LoginArgs) -> Result {
+pub(super) fn run(args: DeviceLoginArgs) -> Result {
     let Some(server) = args.server else {
-        return super::service::log_in(
+        return super::portal_client::log_in(
             &args.device,
             args.at,
             args.pin_file.as_deref(),
@@ -58,13 +60,15 @@ pub(super) fn run(args: LoginArgs) -> Result {
     let file = DeviceFile::read(&args.device)?;
     let day = Day::from_unix_seconds(unix_seconds());
     let permit = match &args.config {
-        Some(config) => Some(Dtas::of(config, &args.key)?.time_permit(&file.identity(), day)?),
+        Some(config) => {
+            Some(ShareFetcher::open(config, &args.key)?.time_permit(&file.identity(), day)?)
+        }
         None => None,
     };
 
     let pin = pin::read(args.pin_file.as_deref())?;
     let identity = file.identity();
-    let factors = Factors {
+    let factors = LoginFactors {
         suite: file.suite(),
         identity: &identity,
         token: file.token(),
@@ -74,14 +78,14 @@ pub(super) fn run(args: LoginArgs) -> Result {
         Some(permit) => Device::with_permit(&factors, &DatedPermit { day, permit }),
         None => Device::without_permit(&factors),
     }
-    .map_err(|error| Error::new(Exit::Failed, error))?;
+    .map_err(|error| Error::new(ExitKind::Failed, error))?;
 
     match log_in(server, &device, file.mpin_id())? {
-        Login::Accepted => {
+        LoginVerdict::Accepted => {
             println!("accepted");
             Ok(())
         }
-        Login::BadPin => Err(Error::new(Exit::Refused, "refused: wrong PIN")
+        LoginVerdict::BadPin => Err(Error::new(ExitKind::Refused, "refused: wrong PIN")
             .remedy_is("the right PIN; if it was right, enrol the device again")),
     }
 }
@@ -91,13 +95,13 @@ pub(super) fn log_in(
     server: SocketAddr,
     device: &Device,
     mpin_id: &[u8],
-) -> Result<Login, SessionError> {
-    let stream =
-        TcpStream::connect(server).map_err(|source| SessionError::Connect { server, source })?;
-    let mut lines = Lines::new(stream).map_err(LineError::from)?;
+) -> Result<LoginVerdict, DeviceLoginError> {
+    let stream = TcpStream::connect(server)
+        .map_err(|source| DeviceLoginError::Connect { server, source })?;
+    let mut lines = JsonLineStream::new(stream).map_err(JsonLineError::from)?;
 
     let login = device.begin().map_err(DeviceError::from)?;
-    lines.send(&Hello {
+    lines.send(&DeviceHello {
         version: VERSION,
         mpin_id: hex::encode(mpin_id),
         day: device.claim().day().map(Day::number),
@@ -105,47 +109,49 @@ pub(super) fn log_in(
     })?;
 
     let (y, with_proof) = match receive(&mut lines)? {
-        Reply::Challenge { y } => (challenge(&y)?, false),
-        Reply::ChallengeWithProof { y } => (challenge(&y)?, true),
-        _ => return Err(SessionError::Unexpected),
+        TestServerReply::Challenge { y } => (parse_challenge(&y)?, false),
+        TestServerReply::ChallengeWithProof { y } => (parse_challenge(&y)?, true),
+        _ => return Err(DeviceLoginError::Unexpected),
     };
 
     let proof = with_proof.then(|| hex::encode(login.proof(&y.to_be_bytes()).to_bytes()));
-    lines.send(&Answer {
+    lines.send(&ChallengeResponse {
         v: hex::encode(login.respond(&y)?.to_compressed()),
         proof,
     })?;
 
     match receive(&mut lines)? {
-        Reply::Accepted => Ok(Login::Accepted),
-        Reply::BadPin => Ok(Login::BadPin),
-        _ => Err(SessionError::Unexpected),
+        TestServerReply::Accepted => Ok(LoginVerdict::Accepted),
+        TestServerReply::BadPin => Ok(LoginVerdict::BadPin),
+        _ => Err(DeviceLoginError::Unexpected),
     }
 }
 
-fn receive(lines: &mut Lines) -> Result<Reply, SessionError> {
+fn receive(lines: &mut JsonLineStream) -> Result<TestServerReply, DeviceLoginError> {
     match lines.receive()? {
-        Reply::Refused { reason, remedy } => Err(SessionError::Refused { reason, remedy }),
+        TestServerReply::Refused { reason, remedy } => {
+            Err(DeviceLoginError::Refused { reason, remedy })
+        }
         reply => Ok(reply),
     }
 }
 
-fn challenge(text: &str) -> Result<Challenge, SessionError> {
+fn parse_challenge(text: &str) -> Result<ChallengeScalar, DeviceLoginError> {
     let mut bytes = [0; 32];
-    hex::decode_to_slice(text, &mut bytes).map_err(|_| SessionError::Unexpected)?;
-    Ok(Challenge::from_be_bytes(&bytes)?)
+    hex::decode_to_slice(text, &mut bytes).map_err(|_| DeviceLoginError::Unexpected)?;
+    Ok(ChallengeScalar::from_be_bytes(&bytes)?)
 }
 
 /// Why a login could not be completed.
 #[derive(Debug, Error)]
-pub(super) enum SessionError {
+pub(super) enum DeviceLoginError {
     #[error("cannot reach the M-Pin server at {server}")]
     Connect {
         server: SocketAddr,
         source: std::io::Error,
     },
     #[error("no answer from the M-Pin server")]
-    Line(#[from] LineError),
+    Line(#[from] JsonLineError),
     #[error("refused: {reason}")]
     Refused {
         reason: String,
@@ -159,16 +165,16 @@ pub(super) enum SessionError {
     Device(#[from] DeviceError),
 }
 
-impl From<SessionError> for Error {
-    fn from(error: SessionError) -> Self {
+impl From<DeviceLoginError> for Error {
+    fn from(error: DeviceLoginError) -> Self {
         let (exit, remedy) = match &error {
-            SessionError::Connect { .. } => {
+            DeviceLoginError::Connect { .. } => {
                 let server =
                     "dta device server --server-share FILE, then pass its address to --server";
-                (Exit::Failed, Some(server.to_owned()))
+                (ExitKind::Failed, Some(server.to_owned()))
             }
-            SessionError::Refused { remedy, .. } => (Exit::Refused, remedy.clone()),
-            _ => (Exit::Failed, None),
+            DeviceLoginError::Refused { remedy, .. } => (ExitKind::Refused, remedy.clone()),
+            _ => (ExitKind::Failed, None),
         };
         Error::new(exit, error).with_remedy(remedy)
     }

@@ -2,69 +2,68 @@
 
 use std::path::Path;
 
-use base::{Error, Exit, Result};
-use cli_support::console::{self, Needed};
+use base::{Error, ExitKind, Result};
+use cli_support::terminal_io::{self, RequiredInput};
 use mpin::Pin;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-const PIN: Needed = Needed {
+const PIN: RequiredInput = RequiredInput {
     what: "the PIN",
-    instead: "pass --pin-file FILE, or run this command in a terminal",
+    remedy: "pass --pin-file FILE, or run this command in a terminal",
 };
 
 /// Asks once, or reads the first line of the file.
 pub(super) fn read(file: Option<&Path>) -> Result<Pin> {
-    parse(&typed(file)?)
+    parse(&read_digits(file)?)
 }
 
 /// The PIN of a login, and the way to a new one if the service demands that.
-pub(super) struct Pins<'a> {
+pub(super) struct PinInput<'a> {
     typed: Zeroizing<String>,
-    is_from_a_file: bool,
+    is_from_file: bool,
     new_file: Option<&'a Path>,
 }
 
-impl<'a> Pins<'a> {
+impl<'a> PinInput<'a> {
     pub(super) fn read(file: Option<&Path>, new_file: Option<&'a Path>) -> Result<Self> {
         Ok(Self {
-            typed: typed(file)?,
-            is_from_a_file: file.is_some(),
+            typed: read_digits(file)?,
+            is_from_file: file.is_some(),
             new_file,
         })
     }
 
-    pub(super) fn present(&self) -> Result<Pin> {
+    pub(super) fn current(&self) -> Result<Pin> {
         parse(&self.typed)
     }
 
     /// Whether there is somebody to ask for a new PIN, or a file with one.
     pub(super) fn can_choose(&self) -> bool {
-        self.new_file.is_some() || !self.is_from_a_file
+        self.new_file.is_some() || !self.is_from_file
     }
 
     /// Another PIN of the same length.
     pub(super) fn choose(&self) -> Result<Pin> {
-        let new = chosen(self.new_file, Some(self.typed.len()))?;
+        let new = read_new_digits(self.new_file, Some(self.typed.len()))?;
         if new.as_bytes().ct_eq(self.typed.as_bytes()).into() {
-            return Err(
-                Error::new(Exit::Failed, "the new PIN is the old one").remedy_is("choose another")
-            );
+            return Err(Error::new(ExitKind::Failed, "the new PIN is the old one")
+                .remedy_is("choose another"));
         }
         parse(&new)
     }
 }
 
-fn typed(file: Option<&Path>) -> Result<Zeroizing<String>> {
+fn read_digits(file: Option<&Path>) -> Result<Zeroizing<String>> {
     file.map_or_else(|| prompt("PIN: "), from_file)
 }
 
 /// Asks twice, or reads the first line of the file. A service may require a certain number of `digits`.
 pub(super) fn choose(file: Option<&Path>, digits: Option<usize>) -> Result<Pin> {
-    parse(&chosen(file, digits)?)
+    parse(&read_new_digits(file, digits)?)
 }
 
-fn chosen(file: Option<&Path>, digits: Option<usize>) -> Result<Zeroizing<String>> {
+fn read_new_digits(file: Option<&Path>, digits: Option<usize>) -> Result<Zeroizing<String>> {
     let wanted = digits.map_or("4 to 8".to_owned(), |digits| digits.to_string());
     let first = file.map_or_else(
         || prompt(&format!("New PIN ({wanted} digits): ")),
@@ -74,22 +73,22 @@ fn chosen(file: Option<&Path>, digits: Option<usize>) -> Result<Zeroizing<String
     parse(&first)?;
     if digits.is_some_and(|digits| digits != first.len()) {
         return Err(Error::new(
-            Exit::Failed,
+            ExitKind::Failed,
             format!("this service requires a PIN of {wanted} digits"),
         ));
     }
 
     if file.is_none() && *first != *prompt("Repeat the PIN: ")? {
-        return Err(Error::new(Exit::Failed, "the two PINs do not match"));
+        return Err(Error::new(ExitKind::Failed, "the two PINs do not match"));
     }
     Ok(first)
 }
 
 fn from_file(path: &Path) -> Result<Zeroizing<String>> {
     let text = base::text::read(path)
-        .map(|text| base::text::trimmed(&text))
+        .map(|text| base::text::tidy_and_trim(&text))
         .map_err(|error| {
-            Error::new(Exit::Failed, error)
+            Error::new(ExitKind::Failed, error)
                 .remedy_is(format!("a readable PIN file instead of {}", path.display()))
         })?;
     Ok(Zeroizing::new(
@@ -98,10 +97,10 @@ fn from_file(path: &Path) -> Result<Zeroizing<String>> {
 }
 
 fn prompt(label: &str) -> Result<Zeroizing<String>> {
-    Ok(Zeroizing::new(console::ask_secret(label, PIN)?))
+    Ok(Zeroizing::new(terminal_io::ask_secret(label, PIN)?))
 }
 
 fn parse(digits: &str) -> Result<Pin> {
     Pin::from_digits(digits)
-        .map_err(|error| Error::new(Exit::Failed, error).with_remedy(error.remedy()))
+        .map_err(|error| Error::new(ExitKind::Failed, error).with_remedy(error.remedy()))
 }

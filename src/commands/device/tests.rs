@@ -6,18 +6,18 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::thread::JoinHandle;
 
 use base::time::unix_seconds;
-use mpin::device::{DatedPermit, Device, Factors};
-use mpin::server::{Login, PermitPolicy};
+use mpin::device::{DatedPermit, Device, LoginFactors};
+use mpin::server::{LoginVerdict, PermitPolicy};
 use mpin::{
-    ClientShare, Day, Identity, IdentityPoint, MasterSecret, PermitPoint, Pin, ServerShare, Suite,
-    TimePermit, Token,
+    ClientShare, Day, DeviceToken, Identity, IdentityPoint, MasterSecret, PermitPoint, Pin,
+    ServerShare, Suite, TimePermit,
 };
 
 use super::files::{self, DeviceFile};
-use super::login::{SessionError, log_in};
-use super::messages::{Answer, Lines, Reply};
+use super::login::{DeviceLoginError, log_in};
 use super::pin;
-use super::server::{Refusal, TestServer};
+use super::test_server::{TestServer, TestServerRefusal};
+use super::test_server_protocol::{ChallengeResponse, JsonLineStream, TestServerReply};
 
 const MPIN_ID: &[u8] = b"{\"id\":\"alice@example.com\"}";
 
@@ -29,19 +29,19 @@ fn issuers() -> [MasterSecret; 2] {
     ]
 }
 
-fn token(issuers: &[MasterSecret; 2], pin: &Pin) -> Token {
+fn token(issuers: &[MasterSecret; 2], pin: &Pin) -> DeviceToken {
     let point = IdentityPoint::hash(Suite::Ro, &Identity::of_mpin_id(MPIN_ID));
     let shares = issuers.each_ref().map(|issuer| issuer.client_share(&point));
-    Token::extract(ClientShare::combine(&shares).unwrap(), &point, pin).unwrap()
+    DeviceToken::extract(ClientShare::combine(&shares).unwrap(), &point, pin).unwrap()
 }
 
-type Served = Result<(String, Login), Refusal>;
+type ServerOutcome = Result<(String, LoginVerdict), TestServerRefusal>;
 
 /// Serves one connection and returns the result as the server saw it.
 fn serve_once(
     issuers: &[MasterSecret; 2],
     policy: PermitPolicy,
-) -> (SocketAddr, JoinHandle<Served>) {
+) -> (SocketAddr, JoinHandle<ServerOutcome>) {
     let share = ServerShare::combine(&issuers.each_ref().map(MasterSecret::server_share)).unwrap();
     let server = TestServer::new(share, policy, Suite::Ro);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -50,10 +50,10 @@ fn serve_once(
     (address, serving)
 }
 
-fn device(token: &Token, pin: u32, permit: Option<&TimePermit>) -> Device {
+fn device(token: &DeviceToken, pin: u32, permit: Option<&TimePermit>) -> Device {
     let identity = Identity::of_mpin_id(MPIN_ID);
     let pin = Pin::new(pin).unwrap();
-    let factors = Factors {
+    let factors = LoginFactors {
         suite: Suite::Ro,
         identity: &identity,
         token,
@@ -85,9 +85,12 @@ fn the_right_pin_and_permit_are_accepted_across_a_socket() {
     let permit = TimePermit::combine(&permits).unwrap();
     let (address, serving) = serve_once(&issuers, PermitPolicy::Required);
     let outcome = log_in(address, &device(&token, 1234, Some(&permit)), MPIN_ID).unwrap();
-    assert_eq!(outcome, Login::Accepted);
+    assert_eq!(outcome, LoginVerdict::Accepted);
     let (mpin_id, outcome) = serving.join().unwrap().unwrap();
-    assert_eq!((mpin_id.as_bytes(), outcome), (MPIN_ID, Login::Accepted));
+    assert_eq!(
+        (mpin_id.as_bytes(), outcome),
+        (MPIN_ID, LoginVerdict::Accepted)
+    );
 }
 
 #[test]
@@ -101,15 +104,18 @@ fn a_server_that_requires_the_proof_gets_it_and_refuses_a_device_without() {
     let serving =
         std::thread::spawn(move || [(); 3].map(|()| server.serve(listener.accept().unwrap().0)));
     let device = device(&token(&issuers, &Pin::new(1234).unwrap()), 1234, None);
-    assert_eq!(log_in(address, &device, MPIN_ID).unwrap(), Login::Accepted);
+    assert_eq!(
+        log_in(address, &device, MPIN_ID).unwrap(),
+        LoginVerdict::Accepted
+    );
     let u = hex::encode(device.begin().unwrap().u().to_compressed());
     let _open = [None, Some("01".repeat(64))].map(|proof| {
-        let mut lines = Lines::new(TcpStream::connect(address).unwrap()).unwrap();
+        let mut lines = JsonLineStream::new(TcpStream::connect(address).unwrap()).unwrap();
         lines
             .send(&serde_json::json!({ "version": 1, "mpin_id": "00", "u": u }))
             .unwrap();
         lines
-            .send(&Answer {
+            .send(&ChallengeResponse {
                 v: u.clone(),
                 proof,
             })
@@ -133,9 +139,9 @@ fn a_wrong_pin_is_refused_across_a_socket() {
     let (address, serving) = serve_once(&issuers, PermitPolicy::NotRequired);
     assert_eq!(
         log_in(address, &device(&token, 4321, None), MPIN_ID).unwrap(),
-        Login::BadPin
+        LoginVerdict::BadPin
     );
-    assert_eq!(serving.join().unwrap().unwrap().1, Login::BadPin);
+    assert_eq!(serving.join().unwrap().unwrap().1, LoginVerdict::BadPin);
 }
 
 #[test]
@@ -148,7 +154,7 @@ fn a_login_without_a_permit_is_refused_across_a_socket_where_one_is_required() {
         error.to_string(),
         "refused: a time permit is required, but the login names no day"
     );
-    let SessionError::Refused { remedy, .. } = error else {
+    let DeviceLoginError::Refused { remedy, .. } = error else {
         panic!("{error}");
     };
     assert_eq!(
@@ -183,11 +189,13 @@ fn a_line_that_is_no_login_is_refused_and_said() {
         let (address, serving) = serve_once(&issuers, PermitPolicy::NotRequired);
         let mut stream = TcpStream::connect(address).unwrap();
         writeln!(stream, "{line}").unwrap();
-        let Reply::Refused { reason: said, .. } = Lines::new(stream).unwrap().receive().unwrap()
+        let TestServerReply::Refused {
+            reason: message, ..
+        } = JsonLineStream::new(stream).unwrap().receive().unwrap()
         else {
             panic!("{line} was not refused");
         };
-        assert!(said.contains(reason), "{line}: {said}");
+        assert!(message.contains(reason), "{line}: {message}");
         assert!(serving.join().unwrap().is_err());
     }
 }
@@ -199,9 +207,9 @@ fn a_line_without_an_end_is_refused() {
     stream.write_all(&[b' '; 5000]).unwrap();
     let refusal = serving.join().unwrap().unwrap_err();
     assert!(
-        refusal.in_full().contains("longer than 4096 bytes"),
+        refusal.full_message().contains("longer than 4096 bytes"),
         "{}",
-        refusal.in_full()
+        refusal.full_message()
     );
 }
 
@@ -264,10 +272,10 @@ fn a_pin_file_gives_its_first_line_and_a_bad_pin_is_not_repeated() {
     pin::read(Some(&path)).unwrap();
     pin::choose(Some(&path), None).unwrap();
     std::fs::write(&path, "47x1").unwrap();
-    let said = format!("{:?}", pin::read(Some(&path)).unwrap_err());
+    let message = format!("{:?}", pin::read(Some(&path)).unwrap_err());
     assert!(
-        said.contains("PinError") && !said.contains("47x1"),
-        "{said}"
+        message.contains("PinError") && !message.contains("47x1"),
+        "{message}"
     );
     let missing = pin::read(Some(&directory.path().join("none"))).unwrap_err();
     assert!(format!("{missing:?}").contains("a readable PIN file"));

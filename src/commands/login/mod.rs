@@ -8,32 +8,32 @@ use std::path::{Path, PathBuf};
 
 use base::error::failed;
 use base::time::{Timestamp, parse_since, parse_until};
-use base::{Error, Exit, Result};
+use base::{Error, ExitKind, Result};
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
-use cli_support::consent::CONSENT;
-use cli_support::console::{self};
+use cli_support::confirmation::CONSENT;
 use cli_support::output;
+use cli_support::terminal_io::{self};
 use login::Seconds;
-use login::ids::Epoch;
+use login::ids::PageEpoch;
 use login::settings::Origin;
-use login_server::portal::files::{FILES, POLICY, epoch_of, page};
-use login_server::verifier::operator::Order;
-use login_server::verifier::{self, Loaded, database, summary};
+use login_server::portal::page_assets::{PAGE_ASSETS, PAGE_CSP, epoch_of, render_page};
+use login_server::verifier::operator::LoginOperatorRequest;
+use login_server::verifier::{self, LoadedVerifierConfig, database, status_text};
 use serde_json::json;
 
-use self::verifier_client::{Common, ask};
-use crate::commands::request::wait;
-use login_server::web::Agent;
+use self::verifier_client::{VerifierArgs, call_verifier};
+use crate::commands::request::run_blocking;
+use login_server::http_client::HttpUserAgent;
 
 /// `dta login ...`
 #[derive(Debug)]
 pub(crate) enum LoginCommand {
-    Guided(install::LoginCommand),
-    Upkeep(Common, Upkeep),
+    Guided(install::GuidedLoginCommand),
+    Maintenance(VerifierArgs, MaintenanceCommand),
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Upkeep {
+pub(crate) enum MaintenanceCommand {
     /// After a break-in at a portal, revoke every device that was invited, enrolled or used during it.
     ///
     /// Also ends the sessions and invitations created before the break-in ended, and moves the PIN page to a path
@@ -43,10 +43,10 @@ pub(crate) enum Upkeep {
     )]
     Clean {
         /// When the break-in began.
-        #[arg(long, value_name = "TIME", value_parser = |text: &str| now_or(parse_since, text))]
+        #[arg(long, value_name = "TIME", value_parser = |text: &str| parse_time_or_now(parse_since, text))]
         from: Seconds,
         /// When the break-in ended.
-        #[arg(long, value_name = "TIME", value_parser = |text: &str| now_or(parse_until, text))]
+        #[arg(long, value_name = "TIME", value_parser = |text: &str| parse_time_or_now(parse_until, text))]
         to: Seconds,
         /// Show what would happen, without changing anything.
         #[arg(long)]
@@ -76,13 +76,13 @@ pub(crate) enum Upkeep {
     },
 }
 
-// Not derived, because each command of `Upkeep` gets the flags here that it inherits under `dta user`.
+// Not derived, because each command of `MaintenanceCommand` gets the flags here that it inherits under `dta user`.
 impl Subcommand for LoginCommand {
     fn augment_subcommands(login: Command) -> Command {
-        let guided = install::LoginCommand::augment_subcommands(login);
-        Upkeep::augment_subcommands(guided).mut_subcommands(|command| {
-            if Upkeep::has_subcommand(command.get_name()) {
-                Common::augment_args(command)
+        let guided = install::GuidedLoginCommand::augment_subcommands(login);
+        MaintenanceCommand::augment_subcommands(guided).mut_subcommands(|command| {
+            if MaintenanceCommand::has_subcommand(command.get_name()) {
+                VerifierArgs::augment_args(command)
             } else {
                 command
             }
@@ -94,18 +94,21 @@ impl Subcommand for LoginCommand {
     }
 
     fn has_subcommand(name: &str) -> bool {
-        install::LoginCommand::has_subcommand(name) || Upkeep::has_subcommand(name)
+        install::GuidedLoginCommand::has_subcommand(name)
+            || MaintenanceCommand::has_subcommand(name)
     }
 }
 
 impl FromArgMatches for LoginCommand {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         match matches.subcommand() {
-            Some((name, flags)) if Upkeep::has_subcommand(name) => Ok(Self::Upkeep(
-                Common::from_arg_matches(flags)?,
-                Upkeep::from_arg_matches(matches)?,
-            )),
-            _ => install::LoginCommand::from_arg_matches(matches).map(Self::Guided),
+            Some((name, flags)) if MaintenanceCommand::has_subcommand(name) => {
+                Ok(Self::Maintenance(
+                    VerifierArgs::from_arg_matches(flags)?,
+                    MaintenanceCommand::from_arg_matches(matches)?,
+                ))
+            }
+            _ => install::GuidedLoginCommand::from_arg_matches(matches).map(Self::Guided),
         }
     }
 
@@ -118,58 +121,65 @@ impl FromArgMatches for LoginCommand {
 pub(crate) fn run_login(command: LoginCommand) -> Result {
     match command {
         LoginCommand::Guided(command) => install::run_login(command),
-        LoginCommand::Upkeep(common, command) => command.run(&common),
+        LoginCommand::Maintenance(verifier_args, command) => command.run(&verifier_args),
     }
 }
 
-impl Upkeep {
-    pub(super) fn run(self, common: &Common) -> Result {
+impl MaintenanceCommand {
+    pub(super) fn run(self, verifier_args: &VerifierArgs) -> Result {
         match self {
             Self::Clean { from, to, .. } if from > to => {
-                Err(Error::new(Exit::Usage, "--from is after --to"))
+                Err(Error::new(ExitKind::Usage, "--from is after --to"))
             }
             Self::Clean { from, to, dry_run } => {
-                let print = |all: &Vec<_>| report::cleaned(all, dry_run);
-                common
-                    .order(&Order::Clean { from, to, dry_run }, print)
+                let print = |all: &Vec<_>| report::print_cleanup(all, dry_run);
+                verifier_args
+                    .call_and_print(&LoginOperatorRequest::Clean { from, to, dry_run }, print)
                     .map(drop)
             }
-            Self::Resume => common.order(&Order::Resume, report::status).map(drop),
-            Self::Acknowledge { yes } => acknowledge(common, yes),
+            Self::Resume => verifier_args
+                .call_and_print(&LoginOperatorRequest::Resume, report::print_status)
+                .map(drop),
+            Self::Acknowledge { yes } => acknowledge(verifier_args, yes),
             Self::NewDatabase => {
-                database::begin_anew(&Loaded::read(&common.path()?)?)?;
+                database::create_empty(&LoadedVerifierConfig::read(&verifier_args.path()?)?)?;
                 output::print(&json!({ "users": 0 }), |_| {
                     println!(
                         "made a database without users; start the verifier, and add them again"
                     )
                 })
             }
-            Self::CheckPage { url, ca_file } => check_page(&url, Agent::new(ca_file.as_deref())?),
+            Self::CheckPage { url, ca_file } => {
+                check_page(&url, HttpUserAgent::new(ca_file.as_deref())?)
+            }
         }
     }
 }
 
 /// `dta status` for a login.
-pub(crate) fn status(common: &Common) -> Result {
-    report::verdict(&common.order(&Order::Status, report::status)?)
+pub(crate) fn status(verifier_args: &VerifierArgs) -> Result {
+    report::ensure_serving(
+        &verifier_args.call_and_print(&LoginOperatorRequest::Status, report::print_status)?,
+    )
 }
 
 /// `dta backup --out` for a login.
-pub(crate) fn back_up(common: &Common, out: &Path) -> Result {
-    verifier::back_up(&common.config()?, out)?;
+pub(crate) fn back_up(verifier_args: &VerifierArgs, out: &Path) -> Result {
+    verifier::back_up(&verifier_args.config()?, out)?;
     output::print(&json!({ "file": out }), |_| {
         println!("wrote {}", out.display())
     })
 }
 
-fn check_page(origin: &Origin, mut agent: Agent) -> Result {
-    let mut get = |path: &str| wait(agent.get(&origin.url().join(path).map_err(failed)?))?;
+fn check_page(origin: &Origin, mut agent: HttpUserAgent) -> Result {
+    let mut get = |path: &str| run_blocking(agent.get(&origin.url().join(path).map_err(failed)?))?;
 
     // The files are checked where the served page loads them, and where the page of an earlier release did.
     let first = get("/")?;
-    let epoch = epoch_of(&String::from_utf8_lossy(first.body())).unwrap_or(Epoch(login::random()));
-    let mut served = vec![("/", bytes::Bytes::from(page(epoch, "")), vec![first])];
-    for (path, file) in &*FILES {
+    let epoch =
+        epoch_of(&String::from_utf8_lossy(first.body())).unwrap_or(PageEpoch(login::random()));
+    let mut served = vec![("/", bytes::Bytes::from(render_page(epoch, "")), vec![first])];
+    for (path, file) in &*PAGE_ASSETS {
         let moved = format!("{}{}", epoch.path(), &path[1..]);
         let replies = vec![get(path)?, get(&moved)?];
         served.push((path.as_str(), file.content.clone(), replies));
@@ -182,7 +192,7 @@ fn check_page(origin: &Origin, mut agent: Agent) -> Result {
     for (path, content, mut replies) in served {
         replies.retain(|reply| {
             let policy = reply.headers().get("content-security-policy");
-            *reply.body() != content || policy.is_none_or(|policy| policy != POLICY)
+            *reply.body() != content || policy.is_none_or(|policy| policy != PAGE_CSP)
         });
         if replies.is_empty() {
             same += 1;
@@ -213,7 +223,7 @@ fn check_page(origin: &Origin, mut agent: Agent) -> Result {
     }
 
     Err(Error::new(
-        Exit::Refused,
+        ExitKind::Refused,
         format!("these differ: {}", differing.join(" ")),
     )
     .remedy_is(
@@ -221,7 +231,7 @@ fn check_page(origin: &Origin, mut agent: Agent) -> Result {
     ))
 }
 
-fn now_or(
+fn parse_time_or_now(
     parse: fn(&str) -> Result<Timestamp, &'static str>,
     text: &str,
 ) -> Result<Seconds, &'static str> {
@@ -232,62 +242,70 @@ fn now_or(
 }
 
 /// Acknowledges only the findings that it has shown, whatever the verifier finds meanwhile.
-fn acknowledge(common: &Common, yes: bool) -> Result {
-    let status: login_server::verifier::Status = ask(&common.config()?, &Order::Status)?;
+fn acknowledge(verifier_args: &VerifierArgs, yes: bool) -> Result {
+    let status: login_server::verifier::VerifierStatus =
+        call_verifier(&verifier_args.config()?, &LoginOperatorRequest::Status)?;
     let mut findings = status.logs.unwrap_or_default().findings;
-    let forgotten = install::forgotten_customers(&common.path()?, &findings)?;
+    let forgotten = install::untracked_old_customers(&verifier_args.path()?, &findings)?;
     findings.unsuspended.extend(forgotten.iter().cloned());
 
     output::print(&findings, |findings| {
-        print!("{}", report::unknown_requests(findings))
+        print!("{}", report::format_unknown_requests(findings))
     })?;
     output::check_written()?;
 
-    let unsuspended = summary::unsuspended(&findings);
+    let unsuspended = status_text::unsuspended_warning(&findings);
     if let Some(what) = &unsuspended {
         eprintln!("{what}");
     }
-    if let Some(untold) = summary::untold(&findings) {
+    if let Some(untold) = status_text::unattributed_warning(&findings) {
         eprintln!("the login {untold}");
-    } else if findings.open() == 0 && unsuspended.is_none() {
+    } else if findings.unacknowledged() == 0 && unsuspended.is_none() {
         eprintln!("there is no unknown request to acknowledge");
         return Ok(());
     }
 
     if !yes {
-        CONSENT.check()?;
+        CONSENT.ensure_can_ask()?;
         if !std::io::stdout().is_terminal() {
-            eprint!("{}", report::unknown_requests(&findings));
+            eprint!("{}", report::format_unknown_requests(&findings));
         }
-        if unsuspended.is_some() && !console::ask_yes("Has each operator suspended that customer?")?
+        if unsuspended.is_some()
+            && !terminal_io::ask_yes("Has each operator suspended that customer?")?
         {
             return Err(
-                base::error::refused("the warning stays").remedy_is(summary::HAVE_IT_SUSPENDED)
+                base::error::refused("the warning stays").remedy_is(status_text::HAVE_IT_SUSPENDED)
             );
         }
 
-        let has_requests = findings.open() > 0 || findings.cannot_tell_at.is_some();
+        let has_requests = findings.unacknowledged() > 0 || findings.cannot_tell_at.is_some();
         if has_requests
-            && !console::ask_yes(
+            && !terminal_io::ask_yes(
                 "Is that key revoked, or do you know who has made these requests?",
             )?
         {
-            return Err(base::error::refused("the alarm stays").remedy_is(summary::GET_NEW_KEYS));
+            return Err(
+                base::error::refused("the alarm stays").remedy_is(status_text::GET_NEW_KEYS)
+            );
         }
     }
 
-    let config = common.config()?;
+    let config = verifier_args.config()?;
     if !forgotten.is_empty() {
-        ask::<()>(&config, &Order::AwaitSuspension(forgotten))?;
+        call_verifier::<()>(&config, &LoginOperatorRequest::AwaitSuspension(forgotten))?;
     }
 
-    let after: verifier::Status = ask(&config, &Order::Acknowledge(findings.found))?;
+    let after: verifier::VerifierStatus =
+        call_verifier(&config, &LoginOperatorRequest::Acknowledge(findings.found))?;
     // A verifier of 0.6.0 has ended both warnings by now, and does not know the second request.
     if after
         .logs
         .is_some_and(|logs| !logs.findings.unsuspended.is_empty())
     {
-        ask::<()>(&config, &Order::ConfirmSuspension(findings.unsuspended))?;
+        call_verifier::<()>(
+            &config,
+            &LoginOperatorRequest::ConfirmSuspension(findings.unsuspended),
+        )?;
     }
 
     eprintln!("acknowledged");

@@ -3,30 +3,33 @@
 use std::io::IsTerminal;
 
 use base::error::failed;
-use base::words::counted;
+use base::plural::pluralise;
 use login::api::{DeviceView, SessionView};
-use login::dta_logs::Findings;
-use login::imports::shared_address;
-use login::mail::moment;
-use login::roster::Roster;
-use login::{Event, State};
-use login_server::verifier::operator::{Outcome, Owner};
-use login_server::verifier::standing::{KEEPS_OUT, OTHER_KEY, OTHER_KEY_REMEDY, not_in_force};
-use login_server::verifier::summary::{
-    FEW_LISTS, GET_NEW_KEYS, HAVE_IT_SUSPENDED, NO_LOSS, UNLESS_MOVED, VERIFIERS_DIFFER,
-    blind_spots, import_trouble, oddity, risk, room, theft, unknown_request, unsuspended, untold,
-    way_out,
+use login::dta_logs::DtaLogFindings;
+use login::email::format_time;
+use login::imports::shared_address_warning;
+use login::roster::UserRoster;
+use login::{DeviceState, LoginEvent};
+use login_server::verifier::cluster_sync::{
+    OTHER_KEY, OTHER_KEY_REASON, OTHER_KEY_REMEDY, not_in_force_message,
 };
-use login_server::verifier::{Account, Status, summary};
+use login_server::verifier::operator::{InvitationOutcome, UserView};
+use login_server::verifier::status_text::{
+    FEW_LISTS, GET_NEW_KEYS, HAVE_IT_SUSPENDED, NO_LOSS, UNLESS_MOVED, VERIFIERS_DIFFER,
+    describe_spare, durability_risk, import_warning, key_theft_alarm, new_key_commands,
+    unattributed_warning, unchecked_log_warnings, unknown_request, unsuspended_warning,
+    verifier_warning,
+};
+use login_server::verifier::{DtaCustomerAccount, VerifierStatus, status_text};
 use qrcode::QrCode;
 use qrcode::render::unicode::Dense1x2;
 
-pub(crate) fn list(owners: &[Owner]) {
-    for Owner { user, devices, .. } in owners {
+pub(crate) fn print_users(owners: &[UserView]) {
+    for UserView { user, devices, .. } in owners {
         let active = || {
             devices
                 .iter()
-                .filter(|device| device.state == State::Active)
+                .filter(|device| device.state == DeviceState::Active)
         };
         let can_move = active().any(|device| device.old_key && !device.cannot_move);
         let cannot_move = active().any(|device| device.cannot_move);
@@ -36,7 +39,7 @@ pub(crate) fn list(owners: &[Owner]) {
             _ if can_move && cannot_move => "old key, cannot move".to_owned(),
             _ if can_move => "old key".to_owned(),
             _ if cannot_move => "cannot move".to_owned(),
-            count => counted(count, "device"),
+            count => pluralise(count, "device"),
         };
         println!(
             "{:<24} {state:<11} {}",
@@ -46,7 +49,7 @@ pub(crate) fn list(owners: &[Owner]) {
     }
 }
 
-pub(crate) fn changes(before: &Owner, after: &Owner) {
+pub(crate) fn print_changes(before: &UserView, after: &UserView) {
     let old = &before.user;
     let new = &after.user;
     let changes = old.changes_to(new);
@@ -67,16 +70,16 @@ pub(crate) fn changes(before: &Owner, after: &Owner) {
     }
 }
 
-pub(crate) fn owner(
-    owner @ Owner {
+pub(crate) fn print_user(
+    owner @ UserView {
         user,
         devices,
         shares_address_with,
         ..
-    }: &Owner,
+    }: &UserView,
 ) {
     for other in shares_address_with {
-        eprintln!("warning: {}", shared_address(&user.name, other));
+        eprintln!("warning: {}", shared_address_warning(&user.name, other));
     }
 
     let state = match (user.is_disabled(), user.is_unlisted()) {
@@ -99,21 +102,21 @@ pub(crate) fn owner(
     }
 
     for device in devices {
-        println!("  device  {}", line(device));
+        println!("  device  {}", format_device(device));
         println!(
             "          added {} by {}",
-            moment(device.enrolled_at),
+            format_time(device.enrolled_at),
             device
                 .added_by
                 .device()
-                .map_or_else(|| device.added_by.for_people(), short)
+                .map_or_else(|| device.added_by.display_name(), short_id)
         );
         println!(
             "          last used {}",
-            moment(device.last_login.unwrap_or_default())
+            format_time(device.last_login.unwrap_or_default())
         );
 
-        if device.old_key && device.state == State::Active {
+        if device.old_key && device.state == DeviceState::Active {
             let outlook = if device.cannot_move {
                 ", and cannot move: revoke it, and invite its owner"
             } else {
@@ -132,21 +135,21 @@ pub(crate) fn owner(
         for dta in &device.listed_by {
             println!("          blocked while D-TA {dta} lists it");
         }
-        if device.state == State::Active && device.after_revoked {
+        if device.state == DeviceState::Active && device.after_revoked {
             println!("          added by a revoked device: revoke it unless its owner knows it");
         }
     }
 }
 
-pub(crate) fn sessions(sessions: &[SessionView]) {
+pub(crate) fn print_sessions(sessions: &[SessionView]) {
     for one in sessions {
         println!(
             "{}  {:<11}  {:<20}  last used {}, PIN at {} on {}",
             one.id,
             one.kind,
             one.application.as_deref().unwrap_or("-"),
-            moment(one.last_used),
-            moment(one.began),
+            format_time(one.last_used),
+            format_time(one.began),
             one.device
         );
     }
@@ -155,17 +158,17 @@ pub(crate) fn sessions(sessions: &[SessionView]) {
     }
 }
 
-pub(crate) fn removed(Owner { user, .. }: &Owner) {
+pub(crate) fn print_removed(UserView { user, .. }: &UserView) {
     println!("removed {}, whose sub was {}", user.name, user.id);
 }
 
-pub(crate) fn cleaned(owners: &[Owner], dry_run: bool) {
+pub(crate) fn print_cleanup(owners: &[UserView], dry_run: bool) {
     for owner in owners {
         for device in &owner.devices {
             println!(
                 "{:<24} {}  {}",
                 owner.user.name,
-                short(device.identity),
+                short_id(device.identity),
                 device.label
             );
         }
@@ -173,7 +176,7 @@ pub(crate) fn cleaned(owners: &[Owner], dry_run: bool) {
 
     println!(
         "{} {}",
-        counted(owners.len(), "device"),
+        pluralise(owners.len(), "device"),
         if dry_run {
             "would be revoked"
         } else {
@@ -183,14 +186,14 @@ pub(crate) fn cleaned(owners: &[Owner], dry_run: bool) {
 }
 
 /// Prints the invitations. Only the URL goes to standard output.
-pub(crate) fn invitation(outcome: &Outcome, qr: bool) {
+pub(crate) fn print_invitations(outcome: &InvitationOutcome, qr: bool) {
     for warning in &outcome.changes.warnings {
         eprintln!("warning: {warning}");
     }
 
     for one in &outcome.invitations {
         let name = &one.name;
-        let until = moment(one.expires);
+        let until = format_time(one.expires);
         let Some(url) = &one.url else {
             eprintln!(
                 "The invitation was sent to {}. It is valid until {until}.",
@@ -217,7 +220,7 @@ pub(crate) fn invitation(outcome: &Outcome, qr: bool) {
 }
 
 /// Prints how a list was read. A column with a mistyped title must not be dropped silently.
-pub(crate) fn columns(list: &Roster, in_full: bool) {
+pub(crate) fn print_columns(list: &UserRoster, in_full: bool) {
     if in_full {
         let used = list
             .columns
@@ -234,11 +237,11 @@ pub(crate) fn columns(list: &Roster, in_full: bool) {
 }
 
 /// Prints the result of an import. The invitations that were not emailed go to standard output, as CSV.
-pub(crate) fn import(
-    Outcome {
+pub(crate) fn print_import(
+    InvitationOutcome {
         changes,
         invitations,
-    }: &Outcome,
+    }: &InvitationOutcome,
 ) {
     let by_hand: Vec<_> = invitations
         .iter()
@@ -255,7 +258,7 @@ pub(crate) fn import(
         println!("name,email,invitation");
     }
     for row in &by_hand {
-        println!("{}", row.map(crate::csv::quoted).join(","));
+        println!("{}", row.map(crate::csv::quote).join(","));
     }
 
     for line in &changes.details {
@@ -284,8 +287,8 @@ pub(crate) fn import(
     );
 }
 
-pub(crate) fn events(events: &[Event]) {
-    for Event {
+pub(crate) fn print_events(events: &[LoginEvent]) {
+    for LoginEvent {
         at,
         what,
         user,
@@ -299,15 +302,15 @@ pub(crate) fn events(events: &[Event]) {
         let detail = String::from_iter(detail.iter().map(|detail| format!("  {detail}")));
         println!(
             "{}  {what:<13} {user}  {}  {}  {address}{detail}",
-            moment(*at),
-            short(device.as_deref().unwrap_or("-")),
+            format_time(*at),
+            short_id(device.as_deref().unwrap_or("-")),
             client.as_deref().unwrap_or("-")
         );
     }
 }
 
-pub(crate) fn status(
-    status @ Status {
+pub(crate) fn print_status(
+    status @ VerifierStatus {
         health: _,
         counts,
         dtas,
@@ -318,23 +321,23 @@ pub(crate) fn status(
         unapplied,
         logs,
         cluster,
-    }: &Status,
+    }: &VerifierStatus,
 ) {
     let place = cluster.as_ref().map_or("", |_| " (this machine)");
-    println!("state     {}{place}", summary::state(status));
+    println!("state     {}{place}", status_text::state(status));
     println!("users     {}", counts.users);
     println!(
         "devices   {} active, {} locked, {} owed",
         counts.devices,
         counts.locked,
-        counted(counts.owed, "revocation")
+        pluralise(counts.owed, "revocation")
     );
 
-    if let Some(permits) = summary::permits(status) {
+    if let Some(permits) = status_text::permits(status) {
         println!("permits   {permits}");
     }
     if counts.mails > 0 {
-        println!("outbox    {}", counted(counts.mails, "mail"));
+        println!("outbox    {}", pluralise(counts.mails, "mail"));
     }
     if counts.logouts > 0 {
         println!(
@@ -346,22 +349,23 @@ pub(crate) fn status(
     if counts.devices_to_move > 0 || counts.move_until.is_some() {
         let outlook = counts.move_until.map_or_else(
             || "they need an invitation".to_owned(),
-            |until| format!("they can move until {}", moment(until)),
+            |until| format!("they can move until {}", format_time(until)),
         );
         println!(
             "old key   {} of {}; {outlook}",
-            counted(counts.devices_to_move, "device"),
-            counted(counts.users_to_move, "user")
+            pluralise(counts.devices_to_move, "device"),
+            pluralise(counts.users_to_move, "user")
         );
     }
 
     if let Some(last) = &counts.last_import {
-        let state = import_trouble(last).unwrap_or_else(|| format!("done at {}", moment(last.at)));
+        let state =
+            import_warning(last).unwrap_or_else(|| format!("done at {}", format_time(last.at)));
         let cause = String::from_iter(last.failure.iter().map(|why| format!(": {why}")));
         println!("import    {state}{cause}");
     }
     if let Some(time) = counts.restored_at {
-        println!("restored  {}", moment(time));
+        println!("restored  {}", format_time(time));
     }
     if !counts.waiting_for.is_empty() {
         println!(
@@ -371,7 +375,7 @@ pub(crate) fn status(
     }
 
     if let Some(spare) = spare {
-        println!("group     {}", room(*spare));
+        println!("group     {}", describe_spare(*spare));
     }
     if *lacks_lists == Some(true) {
         println!("lists     {FEW_LISTS}");
@@ -388,29 +392,29 @@ pub(crate) fn status(
     }
 
     if let Some(logs) = logs {
-        print!("{}", unknown_requests(&logs.findings));
-        if logs.findings.open() > 0 {
-            steps_after_an_alarm(&logs.accounts);
+        print!("{}", format_unknown_requests(&logs.findings));
+        if logs.findings.unacknowledged() > 0 {
+            print_alarm_steps(&logs.accounts);
         }
-        if let Some(untold) = untold(&logs.findings) {
+        if let Some(untold) = unattributed_warning(&logs.findings) {
             println!("logs      {untold}");
         }
-        if let Some(what) = unsuspended(&logs.findings) {
+        if let Some(what) = unsuspended_warning(&logs.findings) {
             println!("warning   {what}\n          try: {HAVE_IT_SUSPENDED}");
         }
-        blind_spots(logs)
+        unchecked_log_warnings(logs)
             .iter()
             .for_each(|spot| println!("warning   {spot}"));
     }
 
     if !unapplied.is_empty() {
-        println!("warning   {}", not_in_force(unapplied));
+        println!("warning   {}", not_in_force_message(unapplied));
     }
 
     let Some(cluster) = cluster else { return };
     println!(
         "database  PostgreSQL; {}",
-        risk(&cluster.durability).unwrap_or(NO_LOSS)
+        durability_risk(&cluster.durability).unwrap_or(NO_LOSS)
     );
     for one in &cluster.verifiers {
         println!(
@@ -418,25 +422,25 @@ pub(crate) fn status(
             one.name,
             one.release,
             one.settings,
-            moment(one.seen_at)
+            format_time(one.seen_at)
         );
     }
 
     if !cluster.agrees() {
         println!("warning   {VERIFIERS_DIFFER}");
     }
-    for odd in cluster.verifiers.iter().filter_map(oddity) {
+    for odd in cluster.verifiers.iter().filter_map(verifier_warning) {
         println!("warning   {odd}");
     }
 }
 
-fn steps_after_an_alarm(accounts: &[Account]) {
+fn print_alarm_steps(accounts: &[DtaCustomerAccount]) {
     if accounts.is_empty() {
         return println!("          try: {GET_NEW_KEYS}. {UNLESS_MOVED}");
     }
 
     println!("          try: get new keys now, with these commands (docs/guide/login/new-key.md):");
-    let commands = way_out(accounts);
+    let commands = new_key_commands(accounts);
     let width = commands
         .iter()
         .map(|(machine, _)| machine.len() + 1)
@@ -449,26 +453,27 @@ fn steps_after_an_alarm(accounts: &[Account]) {
     println!("          {UNLESS_MOVED}");
 }
 
-pub(crate) fn unknown_requests(findings: &Findings) -> String {
-    let alarm = theft(findings).map(|alarm| format!("ALARM     {alarm}\n"));
+pub(crate) fn format_unknown_requests(findings: &DtaLogFindings) -> String {
+    let alarm = key_theft_alarm(findings).map(|alarm| format!("ALARM     {alarm}\n"));
     let line = |request| format!("          {}\n", unknown_request(request));
     String::from_iter(alarm.into_iter().chain(findings.unknown.iter().map(line)))
 }
 
 /// Fails unless people can log in at this machine.
-pub(crate) fn verdict(status: &Status) -> base::Result {
+pub(crate) fn ensure_serving(status: &VerifierStatus) -> base::Result {
     let Some(reason) = &status.health.reason else {
-        return match summary::permits(status).filter(|_| status.is_out_of_permits()) {
+        return match status_text::permits(status).filter(|_| status.is_out_of_permits()) {
             Some(permits) => {
-                Err(failed(format!("the permits {permits}")).remedy_is(summary::GET_PERMITS))
+                Err(failed(format!("the permits {permits}")).remedy_is(status_text::GET_PERMITS))
             }
             None => Ok(()),
         };
     };
 
-    let crew = status.cluster.iter().flat_map(|cluster| &cluster.verifiers);
+    let cluster_members = status.cluster.iter().flat_map(|cluster| &cluster.verifiers);
     let serving = Vec::from_iter(
-        crew.filter(|one| one.reason.is_none())
+        cluster_members
+            .filter(|one| one.reason.is_none())
             .map(|one| &*one.name),
     );
 
@@ -481,21 +486,21 @@ pub(crate) fn verdict(status: &Status) -> base::Result {
         ),
     };
 
-    Err(match reason == KEEPS_OUT {
+    Err(match reason == OTHER_KEY_REASON {
         true => failed(format!("{what}: {OTHER_KEY}")).remedy_is(OTHER_KEY_REMEDY),
         false => failed(what).remedy_is("run `dta doctor` to see what to do"),
     })
 }
 
-fn line(device: &DeviceView) -> String {
+fn format_device(device: &DeviceView) -> String {
     format!(
         "{}  {:<8} {}",
-        short(device.identity),
+        short_id(device.identity),
         device.state.as_str(),
         device.label
     )
 }
 
-fn short(identity: impl ToString) -> String {
+fn short_id(identity: impl ToString) -> String {
     identity.to_string().chars().take(12).collect()
 }

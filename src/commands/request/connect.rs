@@ -4,52 +4,58 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
 
 use base::Result;
-use base::error::causes;
-use cli_support::{Site, console};
-use client::{Client, Config, Note, NoteFiles, Notebook, failure};
-use login_server::verifier::ThroughVerifier;
+use base::error::error_chain;
+use cli_support::{Instance, terminal_io};
+use client::{Client, Config, RequestRecord, RequestRecordFiles, RequestRecordStore, failure};
+use login_server::verifier::CommandRequestRecorder;
 
 /// The client for the `customer.toml` at `path`.
 pub(crate) fn open(path: &Path) -> Result<Client> {
-    connect(Config::load(path).map_err(failure::config)?, path)
+    connect(
+        Config::load(path).map_err(failure::from_config_error)?,
+        path,
+    )
 }
 
 /// The client for a configuration that was made from the file at `path`.
 pub(crate) fn connect(config: Config, path: &Path) -> Result<Client> {
-    login_server::web::use_proxy_beside(path);
-    let book: Box<dyn Notebook> = match login_of(path) {
+    login_server::http_client::use_proxy_beside(path);
+    let notebook: Box<dyn RequestRecordStore> = match find_local_login(path) {
         Some(login) => Box::new(login),
-        None => Box::new(NoteFiles::of(&config.seen_dir)),
+        None => Box::new(RequestRecordFiles::of(&config.seen_dir)),
     };
 
-    let client = Client::new(config).map_err(failure::client)?;
-    client.keep_notes_in(Arc::new(Warning(book, Once::new())));
+    let client = Client::new(config).map_err(failure::from_client_error)?;
+    client.keep_notes_in(Arc::new(WarningNotebook(notebook, Once::new())));
 
     let once = Once::new();
     client.when_unsaved(move |why| {
-        let text = format!("a rollback of a D-TA may go unnoticed: {}", causes(why));
-        once.call_once(|| console::print_complaint("warning: ", &text));
+        let text = format!(
+            "a rollback of a D-TA may go unnoticed: {}",
+            error_chain(why)
+        );
+        once.call_once(|| terminal_io::print_diagnostic("warning: ", &text));
     });
     Ok(client)
 }
 
 /// The login on this machine whose signing key that `customer.toml` is taken to use.
-pub(super) fn login_of(customer: &Path) -> Option<ThroughVerifier> {
-    let installed = Site::all(Path::new("/")).into_iter();
+pub(super) fn find_local_login(customer: &Path) -> Option<CommandRequestRecorder> {
+    let installed = Instance::all(Path::new("/")).into_iter();
     let mut candidates = std::iter::once(customer.with_file_name("verifier.toml"))
         .chain(std::env::var_os("DTA_LOGIN_CONFIG").map(PathBuf::from))
-        .chain(installed.map(|site| site.config("verifier")));
-    candidates.find_map(|path| ThroughVerifier::of(&path, customer))
+        .chain(installed.map(|site| site.config_file("verifier")));
+    candidates.find_map(|path| CommandRequestRecorder::for_customer(&path, customer))
 }
 
 /// Warns once if a note cannot be written, because the command ends before it could retry.
-struct Warning(Box<dyn Notebook>, Once);
+struct WarningNotebook(Box<dyn RequestRecordStore>, Once);
 
-impl Notebook for Warning {
-    fn write(&self, note: &Note) -> Result<(), String> {
+impl RequestRecordStore for WarningNotebook {
+    fn write(&self, note: &RequestRecord) -> Result<(), String> {
         self.0.write(note).inspect_err(|why| {
             let text = format!("this request is not noted, so a check of the log will take it for somebody else's: {why}");
-            self.1.call_once(|| console::print_complaint("warning: ", &text));
+            self.1.call_once(|| terminal_io::print_diagnostic("warning: ", &text));
         })
     }
 }

@@ -4,18 +4,18 @@ use std::error::Error as StdError;
 use std::fmt;
 use std::io::ErrorKind;
 
-use base::{Error, Exit};
-pub(crate) use client::failure::{config, is_final};
+use base::{Error, ExitKind};
+pub(crate) use client::failure::{from_config_error, is_final};
 use client::{ClientError, DtaError};
 use serde::Serialize;
 use wire::ProblemType;
 
 /// The longest wait that an unsigned reply can ask for, in seconds. The crate `client` has the same limit.
-const LONGEST_UNSIGNED: u32 = 10;
+const MAX_UNSIGNED_RETRY_SECS: u32 = 10;
 
 /// The members of the JSON object `error` by which a program decides what to do.
 #[derive(Clone, Debug, Default, Serialize)]
-pub(super) struct Facts {
+pub(super) struct FailureDetails {
     dta: Option<String>,
     problem: Option<&'static str>,
     /// Whether the D-TA has signed the problem.
@@ -24,30 +24,30 @@ pub(super) struct Facts {
     retry_after: Option<u32>,
 }
 
-impl Facts {
+impl FailureDetails {
     /// The details of the failed call that caused an error. An error without such a cause has none.
-    pub(super) fn of(error: &Error) -> Self {
-        if let Some(known) = error.downcast_ref::<WithFacts>() {
-            return known.facts.clone();
+    pub(super) fn from_error(error: &Error) -> Self {
+        if let Some(known) = error.downcast_ref::<ErrorWithDetails>() {
+            return known.details.clone();
         }
         if let Some(call) = error.downcast_ref::<ClientError>() {
-            return Self::of_call(call);
+            return Self::from_call(call);
         }
         if let Some(cause) = error.source().and_then(|it| it.downcast_ref::<Error>()) {
-            return Self::of(cause);
+            return Self::from_error(cause);
         }
 
         Self {
-            problem: (error.exit() == Exit::Sealed).then_some(ProblemType::Sealed.name()),
+            problem: (error.exit() == ExitKind::Sealed).then_some(ProblemType::Sealed.name()),
             ..Self::default()
         }
     }
 
-    pub(super) fn of_call(error: &ClientError) -> Self {
+    pub(super) fn from_call(error: &ClientError) -> Self {
         match error {
             ClientError::Dta { dta, source } => Self {
                 dta: Some(dta.clone()),
-                ..Self::of_reply(source)
+                ..Self::from_reply(source)
             },
             ClientError::Revoked { dta, .. } => Self {
                 dta: Some(dta.clone()),
@@ -64,18 +64,18 @@ impl Facts {
     }
 
     /// Applies the rules of "Retries" in `docs/specification/api.md`.
-    fn of_reply(error: &DtaError) -> Self {
+    fn from_reply(error: &DtaError) -> Self {
         let retry = match error {
             DtaError::Refused(problem) => {
-                return Self::of_problem(problem.kind(), problem.retry_after(), true);
+                return Self::from_problem(problem.kind(), problem.retry_after(), true);
             }
             DtaError::Unverified {
                 claim: Some(claim), ..
-            } => return Self::of_problem(claim.kind(), claim.retry_after(), false),
+            } => return Self::from_problem(claim.kind(), claim.retry_after(), false),
             DtaError::Broken { claim, .. } => {
-                return Self::of_problem(claim.kind(), claim.retry_after(), false);
+                return Self::from_problem(claim.kind(), claim.retry_after(), false);
             }
-            DtaError::NoResponseKey => return Self::of_problem(ProblemType::Sealed, None, false),
+            DtaError::NoResponseKey => return Self::from_problem(ProblemType::Sealed, None, false),
             DtaError::Unverified { .. } => error.is_balancer_outage(),
             // An untrusted certificate stays untrusted.
             DtaError::Tls(cause) => cause.kind() != ErrorKind::InvalidData,
@@ -92,17 +92,21 @@ impl Facts {
         }
     }
 
-    fn of_problem(kind: ProblemType, wait: Option<u32>, signed: bool) -> Self {
+    fn from_problem(kind: ProblemType, wait: Option<u32>, signed: bool) -> Self {
         let needs_people = matches!(kind, ProblemType::Sealed | ProblemType::HsmUnavailable);
         let retry = kind == ProblemType::RateLimited || (kind.is_failure() && !needs_people);
-        let longest = if signed { u32::MAX } else { LONGEST_UNSIGNED };
+        let max_wait = if signed {
+            u32::MAX
+        } else {
+            MAX_UNSIGNED_RETRY_SECS
+        };
 
         Self {
             dta: None,
             problem: Some(kind.name()),
             signed,
             retry,
-            retry_after: wait.filter(|_| retry).map(|seconds| seconds.min(longest)),
+            retry_after: wait.filter(|_| retry).map(|seconds| seconds.min(max_wait)),
         }
     }
 
@@ -110,51 +114,58 @@ impl Facts {
     pub(super) fn attach(self, shown: Error) -> Error {
         let exit = shown.exit();
         let remedy = shown.remedy().map(str::to_owned);
-        Error::new(exit, WithFacts { facts: self, shown }).with_remedy(remedy)
+        Error::new(
+            exit,
+            ErrorWithDetails {
+                details: self,
+                shown,
+            },
+        )
+        .with_remedy(remedy)
     }
 }
 
 /// The error for a call that failed.
 pub(crate) fn client(error: ClientError) -> Error {
-    let facts = Facts::of_call(&error);
-    let shown = client::failure::client(error);
+    let details = FailureDetails::from_call(&error);
+    let shown = client::failure::from_client_error(error);
     if shown.downcast_ref::<ClientError>().is_some() {
         return shown;
     }
-    facts.attach(shown)
+    details.attach(shown)
 }
 
 /// Names the D-TA that an error is about.
-pub(super) fn at(dta: &str, error: Error) -> Error {
-    let facts = Facts {
+pub(super) fn with_dta(dta: &str, error: Error) -> Error {
+    let details = FailureDetails {
         dta: Some(dta.to_owned()),
-        ..Facts::of(&error)
+        ..FailureDetails::from_error(&error)
     };
-    facts.attach(error)
+    details.attach(error)
 }
 
 /// Marks an error after which the same command may succeed.
-pub(super) fn temporary(error: Error) -> Error {
-    let facts = Facts {
+pub(super) fn mark_retryable(error: Error) -> Error {
+    let details = FailureDetails {
         retry: true,
-        ..Facts::of(&error)
+        ..FailureDetails::from_error(&error)
     };
-    facts.attach(error)
+    details.attach(error)
 }
 
 #[derive(Debug)]
-struct WithFacts {
-    facts: Facts,
+struct ErrorWithDetails {
+    details: FailureDetails,
     shown: Error,
 }
 
-impl fmt::Display for WithFacts {
+impl fmt::Display for ErrorWithDetails {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&self.shown, f)
     }
 }
 
-impl StdError for WithFacts {
+impl StdError for ErrorWithDetails {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         self.shown.source()
     }
@@ -166,7 +177,7 @@ mod tests {
     use wire::problem::Problem;
     use wire::signature::ResponseError;
 
-    use super::{ClientError, DtaError, Facts, ProblemType};
+    use super::{ClientError, DtaError, FailureDetails, ProblemType};
 
     #[test]
     fn a_wait_is_passed_on_under_a_further_message_and_capped_unless_it_is_signed() {
@@ -186,7 +197,9 @@ mod tests {
                 source: Box::new(source),
             });
             assert_eq!(
-                json!(Facts::of(&error.context("the revocation is not in force"))),
+                json!(FailureDetails::from_error(
+                    &error.context("the revocation is not in force")
+                )),
                 json!({ "dta": "one", "problem": "rate-limited", "signed": signed, "retry": true, "retry_after": wait })
             );
         }

@@ -1,12 +1,12 @@
 //! `dta request new-identity`, and the two ways to name an identity.
 
-use base::files::{self, Privacy};
-use base::{Error, Exit, Result};
+use base::files::{self, FileVisibility};
+use base::{Error, ExitKind, Result};
 use cli_support::output::is_json;
 use client::mpin_id::MpinId;
 use wire::api::IdentityHex;
 
-use super::outcome::print_json;
+use super::json_errors::print_json;
 
 /// `dta request new-identity`
 #[derive(Debug, clap::Args)]
@@ -20,11 +20,11 @@ pub(crate) struct NewIdentityArgs {
 }
 
 pub(super) fn run(args: &NewIdentityArgs) -> Result {
-    let mpin_id = MpinId::new(&args.id).map_err(|error| Error::new(Exit::Usage, error))?;
+    let mpin_id = MpinId::new(&args.id).map_err(|error| Error::new(ExitKind::Usage, error))?;
     let hex = hex::encode(mpin_id.as_str());
     let identity = mpin_id.identity();
     if let Some(path) = &args.out {
-        files::create(path, format!("{hex}\n").as_bytes(), Privacy::Secret)?;
+        files::create(path, format!("{hex}\n").as_bytes(), FileVisibility::Secret)?;
     }
 
     if is_json() {
@@ -38,7 +38,7 @@ pub(super) fn run(args: &NewIdentityArgs) -> Result {
 /// The user, given as an identity or as the `mpin_id` that hashes to it.
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]
-pub(super) struct Who {
+pub(super) struct IdentityArgs {
     /// The identity: SHA-256 of the mpin_id, 64 hexadecimal digits.
     #[arg(long, value_name = "HEX", value_parser = parse)]
     identity: Option<IdentityHex>,
@@ -47,12 +47,12 @@ pub(super) struct Who {
     mpin_id_hex: Option<String>,
 }
 
-impl Who {
+impl IdentityArgs {
     pub(super) fn identity(&self) -> Result<IdentityHex> {
         match (&self.identity, &self.mpin_id_hex) {
             (Some(identity), _) => Ok(*identity),
             (None, Some(text)) => from_mpin_id(text),
-            (None, None) => Err(Error::new(Exit::Usage, "no identity was given")),
+            (None, None) => Err(Error::new(ExitKind::Usage, "no identity was given")),
         }
     }
 }
@@ -69,8 +69,11 @@ fn from_mpin_id(text: &str) -> Result<IdentityHex> {
         .ok()
         .filter(|bytes| !bytes.is_empty());
     let bytes = bytes.ok_or_else(|| {
-        Error::new(Exit::Usage, "--mpin-id-hex: expected hexadecimal digits")
-            .remedy_is("the mpin_id that `dta request new-identity` printed")
+        Error::new(
+            ExitKind::Usage,
+            "--mpin-id-hex: expected hexadecimal digits",
+        )
+        .remedy_is("the mpin_id that `dta request new-identity` printed")
     })?;
 
     let identity = mpin::Identity::of_mpin_id(&bytes);

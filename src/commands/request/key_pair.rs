@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
-use base::files::{self, Privacy};
-use base::{Error, Exit, Result};
+use base::files::{self, FileVisibility};
+use base::{Error, ExitKind, Result};
 use cli_support::output::is_json;
-use wire::keys::{Algorithm, SigningKey};
+use wire::keys::{SignatureAlgorithm, SigningKey};
 
-use super::outcome::print_json;
+use super::json_errors::print_json;
 
 /// `dta request new-key`
 #[derive(Debug, clap::Args)]
@@ -16,29 +16,29 @@ pub(crate) struct NewKeyArgs {
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     /// The algorithm: ed25519 or ecdsa-p256-sha256.
-    #[arg(long, value_name = "NAME", default_value = "ed25519", value_parser = algorithm)]
-    algorithm: Algorithm,
+    #[arg(long, value_name = "NAME", default_value = "ed25519", value_parser = parse_algorithm)]
+    algorithm: SignatureAlgorithm,
 }
 
 pub(super) fn run(args: &NewKeyArgs) -> Result {
     let public_path = args.out.with_extension("pub");
     if public_path == args.out {
         let error = "--out names the private key; it must not end in .pub";
-        return Err(Error::new(Exit::Usage, error).remedy_is("--out acme.key"));
+        return Err(Error::new(ExitKind::Usage, error).remedy_is("--out acme.key"));
     }
-    files::refuse_existing(&args.out)?;
-    files::refuse_existing(&public_path)?;
+    files::ensure_absent(&args.out)?;
+    files::ensure_absent(&public_path)?;
 
     let failed = |error: wire::keys::KeyError| {
         let remedy = error.remedy();
-        Error::new(Exit::Failed, error).with_remedy(remedy)
+        Error::new(ExitKind::Failed, error).with_remedy(remedy)
     };
     let key = SigningKey::generate(args.algorithm).map_err(failed)?;
     let private = key.to_pem().map_err(failed)?;
-    files::create(&args.out, private.as_bytes(), Privacy::Secret)?;
+    files::create(&args.out, private.as_bytes(), FileVisibility::Secret)?;
 
     let public = key.verifying_key().to_pem();
-    files::create(&public_path, public.as_bytes(), Privacy::Public).inspect_err(|_| {
+    files::create(&public_path, public.as_bytes(), FileVisibility::Public).inspect_err(|_| {
         // Half a key pair is useless. The private key was just created, so nobody depends on it.
         let _ = std::fs::remove_file(&args.out);
     })?;
@@ -59,6 +59,7 @@ pub(super) fn run(args: &NewKeyArgs) -> Result {
     Ok(())
 }
 
-fn algorithm(name: &str) -> Result<Algorithm, String> {
-    Algorithm::from_name(name).ok_or_else(|| "expected ed25519 or ecdsa-p256-sha256".to_owned())
+fn parse_algorithm(name: &str) -> Result<SignatureAlgorithm, String> {
+    SignatureAlgorithm::from_name(name)
+        .ok_or_else(|| "expected ed25519 or ecdsa-p256-sha256".to_owned())
 }

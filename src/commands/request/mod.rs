@@ -3,20 +3,20 @@
 //! The crate `client` does the work. This module parses the command line and prints. A share is printed only on
 //! request. `--out` writes it to a new file that only its owner can read, and prints nothing secret.
 
-mod authority;
+pub mod bulk_permits;
+mod check_pins;
 pub(crate) mod connect;
 pub(crate) mod failure;
 mod identity;
+mod json_errors;
 mod key_pair;
-pub mod list;
-mod log;
-pub(crate) mod machine;
-mod outcome;
+mod key_split;
+mod log_check;
+pub(crate) mod machine_passes;
 mod output;
 mod revoke;
 mod shares;
 mod sign_key;
-mod splitting;
 mod ticket;
 
 use std::future::Future;
@@ -24,14 +24,14 @@ use std::path::PathBuf;
 
 use base::Result;
 use base::error::usage;
-use cli_support::console;
 use cli_support::output::is_json;
-use client::{Client, Source, Unproved, Which};
+use cli_support::terminal_io;
+use client::{Client, DtaSelection, KeySelection, MissingProof};
 use mpin::Encoding;
-pub(crate) use server_support::process::wait;
+pub(crate) use server_support::process::run_blocking;
 use wire::api::KeyVersion;
 
-pub(crate) use self::outcome::print_usage_error;
+pub(crate) use self::json_errors::print_usage_error;
 
 /// `dta request`
 #[derive(Debug, clap::Args)]
@@ -75,7 +75,7 @@ pub(crate) enum RequestCommand {
     #[command(
         after_help = "Example: dta request revoke --config customer.toml --identity 5f1c...e2"
     )]
-    Revoke(revoke::RevokeArgs),
+    Revoke(revoke::RevokeIdentityArgs),
     /// List the revoked identities, or give each D-TA those that the others have.
     #[command(
         after_help = "Examples:\n  dta request revocations --config customer.toml\n  dta request revocations --sync"
@@ -83,7 +83,7 @@ pub(crate) enum RequestCommand {
     Revocations(revoke::RevocationsArgs),
     /// Lift a revocation. The signing key must have the role lift.
     #[command(after_help = "Example: dta request lift --config customer.toml --identity 5f1c...e2")]
-    Lift(revoke::LiftArgs),
+    Lift(revoke::LiftRevocationArgs),
     /// Create a device's key pair. Replies to the device's tickets are sealed to it.
     #[command(after_help = "Example: dta request new-device-key --out alice.hpke")]
     NewDeviceKey(ticket::NewDeviceKeyArgs),
@@ -100,12 +100,12 @@ pub(crate) enum RequestCommand {
         after_help = "Example: dta request sign-key --config customer.toml --key next.pub --role permit"
     )]
     SignKey(sign_key::SignKeyArgs),
-    Split(splitting::SplitArgs),
-    Log(log::LogArgs),
-    AcceptLog(install::CustomerLogArgs),
+    Split(key_split::SplitArgs),
+    Log(log_check::LogCheckArgs),
+    AcceptLog(install::CustomerAcceptLogArgs),
     /// Check each D-TA: whether it answers, its clock, your name there, and its keys against your pins.
     #[command(after_help = "Example: dta request key --config customer.toml --dta alpha")]
-    Key(authority::KeyArgs),
+    Key(check_pins::CheckPinsArgs),
 }
 
 pub(crate) fn run(args: RequestArgs) -> Result {
@@ -113,7 +113,7 @@ pub(crate) fn run(args: RequestArgs) -> Result {
         return dispatch(args.command);
     }
 
-    outcome::as_one_object(|| {
+    json_errors::run_with_json_errors(|| {
         // clap cannot require a global flag that stands before the subcommand.
         if !is_json() {
             return Err(usage("--json-errors needs --json").remedy_is("pass both flags"));
@@ -135,16 +135,16 @@ fn dispatch(command: RequestCommand) -> Result {
         RequestCommand::NewDeviceKey(args) => ticket::new_device_key(&args),
         RequestCommand::Ticket(args) => ticket::ticket(&args),
         RequestCommand::SignKey(args) => sign_key::run(&args),
-        RequestCommand::Split(args) => splitting::run(&args),
-        RequestCommand::Log(args) => log::run(&args),
+        RequestCommand::Split(args) => key_split::run(&args),
+        RequestCommand::Log(args) => log_check::run(&args),
         RequestCommand::AcceptLog(args) => install::accept_log(&args),
-        RequestCommand::Key(args) => authority::run(&args),
+        RequestCommand::Key(args) => check_pins::run(&args),
     }
 }
 
 /// Which D-TAs to ask.
 #[derive(Debug, clap::Args)]
-struct Target {
+struct DtaSelectionArgs {
     /// The customer's configuration: its signing key and its pins for each D-TA
     /// [default: customer.toml, or else $DTA_CUSTOMER_CONFIG].
     #[arg(long, value_name = "FILE")]
@@ -154,13 +154,15 @@ struct Target {
     dta: Option<String>,
 }
 
-impl Target {
+impl DtaSelectionArgs {
     fn config(&self) -> &std::path::Path {
         cli_support::customer_config(self.config.as_deref())
     }
 
-    fn source(&self) -> Source<'_> {
-        self.dta.as_deref().map_or(Source::All, Source::One)
+    fn source(&self) -> DtaSelection<'_> {
+        self.dta
+            .as_deref()
+            .map_or(DtaSelection::All, DtaSelection::One)
     }
 
     fn client(&self) -> Result<Client> {
@@ -170,7 +172,7 @@ impl Target {
 
 /// Which master keys to use.
 #[derive(Debug, Default, clap::Args)]
-pub(crate) struct KeyChoice {
+pub(crate) struct MasterKeyArgs {
     /// The master key's version, e.g. k2. Not needed if there is only one.
     #[arg(long, value_name = "VERSION")]
     key: Option<KeyVersion>,
@@ -179,10 +181,10 @@ pub(crate) struct KeyChoice {
     together: Option<String>,
 }
 
-impl KeyChoice {
-    pub(crate) fn which(&self) -> Which<'_> {
+impl MasterKeyArgs {
+    pub(crate) fn which(&self) -> KeySelection<'_> {
         match &self.together {
-            Some(name) => Which::Together(name),
+            Some(name) => KeySelection::Together(name),
             None => self.key.into(),
         }
     }
@@ -190,7 +192,7 @@ impl KeyChoice {
 
 /// How to show what was issued.
 #[derive(Debug, clap::Args)]
-struct Form {
+struct ShareOutputArgs {
     /// The encoding of points: compressed, uncompressed, milagro or miracl.
     #[arg(long, default_value = "compressed")]
     encoding: Encoding,
@@ -203,8 +205,11 @@ struct Form {
 }
 
 /// The error for a D-TA whose proofs have been missing for too long.
-pub(crate) fn unproved(dta: &str, Unproved { since, why, .. }: &Unproved) -> base::Error {
-    let since = login::mail::moment(since.cast_signed());
+pub(crate) fn unproved_log_error(
+    dta: &str,
+    MissingProof { since, why, .. }: &MissingProof,
+) -> base::Error {
+    let since = login::email::format_time(since.cast_signed());
     base::error::failed(format!(
         "D-TA {dta} has not proved its log since {since}: {why}"
     ))
@@ -214,12 +219,12 @@ pub(crate) fn unproved(dta: &str, Unproved { since, why, .. }: &Unproved) -> bas
 }
 
 /// Waits for a call, and reports on standard error each member of a group that has failed to contribute.
-pub(crate) fn wait_naming<T>(client: &Client, call: impl Future<Output = T>) -> Result<T> {
-    wait(async {
+pub(crate) fn wait_and_report<T>(client: &Client, call: impl Future<Output = T>) -> Result<T> {
+    run_blocking(async {
         let answer = call.await;
         for (dta, trouble) in client.troubles().await {
-            console::print_complaint("note: ", &format!("D-TA {dta}: {trouble}"));
-            outcome::add_trouble(&dta, &trouble);
+            terminal_io::print_diagnostic("note: ", &format!("D-TA {dta}: {trouble}"));
+            json_errors::record_member_failure(&dta, &trouble);
         }
         answer
     })

@@ -3,15 +3,15 @@
 use std::path::Path;
 
 use base::Result;
-use base::files::{self, Privacy};
+use base::files::{self, FileVisibility};
 use cli_support::output::is_json;
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::{Form, outcome};
+use super::{ShareOutputArgs, json_errors};
 
 /// One result in its three output formats.
-pub(super) struct Shown {
+pub(super) struct FormattedShares {
     /// Lines of `name  value` for a person.
     pub(super) human: Zeroizing<String>,
     /// Hexadecimal digits, one share per line.
@@ -21,31 +21,35 @@ pub(super) struct Shown {
 }
 
 /// Refuses an existing output file before any D-TA is contacted.
-pub(super) fn check(form: &Form) -> Result {
-    match &form.out {
-        Some(path) => Ok(files::refuse_existing(path)?),
+pub(super) fn ensure_output_is_new(output_args: &ShareOutputArgs) -> Result {
+    match &output_args.out {
+        Some(path) => Ok(files::ensure_absent(path)?),
         None => Ok(()),
     }
 }
 
 /// Shows a result in the requested format.
-pub(super) fn show(form: &Form, shown: &Shown) -> Result {
-    let bare = if is_json() { &shown.json } else { &shown.raw };
-    if let Some(path) = &form.out {
-        files::create(path, bare.as_bytes(), Privacy::Secret)?;
-        written(path)?;
-    } else if is_json() || form.raw {
+pub(super) fn print_or_write(output_args: &ShareOutputArgs, formatted: &FormattedShares) -> Result {
+    let bare = if is_json() {
+        &formatted.json
+    } else {
+        &formatted.raw
+    };
+    if let Some(path) = &output_args.out {
+        files::create(path, bare.as_bytes(), FileVisibility::Secret)?;
+        print_written(path)?;
+    } else if is_json() || output_args.raw {
         print!("{}", bare.as_str());
     } else {
-        print!("{}", shown.human.as_str());
+        print!("{}", formatted.human.as_str());
     }
     Ok(())
 }
 
 /// Names the file that holds the result. `--json` alone prints this as text, and programs may rely on that.
-fn written(path: &Path) -> Result {
-    if outcome::is_chosen() {
-        return outcome::print_json(&json!({ "written": path.to_string_lossy() }));
+fn print_written(path: &Path) -> Result {
+    if json_errors::is_enabled() {
+        return json_errors::print_json(&json!({ "written": path.to_string_lossy() }));
     }
     println!("written: {}", path.display());
     Ok(())

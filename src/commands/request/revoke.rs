@@ -1,23 +1,23 @@
 //! `dta request revoke | lift | revocations`.
 
 use base::Result;
-use base::error::{causes, conflict};
-use cli_support::console;
+use base::error::{conflict, error_chain};
 use cli_support::output::is_json;
-use client::{Answered, Client, ClientError, Group, MOST_SYNCED, Synced};
+use cli_support::terminal_io;
+use client::{Client, ClientError, DtaAnswer, DtaGroup, MAX_SYNCED, RevocationSyncReport};
 use serde_json::json;
 use wire::ProblemType;
 use wire::api::{IdentityHex, PermitDate, RevocationInfo};
 
-use super::outcome::print_json;
-use super::{Target, failure, wait};
-use crate::customer_keys::without_names;
+use super::json_errors::print_json;
+use super::{DtaSelectionArgs, failure, run_blocking};
+use crate::customer_keys::unnamed_revocations_note;
 
 /// `dta request revoke`
 #[derive(Debug, clap::Args)]
-pub(crate) struct RevokeArgs {
+pub(crate) struct RevokeIdentityArgs {
     #[command(flatten)]
-    target: Target,
+    target: DtaSelectionArgs,
     /// The device's identity: SHA-256 of the mpin_id, 64 hexadecimal digits.
     #[arg(long, value_name = "HEX", value_parser = super::identity::parse)]
     identity: IdentityHex,
@@ -28,9 +28,9 @@ pub(crate) struct RevokeArgs {
 
 /// `dta request lift`
 #[derive(Debug, clap::Args)]
-pub(crate) struct LiftArgs {
+pub(crate) struct LiftRevocationArgs {
     #[command(flatten)]
-    target: Target,
+    target: DtaSelectionArgs,
     /// The device's identity: SHA-256 of the mpin_id, 64 hexadecimal digits.
     #[arg(long, value_name = "HEX", value_parser = super::identity::parse)]
     identity: IdentityHex,
@@ -40,7 +40,7 @@ pub(crate) struct LiftArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct RevocationsArgs {
     #[command(flatten)]
-    target: Target,
+    target: DtaSelectionArgs,
     /// Give each D-TA the revocations that any other lists. A group needs this regularly.
     #[arg(long, conflicts_with = "dta")]
     sync: bool,
@@ -49,46 +49,50 @@ pub(crate) struct RevocationsArgs {
     force: bool,
 }
 
-pub(super) fn revoke(args: &RevokeArgs) -> Result {
+pub(super) fn revoke(args: &RevokeIdentityArgs) -> Result {
     let client = args.target.client()?;
     let call = client.revoke(&args.identity, args.from, args.target.source());
-    let answers = wait(call)?.map_err(failure::client)?;
+    let answers = run_blocking(call)?.map_err(failure::client)?;
     match client.group().filter(|_| args.target.dta.is_none()) {
         Some(group) => report_in_group(group, answers),
-        None => report(answers, revoked),
+        None => report(answers, describe_revocation),
     }
 }
 
 /// The first day on which no combined permit can be had. Fails if too few D-TAs have taken the revocation.
-pub(super) fn in_force(
+pub(super) fn effective_day(
     client: &Client,
-    answers: Vec<Answered<RevocationInfo>>,
+    answers: Vec<DtaAnswer<RevocationInfo>>,
 ) -> Result<Option<PermitDate>> {
     let in_group = client.group().map(|group| group.in_force(&answers));
-    match (in_group, split(answers)) {
+    match (in_group, partition_answers(answers)) {
         (Some(Some(day)), _) => Ok(Some(day)),
         (_, (_, Some(error))) => Err(failure::client(error)),
         (_, (done, None)) => Ok(done.iter().map(|(_, info)| info.effective_from).min()),
     }
 }
 
-fn revoked(info: &RevocationInfo) -> String {
-    format!("revoked from {} on{}", info.effective_from, except(info))
+fn describe_revocation(info: &RevocationInfo) -> String {
+    format!(
+        "revoked from {} on{}",
+        info.effective_from,
+        unenforced_note(info)
+    )
 }
 
 /// Succeeds once no t parties would give a permit, and names the members that lack the revocation.
-fn report_in_group(group: &Group, answers: Vec<Answered<RevocationInfo>>) -> Result {
+fn report_in_group(group: &DtaGroup, answers: Vec<DtaAnswer<RevocationInfo>>) -> Result {
     let in_force = group.in_force(&answers);
     let lacking = failures(&answers);
-    let (done, error) = split(answers);
+    let (done, error) = partition_answers(answers);
 
     if is_json() {
         print_json(
-            &json!({ "dtas": objects(&done), "in_force_from": in_force, "lacking": error_objects(&lacking) }),
+            &json!({ "dtas": revocation_objects(&done), "in_force_from": in_force, "lacking": error_objects(&lacking) }),
         )?;
     } else {
         for (dta, info) in &done {
-            println!("{dta}  {}", revoked(info));
+            println!("{dta}  {}", describe_revocation(info));
         }
         for (dta, error) in &lacking {
             println!("{dta}  LACKS IT: {error}");
@@ -107,7 +111,7 @@ fn report_in_group(group: &Group, answers: Vec<Answered<RevocationInfo>>) -> Res
             Err(failure::client(error).context(what))
         }
         Some(_) if !is_json() => {
-            console::print_complaint(
+            terminal_io::print_diagnostic(
                 "note: ",
                 "`dta request revocations --sync` gives it to the others once they answer",
             );
@@ -118,10 +122,10 @@ fn report_in_group(group: &Group, answers: Vec<Answered<RevocationInfo>>) -> Res
 }
 
 /// The D-TAs that failed, each with the reason.
-fn failures<T>(answers: &[Answered<T>]) -> Vec<(String, String)> {
+fn failures<T>(answers: &[DtaAnswer<T>]) -> Vec<(String, String)> {
     let failed = answers
         .iter()
-        .filter_map(|(dta, answer)| Some((dta.clone(), causes(answer.as_ref().err()?))));
+        .filter_map(|(dta, answer)| Some((dta.clone(), error_chain(answer.as_ref().err()?))));
     failed.collect()
 }
 
@@ -130,7 +134,7 @@ fn error_objects(failures: &[(String, String)]) -> Vec<serde_json::Value> {
     failures.iter().map(object).collect()
 }
 
-fn objects(done: &[(String, RevocationInfo)]) -> Vec<serde_json::Value> {
+fn revocation_objects(done: &[(String, RevocationInfo)]) -> Vec<serde_json::Value> {
     let object = |(dta, info): &(String, RevocationInfo)| {
         let mut object = json!(info);
         object["dta"] = dta.as_str().into();
@@ -143,30 +147,30 @@ fn objects(done: &[(String, RevocationInfo)]) -> Vec<serde_json::Value> {
 pub(super) async fn sync(
     client: &Client,
     force: bool,
-    tell: impl FnOnce(&[Answered<Synced>]) -> Result,
-) -> Result<Vec<(String, Synced)>> {
-    let most = if force { usize::MAX } else { MOST_SYNCED };
+    on_synced: impl FnOnce(&[DtaAnswer<RevocationSyncReport>]) -> Result,
+) -> Result<Vec<(String, RevocationSyncReport)>> {
+    let max = if force { usize::MAX } else { MAX_SYNCED };
     let answers = client
-        .sync_revocations(most)
+        .sync_revocations(max)
         .await
         .map_err(failure::client)?;
-    tell(&answers)?;
+    on_synced(&answers)?;
 
-    let (done, error) = split(answers);
+    let (done, error) = partition_answers(answers);
     if done.iter().any(|(_, synced)| synced.withheld > 0) {
         let left_out = done
             .iter()
             .filter(|(_, synced)| synced.is_left_out)
             .map(|(dta, _)| dta.as_str());
         let left_out = Vec::from_iter(left_out).join(" and ");
-        return Err(conflict(format!("the lists have more than {MOST_SYNCED} revocations together, so that of {left_out} was not passed on"))
+        return Err(conflict(format!("the lists have more than {MAX_SYNCED} revocations together, so that of {left_out} was not passed on"))
             .remedy_is("one D-TA may be lying: compare the lists with `dta request revocations`; if they are right, pass --force"));
     }
 
     error.map_or(Ok(done), |error| Err(failure::client(error)))
 }
 
-fn tell_synced(answers: &[Answered<Synced>]) -> Result {
+fn print_synced(answers: &[DtaAnswer<RevocationSyncReport>]) -> Result {
     let done = answers
         .iter()
         .filter_map(|(dta, answer)| Some((dta, answer.as_ref().ok()?)));
@@ -182,7 +186,7 @@ fn tell_synced(answers: &[Answered<Synced>]) -> Result {
             withheld => println!("{dta}: {} added, lacks {withheld}", synced.added),
         }
         if synced.unnamed > 0 {
-            println!("  {}", without_names(synced.unnamed));
+            println!("  {}", unnamed_revocations_note(synced.unnamed));
         }
     }
     for (dta, error) in failures(answers) {
@@ -191,10 +195,10 @@ fn tell_synced(answers: &[Answered<Synced>]) -> Result {
     Ok(())
 }
 
-pub(super) fn lift(args: &LiftArgs) -> Result {
+pub(super) fn lift(args: &LiftRevocationArgs) -> Result {
     let client = args.target.client()?;
     let call = client.lift(&args.identity, args.target.source());
-    let mut answers = wait(call)?.map_err(failure::client)?;
+    let mut answers = run_blocking(call)?.map_err(failure::client)?;
 
     // If one D-TA lifted it and another never had it, the identity is now revoked nowhere, as requested.
     if answers.iter().any(|(_, answer)| answer.is_ok()) {
@@ -227,11 +231,12 @@ fn is_not_revoked(error: &ClientError) -> bool {
 pub(super) fn revocations(args: &RevocationsArgs) -> Result {
     let client = args.target.client()?;
     if args.sync {
-        return wait(sync(&client, args.force, tell_synced))?.map(drop);
+        return run_blocking(sync(&client, args.force, print_synced))?.map(drop);
     }
 
-    let answers = wait(client.revocations(args.target.source()))?.map_err(failure::client)?;
-    let (lists, error) = split(answers);
+    let answers =
+        run_blocking(client.revocations(args.target.source()))?.map_err(failure::client)?;
+    let (lists, error) = partition_answers(answers);
 
     if is_json() {
         let lists = lists.iter().map(|(dta, revocations)| {
@@ -246,14 +251,14 @@ pub(super) fn revocations(args: &RevocationsArgs) -> Result {
         for (dta, revocations) in &lists {
             println!("{dta}: {} revoked", revocations.named.len());
             if revocations.unnamed > 0 {
-                println!("  {}", without_names(revocations.unnamed));
+                println!("  {}", unnamed_revocations_note(revocations.unnamed));
             }
             for info in &revocations.named {
                 println!(
                     "  {}  from {} on{}",
                     info.identity,
                     info.effective_from,
-                    except(info)
+                    unenforced_note(info)
                 );
             }
         }
@@ -264,12 +269,12 @@ pub(super) fn revocations(args: &RevocationsArgs) -> Result {
 
 /// Prints each D-TA's result, then returns the first failure. The D-TAs that answered have still made the change.
 fn report(
-    answers: Vec<Answered<RevocationInfo>>,
+    answers: Vec<DtaAnswer<RevocationInfo>>,
     describe: impl Fn(&RevocationInfo) -> String,
 ) -> Result {
-    let (done, error) = split(answers);
+    let (done, error) = partition_answers(answers);
     if is_json() {
-        print_json(&json!({ "dtas": objects(&done) }))?;
+        print_json(&json!({ "dtas": revocation_objects(&done) }))?;
     } else {
         for (dta, info) in &done {
             println!("{dta}  {}", describe(info));
@@ -279,7 +284,7 @@ fn report(
     error.map_or(Ok(()), |error| Err(failure::client(error)))
 }
 
-fn split<T>(answers: Vec<Answered<T>>) -> (Vec<(String, T)>, Option<ClientError>) {
+fn partition_answers<T>(answers: Vec<DtaAnswer<T>>) -> (Vec<(String, T)>, Option<ClientError>) {
     let mut done = Vec::new();
     let mut first = None;
     for (dta, answer) in answers {
@@ -291,7 +296,7 @@ fn split<T>(answers: Vec<Answered<T>>) -> (Vec<(String, T)>, Option<ClientError>
     (done, first)
 }
 
-fn except(info: &RevocationInfo) -> String {
+fn unenforced_note(info: &RevocationInfo) -> String {
     let roles = info.not_enforced_against.iter().map(|role| role.as_str());
     let roles: Vec<_> = roles.collect();
     match roles.is_empty() {

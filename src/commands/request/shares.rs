@@ -1,49 +1,51 @@
 //! `dta request client-share | server-share | time-permit`.
 
 use base::time::unix_seconds;
-use base::{Error, Exit, Result};
-use client::{DayRange, Issued, Permit};
+use base::{Error, ExitKind, Result};
+use client::{DayRange, IssuedShare, Permit};
 use mpin::{ClientShare, ServerShare};
 use serde::Serialize;
 use wire::api::{IdentityHex, MAX_DAYS, MAX_IDENTITIES, PermitDate};
 use zeroize::Zeroizing;
 
-use super::identity::Who;
-use super::output::{Shown, check, show};
-use super::ticket::ByTicket;
-use super::{Form, KeyChoice, Target, failure, list, wait_naming};
+use super::identity::IdentityArgs;
+use super::output::{FormattedShares, ensure_output_is_new, print_or_write};
+use super::ticket::RedeemTicketArgs;
+use super::{
+    DtaSelectionArgs, MasterKeyArgs, ShareOutputArgs, bulk_permits, failure, wait_and_report,
+};
 
 /// `dta request client-share`
 #[derive(Debug, clap::Args)]
 pub(crate) struct ClientShareArgs {
     #[command(flatten)]
-    target: Target,
+    target: DtaSelectionArgs,
     #[command(flatten)]
-    who: Who,
+    who: IdentityArgs,
     #[command(flatten)]
-    ticket: ByTicket,
+    ticket: RedeemTicketArgs,
     #[command(flatten)]
-    key: KeyChoice,
+    key: MasterKeyArgs,
     #[command(flatten)]
-    form: Form,
+    form: ShareOutputArgs,
 }
 
 /// `dta request server-share`
 #[derive(Debug, clap::Args)]
 pub(crate) struct ServerShareArgs {
     #[command(flatten)]
-    target: Target,
+    target: DtaSelectionArgs,
     #[command(flatten)]
-    key: KeyChoice,
+    key: MasterKeyArgs,
     #[command(flatten)]
-    form: Form,
+    form: ShareOutputArgs,
 }
 
 /// `dta request time-permit`
 #[derive(Debug, clap::Args)]
 pub(crate) struct TimePermitArgs {
     #[command(flatten)]
-    target: Target,
+    target: DtaSelectionArgs,
     /// The identity that needs permits: SHA-256 of the mpin_id, 64 hexadecimal digits; may be repeated.
     #[arg(long, value_name = "HEX", required_unless_present = "from_file", value_parser = super::identity::parse)]
     identity: Vec<IdentityHex>,
@@ -63,40 +65,41 @@ pub(crate) struct TimePermitArgs {
           value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_DAYS)))]
     days: u8,
     #[command(flatten)]
-    ticket: ByTicket,
+    ticket: RedeemTicketArgs,
     #[command(flatten)]
-    key: KeyChoice,
+    key: MasterKeyArgs,
     #[command(flatten)]
-    form: Form,
+    form: ShareOutputArgs,
 }
 
 pub(super) fn client_share(args: &ClientShareArgs) -> Result {
-    check(&args.form)?;
+    ensure_output_is_new(&args.form)?;
     let identity = args.who.identity()?;
 
     let client = args.target.client()?;
     let which = args.key.which();
     let source = args.target.source();
-    let issued: Issued<ClientShare> = match args.ticket.tickets()? {
-        Some(tickets) => wait_naming(
+    let issued: IssuedShare<ClientShare> = match args.ticket.tickets()? {
+        Some(tickets) => wait_and_report(
             &client,
             client.redeem_client_share(&tickets, &identity, which, source),
         )?,
-        None => wait_naming(&client, client.client_share(&identity, which, source))?,
+        None => wait_and_report(&client, client.client_share(&identity, which, source))?,
     }
     .map_err(failure::client)?;
 
     let share = hex_of(&issued.share.encode(args.form.encoding));
-    show(&args.form, &single(&issued, Some(identity), &share)?)
+    print_or_write(&args.form, &format_share(&issued, Some(identity), &share)?)
 }
 
 pub(super) fn server_share(args: &ServerShareArgs) -> Result {
-    check(&args.form)?;
+    ensure_output_is_new(&args.form)?;
     let client = args.target.client()?;
     let call = client.server_share(args.key.which(), args.target.source());
-    let issued: Issued<ServerShare> = wait_naming(&client, call)?.map_err(failure::client)?;
+    let issued: IssuedShare<ServerShare> =
+        wait_and_report(&client, call)?.map_err(failure::client)?;
     let share = hex_of(&issued.share.encode(args.form.encoding));
-    show(&args.form, &single(&issued, None, &share)?)
+    print_or_write(&args.form, &format_share(&issued, None, &share)?)
 }
 
 pub(super) fn time_permit(args: &TimePermitArgs) -> Result {
@@ -105,12 +108,12 @@ pub(super) fn time_permit(args: &TimePermitArgs) -> Result {
         from: args
             .from
             .or(today)
-            .ok_or_else(|| Error::new(Exit::Failed, "the clock is set beyond the year 9999"))?,
+            .ok_or_else(|| Error::new(ExitKind::Failed, "the clock is set beyond the year 9999"))?,
         days: args.days,
     };
 
     if let (Some(list), Some(out)) = (&args.from_file, &args.form.out) {
-        return list::fetch(&list::Order {
+        return bulk_permits::fetch(&bulk_permits::BulkPermitRequest {
             target: &args.target,
             key: &args.key,
             list,
@@ -121,29 +124,29 @@ pub(super) fn time_permit(args: &TimePermitArgs) -> Result {
         });
     }
 
-    check(&args.form)?;
+    ensure_output_is_new(&args.form)?;
     check_identities(&args.identity)?;
 
     let client = args.target.client()?;
     let which = args.key.which();
     let source = args.target.source();
     let issued = match (args.ticket.tickets()?, &args.identity[..]) {
-        (Some(tickets), [identity]) => wait_naming(
+        (Some(tickets), [identity]) => wait_and_report(
             &client,
             client.redeem_time_permits(&tickets, identity, days, which, source),
         )?,
         (Some(_), _) => {
             let error = "--ticket: a ticket covers only one identity";
-            return Err(Error::new(Exit::Usage, error));
+            return Err(Error::new(ExitKind::Usage, error));
         }
-        (None, identities) => wait_naming(
+        (None, identities) => wait_and_report(
             &client,
             client.time_permits(identities, days, which, source),
         )?,
     }
     .map_err(failure::client)?;
 
-    show(&args.form, &permits(&issued, &args.form)?)
+    print_or_write(&args.form, &format_permits(&issued, &args.form)?)
 }
 
 fn check_identities(identities: &[IdentityHex]) -> Result {
@@ -152,14 +155,14 @@ fn check_identities(identities: &[IdentityHex]) -> Result {
     sorted.dedup();
     if sorted.len() != identities.len() {
         return Err(Error::new(
-            Exit::Usage,
+            ExitKind::Usage,
             "--identity: an identity appears twice",
         ));
     }
 
     if identities.len() > MAX_IDENTITIES {
         let error = format!("--identity: at most {MAX_IDENTITIES} at once");
-        return Err(Error::new(Exit::Usage, error));
+        return Err(Error::new(ExitKind::Usage, error));
     }
     Ok(())
 }
@@ -171,14 +174,14 @@ struct ShareJson<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     identity: Option<IdentityHex>,
     #[serde(flatten)]
-    made: MadeJson,
+    made: IssuingKeysJson,
 }
 
 #[derive(Serialize)]
 struct PermitsJson<'a> {
     permits: Vec<PermitJson<'a>>,
     #[serde(flatten)]
-    made: MadeJson,
+    made: IssuingKeysJson,
 }
 
 #[derive(Serialize)]
@@ -190,43 +193,43 @@ struct PermitJson<'a> {
 
 /// The master keys that were used.
 #[derive(Serialize)]
-struct MadeJson {
+struct IssuingKeysJson {
     suite: wire::api::Suite,
     commitment: String,
-    keys: Vec<KeyJson>,
+    keys: Vec<IssuingKeyJson>,
     /// The members of a group whose keys could not be used.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     troubles: Vec<serde_json::Value>,
 }
 
 #[derive(Serialize)]
-struct KeyJson {
+struct IssuingKeyJson {
     dta: String,
     key: wire::api::KeyVersion,
 }
 
-fn made<T>(issued: &Issued<T>) -> MadeJson {
-    let key = |key: &client::KeyOf| KeyJson {
+fn issuing_keys<T>(issued: &IssuedShare<T>) -> IssuingKeysJson {
+    let key = |key: &client::DtaKeyVersion| IssuingKeyJson {
         dta: key.dta.clone(),
         key: key.key,
     };
-    MadeJson {
+    IssuingKeysJson {
         suite: issued.suite,
         commitment: issued.commitment.to_string(),
         keys: issued.keys.iter().map(key).collect(),
-        troubles: super::outcome::troubles(),
+        troubles: super::json_errors::member_failures(),
     }
 }
 
-fn single<T>(
-    issued: &Issued<T>,
+fn format_share<T>(
+    issued: &IssuedShare<T>,
     identity: Option<IdentityHex>,
     share: &Zeroizing<String>,
-) -> Result<Shown> {
-    let json = to_line(&ShareJson {
+) -> Result<FormattedShares> {
+    let json = to_json_line(&ShareJson {
         share: share.as_str(),
         identity,
-        made: made(issued),
+        made: issuing_keys(issued),
     })?;
 
     let mut human = Zeroizing::new(String::with_capacity(share.len() + 512));
@@ -235,18 +238,21 @@ fn single<T>(
     human.push('\n');
     human.push_str(&describe(issued));
 
-    Ok(Shown {
+    Ok(FormattedShares {
         human,
-        raw: line(share),
+        raw: with_newline(share),
         json,
     })
 }
 
-fn permits(issued: &Issued<Vec<Permit>>, form: &Form) -> Result<Shown> {
+fn format_permits(
+    issued: &IssuedShare<Vec<Permit>>,
+    output_args: &ShareOutputArgs,
+) -> Result<FormattedShares> {
     let shares: Vec<_> = issued
         .share
         .iter()
-        .map(|permit| hex_of(&permit.permit.encode(form.encoding)))
+        .map(|permit| hex_of(&permit.permit.encode(output_args.encoding)))
         .collect();
     let each = || issued.share.iter().zip(&shares);
 
@@ -268,15 +274,15 @@ fn permits(issued: &Issued<Vec<Permit>>, form: &Form) -> Result<Shown> {
         day: permit.day,
         share: share.as_str(),
     });
-    let json = to_line(&PermitsJson {
+    let json = to_json_line(&PermitsJson {
         permits: permits.collect(),
-        made: made(issued),
+        made: issuing_keys(issued),
     })?;
-    Ok(Shown { human, raw, json })
+    Ok(FormattedShares { human, raw, json })
 }
 
 /// The public lines: suite, commitment, keys.
-fn describe<T>(issued: &Issued<T>) -> String {
+fn describe<T>(issued: &IssuedShare<T>) -> String {
     let keys: Vec<_> = issued
         .keys
         .iter()
@@ -294,15 +300,15 @@ fn hex_of(bytes: &[u8]) -> Zeroizing<String> {
     Zeroizing::new(hex::encode(bytes))
 }
 
-fn line(text: &Zeroizing<String>) -> Zeroizing<String> {
+fn with_newline(text: &Zeroizing<String>) -> Zeroizing<String> {
     let mut line = Zeroizing::new(String::with_capacity(text.len() + 1));
     line.push_str(text);
     line.push('\n');
     line
 }
 
-fn to_line(value: &impl Serialize) -> Result<Zeroizing<String>> {
+fn to_json_line(value: &impl Serialize) -> Result<Zeroizing<String>> {
     let text = serde_json::to_string(value).map(Zeroizing::new);
-    let text = text.map_err(|error| Error::new(Exit::Failed, error))?;
-    Ok(line(&text))
+    let text = text.map_err(|error| Error::new(ExitKind::Failed, error))?;
+    Ok(with_newline(&text))
 }

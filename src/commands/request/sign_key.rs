@@ -2,24 +2,24 @@
 
 use std::path::PathBuf;
 
-use base::files::{self, Privacy};
-use base::{Error, Exit, Hex, Result};
-use ceremony::cli::key_order::date;
+use base::files::{self, FileVisibility};
+use base::{Error, ExitKind, Hex, Result};
+use ceremony::cli::key_request::format_date;
 use cli_support::output::is_json;
-use client::{Config, Note, Notebook};
-use wire::key_order::SignedKeyOrder;
+use client::{Config, RequestRecord, RequestRecordStore};
+use wire::key_request::SignedKeyRequest;
 
-use super::outcome::print_json;
-use super::{Target, connect, failure};
-use crate::customer_keys::Wanted;
+use super::json_errors::print_json;
+use super::{DtaSelectionArgs, connect, failure};
+use crate::customer_keys::KeyRequestArgs;
 
 /// `dta request sign-key`
 #[derive(Debug, clap::Args)]
 pub(crate) struct SignKeyArgs {
     #[command(flatten)]
-    target: Target,
+    target: DtaSelectionArgs,
     #[command(flatten)]
-    wanted: Wanted,
+    wanted: KeyRequestArgs,
     /// This customer's name at the D-TAs; by default the name in customer.toml.
     #[arg(long, value_name = "NAME")]
     customer: Option<String>,
@@ -29,15 +29,15 @@ pub(crate) struct SignKeyArgs {
 }
 
 pub(super) fn run(args: &SignKeyArgs) -> Result {
-    let config = Config::load(args.target.config()).map_err(failure::config)?;
+    let config = Config::load(args.target.config()).map_err(failure::from_config_error)?;
     let signer = config.key.as_ref().ok_or_else(|| {
         let error = "customer.toml has no signing key";
-        Error::new(Exit::Usage, error).remedy_is("set `key_file` to the signing key's file")
+        Error::new(ExitKind::Usage, error).remedy_is("set `key_file` to the signing key's file")
     })?;
-    let key = args.wanted.key()?;
+    let key = args.wanted.read_key()?;
 
     let wanted = args.target.dta.as_deref();
-    let mut orders = Vec::new();
+    let mut requests = Vec::new();
     for dta in &config.dtas {
         if wanted.is_some_and(|name| name != dta.name) {
             continue;
@@ -49,52 +49,52 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
                 "customer.toml does not give your customer name at {}",
                 dta.name
             );
-            Error::new(Exit::Usage, error).remedy_is("pass the name with --customer")
+            Error::new(ExitKind::Usage, error).remedy_is("pass the name with --customer")
         })?;
 
-        let order = args.wanted.order(&key, dta.authority, customer)?;
-        let signed = SignedKeyOrder::sign(order, signer).map_err(|error| {
+        let request = args.wanted.to_request(&key, dta.authority, customer)?;
+        let signed = SignedKeyRequest::sign(request, signer).map_err(|error| {
             let remedy = error.remedy();
-            Error::new(Exit::Failed, error).with_remedy(remedy)
+            Error::new(ExitKind::Failed, error).with_remedy(remedy)
         })?;
         // Parse the request back, so that a bad name is caught here and not by the operators.
-        SignedKeyOrder::parse(signed.to_text().as_bytes())
-            .map_err(|error| Error::new(Exit::Usage, error).remedy_is("check --customer"))?;
+        SignedKeyRequest::parse(signed.to_text().as_bytes())
+            .map_err(|error| Error::new(ExitKind::Usage, error).remedy_is("check --customer"))?;
 
-        let file = format!("{}-{}.key-order", plain(&dta.name), key.keyid());
-        orders.push((dta.name.clone(), args.out.join(file), signed));
+        let file = format!("{}-{}.key-order", file_safe_name(&dta.name), key.keyid());
+        requests.push((dta.name.clone(), args.out.join(file), signed));
     }
 
-    if orders.is_empty() {
+    if requests.is_empty() {
         let error = format!(
             "customer.toml has no D-TA named {}",
             wanted.unwrap_or_default()
         );
-        return Err(Error::new(Exit::Usage, error).remedy_is("check --dta"));
+        return Err(Error::new(ExitKind::Usage, error).remedy_is("check --dta"));
     }
-    for (_, path, _) in &orders {
-        files::refuse_existing(path)?;
+    for (_, path, _) in &requests {
+        files::ensure_absent(path)?;
     }
 
     // Without a note, the login service would take this request for an attacker's.
-    if let Some(login) = connect::login_of(args.target.config()) {
-        for (_, _, SignedKeyOrder { order, keyid, .. }) in &orders {
-            let note = Note::of_key_order(order.authority, keyid, Hex(order.hash()));
+    if let Some(login) = connect::find_local_login(args.target.config()) {
+        for (_, _, SignedKeyRequest { request, keyid, .. }) in &requests {
+            let note = RequestRecord::of_key_order(request.authority, keyid, Hex(request.hash()));
             if let Err(why) = login.write(&note) {
                 let text = format!(
                     "the login has no note of this order, and will raise an alarm for it: {why}"
                 );
-                cli_support::console::print_complaint("warning: ", &text);
+                cli_support::terminal_io::print_diagnostic("warning: ", &text);
             }
         }
     }
 
-    for (_, path, signed) in &orders {
-        files::create(path, signed.to_text().as_bytes(), Privacy::Public)?;
+    for (_, path, signed) in &requests {
+        files::create(path, signed.to_text().as_bytes(), FileVisibility::Public)?;
     }
 
     if is_json() {
-        let each = orders.iter().map(|(dta, path, signed)| {
+        let each = requests.iter().map(|(dta, path, signed)| {
             serde_json::json!({ "dta": dta, "file": path, "signed_by": signed.keyid })
         });
         return print_json(&serde_json::json!({
@@ -104,8 +104,8 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
     }
 
     println!("keyid    {}", key.keyid());
-    println!("expires  {}", date(orders[0].2.order.expires));
-    for (dta, path, _) in &orders {
+    println!("expires  {}", format_date(requests[0].2.request.expires));
+    for (dta, path, _) in &requests {
         println!("{dta}: {}", path.display());
     }
     println!("Send each file to the operators of that D-TA, for `dta customer key add`.");
@@ -113,7 +113,7 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
 }
 
 /// A D-TA's name, made safe for use in a file name.
-fn plain(name: &str) -> String {
+fn file_safe_name(name: &str) -> String {
     let fits = |c: char| c.is_ascii_alphanumeric() || c == '.' || c == '_';
     name.chars()
         .map(|c| if fits(c) { c } else { '-' })

@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
-use base::Exit;
+use base::ExitKind;
 use std::os::unix::fs::PermissionsExt as _;
 
 use clap::Parser as _;
@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use super::*;
 
 #[derive(clap::Parser)]
-struct Line {
+struct TestCommandLine {
     #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
@@ -17,7 +17,7 @@ struct Line {
 }
 
 fn parse(line: &str) -> Result<RequestCommand, clap::Error> {
-    Line::try_parse_from(line.split_whitespace()).map(|line| line.command)
+    TestCommandLine::try_parse_from(line.split_whitespace()).map(|line| line.command)
 }
 
 fn run_in(directory: &TempDir, line: &str) -> Result {
@@ -50,7 +50,7 @@ fn a_new_key_overwrites_neither_half() {
         let directory = TempDir::new().unwrap();
         std::fs::write(directory.path().join(existing), "mine").unwrap();
         let error = run_in(&directory, "request new-key --out DIR/acme.key").unwrap_err();
-        assert_eq!(error.exit(), Exit::Conflict);
+        assert_eq!(error.exit(), ExitKind::Conflict);
         let left: Vec<_> = std::fs::read_dir(directory.path()).unwrap().collect();
         assert_eq!(left.len(), 1);
         assert_eq!(
@@ -60,7 +60,7 @@ fn a_new_key_overwrites_neither_half() {
     }
     let directory = TempDir::new().unwrap();
     let error = run_in(&directory, "request new-key --out DIR/acme.pub").unwrap_err();
-    assert_eq!(error.exit(), Exit::Usage);
+    assert_eq!(error.exit(), ExitKind::Usage);
 }
 
 #[test]
@@ -72,14 +72,14 @@ fn an_output_file_that_exists_is_refused_before_anything_is_asked() {
         &directory,
         "request server-share --config DIR/customer.toml --out DIR/share",
     );
-    assert_eq!(error.unwrap_err().exit(), Exit::Conflict);
+    assert_eq!(error.unwrap_err().exit(), ExitKind::Conflict);
 }
 
 #[test]
 fn a_configuration_that_cannot_be_read_is_a_usage_error() {
     let directory = TempDir::new().unwrap();
     let error = run_in(&directory, "request key --config DIR/customer.toml").unwrap_err();
-    assert_eq!(error.exit(), Exit::Usage);
+    assert_eq!(error.exit(), ExitKind::Usage);
 }
 
 #[test]
@@ -169,5 +169,5 @@ fn an_identity_named_twice_is_refused() {
     let identity = "ab".repeat(32);
     let line = format!("request time-permit --identity {identity} --identity {identity}");
     let error = run_in(&directory, &line).unwrap_err();
-    assert_eq!(error.exit(), Exit::Usage);
+    assert_eq!(error.exit(), ExitKind::Usage);
 }

@@ -2,19 +2,19 @@
 
 use std::path::{Path, PathBuf};
 
-use base::files::{self, Privacy};
+use base::files::{self, FileVisibility};
 use base::time::unix_seconds;
-use base::{Error, Exit, Result};
+use base::{Error, ExitKind, Result};
 use cli_support::output::is_json;
-use client::{TicketOrder, Tickets};
+use client::{DeviceTickets, TicketRequest};
 use wire::api::{MAX_DAYS, PermitDate, RecipientHex};
 use wire::sealed::RecipientKey;
-use wire::ticket::{Grant, LIFE_SECONDS, TicketOperation};
+use wire::ticket::{MAX_LIFETIME_SECONDS, TicketGrant, TicketOperation};
 use zeroize::Zeroizing;
 
-use super::identity::Who;
-use super::outcome::print_json;
-use super::{Target, failure};
+use super::identity::IdentityArgs;
+use super::json_errors::print_json;
+use super::{DtaSelectionArgs, failure};
 
 /// `dta request new-device-key`
 #[derive(Debug, clap::Args)]
@@ -26,13 +26,13 @@ pub(crate) struct NewDeviceKeyArgs {
 
 pub(super) fn new_device_key(args: &NewDeviceKeyArgs) -> Result {
     let mut random = Zeroizing::new([0; 32]);
-    getrandom::fill(random.as_mut()).map_err(|error| Error::new(Exit::Failed, error))?;
+    getrandom::fill(random.as_mut()).map_err(|error| Error::new(ExitKind::Failed, error))?;
     let key = RecipientKey::derive(&random);
 
     let mut text = Zeroizing::new(String::with_capacity(65));
     text.push_str(&Zeroizing::new(hex::encode(*key.to_bytes())));
     text.push('\n');
-    files::create(&args.out, text.as_bytes(), Privacy::Secret)?;
+    files::create(&args.out, text.as_bytes(), FileVisibility::Secret)?;
 
     let recipient = key.public();
     if is_json() {
@@ -47,9 +47,9 @@ pub(super) fn new_device_key(args: &NewDeviceKeyArgs) -> Result {
 #[derive(Debug, clap::Args)]
 pub(crate) struct TicketArgs {
     #[command(flatten)]
-    target: Target,
+    target: DtaSelectionArgs,
     #[command(flatten)]
-    who: Who,
+    who: IdentityArgs,
     /// What the device may fetch: client-share or time-permit.
     #[arg(long = "for", value_name = "OPERATION", default_value = "client-share")]
     operation: TicketOperation,
@@ -60,8 +60,8 @@ pub(crate) struct TicketArgs {
     #[arg(long, value_name = "HEX")]
     recipient: RecipientHex,
     /// How many seconds the tickets are valid.
-    #[arg(long, value_name = "NUMBER", default_value_t = LIFE_SECONDS,
-          value_parser = clap::value_parser!(u64).range(1..=LIFE_SECONDS))]
+    #[arg(long, value_name = "NUMBER", default_value_t = MAX_LIFETIME_SECONDS,
+          value_parser = clap::value_parser!(u64).range(1..=MAX_LIFETIME_SECONDS))]
     seconds: u64,
     /// Write the tickets to this new file (mode 0600), one per line.
     #[arg(long, value_name = "FILE", conflicts_with = "json")]
@@ -70,10 +70,10 @@ pub(crate) struct TicketArgs {
 
 pub(super) fn ticket(args: &TicketArgs) -> Result {
     if let Some(path) = &args.out {
-        files::refuse_existing(path)?;
+        files::ensure_absent(path)?;
     }
 
-    let order = TicketOrder {
+    let request = TicketRequest {
         grant: grant(args)?,
         identity: args.who.identity()?,
         recipient: args.recipient,
@@ -81,7 +81,7 @@ pub(super) fn ticket(args: &TicketArgs) -> Result {
     };
     let client = args.target.client()?;
     let tickets = client
-        .tickets(&order, args.target.source())
+        .tickets(&request, args.target.source())
         .map_err(failure::client)?;
 
     if is_json() {
@@ -97,7 +97,7 @@ pub(super) fn ticket(args: &TicketArgs) -> Result {
         .collect();
     match &args.out {
         Some(path) => {
-            files::create(path, lines.as_bytes(), Privacy::Secret)?;
+            files::create(path, lines.as_bytes(), FileVisibility::Secret)?;
             println!("written: {}", path.display());
         }
         None => print!("{lines}"),
@@ -105,28 +105,29 @@ pub(super) fn ticket(args: &TicketArgs) -> Result {
     Ok(())
 }
 
-fn grant(args: &TicketArgs) -> Result<Grant> {
+fn grant(args: &TicketArgs) -> Result<TicketGrant> {
     match (args.operation, args.days) {
-        (TicketOperation::ClientShare, None) => Ok(Grant::ClientShare),
+        (TicketOperation::ClientShare, None) => Ok(TicketGrant::ClientShare),
         (TicketOperation::ClientShare, Some(_)) => {
             let error = "--days does not apply to a client share";
             let remedy = "leave it out, or pass --for time-permit";
-            Err(Error::new(Exit::Usage, error).remedy_is(remedy))
+            Err(Error::new(ExitKind::Usage, error).remedy_is(remedy))
         }
         (TicketOperation::TimePermit, days) => {
             let today = PermitDate::from_unix_seconds(unix_seconds());
             let more = u32::from(days.unwrap_or(1)) - 1;
             let last = today.and_then(|today| today.plus_days(more));
-            let last = last
-                .ok_or_else(|| Error::new(Exit::Failed, "the clock is set beyond the year 9999"))?;
-            Ok(Grant::TimePermit { last })
+            let last = last.ok_or_else(|| {
+                Error::new(ExitKind::Failed, "the clock is set beyond the year 9999")
+            })?;
+            Ok(TicketGrant::TimePermit { last })
         }
     }
 }
 
 /// Options for using tickets instead of a customer's signature.
 #[derive(Debug, clap::Args)]
-pub(super) struct ByTicket {
+pub(super) struct RedeemTicketArgs {
     /// Redeem the tickets in this file, one per line, instead of signing. For devices, which have no signing key.
     #[arg(long, value_name = "FILE", requires = "device_key")]
     ticket: Option<PathBuf>,
@@ -135,15 +136,15 @@ pub(super) struct ByTicket {
     device_key: Option<PathBuf>,
 }
 
-impl ByTicket {
+impl RedeemTicketArgs {
     /// The tickets, if there are any.
-    pub(super) fn tickets(&self) -> Result<Option<Tickets>> {
+    pub(super) fn tickets(&self) -> Result<Option<DeviceTickets>> {
         let (Some(tickets), Some(key)) = (&self.ticket, &self.device_key) else {
             return Ok(None);
         };
         let key = read_device_key(key)?;
         let text = read(tickets)?;
-        Tickets::parse(&text, key)
+        DeviceTickets::parse(&text, key)
             .map(Some)
             .map_err(failure::client)
     }
@@ -153,7 +154,7 @@ fn read(path: &Path) -> Result<Zeroizing<String>> {
     let text = base::text::read(path).map(|text| base::text::tidy(&text));
     text.map_err(|source| {
         let error = format!("cannot read {}: {source}", path.display());
-        Error::new(Exit::Failed, error)
+        Error::new(ExitKind::Failed, error)
     })
 }
 
@@ -163,7 +164,7 @@ fn read_device_key(path: &Path) -> Result<RecipientKey> {
     hex::decode_to_slice(text.trim(), bytes.as_mut()).map_err(|_| {
         let error = format!("{}: expected 64 hexadecimal digits", path.display());
         let remedy = "the file that `dta request new-device-key` wrote";
-        Error::new(Exit::Usage, error).remedy_is(remedy)
+        Error::new(ExitKind::Usage, error).remedy_is(remedy)
     })?;
     Ok(RecipientKey::from_bytes(&bytes))
 }

@@ -6,22 +6,22 @@ use std::time::Instant;
 use ceremony::keys::passphrase::Passphrase;
 use ceremony::keys::{HolderSecrets, sharefile};
 use mpin::Suite;
-use quorum::{Collector, Timestamp};
+use quorum::{ShareCollector, Timestamp};
 use serde_json::{Value, json};
 use state::{
-    KeyAlgorithm, NewCustomer, NewSigningKey, Policy, Role, SealContext, SealingKey, StateDir,
-    open_k_hsm,
+    CustomerPolicy, NewCustomer, NewSigningKey, SealContext, SealingKey, SigningKeyAlgorithm,
+    SigningKeyRole, StateDir, unwrap_k_hsm,
 };
-use wire::keys::{Algorithm, SigningKey};
+use wire::keys::{SignatureAlgorithm, SigningKey};
 
 use crate::common::Dta;
 use crate::common::customer::{new_identity, now};
 use crate::common::process::wait_for;
-use crate::load::Stand;
-use crate::operation::Operation;
+use crate::load::IssuingBench;
+use crate::operation::MeasuredOperation;
 
-pub fn customers(stand: &mut Stand, count: usize) -> Value {
-    let dta = &mut stand.dta;
+pub fn customers(bench: &mut IssuingBench, count: usize) -> Value {
+    let dta = &mut bench.dta;
     dta.authority = None;
     let mut state = StateDir::open(&dta.path("state")).unwrap();
     let key = sealing_key(dta, &state);
@@ -33,27 +33,27 @@ pub fn customers(stand: &mut Stand, count: usize) -> Value {
     entry["registry_before"] = hex::encode(change.roots.before).into();
     entry["registry"] = hex::encode(change.roots.after).into();
     dta.append_to_the_log([entry]);
-    let mut times = restart(stand);
-    times["change"] = seconds(|| stand.customer.lift_rate(&stand.dta));
+    let mut times = restart(bench);
+    times["change"] = seconds(|| bench.customer.lift_rate_limits(&bench.dta));
     times
 }
 
-pub fn shares(stand: &mut Stand, count: usize) -> Value {
-    entries(stand, Operation::SHARE, count)
+pub fn shares(bench: &mut IssuingBench, count: usize) -> Value {
+    entries(bench, MeasuredOperation::SHARE, count)
 }
 
 /// Each permit is for today and for a different device, so the authority must load them all at startup.
-pub fn permits(stand: &mut Stand, count: usize) -> Value {
-    entries(stand, Operation::PERMIT, count)
+pub fn permits(bench: &mut IssuingBench, count: usize) -> Value {
+    entries(bench, MeasuredOperation::PERMIT, count)
 }
 
-fn entries(stand: &mut Stand, operation: Operation, count: usize) -> Value {
-    let dta = &mut stand.dta;
+fn entries(bench: &mut IssuingBench, operation: MeasuredOperation, count: usize) -> Value {
+    let dta = &mut bench.dta;
     let (path, body) = operation.request();
-    let draft = stand.customer.draft(dta, path, &body);
-    assert_eq!(stand.customer.send(dta, &draft).status, 200);
+    let draft = bench.customer.draft(dta, path, &body);
+    assert_eq!(bench.customer.send(dta, &draft).status, 200);
     // A change returns only once the log is signed.
-    stand.customer.lift_rate(dta);
+    bench.customer.lift_rate_limits(dta);
     dta.authority = None;
     let mut entry = dta.last_event(&["client-share", "time-permits"]);
     // As in a log that grew for weeks, the nonces have expired.
@@ -71,18 +71,18 @@ fn entries(stand: &mut Stand, operation: Operation, count: usize) -> Value {
         dta.dta(&format!("audit verify --log {log:?} --vkey {vkey:?}"))
             .ok()
     });
-    let mut times = restart(stand);
+    let mut times = restart(bench);
     times["verify"] = verify;
 
     // After a start, the authority reads its whole shard again before it writes the tiles that a statement needs.
-    let proofs = || stand.dta.ask_unsigned("/v1/log", "from=1").json()["proofs"].take();
-    stand.customer.lift_rate(&stand.dta);
+    let proofs = || bench.dta.ask_unsigned("/v1/log", "from=1").json()["proofs"].take();
+    bench.customer.lift_rate_limits(&bench.dta);
     wait_for("the tiles", || proofs() != json!([]));
-    times["statement"] = seconds(|| stand.customer.request("log").ok());
+    times["statement"] = seconds(|| bench.customer.request("log").ok());
     times
 }
 
-fn restart(Stand { dta, customer }: &mut Stand) -> Value {
+fn restart(IssuingBench { dta, customer }: &mut IssuingBench) -> Value {
     let start = seconds(|| dta.start_authority());
     let unlock = seconds(|| dta.unlock(&[1, 2]));
     customer.wait_until_known(dta);
@@ -96,18 +96,18 @@ fn seconds<T>(work: impl FnOnce() -> T) -> Value {
 }
 
 fn customer(number: usize) -> NewCustomer {
-    let pair = SigningKey::generate(Algorithm::Ed25519).unwrap();
+    let pair = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
     let key = NewSigningKey {
         keyid: pair.verifying_key().keyid().parse().unwrap(),
-        algorithm: KeyAlgorithm::Ed25519,
+        algorithm: SigningKeyAlgorithm::Ed25519,
         public_key: pair.verifying_key().as_bytes().to_vec(),
-        roles: [Role::Enrol].into(),
+        roles: [SigningKeyRole::Enrol].into(),
         not_before: None,
         not_after: None,
     };
     NewCustomer {
         id: format!("customer-{number}").parse().unwrap(),
-        policy: Policy::default(),
+        policy: CustomerPolicy::default(),
         suite: Suite::Ro,
         signing_keys: vec![key],
         now: Timestamp::from_unix_seconds(now()).unwrap(),
@@ -117,8 +117,8 @@ fn customer(number: usize) -> NewCustomer {
 fn sealing_key(dta: &Dta, state: &StateDir) -> SealingKey {
     let chain = state.chain();
     let passphrase = Passphrase::from_file(&dta.path("passphrase")).unwrap();
-    let mut collector = Collector::new(chain);
-    let context = SealContext::of(chain);
+    let mut collector = ShareCollector::new(chain);
+    let context = SealContext::from_chain(chain);
     for number in [1, 2] {
         let holder = HolderSecrets::open(&dta.holder_key(number), &passphrase).unwrap();
         let share = sharefile::open(&dta.share(number), &holder).unwrap();
@@ -129,7 +129,7 @@ fn sealing_key(dta: &Dta, state: &StateDir) -> SealingKey {
         );
     }
     let k_quorum = collector.combine().unwrap().k_quorum(&context.set_id);
-    let k_hsm = open_k_hsm(
+    let k_hsm = unwrap_k_hsm(
         &dta.hsm.client(),
         &state.wraps()[0],
         &context,

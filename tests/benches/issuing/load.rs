@@ -10,24 +10,24 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use serde::Serialize;
 
 use crate::common::Dta;
-use crate::common::customer::{Customer, head};
-use crate::common::http::Connection;
-use crate::operation::Operation;
+use crate::common::customer::{TestCustomer, head};
+use crate::common::http::HttpsConnection;
+use crate::operation::MeasuredOperation;
 
 /// Shares or permits in a round.
 const ITEMS: usize = 1_600;
 /// Requests in flight, within one customer's limits. Further connections take turns.
-const MOST_AT_ONCE: usize = 100;
-const MOST_BULK_AT_ONCE: usize = 8;
+const MAX_IN_FLIGHT: usize = 100;
+const MAX_BULK_IN_FLIGHT: usize = 8;
 
-pub struct Stand {
+pub struct IssuingBench {
     pub dta: Dta,
-    pub customer: Customer,
+    pub customer: TestCustomer,
 }
 
 /// Rate and CPU time are per share or permit. Latencies are per request.
 #[derive(Clone, Copy, Serialize)]
-pub struct Cost {
+pub struct IssuingCost {
     pub per_second: f64,
     proxy_us: f64,
     authority_us: f64,
@@ -41,7 +41,7 @@ pub struct Cost {
     authority_mib: u64,
 }
 
-impl Stand {
+impl IssuingBench {
     pub fn new(program: &Path) -> Self {
         let mut files = getrlimit(Resource::Nofile);
         files.current = files.maximum;
@@ -55,8 +55,8 @@ impl Stand {
         .unwrap();
         dta.proxy = None;
         dta.start_proxy();
-        let customer = Customer::of(&[&dta], "acme");
-        customer.lift_rate(&dta);
+        let customer = TestCustomer::register(&[&dta], "acme");
+        customer.lift_rate_limits(&dta);
         let file = customer.arg("policy.toml");
         fs::write(
             &file,
@@ -72,11 +72,11 @@ impl Stand {
     }
 
     /// Measures one round. Handshakes and the customer's signatures are done beforehand.
-    pub fn measure(&self, operation: Operation, connections: usize) -> Cost {
+    pub fn measure(&self, operation: MeasuredOperation, connections: usize) -> IssuingCost {
         let callers = connections.min(if operation.items() > 1 {
-            MOST_BULK_AT_ONCE
+            MAX_BULK_IN_FLIGHT
         } else {
-            MOST_AT_ONCE
+            MAX_IN_FLIGHT
         });
         let each = (ITEMS / operation.items()).max(connections) / callers;
         let mut work = Vec::from_iter((0..callers).map(|_| {
@@ -119,7 +119,7 @@ impl Stand {
         });
         let arithmetic_us = operation.arithmetic();
         millis.sort_by(f64::total_cmp);
-        Cost {
+        IssuingCost {
             per_second: items / took.as_secs_f64(),
             proxy_us,
             authority_us,
@@ -134,14 +134,14 @@ impl Stand {
     }
 
     /// The proxy keeps a connection open once it has carried a signed request.
-    fn connect(&self) -> Connection {
-        let mut open = [Connection::open(&self.dta.ca_pem, self.dta.port).unwrap()];
-        call(&mut open, &[self.signed(Operation::SHARE)]);
+    fn connect(&self) -> HttpsConnection {
+        let mut open = [HttpsConnection::open(&self.dta.ca_pem, self.dta.port).unwrap()];
+        call(&mut open, &[self.signed(MeasuredOperation::SHARE)]);
         let [connection] = open;
         connection
     }
 
-    fn signed(&self, operation: Operation) -> (String, Vec<u8>) {
+    fn signed(&self, operation: MeasuredOperation) -> (String, Vec<u8>) {
         let (path, body) = operation.request();
         let draft = self.customer.draft(&self.dta, path, &body);
         let mut fields = self.customer.sign(&draft);
@@ -155,7 +155,7 @@ impl Stand {
 }
 
 /// Returns each request's latency in milliseconds.
-fn call(open: &mut [Connection], requests: &[(String, Vec<u8>)]) -> Vec<f64> {
+fn call(open: &mut [HttpsConnection], requests: &[(String, Vec<u8>)]) -> Vec<f64> {
     let turns = (0..open.len()).cycle();
     requests
         .iter()
@@ -195,14 +195,14 @@ fn resident_mib(process: u32) -> u64 {
     kib.unwrap().parse::<u64>().unwrap() / 1024
 }
 
-impl Cost {
+impl IssuingCost {
     /// The CPU time of proxy and authority together.
     pub fn total_us(&self) -> f64 {
         self.proxy_us + self.authority_us
     }
 }
 
-impl fmt::Display for Cost {
+impl fmt::Display for IssuingCost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,

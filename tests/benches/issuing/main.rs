@@ -1,9 +1,9 @@
 //! What each operation costs, from the customer's TLS connection to the durable log. `docs/design/performance.md` explains the figures.
 #![allow(clippy::unwrap_used, clippy::print_stdout, unreachable_pub)]
 
-mod check;
 #[path = "../../system/common/mod.rs"]
 mod common;
+mod customer_cost;
 mod growth;
 mod load;
 mod operation;
@@ -13,9 +13,9 @@ use std::path::PathBuf;
 use clap::Parser;
 use serde_json::{Value, json};
 
-use check::Pair;
-use load::{Cost, Stand};
-use operation::Operation;
+use customer_cost::CustomerBench;
+use load::{IssuingBench, IssuingCost};
+use operation::MeasuredOperation;
 
 const LOADED: usize = 32;
 const CHECK: &str = "the customer's check, two D-TAs";
@@ -52,8 +52,8 @@ fn main() {
     let programs = [common::process::dta()]
         .into_iter()
         .chain(args.against.as_deref());
-    let stands = Vec::from_iter(programs.clone().map(Stand::new));
-    for operation in Operation::all() {
+    let stands = Vec::from_iter(programs.clone().map(IssuingBench::new));
+    for operation in MeasuredOperation::all() {
         let name = operation.to_string();
         for &connections in args.connections.iter().filter(|_| args.wants(&name)) {
             args.row(&name, &stands, operation, connections, Value::Null);
@@ -66,14 +66,14 @@ fn main() {
         args.row(
             "connections",
             &stands,
-            Operation::SHARE,
+            MeasuredOperation::SHARE,
             connections,
             Value::Null,
         );
     }
     drop(stands);
     if args.wants(CHECK) {
-        args.check(&Vec::from_iter(programs.map(Pair::new)));
+        args.check(&Vec::from_iter(programs.map(CustomerBench::new)));
     }
     args.grow("customers", &[1, 1_000, 100_000], growth::customers);
     args.grow("entries of shares", &[10_000, 1_000_000], growth::shares);
@@ -85,14 +85,14 @@ impl Args {
         self.only.is_empty() || self.only.iter().any(|part| name.contains(part))
     }
 
-    fn grow(&self, what: &str, sizes: &[usize], fill: fn(&mut Stand, usize) -> Value) {
+    fn grow(&self, what: &str, sizes: &[usize], fill: fn(&mut IssuingBench, usize) -> Value) {
         for size in sizes.iter().filter(|_| self.wants(what)) {
-            let mut stand = Stand::new(common::process::dta());
-            let seconds = fill(&mut stand, *size);
+            let mut bench = IssuingBench::new(common::process::dta());
+            let seconds = fill(&mut bench, *size);
             self.row(
                 &format!("{size} {what}"),
-                &[stand],
-                Operation::SHARE,
+                &[bench],
+                MeasuredOperation::SHARE,
                 LOADED,
                 seconds,
             );
@@ -105,8 +105,10 @@ impl Args {
         Vec::from_iter((0..self.rounds).map(round))
     }
 
-    fn check(&self, pairs: &[Pair<'_>]) {
-        let medians = medians(&self.rounds(pairs, Pair::measure), |check| check.ratio);
+    fn check(&self, pairs: &[CustomerBench<'_>]) {
+        let medians = medians(&self.rounds(pairs, CustomerBench::measure), |check| {
+            check.ratio
+        });
         let cost = medians[0];
         let against = medians.get(1);
         if self.json {
@@ -124,14 +126,14 @@ impl Args {
     fn row(
         &self,
         name: &str,
-        stands: &[Stand],
-        operation: Operation,
+        stands: &[IssuingBench],
+        operation: MeasuredOperation,
         connections: usize,
         seconds: Value,
     ) {
-        let measure = |stand: &Stand| stand.measure(operation, connections);
+        let measure = |bench: &IssuingBench| bench.measure(operation, connections);
         let rounds = self.rounds(stands, measure);
-        let medians = medians(&rounds, |cost: &Cost| cost.ratio);
+        let medians = medians(&rounds, |cost: &IssuingCost| cost.ratio);
         let cost = medians[0];
         let against = medians.get(1);
         if self.json {
@@ -142,12 +144,13 @@ impl Args {
         println!("{name:<34}{connections:>5}{cost}");
         if let Some(other) = against {
             // The machine's speed changes little within one round.
-            let [rate, cpu] = [|cost: &Cost| cost.per_second, Cost::total_us].map(|figure| {
-                let ratios = rounds
-                    .iter()
-                    .map(|both| figure(&both[0]) / figure(&both[1]));
-                median(ratios, |ratio| *ratio)
-            });
+            let [rate, cpu] =
+                [|cost: &IssuingCost| cost.per_second, IssuingCost::total_us].map(|figure| {
+                    let ratios = rounds
+                        .iter()
+                        .map(|both| figure(&both[0]) / figure(&both[1]));
+                    median(ratios, |ratio| *ratio)
+                });
             let name = format!("  {rate:.2} x the rate, {cpu:.2} x the CPU of");
             println!("{name:<39}{other}");
         }

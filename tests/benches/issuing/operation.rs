@@ -4,42 +4,42 @@ use std::fmt;
 use std::hint::black_box;
 use std::time::Instant;
 
-use base::hpke::PrivateKey;
+use base::hpke::HpkePrivateKey;
 use mpin::{Identity, IdentityPoint, MasterSecret, ProofVersion, Suite};
 use serde_json::{Value, json};
 use wire::api::{PREFER_PROOF_V2, PermitDate};
-use wire::keys::{Algorithm, SigningKey};
+use wire::keys::{SignatureAlgorithm, SigningKey};
 
 use crate::common::customer::{new_identity, now};
 
 #[derive(Clone, Copy)]
-pub struct Operation {
-    kind: Kind,
+pub struct MeasuredOperation {
+    kind: MeasuredOperationKind,
     proof: Option<ProofVersion>,
     sealed: bool,
 }
 
 #[derive(Clone, Copy)]
-enum Kind {
+enum MeasuredOperationKind {
     ClientShare,
     ServerShare,
     Permits(usize),
 }
 
-impl Operation {
+impl MeasuredOperation {
     pub const SHARE: Self = Self {
-        kind: Kind::ClientShare,
+        kind: MeasuredOperationKind::ClientShare,
         proof: None,
         sealed: false,
     };
 
     pub const PERMIT: Self = Self {
-        kind: Kind::Permits(1),
+        kind: MeasuredOperationKind::Permits(1),
         ..Self::SHARE
     };
 
     pub const BULK: Self = Self {
-        kind: Kind::Permits(100),
+        kind: MeasuredOperationKind::Permits(100),
         ..Self::SHARE
     };
 
@@ -54,10 +54,10 @@ impl Operation {
             (None, false),
         ];
         [
-            Kind::ClientShare,
-            Kind::Permits(1),
-            Kind::Permits(100),
-            Kind::ServerShare,
+            MeasuredOperationKind::ClientShare,
+            MeasuredOperationKind::Permits(1),
+            MeasuredOperationKind::Permits(100),
+            MeasuredOperationKind::ServerShare,
         ]
         .into_iter()
         .flat_map(move |kind| {
@@ -67,13 +67,15 @@ impl Operation {
                 sealed,
             })
         })
-        .filter(|one| !(one.proof.is_some() && matches!(one.kind, Kind::ServerShare)))
+        .filter(|one| {
+            !(one.proof.is_some() && matches!(one.kind, MeasuredOperationKind::ServerShare))
+        })
     }
 
     /// Shares or permits in one reply.
     pub fn items(self) -> usize {
         match self.kind {
-            Kind::Permits(count) => count,
+            MeasuredOperationKind::Permits(count) => count,
             _ => 1,
         }
     }
@@ -87,12 +89,12 @@ impl Operation {
     pub fn request(self) -> (&'static str, Value) {
         let proof = self.proof.is_some();
         let (path, mut body) = match self.kind {
-            Kind::ClientShare => (
+            MeasuredOperationKind::ClientShare => (
                 "/v1/client-shares",
                 json!({ "identity": new_identity(), "proof": proof }),
             ),
-            Kind::ServerShare => ("/v1/server-shares", json!({})),
-            Kind::Permits(count) => {
+            MeasuredOperationKind::ServerShare => ("/v1/server-shares", json!({})),
+            MeasuredOperationKind::Permits(count) => {
                 let identities = Vec::from_iter((0..count).map(|_| new_identity()));
                 let from = PermitDate::from_unix_seconds(now()).unwrap().to_string();
                 (
@@ -102,7 +104,7 @@ impl Operation {
             }
         };
         if self.sealed {
-            body["recipient"] = hex::encode(PrivateKey::derive(&[7; 32]).public()).into();
+            body["recipient"] = hex::encode(HpkePrivateKey::derive(&[7; 32]).public()).into();
         }
         (path, body)
     }
@@ -112,11 +114,11 @@ impl Operation {
     pub fn arithmetic(self) -> f64 {
         let secret = <MasterSecret>::random().unwrap();
         let identity = Identity::of_mpin_id(b"bench");
-        let key = SigningKey::generate(Algorithm::Ed25519).unwrap();
+        let key = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
         let signature = key.sign(&[7; 600]).unwrap();
         let check = median(|| key.verifying_key().verify(&[7; 600], &signature).unwrap());
         let curve = match self.kind {
-            Kind::ServerShare => median(|| secret.server_share()),
+            MeasuredOperationKind::ServerShare => median(|| secret.server_share()),
             _ => median(|| {
                 secret.client_share(&IdentityPoint::hash(Suite::Ro, black_box(&identity)))
             }),
@@ -125,13 +127,13 @@ impl Operation {
     }
 }
 
-impl fmt::Display for Operation {
+impl fmt::Display for MeasuredOperation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.kind {
-            Kind::ClientShare => write!(f, "client share"),
-            Kind::ServerShare => write!(f, "server share"),
-            Kind::Permits(1) => write!(f, "one permit"),
-            Kind::Permits(count) => write!(f, "{count} permits"),
+            MeasuredOperationKind::ClientShare => write!(f, "client share"),
+            MeasuredOperationKind::ServerShare => write!(f, "server share"),
+            MeasuredOperationKind::Permits(1) => write!(f, "one permit"),
+            MeasuredOperationKind::Permits(count) => write!(f, "{count} permits"),
         }?;
         f.write_str(match (self.proof, self.sealed) {
             (None, false) => ", plain",

@@ -3,28 +3,31 @@
 
 #[path = "../../system/common/mod.rs"]
 mod common;
-mod scene;
+mod fixture;
 
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use common::phone::Phone;
+use common::phone::SimulatedPhone;
+use common::portal_client::TestPortalClient;
 use common::process::dta;
-use common::visitor::Visitor;
+use fixture::{LoginBench, PHONES};
 use mpin::MasterSecret;
 use rustix::time::{ClockId, clock_gettime};
-use scene::{PHONES, Scene};
 use serde::Serialize;
 
 /// With fewer, no command takes long enough to hold up a login.
 const MANY_DEVICES: usize = 100_000;
 
-/// Its name, and what one caller does again and again.
-type Work = (&'static str, fn(&Scene, &Phone, &mut Visitor));
+/// A workload's name, and what one caller does again and again.
+type Workload = (
+    &'static str,
+    fn(&LoginBench, &SimulatedPhone, &mut TestPortalClient),
+);
 
-const CODE_FLOW: Work = ("code flow", |scene, phone, browser| {
+const CODE_FLOW: Workload = ("code flow", |scene, phone, browser| {
     browser.cookies.clear();
     phone.code_flow(browser, &scene.secret).unwrap();
 });
@@ -66,19 +69,19 @@ struct Args {
 }
 
 #[derive(Serialize)]
-struct Run {
+struct BenchReport {
     program: &'static str,
     database: String,
     devices: usize,
     database_mib: f64,
     start_seconds: f64,
-    loads: Vec<Load>,
-    waits: Vec<Wait>,
+    loads: Vec<LoadMeasurement>,
+    waits: Vec<StallMeasurement>,
 }
 
 /// CPU and syncs are for one login or flow, the CPU in microseconds.
 #[derive(Clone, Copy, Serialize)]
-struct Load {
+struct LoadMeasurement {
     what: &'static str,
     at_once: usize,
     count: usize,
@@ -91,7 +94,7 @@ struct Load {
 }
 
 #[derive(Serialize)]
-struct Wait {
+struct StallMeasurement {
     during: &'static str,
     seconds: f64,
     longest_login_ms: f64,
@@ -105,27 +108,28 @@ fn main() {
         let programs = args.against.as_deref().map(Some).into_iter().chain([None]);
         let with_each_program = |database| programs.clone().map(move |against| (database, against));
         let kinds = Vec::from_iter(args.databases.iter().flat_map(with_each_program));
-        let scene =
-            |&(database, against): &(&String, _)| Scene::new(against, database, devices, &args);
-        let scenes = Vec::from_iter(kinds.iter().map(scene));
-        let sizes = Vec::from_iter(scenes.iter().map(Scene::database_mib));
+        let fixture = |&(database, against): &(&String, _)| {
+            LoginBench::new(against, database, devices, &args)
+        };
+        let scenes = Vec::from_iter(kinds.iter().map(fixture));
+        let sizes = Vec::from_iter(scenes.iter().map(LoginBench::database_mib));
         let loads = [
             medians(&scenes, &args, ("PIN login", sign_in), 1),
             medians(&scenes, &args, ("PIN login", sign_in), PHONES),
             medians(&scenes, &args, CODE_FLOW, 1),
             medians(&scenes, &args, CODE_FLOW, PHONES),
         ];
-        for (at, ((database, against), scene)) in kinds.into_iter().zip(scenes).enumerate() {
-            scene.show_statements(|| load(&scene, &args, CODE_FLOW, PHONES).count);
-            let run = Run {
+        for (at, ((database, against), fixture)) in kinds.into_iter().zip(scenes).enumerate() {
+            fixture.show_statements(|| load(&fixture, &args, CODE_FLOW, PHONES).count);
+            let run = BenchReport {
                 program: against.map_or("this", |_| "against"),
                 database: database.clone(),
                 devices,
                 database_mib: sizes[at],
-                start_seconds: scene.start.as_secs_f64(),
+                start_seconds: fixture.start.as_secs_f64(),
                 loads: Vec::from_iter(loads.iter().map(|of_each| of_each[at])),
                 waits: match devices >= MANY_DEVICES {
-                    true => waits(&scene, devices, &args.during),
+                    true => waits(&fixture, devices, &args.during),
                     false => Vec::new(),
                 },
             };
@@ -140,12 +144,17 @@ fn main() {
     }
 }
 
-fn sign_in(_: &Scene, phone: &Phone, browser: &mut Visitor) {
+fn sign_in(_: &LoginBench, phone: &SimulatedPhone, browser: &mut TestPortalClient) {
     phone.sign_in(browser, None).unwrap();
 }
 
 /// The scenes take turns, and in changing order, so that drift in the machine's speed affects them equally.
-fn medians(scenes: &[Scene], args: &Args, work: Work, at_once: usize) -> Vec<Load> {
+fn medians(
+    scenes: &[LoginBench],
+    args: &Args,
+    work: Workload,
+    at_once: usize,
+) -> Vec<LoadMeasurement> {
     let mut rounds = vec![Vec::new(); scenes.len()];
     for round in 0..usize::from(args.rounds) {
         for at in (0..scenes.len()).map(|turn| (round + turn) % scenes.len()) {
@@ -156,15 +165,16 @@ fn medians(scenes: &[Scene], args: &Args, work: Work, at_once: usize) -> Vec<Loa
 }
 
 /// Each figure's own median. For CPU time, that is the median of its ratios to P.
-fn median_of(loads: &[Load]) -> Load {
-    let median = |figure: &dyn Fn(&Load) -> f64| {
+fn median_of(loads: &[LoadMeasurement]) -> LoadMeasurement {
+    let median = |figure: &dyn Fn(&LoadMeasurement) -> f64| {
         let mut all = Vec::from_iter(loads.iter().map(figure));
         all.sort_by(f64::total_cmp);
         all[all.len() / 2]
     };
     let pairings_us = median(&|load| load.pairings_us);
-    let cpu = |us: fn(&Load) -> f64| pairings_us * median(&|load| us(load) / load.pairings_us);
-    Load {
+    let cpu =
+        |us: fn(&LoadMeasurement) -> f64| pairings_us * median(&|load| us(load) / load.pairings_us);
+    LoadMeasurement {
         count: loads.iter().map(|load| load.count).sum(),
         per_second: median(&|load| load.per_second),
         pairings_us,
@@ -176,7 +186,12 @@ fn median_of(loads: &[Load]) -> Load {
     }
 }
 
-fn load(scene: &Scene, args: &Args, (what, once): Work, at_once: usize) -> Load {
+fn load(
+    fixture: &LoginBench,
+    args: &Args,
+    (what, once): Workload,
+    at_once: usize,
+) -> LoadMeasurement {
     let time = Duration::from_secs(args.seconds);
     let secret = <MasterSecret>::random().unwrap();
     let share = secret.server_share();
@@ -185,14 +200,14 @@ fn load(scene: &Scene, args: &Args, (what, once): Work, at_once: usize) -> Load 
         let time = clock_gettime(ClockId::ThreadCPUTime);
         time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3
     };
-    let before = scene.used();
+    let before = fixture.resource_usage();
     let began = Instant::now();
     let caller = |(at, phone)| {
-        let mut browser = scene.visitor(at);
+        let mut browser = fixture.visitor(at);
         let mut count = 0;
         let mut pairings = Vec::new();
         while began.elapsed() < time {
-            once(scene, phone, &mut browser);
+            once(fixture, phone, &mut browser);
             if (at + count) % 16 == 0 {
                 let start = own_cpu();
                 share.verify(&commitment).unwrap();
@@ -204,7 +219,7 @@ fn load(scene: &Scene, args: &Args, (what, once): Work, at_once: usize) -> Load 
     };
     let (counts, pairings): (Vec<usize>, Vec<_>) = std::thread::scope(|threads| {
         let caller = &caller;
-        let callers = scene.phones[..at_once]
+        let callers = fixture.phones[..at_once]
             .iter()
             .enumerate()
             .map(|phone| threads.spawn(move || caller(phone)));
@@ -215,9 +230,9 @@ fn load(scene: &Scene, args: &Args, (what, once): Work, at_once: usize) -> Load 
     });
     let count = counts.iter().sum();
     let pairings = pairings.concat();
-    let after = scene.used();
+    let after = fixture.resource_usage();
     let each = |after: f64, before: f64| (after - before) / count as f64;
-    Load {
+    LoadMeasurement {
         what,
         at_once,
         count,
@@ -231,12 +246,12 @@ fn load(scene: &Scene, args: &Args, (what, once): Work, at_once: usize) -> Load 
 }
 
 /// Somebody logs in every 20 ms while each of these goes on.
-fn waits(scene: &Scene, devices: usize, only: &str) -> Vec<Wait> {
-    let site = &scene.site;
+fn waits(fixture: &LoginBench, devices: usize, only: &str) -> Vec<StallMeasurement> {
+    let instance = &fixture.instance;
     let names = (0..MANY_DEVICES - PHONES)
         .map(|number| format!("new{number},new{number}@example.com,staff\n"));
     let phones = (0..PHONES).map(|number| format!("phone{number},,\n"));
-    site.write(
+    instance.write(
         "users.csv",
         &format!(
             "name,email,groups\n{}",
@@ -245,7 +260,8 @@ fn waits(scene: &Scene, devices: usize, only: &str) -> Vec<Wait> {
     );
     let run = |line| {
         assert!(
-            site.command(dta(), line)
+            instance
+                .command(dta(), line)
                 .stdout(Stdio::null())
                 .output()
                 .unwrap()
@@ -257,31 +273,31 @@ fn waits(scene: &Scene, devices: usize, only: &str) -> Vec<Wait> {
         ("the minute's chores", &|| {
             std::thread::sleep(Duration::from_secs(62))
         }),
-        ("a scrape", &|| drop(site.monitored("/metrics"))),
+        ("a scrape", &|| drop(instance.monitor_replies("/metrics"))),
         ("user events", &|| run("user events user1")),
         ("user list", &|| run("user list")),
         ("a backup", &|| run("user backup --out night.db")),
         ("an import", &|| run("user import users.csv --force")),
     ];
-    let mut browser = Visitor::of(site);
+    let mut browser = TestPortalClient::new(instance);
     let wait = |(during, chore): (_, &(dyn Fn() + Sync))| {
-        scene.peak_memory();
+        fixture.peak_memory();
         let began = Instant::now();
         let mut longest = Duration::ZERO;
         std::thread::scope(|threads| {
             let chore = threads.spawn(chore);
             while !chore.is_finished() || longest.is_zero() {
                 let asked = Instant::now();
-                sign_in(scene, &scene.phones[1], &mut browser);
+                sign_in(fixture, &fixture.phones[1], &mut browser);
                 longest = longest.max(asked.elapsed());
                 std::thread::sleep(Duration::from_millis(20));
             }
         });
-        Wait {
+        StallMeasurement {
             during,
             seconds: began.elapsed().as_secs_f64(),
             longest_login_ms: longest.as_secs_f64() * 1e3,
-            verifier_mib: scene.peak_memory(),
+            verifier_mib: fixture.peak_memory(),
         }
     };
     // No list is long enough for more.
@@ -291,7 +307,7 @@ fn waits(scene: &Scene, devices: usize, only: &str) -> Vec<Wait> {
     chores.into_iter().filter(fits).map(wait).collect()
 }
 
-fn print(run: &Run, earlier: &[Run]) {
+fn print(run: &BenchReport, earlier: &[BenchReport]) {
     println!(
         "\n{} program, {}, {} devices: {:.0} MiB, starts in {:.1} s",
         run.program, run.database, run.devices, run.database_mib, run.start_seconds

@@ -4,7 +4,7 @@
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
-    match audit::Entry::check(bytes) {
+    match audit::LogEntry::check(bytes) {
         Ok(()) => {
             let value: serde_json::Value =
                 serde_json::from_slice(bytes).expect("canonical JSON is JSON");
@@ -13,6 +13,6 @@ fuzz_target!(|bytes: &[u8]| {
                 bytes
             );
         }
-        Err(fault) => dta_fuzz::say(&fault),
+        Err(fault) => dta_fuzz::format_error(&fault),
     }
 });

@@ -8,13 +8,17 @@ use libfuzzer_sys::fuzz_target;
 fuzz_target!(|bytes: &[u8]| {
     dta_fuzz::file("journal", bytes);
     let mut next = 0;
-    let shown = auditor::show(dta_fuzz::scratch(), &auditor::Filter::default(), |entry| {
-        assert_eq!(entry.index, next);
-        assert!(bytes[entry.offset as usize..][20..].starts_with(entry.bytes));
-        next += 1;
-        ControlFlow::Continue(())
-    });
+    let shown = auditor::show(
+        dta_fuzz::scratch(),
+        &auditor::EntryFilter::default(),
+        |entry| {
+            assert_eq!(entry.index, next);
+            assert!(bytes[entry.offset as usize..][20..].starts_with(entry.bytes));
+            next += 1;
+            ControlFlow::Continue(())
+        },
+    );
     if let Err(error) = shown {
-        dta_fuzz::say(&error);
+        dta_fuzz::format_error(&error);
     }
 });

@@ -22,10 +22,10 @@ fuzz_target!(|text: &str| {
             // Only the test vector's key has signed anything.
             assert!(key == SIGNED.0 || Checkpoint::open(SIGNED.1.note(), &key).is_err());
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
     match Checkpoint::open(text, &SIGNED.0) {
         Ok(checkpoint) => assert_eq!(checkpoint.head(), SIGNED.1.head()),
-        Err(fault) => dta_fuzz::say(&fault),
+        Err(fault) => dta_fuzz::format_error(&fault),
     }
 });

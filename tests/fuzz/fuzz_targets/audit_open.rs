@@ -6,8 +6,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 
-use audit::{Clock, Log, Options, Reading, Timestamp, VerifierKey};
-use auditor::{VerifyOptions};
+use audit::{AuditLog, Clock, ClockReading, LogOptions, Timestamp, VerifierKey};
+use auditor::LogVerifyOptions;
 use libfuzzer_sys::fuzz_target;
 
 const WHOLE: &[u8] = include_bytes!("../../../crates/audit/tests/vectors/log/journal");
@@ -16,8 +16,8 @@ const WHOLE: &[u8] = include_bytes!("../../../crates/audit/tests/vectors/log/jou
 struct Still;
 
 impl Clock for Still {
-    fn now(&self) -> Reading {
-        Reading {
+    fn now(&self) -> ClockReading {
+        ClockReading {
             wall: Timestamp::from_unix_millis(1_795_210_000_000),
             monotonic_millis: 1_000,
         }
@@ -55,24 +55,24 @@ fuzz_target!(|bytes: &[u8]| {
         _ => (bytes, &[][..]),
     };
     let journal = dta_fuzz::file("journal", bytes);
-    let options = Options {
+    let options = LogOptions {
         reserve_bytes: 16,
         clock: Arc::new(Still),
-        ..Options::default()
+        ..LogOptions::default()
     };
-    match Log::open(directory, key, options) {
+    match AuditLog::open(directory, key, options) {
         Err(error) => {
-            dta_fuzz::say(&error);
+            dta_fuzz::format_error(&error);
             let _ = error.remedy();
             assert!(fs::read(&journal).is_ok_and(|left| left == bytes));
         }
         Ok((log, recovered)) => {
             assert!(recovered.size >= *signed);
-            if let Err(error) = log.check_keepsake(keepsake) {
-                dta_fuzz::say(&error);
+            if let Err(error) = log.check_hsm_checkpoint(keepsake) {
+                dta_fuzz::format_error(&error);
             }
             drop(log);
-            let report = auditor::verify(directory, key, VerifyOptions::default())
+            let report = auditor::verify(directory, key, LogVerifyOptions::default())
                 .expect("a log that was opened verifies");
             assert_eq!((report.signed, report.torn_bytes), (*signed, 0));
             let repaired = u64::from(recovered.repaired.is_some());

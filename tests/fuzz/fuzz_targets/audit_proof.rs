@@ -3,10 +3,10 @@
 
 use std::sync::LazyLock;
 
-use audit::tree::Tree;
+use audit::tree::MerkleTree;
 use audit::{Checkpoint, TreeHead, VerifierKey};
 use auditor::{ConsistencyProof, InclusionProof};
-use dta::ForkFile;
+use dta::ForkProofFile;
 use libfuzzer_sys::fuzz_target;
 
 static SIGNED: LazyLock<(VerifierKey, Checkpoint)> = LazyLock::new(|| {
@@ -19,7 +19,7 @@ static SIGNED: LazyLock<(VerifierKey, Checkpoint)> = LazyLock::new(|| {
 
 /// The head of the vector's log at each of its sizes.
 static HEADS: LazyLock<Vec<TreeHead>> = LazyLock::new(|| {
-    let mut tree = Tree::default();
+    let mut tree = MerkleTree::default();
     let mut heads = vec![tree.head()];
     for entry in include_str!("../../../crates/audit/tests/vectors/entries.ndjson").lines() {
         tree.push(entry.as_bytes());
@@ -39,10 +39,10 @@ fuzz_target!(|text: &str| {
             );
             match proof.check(key) {
                 Ok(signed) => assert_eq!(signed.head(), checkpoint.head()),
-                Err(error) => dta_fuzz::say(&error),
+                Err(error) => dta_fuzz::format_error(&error),
             }
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
     match ConsistencyProof::parse(text) {
         Ok(proof) => {
@@ -54,9 +54,9 @@ fuzz_target!(|text: &str| {
                 assert_eq!(signed.head(), checkpoint.head());
             }
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
-    match ForkFile::parse(text) {
+    match ForkProofFile::parse(text) {
         Ok(fork) => {
             for note in [&fork.kept, &fork.shown] {
                 if let Ok(signed) = Checkpoint::open(note, key) {
@@ -64,9 +64,9 @@ fuzz_target!(|text: &str| {
                 }
             }
             for kept in HEADS.iter() {
-                assert!(!fork.separates(*kept, checkpoint.head()));
+                assert!(!fork.proves_fork(*kept, checkpoint.head()));
             }
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
 });

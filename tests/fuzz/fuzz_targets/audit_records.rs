@@ -29,26 +29,30 @@ fuzz_target!(|bytes: &[u8]| {
         .filter(|line| (1..=65_535).contains(&line.len()))
         .collect();
     dta_fuzz::file("journal", &journal(lines.iter().copied()));
-    let filter = auditor::Filter {
+    let filter = auditor::EntryFilter {
         customer: Some("acme".to_owned()),
-        ..auditor::Filter::default()
+        ..auditor::EntryFilter::default()
     };
     let _ = auditor::show(dta_fuzz::scratch(), &filter, |entry| {
         assert!(entry.fields()["customer"] == "acme");
         ControlFlow::Continue(())
     });
     let mut shown = 0;
-    let outcome = auditor::show(dta_fuzz::scratch(), &auditor::Filter::default(), |entry| {
-        assert_eq!(entry.bytes, lines[shown]);
-        let _ = (entry.generation(), entry.nonce());
-        if let Ok(event) = entry.event() {
-            assert_eq!(event.name(), entry.event_text());
-        }
-        shown += 1;
-        ControlFlow::Continue(())
-    });
+    let outcome = auditor::show(
+        dta_fuzz::scratch(),
+        &auditor::EntryFilter::default(),
+        |entry| {
+            assert_eq!(entry.bytes, lines[shown]);
+            let _ = (entry.generation(), entry.nonce());
+            if let Ok(event) = entry.event() {
+                assert_eq!(event.name(), entry.event_text());
+            }
+            shown += 1;
+            ControlFlow::Continue(())
+        },
+    );
     match outcome {
         Ok(()) => assert_eq!(shown, lines.len()),
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
 });

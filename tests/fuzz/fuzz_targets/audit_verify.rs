@@ -5,8 +5,8 @@
 use std::ops::ControlFlow;
 use std::sync::LazyLock;
 
-use auditor::{Filter, VerifyOptions};
-use audit::{VerifierKey};
+use audit::VerifierKey;
+use auditor::{EntryFilter, LogVerifyOptions};
 use libfuzzer_sys::fuzz_target;
 
 const ENTRIES: &str = include_str!("../../../crates/audit/tests/vectors/entries.ndjson");
@@ -21,13 +21,13 @@ static KEY: LazyLock<VerifierKey> = LazyLock::new(|| {
 fuzz_target!(|bytes: &[u8]| {
     let (key, directory) = (&*KEY, dta_fuzz::scratch());
     dta_fuzz::file("journal", bytes);
-    match auditor::verify(directory, key, VerifyOptions::default()) {
-        Err(error) => dta_fuzz::say(&error),
+    match auditor::verify(directory, key, LogVerifyOptions::default()) {
+        Err(error) => dta_fuzz::format_error(&error),
         Ok(report) => {
             let signed = ENTRIES.lines().count();
             assert_eq!(report.signed, signed as u64);
             let mut lines = ENTRIES.lines();
-            auditor::show(directory, &Filter::default(), |entry| {
+            auditor::show(directory, &EntryFilter::default(), |entry| {
                 if entry.index < report.signed {
                     assert_eq!(Some(entry.bytes), lines.next().map(str::as_bytes));
                 }

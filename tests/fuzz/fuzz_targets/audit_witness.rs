@@ -25,29 +25,33 @@ fuzz_target!(|text: &str| {
     match text.parse::<WitnessKey>() {
         Ok(witness) => {
             assert_eq!(witness.to_string().parse(), Ok(witness.clone()));
-            assert!(witness == secret.public() || witness.cosigned(cosigned).is_err());
+            assert!(witness == secret.public() || witness.verify_cosignature(cosigned).is_err());
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
     match WitnessSecret::parse(text) {
         Ok(read) => assert_eq!(*read.to_line(), text),
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
     if let Ok(checkpoint) = Checkpoint::open(text, key) {
-        match secret.public().cosigned(&checkpoint) {
+        match secret.public().verify_cosignature(&checkpoint) {
             Ok(_) => assert_eq!(checkpoint.head(), cosigned.head()),
-            Err(error) => dta_fuzz::say(&error),
+            Err(error) => dta_fuzz::format_error(&error),
         }
     }
     if let Some(head) = Checkpoint::head_in(text) {
-        assert!(Checkpoint::open(text, key).ok().is_none_or(|it| it.head() == head));
+        assert!(
+            Checkpoint::open(text, key)
+                .ok()
+                .is_none_or(|it| it.head() == head)
+        );
     }
-    match secret.public().take_answer(cosigned, text) {
+    match secret.public().attach_cosignature(cosigned, text) {
         Ok(answered) => assert_eq!(answered.head(), cosigned.head()),
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
     match LogKeyFile::parse(text) {
         Ok(file) => assert_eq!(*file.to_text(), text),
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
 });

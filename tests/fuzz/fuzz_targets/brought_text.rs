@@ -2,7 +2,7 @@
 #![no_main]
 
 use base::text;
-use dta::commands::request::list::identities;
+use dta::commands::request::bulk_permits::identities;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
@@ -14,8 +14,8 @@ fuzz_target!(|bytes: &[u8]| {
     };
     // The buffer must not grow: reallocating would leave a copy of a secret behind.
     assert!(text::tidy(&decoded).len() <= decoded.len() + 1);
-    assert!(text::unwrapped_json(&decoded).len() <= decoded.len() + 1);
-    for block in text::blocks(&decoded) {
+    assert!(text::unwrap_json(&decoded).len() <= decoded.len() + 1);
+    for block in text::find_blocks(&decoded) {
         assert!(!block.body.contains(char::is_whitespace));
         assert!(block.to_pem().starts_with("-----BEGIN "));
     }

@@ -1,9 +1,9 @@
 //! Approvals round-trip, and so do the words that encode a hash.
 #![no_main]
 
-use cli_support::words;
-use operator_protocol::approval::SignedApproval;
+use cli_support::fingerprint;
 use libfuzzer_sys::fuzz_target;
+use operator_protocol::approval::SignedApproval;
 
 fuzz_target!(|bytes: &[u8]| {
     match SignedApproval::parse(bytes) {
@@ -12,11 +12,14 @@ fuzz_target!(|bytes: &[u8]| {
                 SignedApproval::parse(&signed.to_bytes()).expect("what was written can be parsed");
             assert_eq!(again, signed);
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
     if let Ok(text) = std::str::from_utf8(bytes)
-        && let Ok(hash) = words::to_hash(text)
+        && let Ok(hash) = fingerprint::to_hash(text)
     {
-        assert_eq!(words::to_hash(&words::of_hash(&hash)), Ok(hash));
+        assert_eq!(
+            fingerprint::to_hash(&fingerprint::from_hash(&hash)),
+            Ok(hash)
+        );
     }
 });

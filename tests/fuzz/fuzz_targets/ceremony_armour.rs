@@ -1,72 +1,73 @@
 //! Armoured requests and answers, possibly mangled by mail: parsing never panics, and parsed documents round-trip.
 #![no_main]
 
-use operator_protocol::armour::Armoured;
-use operator_protocol::change::ChangeRequest;
-use operator_protocol::change::hsms::HsmAnswer;
-use operator_protocol::change::reshare::ReshareAnswer;
-use operator_protocol::consent::{Consent, ConsentRequest};
-use operator_protocol::session::{Envelope, SessionRequest};
 use libfuzzer_sys::fuzz_target;
+use operator_protocol::armour::ArmourKind;
+use operator_protocol::change::ManifestChangeRequest;
+use operator_protocol::change::hsms::HsmChangeAnswer;
+use operator_protocol::change::reshare::ReshareAnswer;
+use operator_protocol::session::{SessionRequest, ShareEnvelope};
+use operator_protocol::split_consent::{SplitConsent, SplitConsentRequest};
 
 fuzz_target!(|bytes: &[u8]| {
-    for kind in Armoured::ALL {
+    for kind in ArmourKind::ALL {
         match kind.read(bytes) {
             Ok(document) => {
                 let again = kind.write(&document);
                 assert_eq!(kind.read(again.as_bytes()).as_ref(), Ok(&document));
             }
-            Err(error) => dta_fuzz::say(&error),
+            Err(error) => dta_fuzz::format_error(&error),
         }
         let armoured = kind.write(bytes);
         assert_eq!(kind.read(armoured.as_bytes()).as_deref(), Ok(bytes));
     }
 
     // In valid armour of its own kind, the bytes get past the checksum and reach each document's parser.
-    let armoured = |kind: Armoured| kind.write(bytes).into_bytes();
-    if let Err(error) = SessionRequest::from_armour(&armoured(Armoured::Request)) {
-        dta_fuzz::say(&error);
+    let armoured = |kind: ArmourKind| kind.write(bytes).into_bytes();
+    if let Err(error) = SessionRequest::from_armour(&armoured(ArmourKind::SessionRequest)) {
+        dta_fuzz::format_error(&error);
     }
-    if let Err(error) = Envelope::from_armour(&armoured(Armoured::Answer)) {
-        dta_fuzz::say(&error);
+    if let Err(error) = ShareEnvelope::from_armour(&armoured(ArmourKind::SessionAnswer)) {
+        dta_fuzz::format_error(&error);
     }
-    for kind in [Armoured::ChangeRequest, Armoured::HsmRequest] {
-        match ChangeRequest::read(kind, &armoured(kind)) {
+    for kind in [ArmourKind::ReshareRequest, ArmourKind::HsmRequest] {
+        match ManifestChangeRequest::from_armour(kind, &armoured(kind)) {
             Ok(request) => {
-                let again = ChangeRequest::read(kind, request.write(kind).as_bytes());
+                let again =
+                    ManifestChangeRequest::from_armour(kind, request.to_armour(kind).as_bytes());
                 let again = again.expect("what was written can be read");
-                assert_eq!(again.write(kind), request.write(kind));
+                assert_eq!(again.to_armour(kind), request.to_armour(kind));
             }
-            Err(error) => dta_fuzz::say(&error),
+            Err(error) => dta_fuzz::format_error(&error),
         }
     }
-    match HsmAnswer::from_armour(&armoured(Armoured::HsmAnswer)) {
+    match HsmChangeAnswer::from_armour(&armoured(ArmourKind::HsmAnswer)) {
         Ok(answer) => {
-            let again = HsmAnswer::from_armour(answer.to_armour().as_bytes());
+            let again = HsmChangeAnswer::from_armour(answer.to_armour().as_bytes());
             assert_eq!(again.expect("what was written can be read"), answer);
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
-    match ConsentRequest::from_armour(&armoured(Armoured::SplitRequest)) {
+    match SplitConsentRequest::from_armour(&armoured(ArmourKind::SplitRequest)) {
         Ok(request) => {
-            let again = ConsentRequest::from_armour(request.to_armour().as_bytes());
+            let again = SplitConsentRequest::from_armour(request.to_armour().as_bytes());
             let again = again.expect("what was written can be read");
             assert_eq!(again.hash(), request.hash());
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
-    match Consent::from_armour(&armoured(Armoured::SplitAnswer)) {
+    match SplitConsent::from_armour(&armoured(ArmourKind::SplitAnswer)) {
         Ok(answer) => {
-            let again = Consent::from_armour(answer.to_armour().as_bytes());
+            let again = SplitConsent::from_armour(answer.to_armour().as_bytes());
             assert_eq!(again.expect("what was written can be read"), answer);
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
-    match ReshareAnswer::from_armour(&armoured(Armoured::ReshareAnswer)) {
+    match ReshareAnswer::from_armour(&armoured(ArmourKind::ReshareAnswer)) {
         Ok(answer) => {
             let again = ReshareAnswer::from_armour(answer.to_armour().as_bytes());
             assert_eq!(again.expect("what was written can be read"), answer);
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
 });

@@ -3,7 +3,7 @@
 
 use std::sync::LazyLock;
 
-use ceremony::drill::SignedReport;
+use ceremony::drill::SignedDrillReport;
 use libfuzzer_sys::fuzz_target;
 use quorum::ManifestChain;
 use serde_json::Value;
@@ -16,15 +16,15 @@ static CHAIN: LazyLock<ManifestChain> = LazyLock::new(|| {
 });
 
 fuzz_target!(|bytes: &[u8]| {
-    match SignedReport::parse(bytes) {
-        Err(error) => dta_fuzz::say(&error),
+    match SignedDrillReport::parse(bytes) {
+        Err(error) => dta_fuzz::format_error(&error),
         Ok(signed) => {
             let again =
-                SignedReport::parse(&signed.to_bytes()).expect("a written report is readable");
+                SignedDrillReport::parse(&signed.to_bytes()).expect("a written report is readable");
             assert_eq!(again, signed);
             // This D-TA has no domain set.
             let error = signed.check(&CHAIN).expect_err("nobody signed it");
-            dta_fuzz::say(&error);
+            dta_fuzz::format_error(&error);
         }
     }
 });

@@ -3,8 +3,8 @@
 
 use std::sync::LazyLock;
 
-use operator_protocol::session::{Envelope, SignedSession};
 use libfuzzer_sys::fuzz_target;
+use operator_protocol::session::{ShareEnvelope, SignedSession};
 use quorum::ManifestChain;
 
 /// The demo session that the seed inputs answer.
@@ -18,15 +18,15 @@ static CHAIN: LazyLock<ManifestChain> = LazyLock::new(|| {
         .expect("the seed is a chain")
 });
 
-static SEED: LazyLock<Envelope> = LazyLock::new(|| {
-    Envelope::parse(include_bytes!("../seeds/ceremony_envelope/envelope"))
+static SEED: LazyLock<ShareEnvelope> = LazyLock::new(|| {
+    ShareEnvelope::parse(include_bytes!("../seeds/ceremony_envelope/envelope"))
         .expect("the seed is an envelope")
 });
 
-fuzz_target!(|bytes: &[u8]| match Envelope::parse(bytes) {
+fuzz_target!(|bytes: &[u8]| match ShareEnvelope::parse(bytes) {
     Ok(envelope) => {
         let json = serde_json::to_vec(&envelope).expect("what was parsed can be written");
-        assert_eq!(Envelope::parse(&json).ok().as_ref(), Some(&envelope));
+        assert_eq!(ShareEnvelope::parse(&json).ok().as_ref(), Some(&envelope));
         let hash = SESSION.session.hash();
         for holder in CHAIN.current().unlock.roster() {
             if envelope.is_signed_by(&holder.sign_key, &hash) {
@@ -36,5 +36,5 @@ fuzz_target!(|bytes: &[u8]| match Envelope::parse(bytes) {
             }
         }
     }
-    Err(error) => dta_fuzz::say(&error),
+    Err(error) => dta_fuzz::format_error(&error),
 });

@@ -10,11 +10,11 @@ use std::process::Command;
 use std::sync::LazyLock;
 
 use ceremony::keys::{HolderSecrets, Passphrase};
-use operator_protocol::holder::HolderPublic;
 use libfuzzer_sys::fuzz_target;
+use operator_protocol::holder::HolderPublicKeys;
 
 static PASSPHRASE: LazyLock<Passphrase> = LazyLock::new(|| {
-    Passphrase::entered(dta_fuzz::PASSPHRASE.to_owned()).expect("it is not empty")
+    Passphrase::existing(dta_fuzz::PASSPHRASE.to_owned()).expect("it is not empty")
 });
 
 const PLUGINS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/plugins");
@@ -32,15 +32,15 @@ fn use_only_our_plugin() {
 
     let seed = dta_fuzz::key_file(include_bytes!("../seeds/ceremony_holder_key/guarded"));
     let key = HolderSecrets::open(&seed, &PASSPHRASE).expect("the plugin opens the seed");
-    assert!(key.unguarded().is_some(), "the seed is of version 2");
+    assert!(key.unbound_copy().is_some(), "the seed is of version 2");
 }
 
 fuzz_target!(init: use_only_our_plugin(), |plaintext: &[u8]| {
     match HolderSecrets::open(&dta_fuzz::key_file(plaintext), &PASSPHRASE) {
         Ok(key) => {
-            let public = HolderPublic::parse(&key.public().to_bytes());
+            let public = HolderPublicKeys::parse(&key.public().to_bytes());
             assert_eq!(public.ok().as_ref(), Some(key.public()));
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
 });

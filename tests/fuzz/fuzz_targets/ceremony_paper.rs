@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-use ceremony::keys::paper::Page;
+use ceremony::keys::paper::PaperShare;
 use ceremony::keys::{HolderSecrets, Passphrase};
 use libfuzzer_sys::fuzz_target;
 use sha2::{Digest as _, Sha256};
@@ -12,28 +12,28 @@ use sha2::{Digest as _, Sha256};
 /// A throw-away holder.
 static HOLDER: LazyLock<HolderSecrets> = LazyLock::new(|| {
     let path = dta_fuzz::key_file(include_bytes!("../seeds/ceremony_holder_key/key"));
-    let passphrase = Passphrase::entered(dta_fuzz::PASSPHRASE.to_owned());
+    let passphrase = Passphrase::existing(dta_fuzz::PASSPHRASE.to_owned());
     HolderSecrets::open(&path, &passphrase.expect("it is not empty")).expect("the seed is a key")
 });
 
 fn read(text: &str) {
-    match Page::read(text) {
+    match PaperShare::read(text) {
         Ok(page) => {
-            assert_eq!(Page::read(&page.qr_text()).ok().as_ref(), Some(&page));
+            assert_eq!(PaperShare::read(&page.qr_text()).ok().as_ref(), Some(&page));
             let lines = page.lines();
             let numbered = lines.iter().enumerate();
             let words: String = numbered
                 .map(|(at, line)| format!("{} {line}\n", at + 1))
                 .collect();
-            assert_eq!(Page::read(&words).ok().as_ref(), Some(&page));
+            assert_eq!(PaperShare::read(&words).ok().as_ref(), Some(&page));
             let _ = (page.form().describe(), page.copy(), page.checksum());
-            match page.unseal(&HOLDER) {
+            match page.decrypt(&HOLDER) {
                 Ok(unsealed) => assert!(!unsealed.header().holder.as_str().is_empty()),
-                Err(error) => dta_fuzz::say(&error),
+                Err(error) => dta_fuzz::format_error(&error),
             }
         }
         Err(error) => {
-            dta_fuzz::say(&error);
+            dta_fuzz::format_error(&error);
             let _ = (error.verdict(), error.remedy());
         }
     }

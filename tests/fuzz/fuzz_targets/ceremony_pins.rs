@@ -1,13 +1,13 @@
 //! A recovery either accepts customers' pinned values or refuses them with a reason. Reading them twice adds nothing.
 #![no_main]
 
-use ceremony::recover::Pins;
+use ceremony::recover::PinnedCommitments;
 use libfuzzer_sys::fuzz_target;
 use quorum::AuthorityId;
 
 fuzz_target!(|text: &str| {
     let authority = AuthorityId::from_bytes([0xab; 32]);
-    let mut pins = Pins::default();
+    let mut pins = PinnedCommitments::default();
     match pins.add(text, authority) {
         Ok(()) => {
             let count = pins.len();
@@ -16,7 +16,7 @@ fuzz_target!(|text: &str| {
             assert_eq!(pins.len(), count);
         }
         Err(error) => {
-            dta_fuzz::say(&error);
+            dta_fuzz::format_error(&error);
             let _ = error.remedy();
         }
     }

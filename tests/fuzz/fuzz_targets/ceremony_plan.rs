@@ -2,10 +2,10 @@
 //! HSM to add or remove.
 #![no_main]
 
-use operator_protocol::plan::{AnyPlan, check_any};
 use libfuzzer_sys::fuzz_target;
+use operator_protocol::plan::{AnyPlan, parse_any_plan};
 
-fuzz_target!(|text: &str| match check_any(text) {
+fuzz_target!(|text: &str| match parse_any_plan(text) {
     Ok(AnyPlan::Hsm(plan)) => {
         assert!(!plan.token.serial.is_empty() && !plan.token.label.is_empty());
         let _ = plan.notices();
@@ -26,6 +26,6 @@ fuzz_target!(|text: &str| match check_any(text) {
                 .iter()
                 .all(|mistake| (1..=lines).contains(&mistake.line))
         );
-        dta_fuzz::say(&mistakes);
+        dta_fuzz::format_error(&mistakes);
     }
 });

@@ -5,9 +5,11 @@
 use std::fmt::Debug;
 use std::sync::LazyLock;
 
-use operator_protocol::change::SignedProposal;
-use operator_protocol::change::reshare::{Confirmation, SignedOneTimeKey, Waiver, split_new_share};
 use libfuzzer_sys::fuzz_target;
+use operator_protocol::change::SignedProposal;
+use operator_protocol::change::reshare::{
+    ConfirmationWaiver, NewShareConfirmation, SignedOneTimeKey, split_new_share,
+};
 use quorum::ManifestChain;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -40,7 +42,7 @@ fuzz_target!(|bytes: &[u8]| {
         assert!(
             !signed
                 .key
-                .checked()
+                .validate()
                 .is_ok_and(|recipient| recipient.is_hardware())
         );
     }
@@ -48,7 +50,10 @@ fuzz_target!(|bytes: &[u8]| {
         let (key, share) = split_new_share(entry);
         assert_eq!([key.unwrap_or(""), share].concat(), entry);
     }
-    let (confirmation, waiver) = (read::<Confirmation>(bytes), read::<Waiver>(bytes));
+    let (confirmation, waiver) = (
+        read::<NewShareConfirmation>(bytes),
+        read::<ConfirmationWaiver>(bytes),
+    );
     for holder in manifest.unlock.roster() {
         if let Some(confirmation) = &confirmation {
             assert!(!confirmation.is_signed_by(&holder.sign_key));

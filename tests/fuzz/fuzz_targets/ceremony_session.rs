@@ -4,8 +4,8 @@
 
 use std::sync::LazyLock;
 
-use operator_protocol::session::SignedSession;
 use libfuzzer_sys::fuzz_target;
+use operator_protocol::session::SignedSession;
 use quorum::ManifestChain;
 
 static CHAIN: LazyLock<ManifestChain> = LazyLock::new(|| {
@@ -30,5 +30,5 @@ fuzz_target!(|bytes: &[u8]| match SignedSession::parse(bytes) {
             assert_eq!(session.session, SEED.session);
         }
     }
-    Err(error) => dta_fuzz::say(&error),
+    Err(error) => dta_fuzz::format_error(&error),
 });

@@ -4,14 +4,14 @@
 
 use std::sync::LazyLock;
 
-use ceremony::keys::sharefile::{self, Unsealed};
+use ceremony::keys::sharefile::{self, ShareFileContents};
 use ceremony::keys::{HolderSecrets, Passphrase};
 use libfuzzer_sys::fuzz_target;
 
 /// A throw-away holder.
 static HOLDER: LazyLock<HolderSecrets> = LazyLock::new(|| {
     let path = dta_fuzz::key_file(include_bytes!("../seeds/ceremony_holder_key/key"));
-    let passphrase = Passphrase::entered(dta_fuzz::PASSPHRASE.to_owned());
+    let passphrase = Passphrase::existing(dta_fuzz::PASSPHRASE.to_owned());
     HolderSecrets::open(&path, &passphrase.expect("it is not empty")).expect("the seed is a key")
 });
 
@@ -25,21 +25,21 @@ fuzz_target!(|bytes: &[u8]| {
         }
         _ => dta_fuzz::file("fuzz.share", bytes),
     };
-    match sharefile::unseal(&path, &HOLDER) {
+    match sharefile::decrypt_file(&path, &HOLDER) {
         // Skip the PIN's slow key derivation.
-        Ok(Unsealed::UnderPin(under_pin)) => {
-            let header = Unsealed::UnderPin(under_pin).header();
+        Ok(ShareFileContents::PinProtected(under_pin)) => {
+            let header = ShareFileContents::PinProtected(under_pin).header();
             assert!(header.index.get() <= header.threshold.n());
         }
-        Ok(Unsealed::Plain(opened)) => {
+        Ok(ShareFileContents::Plain(opened)) => {
             assert_eq!(opened.share().encode().as_slice(), opened.encoded());
         }
         Err(error) => {
-            dta_fuzz::say(&error);
+            dta_fuzz::format_error(&error);
             let _ = (error.verdict(), error.remedy());
         }
     }
-    if let Err(error) = sharefile::look_at(&path) {
-        dta_fuzz::say(&error);
+    if let Err(error) = sharefile::inspect(&path) {
+        dta_fuzz::format_error(&error);
     }
 });

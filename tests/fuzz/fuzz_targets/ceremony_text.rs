@@ -7,9 +7,9 @@ use std::str::FromStr;
 
 use ceremony::keys::Passphrase;
 use ceremony::keys::sharefile::ShareFileName;
+use libfuzzer_sys::fuzz_target;
 use operator_protocol::holder::{HolderName, ShareRecipient};
 use operator_protocol::session::SessionPurpose;
-use libfuzzer_sys::fuzz_target;
 
 fn one_spelling<T: FromStr<Err: Error> + Display>(text: &str) {
     match text.parse::<T>() {
@@ -20,7 +20,7 @@ fn one_spelling<T: FromStr<Err: Error> + Display>(text: &str) {
                 Some(written)
             );
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
 }
 
@@ -31,8 +31,8 @@ fuzz_target!(|text: &str| {
     if let Ok(recipient) = text.parse::<ShareRecipient>() {
         assert_eq!(recipient.to_string(), text.to_lowercase());
     }
-    match Passphrase::chosen(text.to_owned(), "alice") {
+    match Passphrase::validate_new(text.to_owned(), "alice") {
         Ok(passphrase) => assert_eq!(format!("{passphrase:?}"), "Passphrase(..)"),
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
 });

@@ -22,7 +22,7 @@ fuzz_target!(|text: &str| {
             }
         }
         Err(error) => {
-            dta_fuzz::say(&error);
+            dta_fuzz::format_error(&error);
             let _ = error.remedy();
         }
     }

@@ -20,6 +20,6 @@ fuzz_target!(|bytes: &[u8]| {
             let roots = format!("{:?}", config.dtas[0].roots);
             assert!(roots.starts_with("Roots(") && roots != "Roots(0)");
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
 });

@@ -3,7 +3,7 @@
 
 use client::config::Endpoint;
 use client::mpin_id::MpinId;
-use client::outbound::Outbound;
+use client::outbound::OutboundProxy;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|text: &str| {
@@ -15,12 +15,12 @@ fuzz_target!(|text: &str| {
         }
         Err(reason) => assert!(!reason.is_empty()),
     }
-    if let Ok(proxy) = Outbound::parse(text) {
+    if let Ok(proxy) = OutboundProxy::parse(text) {
         assert!(proxy.url().is_some() && proxy.password.is_none());
     }
     match MpinId::parse(text) {
         Ok(id) => assert_eq!(id.as_str(), text),
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
     if let Ok(id) = MpinId::with_salt(text, &[7; 16]) {
         assert_eq!(MpinId::parse(id.as_str()), Ok(id));

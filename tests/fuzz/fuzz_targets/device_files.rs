@@ -15,9 +15,9 @@ fuzz_target!(|bytes: &[u8]| {
             assert_eq!(again.mpin_id(), device.mpin_id());
             assert_eq!(again.identity(), device.identity());
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
     if let Err(error) = read_server_share(&path) {
-        dta_fuzz::say(&error);
+        dta_fuzz::format_error(&error);
     }
 });

@@ -1,7 +1,9 @@
 //! Lines between the test device and the test M-Pin server either fail to parse or round-trip.
 #![no_main]
 
-use dta::commands::device::messages::{Answer, Hello, Reply};
+use dta::commands::device::test_server_protocol::{
+    ChallengeResponse, DeviceHello, TestServerReply,
+};
 use libfuzzer_sys::fuzz_target;
 use mpin::{Identity, LoginPoint};
 use serde::Serialize;
@@ -29,12 +31,12 @@ fn point(text: &str) {
 }
 
 fuzz_target!(|bytes: &[u8]| {
-    if let Some(hello) = read::<Hello>(bytes) {
+    if let Some(hello) = read::<DeviceHello>(bytes) {
         point(&hello.u);
         let _ = hex::decode(&hello.mpin_id).map(|id| Identity::of_mpin_id(&id));
     }
-    if let Some(answer) = read::<Answer>(bytes) {
+    if let Some(answer) = read::<ChallengeResponse>(bytes) {
         point(&answer.v);
     }
-    read::<Reply>(bytes);
+    read::<TestServerReply>(bytes);
 });

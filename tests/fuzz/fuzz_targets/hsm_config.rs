@@ -13,7 +13,7 @@ fuzz_target!(|bytes: &[u8]| {
             let _ = config.pin_file.to_string();
         }
         Err(error) => {
-            dta_fuzz::say(&error);
+            dta_fuzz::format_error(&error);
             let _ = error.remedy();
         }
     }

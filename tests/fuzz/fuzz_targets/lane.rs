@@ -2,13 +2,19 @@
 #![no_main]
 
 use futures_util::FutureExt;
-use server_support::lane::Reader;
+use server_support::fast_path::FastPathReader;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
-    let mut reader = Reader::new(data);
+    let mut reader = FastPathReader::new(data);
     while let Some(message) = reader.next().now_or_never().flatten() {
         let mut bytes = Vec::new();
         message.write(&mut bytes);
-        assert!(Reader::new(&bytes[..]).next().now_or_never().flatten() == Some(message));
+        assert!(
+            FastPathReader::new(&bytes[..])
+                .next()
+                .now_or_never()
+                .flatten()
+                == Some(message)
+        );
     }
 });

@@ -2,11 +2,11 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use login::api::{Begin, Enrol, Finish};
+use login::api::{BeginLoginRequest, EnrolRequest, FinishLoginRequest};
 
 fuzz_target!(|text: &str| {
     for keep_going in [false, true] {
-        let options = login::roster::Options {
+        let options = login::roster::RosterOptions {
             keep_going,
             ..Default::default()
         };
@@ -19,22 +19,22 @@ fuzz_target!(|text: &str| {
             Err(mistakes) => assert!(!mistakes.is_empty()),
         }
     }
-    let form = login::applications::Form::parse(text.as_bytes());
+    let form = login::applications::FormParams::parse(text.as_bytes());
     assert_ne!(form.get("state"), Some(""));
     if let Ok(origin) = text.parse::<login::settings::Origin>() {
         assert!(!origin.host().is_empty());
     }
-    let _ = serde_json::from_str::<Begin>(text).map(|begin| begin.device.identity());
-    let _ = serde_json::from_str::<Enrol>(text);
-    let _ = serde_json::from_str::<Finish>(text);
-    if let Some((epoch, rest)) = login::ids::Epoch::split(text) {
+    let _ = serde_json::from_str::<BeginLoginRequest>(text).map(|begin| begin.device.identity());
+    let _ = serde_json::from_str::<EnrolRequest>(text);
+    let _ = serde_json::from_str::<FinishLoginRequest>(text);
+    if let Some((epoch, rest)) = login::ids::PageEpoch::split(text) {
         assert_eq!(format!("{}{}", epoch.path(), &rest[1..]), text);
     }
-    if let Ok(maker) = text.parse::<login::ids::Maker>() {
+    if let Ok(maker) = text.parse::<login::ids::InvitedBy>() {
         assert_eq!(maker.to_string(), text);
     }
-    let _ = serde_json::from_str::<login::words::Words>(text);
-    let _ = login::mail::Sender::try_from(text.to_owned());
-    let _ = text.parse::<sql::Address>();
-    let _ = page::answer(text.as_bytes());
+    let _ = serde_json::from_str::<login::translations::Words>(text);
+    let _ = login::email::Sender::try_from(text.to_owned());
+    let _ = text.parse::<sql::PostgresUrl>();
+    let _ = page::handle_request(text.as_bytes());
 });

@@ -3,7 +3,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use mpin::{
-    Blst, Identity, IdentityPoint, KnowledgeProof, MasterSecret, ShareProof, Statement, Suite,
+    Blst, Identity, IdentityPoint, KnowledgeProof, MasterSecret, ShareProof, ShareStatement, Suite,
     Zkcrypto,
 };
 
@@ -26,11 +26,11 @@ fuzz_target!(|input: &[u8]| {
     );
     let proof = match proof {
         Ok(proof) => proof,
-        Err(error) => return dta_fuzz::say(&error),
+        Err(error) => return dta_fuzz::format_error(&error),
     };
     assert_eq!(proof.to_bytes(), input);
     let point = IdentityPoint::hash(Suite::Ro, &Identity::from_bytes([1; 32]));
     let share = master.client_share(&point);
-    let statements = [Statement::client_share(&point, &share)];
+    let statements = [ShareStatement::client_share(&point, &share)];
     assert!(proof.verify(&commitment, &statements, b"fuzz").is_err());
 });

@@ -6,21 +6,21 @@ use std::sync::LazyLock;
 
 use libfuzzer_sys::fuzz_target;
 use quorum::{AdminChain, ManifestChain, SignedAdminRecord};
-use state::AdminNote;
+use state::AdminSetNote;
 
 static CHAIN: LazyLock<AdminChain> = LazyLock::new(|| {
     let manifests = ManifestChain::from_json(include_bytes!("../seeds/quorum_admin/chain"));
-    AdminChain::begin(&manifests.expect("the seed is a chain")).expect("it has an admin set")
+    AdminChain::from_genesis(&manifests.expect("the seed is a chain")).expect("it has an admin set")
 });
 
 fuzz_target!(|bytes: &[u8]| {
     let authority = CHAIN.authority();
-    if let Some(note) = AdminNote::decode(bytes, authority) {
-        assert_eq!(AdminNote::decode(&note.encode(), authority), Some(note));
+    if let Some(note) = AdminSetNote::decode(bytes, authority) {
+        assert_eq!(AdminSetNote::decode(&note.encode(), authority), Some(note));
     }
     let record = match SignedAdminRecord::from_json(bytes) {
         Ok(record) => record,
-        Err(error) => return dta_fuzz::say(&error),
+        Err(error) => return dta_fuzz::format_error(&error),
     };
     let again = SignedAdminRecord::from_json(&record.to_json()).expect("canonical JSON parses");
     assert_eq!(again, record);
@@ -31,7 +31,7 @@ fuzz_target!(|bytes: &[u8]| {
             assert!(chain.append(again).is_err(), "a record follows once");
         }
         Err(error) => {
-            dta_fuzz::say(&error);
+            dta_fuzz::format_error(&error);
             assert_eq!(chain, *CHAIN, "what is refused changes nothing");
         }
     }

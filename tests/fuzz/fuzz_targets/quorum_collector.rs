@@ -5,7 +5,7 @@
 use std::sync::LazyLock;
 
 use libfuzzer_sys::fuzz_target;
-use quorum::{Collector, ManifestChain, ShareIndex};
+use quorum::{ManifestChain, ShareCollector, ShareIndex};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
@@ -35,7 +35,7 @@ static WORLD: LazyLock<World> = LazyLock::new(|| {
 // Each offer is a signer, a length and that many bytes. An even length gets a valid checksum.
 fuzz_target!(|bytes: &[u8]| {
     let world = &*WORLD;
-    let mut collector = Collector::new(&world.chain);
+    let mut collector = ShareCollector::new(&world.chain);
     let mut rest = bytes;
     while let [signer, length, after @ ..] = rest {
         let (offer, after) = after.split_at(after.len().min(usize::from(*length)));
@@ -49,11 +49,14 @@ fuzz_target!(|bytes: &[u8]| {
             let sum = Sha256::digest(&offer);
             offer.extend_from_slice(&sum[..8]);
         }
-        let before = collector.have();
+        let before = collector.accepted_count();
         let verdict = collector.offer(signer, &offer);
         assert!(!verdict.to_string().is_empty());
         assert_eq!(verdict.remedy().is_none(), verdict.is_accepted());
-        assert_eq!(collector.have(), before + u8::from(verdict.is_accepted()));
+        assert_eq!(
+            collector.accepted_count(),
+            before + u8::from(verdict.is_accepted())
+        );
         if verdict.is_accepted() {
             assert_eq!(offer, world.shares[usize::from(signer.get()) - 1]);
         }
@@ -63,6 +66,6 @@ fuzz_target!(|bytes: &[u8]| {
             let key = secret.k_quorum(&world.chain.current().unlock.set_id());
             assert_eq!(key[..], world.k_quorum);
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
 });

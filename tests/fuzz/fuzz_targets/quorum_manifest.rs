@@ -8,7 +8,7 @@ use quorum::{ManifestChain, SignedManifest};
 fuzz_target!(|bytes: &[u8]| {
     match ManifestChain::from_json(bytes) {
         Ok(chain) => assert_eq!(ManifestChain::from_json(&chain.to_json()), Ok(chain)),
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
     match SignedManifest::from_json(bytes) {
         Ok(signed) => {
@@ -18,6 +18,6 @@ fuzz_target!(|bytes: &[u8]| {
             assert_eq!(again.to_json(), json);
             assert_eq!(again.manifest.hash(), signed.manifest.hash());
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
 });

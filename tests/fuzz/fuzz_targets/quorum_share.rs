@@ -3,16 +3,16 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use quorum::Share;
+use quorum::HolderShare;
 use sha2::{Digest as _, Sha256};
 
 fn read(bytes: &[u8]) {
-    match Share::decode(bytes) {
+    match HolderShare::decode(bytes) {
         Ok(share) => {
             assert_eq!(share.encode().as_slice(), bytes);
             assert!(share.index().get() <= share.threshold.n());
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
 }
 

@@ -6,18 +6,20 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use libfuzzer_sys::fuzz_target;
-use quorum::{AuthorityId, CheckValue, HolderKey, ManifestHash, Name, Recipient, SetId, Timestamp};
+use quorum::{
+    AgeRecipient, AuthorityId, CheckValue, HolderKey, ManifestHash, Name, SetId, Timestamp,
+};
 
 fn one_spelling<T: FromStr<Err: Error> + Display>(text: &str) {
     match text.parse::<T>() {
         Ok(value) => assert_eq!(value.to_string(), text),
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
 }
 
 fuzz_target!(|text: &str| {
     one_spelling::<Name>(text);
-    one_spelling::<Recipient>(text);
+    one_spelling::<AgeRecipient>(text);
     one_spelling::<SetId>(text);
     one_spelling::<AuthorityId>(text);
     one_spelling::<ManifestHash>(text);

@@ -2,24 +2,27 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use server_support::certificates::{Certificate, Chain, Contents, pem_of};
+use server_support::certificates::{
+    CertificateChain, CertificateFileContents, ConfiguredCertificate, certificates_to_pem,
+};
 
 fuzz_target!(|bytes: &[u8]| {
-    let all = match Contents::parse(bytes) {
+    let all = match CertificateFileContents::parse(bytes) {
         Ok(contents) => contents.certificates,
-        Err(error) => return dta_fuzz::say(&error),
+        Err(error) => return dta_fuzz::format_error(&error),
     };
-    if let Some(chain) = Chain::as_sent(&all) {
-        let again = Contents::parse(pem_of(&all).as_bytes());
+    if let Some(chain) = CertificateChain::from_peer(&all) {
+        let again = CertificateFileContents::parse(certificates_to_pem(&all).as_bytes());
         assert_eq!(
             again.expect("what was written can be read").certificates,
             all
         );
-        let judged = Certificate::of_server(chain, Some("localhost"), &all[all.len() - 1..]);
+        let judged =
+            ConfiguredCertificate::for_server(chain, Some("localhost"), &all[all.len() - 1..]);
         drop((
-            judged.concern(),
-            judged.surplus(),
-            judged.worse_than(&judged),
+            judged.warning(),
+            judged.unused_certificates_warning(),
+            judged.regression_from(&judged),
         ));
     }
 });

@@ -5,7 +5,7 @@ use libfuzzer_sys::fuzz_target;
 use server_support::config::{ConfigError, load};
 
 fn refused(error: &ConfigError) {
-    dta_fuzz::say(error);
+    dta_fuzz::format_error(error);
     assert!(!error.remedy().is_empty());
 }
 

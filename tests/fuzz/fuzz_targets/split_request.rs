@@ -2,27 +2,27 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use split::{Answer, Recall, Request};
+use split::{SplitAnswer, SplitRecallRequest, SplitRoundRequest};
 
 fuzz_target!(|bytes: &[u8]| {
-    if let Ok(answer) = serde_json::from_slice::<Answer>(bytes) {
-        let again = serde_json::from_slice::<Answer>(&base::json::canonical(&answer));
+    if let Ok(answer) = serde_json::from_slice::<SplitAnswer>(bytes) {
+        let again = serde_json::from_slice::<SplitAnswer>(&base::json::canonical(&answer));
         assert_eq!(again.expect("what was written can be read"), answer);
     }
-    if let Ok(Some(recall)) = Recall::parse(bytes) {
+    if let Ok(Some(recall)) = SplitRecallRequest::parse(bytes) {
         assert_eq!(
-            Recall::parse(&base::json::canonical(&recall)),
+            SplitRecallRequest::parse(&base::json::canonical(&recall)),
             Ok(Some(recall))
         );
     }
-    let request = match Request::parse(bytes) {
+    let request = match SplitRoundRequest::parse(bytes) {
         Ok(request) => request,
-        Err(error) => return dta_fuzz::say(&error),
+        Err(error) => return dta_fuzz::format_error(&error),
     };
-    let again = Request::parse(&base::json::canonical(&request));
+    let again = SplitRoundRequest::parse(&base::json::canonical(&request));
     assert_eq!(again.expect("what was written can be read"), request);
 
-    let Request {
+    let SplitRoundRequest {
         order,
         openings,
         dealings,
@@ -32,7 +32,7 @@ fuzz_target!(|bytes: &[u8]| {
     // A member hashes the order before it checks it.
     let split = order.hash();
     if let Err(refusal) = order.check() {
-        return dta_fuzz::say(&refusal);
+        return dta_fuzz::format_error(&refusal);
     }
     // Take the transcript and the time from the messages, so that the later checks are reached.
     let transcript = readies.first().map_or(split, |ready| ready.says.transcript);
@@ -43,10 +43,10 @@ fuzz_target!(|bytes: &[u8]| {
         order.check_openings(openings).map(drop),
         order.check_dealings(openings, dealings).map(drop),
         order.check_readies(transcript, readies),
-        order.check_kepts(kept, kepts, now.min(u32::MAX.into())),
+        order.check_backed_up(kept, kepts, now.min(u32::MAX.into())),
     ] {
         if let Err(refusal) = outcome {
-            dta_fuzz::say(&refusal);
+            dta_fuzz::format_error(&refusal);
         }
     }
 });

@@ -10,5 +10,5 @@ fuzz_target!(|bytes: &[u8]| match AnchorObject::decode(bytes) {
         assert_eq!(AnchorObject::decode(&encoded), Ok(anchor));
         assert!(AnchorObject::label(&anchor.authority).len() <= 64);
     }
-    Err(error) => dta_fuzz::say(&error),
+    Err(error) => dta_fuzz::format_error(&error),
 });

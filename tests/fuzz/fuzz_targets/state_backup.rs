@@ -2,12 +2,12 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use state::backup::Backup;
+use state::backup::StateBackup;
 
 fuzz_target!(|bytes: &[u8]| {
-    let backup = match Backup::parse(bytes) {
+    let backup = match StateBackup::parse(bytes) {
         Err(error) => {
-            dta_fuzz::say(&error);
+            dta_fuzz::format_error(&error);
             let _ = error.remedy();
             return;
         }
@@ -15,7 +15,7 @@ fuzz_target!(|bytes: &[u8]| {
     };
     assert_eq!(backup.to_bytes(), bytes);
     let (document, trailer) = backup.lines();
-    assert_eq!(Backup::join(document, trailer), bytes);
+    assert_eq!(StateBackup::join_lines(document, trailer), bytes);
     assert_eq!(
         backup.wraps().len(),
         backup.chain().current().hsm_keys.len()

@@ -10,8 +10,8 @@ use libfuzzer_sys::fuzz_target;
 use quorum::{ManifestChain, Timestamp};
 use serde_json::Value;
 use state::{
-    Genesis, KHsm, KeyAlgorithm, NewCustomer, NewSigningKey, Policy, Registry, Role, SealContext,
-    SealingKey, StateDir, Wrap,
+    CustomerPolicy, CustomerRegistry, GenesisState, HsmSecret, NewCustomer, NewSigningKey,
+    SealContext, SealingKey, SigningKeyAlgorithm, SigningKeyRole, StateDir, WrappedHsmSecret,
 };
 use zeroize::Zeroizing;
 
@@ -20,7 +20,7 @@ struct World {
     database: Vec<u8>,
     key: SealingKey,
     chain: ManifestChain,
-    registry: Registry,
+    registry: CustomerRegistry,
 }
 
 static WORLD: LazyLock<World> = LazyLock::new(|| {
@@ -28,17 +28,17 @@ static WORLD: LazyLock<World> = LazyLock::new(|| {
     let vector: Value = serde_json::from_str(json).expect("the vector is JSON");
     let chain = ManifestChain::from_json(vector["chain"].to_string().as_bytes())
         .expect("the vector's chain verifies");
-    let k_hsm = KHsm::from_bytes(Zeroizing::new([7; 32]));
-    let context = SealContext::of(&chain);
+    let k_hsm = HsmSecret::from_bytes(Zeroizing::new([7; 32]));
+    let context = SealContext::from_chain(&chain);
     let key = SealingKey::derive(&k_hsm, &[9; 32], context).expect("memory can be locked");
-    let wrap = |hsm_key: &quorum::HsmKey| Wrap {
+    let wrap = |hsm_key: &quorum::HsmKey| WrappedHsmSecret {
         key: hsm_key.clone(),
-        sealed: hsm::Sealed {
+        sealed: hsm::HsmCiphertext {
             iv: vec![3; 12],
             ciphertext: vec![5; 48],
         },
     };
-    let genesis = Genesis {
+    let genesis = GenesisState {
         manifest: chain.manifests()[0].clone(),
         wraps: chain.current().hsm_keys.iter().map(wrap).collect(),
         sealing_key: &key,
@@ -47,15 +47,15 @@ static WORLD: LazyLock<World> = LazyLock::new(|| {
     let mut state = StateDir::create(&directory, genesis).expect("a new state directory is made");
     let signing_key = NewSigningKey {
         keyid: "mK41F20zjCEihl9G4mObqM".parse().expect("that is a key id"),
-        algorithm: KeyAlgorithm::Ed25519,
+        algorithm: SigningKeyAlgorithm::Ed25519,
         public_key: vec![8; 32],
-        roles: [Role::Enrol, Role::Permit].into(),
+        roles: [SigningKeyRole::Enrol, SigningKeyRole::Permit].into(),
         not_before: None,
         not_after: None,
     };
     let customer = NewCustomer {
         id: "acme".parse().expect("that is a customer's name"),
-        policy: Policy::default(),
+        policy: CustomerPolicy::default(),
         suite: mpin::Suite::Ro,
         signing_keys: vec![signing_key],
         now: Timestamp::from_unix_seconds(1_795_200_480).expect("that is a time"),
@@ -94,12 +94,12 @@ fuzz_target!(|patches: &[u8]| {
     let path = world.directory.join("state.db");
     fs::write(&path, &database).expect("the scratch directory has room");
     match StateDir::open(&world.directory) {
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
         Ok(state) => {
             assert_eq!(state.chain().authority_id(), world.chain.authority_id());
             let _ = state.generation();
             match state.unlock(&world.key) {
-                Err(error) => dta_fuzz::say(&error),
+                Err(error) => dta_fuzz::format_error(&error),
                 Ok(registry) => assert_eq!(registry, world.registry),
             }
         }

@@ -4,18 +4,18 @@
 
 use libfuzzer_sys::fuzz_target;
 use quorum::AuthorityId;
-use state::PendingObject;
+use state::PendingSealKeyObject;
 
 fuzz_target!(|bytes: &[u8]| {
     let authority = AuthorityId::from_bytes([0x5e; 32]);
-    match PendingObject::decode(bytes, authority) {
+    match PendingSealKeyObject::decode(bytes, authority) {
         Ok(object) => {
             assert_eq!(object.authority, authority);
             assert_eq!(
-                PendingObject::decode(&object.encode(), authority),
+                PendingSealKeyObject::decode(&object.encode(), authority),
                 Ok(object)
             );
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
 });

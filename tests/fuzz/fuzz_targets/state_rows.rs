@@ -6,7 +6,7 @@ use std::fmt::Debug;
 use libfuzzer_sys::fuzz_target;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use state::{Customer, MasterKey, Policy, Revocation, SigningKey};
+use state::{CustomerPolicy, CustomerRecord, MasterKeyRecord, RevocationRecord, SigningKeyRecord};
 
 fn read<T: DeserializeOwned + Serialize + PartialEq + Debug>(bytes: &[u8]) -> Option<T> {
     let row = serde_json::from_slice::<T>(bytes).ok()?;
@@ -17,17 +17,17 @@ fn read<T: DeserializeOwned + Serialize + PartialEq + Debug>(bytes: &[u8]) -> Op
 }
 
 fuzz_target!(|bytes: &[u8]| {
-    if let Some(key) = read::<SigningKey>(bytes) {
+    if let Some(key) = read::<SigningKeyRecord>(bytes) {
         let _ = (
             key.validity(key.created),
             key.algorithm.check(&key.public_key),
         );
     }
-    read::<MasterKey>(bytes);
-    read::<Revocation>(bytes);
-    let customer = read::<Customer>(bytes);
+    read::<MasterKeyRecord>(bytes);
+    read::<RevocationRecord>(bytes);
+    let customer = read::<CustomerRecord>(bytes);
     for policy in [customer.map(|customer| customer.policy), read(bytes)] {
-        let policy: Option<Policy> = policy;
+        let policy: Option<CustomerPolicy> = policy;
         if let Some(policy) = policy {
             assert!((1..=31).contains(&policy.permit_window_days.days()));
         }

@@ -2,13 +2,16 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use tunnel::pass::Pass;
+use tunnel::pass::TunnelPass;
 
 fuzz_target!(|bytes: &[u8]| {
     let as_text = str::from_utf8(bytes)
         .ok()
-        .and_then(|text| text.parse::<Pass>().ok());
-    for pass in as_text.into_iter().chain(tunnel::pass_in(bytes)) {
+        .and_then(|text| text.parse::<TunnelPass>().ok());
+    for pass in as_text
+        .into_iter()
+        .chain(tunnel::pass_from_certificate(bytes))
+    {
         assert_eq!(pass.to_string().parse(), Ok(pass));
     }
 });

@@ -23,7 +23,7 @@ fuzz_target!(|bytes: &[u8]| {
         return;
     };
     match certificate.verify(&INFO.authority, &NODE_KEY) {
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
         Ok(key) => {
             let known = INFO.response_key.as_ref().expect("it is unlocked");
             assert_eq!(certificate.statement, known.statement);

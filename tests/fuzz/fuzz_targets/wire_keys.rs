@@ -16,7 +16,7 @@ fn public(read: Result<VerifyingKey, KeyError>) {
             // Nobody knows the private half of a key that the fuzzer made up.
             assert!(key.verify(b"message", &[0; 64]).is_err());
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
 }
 
@@ -29,7 +29,7 @@ fn private(read: Result<SigningKey, KeyError>) {
             let signature = again.sign(b"message").expect("a key signs");
             assert!(key.verifying_key().verify(b"message", &signature).is_ok());
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
 }
 
@@ -40,7 +40,7 @@ fuzz_target!(|bytes: &[u8]| {
     public(VerifyingKey::from_raw(bytes));
     match import_public_key(bytes) {
         Ok(key) => public(Ok(key)),
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
     private(SigningKey::from_pkcs8_der(bytes));
     private(import_signing_key(bytes));
@@ -57,7 +57,7 @@ fuzz_target!(|bytes: &[u8]| {
                     assert_eq!(written, text.trim_end());
                 }
             }
-            Err(error) => dta_fuzz::say(&error),
+            Err(error) => dta_fuzz::format_error(&error),
         }
     }
 });

@@ -22,8 +22,8 @@ fuzz_target!(|bytes: &[u8]| {
                 (again.kind(), again.detail()),
                 (problem.kind(), problem.detail())
             );
-            dta_fuzz::say(&problem);
+            dta_fuzz::format_error(&problem);
         }
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
     }
 });

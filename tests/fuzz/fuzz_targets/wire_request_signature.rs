@@ -3,12 +3,12 @@
 
 use std::sync::LazyLock;
 
-use dta_fuzz::Message;
+use dta_fuzz::TextHttpMessage;
 use libfuzzer_sys::fuzz_target;
 use serde::Deserialize;
 use wire::keys::VerifyingKey;
 use wire::signature::{
-    Expected, RequestParts, SKEW_SECONDS, WINDOW_SECONDS, request_keyid, verify_request,
+    RequestParts, SKEW_SECONDS, VerificationContext, WINDOW_SECONDS, request_keyid, verify_request,
 };
 
 /// The verifier and the time match the test vectors, so that their requests can serve as seeds.
@@ -31,7 +31,7 @@ static KEYS: LazyLock<Vec<VerifyingKey>> = LazyLock::new(|| {
 });
 
 fuzz_target!(|bytes: &[u8]| {
-    let message = Message::read(bytes);
+    let message = TextHttpMessage::read(bytes);
     let (method, target) = message.first.split_once(' ').unwrap_or_default();
     let (path, query) = match target.split_once('?') {
         Some((path, query)) => (path, Some(query)),
@@ -43,7 +43,7 @@ fuzz_target!(|bytes: &[u8]| {
         query,
         headers: message.headers,
     };
-    let expected = Expected {
+    let expected = VerificationContext {
         public_authority: &WORLD.public_authority,
         authority_id_hex: &WORLD.authority_id,
         now_unix: WORLD.now,
@@ -51,7 +51,7 @@ fuzz_target!(|bytes: &[u8]| {
     let keyid = request_keyid(&parts);
     let find = |keyid: &str| KEYS.iter().find(|key| key.keyid() == keyid).cloned();
     match verify_request(&parts, message.body, &expected, find) {
-        Err(problem) => dta_fuzz::say(&problem),
+        Err(problem) => dta_fuzz::format_error(&problem),
         Ok(request) => {
             assert_eq!(keyid, Some(request.keyid));
             assert!(request.created <= WORLD.now + SKEW_SECONDS);

@@ -3,10 +3,12 @@
 
 use std::sync::LazyLock;
 
-use dta_fuzz::Message;
+use dta_fuzz::TextHttpMessage;
 use libfuzzer_sys::fuzz_target;
 use wire::keys::VerifyingKey;
-use wire::signature::{Credential, RequestBinding, ResponseParts, content_digest, verify_response};
+use wire::signature::{
+    RequestBinding, RequestCredential, ResponseParts, content_digest, verify_response,
+};
 
 /// The response key whose seed is 32 bytes of `02`, and the time at which it signed the seed file.
 static KEY: LazyLock<VerifyingKey> = LazyLock::new(|| {
@@ -16,7 +18,7 @@ static KEY: LazyLock<VerifyingKey> = LazyLock::new(|| {
 const NOW: u64 = 1_795_205_872;
 
 fuzz_target!(|bytes: &[u8]| {
-    let message = Message::read(bytes);
+    let message = TextHttpMessage::read(bytes);
     let parts = ResponseParts {
         status: message.first.parse().unwrap_or_default(),
         headers: message.headers,
@@ -24,14 +26,14 @@ fuzz_target!(|bytes: &[u8]| {
     let unsigned = RequestBinding {
         method: "GET",
         path: "/v1/authority",
-        credential: Credential::None,
+        credential: RequestCredential::None,
     };
     let signed = RequestBinding {
-        credential: Credential::Signature("dta=:AAAA:"),
+        credential: RequestCredential::Signature("dta=:AAAA:"),
         ..unsigned
     };
     match verify_response(&parts, message.body, &unsigned, &KEY, NOW) {
-        Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::format_error(&error),
         Ok(response) => {
             assert_eq!((parts.status, response.created), (200, NOW));
             let digest = content_digest(message.body);

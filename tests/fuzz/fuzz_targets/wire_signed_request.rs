@@ -4,10 +4,12 @@
 
 use std::sync::LazyLock;
 
-use dta_fuzz::Message;
+use dta_fuzz::TextHttpMessage;
 use libfuzzer_sys::fuzz_target;
 use wire::keys::SigningKey;
-use wire::signature::{Expected, RequestParts, RequestToSign, Stamp, sign_request, verify_request};
+use wire::signature::{
+    RequestParts, RequestToSign, SignatureStamp, VerificationContext, sign_request, verify_request,
+};
 
 /// RFC 8032, section 7.1, test 1, as PKCS#8.
 static KEY: LazyLock<SigningKey> = LazyLock::new(|| {
@@ -20,7 +22,7 @@ const NOW: u64 = 1_795_200_000;
 const ID: &str = "aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00";
 
 fn accepted(parts: &RequestParts<'_>, body: &[u8], id: &str) -> bool {
-    let expected = Expected {
+    let expected = VerificationContext {
         public_authority: "dta.example",
         authority_id_hex: id,
         now_unix: NOW,
@@ -32,7 +34,7 @@ fn accepted(parts: &RequestParts<'_>, body: &[u8], id: &str) -> bool {
 }
 
 fuzz_target!(|bytes: &[u8]| {
-    let message = Message::read(bytes);
+    let message = TextHttpMessage::read(bytes);
     let (method, target) = message.first.split_once(' ').unwrap_or_default();
     let (path, query) = match target.split_once('?') {
         Some((path, query)) => (path, Some(query)),
@@ -46,7 +48,7 @@ fuzz_target!(|bytes: &[u8]| {
         public_authority: "dta.example",
         authority_id_hex: ID,
     };
-    let stamp = Stamp::new(NOW, [7; 16]);
+    let stamp = SignatureStamp::new(NOW, [7; 16]);
     let signed = sign_request(&request, &stamp, &KEY)
         .expect("Ed25519 signs everything")
         .fields;

@@ -7,10 +7,10 @@ use std::str::FromStr;
 use libfuzzer_sys::fuzz_target;
 use wire::ProblemType;
 use wire::api::{
-    AuthorityIdHex, Blind, CommitmentHex, CustomerStatus, Encoding, IdentityHex, KeyVersion,
-    PermitDate, ProofHex, RecipientHex, Role, Suite,
+    AuthorityIdHex, Blind, CommitmentHex, CustomerStatus, IdentityHex, KeyRole, KeyVersion,
+    PermitDate, PointEncoding, ProofHex, RecipientHex, Suite,
 };
-use wire::keys::Algorithm;
+use wire::keys::SignatureAlgorithm;
 use wire::signature::Nonce;
 use wire::ticket::{Thumbprint, TicketOperation};
 
@@ -30,9 +30,9 @@ fn one_spelling_but_for_case<T: FromStr<Err = String> + Display>(text: &str) {
 fuzz_target!(|text: &str| {
     one_spelling::<KeyVersion>(text);
     one_spelling::<PermitDate>(text);
-    one_spelling::<Encoding>(text);
+    one_spelling::<PointEncoding>(text);
     one_spelling::<Suite>(text);
-    one_spelling::<Role>(text);
+    one_spelling::<KeyRole>(text);
     one_spelling::<CustomerStatus>(text);
     one_spelling::<Nonce>(text);
     one_spelling::<TicketOperation>(text);
@@ -52,7 +52,7 @@ fuzz_target!(|text: &str| {
     if let Some(kind) = ProblemType::from_name(text) {
         assert_eq!(kind.name(), text);
     }
-    if let Some(algorithm) = Algorithm::from_name(text) {
+    if let Some(algorithm) = SignatureAlgorithm::from_name(text) {
         assert_eq!(algorithm.as_str(), text);
     }
 });

@@ -7,15 +7,15 @@ use std::sync::LazyLock;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use libfuzzer_sys::fuzz_target;
-use wire::keys::{Algorithm, SigningKey};
-use wire::signature::{Expected, RequestParts, SKEW_SECONDS};
-use wire::ticket::{LIFE_SECONDS, SCHEME, read_audience, verify_ticket};
+use wire::keys::{SignatureAlgorithm, SigningKey};
+use wire::signature::{RequestParts, SKEW_SECONDS, VerificationContext};
+use wire::ticket::{MAX_LIFETIME_SECONDS, SCHEME, read_audience, verify_ticket};
 
 const NOW: u64 = 1_795_200_000;
 const ID: &str = "aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00";
 
 static KEY: LazyLock<SigningKey> = LazyLock::new(|| {
-    SigningKey::generate(Algorithm::Ed25519).expect("the system has random numbers")
+    SigningKey::generate(SignatureAlgorithm::Ed25519).expect("the system has random numbers")
 });
 
 /// The first line is the header, and the rest is the claims. `KEYID` is replaced with the key's id.
@@ -42,7 +42,7 @@ fuzz_target!(|text: &str| {
                 ("content-type", b"application/json"),
             ],
         };
-        let expected = Expected {
+        let expected = VerificationContext {
             public_authority: "dta.example",
             authority_id_hex: ID,
             now_unix: NOW,
@@ -52,7 +52,7 @@ fuzz_target!(|text: &str| {
             (keyid == public.keyid() && issuer == "acme").then(|| public.clone())
         };
         match verify_ticket(&parts, &expected, find) {
-            Err(problem) => dta_fuzz::say(&problem),
+            Err(problem) => dta_fuzz::format_error(&problem),
             Ok(verified) => {
                 let said = &verified.ticket;
                 assert_eq!(
@@ -61,7 +61,7 @@ fuzz_target!(|text: &str| {
                 );
                 assert_eq!(read_audience(&ticket), Ok(said.audience));
                 assert!(said.expires + SKEW_SECONDS >= NOW);
-                assert!(said.expires <= NOW + LIFE_SECONDS + SKEW_SECONDS);
+                assert!(said.expires <= NOW + MAX_LIFETIME_SECONDS + SKEW_SECONDS);
             }
         }
     }

@@ -59,7 +59,7 @@ pub fn key_file(plaintext: &[u8]) -> PathBuf {
 }
 
 /// Formats an error and its causes, to exercise that code too. No message may be empty.
-pub fn say(error: &dyn Error) {
+pub fn format_error(error: &dyn Error) {
     let mut error = Some(error);
     while let Some(said) = error {
         assert!(!said.to_string().is_empty());
@@ -68,7 +68,7 @@ pub fn say(error: &dyn Error) {
 }
 
 /// A request or a response as text: a first line, `name: value` lines, an empty line, the body.
-pub struct Message<'a> {
+pub struct TextHttpMessage<'a> {
     /// `POST /v1/client-shares`, or the status.
     pub first: &'a str,
     /// In their original order.
@@ -77,7 +77,7 @@ pub struct Message<'a> {
     pub body: &'a [u8],
 }
 
-impl<'a> Message<'a> {
+impl<'a> TextHttpMessage<'a> {
     /// Splits the text. Missing parts are empty.
     pub fn read(bytes: &'a [u8]) -> Self {
         let (first, mut rest) = line(bytes);

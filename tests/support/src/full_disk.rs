@@ -25,7 +25,7 @@ impl FullDisk {
     pub fn new() -> Self {
         let disk = Self {
             control: tempfile::tempdir().unwrap(),
-            library: super::shims::compiled("tests/system/faults/full_disk.c", &[]),
+            library: super::shims::compile("tests/system/faults/full_disk.c", &[]),
         };
         disk.fill_at(NEVER);
         disk
@@ -41,7 +41,7 @@ impl FullDisk {
     }
 
     /// The environment that puts an authority's state and anchor on this disk.
-    pub fn under_an_authority(&self) -> [(&'static str, &str); 3] {
+    pub fn authority_environment(&self) -> [(&'static str, &str); 3] {
         self.environment("/state/:/anchor/")
     }
 

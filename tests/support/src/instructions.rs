@@ -10,7 +10,7 @@ pub const ROUNDS: usize = 4;
 
 /// Runs the ignored test `child` under Valgrind, and compares its counts with the recorded ones. It must call
 /// [`counted`] [`ROUNDS`] times for each name, in this order.
-pub fn guard(child: &str, names: &[&'static str]) -> BTreeMap<&'static str, u64> {
+pub fn assert_recorded_counts(child: &str, names: &[&'static str]) -> BTreeMap<&'static str, u64> {
     let counts = count(child, names);
     // Other settings of the compiler give other counts.
     if option_env!("DTA_CHECKED_BUILD").is_none() {

@@ -1,6 +1,6 @@
 //! Picks random moments to kill a process. The kill tests of all crates share it.
 //!
-//! [`Kills`] is for work that ends, and [`moments`] for a process that works until it is killed.
+//! [`KillSchedule`] is for work that ends, and [`kill_delays`] for a process that works until it is killed.
 
 #![allow(clippy::print_stdout)]
 
@@ -9,21 +9,21 @@ use std::process::Child;
 use std::time::{Duration, Instant};
 
 /// No process that these tests kill runs longer than this.
-const LONGEST: Duration = Duration::from_secs(60);
+const MAX_RUN_TIME: Duration = Duration::from_secs(60);
 
 /// After so many kills a new D-TA takes over. One with hundreds of ceremonies is like no real one, and slow.
-pub const KILLS_OF_ONE: usize = 100;
+pub const MAX_KILLS_PER_DTA: usize = 100;
 
 /// Kills some runs before their work is done and some after, on a machine of any speed. There are 10 kills, or 1,000
 /// with `DTA_TEST_LONG`, and more until both cases have occurred.
-pub struct Kills {
+pub struct KillSchedule {
     /// The upper bound for the next delay.
     within: Duration,
     before: usize,
     after: usize,
 }
 
-impl Kills {
+impl KillSchedule {
     /// For work that takes about `usual`. A wrong guess only costs a few extra kills.
     pub fn within(usual: Duration) -> Self {
         Self {
@@ -49,35 +49,35 @@ impl Kills {
             before + after < enough + 190,
             "{before} kills came before it was done and {after} after: one side was never seen"
         );
-        Some(moment(self.within))
+        Some(random_delay(self.within))
     }
 
     /// Records whether the last kill was early or late. After a late kill the next tends to come sooner, and after an
     /// early one later.
-    pub fn fell(&mut self, done: bool) {
+    pub fn record_outcome(&mut self, done: bool) {
         let (side, times) = match done {
             true => (&mut self.after, 0.8),
             false => (&mut self.before, 1.25),
         };
         *side += 1;
         let least = Duration::from_micros(100);
-        self.within = self.within.mul_f64(times).clamp(least, LONGEST);
+        self.within = self.within.mul_f64(times).clamp(least, MAX_RUN_TIME);
     }
 }
 
 /// The delays of `usual` kills, or of `long` with `DTA_TEST_LONG`. Each is within these milliseconds.
-pub fn moments(
+pub fn kill_delays(
     usual: usize,
     long: usize,
     millis: Range<u64>,
 ) -> impl ExactSizeIterator<Item = Duration> {
     let earliest = Duration::from_millis(millis.start);
     let span = Duration::from_millis(millis.end) - earliest;
-    (0..rounds(usual, long)).map(move |_| earliest + moment(span))
+    (0..rounds(usual, long)).map(move |_| earliest + random_delay(span))
 }
 
 /// A random delay. No seed could repeat a kill, so a failed test shows the delay itself.
-pub fn moment(within: Duration) -> Duration {
+pub fn random_delay(within: Duration) -> Duration {
     let part = f64::from(getrandom::u32().unwrap()) / f64::from(u32::MAX);
     let delay = within.mul_f64(part);
     println!("a kill at {delay:?} of {within:?}");

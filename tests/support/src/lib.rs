@@ -9,7 +9,7 @@ pub mod kills;
 pub mod negative_requests;
 pub mod negative_tickets;
 pub mod shims;
-pub mod valid;
+pub mod valid_input;
 
 use std::fmt::Display;
 use std::fs;

@@ -30,27 +30,27 @@ pub fn claims(authority_id: &str) -> String {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Case {
+pub struct TicketCase {
     pub name: String,
     pub expect: String,
     /// A substring of the expected detail.
     pub detail: String,
-    pub request: Message,
+    pub request: VectorTicketRequest,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Message {
+pub struct VectorTicketRequest {
     pub path: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub query: Option<String>,
     pub headers: Vec<(String, String)>,
 }
 
-impl Message {
-    pub fn with(ticket: &str) -> Message {
+impl VectorTicketRequest {
+    pub fn with(ticket: &str) -> VectorTicketRequest {
         let field = |name: &str, value: &str| (name.to_owned(), value.to_owned());
-        Message {
+        VectorTicketRequest {
             path: "/v1/client-shares".into(),
             query: None,
             headers: vec![
@@ -76,15 +76,15 @@ pub fn sign(header: &str, claims: &str) -> String {
     format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
 }
 
-struct Cases {
+struct TicketSuite {
     authority_id: String,
     claims: String,
-    cases: Vec<Case>,
+    cases: Vec<TicketCase>,
 }
 
-impl Cases {
-    fn add(&mut self, name: &str, expect: &str, detail: &str, request: Message) {
-        self.cases.push(Case {
+impl TicketSuite {
+    fn add(&mut self, name: &str, expect: &str, detail: &str, request: VectorTicketRequest) {
+        self.cases.push(TicketCase {
             name: name.into(),
             expect: expect.into(),
             detail: detail.into(),
@@ -96,14 +96,14 @@ impl Cases {
     fn header(&mut self, name: &str, expect: &str, detail: &str, from: &str, to: &str) {
         assert!(HEADER.contains(from), "{from}");
         let ticket = sign(&HEADER.replacen(from, to, 1), &self.claims);
-        self.add(name, expect, detail, Message::with(&ticket));
+        self.add(name, expect, detail, VectorTicketRequest::with(&ticket));
     }
 
     /// Changes the claims before signing.
     fn claims(&mut self, name: &str, expect: &str, detail: &str, from: &str, to: &str) {
         assert!(self.claims.contains(from), "{from}");
         let ticket = sign(HEADER, &self.claims.replacen(from, to, 1));
-        self.add(name, expect, detail, Message::with(&ticket));
+        self.add(name, expect, detail, VectorTicketRequest::with(&ticket));
     }
 
     /// Changes the request after signing.
@@ -112,9 +112,9 @@ impl Cases {
         name: &str,
         expect: &str,
         detail: &str,
-        change: impl FnOnce(&mut Message),
+        change: impl FnOnce(&mut VectorTicketRequest),
     ) {
-        let mut message = Message::with(&sign(HEADER, &self.claims));
+        let mut message = VectorTicketRequest::with(&sign(HEADER, &self.claims));
         change(&mut message);
         self.add(name, expect, detail, message);
     }
@@ -133,11 +133,11 @@ impl Cases {
     }
 }
 
-const M: &str = "malformed";
+const MALFORMED: &str = "malformed";
 
 /// The whole suite, made for this D-TA.
-pub fn cases(authority_id: &str) -> Vec<Case> {
-    let mut cases = Cases {
+pub fn cases(authority_id: &str) -> Vec<TicketCase> {
+    let mut cases = TicketSuite {
         authority_id: authority_id.into(),
         claims: claims(authority_id),
         cases: Vec::new(),
@@ -149,7 +149,7 @@ pub fn cases(authority_id: &str) -> Vec<Case> {
     cases.cases
 }
 
-fn headers(c: &mut Cases) {
+fn headers(c: &mut TicketSuite) {
     let kid = r#""kid""#;
     for (name, value) in [
         ("jwk", r#"{"kty":"OKP","crv":"Ed25519","x":"AA"}"#),
@@ -161,12 +161,18 @@ fn headers(c: &mut Cases) {
     ] {
         let detail = format!("the ticket's header: field `{name}`: is unknown here");
         let to = format!("\"{name}\":{value},{kid}");
-        c.header(&format!("a header with {name}"), M, &detail, kid, &to);
+        c.header(
+            &format!("a header with {name}"),
+            MALFORMED,
+            &detail,
+            kid,
+            &to,
+        );
     }
     let unknown = "expected \"EdDSA\" or \"ES256\"";
     for alg in ["none", "None", "HS256", "RS256", "eddsa", "Ed448", ""] {
         let name = format!("algorithm {alg:?}");
-        c.header(&name, M, unknown, "EdDSA", alg);
+        c.header(&name, MALFORMED, unknown, "EdDSA", alg);
     }
     let other = "`alg` must be \"EdDSA\", that of this key";
     c.header(
@@ -178,7 +184,7 @@ fn headers(c: &mut Cases) {
     );
     c.header(
         "no type",
-        M,
+        MALFORMED,
         "field `typ`: is missing",
         r#","typ":"dta-ticket+jwt""#,
         "",
@@ -192,7 +198,7 @@ fn headers(c: &mut Cases) {
         let name = format!("type {typ}");
         c.header(
             &name,
-            M,
+            MALFORMED,
             "field `typ`: expected \"dta-ticket+jwt\"",
             "dta-ticket+jwt",
             typ,
@@ -201,14 +207,14 @@ fn headers(c: &mut Cases) {
     let keyid = "NFcWBst6DXG-N35nHdzMri";
     c.header(
         "no key id",
-        M,
+        MALFORMED,
         "field `kid`: is missing",
         &format!("\"kid\":\"{keyid}\","),
         "",
     );
     c.header(
         "an empty key id",
-        M,
+        MALFORMED,
         "field `kid`: expected 1 to 64 characters",
         keyid,
         "",
@@ -224,21 +230,21 @@ fn headers(c: &mut Cases) {
     let twice = r#""alg":"none","alg":"EdDSA""#;
     c.header(
         "two algorithms",
-        M,
+        MALFORMED,
         "member \"alg\" occurs twice",
         r#""alg":"EdDSA""#,
         twice,
     );
-    let array = Message::with(&sign(&format!("[{HEADER}]"), &c.claims));
+    let array = VectorTicketRequest::with(&sign(&format!("[{HEADER}]"), &c.claims));
     c.add(
         "a header that is an array",
-        M,
+        MALFORMED,
         "expected a JSON object",
         array,
     );
 }
 
-fn claim_sets(c: &mut Cases) {
+fn claim_sets(c: &mut TicketSuite) {
     let id = c.authority_id.clone();
     let must = format!("`aud` must be {}", &id[..4]);
     let aud = |id: &str| format!("\"aud\":\"{id}\"");
@@ -253,7 +259,7 @@ fn claim_sets(c: &mut Cases) {
     let list = (aud(&id), format!("\"aud\":[\"{id}\"]"));
     c.claims(
         "a list of D-TAs",
-        M,
+        MALFORMED,
         "field `aud`: expected a string",
         &list.0,
         &list.1,
@@ -267,21 +273,21 @@ fn claim_sets(c: &mut Cases) {
     );
     c.claims(
         "no issuer",
-        M,
+        MALFORMED,
         "field `iss`: is missing",
         r#""iss":"acme","#,
         "",
     );
     c.claims(
         "an empty issuer",
-        M,
+        MALFORMED,
         "field `iss`: expected 1 to 64",
         "acme",
         "",
     );
     c.claims(
         "an unknown operation",
-        M,
+        MALFORMED,
         "expected an operation",
         "client-share",
         "server-share",
@@ -291,7 +297,7 @@ fn claim_sets(c: &mut Cases) {
     let permit = r#""op":"time-permit""#;
     c.claims(
         "permits without a last day",
-        M,
+        MALFORMED,
         "field `last`: is missing",
         op,
         permit,
@@ -299,7 +305,7 @@ fn claim_sets(c: &mut Cases) {
     let to = format!("{last}{op}");
     c.claims(
         "a client share with a last day",
-        M,
+        MALFORMED,
         "field `last`: is for `time-permit` only",
         op,
         &to,
@@ -309,11 +315,11 @@ fn claim_sets(c: &mut Cases) {
         ("a last day by its number", "20778"),
     ] {
         let to = format!("\"last\":{day},{permit}");
-        c.claims(name, M, "field `last`: expected", op, &to);
+        c.claims(name, MALFORMED, "field `last`: expected", op, &to);
     }
     c.claims(
         "a short identity",
-        M,
+        MALFORMED,
         "field `sub`: expected 64",
         "5a5a5a5a",
         "5a5a5a",
@@ -349,7 +355,7 @@ fn claim_sets(c: &mut Cases) {
     ] {
         c.claims(
             name,
-            M,
+            MALFORMED,
             "field `exp`: expected whole seconds",
             "1795200120",
             exp,
@@ -357,7 +363,7 @@ fn claim_sets(c: &mut Cases) {
     }
     c.claims(
         "without end",
-        M,
+        MALFORMED,
         "field `exp`: is missing",
         r#""exp":1795200120,"#,
         "",
@@ -365,30 +371,36 @@ fn claim_sets(c: &mut Cases) {
     let jti = "BwcHBwcHBwcHBwcHBwcHBw";
     c.claims(
         "no id",
-        M,
+        MALFORMED,
         "field `jti`: is missing",
         &format!("\"jti\":\"{jti}\","),
         "",
     );
     c.claims(
         "a short id",
-        M,
+        MALFORMED,
         "field `jti`: expected 16 to 64",
         jti,
         "BwcHBwcHBwcHBwc",
     );
     c.claims(
         "an id of other characters",
-        M,
+        MALFORMED,
         "field `jti`: expected",
         jti,
         "BwcHBwcHBwcHBwcH\\n",
     );
     let cnf = r#""cnf":{"jkt":"giQqigT_IKcuzHl0FVJ3k5ts3_TWNAxvsC08UZsfcM8"},"#;
-    c.claims("no recipient", M, "field `cnf`: is missing", cnf, "");
+    c.claims(
+        "no recipient",
+        MALFORMED,
+        "field `cnf`: is missing",
+        cnf,
+        "",
+    );
     c.claims(
         "a recipient that is text",
-        M,
+        MALFORMED,
         "field `cnf`: expected an object",
         cnf,
         "\"cnf\":\"\",",
@@ -396,7 +408,7 @@ fn claim_sets(c: &mut Cases) {
     let key = r#"{"jwk":{},"jkt""#;
     c.claims(
         "a key beside the thumbprint",
-        M,
+        MALFORMED,
         "field `jwk`: is unknown",
         r#"{"jkt""#,
         key,
@@ -404,50 +416,62 @@ fn claim_sets(c: &mut Cases) {
     let two = r#"{"jkt":"AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA","jkt""#;
     c.claims(
         "two thumbprints",
-        M,
+        MALFORMED,
         "member \"jkt\" occurs twice",
         r#"{"jkt""#,
         two,
     );
     c.claims(
         "a short thumbprint",
-        M,
+        MALFORMED,
         "expected a thumbprint of 43",
         "fcM8",
         "",
     );
     let loose = "expected a thumbprint of 43";
-    c.claims("a thumbprint with loose bits", M, loose, "fcM8", "fcM9");
+    c.claims(
+        "a thumbprint with loose bits",
+        MALFORMED,
+        loose,
+        "fcM8",
+        "fcM9",
+    );
     let nbf = r#"{"nbf":1795300000,"#;
     c.claims(
         "a claim beside the known",
-        M,
+        MALFORMED,
         "field `nbf`: is unknown here",
         "{",
         nbf,
     );
     let aud = format!("{{\"aud\":\"{}\",", "ab00".repeat(16));
-    c.claims("two audiences", M, "member \"aud\" occurs twice", "{", &aud);
+    c.claims(
+        "two audiences",
+        MALFORMED,
+        "member \"aud\" occurs twice",
+        "{",
+        &aud,
+    );
 }
 
-fn encodings(c: &mut Cases) {
+fn encodings(c: &mut TicketSuite) {
     let claims = c.claims.clone();
     let three = "a ticket has three parts";
-    c.text("two parts", M, three, |t| {
+    c.text("two parts", MALFORMED, three, |t| {
         t.rsplit_once('.').unwrap().0.into()
     });
-    c.text("four parts", M, three, |t| format!("{t}.AAAA"));
-    c.text("five parts, as if encrypted", M, three, |t| {
+    c.text("four parts", MALFORMED, three, |t| format!("{t}.AAAA"));
+    c.text("five parts, as if encrypted", MALFORMED, three, |t| {
         format!("{t}.AAAA.AAAA")
     });
     let signature = "the ticket's signature is not base64url";
-    c.text("padded", M, signature, |t| format!("{t}=="));
-    c.text("loose bits at the end", M, signature, |t| {
+    c.text("padded", MALFORMED, signature, |t| format!("{t}=="));
+    c.text("loose bits at the end", MALFORMED, signature, |t| {
         let (rest, last) = t.split_at(t.len() - 1);
         let next = char::from(last.as_bytes()[0] + 1);
         format!("{rest}{next}")
     });
-    c.text("plain base64", M, "is not base64url", |t| {
+    c.text("plain base64", MALFORMED, "is not base64url", |t| {
         let (scheme, ticket) = t.split_once(' ').unwrap();
         let mut parts: Vec<_> = ticket.split('.').map(str::to_owned).collect();
         parts[2] = URL_SAFE
@@ -483,7 +507,7 @@ fn encodings(c: &mut Cases) {
     });
 }
 
-fn fields(c: &mut Cases) {
+fn fields(c: &mut TicketSuite) {
     let header = |name: &str, value: &str| (name.to_owned(), value.to_owned());
     c.request(
         "no ticket",
@@ -497,19 +521,21 @@ fn fields(c: &mut Cases) {
     c.text("another scheme", "unsigned", shape, |t| {
         t.replace("DTA-Ticket", "Bearer")
     });
-    c.text("two spaces", M, "is not base64url", |t| {
+    c.text("two spaces", MALFORMED, "is not base64url", |t| {
         t.replace(' ', "  ")
     });
-    c.text("the scheme alone", M, shape, |_| "DTA-Ticket".into());
+    c.text("the scheme alone", MALFORMED, shape, |_| {
+        "DTA-Ticket".into()
+    });
     c.text(
         "a ticket that never ends",
-        M,
+        MALFORMED,
         "is longer than 1024 bytes",
         |t| t.repeat(3),
     );
     c.request(
         "two tickets",
-        M,
+        MALFORMED,
         "`authorization` occurs more than once",
         |m| {
             m.headers.push(m.headers[0].clone());
@@ -517,22 +543,32 @@ fn fields(c: &mut Cases) {
     );
     let both = "a request has a signature or a ticket, not both";
     for name in ["signature", "signature-input"] {
-        c.request(&format!("a ticket and {name}"), M, both, |m| {
+        c.request(&format!("a ticket and {name}"), MALFORMED, both, |m| {
             m.headers.push(header(name, "dta=:AAAA:"));
         });
     }
-    c.request("a query", M, "a request with a ticket has no query", |m| {
-        m.query = Some("key=k2".into());
-    });
-    c.request("an empty query", M, "has no query", |m| {
+    c.request(
+        "a query",
+        MALFORMED,
+        "a request with a ticket has no query",
+        |m| {
+            m.query = Some("key=k2".into());
+        },
+    );
+    c.request("an empty query", MALFORMED, "has no query", |m| {
         m.query = Some(String::new())
     });
-    c.request("no content type", M, "`content-type` must be", |m| {
-        m.headers.pop();
-    });
+    c.request(
+        "no content type",
+        MALFORMED,
+        "`content-type` must be",
+        |m| {
+            m.headers.pop();
+        },
+    );
     c.request(
         "the content type of a form",
-        M,
+        MALFORMED,
         "`content-type` must be",
         |m| {
             m.headers[1].1 = "text/plain".into();
@@ -540,16 +576,24 @@ fn fields(c: &mut Cases) {
     );
     c.request(
         "an encoded body",
-        M,
+        MALFORMED,
         "`content-encoding` is not supported",
         |m| {
             m.headers.push(header("content-encoding", "gzip"));
         },
     );
-    c.text("a folded line", M, "visible ASCII on one line", |t| {
-        t.replace('.', "\r\n .")
-    });
-    c.request("a relative path", M, "the path must be absolute", |m| {
-        m.path = "v1/client-shares".into();
-    });
+    c.text(
+        "a folded line",
+        MALFORMED,
+        "visible ASCII on one line",
+        |t| t.replace('.', "\r\n ."),
+    );
+    c.request(
+        "a relative path",
+        MALFORMED,
+        "the path must be absolute",
+        |m| {
+            m.path = "v1/client-shares".into();
+        },
+    );
 }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 /// Compiles `source`, whose path is relative to the workspace, and returns the library.
-pub fn compiled(source: &str, flags: &[&str]) -> PathBuf {
+pub fn compile(source: &str, flags: &[&str]) -> PathBuf {
     let source = crate::workspace_path(source);
 
     // `test.sh` gives each run an empty directory. Its path has no space, which LD_PRELOAD would take for a separator.

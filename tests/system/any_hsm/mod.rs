@@ -1,13 +1,13 @@
 //! One suite for every HSM. `packaging/scripts/hsms.sh` runs the tests that are ignored here.
 
-mod largest;
-mod life;
+mod end_to_end;
+mod largest_transcript;
 mod losses;
-mod makers;
-mod owners;
 mod pin_pad;
 mod pins;
 mod refusals;
 mod rig;
 mod sockets;
-mod whole_path;
+mod token_lifecycle;
+mod token_ownership;
+mod vendor_quirks;

@@ -3,38 +3,38 @@
 use hsm::HsmError;
 
 use super::pins::GENERAL_ERROR;
-use super::rig::{ADMIN_SET, CHECK, FOUND, HOLDERS, OFFICER, PLAN, Rig, says};
+use super::rig::{ADMIN_SET, CHECK, HOLDERS, HsmRig, INIT, OFFICER, PLAN, assert_output};
 
 const CAUSE: &str = "the token has a PIN pad (PED)";
 const REMEDY: &str = "activate the partition";
 
 #[test]
 fn a_refused_login_names_the_pin_pad_whatever_the_code() {
-    for (habits, answer) in [
+    for (quirks, answer) in [
         ("pin-pad", "refused the PIN (COUNT_LOW"),
         ("pin-pad vendor-code hides-tries", "vendor code 0x80000001"),
     ] {
-        let rig = Rig::deviant(habits);
+        let rig = HsmRig::with_quirks(quirks);
         let wanted = ["FAIL PIN tries", CAUSE, answer, REMEDY, "challenge secret"];
-        says(&rig.run(&[CHECK]), 5, &wanted);
-        assert_eq!(rig.logins(), 1, "{habits}");
+        assert_output(&rig.run(&[CHECK]), 5, &wanted);
+        assert_eq!(rig.login_count(), 1, "{quirks}");
     }
 
-    let rig = Rig::deviant("pin-pad");
-    for command in [&[PLAN][..], &[FOUND, HOLDERS]] {
-        says(&rig.run(command), 5, &[CAUSE, REMEDY]);
+    let rig = HsmRig::with_quirks("pin-pad");
+    for command in [&[PLAN][..], &[INIT, HOLDERS]] {
+        assert_output(&rig.run(command), 5, &[CAUSE, REMEDY]);
     }
 }
 
 #[test]
 fn the_last_try_is_to_be_spent_only_after_the_activation() {
-    let rig = Rig::deviant("pin-pad");
+    let rig = HsmRig::with_quirks("pin-pad");
     rig.write("hsm/wrong", "1");
     for outcome in ["the next wrong PIN locks it", "so the PIN was not tried"] {
         let wanted = [CAUSE, outcome, REMEDY, "--spend-last-try"];
-        says(&rig.run(&[CHECK]), 5, &wanted);
+        assert_output(&rig.run(&[CHECK]), 5, &wanted);
     }
-    assert_eq!(rig.logins(), 1);
+    assert_eq!(rig.login_count(), 1);
 
     rig.write("hsm/activated", "1");
     rig.run(&[CHECK, "--spend-last-try"]).ok();
@@ -42,7 +42,7 @@ fn the_last_try_is_to_be_spent_only_after_the_activation() {
 
 #[test]
 fn a_login_that_was_cut_off_or_cost_no_try_names_the_pin_pad_too() {
-    let mut rig = Rig::deviant("pin-pad crashes");
+    let mut rig = HsmRig::with_quirks("pin-pad crashes");
     rig.write("hsm/activated", "1");
     rig.serve();
     rig.client().token_info().unwrap();
@@ -60,7 +60,7 @@ fn a_login_that_was_cut_off_or_cost_no_try_names_the_pin_pad_too() {
     rig.serve();
     rig.client().token_info().unwrap();
 
-    rig.stumble(GENERAL_ERROR);
+    rig.fail_next_login(GENERAL_ERROR);
     let free = rig.log_in_again();
     assert!(free.to_string().contains(CAUSE), "{free}");
     assert!(free.remedy().unwrap().contains(REMEDY));
@@ -69,21 +69,25 @@ fn a_login_that_was_cut_off_or_cost_no_try_names_the_pin_pad_too() {
 
 #[test]
 fn an_activated_partition_serves_without_an_admin_set_and_status_says_when_that_ends() {
-    let mut rig = Rig::deviant("pin-pad");
+    let mut rig = HsmRig::with_quirks("pin-pad");
     rig.write("hsm/activated", "1");
     rig.run(&[CHECK]).ok();
-    let of_the_user = rig.logins();
+    let of_the_user = rig.login_count();
 
     let no_officer = "security officer's PIN only from its PIN pad";
-    says(
+    assert_output(
         &rig.run(&[CHECK, OFFICER]),
         5,
         &[no_officer, "suitable only without an admin set"],
     );
-    assert_eq!(rig.logins(), 2 * of_the_user, "no login of the officer");
-    says(&rig.run(&[PLAN, ADMIN_SET]), 5, &[no_officer]);
+    assert_eq!(
+        rig.login_count(),
+        2 * of_the_user,
+        "no login of the officer"
+    );
+    assert_output(&rig.run(&[PLAN, ADMIN_SET]), 5, &[no_officer]);
 
-    rig.run(&[FOUND, HOLDERS]).ok();
+    rig.run(&[INIT, HOLDERS]).ok();
     rig.serve();
     rig.dta.start_authority();
     rig.unlock("out");
@@ -93,12 +97,12 @@ fn an_activated_partition_serves_without_an_admin_set_and_status_says_when_that_
     let refused = rig.log_in_again();
     // A process of 0.5.0 reads this variant, and would refuse a new one.
     assert!(matches!(refused, HsmError::PinUnusable { .. }), "{refused}");
-    assert!(refused.refuses_the_pin());
-    rig.holds_the_pin_back();
+    assert!(refused.is_pin_refusal());
+    rig.assert_pin_withheld();
     let wanted = [CAUSE, REMEDY, "systemctl restart dta-hsm@NAME"];
-    says(&rig.run(&["status"]), 5, &wanted);
+    assert_output(&rig.run(&["status"]), 5, &wanted);
 
     rig.write("hsm/activated", "1");
     rig.serve();
-    says(&rig.run(&["status"]), 0, &["state unlocked", "hsm ready"]);
+    assert_output(&rig.run(&["status"]), 0, &["state unlocked", "hsm ready"]);
 }

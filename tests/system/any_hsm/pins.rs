@@ -1,21 +1,21 @@
-//! A PIN that failed is offered again only by a person, or if the token shows that it spent no try.
+//! A PIN that failed is offered again only by a person, or if the token shows that it spent no attempt.
 
 use hsm::HsmError;
 
-use super::rig::{CHECK, FOUND, HOLDERS, NETHSM, OFFICER, Rig, says};
+use super::rig::{CHECK, HOLDERS, HsmRig, INIT, NETHSM, OFFICER, assert_output};
 
 pub(super) const GENERAL_ERROR: usize = 0x05;
 const SESSION_COUNT: usize = 0xb1;
-const HELD: &str = "so the PIN is not offered again";
+const PIN_WITHHELD: &str = "so the PIN is not offered again";
 
-impl Rig {
+impl HsmRig {
     /// How often `C_Login` was called.
-    pub(super) fn logins(&self) -> usize {
+    pub(super) fn login_count(&self) -> usize {
         self.read("hsm/logins").len()
     }
 
     /// The next login fails with `code`, though the PIN is right.
-    pub(super) fn stumble(&self, code: usize) {
+    pub(super) fn fail_next_login(&self, code: usize) {
         self.write("hsm/stumble", &".".repeat(code));
     }
 
@@ -25,35 +25,38 @@ impl Rig {
     }
 
     #[track_caller]
-    pub(super) fn holds_the_pin_back(&self) {
+    pub(super) fn assert_pin_withheld(&self) {
         let refused = self.client().token_info().unwrap_err();
-        assert!(refused.to_string().contains(HELD), "{refused}");
-        let logins = self.logins();
+        assert!(refused.to_string().contains(PIN_WITHHELD), "{refused}");
+        let logins = self.login_count();
         let starts = self.read("hsm/starts");
         for _ in 0..3 {
             assert_eq!(self.client().token_info().unwrap_err(), refused);
         }
-        assert_eq!((self.logins(), self.read("hsm/starts")), (logins, starts));
+        assert_eq!(
+            (self.login_count(), self.read("hsm/starts")),
+            (logins, starts)
+        );
     }
 }
 
 #[test]
 fn a_wrong_pin_is_offered_once_whatever_code_refuses_it() {
-    for habits in [
+    for quirks in [
         "vague",
         "vague hides-tries",
         "vendor-code hides-tries",
         NETHSM,
     ] {
-        let mut rig = Rig::deviant(habits);
+        let mut rig = HsmRig::with_quirks(quirks);
         let right = rig.read("hsm/pin");
         rig.write("hsm/pin", "000000");
-        says(&rig.run(&[CHECK]), 5, &["FAIL PIN tries", HELD]);
-        assert_eq!(rig.logins(), 1, "{habits}");
+        assert_output(&rig.run(&[CHECK]), 5, &["FAIL PIN tries", PIN_WITHHELD]);
+        assert_eq!(rig.login_count(), 1, "{quirks}");
         rig.write("hsm/wrong", "");
         rig.serve();
-        rig.holds_the_pin_back();
-        assert_eq!(rig.logins(), 2, "{habits}");
+        rig.assert_pin_withheld();
+        assert_eq!(rig.login_count(), 2, "{quirks}");
         rig.write("hsm/pin", &right);
         rig.client().token_info().unwrap();
     }
@@ -61,7 +64,7 @@ fn a_wrong_pin_is_offered_once_whatever_code_refuses_it() {
 
 #[test]
 fn a_pin_that_crashed_the_library_is_not_offered_by_the_next_process() {
-    let mut rig = Rig::deviant("crashes hides-tries");
+    let mut rig = HsmRig::with_quirks("crashes hides-tries");
     rig.serve();
     rig.client().token_info().unwrap();
     let right = rig.read("hsm/pin");
@@ -70,8 +73,8 @@ fn a_pin_that_crashed_the_library_is_not_offered_by_the_next_process() {
     assert_eq!(rig.service.take().unwrap().wait_for_end(), 1);
 
     rig.serve();
-    rig.holds_the_pin_back();
-    assert_eq!(rig.logins(), 2);
+    rig.assert_pin_withheld();
+    assert_eq!(rig.login_count(), 2);
     // Under systemd a corrected PIN takes a restart.
     assert_eq!(rig.service.take().unwrap().terminate(), 0);
     rig.write("hsm/pin", &right);
@@ -81,16 +84,16 @@ fn a_pin_that_crashed_the_library_is_not_offered_by_the_next_process() {
 
 #[test]
 fn the_officers_check_repeats_no_pin_and_does_not_call_a_refusal_a_lost_token() {
-    let rig = Rig::deviant("vague hides-tries");
+    let rig = HsmRig::with_quirks("vague hides-tries");
     let refused = rig.run(&[CHECK, "--so-pin-file hsm/pin"]);
-    says(
+    assert_output(
         &refused,
         5,
         &["refused the security officer's PIN", "do not guess"],
     );
 
-    let rig = Rig::deviant("reset-spoils hides-tries");
-    says(
+    let rig = HsmRig::with_quirks("reset-spoils hides-tries");
+    assert_output(
         &rig.run(&[CHECK, OFFICER]),
         5,
         &["change it now with the vendor's tool"],
@@ -100,44 +103,44 @@ fn the_officers_check_repeats_no_pin_and_does_not_call_a_refusal_a_lost_token() 
 
 #[test]
 fn status_says_how_to_offer_a_right_pin_that_failed_once_more() {
-    let mut rig = Rig::deviant("hides-tries");
-    rig.run(&[FOUND, HOLDERS]).ok();
+    let mut rig = HsmRig::with_quirks("hides-tries");
+    rig.run(&[INIT, HOLDERS]).ok();
     rig.serve();
     rig.dta.start_authority();
     rig.unlock("out");
     // That the token accepted this PIN before proves nothing: somebody may have changed it since.
-    rig.stumble(GENERAL_ERROR);
+    rig.fail_next_login(GENERAL_ERROR);
     rig.log_in_again();
-    rig.holds_the_pin_back();
-    says(
+    rig.assert_pin_withheld();
+    assert_output(
         &rig.run(&["status"]),
         5,
         &[
             "C_Login returned CKR_GENERAL_ERROR",
-            HELD,
+            PIN_WITHHELD,
             "systemctl restart dta-hsm@NAME",
         ],
     );
     rig.serve();
-    says(&rig.run(&["status"]), 0, &["state unlocked", "hsm ready"]);
+    assert_output(&rig.run(&["status"]), 0, &["state unlocked", "hsm ready"]);
 }
 
 #[test]
 fn a_login_that_never_came_to_the_pin_is_repeated() {
-    let mut rig = Rig::deviant("hides-tries");
+    let mut rig = HsmRig::with_quirks("hides-tries");
     rig.serve();
     rig.client().token_info().unwrap();
-    rig.stumble(SESSION_COUNT);
+    rig.fail_next_login(SESSION_COUNT);
     assert!(rig.log_in_again().to_string().contains("CKR_SESSION_COUNT"));
     rig.client().token_info().unwrap();
 }
 
 #[test]
 fn a_clean_count_is_believed_only_of_a_token_that_has_reported_a_wrong_try() {
-    let mut rig = Rig::deviant("");
-    rig.stumble(GENERAL_ERROR);
+    let mut rig = HsmRig::with_quirks("");
+    rig.fail_next_login(GENERAL_ERROR);
     rig.serve();
-    rig.holds_the_pin_back();
+    rig.assert_pin_withheld();
 
     let right = rig.read("hsm/pin");
     rig.write("hsm/pin", "000000");
@@ -145,19 +148,19 @@ fn a_clean_count_is_believed_only_of_a_token_that_has_reported_a_wrong_try() {
     assert!(wrong.to_string().contains("COUNT_LOW"), "{wrong}");
     rig.write("hsm/pin", &right);
     rig.client().token_info().unwrap();
-    rig.stumble(GENERAL_ERROR);
+    rig.fail_next_login(GENERAL_ERROR);
     assert!(rig.log_in_again().to_string().contains("CKR_GENERAL_ERROR"));
     rig.client().token_info().unwrap();
 }
 
 #[test]
 fn a_token_that_goes_away_during_the_login_gets_only_a_pin_that_it_has_accepted() {
-    let mut rig = Rig::deviant(NETHSM);
+    let mut rig = HsmRig::with_quirks(NETHSM);
     rig.write("hsm/vanish", "1");
     rig.serve();
     rig.client().token_info().unwrap_err();
     rig.write("hsm/locked", "");
-    rig.holds_the_pin_back();
+    rig.assert_pin_withheld();
 
     rig.serve();
     rig.client().token_info().unwrap();
@@ -165,9 +168,9 @@ fn a_token_that_goes_away_during_the_login_gets_only_a_pin_that_it_has_accepted(
     let gone = rig.log_in_again();
     assert!(matches!(gone, HsmError::TokenRemoved { .. }), "{gone:?}");
     // While it is locked, it gets no PIN.
-    let logins = rig.logins();
+    let logins = rig.login_count();
     rig.client().token_info().unwrap_err();
-    assert_eq!(rig.logins(), logins);
+    assert_eq!(rig.login_count(), logins);
     rig.write("hsm/locked", "");
     rig.client().token_info().unwrap();
 }

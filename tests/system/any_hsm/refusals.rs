@@ -1,11 +1,11 @@
 //! An unsuitable HSM is refused before any share is dealt, with a list of everything it lacks.
 
-use super::rig::{ADMIN, ADMIN_SET, CHECK, FOUND, HOLDERS, OFFICER, PLAN, Rig, says};
-use crate::common::faulty_hsm::objects;
+use super::rig::{ADMIN, ADMIN_SET, CHECK, HOLDERS, HsmRig, INIT, OFFICER, PLAN, assert_output};
+use crate::common::faulty_hsm::object_count;
 
 #[test]
 fn check_plan_and_run_name_every_lack_and_leave_nothing() {
-    for (habits, lacks) in [
+    for (quirks, lacks) in [
         (
             "no-gcm no-oaep no-eddsa no-ecdsa",
             &["CKM_AES_GCM", "CKM_EDDSA"][..],
@@ -17,18 +17,18 @@ fn check_plan_and_run_name_every_lack_and_leave_nothing() {
         ("wants-zeros no-oaep", &["a fresh IV each time"]),
         ("repeats-iv no-oaep", &["a fresh IV each time"]),
     ] {
-        let rig = Rig::deviant(habits);
-        for command in [&[CHECK][..], &[PLAN], &[FOUND, HOLDERS]] {
-            says(&rig.run(command), 5, lacks);
+        let rig = HsmRig::with_quirks(quirks);
+        for command in [&[CHECK][..], &[PLAN], &[INIT, HOLDERS]] {
+            assert_output(&rig.run(command), 5, lacks);
         }
-        assert_eq!(objects(&rig.dta.hsm), 0, "{habits}");
+        assert_eq!(object_count(&rig.dta.hsm), 0, "{quirks}");
         assert!(!rig.dta.path("out").exists());
     }
 }
 
 #[test]
 fn no_admin_set_is_dealt_that_could_not_come_into_force() {
-    for (habits, lacks) in [
+    for (quirks, lacks) in [
         (
             "no-notes fixed-so-pin no-reset",
             &["write a note", "change the SO PIN", "reset the user PIN"][..],
@@ -36,16 +36,16 @@ fn no_admin_set_is_dealt_that_could_not_come_into_force() {
         ("reset-expires", &["CKR_PIN_EXPIRED", "it works again now"]),
         ("no-officer", &["CKR_USER_TYPE_INVALID"]),
     ] {
-        let rig = Rig::deviant(habits);
-        says(&rig.run(&[PLAN, ADMIN_SET, OFFICER]), 5, lacks);
+        let rig = HsmRig::with_quirks(quirks);
+        assert_output(&rig.run(&[PLAN, ADMIN_SET, OFFICER]), 5, lacks);
         rig.plan(ADMIN_SET);
-        says(&rig.run(&[FOUND, HOLDERS, ADMIN, OFFICER]), 5, lacks);
+        assert_output(&rig.run(&[INIT, HOLDERS, ADMIN, OFFICER]), 5, lacks);
         assert!(!rig.dta.path("out").exists());
-        assert_eq!(objects(&rig.dta.hsm), 0, "{habits}");
+        assert_eq!(object_count(&rig.dta.hsm), 0, "{quirks}");
         rig.run(&[CHECK]).ok();
     }
-    says(
-        &Rig::deviant("no-data short-pins").run(&[PLAN, ADMIN_SET]),
+    assert_output(
+        &HsmRig::with_quirks("no-data short-pins").run(&[PLAN, ADMIN_SET]),
         5,
         &["needs data objects", "to 8 characters"],
     );
@@ -53,16 +53,16 @@ fn no_admin_set_is_dealt_that_could_not_come_into_force() {
 
 #[test]
 fn sha1_is_refused_where_the_token_has_something_better() {
-    let rig = Rig::softhsm();
+    let rig = HsmRig::softhsm();
     let plan = rig.read("plan.toml");
     rig.write("plan.toml", &format!("{plan}seal = \"rsa-oaep-sha1\"\n"));
-    says(
-        &rig.run(&[FOUND, HOLDERS]),
+    assert_output(
+        &rig.run(&[INIT, HOLDERS]),
         5,
         &["this token supports aes-gcm"],
     );
     rig.write("plan.toml", &format!("{plan}seal = \"rsa\"\n"));
-    says(
+    assert_output(
         &rig.run(&["ceremony check plan.toml"]),
         4,
         &["hsm.seal", "rsa-oaep-sha256"],
@@ -71,7 +71,7 @@ fn sha1_is_refused_where_the_token_has_something_better() {
 
 #[test]
 fn check_takes_flags_and_names_the_one_that_is_wrong() {
-    let rig = Rig::deviant("nshield blank-clock");
+    let rig = HsmRig::with_quirks("nshield blank-clock");
     let label = rig.dta.hsm.label();
     let check = |module, label, pin| {
         rig.run(&[
@@ -83,7 +83,7 @@ fn check_takes_flags_and_names_the_one_that_is_wrong() {
             pin,
         ])
     };
-    says(
+    assert_output(
         &check("deviant.so", label, "hsm/pin"),
         0,
         &[
@@ -93,13 +93,13 @@ fn check_takes_flags_and_names_the_one_that_is_wrong() {
             "info waiting",
         ],
     );
-    says(&check("./none.so", label, "hsm/pin"), 5, &["FAIL module"]);
-    says(
+    assert_output(&check("./none.so", label, "hsm/pin"), 5, &["FAIL module"]);
+    assert_output(
         &check("deviant.so", "other", "hsm/pin"),
         5,
         &["ok module", "FAIL token", label],
     );
-    says(
+    assert_output(
         &check("deviant.so", label, "hsm/so-pin"),
         5,
         &["FAIL PIN tries"],
@@ -110,8 +110,8 @@ fn check_takes_flags_and_names_the_one_that_is_wrong() {
 #[test]
 #[ignore = "needs opencryptoki, and root"]
 fn the_software_token_of_opencryptoki_seals_by_oaep_and_has_no_curve() {
-    says(
-        &Rig::module("opencryptoki").run(&[CHECK, OFFICER]),
+    assert_output(
+        &HsmRig::module("opencryptoki").run(&[CHECK, OFFICER]),
         5,
         &[
             "ok seal key RSA-OAEP with SHA-256",

@@ -7,10 +7,10 @@ use std::process::{Command, Stdio};
 use ceremony::keys::HolderSecrets;
 use ceremony::keys::passphrase::Passphrase;
 use hsm::harness::softhsm_module;
-use hsm::{HsmClient, Timeouts};
+use hsm::{HsmClient, HsmTimeouts};
 
 use crate::common::faulty_hsm::compile;
-use crate::common::process::{Ran, Server, dta};
+use crate::common::process::{CommandOutput, ServerProcess, dta};
 use crate::common::{Dta, write_holder};
 
 pub(super) const PLAN: &str = "ceremony plan --authority any --m 2 --hsm-config hsm/hsm.toml \
@@ -19,15 +19,15 @@ pub(super) const HOLDERS: &str = "--holder-key holders/any-holder-1.holder --pas
     --holder-key holders/any-holder-2.holder --passphrase-file passphrase";
 pub(super) const ADMIN_SET: &str = "--admin-m 1 --admin-pub ann.holder.pub";
 pub(super) const ADMIN: &str = "--holder-key ann.holder --passphrase-file passphrase";
-pub(super) const FOUND: &str =
+pub(super) const INIT: &str =
     "ceremony run plan.toml --state-dir state --hsm-config hsm/hsm.toml --out out";
 pub(super) const CHECK: &str = "hsm check --config hsm/hsm.toml";
 pub(super) const OFFICER: &str = "--so-pin-file hsm/so-pin";
-/// The habits of two makers' modules.
+/// The quirks of two vendors' modules.
 pub(super) const YUBIHSM: &str = "yubihsm no-gcm no-officer hides-tries";
 pub(super) const NETHSM: &str = "nethsm no-gcm hides-tries";
 
-/// Makes three tests of a function that takes a token's habits.
+/// Generates three tests from a function that takes a token's quirks.
 macro_rules! on_each_kind_of_token {
     ($test:ident) => {
         mod $test {
@@ -50,13 +50,13 @@ macro_rules! on_each_kind_of_token {
 }
 pub(super) use on_each_kind_of_token;
 
-pub(super) struct Rig {
-    pub(super) service: Option<Server>,
-    daemons: Option<Server>,
+pub(super) struct HsmRig {
+    pub(super) service: Option<ServerProcess>,
+    daemons: Option<ServerProcess>,
     pub(super) dta: Dta,
 }
 
-impl Rig {
+impl HsmRig {
     pub(super) fn softhsm() -> Self {
         let dta = Dta::before_the_ceremony("any", 2, 2);
         std::os::unix::fs::symlink(dta.hsm.directory(), dta.path("hsm")).unwrap();
@@ -81,7 +81,7 @@ impl Rig {
     }
 
     /// SoftHSM2 with these quirks from `deviant.c`.
-    pub(super) fn deviant(habits: &str) -> Self {
+    pub(super) fn with_quirks(quirks: &str) -> Self {
         let rig = Self::softhsm();
         compile(
             "tests/system/any_hsm/deviant.c",
@@ -94,7 +94,7 @@ impl Rig {
         rig.write(
             "hsm/hsm.env",
             &format!(
-                "{before}DTA_HSM_HABITS={habits}\nDTA_HSM_MEMORY={memory}\nDTA_HSM_MODULE={}\n",
+                "{before}DTA_HSM_HABITS={quirks}\nDTA_HSM_MEMORY={memory}\nDTA_HSM_MODULE={}\n",
                 real.display()
             ),
         );
@@ -102,10 +102,10 @@ impl Rig {
     }
 
     /// A running D-TA on a token with these quirks. Its shares are in `out`.
-    pub(super) fn unlocked(habits: &str) -> Self {
-        let mut rig = Self::deviant(habits);
+    pub(super) fn unlocked(quirks: &str) -> Self {
+        let mut rig = Self::with_quirks(quirks);
         rig.plan("");
-        rig.run(&[FOUND, HOLDERS]).ok();
+        rig.run(&[INIT, HOLDERS]).ok();
         rig.serve();
         rig.dta.start_authority();
         rig.unlock("out");
@@ -120,11 +120,11 @@ impl Rig {
     }
 
     pub(super) fn start_daemons(&mut self, kind: &str) {
-        let mut command = self.command(&in_project("tests/system/any_hsm/module.sh"), kind);
+        let mut command = self.command(&project_path("tests/system/any_hsm/module.sh"), kind);
         command.current_dir(self.dta.hsm.directory());
         let ready = self.dta.path("hsm/ready");
         self.daemons
-            .insert(Server::start(command, &self.dta.path("module.log")))
+            .insert(ServerProcess::start(command, &self.dta.path("module.log")))
             .wait_until("ready", || ready.exists());
         fs::remove_file(ready).unwrap();
     }
@@ -152,7 +152,7 @@ impl Rig {
         if let Some(mut old) = self.service.take() {
             assert_eq!(old.terminate(), 0, "{}", old.log());
         }
-        let service = Server::start(
+        let service = ServerProcess::start(
             self.command(program, "hsm --config hsm/hsm.toml"),
             &self.dta.path("hsm.log"),
         );
@@ -162,10 +162,10 @@ impl Rig {
     }
 
     pub(super) fn client(&self) -> HsmClient {
-        HsmClient::new(&self.dta.hsm.socket(), Timeouts::default())
+        HsmClient::new(&self.dta.hsm.socket(), HsmTimeouts::default())
     }
 
-    pub(super) fn run(&self, parts: &[&str]) -> Ran {
+    pub(super) fn run(&self, parts: &[&str]) -> CommandOutput {
         self.command(dta(), &parts.join(" "))
             .output()
             .unwrap()
@@ -242,22 +242,22 @@ impl Rig {
     }
 }
 
-impl Drop for Rig {
+impl Drop for HsmRig {
     fn drop(&mut self) {
         self.stop_daemons();
     }
 }
 
-pub(super) fn in_project(path: &str) -> PathBuf {
+pub(super) fn project_path(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
 /// Asserts that the command exited with `code` and printed each of `wanted`, ignoring line breaks.
 #[track_caller]
-pub(super) fn says(ran: &Ran, code: i32, wanted: &[&str]) {
-    let all = format!("{}\n{}", ran.stdout, ran.stderr);
+pub(super) fn assert_output(output: &CommandOutput, code: i32, wanted: &[&str]) {
+    let all = format!("{}\n{}", output.stdout, output.stderr);
     let flat = all.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert_eq!(ran.code, code, "{all}");
+    assert_eq!(output.code, code, "{all}");
     for text in wanted {
         assert!(flat.contains(text), "no {text:?} in:\n{all}");
     }

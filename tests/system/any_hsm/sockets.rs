@@ -9,25 +9,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
-use hsm_client::protocol::{Broken, Reply, Request, receive, send};
-use hsm_client::{HsmClient, TokenInfo};
+use hsm_client::protocol::{HsmReply, HsmRequest, HsmTransportError, receive, send};
+use hsm_client::{HsmClient, HsmTokenInfo};
 
-use super::rig::{HOLDERS, Rig, on_each_kind_of_token, says};
-use crate::common::process::{Ran, Server, dta};
+use super::rig::{HOLDERS, HsmRig, assert_output, on_each_kind_of_token};
+use crate::common::process::{CommandOutput, ServerProcess, dta};
 
 /// A socket that leads to a spare token for some requests, and then to the token in use. Like a careless `token_serial`, it
 /// gives both the spare's label and serial number.
-struct Switch {
+struct SwitchingSocket {
     spare: PathBuf,
     in_use: PathBuf,
-    info: TokenInfo,
+    info: HsmTokenInfo,
     requests_left: AtomicUsize,
     /// How many requests have come after the switch.
     late: AtomicUsize,
 }
 
-impl Switch {
-    fn listen(socket: &Path, spare: &Rig, in_use: &Rig) -> Arc<Self> {
+impl SwitchingSocket {
+    fn listen(socket: &Path, spare: &HsmRig, in_use: &HsmRig) -> Arc<Self> {
         let switch = Arc::new(Self {
             spare: spare.dta.hsm.socket(),
             in_use: in_use.dta.hsm.socket(),
@@ -47,18 +47,18 @@ impl Switch {
         switch
     }
 
-    fn relay(&self, caller: &UnixStream) -> Result<(), Broken> {
+    fn relay(&self, caller: &UnixStream) -> Result<(), HsmTransportError> {
         let deadline = Instant::now() + Duration::from_secs(600);
         let is_spare = self.requests_left.load(SeqCst) > 0;
         let token = UnixStream::connect(if is_spare { &self.spare } else { &self.in_use }).unwrap();
         loop {
-            let mut reply = receive::<Reply>(&token, deadline)?;
-            if let Reply::Token { info } = &mut reply.head {
+            let mut reply = receive::<HsmReply>(&token, deadline)?;
+            if let HsmReply::Token { info } = &mut reply.head {
                 info.clone_from(&self.info);
             }
             send(caller, &reply.head, reply.body.as_bytes(), deadline)?;
 
-            let request = receive::<Request>(caller, deadline)?;
+            let request = receive::<HsmRequest>(caller, deadline)?;
             if self.requests_left.load(SeqCst) > 0 {
                 self.requests_left.fetch_sub(1, SeqCst);
             } else {
@@ -73,18 +73,22 @@ impl Switch {
     }
 
     /// Runs a command, and switches after that many requests. Also returns whether a request came later.
-    fn after(&self, requests: usize, command: impl FnOnce() -> Ran) -> (Ran, bool) {
+    fn after(
+        &self,
+        requests: usize,
+        command: impl FnOnce() -> CommandOutput,
+    ) -> (CommandOutput, bool) {
         self.late.store(0, SeqCst);
         self.requests_left.store(requests, SeqCst);
-        let ran = command();
+        let output = command();
         self.requests_left.store(usize::MAX, SeqCst);
-        (ran, self.late.load(SeqCst) > 0)
+        (output, self.late.load(SeqCst) > 0)
     }
 }
 
-fn spare(habits: &str) -> Rig {
-    let mut spare = Rig::deviant(habits);
-    if habits == "zero-serial" {
+fn spare(quirks: &str) -> HsmRig {
+    let mut spare = HsmRig::with_quirks(quirks);
+    if quirks == "zero-serial" {
         spare.configure("token_serial", "spare");
     }
     spare.serve();
@@ -92,7 +96,7 @@ fn spare(habits: &str) -> Rig {
 }
 
 /// Both holders sign the open change by mail. `change` is `add` or `remove`.
-fn sign(rig: &Rig, change: &str) {
+fn sign(rig: &HsmRig, change: &str) {
     rig.run(&["hsm", change, "--request --out request"]).ok();
     for holder in ["any-holder-1", "any-holder-2"] {
         let answer = format!(
@@ -104,7 +108,7 @@ fn sign(rig: &Rig, change: &str) {
             "--passphrase-file passphrase",
         ]);
         if change == "add" {
-            says(
+            assert_output(
                 &answered,
                 0,
                 &["Whoever controls this HSM can ask for your share."],
@@ -117,38 +121,38 @@ fn sign(rig: &Rig, change: &str) {
 }
 
 on_each_kind_of_token!(no_switch_between_two_requests_harms_the_token_in_use);
-fn no_switch_between_two_requests_harms_the_token_in_use(habits: &str) {
-    let mut rig = Rig::unlocked(habits);
-    let spare = spare(habits);
-    let switch = Switch::listen(&rig.dta.path("new.sock"), &spare, &rig);
+fn no_switch_between_two_requests_harms_the_token_in_use(quirks: &str) {
+    let mut rig = HsmRig::unlocked(quirks);
+    let spare = spare(quirks);
+    let switch = SwitchingSocket::listen(&rig.dta.path("new.sock"), &spare, &rig);
     let socket = format!("--hsm-socket {}", rig.dta.arg("new.sock"));
     rig.write("add.toml", &rig.run(&["hsm plan --add", &socket]).ok());
     let open = format!("hsm add add.toml --open {socket}");
 
     // Tries `line` with a switch at each moment, until it runs undisturbed. `then` gets each disturbed run.
     let live_keys = rig.keys();
-    let at_each_moment = |line: &str, then: &dyn Fn(Ran)| {
+    let at_each_moment = |line: &str, then: &dyn Fn(CommandOutput)| {
         for requests in 0.. {
-            let (ran, is_disturbed) = switch.after(requests, || rig.run(&[line]));
+            let (output, is_disturbed) = switch.after(requests, || rig.run(&[line]));
             assert_eq!(rig.keys(), live_keys, "{line}, after {requests} requests");
             if !is_disturbed {
                 assert!(requests > 3, "{line}");
-                return ran.ok();
+                return output.ok();
             }
-            then(ran);
+            then(output);
         }
         unreachable!()
     };
-    let is_refused = |ran: Ran| assert_ne!(ran.code, 0, "{ran:?}");
+    let is_refused = |output: CommandOutput| assert_ne!(output.code, 0, "{output:?}");
 
-    says(
+    assert_output(
         &switch.after(0, || rig.run(&[&open])).0,
         6,
         &["already belongs to this D-TA: it has the node key"],
     );
     at_each_moment(&open, &is_refused);
-    at_each_moment("hsm add --abort", &|ran| {
-        says(&ran, 0, &["may still be on HSM"]);
+    at_each_moment("hsm add --abort", &|output| {
+        assert_output(&output, 0, &["may still be on HSM"]);
         rig.run(&[&open]).ok();
     });
     assert_eq!(spare.keys(), [""; 0]);
@@ -183,7 +187,7 @@ fn no_switch_between_two_requests_harms_the_token_in_use(habits: &str) {
 
 #[test]
 fn the_only_hsm_that_opens_the_state_is_neither_removed_nor_cleared() {
-    let mut rig = Rig::unlocked("");
+    let mut rig = HsmRig::unlocked("");
     let spare = spare("");
     let socket = format!("--hsm-socket {}", spare.dta.hsm.socket().display());
     let serial = spare.client().token_info().unwrap().serial;
@@ -199,7 +203,7 @@ fn the_only_hsm_that_opens_the_state_is_neither_removed_nor_cleared() {
 
     // Another AES key under the seal key's label passes the health check.
     let tokens = rig.dta.hsm.token_directory().display().to_string();
-    let sh = |rig: &Rig, script: String| {
+    let sh = |rig: &HsmRig, script: String| {
         assert!(
             rig.command("sh".as_ref(), "-ec")
                 .arg(script)
@@ -208,7 +212,7 @@ fn the_only_hsm_that_opens_the_state_is_neither_removed_nor_cleared() {
                 .success()
         )
     };
-    let spoil = |rig: &Rig| {
+    let spoil = |rig: &HsmRig| {
         let label = rig.client().list_keys("dta-seal-").unwrap().remove(0);
         rig.client().destroy_key(label.as_str()).unwrap();
         rig.client().create_seal_key(label.as_str()).unwrap();
@@ -235,7 +239,7 @@ fn the_only_hsm_that_opens_the_state_is_neither_removed_nor_cleared() {
 #[test]
 fn a_listed_operator_adds_only_an_hsm_that_root_has_started() {
     const OPERATOR: u32 = 47_110;
-    let mut rig = Rig::unlocked("");
+    let mut rig = HsmRig::unlocked("");
     rig.write(
         "authority.toml",
         &format!(
@@ -264,7 +268,7 @@ fn a_listed_operator_adds_only_an_hsm_that_root_has_started() {
         command.uid(OPERATOR).gid(OPERATOR);
         command
     };
-    let run = |line: &str| Ran::from(operator(line).output().unwrap());
+    let run = |line: &str| CommandOutput::from(operator(line).output().unwrap());
     let open = |socket: &Path| {
         let socket = format!("--hsm-socket {}", socket.display());
         rig.write("add.toml", &rig.run(&["hsm plan --add", &socket]).ok());
@@ -276,9 +280,9 @@ fn a_listed_operator_adds_only_an_hsm_that_root_has_started() {
     tool("chown", &format!("-R {OPERATOR}"), own.directory());
     let mut command = operator("hsm --config");
     command.arg(own.config_path()).envs([own.environment()]);
-    let mut process = Server::start(command, &rig.dta.path("own.log"));
+    let mut process = ServerProcess::start(command, &rig.dta.path("own.log"));
     process.wait_until("greeting", || HsmClient::connect(&own.socket()).is_ok());
-    says(
+    assert_output(
         &open(&own.socket()),
         4,
         &["runs as user 47110, who is neither root nor"],
@@ -294,5 +298,5 @@ fn a_listed_operator_adds_only_an_hsm_that_root_has_started() {
     let of_root = spare("");
     open(&of_root.dta.hsm.socket()).ok();
     run("hsm add --abort").ok();
-    says(&run("hsm reclaim --yes"), 4, &["only root"]);
+    assert_output(&run("hsm reclaim --yes"), 4, &["only root"]);
 }

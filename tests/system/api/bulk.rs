@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::api::requests::day;
-use crate::common::customer::{Customer, new_identity, send_with};
+use crate::api::bad_requests::day;
+use crate::common::customer::{TestCustomer, new_identity, send_with};
 use crate::common::{Dta, write_private};
 
-fn allow(dta: &Dta, customer: &Customer, policy: &str) {
+fn allow(dta: &Dta, customer: &TestCustomer, policy: &str) {
     write_private(&customer.path("policy.toml"), policy);
     let file = customer.arg("policy.toml");
     dta.operator(&format!("customer policy set acme --file {file:?}"))
@@ -20,7 +20,7 @@ fn people(number: usize) -> Vec<String> {
 #[test]
 fn a_stream_comes_through_the_proxy_line_by_line_and_can_be_gone_on_with() {
     let dta = Dta::unlocked("stream");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let body = json!({ "identities": people(300), "from": day(0), "days": 2, "proof": true });
     let ask = |body: &Value| {
         let draft = customer.draft(&dta, "/v1/time-permits", body);
@@ -66,7 +66,7 @@ fn a_stream_comes_through_the_proxy_line_by_line_and_can_be_gone_on_with() {
 fn a_list_that_was_interrupted_is_gone_on_with_and_nothing_is_overwritten() {
     let alpha = Dta::unlocked("alpha");
     let beta = Dta::unlocked("beta");
-    let customer = Customer::of(&[&alpha, &beta], "acme");
+    let customer = TestCustomer::register(&[&alpha, &beta], "acme");
     let list = people(300);
     write_private(&customer.path("ids.txt"), &list.join("\n"));
     let file = customer.arg("ids.txt");
@@ -78,21 +78,24 @@ fn a_list_that_was_interrupted_is_gone_on_with_and_nothing_is_overwritten() {
     // One D-TA issues 256 at a time, and no more within the hour.
     let slow = "max_batch = 256\n[rates.time-permit]\nper_minute = 1\nburst = 256\n";
     allow(&beta, &customer, slow);
-    let said = fetch().failed(4);
-    assert!(said.contains("rate-limited"), "{said}");
+    let printed = fetch().failed(4);
+    assert!(printed.contains("rate-limited"), "{printed}");
     assert!(
-        said.contains("it resumes after identity 256 of 300"),
-        "{said}"
+        printed.contains("it resumes after identity 256 of 300"),
+        "{printed}"
     );
     assert!(!customer.path("permits.ndjson").exists());
 
     allow(&beta, &customer, "max_batch = 1000\n");
-    let said = fetch().ok();
+    let printed = fetch().ok();
     assert!(
-        said.contains("resuming after identity 256 of 300"),
-        "{said}"
+        printed.contains("resuming after identity 256 of 300"),
+        "{printed}"
     );
-    assert!(said.contains("permits: 300, for 300 identities"), "{said}");
+    assert!(
+        printed.contains("permits: 300, for 300 identities"),
+        "{printed}"
+    );
     assert!(!customer.path("permits.ndjson.part").exists());
     let text = std::fs::read_to_string(customer.path("permits.ndjson")).unwrap();
     let lines: Vec<Value> = text
@@ -119,12 +122,15 @@ fn a_list_that_was_interrupted_is_gone_on_with_and_nothing_is_overwritten() {
 #[test]
 fn a_short_list_is_fetched_in_the_parts_that_the_policy_allows() {
     let dta = Dta::unlocked("parts");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     allow(&dta, &customer, "max_batch = 3\n");
     write_private(&customer.path("ids.txt"), &people(8).join("\n"));
     let file = customer.arg("ids.txt");
     let out = customer.arg("permits.ndjson");
     let what = format!("time-permit --from-file {file:?} --days 2 --out {out:?}");
-    let said = customer.request(&what).ok();
-    assert!(said.contains("permits: 16, for 8 identities"), "{said}");
+    let printed = customer.request(&what).ok();
+    assert!(
+        printed.contains("permits: 16, for 8 identities"),
+        "{printed}"
+    );
 }

@@ -4,21 +4,21 @@ use serde_json::{Value, json};
 use wire::api::PermitDate;
 
 use crate::common::Dta;
-use crate::common::clock::{Clock, Monotonic};
-use crate::common::customer::{Customer, new_identity, now};
-use crate::common::http::Answer;
+use crate::common::clock::{FakeClock, MonotonicMode};
+use crate::common::customer::{TestCustomer, new_identity, now};
+use crate::common::http::HttpResponse;
 
 const DAY: u64 = 86_400;
 
 #[test]
 fn two_d_tas_whose_clocks_are_five_seconds_apart_serve_one_customer() {
     let alpha = Dta::unlocked("behind");
-    let mut beta = Dta::found("ahead", 2, 3);
+    let mut beta = Dta::initialise("ahead", 2, 3);
     beta.set_clock(5);
     beta.start();
     beta.unlock(&[1, 2]);
-    let customer = Customer::of(&[&alpha, &beta], "acme");
-    let clock = Clock::new(&customer.path("clock"), Monotonic::Stays);
+    let customer = TestCustomer::register(&[&alpha, &beta], "acme");
+    let clock = FakeClock::new(&customer.path("clock"), MonotonicMode::Stays);
     // In step with one clock, between the two, and in step with the other.
     for ahead in [0, 2, 5] {
         clock.set(ahead);
@@ -27,7 +27,7 @@ fn two_d_tas_whose_clocks_are_five_seconds_apart_serve_one_customer() {
             ["client-share", "--json", "--identity", &identity],
             ["time-permit", "--json", "--identity", &identity],
         ] {
-            let given = customer.request_under(&clock.environment(), &arguments);
+            let given = customer.request_with_env(&clock.environment(), &arguments);
             let given: Value = serde_json::from_str(&given.ok()).unwrap();
             assert_eq!(given["keys"][0]["dta"], "behind", "{ahead} s: {given}");
             assert_eq!(given["keys"][1]["dta"], "ahead", "{ahead} s: {given}");
@@ -36,28 +36,28 @@ fn two_d_tas_whose_clocks_are_five_seconds_apart_serve_one_customer() {
     // Further ahead than that is refused, with the reason.
     clock.set(30);
     let share = "server-share --dta behind";
-    let said = customer.request_under(&clock.environment(), share);
-    let said = said.failed(4);
-    assert!(said.contains("check your clock"), "{said}");
+    let printed = customer.request_with_env(&clock.environment(), share);
+    let printed = printed.failed(4);
+    assert!(printed.contains("check your clock"), "{printed}");
 }
 
 /// A D-TA shortly before midnight, with a customer.
-struct Evening {
+struct DtaBeforeMidnight {
     dta: Dta,
-    customer: Customer,
+    customer: TestCustomer,
     /// The coming midnight, in seconds since 1970 by the D-TA's clock.
     midnight: u64,
 }
 
-impl Evening {
+impl DtaBeforeMidnight {
     /// Starts less than five minutes before midnight, so the log accepts the jump when the clock is set forward.
     fn new(name: &str) -> Self {
-        let mut dta = Dta::found(name, 2, 3);
+        let mut dta = Dta::initialise(name, 2, 3);
         let midnight = (now() / DAY + 2) * DAY;
         dta.set_clock(i64::try_from(midnight - 240 - now()).unwrap());
         dta.start();
         dta.unlock(&[1, 2]);
-        let customer = Customer::of(&[&dta], "acme");
+        let customer = TestCustomer::register(&[&dta], "acme");
         Self {
             dta,
             customer,
@@ -81,11 +81,11 @@ impl Evening {
         date.unwrap().to_string()
     }
 
-    fn permit(&self, identity: &str, day: &str) -> Answer {
+    fn permit(&self, identity: &str, day: &str) -> HttpResponse {
         self.permit_signed_at(identity, day, self.dta.now())
     }
 
-    fn permit_signed_at(&self, identity: &str, day: &str, created: u64) -> Answer {
+    fn permit_signed_at(&self, identity: &str, day: &str, created: u64) -> HttpResponse {
         let body = json!({ "identities": [identity], "from": day, "days": 1 });
         let mut draft = self.customer.draft(&self.dta, "/v1/time-permits", &body);
         draft.created = created;
@@ -94,7 +94,7 @@ impl Evening {
 }
 
 #[track_caller]
-fn given(answer: &Answer, day: &str) {
+fn given(answer: &HttpResponse, day: &str) {
     assert_eq!(answer.status, 200, "{:?}", answer.json());
     let permits = answer.json()["chunks"][0]["permits"].clone();
     assert_eq!(permits[0]["day"], day, "{permits}");
@@ -103,7 +103,7 @@ fn given(answer: &Answer, day: &str) {
 
 #[test]
 fn a_request_at_midnight_gets_the_day_that_it_names_or_a_clear_refusal() {
-    let mut evening = Evening::new("midnight");
+    let mut evening = DtaBeforeMidnight::new("midnight");
     let alice = new_identity();
     let today = evening.day(0);
     let tomorrow = evening.day(1);
@@ -125,16 +125,20 @@ fn a_request_at_midnight_gets_the_day_that_it_names_or_a_clear_refusal() {
     given(&evening.permit(&alice, &after), &after);
 
     // A customer's clock is slightly behind and still on the previous day, so it asks for that day by default.
-    let clock = Clock::new(&evening.customer.path("clock"), Monotonic::Stays);
+    let clock = FakeClock::new(&evening.customer.path("clock"), MonotonicMode::Stays);
     let behind = i64::try_from(evening.midnight - 15).unwrap() - i64::try_from(now()).unwrap();
     clock.set(behind);
     let ask = format!("time-permit --identity {alice:?}");
-    let said = evening.customer.request_under(&clock.environment(), &ask);
-    let said = said.failed(4);
-    assert!(said.contains(&tomorrow), "{said}");
-    assert!(said.contains("D-TA midnight"), "{said}");
+    let printed = evening
+        .customer
+        .request_with_env(&clock.environment(), &ask);
+    let printed = printed.failed(4);
+    assert!(printed.contains(&tomorrow), "{printed}");
+    assert!(printed.contains("D-TA midnight"), "{printed}");
     let ask = format!("time-permit --json --identity {alice:?} --from {tomorrow:?}");
-    let given = evening.customer.request_under(&clock.environment(), &ask);
+    let given = evening
+        .customer
+        .request_with_env(&clock.environment(), &ask);
     let given: Value = serde_json::from_str(&given.ok()).unwrap();
     assert_eq!(given["permits"][0]["day"], tomorrow);
 }

@@ -5,18 +5,18 @@ use std::io::{Read, Write};
 use wire::ProblemType;
 
 use crate::common::Dta;
-use crate::common::http::{Answer, Connection};
+use crate::common::http::{HttpResponse, HttpsConnection};
 
-fn ask(dta: &Dta, method: &str, path: &str, fields: &str) -> Answer {
+fn ask(dta: &Dta, method: &str, path: &str, fields: &str) -> HttpResponse {
     let host = dta.public_authority();
     let head = format!("{method} {path} HTTP/1.1\r\nhost: {host}\r\n{fields}\r\n");
-    let mut connection = Connection::open(&dta.ca_pem, dta.port).unwrap();
+    let mut connection = HttpsConnection::open(&dta.ca_pem, dta.port).unwrap();
     connection.exchange(&head, &[]).unwrap()
 }
 
 #[test]
 fn the_type_of_every_problem_leads_to_a_page_that_says_what_to_do_though_sealed() {
-    let mut dta = Dta::found("pages", 1, 1);
+    let mut dta = Dta::initialise("pages", 1, 1);
     dta.start();
     for kind in ProblemType::ALL {
         let page = ask(&dta, "GET", &kind.uri(), "");
@@ -64,7 +64,7 @@ fn the_type_of_every_problem_leads_to_a_page_that_says_what_to_do_though_sealed(
         "GET /problems/sealed HTTP/1.1\r\nhost: {}\r\nif-none-match: {tag}\r\nconnection: close\r\n\r\n",
         dta.public_authority()
     );
-    let mut connection = Connection::open(&dta.ca_pem, dta.port).unwrap();
+    let mut connection = HttpsConnection::open(&dta.ca_pem, dta.port).unwrap();
     connection.stream().write_all(head.as_bytes()).unwrap();
     let mut all = Vec::new();
     let _ = connection.stream().read_to_end(&mut all);
@@ -75,7 +75,7 @@ fn the_type_of_every_problem_leads_to_a_page_that_says_what_to_do_though_sealed(
 
 #[test]
 fn the_openapi_document_of_the_repository_is_served_though_sealed() {
-    let mut dta = Dta::found("openapi", 1, 1);
+    let mut dta = Dta::initialise("openapi", 1, 1);
     dta.start();
     let served = ask(&dta, "GET", "/v1/openapi.json", "");
     assert_eq!(served.status, 200);

@@ -4,13 +4,13 @@ use bytes::Bytes;
 use hyper::Request;
 use serde_json::{Value, json};
 
-use crate::api::requests::day;
+use crate::api::bad_requests::day;
 use crate::common::Dta;
-use crate::common::customer::{Customer, Draft, new_identity};
-use crate::common::evil_proxy::{EvilProxy, Mischief, Reply, Whole};
+use crate::common::customer::{RequestDraft, TestCustomer, new_identity};
+use crate::common::evil_proxy::{EvilProxy, ProxiedReply, ProxiedRequest, ProxyBehaviour};
 
 /// Builds a request from a draft and these fields.
-fn whole(draft: &Draft, fields: &[(String, String)]) -> Whole {
+fn whole(draft: &RequestDraft, fields: &[(String, String)]) -> ProxiedRequest {
     let mut request = Request::builder().method(draft.method).uri(&draft.path);
     for (name, value) in fields {
         request = request.header(name, value);
@@ -18,12 +18,12 @@ fn whole(draft: &Draft, fields: &[(String, String)]) -> Whole {
     request.body(Bytes::from(draft.body.clone())).unwrap()
 }
 
-fn json_of(reply: &Reply) -> Value {
+fn json_of(reply: &ProxiedReply) -> Value {
     serde_json::from_slice(reply.body()).unwrap()
 }
 
 #[track_caller]
-fn refused(reply: &Reply, problem: &str) {
+fn refused(reply: &ProxiedReply, problem: &str) {
     let kind = json_of(reply)["type"]
         .as_str()
         .unwrap_or_default()
@@ -43,9 +43,9 @@ fn issued(dta: &Dta) -> usize {
 #[test]
 fn a_proxy_in_other_hands_gets_no_share_that_no_customer_signed_and_replays_none() {
     let mut dta = Dta::unlocked("evil-share");
-    let customer = Customer::of(&[&dta], "acme");
-    let stranger = Customer::of(&[], "stranger");
-    let evil = EvilProxy::of(&mut dta);
+    let customer = TestCustomer::register(&[&dta], "acme");
+    let stranger = TestCustomer::register(&[], "stranger");
+    let evil = EvilProxy::replacing(&mut dta);
     let body = json!({ "identity": new_identity() });
     let draft = |body: &Value| customer.draft(&dta, "/v1/client-shares", body);
 
@@ -89,8 +89,8 @@ fn a_proxy_in_other_hands_gets_no_share_that_no_customer_signed_and_replays_none
 #[test]
 fn a_proxy_in_other_hands_reads_no_sealed_reply_and_swaps_no_recipient() {
     let mut dta = Dta::unlocked("evil-read");
-    let customer = Customer::of(&[&dta], "acme");
-    let evil = EvilProxy::of(&mut dta);
+    let customer = TestCustomer::register(&[&dta], "acme");
+    let evil = EvilProxy::replacing(&mut dta);
     let identity = new_identity();
     let calls: [&[&str]; 3] = [
         &["client-share", "--identity", &identity, "--raw"],
@@ -99,7 +99,7 @@ fn a_proxy_in_other_hands_reads_no_sealed_reply_and_swaps_no_recipient() {
     ];
     for call in calls {
         let share = customer.request(call).ok();
-        let seen = evil.seen();
+        let seen = evil.take_exchanges();
         assert!(!seen.is_empty(), "{call:?} came through");
         for (request, reply) in &seen {
             let text = String::from_utf8_lossy(reply.body()).to_lowercase();
@@ -107,7 +107,7 @@ fn a_proxy_in_other_hands_reads_no_sealed_reply_and_swaps_no_recipient() {
             assert!(!text.contains("\"share\""), "{call:?}");
             assert!(!request.body().is_empty());
         }
-        let sealed = |(_, reply): &(Whole, Reply)| {
+        let sealed = |(_, reply): &(ProxiedRequest, ProxiedReply)| {
             String::from_utf8_lossy(reply.body()).contains("ciphertext")
         };
         assert!(seen.iter().any(sealed), "{call:?}");
@@ -115,18 +115,18 @@ fn a_proxy_in_other_hands_reads_no_sealed_reply_and_swaps_no_recipient() {
 
     // With the proxy's key in place of the customer's, the request no longer matches its signature.
     let before = issued(&dta);
-    evil.begin(Mischief::Change(Box::new(swap_recipient)));
-    let said = customer.request(calls[0]);
-    assert_ne!(said.code, 0, "{said:?}");
-    assert_eq!(said.stdout, "");
-    for (_, reply) in evil.seen() {
+    evil.set_behaviour(ProxyBehaviour::Change(Box::new(swap_recipient)));
+    let printed = customer.request(calls[0]);
+    assert_ne!(printed.code, 0, "{printed:?}");
+    assert_eq!(printed.stdout, "");
+    for (_, reply) in evil.take_exchanges() {
         refused(&reply, "bad-signature");
     }
     assert_eq!(issued(&dta), before);
 }
 
 /// Replaces the device's or the customer's key with the proxy's own.
-fn swap_recipient(request: &mut Whole) {
+fn swap_recipient(request: &mut ProxiedRequest) {
     let mut body: Value = serde_json::from_slice(request.body()).unwrap();
     assert!(body["recipient"].is_string());
     body["recipient"] = json!("11".repeat(32));
@@ -135,15 +135,15 @@ fn swap_recipient(request: &mut Whole) {
 
 #[test]
 fn a_proxy_in_other_hands_swaps_no_recipient_under_a_ticket() {
-    let mut room = crate::api::tickets::Room::new(&["evil-ticket"]);
-    let evil = EvilProxy::of(&mut room.dtas[0]);
+    let mut room = crate::api::tickets::LiveTicketFixture::new(&["evil-ticket"]);
+    let evil = EvilProxy::replacing(&mut room.dtas[0]);
     let identity = new_identity();
     room.tickets(&identity, "client-share", "tickets");
     let what = format!("client-share --identity {identity:?} --raw");
-    evil.begin(Mischief::Change(Box::new(swap_recipient)));
-    let said = room.redeem(&what, "tickets");
-    assert_ne!(said.code, 0, "{said:?}");
-    let seen = evil.seen();
+    evil.set_behaviour(ProxyBehaviour::Change(Box::new(swap_recipient)));
+    let printed = room.redeem(&what, "tickets");
+    assert_ne!(printed.code, 0, "{printed:?}");
+    let seen = evil.take_exchanges();
     assert!(!seen.is_empty());
     for (_, reply) in &seen {
         refused(reply, "not-permitted");
@@ -153,8 +153,8 @@ fn a_proxy_in_other_hands_swaps_no_recipient_under_a_ticket() {
 
 #[test]
 fn a_proxy_in_other_hands_answers_no_request_with_the_reply_to_another() {
-    let mut room = crate::api::tickets::Room::new(&["evil-answer"]);
-    let evil = EvilProxy::of(&mut room.dtas[0]);
+    let mut room = crate::api::tickets::LiveTicketFixture::new(&["evil-answer"]);
+    let evil = EvilProxy::replacing(&mut room.dtas[0]);
     let one = new_identity();
     let two = new_identity();
     let ask = |identity: &str| {
@@ -162,16 +162,20 @@ fn a_proxy_in_other_hands_answers_no_request_with_the_reply_to_another() {
         room.customer.request(&what)
     };
     let reply_to = |what: &dyn Fn()| {
-        evil.begin(Mischief::Listen);
+        evil.set_behaviour(ProxyBehaviour::Listen);
         what();
-        evil.seen().pop().unwrap().1
+        evil.take_exchanges().pop().unwrap().1
     };
     // The reply to an earlier request, for another identity and for the same one.
     let earlier = reply_to(&|| drop(ask(&one).ok()));
-    evil.begin(Mischief::AnswerWith(earlier));
+    evil.set_behaviour(ProxyBehaviour::AnswerWith(earlier));
     for identity in [&two, &one] {
-        let said = ask(identity);
-        assert_eq!((said.code, said.stdout.as_str()), (4, ""), "{said:?}");
+        let printed = ask(identity);
+        assert_eq!(
+            (printed.code, printed.stdout.as_str()),
+            (4, ""),
+            "{printed:?}"
+        );
     }
     // The same with tickets, which are for one request each.
     room.tickets(&one, "client-share", "one.tickets");
@@ -180,31 +184,39 @@ fn a_proxy_in_other_hands_answers_no_request_with_the_reply_to_another() {
         room.redeem(&format!("client-share --identity {identity:?} --raw"), file)
     };
     let earlier = reply_to(&|| drop(redeem(&one, "one.tickets").ok()));
-    evil.begin(Mischief::AnswerWith(earlier));
-    let said = redeem(&two, "two.tickets");
-    assert_eq!((said.code, said.stdout.as_str()), (4, ""), "{said:?}");
+    evil.set_behaviour(ProxyBehaviour::AnswerWith(earlier));
+    let printed = redeem(&two, "two.tickets");
+    assert_eq!(
+        (printed.code, printed.stdout.as_str()),
+        (4, ""),
+        "{printed:?}"
+    );
     // A refusal cannot be passed off as the reply to another request either.
     let refusal = reply_to(&|| {
-        let said = room.redeem(&format!("client-share --identity {two:?}"), "one.tickets");
-        assert_ne!(said.code, 0);
+        let printed = room.redeem(&format!("client-share --identity {two:?}"), "one.tickets");
+        assert_ne!(printed.code, 0);
     });
-    evil.begin(Mischief::AnswerWith(refusal));
-    let said = ask(&one);
-    assert_eq!((said.code, said.stdout.as_str()), (4, ""), "{said:?}");
+    evil.set_behaviour(ProxyBehaviour::AnswerWith(refusal));
+    let printed = ask(&one);
+    assert_eq!(
+        (printed.code, printed.stdout.as_str()),
+        (4, ""),
+        "{printed:?}"
+    );
     let unproven = "an unauthenticated reply says: not-permitted";
-    assert!(said.stderr.contains(unproven), "{said:?}");
+    assert!(printed.stderr.contains(unproven), "{printed:?}");
 }
 
 #[test]
 fn a_proxy_in_other_hands_gets_around_the_ranges_but_no_rate_role_or_revocation() {
     let mut dta = Dta::unlocked("evil-ranges");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let policy = "ip_ranges = ['192.0.2.0/24']\n[rates.client-share]\nper_minute = 1\nburst = 1\n";
     std::fs::write(dta.path("policy.toml"), policy).unwrap();
     dta.sh("dta customer policy set acme --file policy.toml")
         .ok();
 
-    let evil = EvilProxy::of(&mut dta);
+    let evil = EvilProxy::replacing(&mut dta);
     let pass_on = |path: &str, body: &Value| {
         let draft = customer.draft(&dta, path, body);
         evil.ask(whole(&draft, &customer.sign(&draft)))

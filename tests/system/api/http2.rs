@@ -5,11 +5,12 @@ use std::io::Result;
 use serde_json::Value;
 
 use crate::common::Dta;
-use crate::common::customer::{Customer, Draft};
+use crate::common::customer::{RequestDraft, TestCustomer};
 use crate::common::h2::{
-    CONTINUATION, DATA, END_HEADERS, END_STREAM, H2, HEADERS, Outcome, block, literal,
+    CONTINUATION, DATA, END_HEADERS, END_STREAM, H2Connection, H2StreamOutcome, HEADERS, block,
+    literal,
 };
-use crate::common::http::{Connection, Tls, connect_from, tls_config, tls_over};
+use crate::common::http::{ClientTlsStream, HttpsConnection, connect_from, tls_config, tls_over};
 
 /// PROTOCOL_ERROR, COMPRESSION_ERROR and ENHANCE_YOUR_CALM (RFC 9113, section 7).
 const PROTOCOL_ERROR: u32 = 1;
@@ -24,15 +25,15 @@ const GET: [(&str, &str); 4] = [
     (":path", "/v1/authority"),
 ];
 
-fn http2(dta: &Dta) -> H2<Tls> {
+fn http2(dta: &Dta) -> H2Connection<ClientTlsStream> {
     let mut config = tls_config(&dta.ca_pem);
     config.alpn_protocols = vec![b"h2".to_vec()];
     let stream = tls_over(connect_from([127, 0, 0, 1], dta.port).unwrap(), config).unwrap();
-    H2::open(stream).unwrap()
+    H2Connection::open(stream).unwrap()
 }
 
 /// The outcome of a request with exactly these fields and no body.
-fn ask(dta: &Dta, fields: &[(&str, &str)]) -> Outcome {
+fn ask(dta: &Dta, fields: &[(&str, &str)]) -> H2StreamOutcome {
     let mut connection = http2(dta);
     let flags = END_STREAM | END_HEADERS;
     connection.send(HEADERS, flags, 1, &block(fields)).unwrap();
@@ -40,8 +41,8 @@ fn ask(dta: &Dta, fields: &[(&str, &str)]) -> Outcome {
 }
 
 #[track_caller]
-fn answered(outcome: &Outcome) -> Value {
-    let Outcome::Answered(body) = outcome else {
+fn answered(outcome: &H2StreamOutcome) -> Value {
+    let H2StreamOutcome::Answered(body) = outcome else {
         panic!("{outcome:?}");
     };
     serde_json::from_slice(body).unwrap()
@@ -49,7 +50,7 @@ fn answered(outcome: &Outcome) -> Value {
 
 #[track_caller]
 fn others_are_served(dta: &Dta) {
-    let mut connection = Connection::open(&dta.ca_pem, dta.port).unwrap();
+    let mut connection = HttpsConnection::open(&dta.ca_pem, dta.port).unwrap();
     let head = "GET /v1/authority HTTP/1.1\r\nhost: localhost\r\n\r\n";
     assert_eq!(connection.exchange(head, b"").unwrap().status, 200);
 }
@@ -91,10 +92,10 @@ fn a_request_of_malformed_fields_reaches_nobody() {
     for (name, fields) in cases {
         let outcome = ask(&dta, &fields);
         let refused = [
-            Outcome::Reset(PROTOCOL_ERROR),
-            Outcome::Goodbye(PROTOCOL_ERROR),
+            H2StreamOutcome::Reset(PROTOCOL_ERROR),
+            H2StreamOutcome::Goodbye(PROTOCOL_ERROR),
             // The library cannot decompress an invalid field name.
-            Outcome::Goodbye(COMPRESSION_ERROR),
+            H2StreamOutcome::Goodbye(COMPRESSION_ERROR),
         ];
         assert!(refused.contains(&outcome), "{name}: {outcome:?}");
     }
@@ -104,9 +105,9 @@ fn a_request_of_malformed_fields_reaches_nobody() {
 #[test]
 fn names_in_authority_and_host_are_believed_by_nobody() {
     let dta = Dta::unlocked("names");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let signed = |public_authority: &str, fields: &[(&str, &str)]| {
-        let draft = Draft {
+        let draft = RequestDraft {
             method: "GET",
             body: Vec::new(),
             public_authority: public_authority.to_owned(),
@@ -145,9 +146,9 @@ fn names_in_authority_and_host_are_believed_by_nobody() {
 
 /// Sends this frame until the other side stops it, at most `most` times. Returns the count.
 fn flood(
-    connection: &mut H2<Tls>,
+    connection: &mut H2Connection<ClientTlsStream>,
     most: usize,
-    send: impl Fn(&mut H2<Tls>) -> Result<()>,
+    send: impl Fn(&mut H2Connection<ClientTlsStream>) -> Result<()>,
 ) -> usize {
     (0..most).take_while(|_| send(connection).is_ok()).count()
 }
@@ -191,9 +192,9 @@ fn a_small_head_that_unpacks_to_a_large_one_is_refused() {
     // 431 has no body. A reset or GOAWAY is also acceptable.
     let outcome = connection.outcome(1);
     let said_nothing = match &outcome {
-        Outcome::Answered(body) => body.is_empty(),
-        Outcome::Reset(_) | Outcome::Goodbye(_) => true,
-        Outcome::Closed => false,
+        H2StreamOutcome::Answered(body) => body.is_empty(),
+        H2StreamOutcome::Reset(_) | H2StreamOutcome::Goodbye(_) => true,
+        H2StreamOutcome::Closed => false,
     };
     assert!(said_nothing, "{outcome:?}");
     others_are_served(&dta);
@@ -202,12 +203,12 @@ fn a_small_head_that_unpacks_to_a_large_one_is_refused() {
 #[test]
 fn a_body_of_another_length_than_was_said_is_refused() {
     let dta = Dta::unlocked("length");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let identity = crate::common::customer::new_identity();
     let body = serde_json::json!({ "identity": identity });
-    let outcome = |said: usize| {
+    let outcome = |printed: usize| {
         let draft = customer.draft(&dta, "/v1/client-shares", &body);
-        let said = said.to_string();
+        let printed = printed.to_string();
         let own = dta.public_authority();
         let signature = customer.sign(&draft);
         let signature = signature
@@ -218,7 +219,7 @@ fn a_body_of_another_length_than_was_said_is_refused() {
             GET[1],
             (":authority", &own),
             (":path", "/v1/client-shares"),
-            ("content-length", &said),
+            ("content-length", &printed),
         ];
         let fields: Vec<_> = post.into_iter().chain(signature).collect();
         let mut connection = http2(&dta);
@@ -232,7 +233,7 @@ fn a_body_of_another_length_than_was_said_is_refused() {
     assert!(answered(&outcome(right))["share"].is_string());
     for wrong in [0, right - 1, right + 1] {
         let outcome = outcome(wrong);
-        let shares = matches!(&outcome, Outcome::Answered(body) if body.windows(7).any(|at| at == b"\"share\""));
+        let shares = matches!(&outcome, H2StreamOutcome::Answered(body) if body.windows(7).any(|at| at == b"\"share\""));
         assert!(!shares, "{wrong}: {outcome:?}");
     }
     others_are_served(&dta);

@@ -13,11 +13,11 @@ use hyper::body::Frame;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
 
-use crate::api::requests::day;
+use crate::api::bad_requests::day;
 use crate::common::Dta;
-use crate::common::customer::{Customer, head, new_identity, now};
-use crate::common::http::Connection;
-use crate::common::login_site::LoginSite;
+use crate::common::customer::{TestCustomer, head, new_identity, now};
+use crate::common::http::HttpsConnection;
+use crate::common::login_instance::LoginInstance;
 
 const MIB: u64 = 1024;
 
@@ -38,21 +38,24 @@ fn peak(process: u32) -> u64 {
 fn only_a_verifier_on_postgres_may_have_huge_pages() {
     let may_have = |process| figure(process, "THP_enabled:") == 1;
     for on_postgres in [false, true] {
-        let site = LoginSite::prepare("https")
+        let instance = LoginInstance::prepare("https")
             .with_postgres(on_postgres)
             .running();
-        let dta = &site.dtas[0];
-        for server in [&site.portal, &dta.proxy, &dta.authority] {
+        let dta = &instance.dtas[0];
+        for server in [&instance.portal, &dta.proxy, &dta.authority] {
             assert!(!may_have(server.as_ref().unwrap().id()));
         }
         // A kernel may have been built without them.
         let is_wanted = on_postgres && Path::new("/sys/kernel/mm/transparent_hugepage").exists();
-        assert_eq!(may_have(site.verifier.as_ref().unwrap().id()), is_wanted);
+        assert_eq!(
+            may_have(instance.verifier.as_ref().unwrap().id()),
+            is_wanted
+        );
     }
 }
 
 /// A customer's time permit request with a body of the maximum length.
-fn large(customer: &Customer, dta: &Dta) -> (String, Vec<u8>) {
+fn large(customer: &TestCustomer, dta: &Dta) -> (String, Vec<u8>) {
     let body = json!({ "identities": [new_identity()], "from": day(0), "days": 1 });
     let mut draft = customer.draft(dta, "/v1/time-permits", &body);
     draft.body.resize(250 * 1024, b' ');
@@ -65,8 +68,8 @@ fn large(customer: &Customer, dta: &Dta) -> (String, Vec<u8>) {
 fn bodies_of_a_flood_take_no_more_memory_than_they_may_and_another_customer_is_served() {
     let mut dta = Dta::unlocked("flood");
     dta.restart_proxy_with("request_memory_mib = 8\nbody_seconds = 60\n");
-    let flood = Customer::of(&[&dta], "flood");
-    let other = Customer::of(&[&dta], "other");
+    let flood = TestCustomer::register(&[&dta], "flood");
+    let other = TestCustomer::register(&[&dta], "other");
     assert_eq!(other.client_share(&dta, &new_identity()).status, 200);
     let proxy = dta.proxy.as_ref().unwrap().id();
     let before = peak(proxy);
@@ -76,7 +79,7 @@ fn bodies_of_a_flood_take_no_more_memory_than_they_may_and_another_customer_is_s
     let mut open = Vec::new();
     for number in 0..200_u32 {
         let source = [127, 0, 0, 2 + (number % 2) as u8];
-        let mut connection = Connection::open_from(source, &dta.ca_pem, dta.port).unwrap();
+        let mut connection = HttpsConnection::open_from(source, &dta.ca_pem, dta.port).unwrap();
         let (head, body) = large(&flood, &dta);
         let stream = connection.stream();
         let part = &body[..body.len() - 1024];
@@ -102,7 +105,7 @@ fn bodies_of_a_flood_take_no_more_memory_than_they_may_and_another_customer_is_s
             .sock
             .set_read_timeout(Some(Duration::from_millis(100)))
             .unwrap();
-        let Ok(answer) = connection.read_answer() else {
+        let Ok(answer) = connection.read_response() else {
             kept += 1;
             continue;
         };
@@ -169,6 +172,6 @@ fn streams_of_a_proxy_in_other_hands_do_not_fill_the_authority() {
     );
     assert!(refused > 3_000, "{refused} refused");
     assert!(grown < 150, "the authority grew by {grown} MiB");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     assert_eq!(customer.client_share(&dta, &new_identity()).status, 200);
 }

@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::api::requests::day;
+use crate::api::bad_requests::day;
 use crate::common::Dta;
-use crate::common::customer::{Customer, new_identity, now};
+use crate::common::customer::{TestCustomer, new_identity, now};
 
 #[test]
 fn milagro_is_given_with_a_warning_and_a_revocation_says_what_it_cannot_keep_out() {
@@ -17,7 +17,7 @@ fn milagro_is_given_with_a_warning_and_a_revocation_says_what_it_cannot_keep_out
     dta.run_ceremony().ok();
     dta.start();
     dta.unlock(&[1]);
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let ask = |path: &str, body: &Value| customer.send(&dta, &customer.draft(&dta, path, body));
     let rotate = |more: &str| dta.operator(&format!("customer rotate acme --suite MILAGRO {more}"));
     let refused = rotate("").failed(4);
@@ -48,9 +48,9 @@ fn milagro_is_given_with_a_warning_and_a_revocation_says_what_it_cannot_keep_out
         revoked.json()["not_enforced_against"],
         json!(["enrol", "ticket"])
     );
-    let said = customer.request("revocations").ok();
+    let printed = customer.request("revocations").ok();
     let expected = "(not enforceable against keys with the role enrol, ticket)";
-    assert_eq!(said.matches(expected).count(), 2, "{said}");
+    assert_eq!(printed.matches(expected).count(), 2, "{printed}");
 
     // The weakness: tomorrow's permit can be requested as the client share of a crafted identity.
     let tomorrow = u32::try_from(now() / 86_400 + 1).unwrap();

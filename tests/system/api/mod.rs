@@ -1,24 +1,24 @@
 //! What customers ask of a D-TA through its proxy, and what it refuses.
 
-mod bounds;
+pub mod bad_requests;
 mod bulk;
 mod clocks;
 mod documents;
+mod end_to_end;
 mod evil_proxy;
+mod fast_path;
 mod http2;
-mod independent;
-mod key_orders;
-mod lane;
-mod limits;
+mod key_requests;
 mod memory;
+mod memory_quotas;
 mod milagro;
 mod negative;
 mod openapi;
+mod policy_limits;
+mod proxy_limits;
 mod remote_proxy;
-pub mod requests;
 mod revocations;
+mod rfc9421_interop;
 mod rotate;
 mod rotate_faults;
-mod sharing;
 pub mod tickets;
-mod whole_path;

@@ -4,15 +4,17 @@
 //! own id. Its clock is frozen at the vectors' time, and it uses their host and keys. The bytes go to the socket
 //! unchanged.
 
+use test_support::negative_requests::appended_cases;
 use test_support::negative_requests::cases::cases;
-use test_support::negative_requests::draft::{Draft, KEY, NOW, P256, PUBLIC_AUTHORITY, Target};
-use test_support::negative_requests::later;
+use test_support::negative_requests::draft::{
+    KEY, NOW, P256, PUBLIC_AUTHORITY, TargetDta, VectorRequestDraft,
+};
 use test_support::negative_tickets as tickets;
 use wire::keys::SigningKey;
 
-use crate::common::clock::{Clock, Monotonic};
+use crate::common::clock::{FakeClock, MonotonicMode};
 use crate::common::customer::now;
-use crate::common::http::{Answer, Connection};
+use crate::common::http::{HttpResponse, HttpsConnection};
 use crate::common::{Dta, write_private};
 
 /// `test-key-ecc-p256` of RFC 9421, whose public half is `P256`.
@@ -26,7 +28,7 @@ QSSOoXvEHgWK8DHOJzfS0wzgYX6FHoPGHvVnnRUYZ2V2SQNdkKdM2ehd
 const RECIPIENT: &str = "de9edb7d7b7dc1b4d35b61c2ece435373f8343c85b78674dadfc7e146f882b4f";
 
 /// Cases that are not valid HTTP, so they never reach the signature check. They get a bare 400.
-const NO_HTTP: [&str; 6] = [
+const INVALID_HTTP: [&str; 6] = [
     "a folded line",
     "a bare line feed",
     "a NUL byte",
@@ -36,7 +38,7 @@ const NO_HTTP: [&str; 6] = [
 ];
 
 /// Cases that the D-TA refuses for a different reason than the library alone, which does not know the API's paths.
-const FIRST: [(&str, &str, &str); 9] = [
+const REFUSED_DIFFERENTLY: [(&str, &str, &str); 9] = [
     (
         "a method in lower case",
         "method-not-allowed",
@@ -70,7 +72,7 @@ const FIRST: [(&str, &str, &str); 9] = [
 /// A D-TA with the vectors' time, host and keys.
 fn as_in_the_vectors() -> Dta {
     let mut dta = Dta::before_the_ceremony("negative", 2, 3);
-    let clock = Clock::new(&dta.path("clock"), Monotonic::Stays);
+    let clock = FakeClock::new(&dta.path("clock"), MonotonicMode::Stays);
     // The clock must run until the holders have given their shares, because the passphrase work factor is timed. After
     // that it must not jump back, or five minutes ahead.
     clock.set(i64::try_from(NOW - 280).unwrap() - i64::try_from(now()).unwrap());
@@ -102,7 +104,7 @@ fn as_in_the_vectors() -> Dta {
 }
 
 /// The exact request to send.
-struct Sent<'a> {
+struct VerbatimRequest<'a> {
     method: &'a str,
     path: &'a str,
     query: Option<&'a str>,
@@ -110,7 +112,7 @@ struct Sent<'a> {
     body: &'a str,
 }
 
-fn send(dta: &Dta, sent: &Sent<'_>) -> Answer {
+fn send(dta: &Dta, sent: &VerbatimRequest<'_>) -> HttpResponse {
     let query = sent.query.map(|query| format!("?{query}"));
     let mut head = format!(
         "{} {}{} HTTP/1.1\r\nhost: {PUBLIC_AUTHORITY}\r\ncontent-length: {}\r\n",
@@ -123,10 +125,10 @@ fn send(dta: &Dta, sent: &Sent<'_>) -> Answer {
         head.push_str(&format!("{name}: {value}\r\n"));
     }
     head.push_str("\r\n");
-    let mut connection = Connection::open(&dta.ca_pem, dta.port).unwrap();
+    let mut connection = HttpsConnection::open(&dta.ca_pem, dta.port).unwrap();
     let answer = connection.exchange(&head, sent.body.as_bytes());
     // A closed connection counts as an answer too.
-    answer.unwrap_or_else(|error| Answer {
+    answer.unwrap_or_else(|error| HttpResponse {
         status: 0,
         headers: Vec::new(),
         body: error.to_string().into_bytes(),
@@ -134,18 +136,20 @@ fn send(dta: &Dta, sent: &Sent<'_>) -> Answer {
 }
 
 /// How an answer differs from the expected problem and detail, if it does.
-fn misfit(case: (&str, &str, &str), answer: &Answer) -> Option<String> {
+fn misfit(case: (&str, &str, &str), answer: &HttpResponse) -> Option<String> {
     let body = String::from_utf8_lossy(&answer.body);
-    let first = FIRST.into_iter().find(|(name, ..)| *name == case.0);
+    let first = REFUSED_DIFFERENTLY
+        .into_iter()
+        .find(|(name, ..)| *name == case.0);
     let (name, expect, detail) = first.unwrap_or(case);
-    if NO_HTTP.contains(&name) && answer.status == 400 && body.is_empty() {
+    if INVALID_HTTP.contains(&name) && answer.status == 400 && body.is_empty() {
         return None;
     }
     let fits = body.contains(&format!("\"/problems/{expect}\""))
         && answer.json()["detail"].as_str().unwrap().contains(detail);
     let status = answer.status;
-    let said = format!("{expect}, {detail}");
-    (!fits).then(|| format!("{name}: expected {said}; got {status} {body}"))
+    let printed = format!("{expect}, {detail}");
+    (!fits).then(|| format!("{name}: expected {printed}; got {status} {body}"))
 }
 
 #[test]
@@ -153,8 +157,10 @@ fn every_request_of_the_negative_suites_is_refused_over_tls_with_its_problem_typ
     let dta = as_in_the_vectors();
     let id = dta.authority_id();
     let p256 = SigningKey::from_pem(P256_KEY).unwrap();
-    let by_p256 = p256.sign(later::for_p256(id).base().as_bytes()).unwrap();
-    let target = Target {
+    let by_p256 = p256
+        .sign(appended_cases::for_p256(id).base().as_bytes())
+        .unwrap();
+    let target = TargetDta {
         authority_id: id.to_owned(),
         p256_signature: hex::encode(by_p256),
     };
@@ -163,7 +169,7 @@ fn every_request_of_the_negative_suites_is_refused_over_tls_with_its_problem_typ
         let request = &case.request;
         let answer = send(
             &dta,
-            &Sent {
+            &VerbatimRequest {
                 method: &request.method,
                 path: &request.path,
                 query: request.query.as_deref(),
@@ -177,8 +183,8 @@ fn every_request_of_the_negative_suites_is_refused_over_tls_with_its_problem_typ
         "{{\"identity\":\"{}\",\"recipient\":\"{RECIPIENT}\"}}",
         "5a".repeat(32)
     );
-    let redeem = |message: &tickets::Message| {
-        let sent = Sent {
+    let redeem = |message: &tickets::VectorTicketRequest| {
+        let sent = VerbatimRequest {
             method: "POST",
             path: &message.path,
             query: message.query.as_deref(),
@@ -194,11 +200,11 @@ fn every_request_of_the_negative_suites_is_refused_over_tls_with_its_problem_typ
     assert!(wrong.is_empty(), "{}:\n{}", wrong.len(), wrong.join("\n"));
     // The ticket that the cases were derived from is valid, and none of them has used it up.
     let ticket = tickets::sign(tickets::HEADER, &tickets::claims(id));
-    let redeemed = redeem(&tickets::Message::with(&ticket));
+    let redeemed = redeem(&tickets::VectorTicketRequest::with(&ticket));
     assert_eq!(redeemed.status, 200, "{}", redeemed.json());
-    let good = Draft::new(id).sign();
-    for good in [good, later::signed_by_p256(id, &by_p256)] {
-        let sent = Sent {
+    let good = VectorRequestDraft::new(id).sign();
+    for good in [good, appended_cases::signed_by_p256(id, &by_p256)] {
+        let sent = VerbatimRequest {
             method: &good.method,
             path: &good.path,
             query: None,

@@ -8,9 +8,9 @@ use std::process::Command;
 
 use serde_json::json;
 
-use crate::common::customer::{Customer, random};
+use crate::common::customer::{TestCustomer, random};
 use crate::common::{Dta, write_private};
-use crate::reshares::reshare_faults::long;
+use crate::reshares::reshare_faults::is_long_run;
 
 /// The environment that `make test-tools` makes.
 const SCHEMATHESIS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/schemathesis/bin/st");
@@ -20,16 +20,16 @@ const DOCUMENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/openapi.json")
 const HOOKS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/api/schemathesis");
 
 /// A D-TA, a customer whose key has every role, and what schemathesis needs to act as that customer.
-struct Described {
+struct OpenApiFixture {
     dta: Dta,
-    customer: Customer,
+    customer: TestCustomer,
     seed: String,
 }
 
-impl Described {
+impl OpenApiFixture {
     fn new(name: &str) -> Self {
         let dta = Dta::unlocked(name);
-        let customer = Customer::of(&[], "acme");
+        let customer = TestCustomer::register(&[], "acme");
         let public = customer.arg("customer.pub");
         let mut add = vec!["customer", "add", "acme", "--key", &public];
         for role in [
@@ -46,7 +46,7 @@ impl Described {
         write_private(&customer.path("ca.pem"), &dta.ca_pem);
         customer.wait_until_known(&dta);
         // The gate draws the same requests every time. The long run looks for new ones.
-        let seed = std::env::var("DTA_TEST_SEED").unwrap_or_else(|_| match long() {
+        let seed = std::env::var("DTA_TEST_SEED").unwrap_or_else(|_| match is_long_run() {
             true => u32::from_le_bytes(random()[..4].try_into().unwrap()).to_string(),
             false => "1".to_owned(),
         });
@@ -63,13 +63,13 @@ impl Described {
     fn hold_to_the_document(&self, selected: &[&str], environment: &[(&str, &str)]) -> String {
         let url = format!("https://{}", self.dta.public_authority());
         let configuration = format!("{HOOKS}/schemathesis.toml");
-        let ran = Command::new(SCHEMATHESIS)
+        let output = Command::new(SCHEMATHESIS)
             .args(["--no-color", "--config-file", &configuration])
             .args(["run", DOCUMENT, "--url", &url])
             .args(selected)
             .args(["--tls-verify", &self.customer.arg("ca.pem")])
             .args(["--seed", &self.seed, "--checks", "all"])
-            .args(["--max-examples", if long() { "400" } else { "50" }])
+            .args(["--max-examples", if is_long_run() { "400" } else { "50" }])
             .args(["--request-timeout", "20", "--generation-database", "none"])
             .current_dir(self.customer.path("."))
             .env("PYTHONPATH", HOOKS)
@@ -80,18 +80,18 @@ impl Described {
             .envs(environment.iter().copied())
             .output()
             .unwrap();
-        let said = String::from_utf8_lossy(&ran.stdout);
-        let summary = said
+        let printed = String::from_utf8_lossy(&output.stdout);
+        let summary = printed
             .split_once("= SUMMARY =")
-            .map_or(&*said, |(_, summary)| summary);
+            .map_or(&*printed, |(_, summary)| summary);
         keep(summary);
-        let errors = String::from_utf8_lossy(&ran.stderr);
+        let errors = String::from_utf8_lossy(&output.stderr);
         assert!(
-            ran.status.success(),
-            "{}\n{errors}\n{said}",
+            output.status.success(),
+            "{}\n{errors}\n{printed}",
             self.dta.proxy_log()
         );
-        said.into_owned()
+        printed.into_owned()
     }
 }
 
@@ -109,15 +109,15 @@ fn keep(summary: &str) {
 #[test]
 fn a_live_d_ta_does_what_the_openapi_document_says() {
     assert!(Path::new(SCHEMATHESIS).exists(), "run `make test-tools`");
-    let described = Described::new("described");
-    let said = described.hold_to_the_document(&[], &[]);
+    let described = OpenApiFixture::new("described");
+    let printed = described.hold_to_the_document(&[], &[]);
     // The run covered all operations, and issued every kind of share.
     let document = std::fs::read_to_string(DOCUMENT).unwrap();
     let document: serde_json::Value = serde_json::from_str(&document).unwrap();
     let paths = document["paths"].as_object().unwrap().values();
     let all: usize = paths.map(|path| path.as_object().unwrap().len()).sum();
     for counted in [format!("Selected: {all}/{all}"), format!("Tested: {all}")] {
-        assert!(said.contains(&counted), "no \"{counted}\" in {said}");
+        assert!(printed.contains(&counted), "no \"{counted}\" in {printed}");
     }
     let issued = described.dta.audit_entries();
     for event in [
@@ -129,7 +129,7 @@ fn a_live_d_ta_does_what_the_openapi_document_says() {
     ] {
         assert!(
             issued.iter().any(|entry| entry["event"] == event),
-            "{event}: {said}"
+            "{event}: {printed}"
         );
     }
 
@@ -143,13 +143,13 @@ fn a_live_d_ta_does_what_the_openapi_document_says() {
         .collect();
     assert_eq!(declared.len(), 4, "{declared:?}");
     let selected = [&declared[..], &["--phases", "examples,fuzzing"]].concat();
-    let said = described.hold_to_the_document(&selected, &[("DTA_TICKETS", "acme")]);
-    assert!(said.contains("Tested: 2"), "{said}");
+    let printed = described.hold_to_the_document(&selected, &[("DTA_TICKETS", "acme")]);
+    assert!(printed.contains("Tested: 2"), "{printed}");
     let issued = described.dta.audit_entries();
     for event in ["client-share", "time-permits"] {
         let by_ticket =
             |entry: &serde_json::Value| entry["event"] == event && entry["ticket"].is_string();
-        assert!(issued.iter().any(by_ticket), "{event}: {said}");
+        assert!(issued.iter().any(by_ticket), "{event}: {printed}");
     }
 }
 
@@ -166,7 +166,8 @@ fn the_documented_messages_of_a_split_are_those_that_the_code_reads_and_writes()
     let rounds = schemas["SplitRequest"]["oneOf"].as_array().unwrap();
     let (recall, rounds) = rounds.split_last().unwrap();
     assert_eq!((rounds.len(), &recall["required"]), (5, &json!(["recall"])));
-    let parse = |body: &str| split::Recall::parse(body.as_bytes()).map_err(|error| error.field);
+    let parse =
+        |body: &str| split::SplitRecallRequest::parse(body.as_bytes()).map_err(|error| error.field);
     assert_eq!(
         json!(parse(r#"{"recall":"k2"}"#).unwrap()),
         json!({ "recall": "k2" })
@@ -182,7 +183,7 @@ fn the_documented_messages_of_a_split_are_those_that_the_code_reads_and_writes()
         for (name, list) in members.iter().filter(|(name, _)| *name != "order") {
             body[name] = json!([message(list)]);
         }
-        let request = split::Request::parse(body.to_string().as_bytes()).unwrap();
+        let request = split::SplitRoundRequest::parse(body.to_string().as_bytes()).unwrap();
         assert_eq!(json!(request), body);
     }
     let waiting = schemas["SplitAnswer"]["properties"]["waiting"]["enum"].as_array();
@@ -198,7 +199,7 @@ fn the_documented_messages_of_a_split_are_those_that_the_code_reads_and_writes()
         json!({ "finished": example("SplitKept")["split"] }),
         json!({ "recalled": { "ready": example("SplitReady"), "order": example("SplitOrder"), "wipes": [{ "key": "k1", "last_asked": 7 }] } }),
     ]) {
-        let read: split::Answer = serde_json::from_value(answer.clone()).unwrap();
+        let read: split::SplitAnswer = serde_json::from_value(answer.clone()).unwrap();
         assert_eq!(json!(read), answer);
     }
 }

@@ -6,19 +6,19 @@ use std::process::Command;
 use rcgen::ExtendedKeyUsagePurpose;
 use serde_json::json;
 
-use crate::common::customer::{Customer, new_identity};
+use crate::common::customer::{TestCustomer, new_identity};
 use crate::common::http::connect_from;
-use crate::common::pki::{Pki, Validity};
-use crate::common::process::{Server, dta, free_port, wait_for};
+use crate::common::pki::{TestCertificateValidity, TestPki};
+use crate::common::process::{ServerProcess, dta, free_port, wait_for};
 use crate::common::{Dta, write_private};
 
 /// Two hosts: network namespaces if this user may create them, otherwise loopback addresses.
-struct Hosts {
+struct HostPair {
     namespaces: Option<[String; 2]>,
     authority: &'static str,
 }
 
-impl Hosts {
+impl HostPair {
     fn new() -> Self {
         let id = std::process::id();
         let names = [format!("dta-a{id}"), format!("dta-p{id}")];
@@ -66,7 +66,7 @@ impl Hosts {
     }
 }
 
-impl Drop for Hosts {
+impl Drop for HostPair {
     fn drop(&mut self) {
         for name in self.namespaces.iter().flatten() {
             let _ = Command::new("ip").args(["netns", "del", name]).output();
@@ -75,8 +75,8 @@ impl Drop for Hosts {
 }
 
 /// A D-TA whose authority listens for proxies on another host; nothing runs yet.
-fn founded(name: &str, address: &str, server: &Pki, ca: &Pki) -> Dta {
-    let dta = Dta::found(name, 1, 1);
+fn founded(name: &str, address: &str, server: &TestPki, ca: &TestPki) -> Dta {
+    let dta = Dta::initialise(name, 1, 1);
     let path = dta.path("authority.toml");
     let config = std::fs::read_to_string(&path).unwrap();
     let more = format!(
@@ -90,7 +90,14 @@ fn founded(name: &str, address: &str, server: &Pki, ca: &Pki) -> Dta {
 }
 
 /// The configuration of a proxy that connects over the network.
-fn proxy_config(dta: &Dta, file: &str, port: u16, address: &str, own: &Pki, ca: &Pki) -> PathBuf {
+fn proxy_config(
+    dta: &Dta,
+    file: &str,
+    port: u16,
+    address: &str,
+    own: &TestPki,
+    ca: &TestPki,
+) -> PathBuf {
     let config = format!(
         "listen = \"127.0.0.1:{port}\"\npublic_authority = {:?}\ntls_cert = {:?}\ntls_key = {:?}\n\
          authority_address = {address:?}\nauthority_ca = {:?}\nauthority_cert = {:?}\nauthority_key = {:?}\n",
@@ -106,23 +113,33 @@ fn proxy_config(dta: &Dta, file: &str, port: u16, address: &str, own: &Pki, ca: 
     path
 }
 
-fn start(mut command: Command, role: &str, config: &Path) -> Server {
+fn start(mut command: Command, role: &str, config: &Path) -> ServerProcess {
     command
         .args([role, "--config"])
         .arg(config)
         .env("DTA_LOG", "debug");
-    Server::start(command, &config.with_extension("log"))
+    ServerProcess::start(command, &config.with_extension("log"))
 }
 
 #[test]
 fn two_proxies_on_another_host_serve_and_find_the_authority_again() {
-    let hosts = Hosts::new();
+    let hosts = HostPair::new();
     let directory = tempfile::tempdir().unwrap();
-    let pki = Pki::new(directory.path(), "link");
+    let pki = TestPki::new(directory.path(), "link");
     let server = ExtendedKeyUsagePurpose::ServerAuth;
     let client = ExtendedKeyUsagePurpose::ClientAuth;
-    pki.write("authority", hosts.authority, server, Validity::Now);
-    pki.write("proxy", "proxy-1.example", client, Validity::Now);
+    pki.write(
+        "authority",
+        hosts.authority,
+        server,
+        TestCertificateValidity::Now,
+    );
+    pki.write(
+        "proxy",
+        "proxy-1.example",
+        client,
+        TestCertificateValidity::Now,
+    );
     let address = format!("{}:{}", hosts.authority, free_port());
     let mut d_ta = founded("remote", &address, &pki, &pki);
     d_ta.hsm.start_with(dta()).unwrap();
@@ -145,7 +162,7 @@ fn two_proxies_on_another_host_serve_and_find_the_authority_again() {
     d_ta.unlock(&[1]);
 
     // The registry with its first customer is pushed to both, and both serve it.
-    let customer = Customer::of(&[&d_ta], "acme");
+    let customer = TestCustomer::register(&[&d_ta], "acme");
     let served = |port: u16| {
         let draft = customer.draft(
             &d_ta,
@@ -175,8 +192,8 @@ fn two_proxies_on_another_host_serve_and_find_the_authority_again() {
             &host,
             &format!("https://localhost:{port}/v1/client-shares"),
         ]);
-        let said = curl.output().unwrap().stdout;
-        String::from_utf8_lossy(&said).contains("\"share\"")
+        let printed = curl.output().unwrap().stdout;
+        String::from_utf8_lossy(&printed).contains("\"share\"")
     };
     for port in ports {
         wait_for("a share", || served(port));
@@ -209,23 +226,43 @@ fn two_proxies_on_another_host_serve_and_find_the_authority_again() {
 #[test]
 fn both_sides_say_why_they_do_not_accept_each_other() {
     let directory = tempfile::tempdir().unwrap();
-    let good = Pki::new(directory.path(), "good");
-    let other = Pki::new(directory.path(), "other");
+    let good = TestPki::new(directory.path(), "good");
+    let other = TestPki::new(directory.path(), "other");
     let server = ExtendedKeyUsagePurpose::ServerAuth;
     let client = ExtendedKeyUsagePurpose::ClientAuth;
     let host = "127.0.0.1";
     let proxy = "proxy-1.example";
-    good.write("authority", host, server.clone(), Validity::Now);
-    good.write("proxy", proxy, client.clone(), Validity::Now);
-    other.write("proxy", proxy, client.clone(), Validity::Now);
-    good.write("proxy-expired", proxy, client.clone(), Validity::Past);
-    good.write("proxy-swapped", proxy, server.clone(), Validity::Now);
-    good.write("authority-expired", host, server.clone(), Validity::Past);
+    good.write(
+        "authority",
+        host,
+        server.clone(),
+        TestCertificateValidity::Now,
+    );
+    good.write("proxy", proxy, client.clone(), TestCertificateValidity::Now);
+    other.write("proxy", proxy, client.clone(), TestCertificateValidity::Now);
+    good.write(
+        "proxy-expired",
+        proxy,
+        client.clone(),
+        TestCertificateValidity::Past,
+    );
+    good.write(
+        "proxy-swapped",
+        proxy,
+        server.clone(),
+        TestCertificateValidity::Now,
+    );
+    good.write(
+        "authority-expired",
+        host,
+        server.clone(),
+        TestCertificateValidity::Past,
+    );
     good.write(
         "authority-elsewhere",
         "elsewhere.example",
         server,
-        Validity::Now,
+        TestCertificateValidity::Now,
     );
 
     let address = format!("{host}:{}", free_port());
@@ -246,34 +283,36 @@ fn both_sides_say_why_they_do_not_accept_each_other() {
         authority = Some(running);
     };
     let mut number = 0;
-    let mut refused = |own: (&Pki, &str), ca: &Pki, authority_says: &str, proxy_says: &str| {
-        number += 1;
-        let config = proxy_config(
-            &d_ta,
-            &format!("proxy-{number}.toml"),
-            free_port(),
-            &address,
-            own.0,
-            ca,
-        );
-        let text = std::fs::read_to_string(&config).unwrap();
-        let text = text
-            .replace("/proxy.pem", &format!("/{}.pem", own.1))
-            .replace("/proxy.key", &format!("/{}.key", own.1));
-        write_private(&config, &text);
-        let log = d_ta.path("authority.log");
-        let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
-        let before = read(&log).len();
-        let mut running = start(Command::new(dta()), "proxy", &config);
-        let expected = format!("the authority and this proxy failed: {proxy_says}");
-        running.wait_until(proxy_says, || {
-            read(&config.with_extension("log")).contains(&expected)
-        });
-        wait_for(authority_says, || {
-            read(&log)[before..].contains(&format!("refused a proxy connection: {authority_says}"))
-        });
-        assert_eq!(read(&log).matches("a proxy has connected").count(), 0);
-    };
+    let mut refused =
+        |own: (&TestPki, &str), ca: &TestPki, authority_says: &str, proxy_says: &str| {
+            number += 1;
+            let config = proxy_config(
+                &d_ta,
+                &format!("proxy-{number}.toml"),
+                free_port(),
+                &address,
+                own.0,
+                ca,
+            );
+            let text = std::fs::read_to_string(&config).unwrap();
+            let text = text
+                .replace("/proxy.pem", &format!("/{}.pem", own.1))
+                .replace("/proxy.key", &format!("/{}.key", own.1));
+            write_private(&config, &text);
+            let log = d_ta.path("authority.log");
+            let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
+            let before = read(&log).len();
+            let mut running = start(Command::new(dta()), "proxy", &config);
+            let expected = format!("the authority and this proxy failed: {proxy_says}");
+            running.wait_until(proxy_says, || {
+                read(&config.with_extension("log")).contains(&expected)
+            });
+            wait_for(authority_says, || {
+                read(&log)[before..]
+                    .contains(&format!("refused a proxy connection: {authority_says}"))
+            });
+            assert_eq!(read(&log).matches("a proxy has connected").count(), 0);
+        };
 
     with_certificate("authority");
     let another = "its certificate comes from a different CA than ours";
@@ -308,10 +347,10 @@ fn both_sides_say_why_they_do_not_accept_each_other() {
     let mut openssl = openssl.spawn().unwrap();
     // Keep its input open, or it would exit before reading the refusal.
     let input = openssl.stdin.take();
-    let said = openssl.wait_with_output().unwrap().stderr;
+    let printed = openssl.wait_with_output().unwrap().stderr;
     drop(input);
-    let said = String::from_utf8_lossy(&said);
-    assert!(said.contains("certificate required"), "{said}");
+    let printed = String::from_utf8_lossy(&printed);
+    assert!(printed.contains("certificate required"), "{printed}");
     let log = std::fs::read_to_string(d_ta.path("authority.log")).unwrap();
     assert!(
         log.contains("refused a proxy connection: it presented no certificate"),
@@ -334,29 +373,29 @@ fn a_way_to_the_authority_that_is_named_in_part_or_twice_is_refused_and_the_key_
     let dta = Dta::before_the_ceremony("ways", 1, 1);
     let proxy = std::fs::read_to_string(dta.path("proxy.toml")).unwrap();
     let authority = std::fs::read_to_string(dta.path("authority.toml")).unwrap();
-    let said = |role: &str, text: String| {
+    let printed = |role: &str, text: String| {
         write_private(&dta.path("bent.toml"), &text);
         dta.dta(&format!("{role} --config {:?}", dta.arg("bent.toml")))
             .failed(2)
     };
     let address = "authority_address = \"d-ta.internal:7443\"\n";
-    let both = said("proxy", format!("{proxy}{address}"));
+    let both = printed("proxy", format!("{proxy}{address}"));
     assert!(
         both.contains("`authority_socket` and `authority_address` are both set"),
         "{both}"
     );
     let alone = proxy.replace("authority_socket", "# authority_socket");
-    let none = said("proxy", alone.clone());
+    let none = printed("proxy", alone.clone());
     assert!(
         none.contains("neither `authority_socket` nor `authority_address` is set"),
         "{none}"
     );
-    let bare = said("proxy", format!("{alone}{address}"));
+    let bare = printed("proxy", format!("{alone}{address}"));
     assert!(
         bare.contains("`authority_address` is set but `authority_ca` is not"),
         "{bare}"
     );
-    let bare = said(
+    let bare = printed(
         "authority",
         format!("{authority}proxy_listen = \"127.0.0.1:0\"\n"),
     );
@@ -364,7 +403,7 @@ fn a_way_to_the_authority_that_is_named_in_part_or_twice_is_refused_and_the_key_
         bare.contains("`proxy_listen` is set, but `proxy_tls_cert` is not"),
         "{bare}"
     );
-    let bare = said("authority", format!("{authority}proxy_ca = \"ca.pem\"\n"));
+    let bare = printed("authority", format!("{authority}proxy_ca = \"ca.pem\"\n"));
     assert!(
         bare.contains("`proxy_ca` is set, but `proxy_listen` is not"),
         "{bare}"
@@ -372,20 +411,25 @@ fn a_way_to_the_authority_that_is_named_in_part_or_twice_is_refused_and_the_key_
 }
 
 /// An authority that listens for proxies on another host, sealed, with a proxy's configuration.
-struct Link {
+struct RemoteProxyFixture {
     d_ta: Dta,
-    pki: Pki,
-    authority: Server,
+    pki: TestPki,
+    authority: ServerProcess,
     address: String,
     _directory: tempfile::TempDir,
 }
 
-impl Link {
+impl RemoteProxyFixture {
     fn new(name: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let pki = Pki::new(directory.path(), "link");
+        let pki = TestPki::new(directory.path(), "link");
         let purpose = ExtendedKeyUsagePurpose::ServerAuth;
-        pki.write("authority", "127.0.0.1", purpose, Validity::Now);
+        pki.write(
+            "authority",
+            "127.0.0.1",
+            purpose,
+            TestCertificateValidity::Now,
+        );
         let address = format!("127.0.0.1:{}", free_port());
         let d_ta = founded(name, &address, &pki, &pki);
         let config = d_ta.path("authority.toml");
@@ -401,7 +445,7 @@ impl Link {
     }
 
     /// Starts a proxy whose certificate has this validity.
-    fn proxy(&self, number: u32, valid: Validity) -> Server {
+    fn proxy(&self, number: u32, valid: TestCertificateValidity) -> ServerProcess {
         let purpose = ExtendedKeyUsagePurpose::ClientAuth;
         self.pki.write("proxy", "proxy-1.example", purpose, valid);
         let file = format!("proxy-{number}.toml");
@@ -420,13 +464,13 @@ impl Link {
 #[test]
 fn a_proxys_connection_ends_with_its_certificate_even_if_the_proxy_does_nothing_about_it() {
     use rustix::process::{Pid, Signal, kill_process};
-    let link = Link::new("ends");
-    let said = |words: &str| link.authority.log().matches(words).count();
+    let link = RemoteProxyFixture::new("ends");
+    let printed = |words: &str| link.authority.log().matches(words).count();
     // On a slow machine the certificate may expire before the proxy connects. Then retry with a longer-lived one.
     for (number, seconds) in [(1, 12), (2, 30)] {
-        let before = said("a proxy has connected");
-        let proxy = link.proxy(number, Validity::Seconds(seconds));
-        let connected = || said("a proxy has connected") > before;
+        let before = printed("a proxy has connected");
+        let proxy = link.proxy(number, TestCertificateValidity::Seconds(seconds));
+        let connected = || printed("a proxy has connected") > before;
         wait_for("a proxy, or the end of its certificate", || {
             connected() || proxy.log().contains("our certificate has expired")
         });
@@ -437,7 +481,8 @@ fn a_proxys_connection_ends_with_its_certificate_even_if_the_proxy_does_nothing_
         let id = Pid::from_raw(i32::try_from(proxy.id()).unwrap()).unwrap();
         kill_process(id, Signal::STOP).unwrap();
         wait_for("the end of the connection", || {
-            said("closing a proxy connection, so that the proxy presents its certificate again") > 0
+            printed("closing a proxy connection, so that the proxy presents its certificate again")
+                > 0
         });
         kill_process(id, Signal::CONT).unwrap();
         wait_for("the refusal", || {
@@ -450,14 +495,14 @@ fn a_proxys_connection_ends_with_its_certificate_even_if_the_proxy_does_nothing_
 
 #[test]
 fn whoever_shows_no_certificate_takes_no_place_of_a_proxy() {
-    let link = Link::new("places");
+    let link = RemoteProxyFixture::new("places");
     let port = link.address.rsplit(':').next().unwrap().parse().unwrap();
     for number in 1..4 {
         // Fill every place with a silent connection.
         let silent: Vec<_> = (0..64)
             .map(|n| connect_from([127, 0, 0, 2 + n % 3], port).unwrap())
             .collect();
-        let proxy = link.proxy(number, Validity::Now);
+        let proxy = link.proxy(number, TestCertificateValidity::Now);
         wait_for("a proxy", || {
             link.authority.log().contains("a proxy has connected")
         });

@@ -2,16 +2,16 @@
 
 use serde_json::{Value, json};
 
-use crate::api::requests::day;
-use crate::common::customer::{Customer, new_identity};
-use crate::common::http::Answer;
+use crate::api::bad_requests::day;
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::http::HttpResponse;
 use crate::common::{Dta, write_private};
 use crate::storage::backup::{backup, lose_the_disk, restore};
 
 /// A D-TA with one customer, whose second key may lift revocations and nothing else.
-fn world(name: &str) -> (Dta, Customer) {
+fn world(name: &str) -> (Dta, TestCustomer) {
     let dta = Dta::unlocked(name);
-    let customer = Customer::of(&[], "acme");
+    let customer = TestCustomer::register(&[], "acme");
     let out = customer.arg("second.key");
     crate::common::process::run(&format!("request new-key --out {out:?}"), &[]).ok();
     register(&dta, &customer);
@@ -20,7 +20,7 @@ fn world(name: &str) -> (Dta, Customer) {
     (dta, customer)
 }
 
-fn register(dta: &Dta, customer: &Customer) {
+fn register(dta: &Dta, customer: &TestCustomer) {
     let public = customer.arg("customer.pub");
     let lift = customer.arg("second.pub");
     let add = format!("customer add acme --key {public:?} --lift-key {lift:?}");
@@ -28,7 +28,7 @@ fn register(dta: &Dta, customer: &Customer) {
 }
 
 /// `dta request ...` with the second key.
-fn second(customer: &Customer, arguments: &str) -> crate::common::process::Ran {
+fn second(customer: &TestCustomer, arguments: &str) -> crate::common::process::CommandOutput {
     let config = std::fs::read_to_string(customer.path("customer.toml")).unwrap();
     let config = config.replace("customer.key", "second.key");
     write_private(&customer.path("second.toml"), &config);
@@ -36,12 +36,18 @@ fn second(customer: &Customer, arguments: &str) -> crate::common::process::Ran {
     crate::common::process::run(&format!("request {arguments} --config {file:?}"), &[])
 }
 
-fn permit(dta: &Dta, customer: &Customer, identities: &[&str], from: i64, days: u32) -> Answer {
+fn permit(
+    dta: &Dta,
+    customer: &TestCustomer,
+    identities: &[&str],
+    from: i64,
+    days: u32,
+) -> HttpResponse {
     let body = json!({ "identities": identities, "from": day(from), "days": days });
     customer.send(dta, &customer.draft(dta, "/v1/time-permits", &body))
 }
 
-fn revoke(dta: &Dta, customer: &Customer, body: &Value) -> Answer {
+fn revoke(dta: &Dta, customer: &TestCustomer, body: &Value) -> HttpResponse {
     customer.send(dta, &customer.draft(dta, "/v1/revocations", body))
 }
 
@@ -146,12 +152,12 @@ fn a_refusal_names_the_requested_day_even_after_a_restore_until_an_earlier_reque
 fn a_revocation_survives_a_kill_a_rotation_and_a_reload_and_is_lifted_by_its_role_alone() {
     let (mut dta, customer) = world("revoke-kill");
     let lost = new_identity();
-    let said = customer
+    let printed = customer
         .request(&format!("revoke --identity {lost:?}"))
         .ok();
     assert!(
-        said.contains(&format!("revoked from {} on", day(0))),
-        "{said}"
+        printed.contains(&format!("revoked from {} on", day(0))),
+        "{printed}"
     );
     dta.authority.as_mut().unwrap().kill();
     dta.start_authority();
@@ -172,19 +178,25 @@ fn a_revocation_survives_a_kill_a_rotation_and_a_reload_and_is_lifted_by_its_rol
     let shown = dta.operator("customer revocations acme").ok();
     assert!(shown.contains(&lost), "{shown}");
 
-    let said = customer
+    let printed = customer
         .request(&format!("lift --identity {lost:?}"))
         .failed(4);
-    assert!(said.contains("does not have the role lift"), "{said}");
-    let said = second(&customer, &format!("revoke --identity {lost:?}")).failed(4);
-    assert!(said.contains("does not have the role revoke"), "{said}");
-    let said = second(&customer, &format!("lift --identity {lost:?}")).ok();
-    assert!(said.contains("lifted"), "{said}");
+    assert!(printed.contains("does not have the role lift"), "{printed}");
+    let printed = second(&customer, &format!("revoke --identity {lost:?}")).failed(4);
+    assert!(
+        printed.contains("does not have the role revoke"),
+        "{printed}"
+    );
+    let printed = second(&customer, &format!("lift --identity {lost:?}")).ok();
+    assert!(printed.contains("lifted"), "{printed}");
     let body = json!({ "identities": [lost], "from": day(0), "days": 1, "key": "k1" });
     let draft = customer.draft(&dta, "/v1/time-permits", &body);
     assert_eq!(customer.send(&dta, &draft).status, 200);
-    let said = second(&customer, &format!("lift --identity {lost:?}")).failed(4);
-    assert!(said.contains("this identity is not revoked"), "{said}");
+    let printed = second(&customer, &format!("lift --identity {lost:?}")).failed(4);
+    assert!(
+        printed.contains("this identity is not revoked"),
+        "{printed}"
+    );
 
     let entries = dta.audit_entries();
     let of = |event: &str| {
@@ -235,15 +247,15 @@ fn identities_that_were_revoked_after_the_backup_stay_revoked_when_it_is_restore
     lift(&lifted).ok();
     lose_the_disk(&mut dta);
     let audit = dta.arg("saved");
-    let said = restore(
+    let printed = restore(
         &dta,
         "one.backup",
         &format!("--audit {audit:?} --accept-older"),
     )
     .ok();
-    assert!(said.contains("identity-revoked acme"), "{said}");
+    assert!(printed.contains("identity-revoked acme"), "{printed}");
     let promise = "\nRevoked identities: the revocations among the lost changes above still apply.";
-    assert!(said.contains(promise), "{said}");
+    assert!(printed.contains(promise), "{printed}");
     dta.start_authority();
     dta.unlock(&[1, 2]);
     let asked = |dta: &Dta, identity: &str| permit(dta, &customer, &[identity], 0, 1);
@@ -315,10 +327,10 @@ fn a_revocation_without_a_name_is_lifted_by_whoever_knows_the_identity() {
         permit(&dta, &customer, &[&identity], 0, 1).problem(),
         "revoked"
     );
-    let said = customer.request("revocations").ok();
+    let printed = customer.request("revocations").ok();
     assert!(
-        said.contains("0 revoked\n  1 more without a name"),
-        "{said}"
+        printed.contains("0 revoked\n  1 more without a name"),
+        "{printed}"
     );
     let lift = || second(&customer, &format!("lift --identity {identity:?}"));
     lift().ok();
@@ -339,9 +351,12 @@ fn what_only_one_of_two_d_tas_had_revoked_is_lifted_without_a_complaint() {
         200
     );
     let lift = || second(&customer, &format!("lift --identity {lost:?}"));
-    let said = lift().ok();
-    assert!(said.contains("lifts  lifted"), "{said}");
-    assert!(said.contains("knows-nothing  was not revoked"), "{said}");
-    let said = lift().failed(4);
-    assert!(said.contains("is not revoked"), "{said}");
+    let printed = lift().ok();
+    assert!(printed.contains("lifts  lifted"), "{printed}");
+    assert!(
+        printed.contains("knows-nothing  was not revoked"),
+        "{printed}"
+    );
+    let printed = lift().failed(4);
+    assert!(printed.contains("is not revoked"), "{printed}");
 }

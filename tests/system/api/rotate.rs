@@ -3,9 +3,9 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
-use crate::common::customer::{Customer, new_identity};
-use crate::common::golden::golden;
-use crate::common::process::{Ran, dta as dta_binary, run};
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::golden::assert_golden;
+use crate::common::process::{CommandOutput, dta as dta_binary, run};
 use crate::common::{Dta, write_private};
 
 /// The test M-Pin server with one server share.
@@ -43,14 +43,14 @@ impl Drop for LoginServer {
 }
 
 /// A customer's device, and the master keys that it was enrolled under.
-struct Device<'a> {
-    customer: &'a Customer,
+struct RotationDevice<'a> {
+    customer: &'a TestCustomer,
     file: String,
     keys: &'a [&'a str],
 }
 
-impl<'a> Device<'a> {
-    fn enroll(customer: &'a Customer, name: &str, keys: &'a [&'a str]) -> Self {
+impl<'a> RotationDevice<'a> {
+    fn enroll(customer: &'a TestCustomer, name: &str, keys: &'a [&'a str]) -> Self {
         let device = Self {
             customer,
             file: customer.arg(&format!("{name}.device")),
@@ -60,11 +60,11 @@ impl<'a> Device<'a> {
         device
     }
 
-    fn login(&self, server: &LoginServer, permit: &[&str]) -> Ran {
+    fn login(&self, server: &LoginServer, permit: &[&str]) -> CommandOutput {
         self.run(&["login", "--server", &server.address], permit)
     }
 
-    fn run(&self, arguments: &[&str], keys: &[&str]) -> Ran {
+    fn run(&self, arguments: &[&str], keys: &[&str]) -> CommandOutput {
         let config = self.customer.arg("customer.toml");
         let pin = self.customer.arg("pin");
         let fixed = [
@@ -83,9 +83,9 @@ const TOGETHER: &str = "\n[together.before]\nleft = \"k1\"\nright = \"k1\"\n\
                         \n[together.after]\nleft = \"k2\"\nright = \"k1\"\n";
 
 /// Masks keys and ports, which differ in each run.
-fn without_keys_and_ports(said: &str) -> String {
+fn without_keys_and_ports(printed: &str) -> String {
     let mut text = String::new();
-    for line in said.lines() {
+    for line in printed.lines() {
         if let Some((before, _)) = line.split_once("node_key = ") {
             text.push_str(&format!("{before}node_key = \"NODE KEY\"\n"));
             continue;
@@ -111,13 +111,13 @@ fn without_keys_and_ports(said: &str) -> String {
 fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
     let mut left = Dta::unlocked("left");
     let right = Dta::unlocked("right");
-    let customer = Customer::of(&[&left, &right], "acme");
+    let customer = TestCustomer::register(&[&left, &right], "acme");
     write_private(&customer.path("pin"), "4711");
     let before = customer.arg("before.share");
     customer
         .request(&format!("server-share --out {before:?}"))
         .ok();
-    let alice = Device::enroll(&customer, "alice", &[]);
+    let alice = RotationDevice::enroll(&customer, "alice", &[]);
 
     let printed = left.operator("customer rotate acme").ok();
     for wanted in ["[dta.keys.k1]", "[dta.keys.k2]"] {
@@ -142,7 +142,7 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
     customer
         .request(&[&["server-share", "--out", &after], &new[..]].concat())
         .ok();
-    let bob = Device::enroll(&customer, "bob", &new);
+    let bob = RotationDevice::enroll(&customer, "bob", &new);
     let old_server = LoginServer::start(&before);
     let new_server = LoginServer::start(&after);
     let old = ["--together", "before"];
@@ -169,7 +169,7 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
     // The table of shares issued per day changes daily.
     let (shown, _) = said.split_once("  issued on").unwrap();
     let screens = format!("{screens}$ dta customer retire acme k1 --yes k1\n{shown}");
-    golden("rotate.txt", &without_keys_and_ports(&screens));
+    assert_golden("rotate.txt", &without_keys_and_ports(&screens));
     let said = alice.login(&old_server, &old).failed(4);
     let gone = "there is no master key k1; available keys: k2";
     assert!(said.contains(gone), "{said}");
@@ -198,7 +198,7 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
 #[test]
 fn whoever_retires_a_key_sees_its_last_use_even_after_a_restart() {
     let mut dta = Dta::unlocked("retiring");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let identity = new_identity();
     let socket = dta.arg("operator.sock");
     let rotate = "customer rotate acme";
@@ -209,9 +209,9 @@ fn whoever_retires_a_key_sees_its_last_use_even_after_a_restart() {
         )
     };
     let warnings = |dta: &Dta, key: &str| {
-        let ran = dta.operator(&format!("customer retire acme {key:?} --yes {key:?}"));
-        assert_eq!(ran.code, 0, "{}", ran.stderr);
-        ran.stderr
+        let output = dta.operator(&format!("customer retire acme {key:?} --yes {key:?}"));
+        assert_eq!(output.code, 0, "{}", output.stderr);
+        output.stderr
     };
 
     // Each of three keys issues one kind of thing, and is retired once it has a successor.
@@ -234,9 +234,9 @@ fn whoever_retires_a_key_sees_its_last_use_even_after_a_restart() {
         dta.authority.as_mut().unwrap().terminate();
         dta.start_authority();
         dta.unlock(&[1, 2]);
-        let said = warnings(&dta, key);
+        let printed = warnings(&dta, key);
         let warning = format!("warning: {key} is retired, but acme may still need it (last used");
-        assert!(said.contains(&warning), "{said}");
+        assert!(printed.contains(&warning), "{printed}");
     }
 
     dta.operator(rotate).ok();
@@ -253,7 +253,7 @@ fn whoever_retires_a_key_sees_its_last_use_even_after_a_restart() {
 #[test]
 fn a_rotation_waits_for_the_hsm_and_is_whole_after_the_next_unlock() {
     let mut dta = Dta::unlocked("rotated-alone");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let identity = new_identity();
     let share = |key: &str| {
         customer
@@ -264,8 +264,8 @@ fn a_rotation_waits_for_the_hsm_and_is_whole_after_the_next_unlock() {
     };
     let before = share("k1");
     dta.hsm.kill();
-    let said = dta.operator("customer rotate acme").failed(5);
-    assert!(said.contains("nothing was changed"), "{said}");
+    let printed = dta.operator("customer rotate acme").failed(5);
+    assert!(printed.contains("nothing was changed"), "{printed}");
     dta.hsm.start_with(dta_binary()).unwrap();
     dta.operator("customer rotate acme").ok();
     dta.authority.as_mut().unwrap().terminate();

@@ -8,35 +8,35 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use test_support::full_disk::{FullDisk, NEVER};
 
-use crate::common::process::Ran;
-use crate::reshares::reshare_faults::{Dice, Solo, long};
+use crate::common::process::CommandOutput;
+use crate::reshares::reshare_faults::{SeededRng, SingleHolderDta, is_long_run};
 
 const ROTATE: [&str; 3] = ["customer", "rotate", "acme"];
 
 /// A D-TA whose disk fills up on demand.
-struct Cramped {
-    solo: Solo,
+struct FullDiskDta {
+    solo: SingleHolderDta,
     disk: FullDisk,
 }
 
 /// Version, state and commitment.
-type Key = (String, String, String);
+type MasterKeySummary = (String, String, String);
 
-impl Cramped {
+impl FullDiskDta {
     fn new(name: &str) -> Self {
         let disk = FullDisk::new();
         Self {
-            solo: Solo::new(name, &disk.under_an_authority()),
+            solo: SingleHolderDta::new(name, &disk.authority_environment()),
             disk,
         }
     }
 
     /// Runs a command with the disk full from write `at` on. Also returns the number of writes.
-    fn run_at(&self, at: usize, command: &[&str]) -> (Ran, usize) {
+    fn run_at(&self, at: usize, command: &[&str]) -> (CommandOutput, usize) {
         self.disk.fill_at(at);
-        let ran = self.solo.dta.operator(command);
+        let output = self.solo.dta.operator(command);
         self.disk.make_room();
-        (ran, self.disk.writes())
+        (output, self.disk.writes())
     }
 
     /// Restarts the D-TA on a working disk, and unlocks it.
@@ -47,13 +47,13 @@ impl Cramped {
 
     /// Rotates the key on a working disk, and returns the number of writes.
     fn rotate(&self) -> usize {
-        let (ran, writes) = self.run_at(NEVER, &ROTATE);
-        ran.ok();
+        let (output, writes) = self.run_at(NEVER, &ROTATE);
+        output.ok();
         writes
     }
 
     /// Retires the latest key, with the disk full from write `at` on.
-    fn retire_at(&self, at: usize) -> (Ran, usize) {
+    fn retire_at(&self, at: usize) -> (CommandOutput, usize) {
         let key = self.served().pop().unwrap();
         self.run_at(at, &["customer", "retire", "acme", &key, "--yes", &key])
     }
@@ -64,7 +64,7 @@ impl Cramped {
     }
 
     /// The customer's master keys, the oldest first.
-    fn keys(&self) -> Vec<Key> {
+    fn keys(&self) -> Vec<MasterKeySummary> {
         let report = self.report();
         let keys = report["keys"].as_array().unwrap().iter();
         let text = |key: &Value, field: &str| key[field].as_str().unwrap().to_owned();
@@ -119,34 +119,38 @@ impl Cramped {
 }
 
 /// Which write fails next: each in turn, or one picked from the last run's writes.
-struct Moments {
-    dice: Dice,
+struct WriteFailureSchedule {
+    rng: SeededRng,
     round: usize,
 }
 
-impl Moments {
+impl WriteFailureSchedule {
     fn new() -> Self {
-        let dice = Dice::new();
+        let rng = SeededRng::new();
         let round = 0;
-        Self { dice, round }
+        Self { rng, round }
     }
 
     fn next(&mut self, writes: usize) -> Option<usize> {
         assert!(writes > 5, "{writes} writes were seen");
         self.round += 1;
-        match long() {
+        match is_long_run() {
             // The authority's other writes vary from run to run.
             true => Some(self.round).filter(|at| *at <= writes + 3),
             false if self.round == 1 => Some(1),
-            false => (self.round <= 12).then(|| 1 + self.dice.below(writes as u64) as usize),
+            false => (self.round <= 12).then(|| 1 + self.rng.below(writes as u64) as usize),
         }
     }
 }
 
 /// Checks the message of a command that failed on a full disk.
 #[track_caller]
-fn assert_says_so(ran: &Ran, done: bool, what: &str) {
-    let said = ran.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
+fn assert_reports_outcome(output: &CommandOutput, done: bool, what: &str) {
+    let printed = output
+        .stderr
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ");
     let (code, wanted) = match done {
         true => (
             7,
@@ -157,41 +161,41 @@ fn assert_says_so(ran: &Ran, done: bool, what: &str) {
             "the disk is full: changing the registry in state.db failed",
         ),
     };
-    assert_eq!(ran.code, code, "{what}");
+    assert_eq!(output.code, code, "{what}");
     let is_unsigned =
-        ran.code == 7 && said.contains("the operation succeeded, but no checkpoint covers");
-    assert!(said.contains(wanted) || is_unsigned, "{what}");
-    assert!(said.contains("try: "), "{what}");
+        output.code == 7 && printed.contains("the operation succeeded, but no checkpoint covers");
+    assert!(printed.contains(wanted) || is_unsigned, "{what}");
+    assert!(printed.contains("try: "), "{what}");
 }
 
 #[test]
 fn a_disk_that_is_full_at_any_write_of_a_rotation_leaves_the_keys_of_before_or_those_of_after() {
-    let mut cramped = Cramped::new("rotating");
+    let mut cramped = FullDiskDta::new("rotating");
     let mut writes = cramped.rotate();
-    let mut moments = Moments::new();
+    let mut moments = WriteFailureSchedule::new();
     let mut not_done = 0;
     let mut done = 0;
     let mut unlogged = 0;
     while let Some(at) = moments.next(writes) {
         cramped.take_back();
         let before = cramped.keys();
-        let (ran, _) = cramped.run_at(at, &ROTATE);
+        let (output, _) = cramped.run_at(at, &ROTATE);
         cramped.start_anew();
         let after = cramped.keys();
-        let what = format!("write {at} of {writes}: {ran:?}");
+        let what = format!("write {at} of {writes}: {output:?}");
         if after.len() == before.len() {
             assert_eq!(after, before, "{what}");
-            assert_says_so(&ran, false, &what);
+            assert_reports_outcome(&output, false, &what);
             not_done += 1;
         } else {
             assert_eq!(after.len(), before.len() + 1, "{what}");
             assert_eq!(cramped.served().len(), 2, "{what}");
             assert_eq!(after.last().unwrap().1, "live", "{what}");
-            if ran.code != 0 {
-                assert_says_so(&ran, true, &what);
+            if output.code != 0 {
+                assert_reports_outcome(&output, true, &what);
             }
             let is_signed = was_signed(&cramped, "master-key-created");
-            assert!(is_signed || ran.code != 0, "{what}");
+            assert!(is_signed || output.code != 0, "{what}");
             unlogged += usize::from(!is_signed);
             done += 1;
         }
@@ -210,36 +214,36 @@ fn a_disk_that_is_full_at_any_write_of_a_rotation_leaves_the_keys_of_before_or_t
 
 #[test]
 fn a_disk_that_is_full_at_any_write_of_a_retirement_leaves_the_key_in_service_or_retired() {
-    let mut cramped = Cramped::new("retiring");
+    let mut cramped = FullDiskDta::new("retiring");
     cramped.rotate();
-    let (ran, mut writes) = cramped.retire_at(NEVER);
-    ran.ok();
-    let mut moments = Moments::new();
+    let (output, mut writes) = cramped.retire_at(NEVER);
+    output.ok();
+    let mut moments = WriteFailureSchedule::new();
     let mut not_done = 0;
     let mut done = 0;
     let mut unlogged = 0;
     while let Some(at) = moments.next(writes) {
         cramped.rotate();
         let before = cramped.keys();
-        let (ran, _) = cramped.retire_at(at);
+        let (output, _) = cramped.retire_at(at);
         cramped.start_anew();
-        let what = format!("write {at} of {writes}: {ran:?}");
+        let what = format!("write {at} of {writes}: {output:?}");
         if cramped.served().len() == 2 {
             assert_eq!(cramped.keys(), before, "{what}");
-            assert_says_so(&ran, false, &what);
+            assert_reports_outcome(&output, false, &what);
             not_done += 1;
         } else {
             assert_eq!(cramped.served(), ["k1"], "{what}");
-            if ran.code != 0 {
-                assert_says_so(&ran, true, &what);
+            if output.code != 0 {
+                assert_reports_outcome(&output, true, &what);
             }
             unlogged += usize::from(!was_signed(&cramped, "master-key-retired"));
             done += 1;
             cramped.rotate();
         }
         cramped.check(&what);
-        let (ran, seen) = cramped.retire_at(NEVER);
-        ran.ok();
+        let (output, seen) = cramped.retire_at(NEVER);
+        output.ok();
         writes = seen;
         cramped.check(&what);
     }
@@ -252,7 +256,7 @@ fn a_disk_that_is_full_at_any_write_of_a_retirement_leaves_the_key_in_service_or
 }
 
 /// Whether the last start found the last change's entry covered by a checkpoint.
-fn was_signed(cramped: &Cramped, event: &str) -> bool {
+fn was_signed(cramped: &FullDiskDta, event: &str) -> bool {
     let entries = cramped.solo.dta.audit_entries();
     let last = |event: &str| entries.iter().rfind(|entry| entry["event"] == event);
     let start = last("start").unwrap();

@@ -2,23 +2,23 @@
 
 use serde_json::json;
 
-use crate::api::requests::refused;
+use crate::api::bad_requests::assert_problem;
 use crate::common::Dta;
-use crate::common::customer::{Customer, Draft, new_identity, send_with};
-use crate::common::http::Answer;
+use crate::common::customer::{RequestDraft, TestCustomer, new_identity, send_with};
+use crate::common::http::HttpResponse;
 use crate::common::process::run;
 
 /// D-TAs, a customer whose key may sign tickets there, and a device with nothing but its own key and pins.
-pub(crate) struct Room {
+pub(crate) struct LiveTicketFixture {
     pub(crate) dtas: Vec<Dta>,
-    pub(crate) customer: Customer,
+    pub(crate) customer: TestCustomer,
     pub(crate) recipient: String,
 }
 
-impl Room {
+impl LiveTicketFixture {
     pub(crate) fn new(names: &[&str]) -> Self {
         let dtas: Vec<_> = names.iter().map(|name| Dta::unlocked(name)).collect();
-        let customer = Customer::of(&[], "acme");
+        let customer = TestCustomer::register(&[], "acme");
         let public = customer.arg("customer.pub");
         let roles = ["enrol", "permit", "server-share", "ticket"];
         let roles = roles.iter().flat_map(|role| ["--role", role]);
@@ -60,7 +60,7 @@ impl Room {
     }
 
     /// As the device: without the customer's signing key.
-    pub(crate) fn redeem(&self, what: &str, file: &str) -> crate::common::process::Ran {
+    pub(crate) fn redeem(&self, what: &str, file: &str) -> crate::common::process::CommandOutput {
         let tickets = self.customer.arg(file);
         let key = self.customer.arg("device.hpke");
         let config = self.customer.arg("device.toml");
@@ -73,7 +73,7 @@ impl Room {
     }
 
     /// Sends a ticket by hand.
-    fn send(&self, ticket: &str, draft: &Draft, more: &[(&str, &str)]) -> Answer {
+    fn send(&self, ticket: &str, draft: &RequestDraft, more: &[(&str, &str)]) -> HttpResponse {
         let field = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let mut fields = vec![
             field("authorization", &format!("DTA-Ticket {ticket}")),
@@ -83,7 +83,7 @@ impl Room {
         send_with(&self.dtas[0], draft, &fields)
     }
 
-    fn draft(&self, identity: &str) -> Draft {
+    fn draft(&self, identity: &str) -> RequestDraft {
         let body = json!({ "identity": identity, "recipient": self.recipient });
         self.customer
             .draft(&self.dtas[0], "/v1/client-shares", &body)
@@ -92,62 +92,65 @@ impl Room {
 
 #[test]
 fn a_device_without_any_signing_key_gets_the_share_that_its_customer_would_get() {
-    let room = Room::new(&["north", "south"]);
+    let fixture = LiveTicketFixture::new(&["north", "south"]);
     let identity = new_identity();
-    room.tickets(&identity, "client-share", "share.tickets");
+    fixture.tickets(&identity, "client-share", "share.tickets");
     let what = format!("client-share --identity {identity:?} --raw");
-    let redeemed = room.redeem(&what, "share.tickets").ok();
-    let signed = room.customer.request(&what).ok();
+    let redeemed = fixture.redeem(&what, "share.tickets").ok();
+    let signed = fixture.customer.request(&what).ok();
     assert_eq!(redeemed, signed);
 
     let two_days = "--for time-permit --days 2";
-    room.tickets_for(&identity, two_days, "permit.tickets");
+    fixture.tickets_for(&identity, two_days, "permit.tickets");
     let what = format!("time-permit --identity {identity:?} --days 2 --raw");
-    let redeemed = room.redeem(&what, "permit.tickets").ok();
+    let redeemed = fixture.redeem(&what, "permit.tickets").ok();
     assert_eq!(redeemed.lines().count(), 2);
-    assert_eq!(redeemed, room.customer.request(&what).ok());
+    assert_eq!(redeemed, fixture.customer.request(&what).ok());
     // A device cannot get more days than its customer's server allowed.
-    room.tickets(&identity, "time-permit", "today.tickets");
-    let said = room.redeem(&what, "today.tickets").failed(4);
-    assert!(said.contains("the ticket is for permits until"), "{said}");
+    fixture.tickets(&identity, "time-permit", "today.tickets");
+    let printed = fixture.redeem(&what, "today.tickets").failed(4);
+    assert!(
+        printed.contains("the ticket is for permits until"),
+        "{printed}"
+    );
 
     // The same file again is the same request, but for its key: the pins name one, as before.
     let what = format!("client-share --identity {identity:?} --raw");
-    assert_eq!(room.redeem(&what, "share.tickets").ok(), signed);
-    let said = room.redeem(
+    assert_eq!(fixture.redeem(&what, "share.tickets").ok(), signed);
+    let printed = fixture.redeem(
         &format!("client-share --identity {:?}", new_identity()),
         "share.tickets",
     );
-    let said = said.failed(4);
+    let printed = printed.failed(4);
     assert!(
-        said.contains("the ticket is valid only for the identity that it names"),
-        "{said}"
+        printed.contains("the ticket is valid only for the identity that it names"),
+        "{printed}"
     );
 }
 
 #[test]
 fn a_ticket_is_for_one_request_also_after_a_restart() {
-    let mut room = Room::new(&["again"]);
+    let mut fixture = LiveTicketFixture::new(&["again"]);
     let identity = new_identity();
-    let ticket = room.tickets(&identity, "client-share", "tickets");
-    let draft = room.draft(&identity);
-    let first = room.send(&ticket, &draft, &[]);
+    let ticket = fixture.tickets(&identity, "client-share", "tickets");
+    let draft = fixture.draft(&identity);
+    let first = fixture.send(&ticket, &draft, &[]);
     assert_eq!(first.status, 200, "{:?}", first.json());
     assert!(first.json()["ciphertext"].is_string() && first.json()["share"].is_null());
     assert!(first.header("dta-ticket-digest").is_some());
     let mut other = draft.clone();
     other.body = [&draft.body[..draft.body.len() - 1], b",\"key\":\"k1\"}"].concat();
-    refused(&room.send(&ticket, &other, &[]), 409, "replayed");
+    assert_problem(&fixture.send(&ticket, &other, &[]), 409, "replayed");
 
-    room.dtas[0].authority.as_mut().unwrap().kill();
-    room.dtas[0].start_authority();
-    room.dtas[0].unlock(&[1, 2]);
-    room.dtas[0].wait_for_the_proxy();
-    refused(&room.send(&ticket, &other, &[]), 409, "replayed");
+    fixture.dtas[0].authority.as_mut().unwrap().kill();
+    fixture.dtas[0].start_authority();
+    fixture.dtas[0].unlock(&[1, 2]);
+    fixture.dtas[0].wait_for_the_proxy();
+    assert_problem(&fixture.send(&ticket, &other, &[]), 409, "replayed");
     // The device whose reply was lost in the crash asks once more.
-    assert_eq!(room.send(&ticket, &draft, &[]).status, 200);
+    assert_eq!(fixture.send(&ticket, &draft, &[]).status, 200);
 
-    let entries = room.dtas[0].audit_entries();
+    let entries = fixture.dtas[0].audit_entries();
     let redeemed: Vec<_> = entries
         .iter()
         .filter(|entry| entry["event"] == "client-share" && entry["ticket"].is_string())
@@ -160,41 +163,41 @@ fn a_ticket_is_for_one_request_also_after_a_restart() {
 
 #[test]
 fn a_stolen_ticket_gives_nothing_to_another_key() {
-    let mut room = Room::new(&["stolen"]);
+    let mut fixture = LiveTicketFixture::new(&["stolen"]);
     let identity = new_identity();
-    let ticket = room.tickets(&identity, "client-share", "tickets");
-    let mut draft = room.draft(&identity);
+    let ticket = fixture.tickets(&identity, "client-share", "tickets");
+    let mut draft = fixture.draft(&identity);
     let thief = "11".repeat(32);
     draft.body = json!({ "identity": identity, "recipient": thief })
         .to_string()
         .into_bytes();
-    refused(&room.send(&ticket, &draft, &[]), 403, "not-permitted");
+    assert_problem(&fixture.send(&ticket, &draft, &[]), 403, "not-permitted");
     // The thief has not even used the ticket up, including after a restart replays the log.
-    room.dtas[0].authority.take().unwrap().kill();
-    room.dtas[0].start_authority();
-    room.dtas[0].unlock(&[1, 2]);
-    let answer = room.send(&ticket, &room.draft(&identity), &[]);
+    fixture.dtas[0].authority.take().unwrap().kill();
+    fixture.dtas[0].start_authority();
+    fixture.dtas[0].unlock(&[1, 2]);
+    let answer = fixture.send(&ticket, &fixture.draft(&identity), &[]);
     assert_eq!(answer.status, 200, "{:?}", answer.json());
 }
 
 #[test]
 fn a_suspended_customer_and_a_revoked_key_end_their_tickets() {
-    let room = Room::new(&["ended"]);
+    let fixture = LiveTicketFixture::new(&["ended"]);
     let identity = new_identity();
-    let ticket = room.tickets(&identity, "client-share", "tickets");
-    room.dtas[0].operator("customer suspend acme").ok();
-    refused(
-        &room.send(&ticket, &room.draft(&identity), &[]),
+    let ticket = fixture.tickets(&identity, "client-share", "tickets");
+    fixture.dtas[0].operator("customer suspend acme").ok();
+    assert_problem(
+        &fixture.send(&ticket, &fixture.draft(&identity), &[]),
         403,
         "suspended",
     );
-    room.dtas[0].operator("customer resume acme").ok();
-    let ticket = room.tickets(&identity, "client-share", "more");
-    let keyid = room.customer.key.verifying_key().keyid();
+    fixture.dtas[0].operator("customer resume acme").ok();
+    let ticket = fixture.tickets(&identity, "client-share", "more");
+    let keyid = fixture.customer.key.verifying_key().keyid();
     let revoke = format!("customer key revoke acme {keyid:?}");
-    room.dtas[0].operator(&revoke).ok();
-    refused(
-        &room.send(&ticket, &room.draft(&identity), &[]),
+    fixture.dtas[0].operator(&revoke).ok();
+    assert_problem(
+        &fixture.send(&ticket, &fixture.draft(&identity), &[]),
         401,
         "unknown-key",
     );
@@ -202,17 +205,17 @@ fn a_suspended_customer_and_a_revoked_key_end_their_tickets() {
 
 #[test]
 fn pages_of_registered_origins_may_redeem_tickets_and_no_others() {
-    let room = Room::new(&["pages"]);
-    let policy = room.customer.path("policy.toml");
+    let fixture = LiveTicketFixture::new(&["pages"]);
+    let policy = fixture.customer.path("policy.toml");
     std::fs::write(&policy, "origins = [\"https://app.example\"]\n").unwrap();
     let file = policy.display().to_string();
     let set = format!("customer policy set acme --file {file:?}");
-    room.dtas[0].operator(&set).ok();
+    fixture.dtas[0].operator(&set).ok();
     let good = "https://app.example";
     let evil = "https://evil.example";
     let identity = new_identity();
 
-    let mut preflight = room.draft(&identity);
+    let mut preflight = fixture.draft(&identity);
     preflight.method = "OPTIONS";
     preflight.body.clear();
     let ask = |origin: &str| {
@@ -225,7 +228,7 @@ fn pages_of_registered_origins_may_redeem_tickets_and_no_others() {
                 "authorization,content-type",
             ),
         ];
-        send_with(&room.dtas[0], &preflight, &fields)
+        send_with(&fixture.dtas[0], &preflight, &fields)
     };
     // The proxy learns of the policy a little later.
     let allowed = (0..100).find_map(|_| {
@@ -237,18 +240,18 @@ fn pages_of_registered_origins_may_redeem_tickets_and_no_others() {
     assert_eq!(allowed.header("access-control-allow-origin"), Some(good));
     assert_eq!(allowed.header("access-control-allow-methods"), Some("POST"));
     let answer = ask(evil);
-    refused(&answer, 403, "not-permitted");
+    assert_problem(&answer, 403, "not-permitted");
     assert_eq!(answer.header("access-control-allow-origin"), None);
 
-    let ticket = room.tickets(&identity, "client-share", "tickets");
-    let draft = room.draft(&identity);
-    let answer = room.send(&ticket, &draft, &[("origin", good)]);
+    let ticket = fixture.tickets(&identity, "client-share", "tickets");
+    let draft = fixture.draft(&identity);
+    let answer = fixture.send(&ticket, &draft, &[("origin", good)]);
     assert_eq!(answer.status, 200, "{:?}", answer.json());
     assert_eq!(answer.header("access-control-allow-origin"), Some(good));
     let exposed = answer.header("access-control-expose-headers").unwrap();
     assert!(exposed.contains("signature-input"), "{exposed}");
-    let ticket = room.tickets(&identity, "client-share", "more");
-    let answer = room.send(&ticket, &draft, &[("origin", evil)]);
-    refused(&answer, 403, "not-permitted");
+    let ticket = fixture.tickets(&identity, "client-share", "more");
+    let answer = fixture.send(&ticket, &draft, &[("origin", evil)]);
+    assert_problem(&answer, 403, "not-permitted");
     assert_eq!(answer.header("access-control-allow-origin"), None);
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use test_support::kills;
 
 use crate::common::Dta;
-use crate::common::customer::{Customer, new_identity};
+use crate::common::customer::{TestCustomer, new_identity};
 
 mod smoke {
     use super::*;
@@ -16,7 +16,7 @@ mod smoke {
     #[test]
     fn every_event_is_in_the_log_in_order_and_the_log_verifies() {
         let mut dta = Dta::unlocked("events");
-        let customer = Customer::of(&[&dta], "acme");
+        let customer = TestCustomer::register(&[&dta], "acme");
         let identity = new_identity();
         assert_eq!(customer.client_share(&dta, &identity).status, 200);
         assert_eq!(customer.client_share(&dta, &identity).status, 200);
@@ -64,15 +64,15 @@ mod smoke {
                 .iter()
                 .any(|entry| entry.to_string().contains(&identity))
         );
-        let said = dta.audit_verify().ok();
-        assert!(said.contains(&entries.len().to_string()), "{said}");
+        let printed = dta.audit_verify().ok();
+        assert!(printed.contains(&entries.len().to_string()), "{printed}");
     }
 }
 
 #[test]
 fn a_changed_byte_and_a_cut_log_are_noticed() {
     let mut dta = Dta::unlocked("cut");
-    let _customer = Customer::of(&[&dta], "acme");
+    let _customer = TestCustomer::register(&[&dta], "acme");
     dta.authority.as_mut().unwrap().terminate();
     let journal = dta.path("state/audit/journal");
     let good = std::fs::read(&journal).unwrap();
@@ -85,8 +85,8 @@ fn a_changed_byte_and_a_cut_log_are_noticed() {
         .unwrap();
     changed[at] = b'b';
     std::fs::write(&journal, &changed).unwrap();
-    let said = dta.audit_verify().failed(4);
-    assert!(said.contains("entry"), "{said}");
+    let printed = dta.audit_verify().failed(4);
+    assert!(printed.contains("entry"), "{printed}");
 
     std::fs::write(&journal, &good[..good.len() / 2]).unwrap();
     dta.audit_verify().failed(4);
@@ -97,7 +97,7 @@ fn a_changed_byte_and_a_cut_log_are_noticed() {
 #[test]
 fn refusals_before_a_valid_signature_are_counted_not_logged_one_by_one() {
     let mut dta = Dta::unlocked("counted");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     for _ in 0..3 {
         let mut draft = customer.draft(
             &dta,
@@ -122,7 +122,7 @@ fn refusals_before_a_valid_signature_are_counted_not_logged_one_by_one() {
 #[test]
 fn a_proof_is_made_from_the_log_and_checked_without_it() {
     let mut dta = Dta::unlocked("proved");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let log = dta.arg("state/audit");
     let vkey = dta.arg("out/authority.vkey");
     let old = dta.path("old.checkpoint");
@@ -144,32 +144,35 @@ fn a_proof_is_made_from_the_log_and_checked_without_it() {
     let index = share["index"].to_string();
     let proof = dta.arg("share.tlog-proof");
     prove(&format!("--entry {index:?}"), &proof).ok();
-    let said = check(&format!("--proof {proof:?}")).ok();
+    let printed = check(&format!("--proof {proof:?}")).ok();
     assert!(
-        said.starts_with(&format!("proved: entry {index} of {}", entries.len())),
-        "{said}"
+        printed.starts_with(&format!("proved: entry {index} of {}", entries.len())),
+        "{printed}"
     );
-    assert!(said.contains("\"customer\":\"acme\""), "{said}");
-    let said = prove(&format!("--entry {index:?}"), &proof).failed(6);
-    assert!(said.contains("nothing is ever overwritten"), "{said}");
-    let said = prove("--entry 99999", &dta.arg("none")).failed(4);
-    assert!(said.contains("which do not include entry 99999"), "{said}");
+    assert!(printed.contains("\"customer\":\"acme\""), "{printed}");
+    let printed = prove(&format!("--entry {index:?}"), &proof).failed(6);
+    assert!(printed.contains("nothing is ever overwritten"), "{printed}");
+    let printed = prove("--entry 99999", &dta.arg("none")).failed(4);
+    assert!(
+        printed.contains("which do not include entry 99999"),
+        "{printed}"
+    );
 
     let since = old.display().to_string();
     let grown = dta.arg("grown");
     prove(&format!("--since {since:?}"), &grown).ok();
-    let said = check(&format!("--proof {grown:?} --since {since:?}")).ok();
-    assert!(said.starts_with("proved: the log of "), "{said}");
-    let said = check(&format!("--proof {proof:?} --checkpoint {since:?}")).failed(4);
-    assert!(said.contains("the proof is for a log of"), "{said}");
+    let printed = check(&format!("--proof {grown:?} --since {since:?}")).ok();
+    assert!(printed.starts_with("proved: the log of "), "{printed}");
+    let printed = check(&format!("--proof {proof:?} --checkpoint {since:?}")).failed(4);
+    assert!(printed.contains("the proof is for a log of"), "{printed}");
     let changed = std::fs::read_to_string(&proof)
         .unwrap()
         .replace("index ", "index 1");
     std::fs::write(&proof, changed).unwrap();
-    let said = check(&format!("--proof {proof:?}")).failed(4);
+    let printed = check(&format!("--proof {proof:?}")).failed(4);
     assert!(
-        said.contains("it does not prove that the entry is number 1"),
-        "{said}"
+        printed.contains("it does not prove that the entry is number 1"),
+        "{printed}"
     );
 }
 
@@ -214,10 +217,10 @@ fn a_log_that_a_failed_write_blocked_is_not_opened_until_a_person_clears_it() {
             "audit unblock --log {log:?} --vkey {vkey:?} --anchor {anchor:?}"
         ))
     };
-    let said = unblock().ok();
+    let printed = unblock().ok();
     assert!(
-        said.contains("cleared: syncing entry 9 failed at 2026-11-20T18:48:00.123Z"),
-        "{said}"
+        printed.contains("cleared: syncing entry 9 failed at 2026-11-20T18:48:00.123Z"),
+        "{printed}"
     );
     assert!(unblock().ok().contains("the audit log is not blocked"));
     let last = dta.audit_entries().pop().unwrap();
@@ -229,10 +232,10 @@ fn a_log_that_a_failed_write_blocked_is_not_opened_until_a_person_clears_it() {
 
 #[test]
 fn no_share_that_a_client_received_lacks_its_entry_whenever_the_authority_is_killed() {
-    let moments = kills::moments(15, 1_000, 0..255);
+    let moments = kills::kill_delays(15, 1_000, 0..255);
     let rounds = moments.len();
     let mut dta = Dta::unlocked("loaded");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let mut received = BTreeSet::new();
     for (round, pause) in moments.enumerate() {
         if round > 0 {

@@ -6,15 +6,15 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::api::requests::day;
-use crate::common::customer::{Customer, new_identity};
-use crate::common::process::{Ran, dta as dta_binary};
+use crate::api::bad_requests::day;
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::process::{CommandOutput, dta as dta_binary};
 use crate::common::{Dta, write_private};
 
 /// A stopped D-TA that has issued and refused some requests.
-fn with_a_past(name: &str) -> (Dta, Customer, String) {
+fn with_a_past(name: &str) -> (Dta, TestCustomer, String) {
     let mut dta = Dta::unlocked(name);
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let identity = new_identity();
     assert_eq!(customer.client_share(&dta, &identity).status, 200);
     dta.operator("customer suspend acme").ok();
@@ -31,7 +31,7 @@ fn show(dta: &Dta, what: &str) -> Vec<Value> {
     shown.lines().map(parse).collect()
 }
 
-fn export(dta: &Dta, out: &str, what: &str) -> Ran {
+fn export(dta: &Dta, out: &str, what: &str) -> CommandOutput {
     let log = dta.arg("state/audit");
     let vkey = dta.arg("out/authority.vkey");
     let out = dta.arg(out);
@@ -70,20 +70,26 @@ fn entries_are_shown_by_time_customer_event_outcome_and_holder() {
     );
 
     let log = dta.arg("state/audit");
-    let said = dta
+    let printed = dta
         .dta(&format!("audit show --log {log:?} --event nap"))
         .failed(2);
-    assert!(said.contains("invalid value 'nap' for '--event"), "{said}");
-    let said = dta
+    assert!(
+        printed.contains("invalid value 'nap' for '--event"),
+        "{printed}"
+    );
+    let printed = dta
         .dta(&format!("audit show --log {log:?} --outcome odd"))
         .failed(2);
-    assert!(said.contains("expected good, refused or failed"), "{said}");
+    assert!(
+        printed.contains("expected good, refused or failed"),
+        "{printed}"
+    );
 }
 
 #[test]
 fn a_log_that_is_followed_shows_what_is_issued_from_then_on() {
     let dta = Dta::unlocked("followed");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let mut follower = Command::new(dta_binary())
         .args(["audit", "show", "--log", &dta.arg("state/audit"), "--json"])
         .args(["--vkey", &dta.arg("out/authority.vkey")])
@@ -129,16 +135,16 @@ fn with_the_verifier_key_nothing_is_shown_before_all_of_it_is_verified() {
     bytes[last] ^= 1;
     std::fs::write(&journal, bytes).unwrap();
     assert!(shown("").stdout.contains("ceremony-init"));
-    let ran = shown(&format!("--vkey {vkey:?}"));
-    assert_eq!(ran.stdout, "");
-    ran.failed(4);
+    let output = shown(&format!("--vkey {vkey:?}"));
+    assert_eq!(output.stdout, "");
+    output.failed(4);
 }
 
 #[test]
 fn what_was_signed_is_exported_whole_and_nothing_else_is() {
     use std::os::unix::fs::PermissionsExt;
     let (dta, _, _) = with_a_past("exported");
-    let said = export(&dta, "all.ndjson", "").ok();
+    let printed = export(&dta, "all.ndjson", "").ok();
     let exported = std::fs::read_to_string(dta.path("all.ndjson")).unwrap();
     let log = dta.arg("state/audit");
     assert_eq!(
@@ -147,30 +153,33 @@ fn what_was_signed_is_exported_whole_and_nothing_else_is() {
     );
     let count = exported.lines().count();
     assert!(
-        said.starts_with(&format!("exported: {count} entries")),
-        "{said}"
+        printed.starts_with(&format!("exported: {count} entries")),
+        "{printed}"
     );
     assert!(
-        said.contains(&format!("signed:   {count} entries, root ")),
-        "{said}"
+        printed.contains(&format!("signed:   {count} entries, root ")),
+        "{printed}"
     );
     let mode = std::fs::metadata(dta.path("all.ndjson"))
         .unwrap()
         .permissions()
         .mode();
     assert_eq!(mode & 0o777, 0o600);
-    let said = export(&dta, "all.ndjson", "").failed(6);
-    assert!(said.contains("already exists"), "{said}");
+    let printed = export(&dta, "all.ndjson", "").failed(6);
+    assert!(printed.contains("already exists"), "{printed}");
 
     let csv = "--format csv --customer acme --json";
-    let said: Value = serde_json::from_str(&export(&dta, "acme.csv", csv).ok()).unwrap();
+    let printed: Value = serde_json::from_str(&export(&dta, "acme.csv", csv).ok()).unwrap();
     assert_eq!(
-        (&said["verified"], &said["size"]),
+        (&printed["verified"], &printed["size"]),
         (&true.into(), &count.into())
     );
     let table = std::fs::read_to_string(dta.path("acme.csv")).unwrap();
     let lines: Vec<_> = table.split_terminator("\r\n").collect();
-    assert_eq!(lines.len() as u64, 1 + said["exported"].as_u64().unwrap());
+    assert_eq!(
+        lines.len() as u64,
+        1 + printed["exported"].as_u64().unwrap()
+    );
     assert_eq!(
         lines[0],
         "index,time,event,outcome,customer,key,keyid,op,problem,identity,holders,more"
@@ -190,8 +199,8 @@ fn what_was_signed_is_exported_whole_and_nothing_else_is() {
         .unwrap();
     bytes[at] = b'b';
     std::fs::write(&journal, bytes).unwrap();
-    let said = export(&dta, "bad.ndjson", "").failed(4);
-    assert!(said.contains("/journal: its checksum"), "{said}");
+    let printed = export(&dta, "bad.ndjson", "").failed(4);
+    assert!(printed.contains("/journal: its checksum"), "{printed}");
     assert!(!dta.path("bad.ndjson").exists());
     let left = std::fs::read_dir(dta.path(".")).unwrap();
     let left: Vec<_> = left.map(|file| file.unwrap().file_name()).collect();
@@ -218,7 +227,7 @@ fn asked_on_the_socket(dta: &Dta) -> String {
 fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
     use std::os::unix::fs::PermissionsExt;
     let mut dta = Dta::unlocked("searched");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let identity = new_identity();
     let stranger = new_identity();
     for _ in 0..2 {
@@ -232,21 +241,21 @@ fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
     assert_eq!(customer.send(&dta, &draft).status, 200);
     let key = dta.arg("east.logkey");
     let ask = |yes: &str| dta.operator(&format!("audit export-key --out {key:?} --yes {yes:?}"));
-    let said = ask("another").failed(2);
-    assert!(said.contains("nothing was exported"), "{said}");
+    let printed = ask("another").failed(2);
+    assert!(printed.contains("nothing was exported"), "{printed}");
     assert!(show(&dta, "--event log-key-exported").is_empty());
-    let said = dta
+    let printed = dta
         .operator(&format!("--non-interactive audit export-key --out {key:?}"))
         .failed(2);
-    assert!(said.contains("pass --yes NAME"), "{said}");
+    assert!(printed.contains("pass --yes NAME"), "{printed}");
     ask("searched").ok();
     let mode = std::fs::metadata(&key).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     assert_eq!(show(&dta, "--event log-key-exported").len(), 1);
     let secret: Value = serde_json::from_str(&std::fs::read_to_string(&key).unwrap()).unwrap();
     let secret = secret["key"].as_str().unwrap().to_owned();
-    let said = ask("searched").failed(6);
-    assert!(said.contains("already exists"), "{said}");
+    let printed = ask("searched").failed(6);
+    assert!(printed.contains("already exists"), "{printed}");
     // The key crosses the socket sealed.
     let reply = asked_on_the_socket(&dta);
     assert!(reply.contains("\"ciphertext\""), "{reply}");
@@ -267,22 +276,25 @@ fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
     };
     write_private(&dta.path("identity"), &format!("{identity}\n"));
     let from_file = dta.arg("identity");
-    let said = find(&key, &format!("--identity-file {from_file:?}")).ok();
-    assert!(said.contains("yes: 2 client shares were issued"), "{said}");
-    assert!(said.contains("key:      matches this log"), "{said}");
-    assert!(!said.contains(&identity), "{said}");
+    let printed = find(&key, &format!("--identity-file {from_file:?}")).ok();
     assert!(
-        said.contains("1 entry with time permits, 0 requests"),
-        "{said}"
+        printed.contains("yes: 2 client shares were issued"),
+        "{printed}"
     );
-    let said = find(&key, &format!("--identity {lost:?}")).ok();
+    assert!(printed.contains("key:      matches this log"), "{printed}");
+    assert!(!printed.contains(&identity), "{printed}");
+    assert!(
+        printed.contains("1 entry with time permits, 0 requests"),
+        "{printed}"
+    );
+    let printed = find(&key, &format!("--identity {lost:?}")).ok();
     let left_out =
         "0 entries with time permits, 1 request refused as revoked\nrevoked:  now by acme\n";
-    assert!(said.contains(left_out), "{said}");
-    let said = find(&key, &format!("--identity {stranger:?} --json")).ok();
-    let said: Value = serde_json::from_str(&said).unwrap();
-    assert_eq!(said["found"], serde_json::json!({}));
-    assert_eq!(said["revoked"], serde_json::json!({}));
+    assert!(printed.contains(left_out), "{printed}");
+    let printed = find(&key, &format!("--identity {stranger:?} --json")).ok();
+    let printed: Value = serde_json::from_str(&printed).unwrap();
+    assert_eq!(printed["found"], serde_json::json!({}));
+    assert_eq!(printed["revoked"], serde_json::json!({}));
 
     // Under the wrong key every identity would seem absent, so the key is refused, like another log's key.
     let text = std::fs::read_to_string(&key).unwrap();
@@ -290,35 +302,35 @@ fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
         &dta.path("wrong.logkey"),
         &text.replace(&secret, &"5a".repeat(32)),
     );
-    let ran = find(
+    let output = find(
         &dta.arg("wrong.logkey"),
         &format!("--identity-file {from_file:?}"),
     );
-    assert_eq!(ran.stdout, "");
-    let said = ran.failed(4);
-    assert!(said.contains("is not this log's key"), "{said}");
+    assert_eq!(output.stdout, "");
+    let printed = output.failed(4);
+    assert!(printed.contains("is not this log's key"), "{printed}");
     write_private(
         &dta.path("of-another"),
         &text.replace(dta.authority_id(), &"07".repeat(32)),
     );
-    let said = find(
+    let printed = find(
         &dta.arg("of-another"),
         &format!("--identity-file {from_file:?}"),
     )
     .failed(4);
-    assert!(said.contains("is the key for log dta/0707"), "{said}");
+    assert!(printed.contains("is the key for log dta/0707"), "{printed}");
     write_private(&dta.path("no-key"), "{}");
-    let said = find(
+    let printed = find(
         &dta.arg("no-key"),
         &format!("--identity-file {from_file:?}"),
     )
     .failed(1);
     assert!(
-        said.contains("is not a log key: expected one line"),
-        "{said}"
+        printed.contains("is not a log key: expected one line"),
+        "{printed}"
     );
-    let said = find(&key, "--identity abcd").failed(2);
-    assert!(said.contains("this is not an identity"), "{said}");
-    let said = find(&key, "--non-interactive").failed(2);
-    assert!(said.contains("--identity-file"), "{said}");
+    let printed = find(&key, "--identity abcd").failed(2);
+    assert!(printed.contains("this is not an identity"), "{printed}");
+    let printed = find(&key, "--non-interactive").failed(2);
+    assert!(printed.contains("--identity-file"), "{printed}");
 }

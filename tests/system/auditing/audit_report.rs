@@ -4,16 +4,16 @@
 use std::path::Path;
 use std::process::Command;
 
-use audit::{Event, Log, Options, RefusedRequest, Request};
+use audit::{AuditEvent, AuditLog, IssuanceRequestFields, LogOptions, RefusedRequestFields};
 use serde_json::json;
 
-mod quarter;
+mod planted_misuse;
 
-use crate::common::customer::{Customer, new_identity};
-use crate::common::process::Ran;
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::process::CommandOutput;
 use crate::common::{Dta, copy_directory};
 
-fn report(dta: &Dta, log: &str, out: &str, more: &str) -> Ran {
+fn report(dta: &Dta, log: &str, out: &str, more: &str) -> CommandOutput {
     let log = dta.arg(log);
     let vkey = dta.arg("out/authority.vkey");
     let out = dta.arg(out);
@@ -30,8 +30,8 @@ fn assert_well_formed(page: &Path) {
         .arg(page)
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&read.stderr);
-    assert!(read.status.success(), "{said}");
+    let printed = String::from_utf8_lossy(&read.stderr);
+    assert!(read.status.success(), "{printed}");
 }
 
 /// The part of a page with this id.
@@ -44,7 +44,7 @@ fn section<'a>(page: &'a str, id: &str) -> &'a str {
 fn the_page_of_a_period_says_what_happened_and_whether_the_log_verifies() {
     use std::os::unix::fs::PermissionsExt;
     let mut dta = Dta::unlocked("reported");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     for _ in 0..2 {
         assert_eq!(customer.client_share(&dta, &new_identity()).status, 200);
     }
@@ -59,10 +59,10 @@ fn the_page_of_a_period_says_what_happened_and_whether_the_log_verifies() {
     let first = day(&entries[0]);
     let last = day(&entries[entries.len() - 1]);
     let period = format!("--from {first:?} --to {last:?}");
-    let said = report(&dta, "state/audit", "month.html", &period).ok();
+    let printed = report(&dta, "state/audit", "month.html", &period).ok();
     assert!(
-        said.contains(&format!("period:   {} entries", entries.len())),
-        "{said}"
+        printed.contains(&format!("period:   {} entries", entries.len())),
+        "{printed}"
     );
     let path = dta.path("month.html");
     let mode = std::fs::metadata(&path).unwrap().permissions().mode();
@@ -94,16 +94,19 @@ fn the_page_of_a_period_says_what_happened_and_whether_the_log_verifies() {
     let gaps = section(&page, "gaps");
     assert!(gaps.contains("down without a clean stop"), "{gaps}");
 
-    let said = report(&dta, "state/audit", "month.html", &period).failed(6);
-    assert!(said.contains("already exists"), "{said}");
-    let said = report(
+    let printed = report(&dta, "state/audit", "month.html", &period).failed(6);
+    assert!(printed.contains("already exists"), "{printed}");
+    let printed = report(
         &dta,
         "state/audit",
         "no.html",
         &format!("--from {last:?} --to 2020-01-01"),
     )
     .failed(2);
-    assert!(said.contains("a report must cover 1 to 366 days"), "{said}");
+    assert!(
+        printed.contains("a report must cover 1 to 366 days"),
+        "{printed}"
+    );
 
     // A log that does not verify gets a page too. Both the page and the exit code report the failure.
     copy_directory(&dta.path("state/audit"), &dta.path("changed"));
@@ -124,14 +127,14 @@ fn the_page_of_a_period_says_what_happened_and_whether_the_log_verifies() {
 
 /// A month's log, written with a fake clock. It has three customers, one with a hostile name.
 fn a_month(directory: &Path) -> String {
-    let node = Node::new();
+    let node = TestNodeKey::new();
     let clock = std::sync::Arc::new(MonthClock::default());
-    let options = Options {
+    let options = LogOptions {
         clock: std::sync::Arc::clone(&clock) as _,
-        ..Options::default()
+        ..LogOptions::default()
     };
-    let log = Log::create(directory, &node.key, options, |text| node.sign(text)).unwrap();
-    let request = |customer: &str, number: u64| Request {
+    let log = AuditLog::create(directory, &node.key, options, |text| node.sign(text)).unwrap();
+    let request = |customer: &str, number: u64| IssuanceRequestFields {
         customer: customer.to_owned(),
         key: "k1".to_owned(),
         keyid: "BhJw2PE3zR6qJZvIb0oMcA".to_owned(),
@@ -139,11 +142,11 @@ fn a_month(directory: &Path) -> String {
         expires: 1_795_200_540,
         ticket: None,
     };
-    let participant = |index, holder: &str| audit::Participant {
+    let participant = |index, holder: &str| audit::LoggedHolder {
         index,
         holder: holder.to_owned(),
     };
-    let set = audit::Set {
+    let set = audit::ShareSetInfo {
         set: audit::Hex([0x5e; 16]),
         epoch: 1,
         m: 2,
@@ -155,7 +158,7 @@ fn a_month(directory: &Path) -> String {
         clock.set(day);
         if day.is_multiple_of(10) {
             let config = audit::Hash::from([if day == 20 { 2 } else { 1 }; 32]);
-            let start = Event::Start {
+            let start = AuditEvent::Start {
                 version: "0.1.0".to_owned(),
                 binary: audit::Hash::from([0xb1; 32]),
                 config,
@@ -163,7 +166,7 @@ fn a_month(directory: &Path) -> String {
                 unsigned: None,
             };
             log.append_blocking(start).unwrap();
-            let share = |slot, holder: &str, verdict: &str| Event::UnlockShare {
+            let share = |slot, holder: &str, verdict: &str| AuditEvent::UnlockShare {
                 session: "2f1c".to_owned(),
                 slot,
                 holder: holder.to_owned(),
@@ -175,7 +178,7 @@ fn a_month(directory: &Path) -> String {
                     .unwrap();
             }
             log.append_blocking(share(3, "carol", "accepted")).unwrap();
-            log.append_blocking(Event::Unlocked {
+            log.append_blocking(AuditEvent::Unlocked {
                 session: "2f1c".to_owned(),
                 set: set.clone(),
                 holders: vec![participant(1, "alice"), participant(3, "carol")],
@@ -192,7 +195,7 @@ fn a_month(directory: &Path) -> String {
         ] {
             for _ in 0..count {
                 number += 1;
-                log.append_blocking(Event::ClientShare {
+                log.append_blocking(AuditEvent::ClientShare {
                     request: request(customer, number),
                     identity: audit::Hex([number as u8; 32]),
                 })
@@ -200,7 +203,7 @@ fn a_month(directory: &Path) -> String {
             }
         }
         number += 1;
-        log.append_blocking(Event::TimePermits {
+        log.append_blocking(AuditEvent::TimePermits {
             request: request("acme", number),
             identities: vec![audit::Hex([7; 32]); 20],
             revoked: Vec::new(),
@@ -211,7 +214,7 @@ fn a_month(directory: &Path) -> String {
         .unwrap();
         if day.is_multiple_of(5) {
             number += 1;
-            log.append_blocking(Event::ServerShare {
+            log.append_blocking(AuditEvent::ServerShare {
                 request: request("globex", number),
             })
             .unwrap();
@@ -219,8 +222,8 @@ fn a_month(directory: &Path) -> String {
         for _ in 0..(if day == 24 { 40 } else { day % 2 }) {
             number += 1;
             let signed = request("globex", number);
-            log.append_blocking(Event::Refused {
-                request: RefusedRequest {
+            log.append_blocking(AuditEvent::Refused {
+                request: RefusedRequestFields {
                     customer: signed.customer,
                     key: Some(signed.key),
                     keyid: signed.keyid,
@@ -234,13 +237,13 @@ fn a_month(directory: &Path) -> String {
             })
             .unwrap();
         }
-        log.append_blocking(Event::RefusalCounts {
+        log.append_blocking(AuditEvent::RefusalCounts {
             minute: audit::Timestamp::from_unix_millis(1_795_200_480_000),
             counts: [("unsigned".to_owned(), 3 + day % 4)].into(),
         })
         .unwrap();
         if day % 10 == 9 {
-            log.append_blocking(Event::Stop {
+            log.append_blocking(AuditEvent::Stop {
                 reason: "signal".to_owned(),
             })
             .unwrap();
@@ -259,7 +262,7 @@ fn a_month_of_three_customers_is_drawn_and_a_hostile_name_stays_text() {
     let log = here("audit");
     let vkey = here("vkey");
     let out = here("month.html");
-    let said = crate::common::process::run(
+    let printed = crate::common::process::run(
         &format!(
             "audit report --log {log:?} --vkey {vkey:?} --from 2026-11-01 --to 2026-11-30 \
              --out {out:?} --json"
@@ -267,8 +270,8 @@ fn a_month_of_three_customers_is_drawn_and_a_hostile_name_stays_text() {
         &[],
     )
     .ok();
-    let said: serde_json::Value = serde_json::from_str(&said).unwrap();
-    assert_eq!(said["verified"], json!(true));
+    let printed: serde_json::Value = serde_json::from_str(&printed).unwrap();
+    assert_eq!(printed["verified"], json!(true));
     let path = directory.path().join("month.html");
     assert_well_formed(&path);
     let page = std::fs::read_to_string(&path).unwrap();
@@ -359,22 +362,22 @@ fn a_browser_shows(page: &Path, directory: &Path) {
 }
 
 /// A key that signs like an HSM.
-pub(crate) struct Node {
+pub(crate) struct TestNodeKey {
     pair: aws_lc_rs::signature::Ed25519KeyPair,
     pub(crate) key: audit::VerifierKey,
 }
 
-impl Node {
+impl TestNodeKey {
     pub(crate) fn new() -> Self {
-        Self::of_authority(7)
+        Self::for_authority(7)
     }
 
-    pub(crate) fn of_authority(authority: u8) -> Self {
+    pub(crate) fn for_authority(authority: u8) -> Self {
         use aws_lc_rs::signature::KeyPair;
         let pair = aws_lc_rs::signature::Ed25519KeyPair::from_seed_unchecked(&[7; 32]).unwrap();
         let public = pair.public_key().as_ref().try_into().unwrap();
         let key =
-            audit::VerifierKey::ed25519(audit::Origin::of_authority(&[authority; 32]), &public);
+            audit::VerifierKey::ed25519(audit::LogOrigin::of_authority(&[authority; 32]), &public);
         Self { pair, key }
     }
 
@@ -399,11 +402,11 @@ impl MonthClock {
 }
 
 impl audit::Clock for MonthClock {
-    fn now(&self) -> audit::Reading {
+    fn now(&self) -> audit::ClockReading {
         // 2026-11-01T12:00:00Z
         const NOON: u64 = 1_793_534_400_000;
         let passed = self.0.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
-        audit::Reading {
+        audit::ClockReading {
             wall: audit::Timestamp::from_unix_millis(NOON + passed),
             monotonic_millis: passed,
         }
@@ -414,7 +417,7 @@ impl audit::Clock for MonthClock {
 fn a_share_after_a_lock_fails_verify_and_heads_the_report() {
     let mut dta = Dta::unlocked("story");
     assert_eq!(
-        Customer::of(&[&dta], "acme")
+        TestCustomer::register(&[&dta], "acme")
             .client_share(&dta, &new_identity())
             .status,
         200
@@ -427,10 +430,10 @@ fn a_share_after_a_lock_fails_verify_and_heads_the_report() {
         .find(|entry| entry["event"] == "client-share")
         .unwrap();
     let vkey = std::fs::read_to_string(dta.path("out/authority.vkey")).unwrap();
-    let (log, _) = audit::Log::open(
+    let (log, _) = audit::AuditLog::open(
         &dta.path("state/audit"),
         &vkey.trim().parse().unwrap(),
-        audit::Options::default(),
+        audit::LogOptions::default(),
     )
     .unwrap();
     let index = log
@@ -459,12 +462,12 @@ fn a_share_after_a_lock_fails_verify_and_heads_the_report() {
     ))
     .failed(4);
     let page = std::fs::read_to_string(out).unwrap();
-    for said in [
+    for printed in [
         "an IMPOSSIBLE history",
         "the authority was sealed",
         vkey.trim(),
         dta.dta("--version").ok().trim(),
     ] {
-        assert!(page.contains(said), "{said}");
+        assert!(page.contains(printed), "{printed}");
     }
 }

@@ -1,11 +1,11 @@
 //! A witness for a running D-TA, online and by files, and an auditor who requires its cosignature.
 
-use crate::common::customer::{Customer, new_identity};
-use crate::common::process::Ran;
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::process::CommandOutput;
 use crate::common::{Dta, copy_directory};
 
 /// `dta audit witness cosign` with the test's keys.
-fn cosign(dta: &Dta, out: &str, source: &str) -> Ran {
+fn cosign(dta: &Dta, out: &str, source: &str) -> CommandOutput {
     let witness = dta.arg("witness");
     let vkey = dta.arg("out/authority.vkey");
     let out = dta.arg(out);
@@ -17,7 +17,7 @@ fn cosign(dta: &Dta, out: &str, source: &str) -> Ran {
 #[test]
 fn a_witness_cosigns_what_grew_by_log_and_by_file_and_verify_demands_it() {
     let mut dta = Dta::unlocked("witnessed");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let witness = dta.arg("witness");
     let new_key = || {
         let name = "witness.example/one";
@@ -25,20 +25,26 @@ fn a_witness_cosigns_what_grew_by_log_and_by_file_and_verify_demands_it() {
             "audit witness new-key --name {name:?} --out {witness:?}"
         ))
     };
-    let said = new_key().ok();
-    assert!(said.contains("public:  witness.example/one+"), "{said}");
+    let printed = new_key().ok();
+    assert!(
+        printed.contains("public:  witness.example/one+"),
+        "{printed}"
+    );
     new_key().failed(6);
     dta.operator("lock").ok();
     dta.authority.as_mut().unwrap().terminate();
 
     let log = dta.arg("state/audit");
-    let said = cosign(&dta, "first", &format!("--log {log:?}")).failed(6);
-    assert!(said.contains("has never cosigned this log"), "{said}");
-    let said = cosign(&dta, "first", &format!("--log {log:?} --begin")).ok();
-    assert!(said.contains("this is the first checkpoint"), "{said}");
+    let printed = cosign(&dta, "first", &format!("--log {log:?}")).failed(6);
+    assert!(printed.contains("has never cosigned this log"), "{printed}");
+    let printed = cosign(&dta, "first", &format!("--log {log:?} --begin")).ok();
+    assert!(
+        printed.contains("this is the first checkpoint"),
+        "{printed}"
+    );
     cosign(&dta, "first", &format!("--log {log:?}")).failed(6);
-    let said = cosign(&dta, "again", &format!("--log {log:?} --begin")).failed(6);
-    assert!(said.contains("leave out --begin"), "{said}");
+    let printed = cosign(&dta, "again", &format!("--log {log:?} --begin")).failed(6);
+    assert!(printed.contains("leave out --begin"), "{printed}");
     let before = dta.path("before");
     copy_directory(&dta.path("state/audit"), &before);
 
@@ -51,26 +57,29 @@ fn a_witness_cosigns_what_grew_by_log_and_by_file_and_verify_demands_it() {
     let vkey = dta.arg("out/authority.vkey");
     let proof = dta.arg("proof");
     let checkpoint = dta.arg("state/audit/checkpoint");
-    let said = cosign(&dta, "second", &format!("--checkpoint {checkpoint:?}")).failed(4);
-    assert!(said.contains("there is no proof that the log of"), "{said}");
+    let printed = cosign(&dta, "second", &format!("--checkpoint {checkpoint:?}")).failed(4);
+    assert!(
+        printed.contains("there is no proof that the log of"),
+        "{printed}"
+    );
     dta.dta(&format!(
         "audit prove --log {log:?} --vkey {vkey:?} --since {first:?} --out {proof:?}"
     ))
     .ok();
-    let said = cosign(
+    let printed = cosign(
         &dta,
         "second",
         &format!("--checkpoint {checkpoint:?} --proof {proof:?}"),
     )
     .ok();
-    assert!(said.contains("entries, all unchanged"), "{said}");
+    assert!(printed.contains("entries, all unchanged"), "{printed}");
 
     // An earlier copy of the log counts as truncated.
     let cut = before.display().to_string();
-    let said = cosign(&dta, "third", &format!("--log {cut:?}")).failed(4);
+    let printed = cosign(&dta, "third", &format!("--log {cut:?}")).failed(4);
     assert!(
-        said.contains("the checkpoint is old, or the log was truncated"),
-        "{said}"
+        printed.contains("the checkpoint is old, or the log was truncated"),
+        "{printed}"
     );
     assert!(!dta.path("third").exists());
 
@@ -92,15 +101,15 @@ fn a_witness_cosigns_what_grew_by_log_and_by_file_and_verify_demands_it() {
         dta.dta(&all)
     };
     let second = dta.arg("second");
-    let said = verify(&[&first, &second]).ok();
+    let printed = verify(&[&first, &second]).ok();
     assert!(
-        said.contains("entries by witness.example/one at 20"),
-        "{said}"
+        printed.contains("entries by witness.example/one at 20"),
+        "{printed}"
     );
-    let said = verify(&[&checkpoint]).failed(4);
+    let printed = verify(&[&checkpoint]).failed(4);
     assert!(
-        said.contains("it has no cosignature from the witness"),
-        "{said}"
+        printed.contains("it has no cosignature from the witness"),
+        "{printed}"
     );
     verify(&[]).failed(2);
     let changed = std::fs::read_to_string(&second).unwrap();
@@ -108,9 +117,9 @@ fn a_witness_cosigns_what_grew_by_log_and_by_file_and_verify_demands_it() {
     let byte = if &changed[at..=at] == "A" { "B" } else { "A" };
     let changed = format!("{}{byte}{}", &changed[..at], &changed[at + 1..]);
     std::fs::write(dta.path("changed"), changed).unwrap();
-    let said = verify(&[&dta.arg("changed")]).failed(4);
+    let printed = verify(&[&dta.arg("changed")]).failed(4);
     assert!(
-        said.contains("the witness's cosignature is invalid"),
-        "{said}"
+        printed.contains("the witness's cosignature is invalid"),
+        "{printed}"
     );
 }

@@ -1,9 +1,9 @@
 //! The audit log, as auditors and witnesses read it.
 
-mod audit_files;
 mod audit_log;
-mod audit_older;
 mod audit_reading;
 mod audit_report;
 mod audit_witness;
-mod seen_log;
+mod bad_input_files;
+mod older_checkpoint;
+mod rollback_detection;

@@ -7,15 +7,15 @@ use ceremony::keys::HolderSecrets;
 use ceremony::keys::passphrase::Passphrase;
 
 use crate::common::arguments::{IntoArguments, to_line};
-use crate::common::process::Ran;
+use crate::common::process::CommandOutput;
 use crate::common::{Dta, copy_directory, write_holder};
 use crate::storage::backup::{lose_the_disk, restore};
 
 const HOLDERS: [&str; 3] = ["ann", "bea", "cleo"];
 
-/// A D-TA that is founded but not started, with one unlock holder and a 2-of-3 admin set: ann, bea and cleo.
-pub fn founded(name: &str) -> Dta {
-    let dta = planned(name);
+/// A D-TA that is initialised but not started, with one unlock holder and a 2-of-3 admin set: ann, bea and cleo.
+pub fn initialised_dta(name: &str) -> Dta {
+    let dta = planned_dta(name);
     let so_pin = dta.hsm.so_pin_path().display().to_string();
     run_ceremony(&dta, &["--so-pin-file", &so_pin]).ok();
     // Each holder takes their own share away. The admin shares are stored apart from the others.
@@ -24,7 +24,7 @@ pub fn founded(name: &str) -> Dta {
     let admin = manifest["manifest"]["admin"]["set_id"].as_str().unwrap();
     std::fs::create_dir(dta.path("admin-1")).unwrap();
     for index in 1..=HOLDERS.len() {
-        let name = dta.dealt(&format!("{admin}-1-{index}-1.share"));
+        let name = dta.ceremony_file(&format!("{admin}-1-{index}-1.share"));
         let from = dta.path(&name);
         let to = dta.path(&name.replace("out/", "admin-1/"));
         std::fs::rename(from, to).unwrap();
@@ -32,7 +32,7 @@ pub fn founded(name: &str) -> Dta {
     dta
 }
 
-pub fn planned(name: &str) -> Dta {
+pub fn planned_dta(name: &str) -> Dta {
     let dta = Dta::before_the_ceremony(name, 1, 1);
     write_plan(&dta, "plan.toml", &HOLDERS);
     dta
@@ -74,7 +74,7 @@ pub fn follow_the_set_in_force(dta: &Dta, file: &str) {
     std::fs::write(dta.path(file), plan.replacen("plan = 1\n", &follows, 1)).unwrap();
 }
 
-fn run_ceremony(dta: &Dta, more: &[&str]) -> Ran {
+fn run_ceremony(dta: &Dta, more: &[&str]) -> CommandOutput {
     let mut arguments = dta.ceremony_arguments();
     arguments.extend(more.iter().map(|&word| word.to_owned()));
     for holder in HOLDERS {
@@ -86,7 +86,7 @@ fn run_ceremony(dta: &Dta, more: &[&str]) -> Ran {
 }
 
 /// `dta ceremony admin COMMAND` on this D-TA.
-pub fn admin(dta: &Dta, command: &str, more: impl IntoArguments) -> Ran {
+pub fn admin(dta: &Dta, command: &str, more: impl IntoArguments) -> CommandOutput {
     let state = dta.path("state");
     let hsm = dta.hsm.config_path();
     let more = to_line(more);
@@ -96,7 +96,7 @@ pub fn admin(dta: &Dta, command: &str, more: impl IntoArguments) -> Ran {
 }
 
 /// The flags for these holders with their shares in `dir`.
-pub fn with_shares(dta: &Dta, holders: &[&str], dir: &str) -> Vec<String> {
+pub fn share_flags(dta: &Dta, holders: &[&str], dir: &str) -> Vec<String> {
     let mut flags = Vec::new();
     for holder in holders {
         let share = share_of(dta, holder, dir).display().to_string();
@@ -123,34 +123,34 @@ pub fn share_of(dta: &Dta, holder: &str, dir: &str) -> PathBuf {
         .unwrap()
 }
 
-pub fn words(flags: &[String]) -> Vec<&str> {
+pub fn as_strs(flags: &[String]) -> Vec<&str> {
     flags.iter().map(String::as_str).collect()
 }
 
 #[test]
 fn the_so_pin_is_asked_for_by_a_plan_with_an_admin_set_and_a_wrong_one_costs_nothing_but_a_try() {
-    let dta = planned("sopin");
-    let said = run_ceremony(&dta, &[]).failed(2);
-    assert!(said.contains("pass --so-pin-file"), "{said}");
+    let dta = planned_dta("sopin");
+    let printed = run_ceremony(&dta, &[]).failed(2);
+    assert!(printed.contains("pass --so-pin-file"), "{printed}");
     crate::common::write_private(&dta.path("wrong"), "00000000");
-    let said = run_ceremony(&dta, &["--so-pin-file", &dta.arg("wrong")]).failed(5);
+    let printed = run_ceremony(&dta, &["--so-pin-file", &dta.arg("wrong")]).failed(5);
     assert!(
-        said.contains("refused the security officer's PIN"),
-        "{said}"
+        printed.contains("refused the security officer's PIN"),
+        "{printed}"
     );
-    assert!(said.contains("try: do not guess"), "{said}");
+    assert!(printed.contains("try: do not guess"), "{printed}");
     assert!(!dta.path("state").exists() && !dta.path("out").exists());
     std::fs::set_permissions(dta.path("wrong"), PermissionsExt::from_mode(0o644)).unwrap();
-    let said = run_ceremony(&dta, &["--so-pin-file", &dta.arg("wrong")]).failed(5);
+    let printed = run_ceremony(&dta, &["--so-pin-file", &dta.arg("wrong")]).failed(5);
     assert!(
-        said.contains("has mode 0644, expected 0600 or 0400"),
-        "{said}"
+        printed.contains("has mode 0644, expected 0600 or 0400"),
+        "{printed}"
     );
 }
 
 #[test]
 fn a_locked_out_user_is_let_in_again_by_the_admin_set_and_the_d_ta_unlocks_as_before() {
-    let mut dta = founded("locked");
+    let mut dta = initialised_dta("locked");
     let status = admin(&dta, "status", "").ok();
     assert!(
         status.contains("number 1, 2 of 3") && status.contains("follows it"),
@@ -161,33 +161,33 @@ fn a_locked_out_user_is_let_in_again_by_the_admin_set_and_the_d_ta_unlocks_as_be
     let pin_file = dta.hsm.directory().join("pin");
     let lost = std::fs::read_to_string(&pin_file).unwrap();
     std::fs::remove_file(&pin_file).unwrap();
-    let people = with_shares(&dta, &["ann", "cleo"], "admin-1");
+    let people = share_flags(&dta, &["ann", "cleo"], "admin-1");
     let new_pin = dta.arg("new-pin");
     let out = dta.arg("admin-2");
     let flags = format!("--user-pin-out {new_pin:?} --out {out:?} --json");
-    let said = admin(&dta, "reset-pin", &format!("{flags} {}", to_line(&people))).ok();
-    let said: serde_json::Value = serde_json::from_str(&said).unwrap();
+    let printed = admin(&dta, "reset-pin", &format!("{flags} {}", to_line(&people))).ok();
+    let printed: serde_json::Value = serde_json::from_str(&printed).unwrap();
     assert_eq!(
-        (&said["number"], &said["waived"][0]),
+        (&printed["number"], &printed["waived"][0]),
         (&2.into(), &"bea".into())
     );
 
     // It never overwrites a file, and never accepts shares of the previous set.
-    let said = admin(&dta, "reset-pin", &format!("{flags} {}", to_line(&people))).failed(6);
-    assert!(said.contains("new-pin already exists"), "{said}");
-    let said = admin(
+    let printed = admin(&dta, "reset-pin", &format!("{flags} {}", to_line(&people))).failed(6);
+    assert!(printed.contains("new-pin already exists"), "{printed}");
+    let printed = admin(
         &dta,
         "renew",
         &format!("--out {:?} {}", dta.arg("admin-3"), to_line(&people)),
     )
     .failed(4);
     assert!(
-        said.contains("this share is from epoch 1, which epoch 2 has replaced"),
-        "{said}"
+        printed.contains("this share is from epoch 1, which epoch 2 has replaced"),
+        "{printed}"
     );
     assert!(
-        said.contains("only 0 of the 2 shares needed for admin set 2 were entered"),
-        "{said}"
+        printed.contains("only 0 of the 2 shares needed for admin set 2 were entered"),
+        "{printed}"
     );
 
     // Nobody has installed the new PIN, and no try is spent on the old one.
@@ -201,8 +201,11 @@ fn a_locked_out_user_is_let_in_again_by_the_admin_set_and_the_d_ta_unlocks_as_be
 
     std::fs::rename(dta.path("new-pin"), &pin_file).unwrap();
     dta.start();
-    let said = admin(&dta, "status", "").failed(6);
-    assert!(said.contains("try: stop the authority first"), "{said}");
+    let printed = admin(&dta, "status", "").failed(6);
+    assert!(
+        printed.contains("try: stop the authority first"),
+        "{printed}"
+    );
     dta.unlock(&[1]);
     dta.audit_verify().ok();
     let entries = dta.audit_entries();
@@ -219,8 +222,8 @@ fn a_locked_out_user_is_let_in_again_by_the_admin_set_and_the_d_ta_unlocks_as_be
 
 #[test]
 fn the_set_goes_to_other_holders_by_a_plan() {
-    let dta = founded("others");
-    let people = with_shares(&dta, &["ann", "bea"], "admin-1");
+    let dta = initialised_dta("others");
+    let people = share_flags(&dta, &["ann", "bea"], "admin-1");
     let plan = std::fs::read_to_string(dta.path("plan.toml")).unwrap();
     // Two of them, both needed.
     let (before, admin_table) = plan.split_once("[admin]").unwrap();
@@ -245,19 +248,19 @@ fn the_set_goes_to_other_holders_by_a_plan() {
             &format!("{flags} {pin_file} {}", to_line(&people)),
         )
     };
-    let said = renewed(&format!("ann:2={pin}")).failed(2);
+    let printed = renewed(&format!("ann:2={pin}")).failed(2);
     assert!(
-        said.contains(
+        printed.contains(
             "a PIN was given for copy 2 of the share for ann, but the new set has no such copy"
         ),
-        "{said}"
+        "{printed}"
     );
-    let said = renewed(&format!("ann:1={pin}")).ok();
+    let printed = renewed(&format!("ann:1={pin}")).ok();
     assert!(
-        said.contains("the next one is for ann, bea, without cleo, 2 of 2"),
-        "{said}"
+        printed.contains("the next one is for ann, bea, without cleo, 2 of 2"),
+        "{printed}"
     );
-    assert!(said.contains("number 2, 2 of 2"), "{said}");
+    assert!(printed.contains("number 2, 2 of 2"), "{printed}");
     let status = admin(&dta, "status", "--json").ok();
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     assert_eq!(
@@ -265,17 +268,17 @@ fn the_set_goes_to_other_holders_by_a_plan() {
         (&2.into(), &2.into(), &2.into())
     );
     assert_eq!(status["hsms"][0]["settled"], true);
-    let said = admin(&dta, "finish", &people).ok();
-    let said = Vec::from_iter(said.split_whitespace()).join(" ");
+    let printed = admin(&dta, "finish", &people).ok();
+    let printed = Vec::from_iter(printed.split_whitespace()).join(" ");
     let set = status["set_id"].as_str().unwrap();
     let wanted =
         format!("Nothing to finish: every HSM you named follows admin set {set}, number 2.");
-    assert!(said.contains(&wanted), "{said}");
+    assert!(printed.contains(&wanted), "{printed}");
 
-    let people = with_shares(&dta, &["ann", "bea"], "admin-2");
+    let people = share_flags(&dta, &["ann", "bea"], "admin-2");
     let share = share_of(&dta, "ann", "admin-2");
     let share_pin = format!("{}={pin}", share.display());
-    let said = admin(
+    let printed = admin(
         &dta,
         "renew",
         &format!(
@@ -285,13 +288,13 @@ fn the_set_goes_to_other_holders_by_a_plan() {
         ),
     )
     .ok();
-    assert!(said.contains("number 3, 2 of 2"), "{said}");
+    assert!(printed.contains("number 3, 2 of 2"), "{printed}");
 }
 
 #[test]
 fn a_plan_for_the_next_admin_set_needs_its_approvers_and_is_good_for_one_set() {
-    let dta = founded("signed");
-    let people = with_shares(&dta, &["ann", "bea"], "admin-1");
+    let dta = initialised_dta("signed");
+    let people = share_flags(&dta, &["ann", "bea"], "admin-1");
     // The same holders again, with a plan that two people approve.
     write_plan(&dta, "next.toml", &HOLDERS);
     let mut approvers = String::from("\n[approval]\nm = 2\n");
@@ -310,41 +313,44 @@ fn a_plan_for_the_next_admin_set_needs_its_approvers_and_is_good_for_one_set() {
     let approve = |name: &str| {
         let key = dta.arg(&format!("{name}.holder"));
         let passphrase_file = dta.arg("passphrase");
-        let said = dta
+        let printed = dta
             .dta(&format!(
                 "ceremony approve {plan:?} --holder-key {key:?} --json --out {:?} \
                  --passphrase-file {passphrase_file:?}",
                 dta.arg(".")
             ))
             .ok();
-        let said: serde_json::Value = serde_json::from_str(&said).unwrap();
-        said["approval"].as_str().unwrap().to_owned()
+        let printed: serde_json::Value = serde_json::from_str(&printed).unwrap();
+        printed["approval"].as_str().unwrap().to_owned()
     };
     let renew = |approvals: &[String]| {
         let mut flags = vec!["--plan", &plan, "--out", &out];
         for approval in approvals {
             flags.extend(["--approval", approval]);
         }
-        admin(&dta, "renew", &[&flags[..], &words(&people)].concat())
+        admin(&dta, "renew", &[&flags[..], &as_strs(&people)].concat())
     };
 
     // The plan is not tied to the current set: the `follows` line is missing.
     let approvals = ["xena", "yves"].map(approve);
-    let said = renew(&approvals).failed(6);
+    let printed = renew(&approvals).failed(6);
     assert!(
-        said.contains("the plan does not follow the current admin set"),
-        "{said}"
+        printed.contains("the plan does not follow the current admin set"),
+        "{printed}"
     );
     follow_the_set_in_force(&dta, "next.toml");
-    let said = renew(&approvals).failed(4);
-    assert!(said.contains("xena approved a different plan"), "{said}");
-    let approvals = ["xena", "yves"].map(approve);
-    let said = renew(&approvals[..1]).failed(4);
+    let printed = renew(&approvals).failed(4);
     assert!(
-        said.contains("the plan needs 2 approvals of this exact file but has 1 (xena)"),
-        "{said}"
+        printed.contains("xena approved a different plan"),
+        "{printed}"
     );
-    let said = admin(
+    let approvals = ["xena", "yves"].map(approve);
+    let printed = renew(&approvals[..1]).failed(4);
+    assert!(
+        printed.contains("the plan needs 2 approvals of this exact file but has 1 (xena)"),
+        "{printed}"
+    );
+    let printed = admin(
         &dta,
         "reset-pin",
         &format!(
@@ -354,7 +360,7 @@ fn a_plan_for_the_next_admin_set_needs_its_approvers_and_is_good_for_one_set() {
         ),
     )
     .failed(4);
-    assert!(said.contains("the plan needs 2 approvals"), "{said}");
+    assert!(printed.contains("the plan needs 2 approvals"), "{printed}");
     assert!(!dta.path("new-pin").exists());
     let used = |dta: &Dta| {
         let entries = dta.audit_entries().into_iter();
@@ -363,30 +369,33 @@ fn a_plan_for_the_next_admin_set_needs_its_approvers_and_is_good_for_one_set() {
     };
     assert!(used(&dta).is_empty(), "no share was asked for");
 
-    let said = renew(&approvals).ok();
+    let printed = renew(&approvals).ok();
     assert!(
-        said.contains("approved by xena, yves; 2 approvals are needed"),
-        "{said}"
+        printed.contains("approved by xena, yves; 2 approvals are needed"),
+        "{printed}"
     );
     let entry = &used(&dta)[0];
     assert_eq!(entry["approved_by"], serde_json::json!(["xena", "yves"]));
     assert!(entry["plan"].is_string(), "{entry}");
     // The approved plan was valid for one set only.
-    let said = renew(&approvals).failed(6);
+    let printed = renew(&approvals).failed(6);
     assert!(
-        said.contains("the plan does not follow the current admin set"),
-        "{said}"
+        printed.contains("the plan does not follow the current admin set"),
+        "{printed}"
     );
     // It cannot found a D-TA either.
     let mut found = dta.ceremony_arguments();
     found[2] = plan.clone();
-    let said = dta.dta(&found).failed(4);
-    assert!(said.contains("approvals of this exact file"), "{said}");
+    let printed = dta.dta(&found).failed(4);
+    assert!(
+        printed.contains("approvals of this exact file"),
+        "{printed}"
+    );
 }
 
 #[test]
 fn a_reshare_to_people_who_have_the_so_pin_is_refused_by_check_and_by_the_authority() {
-    let mut dta = founded("apart");
+    let mut dta = initialised_dta("apart");
     dta.start();
     dta.unlock(&[1]);
     let hash = dta.operator("ceremony reshare --hash").ok();
@@ -420,16 +429,16 @@ fn a_reshare_to_people_who_have_the_so_pin_is_refused_by_check_and_by_the_author
     dta.dta(&format!("ceremony check {both:?}")).ok();
     let wanted = "2 of the planned unlock holders are in admin set 1, which holds the SO PIN: with unlock M = 2 and \
                   admin M = 2 they could open both sets alone, which is never allowed";
-    let flat = |said: String| said.split_whitespace().collect::<Vec<_>>().join(" ");
-    let said = flat(dta.operator(&format!("ceremony check {both:?}")).failed(6));
-    assert!(said.contains(wanted), "{said}");
-    assert!(said.contains("dta ceremony admin renew"), "{said}");
-    let said = dta.operator(&format!("ceremony reshare {both:?} --open"));
-    let said = flat(said.failed(6));
-    assert!(said.contains(wanted), "{said}");
-    let said = flat(dta.operator(&format!("ceremony check {one:?}")).failed(6));
+    let flat = |printed: String| printed.split_whitespace().collect::<Vec<_>>().join(" ");
+    let printed = flat(dta.operator(&format!("ceremony check {both:?}")).failed(6));
+    assert!(printed.contains(wanted), "{printed}");
+    assert!(printed.contains("dta ceremony admin renew"), "{printed}");
+    let printed = dta.operator(&format!("ceremony reshare {both:?} --open"));
+    let printed = flat(printed.failed(6));
+    assert!(printed.contains(wanted), "{printed}");
+    let printed = flat(dta.operator(&format!("ceremony check {one:?}")).failed(6));
     let wanted = "ann would be in two sets: the planned unlock set and the current admin set";
-    assert!(said.contains(wanted), "{said}");
+    assert!(printed.contains(wanted), "{printed}");
     let plan = std::fs::read_to_string(&one).unwrap();
     let meant = "plan = 1\nsome_hold_two = \"some people hold shares of two sets\"\n";
     std::fs::write(&one, plan.replacen("plan = 1\n", meant, 1)).unwrap();
@@ -443,22 +452,22 @@ fn a_reshare_to_people_who_have_the_so_pin_is_refused_by_check_and_by_the_author
 
 #[test]
 fn a_rehearsal_ends_with_a_login_by_the_so_pin_of_the_admin_set() {
-    let dta = planned("trial");
-    let said = dta
+    let dta = planned_dta("trial");
+    let printed = dta
         .dta(&format!("ceremony rehearse {:?}", dta.arg("plan.toml")))
         .ok();
-    let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
+    let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
     let wanted =
         "2 admin holders opened their share files again, and the SO PIN from their shares logs in";
-    assert!(said.contains(wanted), "{said}");
-    assert!(said.contains("REHEARSAL passed"), "{said}");
+    assert!(printed.contains(wanted), "{printed}");
+    assert!(printed.contains("REHEARSAL passed"), "{printed}");
 }
 
 #[test]
 fn a_d_ta_without_an_admin_set_says_so() {
-    let dta = Dta::found("without", 1, 1);
-    let said = admin(&dta, "status", "").failed(6);
-    assert!(said.contains("this D-TA has no admin set"), "{said}");
+    let dta = Dta::initialise("without", 1, 1);
+    let printed = admin(&dta, "status", "").failed(6);
+    assert!(printed.contains("this D-TA has no admin set"), "{printed}");
 }
 
 pub fn mode(path: &Path) -> u32 {
@@ -467,8 +476,8 @@ pub fn mode(path: &Path) -> u32 {
 
 #[test]
 fn a_renewed_share_is_made_on_paper_and_renews_the_set_again() {
-    let dta = founded("paper");
-    let mut people = with_shares(&dta, &["ann", "bea"], "admin-1");
+    let dta = initialised_dta("paper");
+    let mut people = share_flags(&dta, &["ann", "bea"], "admin-1");
     let scan = dta.arg("scan.txt");
     let renew = |copy: &str| {
         let onto = format!("{copy}=paper");
@@ -512,7 +521,7 @@ fn a_renewed_share_is_made_on_paper_and_renews_the_set_again() {
 
     // ann brings the scan instead of her old share.
     people[1] = scan;
-    people.splice(6.., with_shares(&dta, &["bea"], "admin-2"));
+    people.splice(6.., share_flags(&dta, &["bea"], "admin-2"));
     let out = dta.arg("admin-3");
     admin(
         &dta,
@@ -523,8 +532,8 @@ fn a_renewed_share_is_made_on_paper_and_renews_the_set_again() {
 }
 
 /// `renew` or `reset-pin`, by ann and bea with their shares of the first set.
-fn use_first_set(dta: &Dta, command: &str) -> Ran {
-    let mut flags = with_shares(dta, &["ann", "bea"], "admin-1");
+fn use_first_set(dta: &Dta, command: &str) -> CommandOutput {
+    let mut flags = share_flags(dta, &["ann", "bea"], "admin-1");
     flags.extend(["--out".to_owned(), dta.arg("admin-2")]);
     if command == "reset-pin" {
         flags.extend(["--user-pin-out".to_owned(), dta.arg("new-pin")]);
@@ -535,8 +544,11 @@ fn use_first_set(dta: &Dta, command: &str) -> Ran {
 #[track_caller]
 fn assert_changes_are_refused(dta: &Dta, code: i32, wanted: &[&str]) {
     for command in ["renew", "reset-pin"] {
-        let said = use_first_set(dta, command).failed(code);
-        assert!(wanted.iter().all(|part| said.contains(part)), "{said}");
+        let printed = use_first_set(dta, command).failed(code);
+        assert!(
+            wanted.iter().all(|part| printed.contains(part)),
+            "{printed}"
+        );
     }
     assert!(!dta.path("new-pin").exists());
 }
@@ -544,14 +556,14 @@ fn assert_changes_are_refused(dta: &Dta, code: i32, wanted: &[&str]) {
 /// A renewal needs the first set's SO PIN, and warns unless the user PIN logs in.
 #[track_caller]
 fn assert_the_pins_are_as_founded(dta: &Dta) {
-    let ran = use_first_set(dta, "renew");
-    assert!(!ran.stderr.contains("cannot check"), "{ran:?}");
-    ran.ok();
+    let output = use_first_set(dta, "renew");
+    assert!(!output.stderr.contains("cannot check"), "{output:?}");
+    output.ok();
 }
 
 #[test]
 fn a_replaced_machine_changes_no_pin() {
-    let mut dta = founded("replaced");
+    let mut dta = initialised_dta("replaced");
     copy_directory(&dta.path("state"), &dta.path("replaced"));
     std::fs::set_permissions(dta.path("replaced"), PermissionsExt::from_mode(0o700)).unwrap();
     dta.start();
@@ -588,7 +600,7 @@ fn a_replaced_machine_changes_no_pin() {
 
 #[test]
 fn a_restored_machine_changes_no_pin_before_its_first_unlock() {
-    let mut dta = founded("restored");
+    let mut dta = initialised_dta("restored");
     dta.start();
     dta.unlock(&[1]);
     dta.operator(&format!("backup --out {:?}", dta.arg("one.backup")))
@@ -606,14 +618,14 @@ fn a_restored_machine_changes_no_pin_before_its_first_unlock() {
     dta.start_authority();
     dta.unlock(&[1]);
     dta.authority.take().unwrap().terminate();
-    let people = with_shares(&dta, &["ann", "bea"], "admin-1");
+    let people = share_flags(&dta, &["ann", "bea"], "admin-1");
     admin(&dta, "finish", &people).ok();
     assert_the_pins_are_as_founded(&dta);
 }
 
 #[test]
 fn finish_takes_over_no_token_with_another_d_tas_checkpoint() {
-    let mut dta = founded("shared");
+    let mut dta = initialised_dta("shared");
     // Without the admin set's note, the token looks new. SoftHSM2 keeps each object in a file.
     dta.hsm.stop();
     let tokens = dta.hsm.token_directory();
@@ -622,17 +634,17 @@ fn finish_takes_over_no_token_with_another_d_tas_checkpoint() {
     dta.hsm.start_with(crate::common::process::dta()).unwrap();
     dta.hsm.client().put_data("dta-log-07", b"{}").unwrap();
 
-    let people = with_shares(&dta, &["ann", "bea"], "admin-1");
+    let people = share_flags(&dta, &["ann", "bea"], "admin-1");
     let so_pin = dta.hsm.so_pin_path().display().to_string();
-    let said = admin(
+    let printed = admin(
         &dta,
         "finish",
         &format!("--so-pin-file {so_pin:?} {}", to_line(&people)),
     )
     .failed(6);
     assert!(
-        said.contains("another D-TA's checkpoint, dta-log-07"),
-        "{said}"
+        printed.contains("another D-TA's checkpoint, dta-log-07"),
+        "{printed}"
     );
     assert_no_try_is_spent(&dta);
 
@@ -643,31 +655,32 @@ fn finish_takes_over_no_token_with_another_d_tas_checkpoint() {
 
 #[test]
 fn a_reset_with_a_wrong_user_pin_warns_and_leaves_no_try_spent() {
-    let dta = founded("doubt");
+    let dta = initialised_dta("doubt");
     crate::common::write_private(&dta.hsm.pin_file(), "00000000");
 
-    let ran = use_first_set(&dta, "reset-pin");
+    let output = use_first_set(&dta, "reset-pin");
     assert!(
-        ran.stderr
+        output
+            .stderr
             .contains("cannot check that this machine owns HSM"),
-        "{ran:?}"
+        "{output:?}"
     );
-    ran.ok();
+    output.ok();
     assert_no_try_is_spent(&dta);
 }
 
 #[test]
 fn hsm_check_does_not_try_a_so_pin_that_an_admin_set_has_replaced() {
-    let dta = founded("checked");
+    let dta = initialised_dta("checked");
     let config = dta.hsm.config_path().display().to_string();
     let so_pin = dta.hsm.so_pin_path().display().to_string();
 
-    let said = dta
+    let printed = dta
         .dta(&format!(
             "hsm check --json --config {config:?} --so-pin-file {so_pin:?}"
         ))
         .ok();
-    assert!(said.contains("the SO PIN was not tried"), "{said}");
+    assert!(printed.contains("the SO PIN was not tried"), "{printed}");
     assert_no_try_is_spent(&dta);
 }
 

@@ -7,11 +7,11 @@ use std::os::unix::fs::PermissionsExt;
 use serde_json::Value;
 use test_support::full_disk::{FullDisk, NEVER};
 
-use crate::ceremonies::admin::{admin, founded, share_of};
-use crate::common::faulty_hsm::{Fault, FaultyHsm};
-use crate::common::process::{self, Ran};
+use crate::ceremonies::admin::{admin, initialised_dta, share_of};
+use crate::common::faulty_hsm::{FaultyHsm, InjectedHsmFault};
+use crate::common::process::{self, CommandOutput};
 use crate::common::{Dta, copy_directory, write_private};
-use crate::reshares::reshare_faults::{Dice, long, moments};
+use crate::reshares::reshare_faults::{SeededRng, failure_points, is_long_run};
 
 const PEOPLE: [&str; 2] = ["ann", "bea"];
 
@@ -19,38 +19,38 @@ const PEOPLE: [&str; 2] = ["ann", "bea"];
 const CHANGING: [&str; 4] = ["state", "anchor", "admin-1", "tokens"];
 
 /// A D-TA with an admin set, which is reset before every interrupted use.
-struct Office {
+struct AdminFaultFixture {
     dta: Dta,
     hsm: FaultyHsm,
     /// The user PIN that the token has at the beginning.
     pin: String,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 /// The outcome of a use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Became {
+enum AdminUseOutcome {
     NotDone,
     Finished,
     Done,
 }
 
-impl Office {
+impl AdminFaultFixture {
     fn new(name: &str) -> Self {
-        let dta = founded(name);
-        let office = Self {
+        let dta = initialised_dta(name);
+        let fixture = Self {
             hsm: FaultyHsm::in_front_of(&dta.hsm),
             pin: std::fs::read_to_string(dta.hsm.pin_file()).unwrap(),
-            dice: Dice::new(),
+            rng: SeededRng::new(),
             dta,
         };
         for part in CHANGING {
             copy_directory(
-                &office.place(part),
-                &office.dta.path("as-it-was").join(part),
+                &fixture.place(part),
+                &fixture.dta.path("as-it-was").join(part),
             );
         }
-        office
+        fixture
     }
 
     fn place(&self, part: &str) -> std::path::PathBuf {
@@ -124,40 +124,47 @@ impl Office {
     }
 
     /// Checks the state after an interrupted use: finishes it, then uses the current set once more.
-    fn aftermath(&mut self, ran: &Ran, what: &str) -> Became {
-        let what = format!("{what}: {ran:?}");
-        let said = ran.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
-        if ran.code != 0 {
-            assert!(said.contains("error: ") && said.contains("try: "), "{what}");
+    fn aftermath(&mut self, output: &CommandOutput, what: &str) -> AdminUseOutcome {
+        let what = format!("{what}: {output:?}");
+        let printed = output
+            .stderr
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ");
+        if output.code != 0 {
+            assert!(
+                printed.contains("error: ") && printed.contains("try: "),
+                "{what}"
+            );
         }
         let became = match self.status() {
             (1, true) => {
-                assert_ne!(ran.code, 0, "{what}");
-                let unsure = said.contains("its record may not have been stored");
+                assert_ne!(output.code, 0, "{what}");
+                let unsure = printed.contains("its record may not have been stored");
                 let left = std::fs::read_dir(self.dta.path("admin-2")).map_or(0, Iterator::count);
                 assert!(left == 0 || unsure, "{what}: {left} shares are left");
-                Became::NotDone
+                AdminUseOutcome::NotDone
             }
-            (2, true) => Became::Done,
+            (2, true) => AdminUseOutcome::Done,
             (number, _) => {
                 assert_eq!(number, 2, "{what}");
                 assert!(
-                    said.contains("dta ceremony admin finish")
-                        || said.contains("dta ceremony admin status"),
+                    printed.contains("dta ceremony admin finish")
+                        || printed.contains("dta ceremony admin status"),
                     "{what}"
                 );
                 self.finish(&what);
-                Became::Finished
+                AdminUseOutcome::Finished
             }
         };
-        let newest = if became == Became::NotDone {
+        let newest = if became == AdminUseOutcome::NotDone {
             "admin-1"
         } else {
             "admin-2"
         };
         let again = self.line("renew", &[newest], &["--out", &self.dta.arg("admin-3")]);
-        let ran = self.dta.dta(&again);
-        assert_eq!(ran.code, 0, "{what}: {ran:?}");
+        let output = self.dta.dta(&again);
+        assert_eq!(output.code, 0, "{what}: {output:?}");
         self.dta.audit_verify().ok();
         became
     }
@@ -165,17 +172,17 @@ impl Office {
     /// Finishes the interrupted use, interrupting it once more on the way.
     fn finish(&mut self, what: &str) {
         let finish = self.line("finish", &["admin-1", "admin-2"], &[]);
-        let at = usize::try_from(1 + self.dice.below(80)).unwrap();
-        let interrupted = self.hsm.run(Fault::LostAt(at), &finish, &[]);
-        let ran = self.dta.dta(&finish);
-        assert_eq!(ran.code, 0, "{what}: {interrupted:?}, {ran:?}");
+        let at = usize::try_from(1 + self.rng.below(80)).unwrap();
+        let interrupted = self.hsm.run(InjectedHsmFault::LostAt(at), &finish, &[]);
+        let output = self.dta.dta(&finish);
+        assert_eq!(output.code, 0, "{what}: {interrupted:?}, {output:?}");
         assert_eq!(self.status(), (2, true), "{what}: {interrupted:?}");
     }
 
     /// The token has either the old user PIN, or the new one that is saved in its file.
-    fn assert_somebody_has_the_user_pin(&mut self, became: Became, what: &str) {
+    fn assert_somebody_has_the_user_pin(&mut self, became: AdminUseOutcome, what: &str) {
         let new = std::fs::read_to_string(self.dta.path("new-pin")).ok();
-        if became == Became::Done {
+        if became == AdminUseOutcome::Done {
             assert!(new.is_some() && self.opens(new.as_ref().unwrap()), "{what}");
             return;
         }
@@ -200,79 +207,116 @@ impl Office {
 
 /// Interrupts a use at each of these points. With `is_reset`, the use also sets the user PIN.
 fn break_at(
-    office: &mut Office,
+    fixture: &mut AdminFaultFixture,
     (moments, of): (&[usize], &str),
     is_reset: bool,
-    run: impl Fn(&Office, usize) -> Ran,
+    run: impl Fn(&AdminFaultFixture, usize) -> CommandOutput,
 ) {
     let mut became = Vec::new();
     for at in moments {
-        office.begin_anew();
-        let ran = run(office, *at);
+        fixture.begin_anew();
+        let output = run(fixture, *at);
         let what = format!("{of} {at}");
-        let this = office.aftermath(&ran, &what);
+        let this = fixture.aftermath(&output, &what);
         if is_reset {
-            office.assert_somebody_has_the_user_pin(this, &format!("{what}: {ran:?}"));
+            fixture.assert_somebody_has_the_user_pin(this, &format!("{what}: {output:?}"));
         }
         became.push(this);
     }
-    let count = |of: Became| became.iter().filter(|this| **this == of).count();
-    let [not_done, finished, done] = [Became::NotDone, Became::Finished, Became::Done].map(count);
+    let count = |of: AdminUseOutcome| became.iter().filter(|this| **this == of).count();
+    let [not_done, finished, done] = [
+        AdminUseOutcome::NotDone,
+        AdminUseOutcome::Finished,
+        AdminUseOutcome::Done,
+    ]
+    .map(count);
     println!("{not_done} times not done, {finished} times finished, {done} times done");
     assert!(not_done > 0, "{became:?}");
     // Only a few of the writes leave the use unfinished when the disk fills up.
-    assert!(finished > 0 || !long(), "{became:?}");
-    office.unlocks();
+    assert!(finished > 0 || !is_long_run(), "{became:?}");
+    fixture.unlocks();
 }
 
-fn lose_the_hsm_at_any_call(office: &mut Office, line: fn(&Office) -> Vec<String>, is_reset: bool) {
-    office.hsm.run(Fault::None, &line(office), &[]).ok();
-    let calls = office.hsm.calls();
+fn lose_the_hsm_at_any_call(
+    fixture: &mut AdminFaultFixture,
+    line: fn(&AdminFaultFixture) -> Vec<String>,
+    is_reset: bool,
+) {
+    fixture
+        .hsm
+        .run(InjectedHsmFault::None, &line(fixture), &[])
+        .ok();
+    let calls = fixture.hsm.calls();
     assert!(calls > 20, "{calls} calls were seen");
     let of = format!("of {calls}, call");
-    break_at(office, (&moments(calls), &of), is_reset, |office, at| {
-        office.hsm.run(Fault::LostAt(at), &line(office), &[])
-    });
+    break_at(
+        fixture,
+        (&failure_points(calls), &of),
+        is_reset,
+        |fixture, at| {
+            fixture
+                .hsm
+                .run(InjectedHsmFault::LostAt(at), &line(fixture), &[])
+        },
+    );
 }
 
 #[test]
 fn the_hsm_lost_at_any_call_of_a_renewal_has_the_so_pin_of_the_old_set_or_of_the_new_one() {
-    lose_the_hsm_at_any_call(&mut Office::new("renewing"), Office::renewal, false);
+    lose_the_hsm_at_any_call(
+        &mut AdminFaultFixture::new("renewing"),
+        AdminFaultFixture::renewal,
+        false,
+    );
 }
 
 #[test]
 fn the_hsm_lost_at_any_call_of_a_reset_has_a_user_pin_and_a_so_pin_that_somebody_has() {
-    lose_the_hsm_at_any_call(&mut Office::new("resetting"), Office::reset, true);
+    lose_the_hsm_at_any_call(
+        &mut AdminFaultFixture::new("resetting"),
+        AdminFaultFixture::reset,
+        true,
+    );
 }
 
 fn fill_the_disk_at_any_write(
-    office: &mut Office,
-    line: fn(&Office) -> Vec<String>,
+    fixture: &mut AdminFaultFixture,
+    line: fn(&AdminFaultFixture) -> Vec<String>,
     is_reset: bool,
 ) {
     // The disk has the state directory, the new shares and the new PIN, but not the token.
     let disk = FullDisk::new();
-    let full = |office: &Office, at: usize| {
+    let full = |fixture: &AdminFaultFixture, at: usize| {
         disk.fill_at(at);
-        let place = office.dta.arg("");
-        office
-            .hsm
-            .run(Fault::None, &line(office), &disk.environment(&place))
+        let place = fixture.dta.arg("");
+        fixture.hsm.run(
+            InjectedHsmFault::None,
+            &line(fixture),
+            &disk.environment(&place),
+        )
     };
 
-    full(office, NEVER).ok();
+    full(fixture, NEVER).ok();
     let writes = disk.writes();
     assert!(writes > 10, "{writes} writes were seen");
     let of = format!("of {writes}, write");
-    break_at(office, (&moments(writes), &of), is_reset, full);
+    break_at(fixture, (&failure_points(writes), &of), is_reset, full);
 }
 
 #[test]
 fn a_disk_full_at_any_write_of_a_renewal_leaves_the_old_set_or_the_new_one_in_force() {
-    fill_the_disk_at_any_write(&mut Office::new("renewfull"), Office::renewal, false);
+    fill_the_disk_at_any_write(
+        &mut AdminFaultFixture::new("renewfull"),
+        AdminFaultFixture::renewal,
+        false,
+    );
 }
 
 #[test]
 fn a_disk_full_at_any_write_of_a_reset_leaves_a_user_pin_and_a_so_pin_that_somebody_has() {
-    fill_the_disk_at_any_write(&mut Office::new("resetfull"), Office::reset, true);
+    fill_the_disk_at_any_write(
+        &mut AdminFaultFixture::new("resetfull"),
+        AdminFaultFixture::reset,
+        true,
+    );
 }

@@ -1,8 +1,10 @@
 //! The admin set at the terminal: the golden screens, and the state after an abort.
 
-use crate::ceremonies::admin::{admin, founded, mode, share_of, with_shares, write_next_plan};
+use crate::ceremonies::admin::{
+    admin, initialised_dta, mode, share_flags, share_of, write_next_plan,
+};
 use crate::common::arguments::to_line;
-use crate::common::golden::golden;
+use crate::common::golden::assert_golden;
 use crate::common::pty::{Pty, assert_plain};
 use crate::common::{Dta, PASSPHRASE};
 
@@ -11,10 +13,10 @@ const CLEARED: &str = "\u{1b}[H\u{1b}[2J\u{1b}[3J";
 
 #[test]
 fn a_reset_of_the_user_pin_at_the_terminal_shows_the_golden_screens() {
-    let dta = founded("golden");
+    let dta = initialised_dta("golden");
     let words = ["reset-pin", "--user-pin-out", "new-pin", "--out", "admin-2"];
     let mut terminal = at_the_terminal(&dta, &words);
-    call_the_roll(&mut terminal, &["y", "y", "n"]);
+    answer_attendance(&mut terminal, &["y", "y", "n"]);
     // A share presented twice counts once, and does not abort the ceremony.
     come_with_shares(
         &mut terminal,
@@ -22,28 +24,28 @@ fn a_reset_of_the_user_pin_at_the_terminal_shows_the_golden_screens() {
         &["ann", "ann", "bea"],
         ("admin-1", true),
     );
-    let said = shown(&words, terminal);
+    let printed = shown(&words, terminal);
     let pin = std::fs::read_to_string(dta.path("new-pin")).unwrap();
     assert_eq!(mode(&dta.path("new-pin")), 0o600);
-    assert!(!said.contains(pin.trim()));
-    golden("reset-pin.txt", &said);
+    assert!(!printed.contains(pin.trim()));
+    assert_golden("reset-pin.txt", &printed);
 }
 
 #[test]
 fn a_renewal_for_another_holder_and_its_end_on_an_older_disk_show_the_golden_screens() {
-    let dta = founded("golden");
+    let dta = initialised_dta("golden");
     write_next_plan(&dta, "next.toml", &["ann", "bea", "zoe"]);
     let disk = ["state.db", "state.db-wal", "state.db-shm"];
     let before = disk.map(|name| std::fs::read(dta.path("state").join(name)).ok());
     let words = ["renew", "--plan", "next.toml", "--out", "admin-2"];
     let mut terminal = at_the_terminal(&dta, &words);
-    call_the_roll(&mut terminal, &["y"; 3]);
+    answer_attendance(&mut terminal, &["y"; 3]);
     come_with_shares(&mut terminal, &dta, &["ann", "bea"], ("admin-1", true));
     terminal.answer("Press Enter, then leave", "");
     terminal.answer("Key file [zoe.holder]:", "");
     terminal.answer("Passphrase for", PASSPHRASE).agree();
     terminal.answer("PIN: ", "");
-    golden("renew.txt", &shown(&words, terminal));
+    assert_golden("renew.txt", &shown(&words, terminal));
 
     // Restore an older copy of the disk. It does not record which set the HSM follows.
     for (name, bytes) in disk.iter().zip(before) {
@@ -56,18 +58,18 @@ fn a_renewal_for_another_holder_and_its_end_on_an_older_disk_show_the_golden_scr
         }
     }
     let status = || shown(&["status"], at_the_terminal(&dta, &["status"]));
-    let mut said = status();
+    let mut printed = status();
     let mut terminal = at_the_terminal(&dta, &["finish"]);
     come_with_shares(&mut terminal, &dta, &["ann", "bea"], ("admin-2", false));
-    said += &shown(&["finish"], terminal);
-    said += &status();
-    golden("admin-finish.txt", &said);
+    printed += &shown(&["finish"], terminal);
+    printed += &status();
+    assert_golden("admin-finish.txt", &printed);
 }
 
 #[test]
 fn a_so_pin_that_was_put_together_and_no_set_dealt_is_still_in_force_and_to_be_renewed() {
-    let dta = founded("usedup");
-    let people = with_shares(&dta, &["ann", "bea"], "admin-1");
+    let dta = initialised_dta("usedup");
+    let people = share_flags(&dta, &["ann", "bea"], "admin-1");
     let (serial, number) = settled(&dta);
     assert_eq!(number, 1);
     let state = format!(
@@ -80,39 +82,39 @@ fn a_so_pin_that_was_put_together_and_no_set_dealt_is_still_in_force_and_to_be_r
     write_next_plan(&dta, "strangers.toml", &["xena", "yves", "zoe"]);
     let plan = dta.arg("strangers.toml");
     let out = dta.arg("admin-2");
-    let said = admin(
+    let printed = admin(
         &dta,
         "renew",
         &format!("--plan {plan:?} --out {out:?} {}", to_line(&people)),
     )
     .failed(4);
-    let said = Vec::from_iter(said.split_whitespace()).join(" ");
+    let printed = Vec::from_iter(printed.split_whitespace()).join(" ");
     let cause = "caused by: only 0 holders of the new admin set opened their shares; 2 are needed";
     for wanted in [&state, cause, remedy] {
-        assert!(said.contains(wanted), "{wanted}: {said}");
+        assert!(printed.contains(wanted), "{wanted}: {printed}");
     }
     assert_eq!(settled(&dta), (serial.clone(), 1));
     assert_eq!(std::fs::read_dir(&out).unwrap().count(), 0);
 
-    let said = admin(
+    let printed = admin(
         &dta,
         "renew",
         &format!("--out {out:?} {}", to_line(&people)),
     )
     .ok();
-    assert!(said.contains("number 2, 2 of 3"), "{said}");
+    assert!(printed.contains("number 2, 2 of 3"), "{printed}");
     assert_eq!(settled(&dta), (serial, 2));
 }
 
 #[test]
 fn the_so_pin_stays_apart_while_a_holder_who_is_here_has_said_no() {
-    let dta = founded("declined");
+    let dta = initialised_dta("declined");
     let reset = ["reset-pin", "--user-pin-out", "new-pin", "--out", "admin-2"];
     let mut terminal = at_the_terminal(&dta, &reset);
     // While too few of the new holders are here, nobody is asked for a share.
-    call_the_roll(&mut terminal, &["y", "n", "n"]);
+    answer_attendance(&mut terminal, &["y", "n", "n"]);
     terminal.expect("error: only 1 holder of the new set is here; 2 are needed");
-    call_the_roll(&mut terminal, &["y"; 3]);
+    answer_attendance(&mut terminal, &["y"; 3]);
     let share = |holder| share_of(&dta, holder, "admin-1").display().to_string();
     terminal.answer("no more holders):", &share("ann"));
     terminal.answer("Key file:", "ann.holder");
@@ -121,17 +123,17 @@ fn the_so_pin_stays_apart_while_a_holder_who_is_here_has_said_no() {
     terminal.answer("Press Enter, then leave", "");
     come_with_shares(&mut terminal, &dta, &["bea", "cleo"], ("admin-1", true));
     terminal.answer("Press Enter, then leave", "");
-    terminal.expect("Key file [ann.holder]: ").break_off();
+    terminal.expect("Key file [ann.holder]: ").abort_ceremony();
     let screen = terminal.end();
     assert_eq!(screen.code, 1, "{}", screen.stdout);
-    let said = Vec::from_iter(screen.stdout.split_whitespace()).join(" ");
+    let printed = Vec::from_iter(screen.stdout.split_whitespace()).join(" ");
     for wanted in [
         "ann has not taken a new share, so the SO PIN was not put together",
         "answer that ann is not here",
     ] {
-        assert!(said.contains(wanted), "{wanted}: {said}");
+        assert!(printed.contains(wanted), "{wanted}: {printed}");
     }
-    assert!(!said.contains("accepts the SO PIN"), "{said}");
+    assert!(!printed.contains("accepts the SO PIN"), "{printed}");
     assert_eq!(std::fs::read_dir(dta.path("admin-2")).unwrap().count(), 0);
     assert!(!dta.path("new-pin").exists(), "no HSM has this user PIN");
 
@@ -145,7 +147,7 @@ fn the_so_pin_stays_apart_while_a_holder_who_is_here_has_said_no() {
         again.extend(["--holder-key", other]);
     }
     let mut terminal = at_the_terminal(&dta, &again);
-    call_the_roll(&mut terminal, &["n", "y", "y"]);
+    answer_attendance(&mut terminal, &["n", "y", "y"]);
     terminal.answer("Key file [one.age]: ", "");
     terminal
         .answer("Passphrase for one.age", PASSPHRASE)
@@ -192,8 +194,8 @@ fn shown(words: &[&str], terminal: Pty) -> String {
     assert!(!screen.stdout.contains(PASSPHRASE), "{}", screen.stdout);
     // What a person types after a prompt can be as long as a file name.
     let plain = screen.stdout.replace(CLEARED, "");
-    let said = plain.lines().filter(|line| !line.starts_with("Share file"));
-    assert_plain(&said.collect::<Vec<_>>().join("\n"));
+    let printed = plain.lines().filter(|line| !line.starts_with("Share file"));
+    assert_plain(&printed.collect::<Vec<_>>().join("\n"));
     let (command, more) = words.split_first().unwrap();
     let command = format!(
         "$ dta ceremony admin {command} --state-dir state --hsm-config hsm.toml {}",
@@ -206,7 +208,7 @@ fn shown(words: &[&str], terminal: Pty) -> String {
 }
 
 /// The operator answers which holders of the new set are here.
-pub fn call_the_roll(terminal: &mut Pty, answers: &[&str]) {
+pub fn answer_attendance(terminal: &mut Pty, answers: &[&str]) {
     for answer in answers {
         terminal.answer("[y/N]", answer);
     }

@@ -5,15 +5,15 @@ use operator_protocol::session::SessionRequest;
 use serde_json::Value;
 
 use crate::common::arguments::{IntoArguments, to_line};
-use crate::common::customer::Customer;
-use crate::common::pty::{Place, Pty};
-use crate::common::typed::says;
+use crate::common::customer::TestCustomer;
+use crate::common::pty::{Pty, PtyOptions};
+use crate::common::shell_commands::assert_contains;
 use crate::common::{Dta, PASSPHRASE};
 use crate::reshares::reshare_two_hsms::started_hsm;
 
 /// A sealed D-TA whose request to unlock is in `request.txt`.
 fn asking(name: &str) -> Dta {
-    let mut dta = Dta::found(name, 1, 1);
+    let mut dta = Dta::initialise(name, 1, 1);
     dta.start();
     ask_to_unlock(&dta);
     dta
@@ -46,8 +46,8 @@ fn a_missing_or_other_purpose_is_refused_before_a_key_is_opened() {
             "which has no plan",
         ),
     ] {
-        let said = dta.dta(&line(&dta, more)).failed(code);
-        assert!(said.contains(wanted), "{said}");
+        let printed = dta.dta(&line(&dta, more)).failed(code);
+        assert!(printed.contains(wanted), "{printed}");
         assert!(!dta.path("answer.txt").exists());
     }
 }
@@ -55,15 +55,16 @@ fn a_missing_or_other_purpose_is_refused_before_a_key_is_opened() {
 #[test]
 fn at_a_terminal_the_purpose_is_shown_and_typed_before_the_passphrase() {
     let dta = asking("typed");
-    let place = Place {
+    let place = PtyOptions {
         directory: &dta.path(""),
         environment: &[],
         term: "dumb",
     };
-    let mut slip = Pty::start(place, &line(&dta, ""));
-    slip.answer("type the word: ", "drill")
+    let mut mistake = Pty::start(place, &line(&dta, ""));
+    mistake
+        .answer("type the word: ", "drill")
         .expect("you typed something else");
-    assert_eq!(slip.end().code, 4);
+    assert_eq!(mistake.end().code, 4);
 
     let mut holder = Pty::start(place, &line(&dta, ""));
     holder
@@ -107,13 +108,13 @@ fn a_request_begins_with_three_sentences_that_nobody_believes() {
             ))
         };
 
-        says(
+        assert_contains(
             answer("drill").failed(4),
             "is for unlock, but you were told drill",
         );
         let answered = answer("unlock");
         let shown = answered.stderr.clone();
-        says(&shown, "east asks for: unlock");
+        assert_contains(&shown, "east asks for: unlock");
         assert!(shown.contains(&until) && !shown.contains("west"), "{shown}");
         std::fs::write(dta.path("answer.txt"), answered.ok()).unwrap();
     }
@@ -137,7 +138,7 @@ fn the_name_of_a_d_ta_in_these_sentences_begins_no_block() {
 
 #[test]
 fn one_more_hsm_is_answered_with_the_reviewed_plan_only() {
-    let mut dta = Dta::found("planned", 1, 1);
+    let mut dta = Dta::initialise("planned", 1, 1);
     let second = started_hsm();
     dta.start();
     dta.unlock(&[1]);
@@ -266,7 +267,7 @@ fn one_passphrase_answers_an_unlock_a_reshare_and_a_change_of_hsms() {
         .operator(&format!("ceremony reshare --request --out {out:?}"))
         .ok();
 
-    let place = Place {
+    let place = PtyOptions {
         directory: &east.path(""),
         environment: &[],
         term: "dumb",
@@ -343,12 +344,12 @@ fn a_bad_request_is_named_and_costs_no_other_answer() {
         east.dta(&visit(&east, &[&east, &north], shares, more))
             .failed(code)
     };
-    let said = refused(&[&east], &["--purpose=drill", "--purpose=split"], 4);
+    let printed = refused(&[&east], &["--purpose=drill", "--purpose=split"], 4);
     assert!(
-        said.contains("told drill")
-            && said.contains("told split")
-            && said.contains("answered 0 of 2"),
-        "{said}"
+        printed.contains("told drill")
+            && printed.contains("told split")
+            && printed.contains("answered 0 of 2"),
+        "{printed}"
     );
     assert!(refused(&[], &["--purpose=unlock"], 2).contains("needs your share"));
     assert!(refused(&[&east], &["--purpose=unlock"; 3], 2).contains("once for each request"));
@@ -360,8 +361,8 @@ fn a_bad_request_is_named_and_costs_no_other_answer() {
     );
     let report: Value = serde_json::from_str(&east.dta(&keyless).stdout).unwrap();
     assert_eq!(report["unanswered"][1]["request"], west.arg("request.txt"));
-    let said = east.dta(&line(&east, "--paper -")).failed(2);
-    assert!(said.contains("one request takes at most"), "{said}");
+    let printed = east.dta(&line(&east, "--paper -")).failed(2);
+    assert!(printed.contains("one request takes at most"), "{printed}");
 
     let passphrase = east.arg("passphrase");
     let more = [
@@ -372,17 +373,17 @@ fn a_bad_request_is_named_and_costs_no_other_answer() {
         "--passphrase-file",
         &passphrase,
     ];
-    let ran = east.dta(&visit(
+    let output = east.dta(&visit(
         &east,
         &[&north, &east, &east, &west],
         &[&west, &east],
         &more,
     ));
-    let report: Value = serde_json::from_str(&ran.stdout).unwrap();
-    let said = ran.failed(2);
+    let report: Value = serde_json::from_str(&output.stdout).unwrap();
+    let printed = output.failed(2);
     assert!(
-        said.contains("lost.share is not used") && said.contains("answered 2 of 5"),
-        "{said}"
+        printed.contains("lost.share is not used") && printed.contains("answered 2 of 5"),
+        "{printed}"
     );
     let unanswered = report["unanswered"].as_array().unwrap();
     let wanted = [
@@ -399,7 +400,10 @@ fn a_bad_request_is_named_and_costs_no_other_answer() {
             one["request"] == file && one["error"].as_str().unwrap().contains(why),
             "{one}"
         );
-        assert!(said.contains(&format!("{file} is not answered")), "{said}");
+        assert!(
+            printed.contains(&format!("{file} is not answered")),
+            "{printed}"
+        );
     }
     for (at, dta) in [&east, &west].into_iter().enumerate() {
         let answer = &report["answers"][at];
@@ -415,14 +419,14 @@ fn a_bad_request_is_named_and_costs_no_other_answer() {
 
 #[test]
 fn one_visit_signs_for_a_split_at_two_dealers() {
-    let mut east = Dta::found("east", 1, 1);
+    let mut east = Dta::initialise("east", 1, 1);
     east.start();
     let [north] = with_the_holder_of(&east, ["north"]);
     let members = [&east, &north];
     east.unlock(&[1]);
     north.unlock(&[1]);
-    let customer = Customer::of(&members, "acme");
-    let words = customer.order_split("--threshold=2 --new");
+    let customer = TestCustomer::register(&members, "acme");
+    let words = customer.propose_split("--threshold=2 --new");
     for dta in members {
         customer.join(dta, &members, &words, &[]).ok();
         let out = dta.arg("request.txt");
@@ -447,7 +451,7 @@ fn one_visit_signs_for_a_split_at_two_dealers() {
 
 #[test]
 fn several_answers_are_submitted_at_once_and_a_bad_one_stops_no_other() {
-    let mut dta = Dta::found("many", 2, 3);
+    let mut dta = Dta::initialise("many", 2, 3);
     dta.start();
     let submit = |files: &str| {
         dta.sh(&format!(
@@ -458,16 +462,16 @@ fn several_answers_are_submitted_at_once_and_a_bad_one_stops_no_other() {
         ))
     };
 
-    says(
+    assert_contains(
         submit("?.txt").ok(),
         "is accepted\nunlocked\nnot needed: 3.txt\n",
     );
     dta.operator("lock").ok();
 
-    let ran = submit("request.txt 1.txt 1.txt nowhere.txt 3.txt 2.txt --json");
-    assert_eq!(ran.code, 4, "{ran:?}");
-    says(&ran.stderr, "3 of 6 answers failed");
-    let report: Value = serde_json::from_str(&ran.stdout).unwrap();
+    let output = submit("request.txt 1.txt 1.txt nowhere.txt 3.txt 2.txt --json");
+    assert_eq!(output.code, 4, "{output:?}");
+    assert_contains(&output.stderr, "3 of 6 answers failed");
+    let report: Value = serde_json::from_str(&output.stdout).unwrap();
     let files = |list: &str| {
         Vec::from_iter(
             report[list]

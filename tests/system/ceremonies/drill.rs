@@ -3,22 +3,22 @@
 use std::path::{Path, PathBuf};
 
 use base::Hex;
-use ceremony::drill::{DRILL, ProvenKey, SignedReport};
-use ceremony::keys::paper::{Page, Protection};
+use ceremony::drill::{DRILL_PURPOSE, DrilledMasterKey, SignedDrillReport};
+use ceremony::keys::paper::{PaperProtection, PaperShare};
 use ceremony::keys::passphrase::Passphrase;
-use ceremony::keys::pin::SharePin;
+use ceremony::keys::share_pin::SharePin;
 use ceremony::keys::{HolderSecrets, key_path, public_path, sharefile};
-use ceremony::terminal::{Echo, Line, Matter, Turn};
+use ceremony::terminal::{EchoTarget, HolderTurn, ReviewLine, Signable};
 use quorum::{ManifestChain, SignedManifest};
 use serde_json::Value;
 
 use crate::common::arguments::{IntoArguments, to_line};
-use crate::common::customer::{Customer, new_identity};
-use crate::common::golden::golden;
-use crate::common::process::{self, Ran};
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::golden::assert_golden;
+use crate::common::process::{self, CommandOutput};
 use crate::common::pty::assert_plain;
 use crate::common::{Dta, write_private};
-use crate::reshares::reshare_room::Reshare;
+use crate::reshares::reshare_driver::ReshareDriver;
 
 fn backup(dta: &Dta, name: &str) {
     dta.operator(&format!("backup --out {:?}", dta.arg(name)))
@@ -26,7 +26,7 @@ fn backup(dta: &Dta, name: &str) {
 }
 
 /// `dta ceremony drill` with these words and the shares of these holders.
-fn drill(dta: &Dta, words: impl IntoArguments, holders: &[u8]) -> Ran {
+fn drill(dta: &Dta, words: impl IntoArguments, holders: &[u8]) -> CommandOutput {
     let mut arguments = "ceremony drill".into_arguments();
     arguments.extend(words.into_arguments());
     for number in holders {
@@ -66,7 +66,7 @@ fn logged(dta: &Dta, event: &str) -> Vec<Value> {
 #[test]
 fn holders_prove_that_they_open_the_backup_sealed_or_not_and_nothing_changes() {
     let mut dta = Dta::unlocked("proof");
-    let acme = Customer::of(&[&dta], "acme");
+    let acme = TestCustomer::register(&[&dta], "acme");
     dta.operator("customer rotate acme").ok();
     backup(&dta, "one.backup");
     let file = dta.arg("one.backup");
@@ -75,30 +75,30 @@ fn holders_prove_that_they_open_the_backup_sealed_or_not_and_nothing_changes() {
     assert_eq!(before["drills"][0]["last"], Value::Null, "never");
     let due = before["drills"][0]["due"].as_u64().unwrap();
 
-    let mut said = String::from("$ dta ceremony drill --backup east.backup\n");
-    said += &drill(&dta, &format!("--backup {file:?}"), &[]).ok();
+    let mut printed = String::from("$ dta ceremony drill --backup east.backup\n");
+    printed += &drill(&dta, &format!("--backup {file:?}"), &[]).ok();
     for number in [1, 3] {
-        said += &format!(
+        printed += &format!(
             "\n$ dta ceremony drill --share {} --holder-key holder-{number}.holder\n",
             dta.share(number).file_name().unwrap().display()
         );
-        let ran = drill(&dta, "", &[number]);
-        assert_eq!(ran.code, 0, "{ran:?}");
-        assert_plain(&ran.stderr);
-        assert_plain(&ran.stdout);
-        said += &ran.stderr;
-        said += &ran.stdout;
+        let output = drill(&dta, "", &[number]);
+        assert_eq!(output.code, 0, "{output:?}");
+        assert_plain(&output.stderr);
+        assert_plain(&output.stdout);
+        printed += &output.stderr;
+        printed += &output.stdout;
     }
-    said += "\n$ dta status\n";
-    said += &dta.operator("status").ok();
+    printed += "\n$ dta status\n";
+    printed += &dta.operator("status").ok();
     for wanted in [
         "share 3 of proof-holder-3 is accepted; 2 of 2",
         "2 master keys of 1 customer,",
         "compared  2 of them",
     ] {
-        assert!(said.contains(wanted), "{wanted}: {said}");
+        assert!(printed.contains(wanted), "{wanted}: {printed}");
     }
-    golden("drill.txt", &said);
+    assert_golden("drill.txt", &printed);
 
     let status = dta.status();
     assert_eq!(status["state"], "unlocked");
@@ -139,17 +139,17 @@ fn holders_elsewhere_answer_a_drill_and_no_unlock_tool_does() {
     .ok();
     let request = dta.arg("request.txt");
     drill(&dta, &format!("--request {request:?}"), &[]).ok();
-    let said = dta.dta(
+    let printed = dta.dta(
         &[
             &["unlock", "--remote", &request].map(String::from)[..],
             &at_the_table(&dta, &dta.share(1), &dta.holder_key(1)),
         ]
         .concat(),
     );
-    let said = said.failed(4);
+    let printed = printed.failed(4);
     assert!(
-        said.contains("asks for `drill`, not for `unlock`"),
-        "{said}"
+        printed.contains("asks for `drill`, not for `unlock`"),
+        "{printed}"
     );
     for number in [1, 2, 3] {
         let answer = dta.arg(&format!("answer-{number}.txt"));
@@ -160,13 +160,13 @@ fn holders_elsewhere_answer_a_drill_and_no_unlock_tool_does() {
         )
         .ok();
     }
-    let said = dta.sh("dta ceremony drill --submit answer-3.txt").ok();
-    assert!(!said.contains("The drill succeeded"), "{said}");
-    let said = dta
+    let printed = dta.sh("dta ceremony drill --submit answer-3.txt").ok();
+    assert!(!printed.contains("The drill succeeded"), "{printed}");
+    let printed = dta
         .sh("dta ceremony drill --submit answer-1.txt answer-2.txt")
         .ok();
-    assert!(said.contains("The drill succeeded"), "{said}");
-    assert!(said.ends_with("not needed: answer-2.txt\n"), "{said}");
+    assert!(printed.contains("The drill succeeded"), "{printed}");
+    assert!(printed.ends_with("not needed: answer-2.txt\n"), "{printed}");
     assert_eq!(logged(&dta, "drill")[0]["outcome"], "good");
     assert_eq!(dta.status()["state"], "unlocked");
 }
@@ -176,31 +176,34 @@ fn a_drill_in_which_nobody_is_is_closed_by_the_command_that_opened_it_and_status
  {
     let dta = Dta::unlocked("ajar");
     backup(&dta, "one.backup");
-    let other = Dta::found("other", 1, 1);
+    let other = Dta::initialise("other", 1, 1);
     let with = ["--backup", &dta.arg("one.backup")];
     // A share from another D-TA, under a key that belongs to nobody here.
     let mut words: Vec<String> = ["ceremony", "drill"].map(String::from).into();
     words.extend(with.map(String::from));
     words.extend(at_the_table(&other, &other.share(1), &other.holder_key(1)));
     words.extend(["--socket".to_owned(), dta.arg("operator.sock")]);
-    let said = dta.dta(&words).failed(4);
+    let printed = dta.dta(&words).failed(4);
     assert!(
-        said.contains("note: the drill that this command opened is now closed"),
-        "{said}"
+        printed.contains("note: the drill that this command opened is now closed"),
+        "{printed}"
     );
     assert_eq!(dta.status()["drilling"], Value::Null);
     drill(&dta, &with, &[1]).ok();
     let status = dta.status();
     assert_eq!(status["drilling"]["accepted"][0]["index"], 1, "{status}");
-    let said = dta.operator("status").ok();
-    assert!(said.contains("drill     open, 1 of 2 shares, "), "{said}");
-    let said = drill(&dta, &with, &[2]).failed(6);
-    assert!(said.contains("a drill is already open"), "{said}");
+    let printed = dta.operator("status").ok();
     assert!(
-        said.contains("try: leave out --backup to join it"),
-        "{said}"
+        printed.contains("drill     open, 1 of 2 shares, "),
+        "{printed}"
     );
-    assert!(!said.contains("is now closed"), "{said}");
+    let printed = drill(&dta, &with, &[2]).failed(6);
+    assert!(printed.contains("a drill is already open"), "{printed}");
+    assert!(
+        printed.contains("try: leave out --backup to join it"),
+        "{printed}"
+    );
+    assert!(!printed.contains("is now closed"), "{printed}");
     drill(&dta, "--close", &[]).ok();
     assert_eq!(dta.status()["drilling"], Value::Null);
     // One share is accepted, and the next is refused.
@@ -209,20 +212,21 @@ fn a_drill_in_which_nobody_is_is_closed_by_the_command_that_opened_it_and_status
     words.extend(at_the_table(&dta, &dta.share(1), &dta.holder_key(1)));
     words.extend(at_the_table(&other, &other.share(1), &other.holder_key(1)));
     words.extend(["--socket".to_owned(), dta.arg("operator.sock")]);
-    let said = dta.dta(&words).failed(4);
+    let printed = dta.dta(&words).failed(4);
     assert!(
-        said.contains("note: the drill stays open with 1 of 2 shares: continue without --backup"),
-        "{said}"
+        printed
+            .contains("note: the drill stays open with 1 of 2 shares: continue without --backup"),
+        "{printed}"
     );
-    let said = drill(&dta, "", &[3]).ok();
-    assert!(said.contains("The drill succeeded"), "{said}");
+    let printed = drill(&dta, "", &[3]).ok();
+    assert!(printed.contains("The drill succeeded"), "{printed}");
     assert_eq!(dta.status()["drilling"], Value::Null);
 }
 
 #[test]
 fn what_does_not_open_fails_the_drill_and_is_logged_as_failed() {
     let dta = Dta::unlocked("broken");
-    let _acme = Customer::of(&[&dta], "acme");
+    let _acme = TestCustomer::register(&[&dta], "acme");
     backup(&dta, "one.backup");
     // Only the MAC needs a secret to check.
     let text = std::fs::read_to_string(dta.path("one.backup")).unwrap();
@@ -236,10 +240,10 @@ fn what_does_not_open_fails_the_drill_and_is_logged_as_failed() {
     write_private(&dta.path("forged.backup"), &forged);
     let file = dta.arg("forged.backup");
     dta.dta(&format!("backup inspect {file:?}")).ok();
-    let said = drill(&dta, &format!("--backup {file:?}"), &[1, 2]).failed(6);
+    let printed = drill(&dta, &format!("--backup {file:?}"), &[1, 2]).failed(6);
     assert!(
-        said.contains("it was not made by an unlocked authority of this D-TA"),
-        "{said}"
+        printed.contains("it was not made by an unlocked authority of this D-TA"),
+        "{printed}"
     );
     let entry = &logged(&dta, "drill")[0];
     assert_eq!(entry["outcome"], "failed");
@@ -248,15 +252,18 @@ fn what_does_not_open_fails_the_drill_and_is_logged_as_failed() {
 
     let other = Dta::unlocked("stranger");
     backup(&other, "other.backup");
-    let said = drill(
+    let printed = drill(
         &dta,
         &format!("--backup {:?}", other.arg("other.backup")),
         &[1],
     )
     .failed(6);
-    assert!(said.contains("belongs to another authority"), "{said}");
-    let said = drill(&dta, "", &[1]).failed(4);
-    assert!(said.contains("no drill is open"), "{said}");
+    assert!(
+        printed.contains("belongs to another authority"),
+        "{printed}"
+    );
+    let printed = drill(&dta, "", &[1]).failed(4);
+    assert!(printed.contains("no drill is open"), "{printed}");
 }
 
 #[test]
@@ -265,15 +272,15 @@ fn a_lock_wipes_what_a_drill_holds_and_an_unlock_session_comes_first() {
     backup(&dta, "one.backup");
     let file = dta.arg("one.backup");
     drill(&dta, &format!("--backup {file:?}"), &[1]).ok();
-    let said = drill(&dta, &format!("--backup {file:?}"), &[]).failed(6);
-    assert!(said.contains("a drill is already open"), "{said}");
+    let printed = drill(&dta, &format!("--backup {file:?}"), &[]).failed(6);
+    assert!(printed.contains("a drill is already open"), "{printed}");
     dta.operator("lock").ok();
     drill(&dta, "", &[2]).failed(4);
     drill(&dta, &format!("--backup {file:?}"), &[1]).ok();
     dta.enter_share(1, &dta.share(1)).ok();
     drill(&dta, "", &[2]).failed(4);
-    let said = drill(&dta, &format!("--backup {file:?}"), &[]).failed(6);
-    assert!(said.contains("an unlock session is open"), "{said}");
+    let printed = drill(&dta, &format!("--backup {file:?}"), &[]).failed(6);
+    assert!(printed.contains("an unlock session is open"), "{printed}");
     let reasons: Vec<_> = logged(&dta, "session-closed")
         .iter()
         .map(|entry| entry["reason"].clone())
@@ -286,17 +293,17 @@ fn a_lock_wipes_what_a_drill_holds_and_an_unlock_session_comes_first() {
 fn a_backup_from_before_a_reshare_is_no_longer_drilled() {
     let dta = Dta::unlocked("bygone");
     backup(&dta, "before.backup");
-    let plan = Reshare::new(&dta, 2, 3);
+    let plan = ReshareDriver::new(&dta, 2, 3);
     plan.run().ok();
-    let said = drill(
+    let printed = drill(
         &dta,
         &format!("--backup {:?}", dta.arg("before.backup")),
         &[],
     )
     .failed(6);
     assert!(
-        said.contains("the backup is from epoch 1, but the current epoch is 2"),
-        "{said}"
+        printed.contains("the backup is from epoch 1, but the current epoch is 2"),
+        "{printed}"
     );
 }
 
@@ -306,26 +313,26 @@ fn a_reshare_ends_a_drill_that_waits_for_shares_of_the_set_before() {
     backup(&dta, "one.backup");
     let open = format!("--backup {:?} --minutes 30", dta.arg("one.backup"));
     drill(&dta, &open, &[]).ok();
-    Reshare::new(&dta, 2, 3).run().ok();
+    ReshareDriver::new(&dta, 2, 3).run().ok();
     let closed = logged(&dta, "session-closed");
     assert_eq!(closed.last().unwrap()["reason"], "superseded");
-    let said = drill(
+    let printed = drill(
         &dta,
         &format!("--request {:?}", dta.arg("request.txt")),
         &[],
     )
     .failed(4);
-    assert!(said.contains("no drill is open"), "{said}");
+    assert!(printed.contains("no drill is open"), "{printed}");
     assert!(logged(&dta, "drill").is_empty(), "it did not fail");
 }
 
 /// A D-TA with a domain set of 2 of 3 as well.
-struct WithDomain {
+struct DtaWithDomainSet {
     dta: Dta,
     chain: ManifestChain,
 }
 
-impl WithDomain {
+impl DtaWithDomainSet {
     fn found(name: &str) -> Self {
         let dta = Dta::before_the_ceremony(name, 2, 3);
         std::fs::create_dir(dta.path("domain")).unwrap();
@@ -347,7 +354,7 @@ impl WithDomain {
             let name = format!("{name}-domain-{number}").parse().unwrap();
             let secrets = HolderSecrets::generate(&name).unwrap();
             secrets
-                .write_weakly(&dta.path("domain"), &passphrase)
+                .write_with_cheap_kdf(&dta.path("domain"), &passphrase)
                 .unwrap();
             let public = public_path(&dta.path("domain"), &name);
             plan.extend(["--domain-pub".to_owned(), public.display().to_string()]);
@@ -363,10 +370,10 @@ impl WithDomain {
         Self { dta, chain }
     }
 
-    fn share(&self, set: &quorum::SetDescription, number: u8) -> PathBuf {
+    fn share(&self, set: &quorum::HolderSet, number: u8) -> PathBuf {
         let name = self
             .dta
-            .dealt(&format!("{}-1-{number}-1.share", set.set_id()));
+            .ceremony_file(&format!("{}-1-{number}-1.share", set.set_id()));
         self.dta.path(&name)
     }
 
@@ -393,7 +400,7 @@ impl WithDomain {
     }
 
     /// The drill of the domain set, on a machine without any HSM.
-    fn drill(&self, numbers: &[u8], more: impl IntoArguments) -> Ran {
+    fn drill(&self, numbers: &[u8], more: impl IntoArguments) -> CommandOutput {
         let backup = self.dta.path("one.backup");
         let holders = to_line(&self.domain(numbers));
         let more = to_line(more);
@@ -403,7 +410,7 @@ impl WithDomain {
         )
     }
 
-    fn record(&self, report: &str) -> Ran {
+    fn record(&self, report: &str) -> CommandOutput {
         let report = self.dta.arg(report);
         self.dta
             .operator(&format!("ceremony drill --record {report:?}"))
@@ -412,31 +419,31 @@ impl WithDomain {
 
 #[test]
 fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_recorded() {
-    let mut world = WithDomain::found("realm");
+    let mut world = DtaWithDomainSet::found("realm");
     world.dta.start();
     world.unlock();
-    let _acme = Customer::of(&[&world.dta], "acme");
-    let _shop = Customer::of(&[&world.dta], "shop");
+    let _acme = TestCustomer::register(&[&world.dta], "acme");
+    let _shop = TestCustomer::register(&[&world.dta], "shop");
     world.dta.operator("customer rotate acme").ok();
     backup(&world.dta, "one.backup");
-    let said = world.drill(&[1], "").failed(4);
-    assert!(said.contains("1 of the 2 shares needed"), "{said}");
+    let printed = world.drill(&[1], "").failed(4);
+    assert!(printed.contains("1 of the 2 shares needed"), "{printed}");
     let out = world.dta.arg("report.json");
     // A share from another set is refused with its file name, and the other shares count.
     let unlock = world.share(&world.chain.current().unlock, 1);
     let stray = at_the_table(&world.dta, &unlock, &world.dta.holder_key(1));
     let stray: Vec<_> = stray.iter().map(String::as_str).collect();
-    let ran = world.drill(&[3, 1], &stray);
+    let output = world.drill(&[3, 1], &stray);
     let refused = format!(
         "error: {}, opened by realm-holder-1: the key of realm-holder-1 does not belong to any holder of this domain set",
         stray[1]
     );
-    assert!(ran.stderr.contains(&refused), "{ran:?}");
-    assert!(ran.ok().contains("The drill succeeded"));
-    let said = world.drill(&[3, 1], &format!("--out {out:?}")).ok();
-    assert_plain(&said);
+    assert!(output.stderr.contains(&refused), "{output:?}");
+    assert!(output.ok().contains("The drill succeeded"));
+    let printed = world.drill(&[3, 1], &format!("--out {out:?}")).ok();
+    assert_plain(&printed);
     // The line with the report's path wraps differently depending on the test directory.
-    let here = said.replace(&world.dta.arg(""), "");
+    let here = printed.replace(&world.dta.arg(""), "");
     let (opened, report) = here.split_once("Wrote the report to").unwrap();
     let report: Vec<_> = report.split_whitespace().collect();
     let here = format!("{opened}Wrote the report to {}\n", report.join(" "));
@@ -449,21 +456,21 @@ fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_reco
         "3 master keys",
         "signed    realm-domain-3, realm-domain-1",
     ] {
-        assert!(said.contains(wanted), "{wanted}: {said}");
+        assert!(printed.contains(wanted), "{wanted}: {printed}");
     }
     let text = std::fs::read_to_string(&out).unwrap();
     write_private(
         &world.dta.path("changed.json"),
         &text.replace("\"customer\":\"shop\"", "\"customer\":\"none\""),
     );
-    let said = world.record("changed.json").failed(4);
-    assert!(said.contains("is invalid or repeated"), "{said}");
+    let printed = world.record("changed.json").failed(4);
+    assert!(printed.contains("is invalid or repeated"), "{printed}");
     assert_eq!(world.dta.status()["drills"][1]["last"], Value::Null);
     let recorded = world.record("report.json").ok();
     let screens = format!("{screens}$ dta ceremony drill --record report.json\n{recorded}");
-    golden("drill-domain.txt", &screens);
-    let said = world.record("report.json").failed(6);
-    assert!(said.contains("is already recorded"), "{said}");
+    assert_golden("drill-domain.txt", &screens);
+    let printed = world.record("report.json").failed(6);
+    assert!(printed.contains("is already recorded"), "{printed}");
     let status = world.dta.status();
     assert_eq!(status["drills"][1]["kind"], "domain");
     assert!(status["drills"][1]["last"].as_u64().is_some(), "{status}");
@@ -478,38 +485,53 @@ fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_reco
 }
 
 /// The bytes of a report that no drill has made.
-struct Longer(Vec<u8>);
+struct ForgedDrillReport(Vec<u8>);
 
-impl Matter for Longer {
-    fn lines(&self, _: &operator_protocol::holder::HolderPublic) -> Vec<Line> {
-        vec![Line::text(format!("a report of {} bytes", self.0.len()))]
+impl Signable for ForgedDrillReport {
+    fn lines(&self, _: &operator_protocol::holder::HolderPublicKeys) -> Vec<ReviewLine> {
+        vec![ReviewLine::text(format!(
+            "a report of {} bytes",
+            self.0.len()
+        ))]
     }
 }
 
 /// The report with `keys` extra keys for made-up customers, signed again by the same signers.
-fn with_synthetic_keys(world: &WithDomain, report: &str, keys: usize, signers: &[u8]) -> Vec<u8> {
+fn with_synthetic_keys(
+    world: &DtaWithDomainSet,
+    report: &str,
+    keys: usize,
+    signers: &[u8],
+) -> Vec<u8> {
     let text = std::fs::read(world.dta.path(report)).unwrap();
-    let mut signed = SignedReport::parse(&text).unwrap();
-    signed.report.keys.extend((0..keys).map(|number| ProvenKey {
-        customer: format!("synthetic-{number}"),
-        key: "k1".to_owned(),
-        commitment: Hex([0x5a; 48]),
-    }));
+    let mut signed = SignedDrillReport::parse(&text).unwrap();
+    signed
+        .report
+        .keys
+        .extend((0..keys).map(|number| DrilledMasterKey {
+            customer: format!("synthetic-{number}"),
+            key: "k1".to_owned(),
+            commitment: Hex([0x5a; 48]),
+        }));
     let passphrase = Passphrase::from_file(&world.dta.path("passphrase")).unwrap();
-    let longer = Longer(base::json::try_canonical(&signed.report).unwrap());
+    let longer = ForgedDrillReport(base::json::try_canonical(&signed.report).unwrap());
     for (signature, number) in signed.signatures.iter_mut().zip(signers) {
         let name = format!("{}-domain-{number}", world.dta.name);
         let path = key_path(&world.dta.path("domain"), &name.parse().unwrap());
         let key = HolderSecrets::open(&path, &passphrase).unwrap();
-        let agreed = Turn::Scripted(Echo::Nowhere).take(&key, &longer).unwrap();
-        signature.signature = agreed.signing_key().sign(DRILL, &agreed.matter().0);
+        let agreed = HolderTurn::Scripted(EchoTarget::Nowhere)
+            .take(&key, &longer)
+            .unwrap();
+        signature.signature = agreed
+            .signing_key()
+            .sign(DRILL_PURPOSE, &agreed.signable().0);
     }
     signed.to_bytes()
 }
 
 #[test]
 fn a_report_of_many_thousand_keys_is_recorded_although_no_line_holds_it() {
-    let mut world = WithDomain::found("many");
+    let mut world = DtaWithDomainSet::found("many");
     world.dta.start();
     world.unlock();
     backup(&world.dta, "one.backup");
@@ -538,8 +560,8 @@ fn a_copy_on_paper_under_a_pin_is_drilled_without_anybody_being_asked() {
     let holder = HolderSecrets::open(&dta.holder_key(1), &passphrase).unwrap();
     let share = sharefile::open(&dta.share(1), &holder).unwrap();
     let pin = SharePin::from_file(&dta.path("pin")).unwrap();
-    let sealed = Protection::KeyAndPin(&holder.public().recipient, &pin);
-    let page = Page::seal_weakly(share.share(), 2, sealed).unwrap();
+    let sealed = PaperProtection::KeyAndPin(&holder.public().recipient, &pin);
+    let page = PaperShare::encrypt_weakly(share.share(), 2, sealed).unwrap();
     let scan = dta.arg("scan");
     let key = dta.holder_key(1).display().to_string();
     std::fs::write(&scan, page.qr_text()).unwrap();
@@ -560,13 +582,13 @@ fn a_copy_on_paper_under_a_pin_is_drilled_without_anybody_being_asked() {
         words.push("--non-interactive".to_owned());
         dta.dta(&words)
     };
-    let said = with_pin("no-pin").failed(4);
-    assert!(said.contains("PIN"), "{said}");
-    let said = with_pin("pin").ok();
+    let printed = with_pin("no-pin").failed(4);
+    assert!(printed.contains("PIN"), "{printed}");
+    let printed = with_pin("pin").ok();
     assert!(
-        said.contains("share 1 of leaf-holder-1 is accepted; 1 of 2"),
-        "{said}"
+        printed.contains("share 1 of leaf-holder-1 is accepted; 1 of 2"),
+        "{printed}"
     );
-    let said = drill(&dta, "", &[2]).ok();
-    assert!(said.contains("The drill succeeded"), "{said}");
+    let printed = drill(&dta, "", &[2]).ok();
+    assert!(printed.contains("The drill succeeded"), "{printed}");
 }

@@ -6,31 +6,31 @@ use std::path::Path;
 use test_support::full_disk::FullDisk;
 
 use crate::common::Dta;
-use crate::common::faulty_hsm::{Fault, FaultyHsm, objects};
-use crate::common::process::Ran;
+use crate::common::faulty_hsm::{FaultyHsm, InjectedHsmFault, object_count};
+use crate::common::process::CommandOutput;
 
 /// Asserts that `cause` ended the ceremony in its HSM trial or dry pass, and that everything was undone.
 #[track_caller]
-fn assert_ended_there(dta: &Dta, ran: Ran, (code, cause): (i32, &str)) {
-    let Ran { stdout, .. } = &ran;
+fn assert_ended_there(dta: &Dta, output: CommandOutput, (code, cause): (i32, &str)) {
+    let CommandOutput { stdout, .. } = &output;
     for real in ["] created ", "dealt a new", "confirmed"] {
         let after = stdout.lines().filter(|line| !line.contains("dry pass"));
         assert!(after.clone().all(|line| !line.contains(real)), "{stdout}");
     }
-    let said = ran.failed(code);
-    let flat = said.split_whitespace().collect::<Vec<_>>().join(" ");
+    let printed = output.failed(code);
+    let flat = printed.split_whitespace().collect::<Vec<_>>().join(" ");
     let wanted = match code {
         5 => "error: this HSM is not suitable: ",
         _ => "error: the dry pass failed; no real keys or shares were created caused by: ",
     };
-    assert!(flat.contains(wanted), "{said}");
-    assert!(flat.contains(cause), "{cause}: {said}");
-    assert!(flat.contains("try: "), "{said}");
-    assert!(!flat.contains("left: "), "{said}");
+    assert!(flat.contains(wanted), "{printed}");
+    assert!(flat.contains(cause), "{cause}: {printed}");
+    assert!(flat.contains("try: "), "{printed}");
+    assert!(!flat.contains("left: "), "{printed}");
     for directory in ["state", "out"] {
-        assert!(!dta.path(directory).exists(), "{directory}: {said}");
+        assert!(!dta.path(directory).exists(), "{directory}: {printed}");
     }
-    assert_eq!(objects(&dta.hsm), 0, "{said}");
+    assert_eq!(object_count(&dta.hsm), 0, "{printed}");
 }
 
 #[test]
@@ -44,16 +44,21 @@ fn an_hsm_that_refuses_any_function_of_the_ceremony_fails_its_trial_and_keeps_no
         "C_Decrypt",
         "C_Sign",
     ] {
-        let ran = hsm.run(Fault::Refuses(function), &dta.ceremony_arguments(), &[]);
+        let output = hsm.run(
+            InjectedHsmFault::Refuses(function),
+            &dta.ceremony_arguments(),
+            &[],
+        );
         // The ceremony uses the key itself to tell a bad ciphertext from an HSM that decrypts nothing.
         let cause = match function {
             "C_Decrypt" => "it cannot open what it has just sealed".to_owned(),
             _ => format!("{function} returned CKR_FUNCTION_REJECTED"),
         };
-        assert_ended_there(&dta, ran, (5, &cause));
+        assert_ended_there(&dta, output, (5, &cause));
     }
     // The same plan and directories, with a working HSM.
-    hsm.run(Fault::None, &dta.ceremony_arguments(), &[]).ok();
+    hsm.run(InjectedHsmFault::None, &dta.ceremony_arguments(), &[])
+        .ok();
     assert!(dta.path("state/state.db").exists());
 }
 
@@ -65,8 +70,12 @@ fn a_medium_that_takes_no_share_fails_the_dry_pass() {
     let hsm = FaultyHsm::in_front_of(&dta.hsm);
     let shares_of_the_dry_pass = dta.arg("out/.dta-dry-");
     let environment = disk.environment(&shares_of_the_dry_pass);
-    let ran = hsm.run(Fault::None, &dta.ceremony_arguments(), &environment);
-    assert_ended_there(&dta, ran, (1, "No space left on device"));
+    let output = hsm.run(
+        InjectedHsmFault::None,
+        &dta.ceremony_arguments(),
+        &environment,
+    );
+    assert_ended_there(&dta, output, (1, "No space left on device"));
     dta.run_ceremony().ok();
 }
 
@@ -84,10 +93,14 @@ fn a_holder_for_whom_no_share_can_be_sealed_fails_the_dry_pass() {
     install_plugin(&dta.path("age-plugin-test"));
     let hsm = FaultyHsm::in_front_of(&dta.hsm);
     let path = format!("{}:{}", dta.arg("."), std::env::var("PATH").unwrap());
-    let ran = hsm.run(Fault::None, &dta.ceremony_arguments(), &[("PATH", &path)]);
+    let output = hsm.run(
+        InjectedHsmFault::None,
+        &dta.ceremony_arguments(),
+        &[("PATH", &path)],
+    );
     assert_ended_there(
         &dta,
-        ran,
+        output,
         (
             4,
             "the age plugin for the holder's key failed: age-plugin-test: ",

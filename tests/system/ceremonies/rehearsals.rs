@@ -7,10 +7,10 @@ use std::process::Child;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::ceremonies::ceremony_flow::{planned, with};
+use crate::ceremonies::init_ceremony::{planned_dta, run_in_dir_with};
 use crate::common::arguments::IntoArguments;
-use crate::common::golden::golden;
-use crate::common::process::{Ran, wait_for};
+use crate::common::golden::assert_golden;
+use crate::common::process::{CommandOutput, wait_for};
 use crate::common::pty::CTRL_C;
 use crate::common::{Dta, PASSPHRASE};
 
@@ -18,17 +18,17 @@ const REHEARSE: [&str; 3] = ["ceremony", "rehearse", "plan.toml"];
 
 #[test]
 fn a_rehearsal_shows_the_golden_screens_and_leaves_nothing_behind() {
-    let dta = planned("rehearsed");
+    let dta = planned_dta("rehearsed");
     let temporary = tempfile::tempdir().unwrap();
     let before = listing(&dta.path("."));
-    let ran = with(
+    let output = run_in_dir_with(
         &dta,
         "ceremony rehearse plan.toml",
         &[("TMPDIR", temporary.path())],
     );
-    golden(
+    assert_golden(
         "rehearse.txt",
-        &format!("$ dta ceremony rehearse plan.toml\n{}", ran.ok()),
+        &format!("$ dta ceremony rehearse plan.toml\n{}", output.ok()),
     );
     assert_eq!(listing(&dta.path(".")), before);
     assert_nothing_is_left(temporary.path());
@@ -36,23 +36,23 @@ fn a_rehearsal_shows_the_golden_screens_and_leaves_nothing_behind() {
 
 #[test]
 fn a_rehearsal_that_a_signal_ends_leaves_nothing_behind_and_says_so() {
-    let dta = planned("signalled");
+    let dta = planned_dta("signalled");
     let temporary = tempfile::tempdir().unwrap();
     // While the token is created, in the dry pass, and between two holders.
     for moment in [".", "[ 5/21]", "signalled-holder-2's turn"] {
-        let mut rehearsal = Rehearsal::begin(&dta, temporary.path());
+        let mut rehearsal = RehearsalProcess::begin(&dta, temporary.path());
         rehearsal.wait_for(moment);
         rehearsal.signal(Signal::TERM);
-        let said = rehearsal.end().failed(1);
-        assert!(said.contains("error: stopped by a signal"), "{said}");
-        assert!(said.contains("try: run this command again"), "{said}");
+        let printed = rehearsal.end().failed(1);
+        assert!(printed.contains("error: stopped by a signal"), "{printed}");
+        assert!(printed.contains("try: run this command again"), "{printed}");
         assert_nothing_is_left(temporary.path());
     }
 }
 
 #[test]
 fn the_interrupt_key_and_a_dead_line_end_a_rehearsal_and_nothing_is_left() {
-    let dta = planned("keyed");
+    let dta = planned_dta("keyed");
     let temporary = tempfile::tempdir().unwrap();
     let place = temporary.path().display().to_string();
     let arguments = [&REHEARSE[..], &["--non-interactive"]].concat();
@@ -61,7 +61,7 @@ fn the_interrupt_key_and_a_dead_line_end_a_rehearsal_and_nothing_is_left() {
         let mut terminal = begin();
         terminal.expect(moment).press(CTRL_C);
         terminal.expect("error: stopped by a signal");
-        let Ran { code, stdout, .. } = terminal.end();
+        let CommandOutput { code, stdout, .. } = terminal.end();
         assert_eq!(code, 1, "{stdout}");
         assert_nothing_is_left(temporary.path());
 
@@ -74,7 +74,7 @@ fn the_interrupt_key_and_a_dead_line_end_a_rehearsal_and_nothing_is_left() {
 
 #[test]
 fn a_signal_after_a_passphrase_was_typed_ends_a_rehearsal_and_nothing_is_left() {
-    let dta = planned("typed");
+    let dta = planned_dta("typed");
     let temporary = tempfile::tempdir().unwrap();
     let place = temporary.path().display().to_string();
     let key = dta.key_name(1);
@@ -83,39 +83,39 @@ fn a_signal_after_a_passphrase_was_typed_ends_a_rehearsal_and_nothing_is_left() 
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.expect("[ 7/").signal(Signal::TERM);
     terminal.expect("error: stopped by a signal");
-    let Ran { code, stdout, .. } = terminal.end();
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 1, "{stdout}");
     assert_nothing_is_left(temporary.path());
 }
 
 #[test]
 fn what_a_killed_rehearsal_left_is_removed_by_the_next_and_what_is_in_use_is_not() {
-    let dta = planned("killed");
+    let dta = planned_dta("killed");
     let temporary = tempfile::tempdir().unwrap();
     let elsewhere = tempfile::tempdir().unwrap();
     let place = temporary.path();
     std::fs::write(elsewhere.path().join("kept"), "").unwrap();
     symlink(elsewhere.path(), place.join("dta-rehearsal-link")).unwrap();
-    let mut killed = Rehearsal::begin(&dta, place);
+    let mut killed = RehearsalProcess::begin(&dta, place);
     killed.wait_for("[ 8/21]");
     killed.signal(Signal::KILL);
     killed.end();
     let [left] = directories(place).try_into().unwrap();
     assert!(left.join("softhsm/tokens").exists());
     wait_for_the_processes_of(place);
-    let mut living = Rehearsal::begin(&dta, place);
+    let mut living = RehearsalProcess::begin(&dta, place);
     living.wait_for("[ 8/21]");
     living.signal(Signal::STOP);
     // The running rehearsal has removed what the killed one left, and does the same for the next.
-    let said = living.stderr();
+    let printed = living.stderr();
     let wanted = format!(
         "note: removed {}, left over from a killed rehearsal",
         left.display()
     );
-    assert!(said.contains(&wanted), "{said}");
+    assert!(printed.contains(&wanted), "{printed}");
     assert!(!left.exists());
     let in_use = directories(place);
-    let next = with(
+    let next = run_in_dir_with(
         &dta,
         &[&REHEARSE[..], &["--json"]].concat(),
         &[("TMPDIR", place)],
@@ -130,12 +130,12 @@ fn what_a_killed_rehearsal_left_is_removed_by_the_next_and_what_is_in_use_is_not
 }
 
 /// An unattended rehearsal that writes its output to files.
-pub struct Rehearsal {
+pub struct RehearsalProcess {
     child: Child,
     screens: tempfile::TempDir,
 }
 
-impl Rehearsal {
+impl RehearsalProcess {
     fn begin(dta: &Dta, temporary: &Path) -> Self {
         Self::begin_with(dta, &REHEARSE, temporary)
     }
@@ -165,9 +165,9 @@ impl Rehearsal {
         kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
-    pub fn end(mut self) -> Ran {
+    pub fn end(mut self) -> CommandOutput {
         let status = self.child.wait().unwrap();
-        Ran {
+        CommandOutput {
             code: status.code().unwrap_or(-1),
             stdout: self.read("stdout"),
             stderr: self.stderr(),

@@ -2,14 +2,14 @@
 
 use rustix::process::Signal;
 
-use crate::ceremonies::ceremony_flow::with;
-use crate::ceremonies::rehearsals::{Rehearsal, assert_nothing_is_left};
+use crate::ceremonies::init_ceremony::run_in_dir_with;
+use crate::ceremonies::rehearsals::{RehearsalProcess, assert_nothing_is_left};
 use crate::common::Dta;
-use crate::common::golden::golden;
-use crate::common::process::Ran;
-use crate::common::words::SIX_WORDS;
-use crate::reshares::reshare_room::Reshare;
-use crate::storage::recover::Red;
+use crate::common::fingerprints::FINGERPRINT_PROMPT;
+use crate::common::golden::assert_golden;
+use crate::common::process::CommandOutput;
+use crate::reshares::reshare_driver::ReshareDriver;
+use crate::storage::recover::RecoverableDta;
 use crate::terminal::{CLEARED, PIN};
 
 const RESHARE: [&str; 5] = [
@@ -22,18 +22,18 @@ const RESHARE: [&str; 5] = [
 
 /// A stopped D-TA, with a plan for new holders that needs two approvals.
 fn at_rest(name: &str) -> Dta {
-    let mut dta = Dta::found(name, 2, 3);
+    let mut dta = Dta::initialise(name, 2, 3);
     dta.start();
-    let mut reshare = Reshare::new(&dta, 2, 2);
+    let mut reshare = ReshareDriver::new(&dta, 2, 2);
     for approver in ["xena", "yves"] {
         let words = format!("holder new {approver:?} --passphrase-file passphrase");
-        with(&dta, &words, &[]).ok();
+        run_in_dir_with(&dta, &words, &[]).ok();
         let public = dta.arg(&format!("{approver}.holder.pub"));
         reshare
-            .planned
+            .plan_arguments
             .extend(["--approver-pub".to_owned(), public]);
     }
-    reshare.write();
+    reshare.write_plan();
     dta.authority.as_mut().unwrap().terminate();
     dta
 }
@@ -43,32 +43,32 @@ fn a_reshare_is_rehearsed_with_its_commands_and_the_d_ta_itself_is_not_touched()
     let dta = at_rest("standing");
     let temporary = tempfile::tempdir().unwrap();
     let before = dta.audit_entries();
-    let ran = with(&dta, &RESHARE, &[("TMPDIR", temporary.path())]);
-    golden(
+    let output = run_in_dir_with(&dta, &RESHARE, &[("TMPDIR", temporary.path())]);
+    assert_golden(
         "rehearse-reshare.txt",
-        &format!("$ dta {}\n{}", RESHARE.join(" "), ran.ok()),
+        &format!("$ dta {}\n{}", RESHARE.join(" "), output.ok()),
     );
     assert_nothing_is_left(temporary.path());
     assert_eq!(dta.audit_entries(), before);
-    let quiet = with(&dta, &[&RESHARE[..], &["--json"]].concat(), &[]);
+    let quiet = run_in_dir_with(&dta, &[&RESHARE[..], &["--json"]].concat(), &[]);
     assert_eq!(quiet.stderr, "");
     assert!(quiet.ok().contains("\"rehearsed\":true"));
 }
 
 #[test]
 fn a_recovery_is_rehearsed_with_a_backup_and_another_token_of_its_own() {
-    let mut red = Red::founded("ready");
-    red.dta.start();
+    let mut fixture = RecoverableDta::initialised("ready");
+    fixture.dta.start();
     for number in 1..=2 {
-        let share = red.dta.path(&red.share("unlock", number));
-        red.dta.enter_share(number, &share).ok();
+        let share = fixture.dta.path(&fixture.share("unlock", number));
+        fixture.dta.enter_share(number, &share).ok();
     }
-    let out = red.dta.arg("one.backup");
-    red.dta.operator(&format!("backup --out {out:?}")).ok();
-    red.write_recovery_plan("one.backup");
+    let out = fixture.dta.arg("one.backup");
+    fixture.dta.operator(&format!("backup --out {out:?}")).ok();
+    fixture.write_recovery_plan("one.backup");
     let temporary = tempfile::tempdir().unwrap();
     let words = "ceremony rehearse recover.toml --for recover --manifest out/manifest.json";
-    let said = with(&red.dta, words, &[("TMPDIR", temporary.path())]).ok();
+    let printed = run_in_dir_with(&fixture.dta, words, &[("TMPDIR", temporary.path())]).ok();
     for step in [
         "$ dta ceremony recover plan.toml",
         "the D-TA is recovered",
@@ -77,25 +77,25 @@ fn a_recovery_is_rehearsed_with_a_backup_and_another_token_of_its_own() {
         "\nunlocked\n",
         "REHEARSAL passed",
     ] {
-        assert!(said.contains(step), "{step}: {said}");
+        assert!(printed.contains(step), "{step}: {printed}");
     }
     assert_nothing_is_left(temporary.path());
-    assert_eq!(red.dta.status()["state"], "unlocked");
+    assert_eq!(fixture.dta.status()["state"], "unlocked");
 }
 
 #[test]
 fn a_plan_for_another_moment_is_refused_before_anything_is_rehearsed() {
     let dta = at_rest("elsewhere");
-    let said = with(&dta, &RESHARE[..3], &[]).failed(2);
-    assert!(said.contains("try: pass --manifest"), "{said}");
-    let other = Dta::found("another", 1, 1);
+    let printed = run_in_dir_with(&dta, &RESHARE[..3], &[]).failed(2);
+    assert!(printed.contains("try: pass --manifest"), "{printed}");
+    let other = Dta::initialise("another", 1, 1);
     let manifest = other.arg("out/manifest.json");
     let words = format!("ceremony rehearse reshare.toml --manifest {manifest:?}");
-    let said = with(&dta, &words, &[]).failed(4);
-    assert!(said.contains("authority differs"), "{said}");
+    let printed = run_in_dir_with(&dta, &words, &[]).failed(4);
+    assert!(printed.contains("authority differs"), "{printed}");
     let founding = format!("ceremony rehearse plan.toml --manifest {manifest:?}");
-    let said = with(&dta, &founding, &[]).failed(2);
-    assert!(said.contains("the plan has no `succeeds`"), "{said}");
+    let printed = run_in_dir_with(&dta, &founding, &[]).failed(2);
+    assert!(printed.contains("the plan has no `succeeds`"), "{printed}");
 }
 
 #[test]
@@ -103,14 +103,14 @@ fn a_signal_ends_the_rehearsal_of_a_reshare_and_kills_its_processes_too() {
     let dta = at_rest("broken-off");
     let temporary = tempfile::tempdir().unwrap();
     for (signal, code) in [(Signal::TERM, 1), (Signal::KILL, -1)] {
-        let mut rehearsal = Rehearsal::begin_with(&dta, &RESHARE, temporary.path());
+        let mut rehearsal = RehearsalProcess::begin_with(&dta, &RESHARE, temporary.path());
         rehearsal.wait_for("$ dta ceremony reshare");
         rehearsal.signal(signal);
         assert_eq!(rehearsal.end().code, code);
         if signal == Signal::KILL {
             crate::ceremonies::rehearsals::wait_for_the_processes_of(temporary.path());
             // The next rehearsal removes the leftovers.
-            with(&dta, &RESHARE, &[("TMPDIR", temporary.path())]).ok();
+            run_in_dir_with(&dta, &RESHARE, &[("TMPDIR", temporary.path())]).ok();
         }
         assert_nothing_is_left(temporary.path());
     }
@@ -138,7 +138,7 @@ fn holders_practise_a_reshare_at_the_terminal_and_the_drill_asks_for_their_pins(
             terminal
                 .expect(&format!("The words of {name}"))
                 .expect("these:");
-            let (_, words) = terminal.expect_any(&[SIX_WORDS]).unwrap();
+            let (_, words) = terminal.expect_any(&[FINGERPRINT_PROMPT]).unwrap();
             terminal.type_line(words.trim());
         }
         terminal.agree();
@@ -155,7 +155,7 @@ fn holders_practise_a_reshare_at_the_terminal_and_the_drill_asks_for_their_pins(
     terminal.expect("sealed, 1 of 2");
     terminal.answer("Passphrase for", "rehearsal");
     terminal.answer("PIN of this copy:", PIN).agree();
-    let Ran { code, stdout, .. } = terminal.end();
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert!(stdout.contains("REHEARSAL passed"), "{stdout}");
     assert!(stdout.contains(CLEARED), "{stdout}");

@@ -5,19 +5,19 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use ceremony::unlock::SeenFile;
-use operator_protocol::armour::Armoured;
-use operator_protocol::session::Envelope;
+use ceremony::unlock::HolderCheckpointStore;
+use operator_protocol::armour::ArmourKind;
+use operator_protocol::session::ShareEnvelope;
 use serde_json::{Value, json};
 use test_support::wait_for;
 
-use crate::common::clock::{Clock, Monotonic};
-use crate::common::process::{Ran, dta as dta_binary};
+use crate::common::clock::{FakeClock, MonotonicMode};
+use crate::common::process::{CommandOutput, dta as dta_binary};
 use crate::common::{Dta, write_private};
 
 impl Dta {
     /// `dta unlock --remote` on a machine that has nothing but the holder's own files and a request.
-    fn answer(&self, number: u8, request: &Path, out: &Path) -> Ran {
+    fn answer(&self, number: u8, request: &Path, out: &Path) -> CommandOutput {
         let share = self.share(number);
         let holder_key = self.holder_key(number);
         let passphrase_file = self.arg("passphrase");
@@ -56,32 +56,33 @@ impl Dta {
 /// A request that someone in the middle has changed and armoured again.
 fn changed(request: &Path, change: impl FnOnce(&mut Value)) -> String {
     let text = std::fs::read(request).unwrap();
-    let mut document = serde_json::from_slice(&Armoured::Request.read(&text).unwrap()).unwrap();
+    let mut document =
+        serde_json::from_slice(&ArmourKind::SessionRequest.read(&text).unwrap()).unwrap();
     change(&mut document);
-    Armoured::Request.write(document.to_string().as_bytes())
+    ArmourKind::SessionRequest.write(document.to_string().as_bytes())
 }
 
 #[test]
 fn holders_far_apart_unlock_by_text_that_anybody_may_carry() {
-    let mut dta = Dta::found("far", 2, 3);
+    let mut dta = Dta::initialise("far", 2, 3);
     dta.start();
     let request = dta.request("request.txt");
-    let said = dta.answer(1, &request, &dta.path("answer-1.txt")).ok();
-    assert_eq!(said, "", "the holder's screen is standard error");
-    let said = dta.answer(3, &request, &dta.path("answer-3.txt")).stderr;
-    assert!(said.contains("far asks for: unlock"), "{said}");
-    assert!(said.contains("far-holder-3  <- you"), "{said}");
-    assert!(said.contains(dta.authority_id()), "{said}");
+    let printed = dta.answer(1, &request, &dta.path("answer-1.txt")).ok();
+    assert_eq!(printed, "", "the holder's screen is standard error");
+    let printed = dta.answer(3, &request, &dta.path("answer-3.txt")).stderr;
+    assert!(printed.contains("far asks for: unlock"), "{printed}");
+    assert!(printed.contains("far-holder-3  <- you"), "{printed}");
+    assert!(printed.contains(dta.authority_id()), "{printed}");
     assert_eq!(dta.status()["accepted"], json!([]));
 
-    let said = dta.operator(&format!("session submit {:?}", dta.arg("answer-1.txt")));
+    let printed = dta.operator(&format!("session submit {:?}", dta.arg("answer-1.txt")));
     assert_eq!(
-        said.ok(),
+        printed.ok(),
         "share 1 of far-holder-1 is accepted\nsealed, 1 of 2\n"
     );
     // A repeated answer counts once and adds no log entry.
-    let said = dta.operator(&format!("session submit {:?}", dta.arg("answer-1.txt")));
-    assert!(said.failed(4).contains("share refused, duplicate"));
+    let printed = dta.operator(&format!("session submit {:?}", dta.arg("answer-1.txt")));
+    assert!(printed.failed(4).contains("share refused, duplicate"));
     let shown = dta.operator("session show").ok();
     assert!(shown.contains("  accepted  far-holder-1\n"), "{shown}");
     assert!(shown.contains("  -         far-holder-2\n"), "{shown}");
@@ -94,8 +95,11 @@ fn holders_far_apart_unlock_by_text_that_anybody_may_carry() {
         format!("Here it is.\r\n{mail}Bye\r\n"),
     )
     .unwrap();
-    let said = dta.operator(&format!("session submit {:?}", dta.arg("mail.txt")));
-    assert_eq!(said.ok(), "share 3 of far-holder-3 is accepted\nunlocked\n");
+    let printed = dta.operator(&format!("session submit {:?}", dta.arg("mail.txt")));
+    assert_eq!(
+        printed.ok(),
+        "share 3 of far-holder-3 is accepted\nunlocked\n"
+    );
     assert_eq!(
         dta.session_events(),
         [
@@ -109,7 +113,7 @@ fn holders_far_apart_unlock_by_text_that_anybody_may_carry() {
 
 #[test]
 fn nothing_is_overwritten_and_an_answer_can_go_to_standard_output() {
-    let mut dta = Dta::found("pipe", 1, 1);
+    let mut dta = Dta::initialise("pipe", 1, 1);
     dta.start();
     let request = dta.request("request.txt");
     std::fs::write(dta.path("taken"), "mine").unwrap();
@@ -132,24 +136,24 @@ fn nothing_is_overwritten_and_an_answer_can_go_to_standard_output() {
     let answer = answer.ok();
     assert!(answer.starts_with("-----BEGIN DTA SESSION ANSWER-----\n"));
     write_private(&dta.path("answer.txt"), &answer);
-    let said = dta.operator(&format!(
+    let printed = dta.operator(&format!(
         "session submit {:?} --json",
         dta.arg("answer.txt")
     ));
-    let said: Value = serde_json::from_str(&said.ok()).unwrap();
-    assert_eq!(said["status"]["state"], "unlocked");
+    let printed: Value = serde_json::from_str(&printed.ok()).unwrap();
+    assert_eq!(printed["status"]["state"], "unlocked");
 }
 
 #[test]
 fn text_that_was_mangled_on_its_way_is_noticed_and_said() {
-    let mut dta = Dta::found("mangled", 2, 3);
+    let mut dta = Dta::initialise("mangled", 2, 3);
     dta.start();
     let request = dta.request("request.txt");
     let text = std::fs::read_to_string(&request).unwrap();
     let at = text.find("-----\n").unwrap() + 20;
     let flipped = if &text[at..=at] == "A" { "B" } else { "A" };
     let mangled = format!("{}{flipped}{}", &text[..at], &text[at + 1..]);
-    for (damaged, said) in [
+    for (damaged, printed) in [
         (mangled.as_str(), "its checksum does not match"),
         (&text[..text.len() / 2], "it was cut off"),
         (
@@ -161,7 +165,7 @@ fn text_that_was_mangled_on_its_way_is_noticed_and_said() {
         let refused = dta
             .answer(1, &dta.path("bad.txt"), &dta.path("no.txt"))
             .failed(4);
-        assert!(refused.contains(said), "{refused}");
+        assert!(refused.contains(printed), "{refused}");
     }
     dta.answer(1, &request, &dta.path("answer.txt")).ok();
     let refused = dta.operator(&format!("session submit {request:?}"));
@@ -181,27 +185,27 @@ fn text_that_was_mangled_on_its_way_is_noticed_and_said() {
 
 #[test]
 fn a_made_up_d_ta_is_refused_and_the_reason_said() {
-    let mut dta = Dta::found("twin", 2, 3);
+    let mut dta = Dta::initialise("twin", 2, 3);
     // Its own token and node key, and holders with the same names: all that an impostor can have.
-    let mut made_up = Dta::found("twin", 2, 3);
+    let mut made_up = Dta::initialise("twin", 2, 3);
     dta.start();
     made_up.start();
     let request = made_up.request("request.txt");
     let out = dta.path("no.txt");
-    let said = dta.answer(1, &request, &out).failed(4);
-    assert!(said.contains("share refused, other-set"), "{said}");
-    assert!(said.contains(made_up.authority_id()), "{said}");
+    let printed = dta.answer(1, &request, &out).failed(4);
+    assert!(printed.contains("share refused, other-set"), "{printed}");
+    assert!(printed.contains(made_up.authority_id()), "{printed}");
 
     // The same happens over its socket, and its owner learns nothing.
     let socket = made_up.arg("operator.sock");
     let share = dta.share(1);
     let holder_key = dta.holder_key(1);
     let passphrase_file = dta.arg("passphrase");
-    let said = dta.dta(&format!(
+    let printed = dta.dta(&format!(
         "unlock --share {share:?} --holder-key {holder_key:?} \
          --passphrase-file {passphrase_file:?} --socket {socket:?}"
     ));
-    assert!(said.failed(4).contains("other-set"));
+    assert!(printed.failed(4).contains("other-set"));
     assert_eq!(made_up.status()["accepted"], json!([]));
 
     // The real roster is copied into its manifest, but nobody on that roster signed it.
@@ -214,26 +218,29 @@ fn a_made_up_d_ta_is_refused_and_the_reason_said() {
         document["chain"][0]["manifest"]["unlock"]["roster"] = roster;
     });
     std::fs::write(dta.path("copied.txt"), copied).unwrap();
-    let said = dta.answer(1, &dta.path("copied.txt"), &out).failed(4);
-    assert!(said.contains("manifest chain does not verify"), "{said}");
-    assert!(said.contains("do not answer"), "{said}");
+    let printed = dta.answer(1, &dta.path("copied.txt"), &out).failed(4);
+    assert!(
+        printed.contains("manifest chain does not verify"),
+        "{printed}"
+    );
+    assert!(printed.contains("do not answer"), "{printed}");
 
     // The real manifest, and a session that another node key signed.
     let mut chain = Value::Null;
     changed(&real, |document| chain = document["chain"].clone());
     let borrowed = changed(&request, |document| document["chain"] = chain);
     std::fs::write(dta.path("borrowed.txt"), borrowed).unwrap();
-    let said = dta.answer(1, &dta.path("borrowed.txt"), &out).failed(4);
+    let printed = dta.answer(1, &dta.path("borrowed.txt"), &out).failed(4);
     assert!(
-        said.contains("the session's authority does not match"),
-        "{said}"
+        printed.contains("the session's authority does not match"),
+        "{printed}"
     );
     assert!(!out.exists());
 }
 
 #[test]
 fn a_session_with_anything_changed_is_refused_and_the_reason_said() {
-    let mut dta = Dta::found("changed", 2, 3);
+    let mut dta = Dta::initialise("changed", 2, 3);
     dta.start();
     let request = dta.request("request.txt");
     let out = dta.path("no.txt");
@@ -242,24 +249,24 @@ fn a_session_with_anything_changed_is_refused_and_the_reason_said() {
         dta.answer(1, &dta.path("changed.txt"), &out).failed(4)
     };
     let unsigned = "the session is not signed by a node of this authority";
-    let said = refused(&|document| document["session"]["session"]["purpose"] = "reshare".into());
-    assert!(said.contains(unsigned), "{said}");
-    let said = refused(&|document| {
+    let printed = refused(&|document| document["session"]["session"]["purpose"] = "reshare".into());
+    assert!(printed.contains(unsigned), "{printed}");
+    let printed = refused(&|document| {
         document["session"]["session"]["hpke_key"] = "09".repeat(32).into();
     });
-    assert!(said.contains(unsigned), "{said}");
-    let said = refused(&|document| {
+    assert!(printed.contains(unsigned), "{printed}");
+    let printed = refused(&|document| {
         document["session"]["session"]["expires"] = "2099-01-01T00:00:00Z".into();
     });
-    assert!(said.contains(unsigned), "{said}");
-    let said = refused(&|document| document["session"]["extra"] = 1.into());
-    assert!(said.contains("not a session request"), "{said}");
+    assert!(printed.contains(unsigned), "{printed}");
+    let printed = refused(&|document| document["session"]["extra"] = 1.into());
+    assert!(printed.contains("not a session request"), "{printed}");
     assert!(!out.exists());
 }
 
 #[test]
 fn a_rolled_back_manifest_is_refused_and_the_epochs_said() {
-    let mut dta = Dta::found("rolled", 2, 3);
+    let mut dta = Dta::initialise("rolled", 2, 3);
     dta.start();
     let request = dta.request("request.txt");
     // This holder has answered a later epoch of this authority.
@@ -268,27 +275,30 @@ fn a_rolled_back_manifest_is_refused_and_the_epochs_said() {
         dta.authority_id(): {"epoch": 2, "manifest": "01".repeat(32)}
     }});
     write_private(&seen, &later.to_string());
-    let said = dta.answer(1, &request, &dta.path("no.txt")).failed(4);
+    let printed = dta.answer(1, &request, &dta.path("no.txt")).failed(4);
     assert!(
-        said.contains("shows epoch 1, but this holder has seen epoch 2"),
-        "{said}"
+        printed.contains("shows epoch 1, but this holder has seen epoch 2"),
+        "{printed}"
     );
-    assert!(said.contains("compare the manifest hash"), "{said}");
+    assert!(printed.contains("compare the manifest hash"), "{printed}");
     // Another holder, who has seen nothing later, is told that this is the first time.
-    let said = dta.answer(2, &request, &dta.path("answer.txt"));
+    let printed = dta.answer(2, &request, &dta.path("answer.txt"));
     assert!(
-        said.stderr
+        printed
+            .stderr
             .contains("There is no record that this key has answered")
     );
     let remembered = dta.holder_key(2).with_extension("holder.seen");
     let id = dta.authority_id().parse().unwrap();
-    let epoch = SeenFile::read(&remembered).unwrap().epoch_of(id);
+    let epoch = HolderCheckpointStore::read(&remembered)
+        .unwrap()
+        .epoch_of(id);
     assert_eq!(epoch, Some(quorum::Epoch::new(1)));
 }
 
 #[test]
 fn nobody_replaces_a_session_and_only_the_operators_word_ends_it() {
-    let mut dta = Dta::found("hold", 2, 3);
+    let mut dta = Dta::initialise("hold", 2, 3);
     dta.start();
     dta.operator("session show").failed(4);
     dta.operator("session close").failed(4);
@@ -297,14 +307,17 @@ fn nobody_replaces_a_session_and_only_the_operators_word_ends_it() {
     let left = dta.status()["session"]["left"].as_u64().unwrap();
     assert!((5_390..=5_400).contains(&left), "{left}");
     dta.enter_share(1, &dta.share(1)).ok();
-    let said = dta.operator("session open").failed(6);
-    assert!(said.contains("an unlock session is already open"), "{said}");
+    let printed = dta.operator("session open").failed(6);
+    assert!(
+        printed.contains("an unlock session is already open"),
+        "{printed}"
+    );
     assert_eq!(dta.status()["session"]["id"], opened["session"]["session"]);
     assert_eq!(dta.status()["accepted"].as_array().unwrap().len(), 1);
     let out = dta.arg("old.txt");
     dta.operator(&format!("session request --out {out:?}")).ok();
-    let said = dta.operator("session close").ok();
-    assert_eq!(said, "closed: the session's shares were wiped\n");
+    let printed = dta.operator("session close").ok();
+    assert_eq!(printed, "closed: the session's shares were wiped\n");
     assert_eq!(dta.status()["state"], "sealed");
     assert_eq!(
         dta.session_events(),
@@ -318,33 +331,35 @@ fn nobody_replaces_a_session_and_only_the_operators_word_ends_it() {
     dta.answer(2, &dta.path("old.txt"), &dta.path("old-answer.txt"))
         .ok();
     dta.operator("session open").ok();
-    let said = dta.operator(&format!("session submit {:?}", dta.arg("old-answer.txt")));
+    let printed = dta.operator(&format!("session submit {:?}", dta.arg("old-answer.txt")));
     assert!(
-        said.failed(4)
+        printed
+            .failed(4)
             .contains("this answer is not for the open session")
     );
-    let said = dta.operator("session open --minutes 0");
-    assert_eq!(said.code, 2, "{said:?}");
+    let printed = dta.operator("session open --minutes 0");
+    assert_eq!(printed.code, 2, "{printed:?}");
 }
 
 #[test]
 fn strangers_cannot_fill_poison_or_silence_a_session() {
-    let mut dta = Dta::found("junk", 2, 3);
-    let stranger = Dta::found("junk", 2, 3);
+    let mut dta = Dta::initialise("junk", 2, 3);
+    let stranger = Dta::initialise("junk", 2, 3);
     dta.start();
     let request = dta.request("request.txt");
     dta.enter_share(1, &dta.share(1)).ok();
     dta.answer(2, &request, &dta.path("answer.txt")).ok();
     let good = std::fs::read(dta.path("answer.txt")).unwrap();
-    let good = Envelope::from_armour(&good).unwrap();
+    let good = ShareEnvelope::from_armour(&good).unwrap();
     let entries = dta.audit_entries().len();
     for number in 0..40_u8 {
         let mut junk = good.clone();
         junk.ciphertext[usize::from(number)] ^= 1;
         write_private(&dta.path("junk.txt"), &junk.to_armour());
-        let said = dta.operator(&format!("session submit {:?}", dta.arg("junk.txt")));
+        let printed = dta.operator(&format!("session submit {:?}", dta.arg("junk.txt")));
         assert!(
-            said.failed(4)
+            printed
+                .failed(4)
                 .contains("not signed by a holder of this set")
         );
     }
@@ -355,19 +370,19 @@ fn strangers_cannot_fill_poison_or_silence_a_session() {
     let mut huge = good.clone();
     huge.ciphertext = vec![7; 20_000];
     write_private(&dta.path("huge.txt"), &huge.to_armour());
-    let said = dta.operator(&format!("session submit {:?}", dta.arg("huge.txt")));
-    assert!(said.failed(4).contains("the limit is 16384"));
+    let printed = dta.operator(&format!("session submit {:?}", dta.arg("huge.txt")));
+    assert!(printed.failed(4).contains("the limit is 16384"));
     assert_eq!(dta.audit_entries().len(), entries, "junk is not logged");
     let warned = dta.authority_log().matches("refused an answer").count();
     assert!(warned <= 7, "{warned} lines for 40 refusals");
     assert_eq!(dta.status()["accepted"].as_array().unwrap().len(), 1);
-    let said = dta.operator(&format!("session submit {:?}", dta.arg("answer.txt")));
-    assert!(said.ok().ends_with("unlocked\n"));
+    let printed = dta.operator(&format!("session submit {:?}", dta.arg("answer.txt")));
+    assert!(printed.ok().ends_with("unlocked\n"));
 }
 
 #[test]
 fn every_holder_sees_the_others_come_and_the_end() {
-    let mut dta = Dta::found("watch", 2, 3);
+    let mut dta = Dta::initialise("watch", 2, 3);
     dta.start();
     let mut watching = Command::new(dta_binary())
         .args(["unlock", "--wait", "--socket", &dta.arg("operator.sock")])
@@ -420,7 +435,7 @@ fn every_holder_sees_the_others_come_and_the_end() {
 
 #[test]
 fn whoever_waits_is_told_when_the_session_ends_without_unlocking() {
-    let mut dta = Dta::found("over", 2, 3);
+    let mut dta = Dta::initialise("over", 2, 3);
     dta.start();
     dta.enter_share(1, &dta.share(1)).ok();
     let watching = Command::new(dta_binary())
@@ -432,14 +447,14 @@ fn whoever_waits_is_told_when_the_session_ends_without_unlocking() {
         .spawn()
         .unwrap();
     dta.operator("session close").ok();
-    let ran = Ran::from(watching.wait_with_output().unwrap());
+    let output = CommandOutput::from(watching.wait_with_output().unwrap());
     // Whether it arrived before or after the close, there is nothing to wait for.
-    assert!([3, 4].contains(&ran.code), "{ran:?}");
+    assert!([3, 4].contains(&output.code), "{output:?}");
 }
 
 /// Starts the HSM process, and an authority with its own fake clock.
-pub fn start_with_a_clock(dta: &mut Dta, monotonic: Monotonic) -> Clock {
-    let clock = Clock::new(&dta.path("clock"), monotonic);
+pub fn start_with_a_clock(dta: &mut Dta, monotonic: MonotonicMode) -> FakeClock {
+    let clock = FakeClock::new(&dta.path("clock"), monotonic);
     dta.hsm.start_with(dta_binary()).unwrap();
     let environment = clock.environment();
     let environment = environment.iter().map(|(name, value)| (&**name, &**value));
@@ -454,8 +469,8 @@ pub fn start_with_a_clock(dta: &mut Dta, monotonic: Monotonic) -> Clock {
 
 #[test]
 fn a_session_that_expires_wipes_what_was_pending_and_the_log_says_so() {
-    let mut dta = Dta::found("expiry", 2, 3);
-    let clock = start_with_a_clock(&mut dta, Monotonic::Follows);
+    let mut dta = Dta::initialise("expiry", 2, 3);
+    let clock = start_with_a_clock(&mut dta, MonotonicMode::Follows);
     let request = dta.request("request.txt");
     dta.enter_share(1, &dta.share(1)).ok();
     dta.answer(2, &request, &dta.path("late.txt")).ok();
@@ -475,20 +490,21 @@ fn a_session_that_expires_wipes_what_was_pending_and_the_log_says_so() {
     dta.operator(&format!("session submit {:?}", dta.arg("late.txt")))
         .failed(4);
     dta.operator("session open").ok();
-    let said = dta.operator(&format!("session submit {:?}", dta.arg("late.txt")));
+    let printed = dta.operator(&format!("session submit {:?}", dta.arg("late.txt")));
     assert!(
-        said.failed(4)
+        printed
+            .failed(4)
             .contains("this answer is not for the open session")
     );
     // By the holders' clocks this session is not open yet, and the message gives the difference.
-    let said = dta.enter_share(1, &dta.share(1)).failed(4);
-    assert!(said.contains("s earlier"), "{said}");
+    let printed = dta.enter_share(1, &dta.share(1)).failed(4);
+    assert!(printed.contains("s earlier"), "{printed}");
 }
 
 #[test]
 fn a_clock_set_back_prolongs_no_session() {
-    let mut dta = Dta::found("back", 2, 3);
-    let clock = start_with_a_clock(&mut dta, Monotonic::Stays);
+    let mut dta = Dta::initialise("back", 2, 3);
+    let clock = start_with_a_clock(&mut dta, MonotonicMode::Stays);
     let opened = dta.operator("session open --minutes 1").ok();
     assert!(opened.contains("until"), "{opened}");
     let before = dta.status()["session"].clone();

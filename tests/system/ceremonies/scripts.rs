@@ -1,13 +1,13 @@
 //! Every script that `dta ceremony script` prints, for one D-TA with all three sets.
 
-use crate::ceremonies::ceremony_flow::here;
-use crate::ceremonies::three_sets::{found, planned};
+use crate::ceremonies::init_ceremony::run_in_dir;
+use crate::ceremonies::three_sets::{initialise, planned_dta};
 use crate::common::Dta;
-use crate::common::golden::golden;
+use crate::common::golden::assert_golden;
 
 /// What `dta ceremony script` prints.
 fn script(dta: &Dta, arguments: &str) -> String {
-    here(dta, &format!("ceremony script {arguments}")).ok()
+    run_in_dir(dta, &format!("ceremony script {arguments}")).ok()
 }
 
 /// The same, for a script about an existing D-TA.
@@ -45,9 +45,9 @@ fn write_plans(dta: &Dta) {
 
 #[test]
 fn every_script_is_the_golden_one_and_fits_eighty_columns() {
-    let dta = planned("three");
+    let dta = planned_dta("three");
     let founding = script(&dta, "plan.toml");
-    found(&dta).ok();
+    initialise(&dta).ok();
     write_plans(&dta);
     let scripts = [
         ("founding.txt", founding),
@@ -66,13 +66,13 @@ fn every_script_is_the_golden_one_and_fits_eighty_columns() {
     for (name, text) in &scripts {
         let long: Vec<_> = text.lines().filter(|l| l.chars().count() > 80).collect();
         assert!(long.is_empty(), "{name}: {long:#?}");
-        golden(&format!("script/{name}"), text);
+        assert_golden(&format!("script/{name}"), text);
     }
     let html = script_of(&dta, "plan.toml --for reset-pin --html");
     // The words of the plan's hash differ each time, so find them in the text by their lines.
     let (head, rest) = html.split_once("<p class=\"hash\">").unwrap();
     let (_, rest) = rest.split_once("</p>").unwrap();
-    golden(
+    assert_golden(
         "script/reset-pin.html",
         &format!("{head}<p class=\"hash\">HASH</p>{rest}"),
     );
@@ -80,9 +80,9 @@ fn every_script_is_the_golden_one_and_fits_eighty_columns() {
 
 #[test]
 fn a_script_that_cannot_be_is_refused_and_says_what_is_missing() {
-    let dta = planned("three");
+    let dta = planned_dta("three");
     let refused = |arguments: &[&str], code: i32| {
-        here(&dta, &[&["ceremony", "script"][..], arguments].concat()).failed(code)
+        run_in_dir(&dta, &[&["ceremony", "script"][..], arguments].concat()).failed(code)
     };
     let refusals: [(&[&str], &str); 4] = [
         (&["--for", "reset-pin"], "this ceremony needs a plan"),
@@ -100,9 +100,9 @@ fn a_script_that_cannot_be_is_refused_and_says_what_is_missing() {
         ),
     ];
     for (arguments, says) in refusals {
-        let said = refused(arguments, 2);
-        let flat = said.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(flat.contains(says), "{arguments:?}: {said}");
-        assert!(flat.contains("try: "), "{said}");
+        let printed = refused(arguments, 2);
+        let flat = printed.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(flat.contains(says), "{arguments:?}: {printed}");
+        assert!(flat.contains("try: "), "{printed}");
     }
 }

@@ -4,12 +4,12 @@ use crate::common::Dta;
 
 #[test]
 fn fewer_than_m_shares_leave_it_sealed_and_say_how_many_are_missing() {
-    let mut dta = Dta::found("few", 3, 5);
+    let mut dta = Dta::initialise("few", 3, 5);
     dta.start();
-    let said = dta.enter_share(1, &dta.share(1)).ok();
-    assert!(said.contains("1 of 3"), "{said}");
-    let said = dta.enter_share(4, &dta.share(4)).ok();
-    assert!(said.contains("2 of 3"), "{said}");
+    let printed = dta.enter_share(1, &dta.share(1)).ok();
+    assert!(printed.contains("1 of 3"), "{printed}");
+    let printed = dta.enter_share(4, &dta.share(4)).ok();
+    assert!(printed.contains("2 of 3"), "{printed}");
     let status = dta.status();
     assert_eq!(status["state"], "unlocking");
     assert_eq!(status["accepted"][0]["holder"], dta.holder(1));
@@ -19,13 +19,13 @@ fn fewer_than_m_shares_leave_it_sealed_and_say_how_many_are_missing() {
 
 #[test]
 fn a_duplicate_share_is_named_and_counts_once() {
-    let mut dta = Dta::found("dup", 2, 3);
+    let mut dta = Dta::initialise("dup", 2, 3);
     dta.start();
     dta.enter_share(1, &dta.share(1)).ok();
-    let said = dta.enter_share(1, &dta.share(1)).failed(4);
+    let printed = dta.enter_share(1, &dta.share(1)).failed(4);
     assert!(
-        said.contains("duplicate") && said.contains(&dta.holder(1)),
-        "{said}"
+        printed.contains("duplicate") && printed.contains(&dta.holder(1)),
+        "{printed}"
     );
     assert_eq!(dta.status()["state"], "unlocking");
     dta.unlock(&[3]);
@@ -33,45 +33,45 @@ fn a_duplicate_share_is_named_and_counts_once() {
 
 #[test]
 fn a_share_of_another_d_ta_is_refused_and_named() {
-    let mut dta = Dta::found("home", 2, 3);
-    let foreign = Dta::found("away", 2, 3);
+    let mut dta = Dta::initialise("home", 2, 3);
+    let foreign = Dta::initialise("away", 2, 3);
     dta.start();
     dta.enter_share(1, &dta.share(1)).ok();
     // The foreign holder also brings their own key, but is not a holder here.
     let share = foreign.share(2);
     let holder_key = foreign.holder_key(2);
     let passphrase_file = dta.arg("passphrase");
-    let said = dta
+    let printed = dta
         .operator(&format!(
             "unlock --share {share:?} --holder-key {holder_key:?} \
              --passphrase-file {passphrase_file:?}"
         ))
         .failed(4);
-    assert!(said.contains("other-set"), "{said}");
+    assert!(printed.contains("other-set"), "{printed}");
     assert_eq!(dta.status()["accepted"].as_array().unwrap().len(), 1);
     dta.unlock(&[2]);
 }
 
 #[test]
 fn a_colleagues_share_is_refused_and_the_others_are_kept() {
-    let mut dta = Dta::found("mix", 2, 3);
+    let mut dta = Dta::initialise("mix", 2, 3);
     dta.start();
     dta.enter_share(1, &dta.share(1)).ok();
     // The share of holder 3 is sealed to holder 3; holder 2 cannot open it.
-    let said = dta.enter_share(2, &dta.share(3)).failed(4);
-    assert!(said.contains(&dta.holder(2)), "{said}");
+    let printed = dta.enter_share(2, &dta.share(3)).failed(4);
+    assert!(printed.contains(&dta.holder(2)), "{printed}");
     let owner = format!(
         "its file name suggests that it belongs to {}",
         dta.holder(3)
     );
-    let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(said.contains(&owner), "{said}");
+    let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(printed.contains(&owner), "{printed}");
     dta.unlock(&[2]);
 }
 
 #[test]
 fn a_damaged_share_file_is_named_and_the_others_are_kept() {
-    let mut dta = Dta::found("torn", 2, 3);
+    let mut dta = Dta::initialise("torn", 2, 3);
     dta.start();
     dta.enter_share(1, &dta.share(1)).ok();
     let share = dta.share(2);
@@ -84,14 +84,14 @@ fn a_damaged_share_file_is_named_and_the_others_are_kept() {
         format!("{}{flipped}{}", &text[..at], &text[at + 1..]),
     )
     .unwrap();
-    let said = dta.enter_share(2, &torn).failed(4);
-    assert!(said.contains("damaged"), "{said}");
+    let printed = dta.enter_share(2, &torn).failed(4);
+    assert!(printed.contains("damaged"), "{printed}");
     dta.unlock(&[2]);
 }
 
 #[test]
 fn a_wrong_passphrase_is_said_and_the_share_is_unharmed() {
-    let mut dta = Dta::found("pass", 2, 3);
+    let mut dta = Dta::initialise("pass", 2, 3);
     dta.start();
     std::fs::write(dta.path("wrong"), "not the passphrase at all").unwrap();
     let share = dta.share(1);
@@ -101,8 +101,8 @@ fn a_wrong_passphrase_is_said_and_the_share_is_unharmed() {
         "unlock --share {share:?} --holder-key {holder_key:?} \
          --passphrase-file {passphrase_file:?}"
     );
-    let said = dta.operator(&arguments).failed(4);
-    assert!(said.contains("passphrase"), "{said}");
+    let printed = dta.operator(&arguments).failed(4);
+    assert!(printed.contains("passphrase"), "{printed}");
     dta.unlock(&[1, 2]);
 }
 
@@ -111,8 +111,8 @@ fn one_of_one_is_allowed_and_said_to_be_no_split() {
     let dta = Dta::before_the_ceremony("solo", 1, 1);
     let checked = dta.dta(&format!("ceremony check {:?}", dta.arg("plan.toml")));
     assert_eq!(checked.code, 0, "{checked:?}");
-    let said = format!("{}{}", checked.stdout, checked.stderr);
-    assert!(said.contains("not split"), "{said}");
+    let printed = format!("{}{}", checked.stdout, checked.stderr);
+    assert!(printed.contains("not split"), "{printed}");
     dta.run_ceremony().ok();
     let mut dta = dta;
     dta.start();
@@ -135,7 +135,7 @@ mod smoke {
 
 #[test]
 fn another_configuration_than_the_holder_was_shown_last_is_said_and_needs_a_word() {
-    let mut dta = Dta::found("reported", 1, 1);
+    let mut dta = Dta::initialise("reported", 1, 1);
     dta.start();
     let asked = |dta: &Dta| {
         let share = dta.share(1);
@@ -143,12 +143,12 @@ fn another_configuration_than_the_holder_was_shown_last_is_said_and_needs_a_word
         let share = share.display().to_string();
         let key = key.display().to_string();
         let passphrase = format!("--passphrase-file {:?}", dta.arg("passphrase"));
-        let ran = dta.operator(&format!(
+        let output = dta.operator(&format!(
             "unlock --share {share:?} --holder-key {key:?} --json {passphrase}"
         ));
-        assert_eq!(ran.code, 0, "{ran:?}");
-        let said: serde_json::Value = serde_json::from_str(&ran.stdout).unwrap();
-        (said["asked"].clone(), ran.stderr)
+        assert_eq!(output.code, 0, "{output:?}");
+        let printed: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
+        (printed["asked"].clone(), output.stderr)
     };
     let digest = |path: &std::path::Path| {
         use sha2::Digest;
@@ -156,13 +156,13 @@ fn another_configuration_than_the_holder_was_shown_last_is_said_and_needs_a_word
     };
     let config = dta.path("authority.toml");
     let first = digest(&config);
-    let (said, screen) = asked(&dta);
-    assert_eq!(said["reported"]["config"], first, "{said}");
+    let (printed, screen) = asked(&dta);
+    assert_eq!(printed["reported"]["config"], first, "{printed}");
     let program = digest(&crate::common::process::authority_for(
         crate::common::process::dta(),
     ));
-    assert_eq!(said["reported"]["binary"], program, "{said}");
-    assert_eq!(said["reported_before"], serde_json::Value::Null);
+    assert_eq!(printed["reported"]["binary"], program, "{printed}");
+    assert_eq!(printed["reported_before"], serde_json::Value::Null);
     for shown in [&first, &program] {
         assert!(screen.contains(shown), "{screen}");
     }
@@ -187,15 +187,19 @@ fn another_configuration_than_the_holder_was_shown_last_is_said_and_needs_a_word
     terminal.expect("note: The configuration of dta-node-");
     terminal.answer("Give your share? [y/N]", "n");
     assert_eq!(terminal.end().code, 4);
-    let (said, screen) = asked(&dta);
-    assert_eq!(said["reported_before"]["config"], first, "{said}");
-    assert_eq!(said["reported"]["config"], digest(&config), "{said}");
+    let (printed, screen) = asked(&dta);
+    assert_eq!(printed["reported_before"]["config"], first, "{printed}");
+    assert_eq!(printed["reported"]["config"], digest(&config), "{printed}");
     let screen = screen.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(
         screen.contains("has changed since your last answer"),
         "{screen}"
     );
     dta.operator("lock").ok();
-    let (said, _) = asked(&dta);
-    assert_eq!(said["reported_before"], serde_json::Value::Null, "{said}");
+    let (printed, _) = asked(&dta);
+    assert_eq!(
+        printed["reported_before"],
+        serde_json::Value::Null,
+        "{printed}"
+    );
 }

@@ -8,24 +8,24 @@ use super::process::faketime_library;
 
 /// A clock that runs some seconds ahead, or stands still.
 #[derive(Debug)]
-pub struct Clock {
+pub struct FakeClock {
     file: PathBuf,
     library: String,
-    monotonic: Monotonic,
+    monotonic: MonotonicMode,
 }
 
 /// Whether the monotonic clock follows the fake one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Monotonic {
+pub enum MonotonicMode {
     /// It follows, so timers notice.
     Follows,
     /// It does not follow, as when the wall clock is set.
     Stays,
 }
 
-impl Clock {
+impl FakeClock {
     /// A clock stored in `file`. It starts at the correct time.
-    pub fn new(file: &Path, monotonic: Monotonic) -> Self {
+    pub fn new(file: &Path, monotonic: MonotonicMode) -> Self {
         let clock = Self {
             file: file.to_owned(),
             library: faketime_library(),
@@ -36,19 +36,19 @@ impl Clock {
     }
 
     /// A clock that the audit log sees too, as if the machine's clock were set. It cannot stand still.
-    pub fn of_the_machine(file: &Path) -> Self {
+    pub fn machine_wide(file: &Path) -> Self {
         let library = file.with_extension("so");
         super::faulty_hsm::compile("tests/system/faults/clock.c", &library);
         Self {
             library: library.display().to_string(),
-            ..Self::new(file, Monotonic::Stays)
+            ..Self::new(file, MonotonicMode::Stays)
         }
     }
 
     /// The environment that makes a process use this clock.
     pub fn environment(&self) -> Vec<(String, String)> {
         let file = self.file.display().to_string();
-        let stays = self.monotonic == Monotonic::Stays;
+        let stays = self.monotonic == MonotonicMode::Stays;
         [
             ("LD_PRELOAD", self.library.clone()),
             ("DTA_CLOCK", file.clone()),
@@ -94,12 +94,12 @@ impl Dta {
         let file = self.path("clock");
         let clock = self
             .clock
-            .get_or_insert_with(|| Clock::new(&file, Monotonic::Stays));
+            .get_or_insert_with(|| FakeClock::new(&file, MonotonicMode::Stays));
         clock.set(seconds);
     }
 
     /// Seconds since 1970 by that clock.
     pub fn now(&self) -> u64 {
-        self.clock.as_ref().map_or_else(now, Clock::now)
+        self.clock.as_ref().map_or_else(now, FakeClock::now)
     }
 }

@@ -5,15 +5,15 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
 use wire::keys::SigningKey;
-use wire::signature::{RequestToSign, Stamp, sign_request};
+use wire::signature::{RequestToSign, SignatureStamp, sign_request};
 
 use super::arguments::{IntoArguments, to_line};
-use super::http::{Answer, Connection};
-use super::process::{Ran, run};
+use super::http::{HttpResponse, HttpsConnection};
+use super::process::{CommandOutput, run};
 use super::{Dta, write_private};
 
 /// A registered customer.
-pub struct Customer {
+pub struct TestCustomer {
     pub name: String,
     pub key: SigningKey,
     directory: tempfile::TempDir,
@@ -21,7 +21,7 @@ pub struct Customer {
 
 /// A request that a test can alter before sending.
 #[derive(Clone, Debug)]
-pub struct Draft {
+pub struct RequestDraft {
     pub method: &'static str,
     pub path: String,
     pub query: Option<String>,
@@ -33,10 +33,10 @@ pub struct Draft {
     pub authority_id: String,
 }
 
-impl Customer {
+impl TestCustomer {
     /// Registers a new customer at all of these D-TAs and writes its `customer.toml`.
     #[track_caller]
-    pub fn of(dtas: &[&Dta], name: &str) -> Self {
+    pub fn register(dtas: &[&Dta], name: &str) -> Self {
         let directory = tempfile::Builder::new()
             .prefix("dta-customer-")
             .tempdir()
@@ -66,7 +66,7 @@ impl Customer {
 
     /// Lifts this customer's client share rate limit at one D-TA.
     #[track_caller]
-    pub fn lift_rate(&self, dta: &Dta) {
+    pub fn lift_rate_limits(&self, dta: &Dta) {
         let rates = ["client-share", "server-share", "time-permit"]
             .map(|name| format!("[rates.{name}]\nper_minute = 1000000\nburst = 1000000\n"));
         write_private(&self.path("policy.toml"), &rates.concat());
@@ -112,9 +112,9 @@ impl Customer {
         self.path(name).display().to_string()
     }
 
-    /// Signs an order for the key in `public`, and applies it.
+    /// Signs a key request for the key in `public`, and applies it.
     #[track_caller]
-    pub fn add_key(&self, dta: &Dta, public: &str, more: &[&str]) -> Ran {
+    pub fn add_key(&self, dta: &Dta, public: &str, more: &[&str]) -> CommandOutput {
         let order = self.sign_key(dta, public, more);
         dta.operator(&format!(
             "customer key add {:?} --signed-by {order:?}",
@@ -122,7 +122,7 @@ impl Customer {
         ))
     }
 
-    /// Signs an order for the key in `public` at this D-TA. Returns the order's path.
+    /// Signs a key request for the key in `public` at this D-TA. Returns the request's path.
     #[track_caller]
     pub fn sign_key(&self, dta: &Dta, public: &str, more: &[&str]) -> String {
         let directory = self.path(&format!("orders-{}", hex::encode(random())));
@@ -131,25 +131,25 @@ impl Customer {
         let line = [
             "sign-key", "--dta", &dta.name, "--key", public, "--out", &out, "--json",
         ];
-        let said = self.request(&[&line, more].concat()).ok();
-        let said: Value = serde_json::from_str(&said).expect("JSON");
-        said["orders"][0]["file"]
+        let printed = self.request(&[&line, more].concat()).ok();
+        let printed: Value = serde_json::from_str(&printed).expect("JSON");
+        printed["orders"][0]["file"]
             .as_str()
             .expect("a path")
             .to_owned()
     }
 
     /// Runs `dta request ... --config customer.toml`.
-    pub fn request(&self, arguments: impl IntoArguments) -> Ran {
-        self.request_under(&[], arguments)
+    pub fn request(&self, arguments: impl IntoArguments) -> CommandOutput {
+        self.request_with_env(&[], arguments)
     }
 
-    /// The same, with extra environment variables.
-    pub fn request_under(
+    /// Runs `dta request` with extra environment variables.
+    pub fn request_with_env(
         &self,
         environment: &[(String, String)],
         arguments: impl IntoArguments,
-    ) -> Ran {
+    ) -> CommandOutput {
         let config = self.path("customer.toml");
         let line = format!("request {} --config {config:?}", to_line(arguments));
         let environment = environment.iter().map(|(name, value)| (&**name, &**value));
@@ -157,8 +157,8 @@ impl Customer {
     }
 
     /// A correct request, dated by the D-TA's clock, ready to send or alter.
-    pub fn draft(&self, dta: &Dta, path: &str, body: &Value) -> Draft {
-        Draft {
+    pub fn draft(&self, dta: &Dta, path: &str, body: &Value) -> RequestDraft {
+        RequestDraft {
             method: "POST",
             path: path.to_owned(),
             query: None,
@@ -172,8 +172,8 @@ impl Customer {
     }
 
     /// The header fields that sign this draft.
-    pub fn sign(&self, draft: &Draft) -> Vec<(String, String)> {
-        let mut stamp = Stamp::new(draft.created, draft.nonce);
+    pub fn sign(&self, draft: &RequestDraft) -> Vec<(String, String)> {
+        let mut stamp = SignatureStamp::new(draft.created, draft.nonce);
         stamp.expires = draft.created + draft.lifetime;
         let request = RequestToSign {
             method: draft.method,
@@ -193,13 +193,13 @@ impl Customer {
 
     /// Signs and sends.
     #[track_caller]
-    pub fn send(&self, dta: &Dta, draft: &Draft) -> Answer {
+    pub fn send(&self, dta: &Dta, draft: &RequestDraft) -> HttpResponse {
         send_with(dta, draft, &self.sign(draft))
     }
 
     /// Asks for a client share of an identity.
     #[track_caller]
-    pub fn client_share(&self, dta: &Dta, identity: &str) -> Answer {
+    pub fn client_share(&self, dta: &Dta, identity: &str) -> HttpResponse {
         let body = serde_json::json!({ "identity": identity });
         self.send(dta, &self.draft(dta, "/v1/client-shares", &body))
     }
@@ -207,15 +207,15 @@ impl Customer {
 
 /// Sends a draft with exactly these header fields.
 #[track_caller]
-pub fn send_with(dta: &Dta, draft: &Draft, fields: &[(String, String)]) -> Answer {
-    let mut connection = Connection::open(&dta.ca_pem, dta.port).expect("a TLS connection");
+pub fn send_with(dta: &Dta, draft: &RequestDraft, fields: &[(String, String)]) -> HttpResponse {
+    let mut connection = HttpsConnection::open(&dta.ca_pem, dta.port).expect("a TLS connection");
     connection
         .exchange(&head(draft, fields), &draft.body)
         .expect("an answer")
 }
 
 /// The head of an HTTP/1.1 request with exactly these header fields besides `host` and the length.
-pub fn head(draft: &Draft, fields: &[(String, String)]) -> String {
+pub fn head(draft: &RequestDraft, fields: &[(String, String)]) -> String {
     let target = match &draft.query {
         Some(query) => format!("{}?{query}", draft.path),
         None => draft.path.clone(),

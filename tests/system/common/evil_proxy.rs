@@ -20,43 +20,43 @@ use tokio_rustls::TlsAcceptor;
 use super::Dta;
 
 /// A complete request.
-pub type Whole = Request<Bytes>;
+pub type ProxiedRequest = Request<Bytes>;
 /// A complete reply.
-pub type Reply = Response<Bytes>;
+pub type ProxiedReply = Response<Bytes>;
 
 /// How the proxy misbehaves.
-pub enum Mischief {
+pub enum ProxyBehaviour {
     /// Forwards, and keeps a copy of everything.
     Listen,
     /// Changes requests with a signature or a ticket before forwarding them.
-    Change(Box<dyn Fn(&mut Whole) + Send>),
+    Change(Box<dyn Fn(&mut ProxiedRequest) + Send>),
     /// Answers such requests with the reply to another request.
-    AnswerWith(Reply),
+    AnswerWith(ProxiedReply),
     /// Changes the replies to such requests.
-    ChangeReply(Box<dyn Fn(&mut Reply) + Send>),
+    ChangeReply(Box<dyn Fn(&mut ProxiedReply) + Send>),
 }
 
 /// The proxy. It runs until dropped.
 pub struct EvilProxy {
     runtime: tokio::runtime::Runtime,
-    state: Arc<State>,
+    state: Arc<EvilProxyState>,
 }
 
-struct State {
+struct EvilProxyState {
     socket: PathBuf,
-    mischief: Mutex<Mischief>,
-    seen: Mutex<Vec<(Whole, Reply)>>,
+    behaviour: Mutex<ProxyBehaviour>,
+    seen: Mutex<Vec<(ProxiedRequest, ProxiedReply)>>,
 }
 
 impl EvilProxy {
     /// Takes the place of the D-TA's proxy.
-    pub fn of(dta: &mut Dta) -> Self {
+    pub fn replacing(dta: &mut Dta) -> Self {
         if let Some(mut honest) = dta.proxy.take() {
             honest.terminate();
         }
-        let state = Arc::new(State {
+        let state = Arc::new(EvilProxyState {
             socket: dta.path("proxy.sock"),
-            mischief: Mutex::new(Mischief::Listen),
+            behaviour: Mutex::new(ProxyBehaviour::Listen),
             seen: Mutex::default(),
         });
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -73,24 +73,24 @@ impl EvilProxy {
     }
 
     /// Switches to this behaviour.
-    pub fn begin(&self, mischief: Mischief) {
-        *self.state.mischief.lock().expect("nobody panics") = mischief;
+    pub fn set_behaviour(&self, behaviour: ProxyBehaviour) {
+        *self.state.behaviour.lock().expect("nobody panics") = behaviour;
     }
 
     /// The original requests and the authority's replies since the last call. Covers only requests with a signature or
     /// a ticket.
-    pub fn seen(&self) -> Vec<(Whole, Reply)> {
+    pub fn take_exchanges(&self) -> Vec<(ProxiedRequest, ProxiedReply)> {
         std::mem::take(&mut *self.state.seen.lock().expect("nobody panics"))
     }
 
     /// Sends a request of its own to the authority.
-    pub fn ask(&self, request: Whole) -> Reply {
+    pub fn ask(&self, request: ProxiedRequest) -> ProxiedReply {
         self.runtime.block_on(forward(&self.state, request))
     }
 }
 
 /// Whether the request carries a signature or a ticket, and asks for more than the response key.
-fn matters(request: &Whole) -> bool {
+fn matters(request: &ProxiedRequest) -> bool {
     let fields = request.headers();
     request.uri().path() != "/v1/authority"
         && (fields.contains_key("signature") || fields.contains_key("authorization"))
@@ -106,7 +106,7 @@ fn acceptor(dta: &Dta) -> TlsAcceptor {
     TlsAcceptor::from(Arc::new(config))
 }
 
-async fn serve(listener: TcpListener, tls: TlsAcceptor, state: Arc<State>) {
+async fn serve(listener: TcpListener, tls: TlsAcceptor, state: Arc<EvilProxyState>) {
     while let Ok((stream, _)) = listener.accept().await {
         let tls = tls.clone();
         let state = Arc::clone(&state);
@@ -124,7 +124,7 @@ async fn serve(listener: TcpListener, tls: TlsAcceptor, state: Arc<State>) {
 
 async fn answer(
     request: Request<Incoming>,
-    state: Arc<State>,
+    state: Arc<EvilProxyState>,
 ) -> Result<Response<Full<Bytes>>, hyper::Error> {
     let (head, body) = request.into_parts();
     let request = Request::from_parts(head, body.collect().await?.to_bytes());
@@ -132,23 +132,24 @@ async fn answer(
         return Ok(forward(&state, request).await.map(Full::new));
     }
     let mut bent = request.clone();
-    match &*state.mischief.lock().expect("nobody panics") {
-        Mischief::Change(change) => change(&mut bent),
-        Mischief::Listen | Mischief::AnswerWith(_) | Mischief::ChangeReply(_) => {}
+    match &*state.behaviour.lock().expect("nobody panics") {
+        ProxyBehaviour::Change(change) => change(&mut bent),
+        ProxyBehaviour::Listen | ProxyBehaviour::AnswerWith(_) | ProxyBehaviour::ChangeReply(_) => {
+        }
     }
     let mut reply = forward(&state, bent).await;
     let mut seen = state.seen.lock().expect("nobody panics");
     seen.push((request, reply.clone()));
-    match &*state.mischief.lock().expect("nobody panics") {
-        Mischief::AnswerWith(other) => reply = other.clone(),
-        Mischief::ChangeReply(change) => change(&mut reply),
-        Mischief::Listen | Mischief::Change(_) => {}
+    match &*state.behaviour.lock().expect("nobody panics") {
+        ProxyBehaviour::AnswerWith(other) => reply = other.clone(),
+        ProxyBehaviour::ChangeReply(change) => change(&mut reply),
+        ProxyBehaviour::Listen | ProxyBehaviour::Change(_) => {}
     }
     Ok(reply.map(Full::new))
 }
 
 /// Forwards over the link, like a real proxy.
-async fn forward(state: &State, request: Whole) -> Reply {
+async fn forward(state: &EvilProxyState, request: ProxiedRequest) -> ProxiedReply {
     let stream = UnixStream::connect(&state.socket).await.expect("the link");
     let (mut sender, connection) = hyper::client::conn::http2::Builder::new(TokioExecutor::new())
         .handshake(TokioIo::new(stream))

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use hsm::harness::{SoftHsm, softhsm_module};
 
-use super::process::{Ran, dta};
+use super::process::{CommandOutput, dta};
 
 /// The module, and an `hsm.toml` that names it beside the token's own.
 pub struct FaultyHsm {
@@ -17,7 +17,7 @@ pub struct FaultyHsm {
 
 /// The fault to simulate.
 #[derive(Clone, Copy, Debug)]
-pub enum Fault {
+pub enum InjectedHsmFault {
     None,
     /// The HSM stops answering at this PKCS#11 call of a command, counted from 1.
     LostAt(usize),
@@ -56,10 +56,10 @@ impl FaultyHsm {
     /// Runs `dta` with these arguments, substituting the faulty `hsm.toml` for the token's own.
     pub fn run<S: AsRef<str>>(
         &self,
-        fault: Fault,
+        fault: InjectedHsmFault,
         arguments: &[S],
         environment: &[(&str, &str)],
-    ) -> Ran {
+    ) -> CommandOutput {
         let _ = std::fs::remove_file(self.directory.path().join("calls"));
         let mut command = Command::new(dta());
         for argument in arguments {
@@ -71,11 +71,11 @@ impl FaultyHsm {
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         command.envs(environment.iter().copied());
         match fault {
-            Fault::None => {}
-            Fault::LostAt(call) => {
+            InjectedHsmFault::None => {}
+            InjectedHsmFault::LostAt(call) => {
                 command.env("DTA_HSM_LOST_AT", call.to_string());
             }
-            Fault::Refuses(function) => {
+            InjectedHsmFault::Refuses(function) => {
                 command.env("DTA_HSM_REFUSES", function);
             }
         }
@@ -91,7 +91,7 @@ impl FaultyHsm {
 }
 
 /// The number of objects on a token. SoftHSM2 uses one file for each, plus one for the token's own data.
-pub fn objects(hsm: &SoftHsm) -> usize {
+pub fn object_count(hsm: &SoftHsm) -> usize {
     let files = |directory: &Path| -> Vec<PathBuf> {
         let entries = std::fs::read_dir(directory).expect("a readable directory");
         entries
@@ -114,11 +114,11 @@ pub fn compile(source: &str, library: &Path) {
 fn compile_with(source: &str, library: &Path, flags: &[&str]) {
     // A process may have loaded an earlier copy, which must not be written over.
     let _ = std::fs::remove_file(library);
-    std::fs::copy(test_support::shims::compiled(source, flags), library)
+    std::fs::copy(test_support::shims::compile(source, flags), library)
         .expect("a writable directory");
 }
 
-/// Restarts a `dta hsm` behind the module, so that [`kill_at_work`] can see its calls.
+/// Restarts a `dta hsm` behind the module, so that [`kill_between_calls`] can see its calls.
 pub fn watch_calls(hsm: &mut SoftHsm) {
     let real = softhsm_module().unwrap();
     let module = hsm.directory().join("hsm.so");
@@ -133,7 +133,7 @@ pub fn watch_calls(hsm: &mut SoftHsm) {
 
 /// Kills a `dta hsm` that is at work, between two PKCS#11 calls. An HSM makes a call whole or not at all. SoftHSM2
 /// writes its files in several steps, and a kill in between leaves an empty token or a key without a label.
-pub fn kill_at_work(hsm: &mut SoftHsm) {
+pub fn kill_between_calls(hsm: &mut SoftHsm) {
     let calls = std::fs::File::open(hsm.environment().1).unwrap();
     calls.lock().unwrap();
     hsm.kill();

@@ -3,15 +3,15 @@
 
 use std::path::Path;
 
-use super::words::SIX_WORDS;
+use super::fingerprints::FINGERPRINT_PROMPT;
 
 /// Compares with `tests/golden/NAME`; with `DTA_UPDATE_GOLDEN` set it writes that file instead.
 #[track_caller]
-pub fn golden(name: &str, said: &str) {
+pub fn assert_golden(name: &str, printed: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/golden")
         .join(name);
-    let masked = masked(said);
+    let masked = masked(printed);
     if std::env::var_os("DTA_UPDATE_GOLDEN").is_some() {
         std::fs::write(&path, &masked).unwrap();
     }
@@ -26,8 +26,8 @@ pub fn golden(name: &str, said: &str) {
 
 /// Masks hashes, keys, serial numbers, firmware, times and the program's version with `#`, and hashes in words with
 /// `...`. Everything else must match exactly.
-pub fn masked(said: &str) -> String {
-    let without_versions = said
+pub fn masked(printed: &str) -> String {
+    let without_versions = printed
         .replace(env!("CARGO_PKG_VERSION"), "#.#.#")
         .replace("firmware 2.5", "firmware #")
         .replace("firmware 2.6", "firmware #");
@@ -41,8 +41,8 @@ pub fn masked(said: &str) -> String {
         if in_words && line.starts_with(' ') {
             text.push_str(&" ".repeat(line.len() - line.trim_start().len()));
             text.push_str("...");
-        } else if line.starts_with(SIX_WORDS) {
-            text.push_str(SIX_WORDS);
+        } else if line.starts_with(FINGERPRINT_PROMPT) {
+            text.push_str(FINGERPRINT_PROMPT);
             text.push_str("...");
         } else {
             text.push_str(&without_times(&without_hex(line)));

@@ -3,11 +3,11 @@
 use serde_json::Value;
 
 use super::arguments::{IntoArguments, to_line};
-use super::customer::Customer;
-use super::process::Ran;
+use super::customer::TestCustomer;
+use super::process::CommandOutput;
 use super::{Dta, write_private};
 
-impl Customer {
+impl TestCustomer {
     /// Registers this customer at a new D-TA. Returns the path of the section that its operator sends.
     pub fn section(&self, dta: &Dta) -> String {
         self.section_as(dta, &dta.name)
@@ -28,17 +28,18 @@ impl Customer {
     }
 
     /// `dta request split`, as far as it gets without waiting.
-    pub fn try_split(&self, flags: impl IntoArguments) -> Ran {
+    pub fn try_split(&self, flags: impl IntoArguments) -> CommandOutput {
         self.request(&format!("split --no-wait --json {}", to_line(flags)))
     }
 
-    /// Sends the order. Returns its words.
+    /// Sends the split proposal. Returns its fingerprint.
     #[track_caller]
-    pub fn order_split(&self, flags: impl IntoArguments) -> String {
-        let ran = self.try_split(flags);
-        assert_eq!(ran.code, 6, "{ran:?}");
-        let said: Value = serde_json::from_str(&ran.stdout).unwrap_or_else(|_| panic!("{ran:?}"));
-        said["words"].as_str().expect("words").to_owned()
+    pub fn propose_split(&self, flags: impl IntoArguments) -> String {
+        let output = self.try_split(flags);
+        assert_eq!(output.code, 6, "{output:?}");
+        let printed: Value =
+            serde_json::from_str(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+        printed["words"].as_str().expect("words").to_owned()
     }
 
     /// The journal of the last split.
@@ -47,7 +48,7 @@ impl Customer {
     }
 
     /// The `--party` flags for the last order, with the key files that the operators of `members` would exchange.
-    pub fn parties(&self, members: &[&Dta]) -> Vec<String> {
+    pub fn party_flags(&self, members: &[&Dta]) -> Vec<String> {
         let journal = self.journal();
         let mut parties = std::collections::BTreeMap::<u64, Vec<String>>::new();
         for member in journal["order"]["members"].as_array().unwrap() {
@@ -69,8 +70,8 @@ impl Customer {
     }
 
     /// The operator of `dta` joins, and these of its holders sign if it deals.
-    pub fn join(&self, dta: &Dta, members: &[&Dta], words: &str, holders: &[u8]) -> Ran {
-        let mut flags = self.parties(members);
+    pub fn join(&self, dta: &Dta, members: &[&Dta], words: &str, holders: &[u8]) -> CommandOutput {
+        let mut flags = self.party_flags(members);
         flags.push(format!("--words={words}"));
         for number in holders {
             flags.push(format!(
@@ -91,7 +92,7 @@ impl Customer {
                 dta,
                 members,
                 words,
-                &[1, 2][..usize::from(dta.holders().min(2))],
+                &[1, 2][..usize::from(dta.holder_count().min(2))],
             )
             .ok();
         }
@@ -100,7 +101,7 @@ impl Customer {
     /// A whole split, up to the new `customer.toml`.
     #[track_caller]
     pub fn split(&self, members: &[&Dta], flags: impl IntoArguments) {
-        self.all_join(members, &self.order_split(flags));
+        self.all_join(members, &self.propose_split(flags));
         self.try_split("").ok();
     }
 

@@ -17,14 +17,14 @@ pub const END_HEADERS: u8 = 4;
 
 /// One frame as received.
 #[derive(Debug)]
-pub struct Frame {
+pub struct H2Frame {
     pub kind: u8,
     pub flags: u8,
     pub stream: u32,
     pub payload: Vec<u8>,
 }
 
-impl Frame {
+impl H2Frame {
     /// The error code of a GOAWAY or RST_STREAM.
     pub fn error_code(&self) -> u32 {
         let at = if self.kind == GOAWAY { 4 } else { 0 };
@@ -34,7 +34,7 @@ impl Frame {
 
 /// How a stream ended.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum H2StreamOutcome {
     /// An answer, with its body.
     Answered(Vec<u8>),
     /// RST_STREAM, with its error code.
@@ -46,9 +46,9 @@ pub enum Outcome {
 }
 
 /// A connection after its preface.
-pub struct H2<S>(S);
+pub struct H2Connection<S>(S);
 
-impl<S: Read + Write> H2<S> {
+impl<S: Read + Write> H2Connection<S> {
     /// Sends the preface and empty settings.
     pub fn open(mut stream: S) -> Result<Self> {
         stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")?;
@@ -85,21 +85,25 @@ impl<S: Read + Write> H2<S> {
     }
 
     /// Reads until this stream's outcome is known.
-    pub fn outcome(&mut self, stream: u32) -> Outcome {
+    pub fn outcome(&mut self, stream: u32) -> H2StreamOutcome {
         let mut body = Vec::new();
         loop {
             let Ok(frame) = self.read() else {
-                return Outcome::Closed;
+                return H2StreamOutcome::Closed;
             };
             match frame.kind {
-                GOAWAY if frame.error_code() != 0 => return Outcome::Goodbye(frame.error_code()),
-                RST_STREAM if frame.stream == stream => return Outcome::Reset(frame.error_code()),
+                GOAWAY if frame.error_code() != 0 => {
+                    return H2StreamOutcome::Goodbye(frame.error_code());
+                }
+                RST_STREAM if frame.stream == stream => {
+                    return H2StreamOutcome::Reset(frame.error_code());
+                }
                 DATA | HEADERS if frame.stream == stream => {
                     if frame.kind == DATA {
                         body.extend_from_slice(&frame.payload);
                     }
                     if frame.flags & END_STREAM != 0 {
-                        return Outcome::Answered(body);
+                        return H2StreamOutcome::Answered(body);
                     }
                 }
                 _ => {}
@@ -108,13 +112,13 @@ impl<S: Read + Write> H2<S> {
     }
 
     /// The next frame. Settings and pings are answered on the way.
-    pub fn read(&mut self) -> Result<Frame> {
+    pub fn read(&mut self) -> Result<H2Frame> {
         let mut head = [0; 9];
         self.0.read_exact(&mut head)?;
         let length = usize::from(head[0]) << 16 | usize::from(head[1]) << 8 | usize::from(head[2]);
         let mut payload = vec![0; length];
         self.0.read_exact(&mut payload)?;
-        let frame = Frame {
+        let frame = H2Frame {
             kind: head[3],
             flags: head[4],
             stream: u32::from_be_bytes([head[5], head[6], head[7], head[8]]),

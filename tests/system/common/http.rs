@@ -12,13 +12,13 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 #[derive(Debug)]
-pub struct Answer {
+pub struct HttpResponse {
     pub status: u16,
     pub headers: Vec<(String, String)>,
     pub body: Vec<u8>,
 }
 
-impl Answer {
+impl HttpResponse {
     /// The body as JSON.
     pub fn json(&self) -> serde_json::Value {
         serde_json::from_slice(&self.body)
@@ -43,7 +43,7 @@ impl Answer {
 }
 
 /// A TLS stream to a proxy.
-pub type Tls = StreamOwned<ClientConnection, TcpStream>;
+pub type ClientTlsStream = StreamOwned<ClientConnection, TcpStream>;
 
 /// A client that trusts this CA alone and speaks TLS 1.3.
 pub fn tls_config(ca_pem: &str) -> ClientConfig {
@@ -68,7 +68,7 @@ pub fn connect_from(source: [u8; 4], port: u16) -> std::io::Result<TcpStream> {
 }
 
 /// TLS over a TCP connection. The first write starts the handshake.
-pub fn tls_over(socket: TcpStream, config: ClientConfig) -> std::io::Result<Tls> {
+pub fn tls_over(socket: TcpStream, config: ClientConfig) -> std::io::Result<ClientTlsStream> {
     let name = ServerName::try_from("localhost").expect("a valid name");
     let connection =
         ClientConnection::new(Arc::new(config), name).map_err(std::io::Error::other)?;
@@ -76,9 +76,9 @@ pub fn tls_over(socket: TcpStream, config: ClientConfig) -> std::io::Result<Tls>
 }
 
 /// A TLS connection to a proxy, kept open from one exchange to the next.
-pub struct Connection(BufReader<Tls>);
+pub struct HttpsConnection(BufReader<ClientTlsStream>);
 
-impl Connection {
+impl HttpsConnection {
     /// Connects to `127.0.0.1:port`, trusting this CA alone.
     pub fn open(ca_pem: &str, port: u16) -> std::io::Result<Self> {
         Self::open_from([127, 0, 0, 1], ca_pem, port)
@@ -91,20 +91,20 @@ impl Connection {
     }
 
     /// The underlying TLS stream.
-    pub fn stream(&mut self) -> &mut Tls {
+    pub fn stream(&mut self) -> &mut ClientTlsStream {
         self.0.get_mut()
     }
 
     /// Sends these bytes and reads one answer.
-    pub fn exchange(&mut self, head: &str, body: &[u8]) -> std::io::Result<Answer> {
+    pub fn exchange(&mut self, head: &str, body: &[u8]) -> std::io::Result<HttpResponse> {
         let stream = self.0.get_mut();
         let message = [head.as_bytes(), body].concat();
         // A server may refuse a large body before it has read all of it; its answer still counts.
         let _ = stream.write_all(&message).and_then(|()| stream.flush());
-        self.read_answer()
+        self.read_response()
     }
 
-    pub fn read_answer(&mut self) -> std::io::Result<Answer> {
+    pub fn read_response(&mut self) -> std::io::Result<HttpResponse> {
         let status = self
             .read_line()?
             .split(' ')
@@ -119,7 +119,7 @@ impl Connection {
             };
             headers.push((name.to_ascii_lowercase(), value.trim().to_owned()));
         }
-        let mut answer = Answer {
+        let mut answer = HttpResponse {
             status,
             headers,
             body: Vec::new(),

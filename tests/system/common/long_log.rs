@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use audit::{Log, Options};
+use audit::{AuditLog, LogOptions};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::Value;
 use state::StateDir;
@@ -28,12 +28,12 @@ impl Dta {
     /// Appends the events to the log of an authority that was killed while unlocked, and has the HSM sign them.
     pub fn append_to_the_log(&self, events: impl IntoIterator<Item = Value>) {
         let vkey = std::fs::read_to_string(self.path("out/authority.vkey")).unwrap();
-        let options = Options {
+        let options = LogOptions {
             anchor_dir: Some(self.path("anchor")),
             max_wait: Duration::from_secs(60),
-            ..Options::default()
+            ..LogOptions::default()
         };
-        let (log, _) = Log::open(
+        let (log, _) = AuditLog::open(
             &self.path("state/audit"),
             &vkey.trim().parse().unwrap(),
             options,

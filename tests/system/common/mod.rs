@@ -6,26 +6,26 @@ pub mod clock;
 pub mod customer;
 pub mod evil_proxy;
 pub mod faulty_hsm;
+pub mod fingerprints;
 pub mod golden;
 pub mod group;
 pub mod h2;
 pub mod http;
-pub mod login_site;
+pub mod login_instance;
+pub mod login_machine;
 pub mod long_log;
-pub mod machine;
-pub mod page;
+pub mod monitored_dta;
+pub mod page_driver;
 pub mod phone;
 pub mod pki;
+pub mod portal_client;
 pub mod process;
 pub mod proxy;
 pub mod pty;
 mod replay;
 pub mod rollback;
-pub mod search;
-pub mod typed;
-pub mod visitor;
-pub mod watched;
-pub mod words;
+pub mod secret_search;
+pub mod shell_commands;
 
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::UnixStream;
@@ -36,9 +36,9 @@ use std::sync::OnceLock;
 use arguments::IntoArguments;
 use ceremony::keys::passphrase::Passphrase;
 use ceremony::keys::{HolderSecrets, key_path};
-use clock::Clock;
+use clock::FakeClock;
 use hsm::harness::SoftHsm;
-use process::{Ran, Server, dta};
+use process::{CommandOutput, ServerProcess, dta};
 pub use test_support::copy_directory;
 
 /// The passphrase of every test holder.
@@ -51,12 +51,12 @@ const AUDIT_BLOCKED: i32 = 7;
 pub struct Dta {
     pub name: String,
     pub hsm: SoftHsm,
-    pub authority: Option<Server>,
-    pub proxy: Option<Server>,
+    pub authority: Option<ServerProcess>,
+    pub proxy: Option<ServerProcess>,
     pub port: u16,
     pub ca_pem: String,
     /// The fake clock for its processes, if any.
-    pub clock: Option<Clock>,
+    pub clock: Option<FakeClock>,
     /// The log level of its processes: `debug`, so a failing test shows why.
     pub log_level: &'static str,
     /// The `dta` binary that runs it.
@@ -66,24 +66,24 @@ pub struct Dta {
 }
 
 impl Dta {
-    /// Founds a D-TA with a quorum of `m` of `n` and starts nothing yet.
+    /// Initialises a D-TA with a quorum of `m` of `n` and starts nothing yet.
     #[track_caller]
-    pub fn found(name: &str, m: u8, n: u8) -> Self {
+    pub fn initialise(name: &str, m: u8, n: u8) -> Self {
         let dta = Self::before_the_ceremony(name, m, n);
         dta.run_ceremony().ok();
         dta
     }
 
-    /// A 2-of-3 D-TA, founded, started and unlocked.
+    /// A 2-of-3 D-TA, initialised, started and unlocked.
     #[track_caller]
     pub fn unlocked(name: &str) -> Self {
-        let mut dta = Self::found(name, 2, 3);
+        let mut dta = Self::initialise(name, 2, 3);
         dta.start();
         dta.unlock(&[1, 2]);
         dta
     }
 
-    /// The same with the settings of an installation, for benchmarks: logging costs CPU and disk time.
+    /// An unlocked D-TA with the settings of an installation, for benchmarks: logging costs CPU and disk time.
     #[track_caller]
     pub fn unlocked_as_installed(name: &str, program: &Path) -> Self {
         let mut dta = Self::before_the_ceremony(name, 2, 3);
@@ -168,11 +168,11 @@ impl Dta {
 
     /// The share file of holder `number`.
     pub fn share(&self, number: u8) -> PathBuf {
-        self.path(&self.dealt(&format!("-{number}-1.share")))
+        self.path(&self.ceremony_file(&format!("-{number}-1.share")))
     }
 
     /// `out/NAME`, for the ceremony file whose name ends with `end`.
-    pub fn dealt(&self, end: &str) -> String {
+    pub fn ceremony_file(&self, end: &str) -> String {
         let files = std::fs::read_dir(self.path("out")).expect("the ceremony's output");
         files
             .map(|file| {
@@ -186,7 +186,7 @@ impl Dta {
     }
 
     /// How many holders the plan names.
-    pub fn holders(&self) -> u8 {
+    pub fn holder_count(&self) -> u8 {
         let files = std::fs::read_dir(self.path("holders")).expect("the holders' directory");
         let keys = files.filter(|file| {
             let path = file.as_ref().expect("a readable directory").path();
@@ -207,7 +207,7 @@ impl Dta {
     }
 
     /// Runs `dta` with this token in the environment.
-    pub fn dta(&self, arguments: impl IntoArguments) -> Ran {
+    pub fn dta(&self, arguments: impl IntoArguments) -> CommandOutput {
         let (name, value) = self.hsm.environment();
         let pair = (name.to_string_lossy(), value.to_string_lossy());
         let clock = self.clock_environment();
@@ -215,10 +215,10 @@ impl Dta {
         let environment: Vec<_> = clock.chain([(&*pair.0, &*pair.1)]).collect();
 
         let arguments = arguments.into_arguments();
-        let ran = process::run_program(&self.program, &arguments, &environment);
+        let output = process::run_program(&self.program, &arguments, &environment);
 
-        replay::through_the_page(self, &arguments, &ran);
-        ran
+        replay::assert_page_refuses_too(self, &arguments, &output);
+        output
     }
 
     /// A `dta` command in the D-TA's own directory, where relative paths look the same on every machine.
@@ -233,31 +233,31 @@ impl Dta {
     }
 
     /// Runs an operator's command: `--socket` is added.
-    pub fn operator(&self, arguments: impl IntoArguments) -> Ran {
+    pub fn operator(&self, arguments: impl IntoArguments) -> CommandOutput {
         let mut all = arguments.into_arguments();
         all.extend(["--socket".to_owned(), self.arg("operator.sock")]);
 
         // `dta status` gives up on the authority after 3 seconds, and on the HSM after 2. A busy machine may need
         // longer.
-        let was_late = |ran: &Ran| {
+        let was_late = |output: &CommandOutput| {
             all[0] == "status"
-                && (ran.stderr.contains("did not answer in time")
-                    || ran.stdout.contains("did not answer within 2 s"))
+                && (output.stderr.contains("did not answer in time")
+                    || output.stdout.contains("did not answer within 2 s"))
         };
         (0..3)
             .map(|_| self.dta(&all))
-            .find(|ran| !was_late(ran))
+            .find(|output| !was_late(output))
             .unwrap_or_else(|| self.dta(&all))
     }
 
     /// `dta status --json`, whatever its exit code.
     pub fn status(&self) -> serde_json::Value {
-        let ran = self.operator("status --json");
-        serde_json::from_str(&ran.stdout).unwrap_or_else(|e| panic!("{e}: {ran:?}"))
+        let output = self.operator("status --json");
+        serde_json::from_str(&output.stdout).unwrap_or_else(|e| panic!("{e}: {output:?}"))
     }
 
     /// `dta ceremony run` with all holders present.
-    pub fn run_ceremony(&self) -> Ran {
+    pub fn run_ceremony(&self) -> CommandOutput {
         self.dta(&self.ceremony_arguments())
     }
 
@@ -265,7 +265,7 @@ impl Dta {
     pub fn ceremony_arguments(&self) -> Vec<String> {
         let [plan, state, out] = ["plan.toml", "state", "out"].map(|name| self.path(name));
         let hsm = self.hsm.config_path();
-        let keys = self.key_flags(1..=self.holders());
+        let keys = self.key_flags(1..=self.holder_count());
 
         format!(
             "ceremony run {plan:?} --state-dir {state:?} --hsm-config {hsm:?} \
@@ -294,7 +294,7 @@ impl Dta {
     }
 
     /// Starts the authority with extra environment variables, without waiting for it.
-    pub fn spawn_authority(&self, environment: &[(&str, &str)]) -> Server {
+    pub fn spawn_authority(&self, environment: &[(&str, &str)]) -> ServerProcess {
         let mut command = Command::new(process::authority_for(&self.program));
         command.args((command.get_program() == self.program).then_some("authority"));
         command.args(["--config", &self.arg("authority.toml")]);
@@ -302,7 +302,7 @@ impl Dta {
             .env("DTA_LOG", self.log_level)
             .envs(self.clock_environment())
             .envs(environment.iter().copied());
-        Server::start(command, &self.path("authority.log"))
+        ServerProcess::start(command, &self.path("authority.log"))
     }
 
     /// Starts the proxy and waits for its port.
@@ -313,7 +313,7 @@ impl Dta {
             .args(["proxy", "--config", &self.arg("proxy.toml")])
             .envs(self.clock_environment())
             .env("DTA_LOG", self.log_level);
-        let mut proxy = Server::start(command, &self.path("proxy.log"));
+        let mut proxy = ServerProcess::start(command, &self.path("proxy.log"));
         let port = self.port;
         proxy.wait_until("listening", || {
             std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
@@ -322,7 +322,7 @@ impl Dta {
     }
 
     /// `dta unlock` for one holder with a given share file.
-    pub fn enter_share(&self, number: u8, share: &Path) -> Ran {
+    pub fn enter_share(&self, number: u8, share: &Path) -> CommandOutput {
         let key = self.key_flags([number]);
         self.operator(&format!("unlock --share {share:?} {key}"))
     }
@@ -331,15 +331,15 @@ impl Dta {
     #[track_caller]
     pub fn unlock(&self, numbers: &[u8]) {
         for number in numbers {
-            let mut said = self.enter_share(*number, &self.share(*number));
+            let mut printed = self.enter_share(*number, &self.share(*number));
             // On a busy disk, the log times out after 2 seconds and asks for a retry.
             for _ in 0..10 {
-                if said.code != AUDIT_BLOCKED {
+                if printed.code != AUDIT_BLOCKED {
                     break;
                 }
-                said = self.enter_share(*number, &self.share(*number));
+                printed = self.enter_share(*number, &self.share(*number));
             }
-            assert_eq!(said.code, 0, "{said:?}\n{}", self.authority_log());
+            assert_eq!(printed.code, 0, "{printed:?}\n{}", self.authority_log());
         }
         assert_eq!(
             self.status()["state"],
@@ -352,7 +352,7 @@ impl Dta {
 
     /// The authority's log so far.
     pub fn authority_log(&self) -> String {
-        self.authority.iter().for_each(Server::flush_log);
+        self.authority.iter().for_each(ServerProcess::flush_log);
         std::fs::read_to_string(self.path("authority.log")).unwrap_or_default()
     }
 
@@ -364,12 +364,12 @@ impl Dta {
         shown.lines().map(parse).collect()
     }
 
-    pub fn audit_verify(&self) -> Ran {
+    pub fn audit_verify(&self) -> CommandOutput {
         self.audit_verify_with("out/authority.vkey")
     }
 
-    /// The same with another verifier key.
-    pub fn audit_verify_with(&self, vkey: &str) -> Ran {
+    /// Verifies the audit log with the given verifier key.
+    pub fn audit_verify_with(&self, vkey: &str) -> CommandOutput {
         let log = self.arg("state/audit");
         let key = self.arg(vkey);
         self.dta(&format!("audit verify --log {log:?} --vkey {key:?}"))
@@ -383,7 +383,7 @@ impl Dta {
     fn clock_environment(&self) -> Vec<(String, String)> {
         self.clock
             .as_ref()
-            .map(Clock::environment)
+            .map(FakeClock::environment)
             .unwrap_or_default()
     }
 
@@ -427,7 +427,7 @@ impl Dta {
 
 /// The number of seal keys on a token, under any label. SoftHSM2 stores each object in a file, with its class in the
 /// clear.
-pub fn seal_keys(hsm: &SoftHsm) -> usize {
+pub fn seal_key_count(hsm: &SoftHsm) -> usize {
     let tokens = std::fs::read_dir(hsm.token_directory()).expect("a token directory");
     let objects = tokens.flat_map(|token| {
         let path = token.expect("a readable directory").path();
@@ -448,7 +448,7 @@ pub fn seal_keys(hsm: &SoftHsm) -> usize {
 #[cfg(debug_assertions)]
 pub fn write_holder(holder: &HolderSecrets, directory: &Path, passphrase: &Passphrase) {
     holder
-        .write_weakly(directory, passphrase)
+        .write_with_cheap_kdf(directory, passphrase)
         .expect("a writable directory");
 }
 

@@ -8,41 +8,45 @@ use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use base::Hex;
 use login::api::{DeviceName, signed_text};
 use mpin::device::Device;
-use mpin::{Challenge, Pin, Token};
+use mpin::{ChallengeScalar, DeviceToken, Pin};
 use serde_json::{Value, json};
 
-use super::http::Answer;
-use super::login_site::{LoginSite, PIN};
-use super::visitor::Visitor;
+use super::http::HttpResponse;
+use super::login_instance::{LoginInstance, PIN};
+use super::portal_client::TestPortalClient;
 
-const BACK: &str = "redirect_uri=https://app.example/cb";
+const REDIRECT: &str = "redirect_uri=https://app.example/cb";
 
-pub struct Phone {
+pub struct SimulatedPhone {
     name: DeviceName,
     key: EcdsaKeyPair,
-    token: Token,
+    token: DeviceToken,
     /// With the permit that it was made for.
     device: Mutex<Option<(Value, Device)>>,
 }
 
 /// Each step gives the first answer that was not the expected one.
-type Step<T> = Result<T, Answer>;
+type StepResult<T> = Result<T, HttpResponse>;
 
-impl Phone {
-    pub fn enrol(site: &LoginSite, name: &str, invitation: &str) -> Self {
-        site.enrol(name, invitation).ok();
-        let stored: Value = site.read(&format!("{name}.device")).parse().unwrap();
+impl SimulatedPhone {
+    pub fn enrol(instance: &LoginInstance, name: &str, invitation: &str) -> Self {
+        instance.enrol(name, invitation).ok();
+        let stored: Value = instance.read(&format!("{name}.device")).parse().unwrap();
         let bytes = |member: &str| hex::decode(stored[member].as_str().unwrap()).unwrap();
         Self {
             name: serde_json::from_value(stored["device"].clone()).unwrap(),
             key: EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &bytes("key")).unwrap(),
-            token: Token::from_compressed(&bytes("token")).unwrap(),
+            token: DeviceToken::from_compressed(&bytes("token")).unwrap(),
             device: Mutex::default(),
         }
     }
 
     /// The page's three calls. `request` is an application's.
-    pub fn sign_in(&self, browser: &mut Visitor, request: Option<&str>) -> Step<Value> {
+    pub fn sign_in(
+        &self,
+        browser: &mut TestPortalClient,
+        request: Option<&str>,
+    ) -> StepResult<Value> {
         let identity = self.name.identity();
         let permit = api(browser, "permit", &json!(self.name))?;
         let mut device = self.device.lock().unwrap();
@@ -52,7 +56,7 @@ impl Phone {
             let dated = serde_json::from_value(permit.clone()).unwrap();
             (
                 permit.clone(),
-                page::device(&identity, &self.token, &pin, dated).unwrap(),
+                page::build_device(&identity, &self.token, &pin, dated).unwrap(),
             )
         });
         let pass = device.begin().unwrap();
@@ -70,7 +74,7 @@ impl Phone {
             finish["proof"] = json!(Hex(pass.proof(login.as_bytes()).to_bytes()));
         }
         let v = Hex(pass
-            .respond(&Challenge::from_be_bytes(&y.0).unwrap())
+            .respond(&ChallengeScalar::from_be_bytes(&y.0).unwrap())
             .unwrap()
             .to_compressed());
         let signed = signed_text(login, &identity, &u, &y, &v);
@@ -84,9 +88,9 @@ impl Phone {
     }
 
     /// From `/authorize` of the application `app` to its code, as the body for `/token`.
-    pub fn code(&self, browser: &mut Visitor, secret: &str) -> Step<String> {
+    pub fn code(&self, browser: &mut TestPortalClient, secret: &str) -> StepResult<String> {
         let asked = browser.get(&format!(
-            "/authorize?client_id=app&response_type=code&scope=openid&prompt=login&{BACK}"
+            "/authorize?client_id=app&response_type=code&scope=openid&prompt=login&{REDIRECT}"
         ));
         let Some((_, request)) = asked
             .header("location")
@@ -102,18 +106,18 @@ impl Phone {
         }
         let (_, code) = back["redirect"].as_str().unwrap().split_once('?').unwrap();
         Ok(format!(
-            "grant_type=authorization_code&client_id=app&client_secret={secret}&{BACK}&{code}"
+            "grant_type=authorization_code&client_id=app&client_secret={secret}&{REDIRECT}&{code}"
         ))
     }
 
     /// Six requests, up to the tokens.
-    pub fn code_flow(&self, browser: &mut Visitor, secret: &str) -> Step<Value> {
+    pub fn code_flow(&self, browser: &mut TestPortalClient, secret: &str) -> StepResult<Value> {
         let form = self.code(browser, secret)?;
         json_of(browser.send("POST /token", &[], &form))
     }
 }
 
-fn api(browser: &mut Visitor, name: &str, body: &Value) -> Step<Value> {
+fn api(browser: &mut TestPortalClient, name: &str, body: &Value) -> StepResult<Value> {
     let line = format!("POST /api/{name}");
     json_of(browser.send(
         &line,
@@ -122,7 +126,7 @@ fn api(browser: &mut Visitor, name: &str, body: &Value) -> Step<Value> {
     ))
 }
 
-fn json_of(answer: Answer) -> Step<Value> {
+fn json_of(answer: HttpResponse) -> StepResult<Value> {
     match answer.status {
         200 => Ok(answer.json()),
         _ => Err(answer),

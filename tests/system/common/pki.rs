@@ -9,21 +9,21 @@ use rcgen::{
 use super::write_private;
 
 /// A CA for the link, with its certificates in files.
-pub struct Pki {
+pub struct TestPki {
     issuer: Issuer<'static, KeyPair>,
     directory: PathBuf,
 }
 
 /// When a certificate may be used.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Validity {
+pub enum TestCertificateValidity {
     Now,
     Past,
     /// Until this many seconds from now.
     Seconds(u32),
 }
 
-impl Pki {
+impl TestPki {
     /// Makes the CA, and writes its certificate to `ca.pem` in a directory of this name.
     pub fn new(directory: &Path, name: &str) -> Self {
         let key = KeyPair::generate().unwrap();
@@ -44,15 +44,21 @@ impl Pki {
     }
 
     /// Writes `FILE.pem` and `FILE.key`.
-    pub fn write(&self, file: &str, name: &str, purpose: ExtendedKeyUsagePurpose, valid: Validity) {
+    pub fn write(
+        &self,
+        file: &str,
+        name: &str,
+        purpose: ExtendedKeyUsagePurpose,
+        valid: TestCertificateValidity,
+    ) {
         let key = KeyPair::generate().unwrap();
         let mut leaf = CertificateParams::new(vec![name.to_owned()]).unwrap();
         leaf.distinguished_name.push(DnType::CommonName, file);
         leaf.extended_key_usages = vec![purpose];
         match valid {
-            Validity::Now => {}
-            Validity::Past => leaf.not_after = rcgen::date_time_ymd(2020, 1, 1),
-            Validity::Seconds(seconds) => {
+            TestCertificateValidity::Now => {}
+            TestCertificateValidity::Past => leaf.not_after = rcgen::date_time_ymd(2020, 1, 1),
+            TestCertificateValidity::Seconds(seconds) => {
                 leaf.not_after = std::time::SystemTime::now().into();
                 leaf.not_after += std::time::Duration::from_secs(seconds.into());
             }

@@ -13,7 +13,7 @@ use super::arguments::IntoArguments;
 pub use test_support::wait_for;
 
 /// How long a process may take to start or stop on a slow, busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The binary under test.
 pub fn dta() -> &'static Path {
@@ -59,13 +59,13 @@ pub fn faketime_library() -> String {
 
 /// The result of a finished command.
 #[derive(Debug)]
-pub struct Ran {
+pub struct CommandOutput {
     pub code: i32,
     pub stdout: String,
     pub stderr: String,
 }
 
-impl Ran {
+impl CommandOutput {
     /// The output of a command that must have succeeded.
     #[track_caller]
     pub fn ok(self) -> String {
@@ -89,7 +89,7 @@ impl Ran {
     }
 }
 
-impl From<Output> for Ran {
+impl From<Output> for CommandOutput {
     fn from(output: Output) -> Self {
         Self {
             code: output.status.code().unwrap_or(-1),
@@ -100,7 +100,7 @@ impl From<Output> for Ran {
 }
 
 /// Runs `dta` with these arguments and no standard input.
-pub fn run(arguments: impl IntoArguments, environment: &[(&str, &str)]) -> Ran {
+pub fn run(arguments: impl IntoArguments, environment: &[(&str, &str)]) -> CommandOutput {
     run_program(dta(), &arguments.into_arguments(), environment)
 }
 
@@ -108,7 +108,7 @@ pub fn run_program<S: AsRef<std::ffi::OsStr>>(
     program: &Path,
     arguments: &[S],
     environment: &[(&str, &str)],
-) -> Ran {
+) -> CommandOutput {
     Command::new(program)
         .args(arguments)
         .envs(environment.iter().copied())
@@ -120,12 +120,12 @@ pub fn run_program<S: AsRef<std::ffi::OsStr>>(
 
 /// A running server process. Its log goes to a file.
 #[derive(Debug)]
-pub struct Server {
+pub struct ServerProcess {
     child: Child,
     log: PathBuf,
 }
 
-impl Server {
+impl ServerProcess {
     /// Starts `command`, and appends its output to `log`.
     pub fn start(mut command: Command, log: &Path) -> Self {
         let file = File::options()
@@ -160,7 +160,7 @@ impl Server {
 
     /// Sends SIGHUP, and waits until the log says that exactly these keys wait for a restart.
     #[track_caller]
-    pub fn reload_names(&self, keys: &str) {
+    pub fn reload_expecting_restart_for(&self, keys: &str) {
         let line = format!("wait for a restart keys=\"{keys}\"");
         let count = || self.log().matches(&line).count();
         let before = count();
@@ -202,13 +202,17 @@ impl Server {
             if let Some(status) = self.child.try_wait().expect("our own child") {
                 panic!("ended with {status} before it was {what}:\n{}", self.log());
             }
-            assert!(started.elapsed() < PATIENCE, "not {what}:\n{}", self.log());
+            assert!(
+                started.elapsed() < PROCESS_TIMEOUT,
+                "not {what}:\n{}",
+                self.log()
+            );
             std::thread::sleep(Duration::from_millis(10));
         }
     }
 
     /// Whether it has neither ended nor been stopped.
-    pub fn runs(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         Path::new(&format!("/proc/{}", self.child.id())).exists()
     }
 
@@ -241,13 +245,17 @@ impl Server {
             if let Some(status) = self.child.try_wait().expect("our own child") {
                 return status.code().unwrap_or(-1);
             }
-            assert!(started.elapsed() < PATIENCE, "still runs:\n{}", self.log());
+            assert!(
+                started.elapsed() < PROCESS_TIMEOUT,
+                "still runs:\n{}",
+                self.log()
+            );
             std::thread::sleep(Duration::from_millis(10));
         }
     }
 }
 
-impl Drop for Server {
+impl Drop for ServerProcess {
     fn drop(&mut self) {
         self.kill();
     }

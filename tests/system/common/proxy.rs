@@ -5,11 +5,11 @@
 
 use std::time::{Duration, Instant};
 
-use super::customer::{Customer, Draft};
-use super::http::{Answer, Connection};
+use super::customer::{RequestDraft, TestCustomer};
+use super::http::{HttpResponse, HttpsConnection};
 use super::{Dta, write_private};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PROXY_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Dta {
     /// Waits until the proxy, if one runs, knows that the authority is unlocked.
@@ -18,7 +18,7 @@ impl Dta {
         if !self
             .proxy
             .as_ref()
-            .is_some_and(super::process::Server::runs)
+            .is_some_and(super::process::ServerProcess::is_running)
         {
             return;
         }
@@ -27,7 +27,7 @@ impl Dta {
             self.public_authority()
         );
         self.ask_until("serves", 200, || {
-            let mut connection = Connection::open(&self.ca_pem, self.port).ok()?;
+            let mut connection = HttpsConnection::open(&self.ca_pem, self.port).ok()?;
             connection.exchange(&head, &[]).ok()
         });
     }
@@ -46,7 +46,7 @@ impl Dta {
     }
 
     #[track_caller]
-    fn ask_until(&self, what: &str, status: u16, ask: impl Fn() -> Option<Answer>) {
+    fn ask_until(&self, what: &str, status: u16, ask: impl Fn() -> Option<HttpResponse>) {
         let begun = Instant::now();
         loop {
             let answer = ask();
@@ -57,7 +57,7 @@ impl Dta {
                 return;
             }
             assert!(
-                begun.elapsed() < PATIENCE,
+                begun.elapsed() < PROXY_TIMEOUT,
                 "the proxy never {what}: {answer:?}\n{}\n{}",
                 self.proxy_log(),
                 self.authority_log()
@@ -70,21 +70,25 @@ impl Dta {
     pub fn proxy_log(&self) -> String {
         self.proxy
             .iter()
-            .for_each(super::process::Server::flush_log);
+            .for_each(super::process::ServerProcess::flush_log);
         std::fs::read_to_string(self.path("proxy.log")).unwrap_or_default()
     }
 }
 
-impl Customer {
+impl TestCustomer {
     /// Waits until the proxy, if one runs, knows this customer's key. Makes no request that is logged.
     #[track_caller]
     pub fn wait_until_known(&self, dta: &Dta) {
-        if !dta.proxy.as_ref().is_some_and(super::process::Server::runs) {
+        if !dta
+            .proxy
+            .as_ref()
+            .is_some_and(super::process::ServerProcess::is_running)
+        {
             return;
         }
         dta.ask_until("knew the key", 200, || {
             let mut draft = self.draft(dta, "/v1/authority", &serde_json::Value::Null);
-            draft = Draft {
+            draft = RequestDraft {
                 method: "GET",
                 body: Vec::new(),
                 ..draft

@@ -13,10 +13,10 @@ use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
 
 use super::arguments::IntoArguments;
-use super::process::{Ran, dta};
+use super::process::{CommandOutput, dta};
 
 /// How long to wait for expected output.
-const PATIENCE: Duration = Duration::from_secs(40);
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(40);
 /// The interrupt key.
 pub const CTRL_C: &[u8] = b"\x03";
 
@@ -31,7 +31,7 @@ pub struct Pty {
 
 /// Where a command is run.
 #[derive(Clone, Copy)]
-pub struct Place<'a> {
+pub struct PtyOptions<'a> {
     pub directory: &'a Path,
     pub environment: &'a [(&'a str, &'a str)],
     /// The kind of terminal.
@@ -40,13 +40,13 @@ pub struct Place<'a> {
 
 impl Pty {
     /// Starts `dta` on a terminal of its own, which is also its controlling terminal.
-    pub fn start(place: Place<'_>, arguments: impl IntoArguments) -> Self {
+    pub fn start(place: PtyOptions<'_>, arguments: impl IntoArguments) -> Self {
         Self::start_into(place, arguments, None)
     }
 
     /// The same with standard output in a file, as for a program that reads it.
     pub fn start_into(
-        place: Place<'_>,
+        place: PtyOptions<'_>,
         arguments: impl IntoArguments,
         stdout: Option<File>,
     ) -> Self {
@@ -102,7 +102,7 @@ impl Pty {
             }
             let more = self.read();
             assert!(
-                more && begun.elapsed() < PATIENCE,
+                more && begun.elapsed() < OUTPUT_TIMEOUT,
                 "{text:?} is not shown; the screen:\n{}",
                 self.screen()
             );
@@ -134,7 +134,7 @@ impl Pty {
                 return None;
             }
             assert!(
-                begun.elapsed() < PATIENCE,
+                begun.elapsed() < OUTPUT_TIMEOUT,
                 "none of {texts:?} is shown; the screen:\n{}",
                 self.screen()
             );
@@ -164,22 +164,26 @@ impl Pty {
 
     /// Aborts a ceremony after a holder has finished.
     #[track_caller]
-    pub fn break_off(&mut self) -> &mut Self {
+    pub fn abort_ceremony(&mut self) -> &mut Self {
         self.press(CTRL_C).answer("the operator types end:", "end")
     }
 
     /// Whether the terminal echoes input and honours the interrupt key.
-    pub fn is_as_before(&self) -> bool {
+    pub fn has_default_modes(&self) -> bool {
         let modes = tcgetattr(&self.keyboard).unwrap().local_modes;
         modes.contains(LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG)
     }
 
     /// Waits until the program turns off echo.
     #[track_caller]
-    pub fn expect_quiet(&mut self) -> &mut Self {
+    pub fn expect_echo_off(&mut self) -> &mut Self {
         let begun = Instant::now();
         while !self.is_quiet() {
-            assert!(begun.elapsed() < PATIENCE, "it echoes:\n{}", self.screen());
+            assert!(
+                begun.elapsed() < OUTPUT_TIMEOUT,
+                "it echoes:\n{}",
+                self.screen()
+            );
             std::thread::sleep(Duration::from_millis(2));
         }
         self
@@ -192,13 +196,13 @@ impl Pty {
         loop {
             // Check echo before reading the screen, so that echo turned on after the text does not count.
             let echoes = !self.is_quiet();
-            while matches!(self.take(), Taken::Some) {}
+            while matches!(self.take(), PtyRead::Some) {}
             if find(&self.shown[self.at..], text.as_bytes()).is_some() {
                 return self.expect(text);
             }
             assert!(!echoes, "it echoes before {text:?}:\n{}", self.screen());
             assert!(
-                begun.elapsed() < PATIENCE,
+                begun.elapsed() < OUTPUT_TIMEOUT,
                 "{text:?} is not shown; the screen:\n{}",
                 self.screen()
             );
@@ -213,19 +217,19 @@ impl Pty {
 
     /// Waits for the program to exit. Its standard output is everything shown, with `\n` line ends.
     #[track_caller]
-    pub fn end(mut self) -> Ran {
+    pub fn end(mut self) -> CommandOutput {
         let begun = Instant::now();
         loop {
             let more = self.read();
             if let (Some(status), false) = (self.child.try_wait().unwrap(), more) {
-                return Ran {
+                return CommandOutput {
                     code: status.code().unwrap_or(-1),
                     stdout: self.screen(),
                     stderr: String::new(),
                 };
             }
             assert!(
-                begun.elapsed() < PATIENCE,
+                begun.elapsed() < OUTPUT_TIMEOUT,
                 "it does not end; the screen:\n{}",
                 self.screen()
             );
@@ -252,7 +256,7 @@ impl Pty {
         } = self;
         drop(keyboard);
         let begun = Instant::now();
-        while begun.elapsed() < PATIENCE {
+        while begun.elapsed() < OUTPUT_TIMEOUT {
             if child.try_wait().unwrap().is_some() {
                 return true;
             }
@@ -278,32 +282,32 @@ impl Pty {
     /// everything is read.
     fn read(&mut self) -> bool {
         match self.take() {
-            Taken::Nothing => {
+            PtyRead::Nothing => {
                 std::thread::sleep(Duration::from_millis(3));
                 true
             }
-            Taken::Some => true,
-            Taken::Closed => false,
+            PtyRead::Some => true,
+            PtyRead::Closed => false,
         }
     }
 
-    fn take(&mut self) -> Taken {
+    fn take(&mut self) -> PtyRead {
         let mut bytes = [0; 4096];
         match self.keyboard.read(&mut bytes) {
-            Ok(0) => Taken::Closed,
+            Ok(0) => PtyRead::Closed,
             Ok(count) => {
                 self.shown.extend_from_slice(&bytes[..count]);
-                Taken::Some
+                PtyRead::Some
             }
-            Err(error) if error.kind() == ErrorKind::WouldBlock => Taken::Nothing,
+            Err(error) if error.kind() == ErrorKind::WouldBlock => PtyRead::Nothing,
             // EIO: nobody holds the other end any more.
-            Err(_) => Taken::Closed,
+            Err(_) => PtyRead::Closed,
         }
     }
 }
 
 /// The result of one read from the terminal.
-enum Taken {
+enum PtyRead {
     Some,
     Nothing,
     Closed,

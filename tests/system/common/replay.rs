@@ -7,19 +7,19 @@ use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use holder::Request;
-use holder::person::Person;
+use holder::RequestToHolder;
+use holder::key_fingerprint::ClaimedKeyOwner;
 
-use super::page::{Errand, Native, agree};
-use super::process::Ran;
-use super::words::entry_for;
+use super::fingerprints::entry_for;
+use super::page_driver::{AnswerTask, NativePageDriver, agree};
+use super::process::CommandOutput;
 use super::{Dta, PASSPHRASE};
 
 /// The exit code of a refusal.
 const REFUSED: i32 = 4;
 
 /// Where the page words a reason itself: a part of the terminal's message, and a part of the page's.
-const OWN_WORDS: [(&str, &str); 6] = [
+const REWORDED_REASONS: [(&str, &str); 6] = [
     ("may need a newer dta", "may need a newer page"),
     ("use the same version of dta", "may need a newer page"),
     (
@@ -36,41 +36,42 @@ const OWN_WORDS: [(&str, &str); 6] = [
 ];
 
 /// Fails unless the page refuses what this command has refused.
-pub fn through_the_page(dta: &Dta, arguments: &[impl AsRef<OsStr>], ran: &Ran) {
-    if ran.code != REFUSED {
+pub fn assert_page_refuses_too(dta: &Dta, arguments: &[impl AsRef<OsStr>], output: &CommandOutput) {
+    if output.code != REFUSED {
         return;
     }
-    let Some(errand) = errand_of(dta, &CommandLine::new(arguments)) else {
+    let Some(task) = answer_task_for(dta, &CommandLine::new(arguments)) else {
         return;
     };
 
-    let page = &mut Native {
+    let page = &mut NativePageDriver {
         clock: Some(dta.now()),
-        ..Native::default()
+        ..NativePageDriver::default()
     };
     let scratch = tempfile::tempdir().expect("a directory");
-    let said = match errand.read(page).and_then(|_| agree(page, scratch.path())) {
-        Ok(_) => panic!("the page answers what dta has refused: {errand:?}\n{ran:?}"),
+    let printed = match task.read(page).and_then(|_| agree(page, scratch.path())) {
+        Ok(_) => panic!("the page answers what dta has refused: {task:?}\n{output:?}"),
         Err(refusal) => refusal.text,
     };
-    println!("the page refuses too: {said}");
+    println!("the page refuses too: {printed}");
 
     let terminal = letters(&format!(
         "{} {}",
-        ran.stderr.replace("caused by:", ""),
-        ran.stdout
+        output.stderr.replace("caused by:", ""),
+        output.stdout
     ));
-    let reason = said.split(". ").next().expect("a sentence");
-    let is_reworded =
-        |(theirs, ours): &(&str, &str)| terminal.contains(&letters(theirs)) && said.contains(ours);
+    let reason = printed.split(". ").next().expect("a sentence");
+    let is_reworded = |(theirs, ours): &(&str, &str)| {
+        terminal.contains(&letters(theirs)) && printed.contains(ours)
+    };
     assert!(
-        terminal.contains(&letters(reason)) || OWN_WORDS.iter().any(is_reworded),
-        "the page has another reason than dta: {said}\n{ran:?}"
+        terminal.contains(&letters(reason)) || REWORDED_REASONS.iter().any(is_reworded),
+        "the page has another reason than dta: {printed}\n{output:?}"
     );
 }
 
 /// `None` if the command answers no request or several, or takes a share from paper.
-fn errand_of(dta: &Dta, line: &CommandLine) -> Option<Errand> {
+fn answer_task_for(dta: &Dta, line: &CommandLine) -> Option<AnswerTask> {
     let words = Vec::from_iter(line.words.iter().map(String::as_str));
     let (request, purpose, plan) = match words[..] {
         ["answer", request] => (
@@ -102,28 +103,35 @@ fn errand_of(dta: &Dta, line: &CommandLine) -> Option<Errand> {
 
     // A script without --heard takes the plan's keys for true.
     let text = plan.as_ref().and_then(|file| fs::read(file).ok());
-    let text = text.and_then(|bytes| holder::plan::text_of(&bytes).ok());
-    let checked = text.and_then(|text| operator_protocol::plan::check(&text).ok());
-    let people = checked.as_ref().map(Person::all_in).unwrap_or_default();
+    let text = text.and_then(|bytes| holder::plan_approval::decode_plan_text(&bytes).ok());
+    let checked = text.and_then(|text| operator_protocol::plan::parse_plan(&text).ok());
+    let people = checked
+        .as_ref()
+        .map(ClaimedKeyOwner::all_in)
+        .unwrap_or_default();
 
-    Some(Errand {
-        heard: people.iter().map(entry_for).collect(),
+    Some(AnswerTask {
+        confirmed_fingerprints: people.iter().map(entry_for).collect(),
         plan,
         passphrase: line
             .secret("--passphrase-file")
             .unwrap_or(PASSPHRASE.to_owned()),
         pin: line.secret("--pin-file").unwrap_or_default(),
-        history: history.exists().then_some(history),
+        checkpoint_file: history.exists().then_some(history),
         waived: line.values("--waive").map(String::from).collect(),
-        ..Errand::new(purpose, request, key, share)
+        ..AnswerTask::new(purpose, request, key, share)
     })
 }
 
 /// Unlike `dta`, the page demands a share for a change of HSMs and a split. A stranger brings the first holder's.
 fn share_to_vouch(dta: &Dta, request: &Path, key: &Path) -> Option<PathBuf> {
-    let request = Request::parse(&fs::read(request).ok()?).ok()?;
-    let number = (1..=dta.holders()).find(|number| dta.holder_key(*number) == key);
-    matches!(request, Request::Hsms(..) | Request::Split(_)).then(|| dta.share(number.unwrap_or(1)))
+    let request = RequestToHolder::parse(&fs::read(request).ok()?).ok()?;
+    let number = (1..=dta.holder_count()).find(|number| dta.holder_key(*number) == key);
+    matches!(
+        request,
+        RequestToHolder::Hsms(..) | RequestToHolder::Split(_)
+    )
+    .then(|| dta.share(number.unwrap_or(1)))
 }
 
 /// A message without what differs between the two tools: folders, capitals, line breaks, and the digits of the time.

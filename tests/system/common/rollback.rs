@@ -6,8 +6,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::customer::{Customer, Draft, new_identity, random, send_with};
-use super::http::Answer;
+use super::customer::{RequestDraft, TestCustomer, new_identity, random, send_with};
+use super::http::HttpResponse;
 use super::process::wait_for;
 use super::{Dta, copy_directory};
 
@@ -25,7 +25,7 @@ impl Dta {
     }
 
     /// Restores the snapshot, as if nothing had happened since.
-    pub fn put_the_snapshot_back(&mut self) {
+    pub fn restore_snapshot(&mut self) {
         self.authority.as_mut().unwrap().terminate();
         for part in DISK {
             std::fs::remove_dir_all(self.path(part)).unwrap();
@@ -42,19 +42,20 @@ impl Dta {
     /// Puts the snapshot back, and lets another customer make the log longer than it was.
     pub fn fork(&mut self) {
         let size = self.log_size();
-        self.put_the_snapshot_back();
-        self.unlock_anew();
-        let other = Customer::of(&[self], &format!("other-{}", hex::encode(&random()[..4])));
-        other.lift_rate(self);
+        self.restore_snapshot();
+        self.unlock_accepting_any_log();
+        let other =
+            TestCustomer::register(&[self], &format!("other-{}", hex::encode(&random()[..4])));
+        other.lift_rate_limits(self);
         for _ in self.log_size()..size + 3 {
             assert_eq!(other.client_share(self, &new_identity()).status, 200);
         }
-        self.sign_all();
+        self.wait_for_checkpoint();
     }
 
     /// Unlocks with holders who accept whatever log they are shown.
-    pub fn unlock_anew(&self) {
-        let holders = &[1, 2][..usize::from(self.holders().min(2))];
+    pub fn unlock_accepting_any_log(&self) {
+        let holders = &[1, 2][..usize::from(self.holder_count().min(2))];
         for number in holders {
             let key = self.holder_key(*number).display().to_string();
             let authority = self.authority_id();
@@ -67,7 +68,7 @@ impl Dta {
     }
 
     /// Waits until outsiders can prove and read all entries so far.
-    pub fn sign_all(&self) {
+    pub fn wait_for_checkpoint(&self) {
         let size = self.log_size();
         wait_for("a checkpoint and its tiles", || {
             let reply: Value = self
@@ -85,12 +86,12 @@ impl Dta {
             + 1
     }
 
-    pub fn ask_unsigned(&self, path: &str, query: &str) -> Answer {
-        send_with(self, &Draft::get(self, path, query), &[])
+    pub fn ask_unsigned(&self, path: &str, query: &str) -> HttpResponse {
+        send_with(self, &RequestDraft::get(self, path, query), &[])
     }
 }
 
-impl Draft {
+impl RequestDraft {
     pub fn get(dta: &Dta, path: &str, query: &str) -> Self {
         Self {
             method: "GET",
@@ -106,21 +107,21 @@ impl Draft {
     }
 }
 
-impl Customer {
-    /// Asks for a client share as a thief would: with this key, and without a note.
-    pub fn is_robbed_at(&self, dta: &Dta) {
+impl TestCustomer {
+    /// Asks for a client share as an attacker would: with this key, and without a note.
+    pub fn request_as_attacker(&self, dta: &Dta) {
         let mut body = json!({ "identity": new_identity(), "key": "k1" });
         body["recipient"] = hex::encode([9; 32]).into();
         let mut draft = self.draft(dta, "/v1/client-shares", &body);
         // A request from the very second in which the notes begin is not judged.
         draft.created += 3;
         assert_eq!(self.send(dta, &draft).status, 200);
-        dta.sign_all();
+        dta.wait_for_checkpoint();
     }
 }
 
 /// How many entries the checkpoint in a file covers, or 0 if the file is missing.
-pub fn size_of(checkpoint: &Path) -> u64 {
+pub fn checkpoint_size(checkpoint: &Path) -> u64 {
     let note = std::fs::read_to_string(checkpoint).unwrap_or_default();
     let size = note.lines().nth(1).unwrap_or("0");
     size.parse().unwrap()

@@ -1,9 +1,9 @@
 //! The fixtures that hold a login. `make check` opens only these after a change to what the login stores.
 
-use sql::harness::Cluster;
+use sql::harness::TestPostgresCluster;
 
 use super::{fixtures, holds};
-use crate::reshares::reshare_faults::long;
+use crate::reshares::reshare_faults::is_long_run;
 
 #[test]
 fn the_login_of_a_release_opens_and_moves_to_postgres_and_back() {
@@ -11,11 +11,12 @@ fn the_login_of_a_release_opens_and_moves_to_postgres_and_back() {
         holds("open-login.sh", &fixture, None, checks);
 
         // A move copies a database that is upgraded already, so the gate moves only the one with the most in it.
-        if !fixture.starts_with("429f07e") && !long() {
+        if !fixture.starts_with("429f07e") && !is_long_run() {
             continue;
         }
-        let [there, and_back] =
-            [(); 2].map(|()| Cluster::shared().url(&Cluster::shared().database()));
+        let [there, and_back] = [(); 2].map(|()| {
+            TestPostgresCluster::shared().url(&TestPostgresCluster::shared().create_database())
+        });
         let and_back = format!("{and_back} sqlite");
         for moves in [Some(&*there), Some(&*and_back)] {
             holds("open-login.sh", &fixture, moves, checks);

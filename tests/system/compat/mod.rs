@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::common::process::{dta, find_chromium};
-use crate::common::typed::shell;
-use crate::reshares::reshare_faults::long;
+use crate::common::shell_commands::shell;
+use crate::reshares::reshare_faults::is_long_run;
 
 /// Each fixture's commit, its kind, and how many checks its script has for it.
 const FIXTURES: [(&str, &str, usize); 17] = [
@@ -55,7 +55,7 @@ fn run(script: &str, files: &[&str], moves: Option<&str>) -> String {
         std::env::var("PATH").unwrap()
     );
 
-    let ran = Command::new(folder.join(script))
+    let output = Command::new(folder.join(script))
         .env("PATH", path)
         .arg(moves.map_or_else(|| dta().to_owned(), |_| folder.join("moving.sh")))
         .args(files.iter().map(|file| folder.join(file)))
@@ -66,9 +66,9 @@ fn run(script: &str, files: &[&str], moves: Option<&str>) -> String {
         .env("MOVES", moves.unwrap_or_default())
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&ran.stdout).into_owned();
-    assert!(ran.status.success(), "{script} {files:?}:\n{said}");
-    said
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success(), "{script} {files:?}:\n{printed}");
+    printed
 }
 
 /// The fixtures whose names are `COMMIT` and then `kind`, each with its number of checks.
@@ -79,13 +79,16 @@ fn fixtures(kind: &str) -> impl Iterator<Item = (String, usize)> {
 
 /// A check that the script skips counts as missing.
 fn holds(script: &str, fixture: &str, moves: Option<&str>, checks: usize) {
-    if REPETITIONS.contains(&fixture) && !long() {
+    if REPETITIONS.contains(&fixture) && !is_long_run() {
         return;
     }
 
-    let said = run(script, &[fixture], moves);
-    let good = said.lines().filter(|line| line.starts_with("ok ")).count();
-    assert_eq!(good, checks, "{fixture} {moves:?}:\n{said}");
+    let printed = run(script, &[fixture], moves);
+    let good = printed
+        .lines()
+        .filter(|line| line.starts_with("ok "))
+        .count();
+    assert_eq!(good, checks, "{fixture} {moves:?}:\n{printed}");
 }
 
 #[test]
@@ -132,6 +135,6 @@ fn every_exit_code_json_member_and_metric_of_a_release_is_still_printed() {
     let listed = include_str!("../../compat/outputs.txt").lines();
     let count = listed.filter(|line| !line.starts_with('#')).count();
 
-    let said = run("outputs.sh", &["outputs.txt"], None);
-    assert_eq!(said, format!("{count} of {count} are still there\n"));
+    let printed = run("outputs.sh", &["outputs.txt"], None);
+    assert_eq!(printed, format!("{count} of {count} are still there\n"));
 }

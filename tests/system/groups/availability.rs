@@ -7,8 +7,8 @@ use std::path::Path;
 use serde_json::Value;
 
 use crate::common::Dta;
-use crate::common::customer::{Customer, new_identity};
-use crate::common::process::Ran;
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::process::CommandOutput;
 use crate::guides::{read_guide, sh_blocks, shell};
 
 /// What people know or type besides the page. A command that waits for ever fails instead.
@@ -22,13 +22,13 @@ dta() {
   timeout 300 dta "$@"
 }"#;
 
-struct Page {
+struct GuidePage {
     /// Each ```sh block, under its heading and its number there.
     blocks: Vec<((String, usize), String)>,
     followed: RefCell<BTreeSet<usize>>,
 }
 
-impl Page {
+impl GuidePage {
     fn read() -> Self {
         let mut blocks = Vec::new();
         let pages = ["guide/dta/group.md", "reference/dta/groups.md"].map(read_guide);
@@ -53,7 +53,7 @@ impl Page {
     }
 
     /// Follows one case to its finish. The holders of `dealers` sign from elsewhere.
-    fn split(&self, case: &str, customer: &Customer, members: &[&Dta], dealers: &[&Dta]) {
+    fn split(&self, case: &str, customer: &TestCustomer, members: &[&Dta], dealers: &[&Dta]) {
         // The first run stands for the time in which the command waits.
         let command = self.block(case, 1);
         let begun = at_customer(customer, &format!("{} --no-wait --json", command.trim()));
@@ -82,21 +82,24 @@ impl Page {
             let backup = format!("rm -f *.backup\n{}", self.block("What the finish needs", 1));
             at_operator(dta, customer, &backup).ok();
         }
-        let said = at_customer(customer, self.block("Finish", 1)).ok();
-        assert!(said.contains("The split is finished"), "{case}: {said}");
-        assert!(said.contains("1 more may be away"), "{case}: {said}");
+        let printed = at_customer(customer, self.block("Finish", 1)).ok();
+        assert!(
+            printed.contains("The split is finished"),
+            "{case}: {printed}"
+        );
+        assert!(printed.contains("1 more may be away"), "{case}: {printed}");
     }
 }
 
-fn typed(directory: &Path, script: &str) -> Ran {
+fn typed(directory: &Path, script: &str) -> CommandOutput {
     shell(directory, &format!("{KEYBOARD}\n{script}"))
 }
 
-fn at_customer(customer: &Customer, script: &str) -> Ran {
+fn at_customer(customer: &TestCustomer, script: &str) -> CommandOutput {
     typed(&customer.path("."), script)
 }
 
-fn at_operator(dta: &Dta, customer: &Customer, script: &str) -> Ran {
+fn at_operator(dta: &Dta, customer: &TestCustomer, script: &str) -> CommandOutput {
     let socket = dta.arg("operator.sock");
     let script = script.replace(" acme", &format!(" {}", customer.name));
     let script = format!("export DTA_SOCKET={socket:?}\n{script}");
@@ -104,17 +107,17 @@ fn at_operator(dta: &Dta, customer: &Customer, script: &str) -> Ran {
 }
 
 /// The client share of this identity, and the server share.
-fn shares(customer: &Customer, identity: &str) -> [String; 2] {
+fn shares(customer: &TestCustomer, identity: &str) -> [String; 2] {
     let client_share = ["client-share", "--identity", identity, "--raw"];
     [&client_share[..], &["server-share", "--raw"]].map(|call| customer.request(call).ok())
 }
 
 #[test]
 fn every_case_of_the_availability_guide_keeps_the_client_share_and_the_server_share() {
-    let page = Page::read();
+    let page = GuidePage::read();
     let mut dtas = ["east", "north", "west", "east2", "south"].map(Dta::unlocked);
     let [east, north, west, east2, south] = &dtas;
-    let acme = Customer::of(&[east, north], "acme");
+    let acme = TestCustomer::register(&[east, north], "acme");
     for dta in &dtas {
         let file = format!("{}.vkey", dta.name);
         let print = page.block("Prepare", 1).replace("east.vkey", &file);
@@ -126,7 +129,7 @@ fn every_case_of_the_availability_guide_keeps_the_client_share_and_the_server_sh
     let identity = new_identity();
     let three = [east, north, west];
 
-    let newcomer = Customer::of(&three, "newcomer");
+    let newcomer = TestCustomer::register(&three, "newcomer");
     let before = shares(&newcomer, &identity);
     page.split("A new customer", &newcomer, &three, &three);
     assert_eq!(shares(&newcomer, &identity), before);
@@ -146,22 +149,22 @@ fn every_case_of_the_availability_guide_keeps_the_client_share_and_the_server_sh
     dtas[1].proxy = None;
     let [east, north, west, east2, south] = &dtas;
     let revoke = page.block("Revocations", 1).replace("IDENTITY", &identity);
-    let said = at_customer(&acme, &revoke).ok();
-    assert!(said.contains("north  LACKS IT"), "{said}");
-    assert!(said.contains("in force from"), "{said}");
+    let printed = at_customer(&acme, &revoke).ok();
+    assert!(printed.contains("north  LACKS IT"), "{printed}");
+    assert!(printed.contains("in force from"), "{printed}");
 
     let four = [east, west, east2, south];
     page.split("If a member is lost", &acme, &four, &[east, west]);
     assert_eq!(shares(&acme, &identity), before);
-    let said = at_customer(&acme, page.block("Revocations", 2)).ok();
-    assert!(said.contains("south: 0 added"), "{said}");
+    let printed = at_customer(&acme, page.block("Revocations", 2)).ok();
+    assert!(printed.contains("south: 0 added"), "{printed}");
     let listed = acme.request("revocations --dta south").ok();
     assert!(listed.contains(&identity), "{listed}");
 
     // North has been through one more split than in the guide.
     let retire = page.block("If a member is lost", 3).replace("k2", "k3");
-    let said = at_operator(north, &acme, &retire).ok();
-    assert!(said.contains("master key k3 RO, retired"), "{said}");
+    let printed = at_operator(north, &acme, &retire).ok();
+    assert!(printed.contains("master key k3 RO, retired"), "{printed}");
 
     for dta in &dtas {
         dta.audit_verify().ok();

@@ -1,5 +1,5 @@
 //! Groups of D-TAs, of which any t serve.
 
 mod availability;
-mod odd_member;
+mod misconfigured_member;
 mod splits;

@@ -1,4 +1,4 @@
-//! Groups of real D-TAs: the split with its mistakes and its kills, and issuing and revoking while members are away.
+//! Groups of real D-TAs: the split with its mistakes and its kills, and issuing and revoking while members are down.
 
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -8,16 +8,16 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use test_support::kills;
 
-use crate::common::customer::{Customer, new_identity};
-use crate::common::process::{self, Ran, wait_for};
-use crate::common::pty::{Place, Pty};
-use crate::common::typed::says;
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::process::{self, CommandOutput, wait_for};
+use crate::common::pty::{Pty, PtyOptions};
+use crate::common::shell_commands::assert_contains;
 use crate::common::{Dta, write_private};
-use crate::reshares::reshare_faults::{Dice, long};
+use crate::reshares::reshare_faults::{SeededRng, is_long_run};
 
 /// A D-TA with one holder, which is quick to found and to unlock.
 fn solo(name: &str) -> Dta {
-    let mut dta = Dta::found(name, 1, 1);
+    let mut dta = Dta::initialise(name, 1, 1);
     dta.start();
     dta.unlock(&[1]);
     dta
@@ -56,7 +56,7 @@ fn served(dta: &Dta) -> Vec<String> {
 }
 
 /// A client share, the server share and a permit, by this configuration.
-fn issued(customer: &Customer, config: &str, identity: &str) -> [String; 3] {
+fn issued(customer: &TestCustomer, config: &str, identity: &str) -> [String; 3] {
     let who = format!("--identity {identity}");
     [
         format!("client-share {who}"),
@@ -80,7 +80,7 @@ fn day(ahead: u64) -> String {
         .to_string()
 }
 
-fn permit(customer: &Customer, identity: &str) -> Ran {
+fn permit(customer: &TestCustomer, identity: &str) -> CommandOutput {
     customer.request(&format!("time-permit --identity {identity:?}"))
 }
 
@@ -89,7 +89,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
     let east = Dta::unlocked("east");
     let north = solo("north");
     let west = solo("west");
-    let customer = Customer::of(&[&east, &north], "acme");
+    let customer = TestCustomer::register(&[&east, &north], "acme");
     let all = [&east, &north, &west];
     let identity = new_identity();
     let section = customer.section(&west);
@@ -144,11 +144,11 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
             "no split has given all members their parts",
         ),
     ] {
-        says(flat(customer.try_split(flags).failed(code)), message);
+        assert_contains(flat(customer.try_split(flags).failed(code)), message);
         assert!(!customer.path("customer.toml.split").exists());
     }
     let join = |dta: &Dta, more: &str| dta.sh(&format!("dta customer join acme {more}"));
-    says(
+    assert_contains(
         flat(join(&east, "--party out/authority.vkey").failed(4)),
         "has sent no order",
     );
@@ -159,29 +159,29 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         .ok();
     east.sh("dta backup --out before.backup").ok();
 
-    let words = customer.order_split(&flags);
+    let words = customer.propose_split(&flags);
     assert_eq!(
-        customer.order_split(&flags),
+        customer.propose_split(&flags),
         words,
         "the same command resumes"
     );
-    says(
+    assert_contains(
         flat(customer.try_split("--threshold 2 --new").failed(6)),
         "a split with other members",
     );
-    let other_words = cli_support::words::of_hash(&[7; 32]);
-    says(
+    let other_words = cli_support::fingerprint::from_hash(&[7; 32]);
+    assert_contains(
         flat(customer.join(&east, &all, &other_words, &[]).failed(4)),
         "the check `words` failed",
     );
-    let parties = customer.parties(&all);
-    let said = join(
+    let parties = customer.party_flags(&all);
+    let printed = join(
         &east,
         &format!("{} {} --words '{words}'", parties[0], parties[1]),
     )
     .failed(4);
-    says(
-        flat(said),
+    assert_contains(
+        flat(printed),
         &format!(
             "the check `parties` failed for D-TA {}",
             west.authority_id()
@@ -191,14 +191,14 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
 
     // A key without one of the roles cannot even send the order.
     let order = json!({ "order": customer.journal()["order"] });
-    let weak = Customer::of(&[], "weak");
+    let weak = TestCustomer::register(&[], "weak");
     east.operator(&format!(
         "customer add weak --key {:?} --role enrol",
         weak.arg("customer.pub")
     ))
     .ok();
     let refused = weak.send(&east, &weak.draft(&east, "/v1/splits", &order));
-    says(
+    assert_contains(
         refused.json()["detail"].as_str().unwrap(),
         "does not have the role server-share",
     );
@@ -206,13 +206,13 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
     // One holder of the two, even twice, is not enough. Nor is the other's signature from an earlier session.
     customer.join(&east, &all, &words, &[]).ok();
     east.sh("dta customer join acme --request --out early.txt; dta answer early.txt --purpose split $KEY2 --out stale.txt").ok();
-    says(flat(join(&east, "--abort").ok()), "has left the split");
-    customer.order_split("");
-    says(
+    assert_contains(flat(join(&east, "--abort").ok()), "has left the split");
+    customer.propose_split("");
+    assert_contains(
         flat(customer.join(&east, &all, &words, &[1, 1]).ok()),
         "one more current holder must sign",
     );
-    says(
+    assert_contains(
         flat(join(&east, "--submit stale.txt").failed(4)),
         "this answer is for a different session",
     );
@@ -220,21 +220,21 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         "sed \"1i succeeds = '$(dta ceremony reshare --hash)'\" plan.toml > next.toml
         dta ceremony reshare next.toml --open",
     );
-    says(
+    assert_contains(
         flat(reshare.failed(6)),
         "the holders are being asked for a split of customer acme",
     );
     for dta in [&north, &west] {
         customer.join(dta, &all, &words, &[]).ok();
     }
-    says(
+    assert_contains(
         flat(customer.try_split("").failed(6)),
         "waiting for east: its holders must sign",
     );
     // Nothing is dealt to an opening that is gone, and its member can join again.
     west.operator("lock").ok();
     west.unlock(&[1]);
-    says(
+    assert_contains(
         flat(customer.try_split("").failed(6)),
         "waiting for west: its operator must run",
     );
@@ -251,7 +251,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
     for dta in [&north, &west] {
         customer.join(dta, &all, &words, &[1]).ok();
     }
-    says(join(&west, "--show").ok(), "1  east, customer acme");
+    assert_contains(join(&west, "--show").ok(), "1  east, customer acme");
 
     let answered = east.sh("dta customer join acme --request --out request.txt
         dta answer request.txt --purpose split $KEY3 --out answer.txt 2>&1
@@ -267,7 +267,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         ),
         "Joined and signed",
     ] {
-        says(&shown, part);
+        assert_contains(&shown, part);
     }
     customer.try_split(&flags).ok();
     assert_eq!(events(&east, "split-dealt").len(), 1);
@@ -280,7 +280,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         "no part without its name"
     );
     for key in ["k1", "k2"] {
-        says(
+        assert_contains(
             flat(
                 east.operator(&format!("customer retire acme {key:?} --yes {key:?}"))
                     .failed(6),
@@ -288,31 +288,31 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
             "pass --force",
         );
     }
-    says(east.operator("customer show acme").ok(), "NOT FINISHED");
+    assert_contains(east.operator("customer show acme").ok(), "NOT FINISHED");
 
-    says(
+    assert_contains(
         flat(customer.try_split("").failed(6)),
         "but is not finished",
     );
-    says(
+    assert_contains(
         flat(customer.try_split(&flags).failed(2)),
         "D-TA west is a member already",
     );
     // A split that is given up leaves the last one to be finished. No backup counts that lacks the part, was not
     // written, or needs a seal key that a reshare has destroyed.
-    customer.order_split("--restart");
+    customer.propose_split("--restart");
     west.sh("dta backup --out nowhere/west.backup").failed(1);
     north
         .sh("dta backup --out early.backup
         sed \"1i succeeds = '$(dta ceremony reshare --hash)'\" plan.toml > next.toml
         dta ceremony reshare next.toml --out next --share $SHARE1 $KEY1")
         .ok();
-    says(
+    assert_contains(
         flat(customer.try_split("--finish").failed(6)),
         "the split is waiting for east, north, west",
     );
     customer.finish_split(&all);
-    says(
+    assert_contains(
         customer.request("split --finish").ok(),
         "west also serves k1",
     );
@@ -325,9 +325,9 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
     );
     assert_eq!(issued(&customer, "customer.toml", &identity), before);
     let with_the_old_file = customer.sh("dta request server-share --config customer.toml.old");
-    let said = flat(with_the_old_file.failed(4));
-    says(&said, "key-unknown");
-    says(&said, "use the new customer.toml");
+    let printed = flat(with_the_old_file.failed(4));
+    assert_contains(&printed, "key-unknown");
+    assert_contains(&printed, "use the new customer.toml");
     assert_eq!(
         customer.client_share(&east, &identity).json()["type"],
         "/problems/key-required"
@@ -336,23 +336,23 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
     for dta in [&east, &west] {
         dta.audit_verify().ok();
     }
-    says(
+    assert_contains(
         east.operator("customer retire acme k2 --yes k2 --force")
             .ok(),
         "retired",
     );
     let checked = customer.request("key");
-    says(&checked.stdout, "0 more may be away");
-    says(
+    assert_contains(&checked.stdout, "0 more may be away");
+    assert_contains(
         flat(checked.failed(4)),
         "D-TA east does not serve its pinned part",
     );
 }
 
 /// A new customer with a group of any 2 of 3.
-fn group_of_three() -> ([Dta; 3], Customer) {
+fn group_of_three() -> ([Dta; 3], TestCustomer) {
     let dtas = ["east", "north", "west"].map(solo);
-    let customer = Customer::of(&dtas.each_ref(), "acme");
+    let customer = TestCustomer::register(&dtas.each_ref(), "acme");
     customer.split(&dtas.each_ref(), "--threshold 2 --new");
     customer.finish_split(&dtas.each_ref());
     (dtas, customer)
@@ -366,16 +366,16 @@ mod smoke {
         let (mut dtas, customer) = group_of_three();
         let identity = new_identity();
         let expected = issued(&customer, "customer.toml", &identity);
-        says(
+        assert_contains(
             customer.request("key").ok(),
             "any 2 of 3 parties; 1 more may be away",
         );
         for dta in &dtas {
             dta.proxy.as_ref().unwrap().signal(Signal::STOP);
             assert_eq!(issued(&customer, "customer.toml", &identity), expected);
-            let ran = customer.request(&format!("client-share --identity {identity:?}"));
-            says(
-                flat(&ran.stderr),
+            let output = customer.request(&format!("client-share --identity {identity:?}"));
+            assert_contains(
+                flat(&output.stderr),
                 &format!("D-TA {}: has not answered yet", dta.name),
             );
             dta.proxy.as_ref().unwrap().signal(Signal::CONT);
@@ -383,9 +383,9 @@ mod smoke {
         for dta in &dtas[..2] {
             dta.operator("lock").ok();
         }
-        let said = flat(customer.request("server-share").failed(3));
-        says(&said, "east");
-        says(&said, "north");
+        let printed = flat(customer.request("server-share").failed(3));
+        assert_contains(&printed, "east");
+        assert_contains(&printed, "north");
         for dta in &dtas[..2] {
             dta.unlock(&[1]);
         }
@@ -397,7 +397,7 @@ mod smoke {
         rebuilt
             .sh("dta customer policy set acme --file policy.toml")
             .ok();
-        says(
+        assert_contains(
             flat(
                 customer
                     .try_split(&format!("--remove west --add {section:?}"))
@@ -418,8 +418,11 @@ mod smoke {
                 let begun = Instant::now();
                 while !is_over.load(Ordering::Relaxed) && begun.elapsed() < Duration::from_secs(120)
                 {
-                    let issued =
-                        runtime.block_on(client.client_share(&identity, None, client::Source::All));
+                    let issued = runtime.block_on(client.client_share(
+                        &identity,
+                        None,
+                        client::DtaSelection::All,
+                    ));
                     assert_eq!(
                         hex::encode(*issued.unwrap().share.to_compressed()),
                         expected[0].trim()
@@ -456,18 +459,21 @@ fn a_revocation_holds_whoever_was_away_restored_or_added() {
         |identity: &str| customer.request(&format!("revoke --identity {identity:?} --json"));
     let is_refused_without = |away: &Dta, identity: &str| {
         away.proxy.as_ref().unwrap().signal(Signal::STOP);
-        let ran = permit(&customer, identity);
+        let output = permit(&customer, identity);
         away.proxy.as_ref().unwrap().signal(Signal::CONT);
-        says(flat(ran.failed(4)), "is revoked");
+        assert_contains(flat(output.failed(4)), "is revoked");
     };
 
     west.operator("lock").ok();
-    let said: Value = serde_json::from_str(&revoke(&first).ok()).unwrap();
-    assert_eq!(said["lacking"][0]["dta"], "west");
+    let printed: Value = serde_json::from_str(&revoke(&first).ok()).unwrap();
+    assert_eq!(printed["lacking"][0]["dta"], "west");
     // The D-TAs before the split may have issued permits for their whole window.
-    assert!(said["in_force_from"].as_str() >= Some(&day(1)), "{said}");
+    assert!(
+        printed["in_force_from"].as_str() >= Some(&day(1)),
+        "{printed}"
+    );
     north.operator("lock").ok();
-    says(
+    assert_contains(
         flat(revoke(&second).failed(3)),
         "the revocation is not in force",
     );
@@ -477,7 +483,7 @@ fn a_revocation_holds_whoever_was_away_restored_or_added() {
     for away in [&east, &north, &west] {
         is_refused_without(away, &first);
     }
-    says(
+    assert_contains(
         customer.request("revocations --sync").ok(),
         "east: 0 added\nnorth: 1 added\nwest: 2 added\n",
     );
@@ -491,7 +497,7 @@ fn a_revocation_holds_whoever_was_away_restored_or_added() {
     assert_eq!(served(&west), ["k1", "k2"]);
     customer.try_split("--finish").ok();
     assert_eq!(served(&west), ["k2"]);
-    says(
+    assert_contains(
         customer.request("revocations --dta west").ok(),
         "west: 2 revoked\n  ",
     );
@@ -564,15 +570,15 @@ fn a_list_that_is_too_long_or_never_comes_holds_up_no_sync_and_a_stalled_reply_n
     // The command gives up on a member after a third of the timeout, and makes no further attempt.
     revoke_at("east");
     signal(&west, Signal::STOP);
-    let ran = customer.sh(
+    let output = customer.sh(
         "sed '1i attempts = 1000\\ndeadline_seconds = 3600' customer.toml >patient.toml
         dta request revocations --sync --config patient.toml",
     );
-    says(
-        &ran.stdout,
+    assert_contains(
+        &output.stdout,
         "east: 0 added\nnorth: 1 added\nwest: NOT SYNCED: D-TA west: did not answer within 5 seconds",
     );
-    ran.failed(1);
+    output.failed(1);
 
     // West is frozen, so the reply comes from east and north. Then north stalls in the middle of it.
     let people = Vec::from_iter((0..768).map(|_| new_identity().parse().unwrap()));
@@ -581,7 +587,7 @@ fn a_list_that_is_too_long_or_never_comes_holds_up_no_sync_and_a_stalled_reply_n
         days: 2,
     };
     let mut chunks = runtime
-        .block_on(client.permit_chunks(&people, days, None, client::Source::All))
+        .block_on(client.permit_chunks(&people, days, None, client::DtaSelection::All))
         .unwrap();
     let mut next = || {
         runtime
@@ -602,11 +608,11 @@ fn a_list_that_is_too_long_or_never_comes_holds_up_no_sync_and_a_stalled_reply_n
 #[test]
 fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
     let mut dtas = ["east", "north", "west"].map(solo);
-    let customer = Customer::of(&dtas.each_ref(), "acme");
+    let customer = TestCustomer::register(&dtas.each_ref(), "acme");
     dtas[2].sh("dta backup --out early.backup").ok();
     let directory = customer.path(".");
     let at_a_terminal = |flags: &str| {
-        let place = Place {
+        let place = PtyOptions {
             directory: &directory,
             environment: &[],
             term: "dumb",
@@ -618,9 +624,9 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
     };
 
     // A script is warned, and a person is asked.
-    let ran = customer.try_split("--new");
-    says(
-        flat(ran.failed(6)),
+    let output = customer.try_split("--new");
+    assert_contains(
+        flat(output.failed(6)),
         "warning: without --threshold, the new group needs 3 of its 3 parties, so 0 may be away",
     );
     let mut terminal = at_a_terminal("--new --restart");
@@ -632,8 +638,8 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
         .expect("any 2 of these 3 parties");
     assert_eq!(terminal.end().code, 6);
     let all = dtas.each_ref();
-    let words = customer.order_split("--new");
-    says(
+    let words = customer.propose_split("--new");
+    assert_contains(
         flat(customer.join(all[0], &all, &words, &[]).stderr),
         "the old group: all 3 parties are needed 1 east 2 north 3 west the new group: any 2 of these 3 parties A LOWER THRESHOLD: 2 instead of 3",
     );
@@ -673,9 +679,9 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
     west.unlock(&[1]);
     assert_eq!(west.sh("cat state/key-names.json").ok(), r#"{"acme":"k2"}"#);
     let all = dtas.each_ref();
-    let words = customer.order_split("--restart");
+    let words = customer.propose_split("--restart");
     let shown = flat(customer.join(all[0], &all, &words, &[]).stderr);
-    says(
+    assert_contains(
         &shown,
         "the old group: 2 of its 3 parties are needed 1 east 2 north 3 west",
     );
@@ -687,7 +693,7 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
     customer.try_split("").ok();
     assert_eq!(served(all[2]), ["k1", "k3"]);
     let old = customer.sh("dta request server-share --config customer.toml.old --dta west");
-    says(flat(old.failed(4)), "there is no master key k2");
+    assert_contains(flat(old.failed(4)), "there is no master key k2");
     customer.finish_split(&all);
 
     // A rotation keeps the threshold, and a holder elsewhere sees today's group.
@@ -696,33 +702,33 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
         dta.sh("dta customer rotate acme").ok();
     }
     customer.pin_again(&all, "");
-    let words = customer.order_split("--new");
+    let words = customer.propose_split("--new");
     assert_eq!(customer.journal()["order"]["threshold"], 2);
     customer.join(all[0], &all, &words, &[]).ok();
     let shown = all[0].sh("dta customer join acme --request --out request.txt
         dta answer request.txt --purpose split $KEY1 --out answer.txt 2>&1");
     let shown = flat(shown.ok());
-    says(&shown, "the old group: 2 of its 3 parties are needed");
+    assert_contains(&shown, "the old group: 2 of its 3 parties are needed");
     assert!(!shown.contains("LOWER"), "{shown}");
 }
 
 /// With a file that has lost its `[group]` and its numbers.
-fn parts_are_never_added(customer: &Customer) {
+fn parts_are_never_added(customer: &TestCustomer) {
     customer
         .sh("sed '/^number = /d; /^.group/,$d' customer.toml >lost.toml")
         .ok();
     let identity = new_identity();
-    let said = "it is a member of a group, but customer.toml has no [group]";
+    let printed = "it is a member of a group, but customer.toml has no [group]";
     for call in [
         "key",
         "server-share",
         "client-share --identity $I",
         "time-permit --identity $I",
     ] {
-        let ran = customer.sh(&format!(
+        let output = customer.sh(&format!(
             "I={identity}; dta request {call} --config lost.toml"
         ));
-        says(flat(ran.failed(4)), said);
+        assert_contains(flat(output.failed(4)), printed);
     }
     customer
         .sh("dta request server-share --config lost.toml --dta east")
@@ -734,7 +740,7 @@ fn parts_are_never_added(customer: &Customer) {
     let sealed = tokio::runtime::Runtime::new()
         .unwrap()
         .block_on(client.sealed_client_shares(&identity, recipient));
-    says(base::error::causes(&sealed.unwrap_err()), said);
+    assert_contains(base::error::error_chain(&sealed.unwrap_err()), printed);
 }
 
 #[test]
@@ -761,11 +767,11 @@ fn a_split_killed_at_any_moment_leaves_the_old_group_serving() {
             .spawn()
             .unwrap()
     };
-    let mut dice = Dice::new();
+    let mut rng = SeededRng::new();
     let mut usual = [Duration::ZERO; 2];
-    for number in 0..if long() { 201 } else { 7 } {
+    for number in 0..if is_long_run() { 201 } else { 7 } {
         write_private(&customer.path("serving.toml"), &old());
-        customer.all_join(&dtas.each_ref(), &customer.order_split("--restart"));
+        customer.all_join(&dtas.each_ref(), &customer.propose_split("--restart"));
         // The first split is timed. Each later one is killed while it makes the parts, or while it finishes.
         let stages: [&[&str]; 2] = [&[], &["--finish"]];
         let killed_in = (number > 0).then_some(usize::from(number % 3 == 0));
@@ -773,8 +779,8 @@ fn a_split_killed_at_any_moment_leaves_the_old_group_serving() {
             let begun = Instant::now();
             let mut child = tool(flags);
             if killed_in == Some(stage) {
-                std::thread::sleep(kills::moment(usual[stage]));
-                match dtas.get_mut(usize::try_from(dice.below(5)).unwrap()) {
+                std::thread::sleep(kills::random_delay(usual[stage]));
+                match dtas.get_mut(usize::try_from(rng.below(5)).unwrap()) {
                     Some(dta) => restart(dta),
                     None => child.kill().unwrap(),
                 }
@@ -801,11 +807,11 @@ fn a_split_killed_at_any_moment_leaves_the_old_group_serving() {
             if customer.journal()["is_written"] == false {
                 let again = customer.try_split("");
                 if again.code != 0 {
-                    let said = flat(again.stderr);
+                    let printed = flat(again.stderr);
                     assert!(
-                        said.contains("the check `joined` failed")
-                            || said.contains("must run `dta customer join`"),
-                        "{said}"
+                        printed.contains("the check `joined` failed")
+                            || printed.contains("must run `dta customer join`"),
+                        "{printed}"
                     );
                     break;
                 }

@@ -5,36 +5,39 @@ use super::{ceremony_script, shell};
 #[test]
 fn the_ceremony_guide_can_be_followed_from_the_first_key_to_an_unlocked_d_ta() {
     let empty = tempfile::tempdir().unwrap();
-    let said = shell(empty.path(), &ceremony_script("")).ok();
-    assert!(said.contains("no mistakes"), "{said}");
+    let printed = shell(empty.path(), &ceremony_script("")).ok();
+    assert!(printed.contains("no mistakes"), "{printed}");
     assert!(
-        said.contains("The D-TA exists, and 2 of 3 holders can open it."),
-        "{said}"
+        printed.contains("The D-TA exists, and 2 of 3 holders can open it."),
+        "{printed}"
     );
     assert!(
-        said.contains("share 1 of alice is accepted\nsealed, 1 of 2"),
-        "{said}"
+        printed.contains("share 1 of alice is accepted\nsealed, 1 of 2"),
+        "{printed}"
     );
-    assert!(said.contains("state     unlocked"), "{said}");
-    assert!(said.contains("number 1, 2 of 3\n  share 1  ann"), "{said}");
+    assert!(printed.contains("state     unlocked"), "{printed}");
     assert!(
-        said.contains("changed the user PIN and the SO PIN"),
-        "{said}"
+        printed.contains("number 1, 2 of 3\n  share 1  ann"),
+        "{printed}"
     );
-    assert!(said.contains("number 3, 2 of 3"), "{said}");
     assert!(
-        said.contains("From now on 2 of 3 holders unlock it"),
-        "{said}"
+        printed.contains("changed the user PIN and the SO PIN"),
+        "{printed}"
     );
-    assert!(said.contains("east: add one HSM"), "{said}");
-    assert!(said.contains("without/transcript-5.json"), "{said}");
+    assert!(printed.contains("number 3, 2 of 3"), "{printed}");
+    assert!(
+        printed.contains("From now on 2 of 3 holders unlock it"),
+        "{printed}"
+    );
+    assert!(printed.contains("east: add one HSM"), "{printed}");
+    assert!(printed.contains("without/transcript-5.json"), "{printed}");
     // The domain set: its drill, and a recovery onto another HSM.
     assert!(
-        said.contains("these shares open the backup without the HSM"),
-        "{said}"
+        printed.contains("these shares open the backup without the HSM"),
+        "{printed}"
     );
     assert!(
-        said.contains("The D-TA is recovered, and 2 of 3 holders can open it. Master keys: 1."),
-        "{said}"
+        printed.contains("The D-TA is recovered, and 2 of 3 holders can open it. Master keys: 1."),
+        "{printed}"
     );
 }

@@ -66,9 +66,9 @@ digest() {{ printf 'sha-256=:%s:' "$(command openssl dgst -sha256 -binary | base
     .replace("export DTA_AUTHORITY=...", "# registered above:")
     .replace("export DTA_NODE_KEY=...", "# registered above:")
     .replace("IDENTITY", &new_identity());
-    let said = shell(here, &format!("{prelude}\n{filled}")).ok();
-    assert!(said.matches("\"share\"").count() >= 3, "{said}");
-    assert!(said.matches("\"permits\"").count() >= 1, "{said}");
+    let printed = shell(here, &format!("{prelude}\n{filled}")).ok();
+    assert!(printed.matches("\"share\"").count() >= 3, "{printed}");
+    assert!(printed.matches("\"permits\"").count() >= 1, "{printed}");
 }
 
 #[test]
@@ -86,11 +86,11 @@ fn the_first_four_commands_lead_from_nothing_to_a_verified_client_share() {
         {requests}"#
     );
     let directory = tempfile::tempdir().unwrap();
-    let said = shell(directory.path(), &script).ok();
+    let printed = shell(directory.path(), &script).ok();
 
-    let combined = said.lines().last().unwrap();
+    let combined = printed.lines().last().unwrap();
     let combined: serde_json::Value = serde_json::from_str(combined).unwrap();
-    assert_eq!(combined["share"].as_str().unwrap().len(), 96, "{said}");
+    assert_eq!(combined["share"].as_str().unwrap().len(), 96, "{printed}");
 }
 
 /// The commands of "Your first share": those of the trial, and those of the registration.

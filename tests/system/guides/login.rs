@@ -1,12 +1,12 @@
 //! The pages for those who run a login, or connect an application to one.
 
 use super::{commands, read_guide, sh_blocks, shell};
-use crate::common::login_site::LoginSite;
+use crate::common::login_instance::LoginInstance;
 use crate::common::{pki, write_private};
 
 #[test]
 fn every_command_of_the_logins_guides_works() {
-    let site = LoginSite::prepare("https");
+    let instance = LoginInstance::prepare("https");
     let (ca, chain, key) = pki::certificates();
     let guide = read_guide("guide/login/import.md");
     let list = guide
@@ -19,7 +19,7 @@ fn every_command_of_the_logins_guides_works() {
         ("privkey.pem", &key),
         ("users.csv", list),
     ] {
-        write_private(&site.path(file), text);
+        write_private(&instance.path(file), text);
     }
     let guides = [
         "guide/login/running.md",
@@ -48,19 +48,19 @@ fn every_command_of_the_logins_guides_works() {
     let (on_one_machine, _) = by_hand.split_once("## On PostgreSQL").unwrap();
     let all_commands = sh_blocks(on_one_machine) + &guides.map(commands).concat();
     let filled = all_commands
-        .replace("https://login.example", &site.issuer)
+        .replace("https://login.example", &instance.issuer)
         .replace(" /etc/", " etc/")
         .replace(" /var/", " var/")
         .replace("dta-verifier ", "$UID ")
         .replace("dta-portal ", "$UID ");
     let script = format!(
         "PORT={} CONSOLE_PORT={} SAMPLE={:?}\n{}\n{filled}",
-        site.port,
+        instance.port,
         crate::common::process::free_port(),
         concat!(env!("CARGO_MANIFEST_DIR"), "/docs/samples/console.toml"),
         include_str!("login.sh")
     );
-    let said = shell(&site.path("."), &script).ok();
+    let printed = shell(&instance.path("."), &script).ok();
     for expected in [
         "enrolled alice",
         "björn",
@@ -70,7 +70,7 @@ fn every_command_of_the_logins_guides_works() {
         r#""scope":"orders:read""#,
         "vpn",
     ] {
-        assert!(said.contains(expected), "{expected}: {said}");
+        assert!(printed.contains(expected), "{expected}: {printed}");
     }
-    assert!(site.read("invitations.csv").contains(&site.issuer));
+    assert!(instance.read("invitations.csv").contains(&instance.issuer));
 }

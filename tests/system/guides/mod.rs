@@ -13,7 +13,7 @@ mod rules;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::common::process::{Ran, dta};
+use crate::common::process::{CommandOutput, dta};
 
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs");
 
@@ -54,7 +54,7 @@ pub fn ceremony_script(changes: &str) -> String {
 }
 
 /// Runs a script in `directory` with the binary under test first on the path.
-pub fn shell(directory: &Path, script: &str) -> Ran {
+pub fn shell(directory: &Path, script: &str) -> CommandOutput {
     let binaries = dta().parent().unwrap().display();
     let path = format!("{binaries}:/usr/local/bin:/usr/bin:/bin");
     let output = Command::new("bash")
@@ -64,5 +64,5 @@ pub fn shell(directory: &Path, script: &str) -> Ran {
         .stdin(Stdio::null())
         .output()
         .unwrap();
-    Ran::from(output)
+    CommandOutput::from(output)
 }

@@ -1,7 +1,7 @@
 //! The pages for a D-TA's operators and auditors.
 
 use super::{commands, shell};
-use crate::common::customer::{Customer, new_identity};
+use crate::common::customer::{TestCustomer, new_identity};
 use crate::common::{Dta, write_private};
 
 /// The operator's pages with ```sh blocks, in an order in which they can be followed.
@@ -16,15 +16,15 @@ const OPERATIONS: [&str; 6] = [
 
 #[test]
 fn every_command_of_the_operations_guide_works() {
-    let mut dta = Dta::found("ops", 1, 1);
+    let mut dta = Dta::initialise("ops", 1, 1);
     dta.start();
-    let customer = Customer::of(&[], "acme");
-    let other = Customer::of(&[], "next");
+    let customer = TestCustomer::register(&[], "acme");
+    let other = TestCustomer::register(&[], "next");
     let directory = customer.path(".");
     std::fs::copy(customer.path("customer.pub"), directory.join("acme.pub")).unwrap();
     std::fs::copy(customer.path("customer.key"), directory.join("acme.key")).unwrap();
     std::fs::copy(other.path("customer.pub"), directory.join("next.pub")).unwrap();
-    let lift = Customer::of(&[], "lift");
+    let lift = TestCustomer::register(&[], "lift");
     std::fs::copy(lift.path("customer.pub"), directory.join("acme-lift.pub")).unwrap();
     let prelude = format!(
         "dta() {{
@@ -54,16 +54,16 @@ fn every_command_of_the_operations_guide_works() {
         .replace("AUDIT", &dta.arg("state/audit"))
         .replace("VKEY", &dta.arg("out/authority.vkey"))
         .replace("ANCHOR", &dta.arg("anchor"));
-    let said = shell(&directory, &format!("{prelude}\n{filled}")).ok();
+    let printed = shell(&directory, &format!("{prelude}\n{filled}")).ok();
     for expected in ["unlocked", "acme", "suspended", "verified"] {
-        assert!(said.contains(expected), "{expected}: {said}");
+        assert!(printed.contains(expected), "{expected}: {printed}");
     }
 }
 
 #[test]
 fn every_command_of_the_auditors_guide_works() {
     let mut dta = Dta::unlocked("east");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let identity = new_identity();
     assert_eq!(customer.client_share(&dta, &identity).status, 200);
     let key = dta.arg("east.logkey");
@@ -89,7 +89,7 @@ fn every_command_of_the_auditors_guide_works() {
         .replace("IDENTITY", "identity")
         .replace("FIRST", day)
         .replace("LAST", day);
-    let said = shell(directory.path(), &filled).ok();
+    let printed = shell(directory.path(), &filled).ok();
     for expected in [
         "seen:     1 earlier checkpoint is part of this log",
         " to look at",
@@ -99,6 +99,6 @@ fn every_command_of_the_auditors_guide_works() {
         "cosigned: ",
         "yes: 1 client share was issued",
     ] {
-        assert!(said.contains(expected), "{expected}: {said}");
+        assert!(printed.contains(expected), "{expected}: {printed}");
     }
 }

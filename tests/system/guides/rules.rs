@@ -138,13 +138,16 @@ fn the_sample_configurations_name_every_key_and_are_read() {
         let config = directory.path().join("config.toml");
         std::fs::write(&config, all.replace("/etc/dta/hsm.pin", "no-such-pin")).unwrap();
         let config = config.display().to_string();
-        let said = crate::common::process::run(&format!("{role:?} --config {config:?}"), &[]);
+        let printed = crate::common::process::run(&format!("{role:?} --config {config:?}"), &[]);
         // The process accepts its configuration, and stops at the first missing file.
-        assert!(!said.stderr.contains("unknown key"), "{role}: {said:?}");
         assert!(
-            !said.stderr.contains("not a valid configuration"),
-            "{role}: {said:?}"
+            !printed.stderr.contains("unknown key"),
+            "{role}: {printed:?}"
         );
-        assert_ne!(said.code, 0, "{role}: {said:?}");
+        assert!(
+            !printed.stderr.contains("not a valid configuration"),
+            "{role}: {printed:?}"
+        );
+        assert_ne!(printed.code, 0, "{role}: {printed:?}");
     }
 }

@@ -1,16 +1,16 @@
 //! Holders whose keys are an age plugin's, in every ceremony. The plugin is a real process, and never on the
 //! authority's PATH.
 
-mod guarded;
+mod guarded_key_files;
 
 use std::path::Path;
 
 use ceremony::keys::passphrase::Passphrase;
-use ceremony::keys::{HolderSecrets, PluginIdentity};
+use ceremony::keys::{AgePluginIdentity, HolderSecrets};
 use serde_json::{Value, json};
 
-use crate::common::process::Ran;
-use crate::common::typed::{says, shell};
+use crate::common::process::CommandOutput;
+use crate::common::shell_commands::{assert_contains, shell};
 use crate::common::{Dta, PASSPHRASE};
 
 /// The directory of `age-plugin-stick`.
@@ -39,25 +39,26 @@ OLD="--share out/*-1-1.share --share out/*-2-1.share"
 
 /// An unlocked D-TA of dora and otto. The keys of dora and erin are the plugin's, and tom's is tagged. Their
 /// key files are of version 1, as earlier releases made them.
-struct Site(Dta);
+struct HardwareKeyFixture(Dta);
 
-impl Site {
+impl HardwareKeyFixture {
     fn new() -> Self {
-        let mut site = Self(Dta::before_the_ceremony("sticks", 1, 1));
-        std::fs::create_dir(site.0.path("sticks")).unwrap();
-        let passphrase = Passphrase::from_file(&site.0.path("passphrase")).unwrap();
+        let mut instance = Self(Dta::before_the_ceremony("sticks", 1, 1));
+        std::fs::create_dir(instance.0.path("sticks")).unwrap();
+        let passphrase = Passphrase::from_file(&instance.0.path("passphrase")).unwrap();
         let otto = HolderSecrets::generate(&"otto".parse().unwrap()).unwrap();
         let with_sticks = [("dora", "stick"), ("erin", "stick"), ("tom", "tag")];
-        let with_sticks = with_sticks.map(|(name, kind)| site.holder(name, kind));
+        let with_sticks = with_sticks.map(|(name, kind)| instance.holder(name, kind));
         for key in with_sticks.iter().chain([&otto]) {
-            key.write_weakly(&site.0.path("."), &passphrase).unwrap();
+            key.write_with_cheap_kdf(&instance.0.path("."), &passphrase)
+                .unwrap();
         }
-        site.ok("plan $(pubs dora otto) > plan.toml
+        instance.ok("plan $(pubs dora otto) > plan.toml
             plugin dta ceremony run plan.toml --state-dir state --hsm-config $HSM --out out $(keys dora otto)");
-        site.0.start();
-        site.ok("plugin dta unlock --share out/*-1-1.share $(keys dora)
+        instance.0.start();
+        instance.ok("plugin dta unlock --share out/*-1-1.share $(keys dora)
             dta unlock --share out/*-2-1.share $(keys otto)");
-        site
+        instance
     }
 
     fn holder(&self, name: &str, kind: &str) -> HolderSecrets {
@@ -66,11 +67,11 @@ impl Site {
             .ok();
         let (comment, identity) = file.trim().split_once('\n').unwrap();
         let recipient = comment.strip_prefix("# recipient: ").unwrap();
-        let identity = PluginIdentity::new(identity, recipient.parse().unwrap()).unwrap();
+        let identity = AgePluginIdentity::new(identity, recipient.parse().unwrap()).unwrap();
         HolderSecrets::generate_with(&name.parse().unwrap(), identity).unwrap()
     }
 
-    fn sh(&self, script: &str) -> Ran {
+    fn sh(&self, script: &str) -> CommandOutput {
         self.0
             .sh(&format!("PLUGINS={PLUGINS:?}{SHORTHANDS}{script}"))
     }
@@ -78,9 +79,9 @@ impl Site {
     /// All that a script printed, as one line. It must succeed.
     #[track_caller]
     fn ok(&self, script: &str) -> String {
-        let ran = self.sh(script);
-        let stderr = ran.stderr.clone();
-        flat(&(ran.ok() + &stderr))
+        let output = self.sh(script);
+        let stderr = output.stderr.clone();
+        flat(&(output.ok() + &stderr))
     }
 
     #[track_caller]
@@ -131,9 +132,9 @@ fn every_ceremony_of_the_guide_works_when_everybody_has_a_hardware_key() {
     command
         .env("PLUGINS", PLUGINS)
         .env("STICKS", path("sticks"));
-    let said = flat(&Ran::from(command.output().unwrap()).ok());
-    says(&said, "erin has confirmed a share for age-plugin-stick");
-    says(&said, "without/transcript-5.json");
+    let printed = flat(&CommandOutput::from(command.output().unwrap()).ok());
+    assert_contains(&printed, "erin has confirmed a share for age-plugin-stick");
+    assert_contains(&printed, "without/transcript-5.json");
 
     let callers = read(&path("sticks/callers"));
     for command in [
@@ -154,60 +155,63 @@ fn every_ceremony_of_the_guide_works_when_everybody_has_a_hardware_key() {
         "hsm add add.toml",
         "answer hsm-request.txt",
     ] {
-        says(&callers, &format!("\n{command} "));
+        assert_contains(&callers, &format!("\n{command} "));
     }
     assert!(
         !callers.contains("\nauthority ") && !callers.contains("\nhsm --config"),
         "{callers}"
     );
     for (ceremony, holder) in [("recover", "alice"), ("admin", "ann")] {
-        let said = flat(&read(&path(&format!("not-sealed-{ceremony}.txt"))));
+        let printed = flat(&read(&path(&format!("not-sealed-{ceremony}.txt"))));
         let refusal = format!("error: the key of {holder} cannot be used on this machine");
-        says(&said, &refusal);
-        assert!(!said.contains("SO PIN"), "it was assembled: {said}");
+        assert_contains(&printed, &refusal);
+        assert!(!printed.contains("SO PIN"), "it was assembled: {printed}");
     }
 }
 
 #[test]
 fn a_reshare_at_the_table_keeps_adds_and_waives_holders_with_hardware_keys() {
-    let site = Site::new();
-    site.ok(
+    let instance = HardwareKeyFixture::new();
+    instance.ok(
         r#"next $(pubs dora erin tom) --domain-m 1 --domain-pub erin.holder.pub
         sed -i '1i some_hold_two = "some people hold shares of two sets"' next.toml"#,
     );
     let reshare =
         "dta ceremony reshare next.toml --out new $OLD $(keys erin dora otto) --waive tom";
 
-    says(
-        site.failed(4, reshare),
+    assert_contains(
+        instance.failed(4, reshare),
         "age-plugin-stick is not on the PATH",
     );
-    let said = site.failed(4, &format!("plugin {reshare} --waive erin"));
-    says(said, "erin cannot be waived: their key needs an age plugin");
-    let said = site.failed(
+    let printed = instance.failed(4, &format!("plugin {reshare} --waive erin"));
+    assert_contains(
+        printed,
+        "erin cannot be waived: their key needs an age plugin",
+    );
+    let printed = instance.failed(
         4,
         &format!("plugin {reshare} --onto dora:1=paper --paper-readback dora:1=scan"),
     );
-    says(
-        said,
+    assert_contains(
+        printed,
         "a share on paper cannot be sealed to an age plugin's key",
     );
-    assert_eq!(site.entries("reshare-opened").len(), 0);
+    assert_eq!(instance.entries("reshare-opened").len(), 0);
 
     // Erin's key comes first, and its plugin fails. The others' old shares open all the same.
-    let said = site.failed(4, &format!("mv sticks/erin drawer; plugin {reshare}"));
-    says(&said, "the stick of erin is not plugged in");
-    says(
-        &said,
+    let printed = instance.failed(4, &format!("mv sticks/erin drawer; plugin {reshare}"));
+    assert_contains(&printed, "the stick of erin is not plugged in");
+    assert_contains(
+        &printed,
         "The reshare was aborted; the old set is still current.",
     );
-    assert_eq!(site.entries("reshare-consent").len(), 2);
-    assert!(!site.0.path("new").exists());
+    assert_eq!(instance.entries("reshare-consent").len(), 2);
+    assert!(!instance.0.path("new").exists());
 
-    let done = site.json(&format!("mv drawer sticks/erin; plugin {reshare} --json"));
-    let session = site.entries("reshared")[0]["session"].clone();
+    let done = instance.json(&format!("mv drawer sticks/erin; plugin {reshare} --json"));
+    let session = instance.entries("reshared")[0]["session"].clone();
     assert_eq!(done["epoch"], 2);
-    let mut keys = site.entries("reshare-key");
+    let mut keys = instance.entries("reshare-key");
     keys.retain(|key| key["session"] == session);
     let holders: Vec<_> = keys.iter().map(|key| &key["holder"]).collect();
     assert_eq!(
@@ -215,166 +219,166 @@ fn a_reshare_at_the_table_keeps_adds_and_waives_holders_with_hardware_keys() {
         ["dora", "erin"],
         "one key for both of erin's shares"
     );
-    let transcript = read(&site.0.path("new/transcript-2.json"));
+    let transcript = read(&instance.0.path("new/transcript-2.json"));
     for (key, shares) in keys.iter().zip([1, 2]) {
         let named = format!("one-time key {}", key["recipient"].as_str().unwrap());
         assert_eq!(transcript.matches(&named).count(), shares, "{transcript}");
     }
-    let said = site.ok(
+    let printed = instance.ok(
         "dta ceremony verify --transcript new/transcript-2.json --plan next.toml \
         --manifest out/manifest.json --manifest new/manifest-2.json",
     );
-    says(&said, "dora has confirmed a share for age-plugin-stick");
-    says(
-        &said,
+    assert_contains(&printed, "dora has confirmed a share for age-plugin-stick");
+    assert_contains(
+        &printed,
         "tom has not confirmed; the old holders dora, otto signed a waiver",
     );
-    site.ok("plugin dta holder inspect new/*-domain-erin-*.share $(keys erin)");
-    site.unlocks_with([("erin", "new"), ("tom", "new")]);
-    site.0.audit_verify().ok();
+    instance.ok("plugin dta holder inspect new/*-domain-erin-*.share $(keys erin)");
+    instance.unlocks_with([("erin", "new"), ("tom", "new")]);
+    instance.0.audit_verify().ok();
 }
 
 #[test]
 fn from_afar_nothing_commits_until_the_hardware_has_opened_the_kept_share() {
-    let site = Site::new();
-    site.ok("next $(pubs dora erin otto)
+    let instance = HardwareKeyFixture::new();
+    instance.ok("next $(pubs dora erin otto)
         dta ceremony reshare next.toml --open --minutes 1440
         dta ceremony reshare --request --out first.txt");
     let commit = "dta ceremony reshare --commit --out new";
-    says(
-        site.failed(6, commit),
+    assert_contains(
+        instance.failed(6, commit),
         "no one-time key yet from dora, erin",
     );
-    says(
-        site.failed(4, "answer first.txt otto --waive erin"),
+    assert_contains(
+        instance.failed(4, "answer first.txt otto --waive erin"),
         "erin cannot be waived",
     );
-    says(
-        site.failed(4, "answer first.txt erin"),
+    assert_contains(
+        instance.failed(4, "answer first.txt erin"),
         "age-plugin-stick is not on the PATH",
     );
 
-    let first = site.json("plugin answer first.txt erin --out erin-1.txt --json");
+    let first = instance.json("plugin answer first.txt erin --out erin-1.txt --json");
     assert_eq!(
         (&first["answer_again"], &first["files"]),
         (&json!(true), &json!([]))
     );
-    let said = site.ok("plugin answer first.txt erin --out erin-twice.txt");
-    says(said, "You have no new share yet.");
-    let said = site.ok(
+    let printed = instance.ok("plugin answer first.txt erin --out erin-twice.txt");
+    assert_contains(printed, "You have no new share yet.");
+    let printed = instance.ok(
         "plugin answer first.txt dora --share out/*-1-1.share > dora-1.txt
         answer first.txt otto --share out/*-2-1.share > otto.txt
         for file in erin-1 erin-1 dora-1 otto; do dta ceremony reshare --submit $file.txt; done",
     );
-    says(
-        said,
+    assert_contains(
+        printed,
         "erin has brought a one-time key. Write the request again",
     );
-    let said = site.failed(6, "dta ceremony reshare --submit erin-twice.txt");
-    says(said, "erin has already brought a different one-time key");
-    assert_eq!(site.entries("reshare-key").len(), 2);
-    let progress = site.json("dta ceremony reshare --show --json");
+    let printed = instance.failed(6, "dta ceremony reshare --submit erin-twice.txt");
+    assert_contains(printed, "erin has already brought a different one-time key");
+    assert_eq!(instance.entries("reshare-key").len(), 2);
+    let progress = instance.json("dta ceremony reshare --show --json");
     assert_eq!(progress["one_time_keys"], json!(["dora", "erin"]));
 
     // The key file and its passphrase do not open the request. Then the plugin dies as it reads the share back.
-    site.ok("dta ceremony reshare --request --out second.txt");
+    instance.ok("dta ceremony reshare --request --out second.txt");
     let second = "plugin answer second.txt erin --out erin-2.txt";
-    let said = site.failed(4, &format!("mv sticks/erin drawer; {second}"));
-    says(said, "the stick of erin is not plugged in");
-    let said = site.failed(4, &format!("mv drawer sticks/erin; STICK_DIES=2 {second}"));
-    says(
-        said,
+    let printed = instance.failed(4, &format!("mv sticks/erin drawer; {second}"));
+    assert_contains(printed, "the stick of erin is not plugged in");
+    let printed = instance.failed(4, &format!("mv drawer sticks/erin; STICK_DIES=2 {second}"));
+    assert_contains(
+        printed,
         "the age plugin for the holder's key failed: it ended without an answer",
     );
-    assert!(!site.0.path("erin-2.txt").exists());
-    says(site.failed(6, commit), "not confirmed by dora, erin");
+    assert!(!instance.0.path("erin-2.txt").exists());
+    assert_contains(instance.failed(6, commit), "not confirmed by dora, erin");
 
-    let said = site.ok(&format!(
+    let printed = instance.ok(&format!(
         "{second}; dta ceremony reshare --submit erin-2.txt"
     ));
-    says(&said, "If you have not answered this reshare before");
-    says(&said, "is your new share. It was read back and opens");
+    assert_contains(&printed, "If you have not answered this reshare before");
+    assert_contains(&printed, "is your new share. It was read back and opens");
     // Dora comes to the table for her second round, and completes the reshare.
-    site.ok(
+    instance.ok(
         "plugin dta ceremony reshare next.toml --out new $(keys dora); rm first.txt second.txt",
     );
-    site.unlocks_with([("erin", "erin"), ("dora", "new")]);
+    instance.unlocks_with([("erin", "erin"), ("dora", "new")]);
 }
 
 #[test]
 fn check_and_the_rehearsal_find_what_would_stop_the_ceremony() {
-    let site = Site::new();
-    site.ok("next $(pubs otto erin tom); plan $(pubs otto erin) > found.toml");
-    let said = site.ok("dta ceremony check next.toml --socket $DTA_SOCKET");
-    says(
-        &said,
+    let instance = HardwareKeyFixture::new();
+    instance.ok("next $(pubs otto erin tom); plan $(pubs otto erin) > found.toml");
+    let printed = instance.ok("dta ceremony check next.toml --socket $DTA_SOCKET");
+    assert_contains(
+        &printed,
         "In a reshare, erin cannot be waived, and answers twice if remote.",
     );
-    says(&said, "The plugin of erin is not on this machine's PATH");
+    assert_contains(&printed, "The plugin of erin is not on this machine's PATH");
     assert!(
-        !site
+        !instance
             .ok("plugin dta ceremony check next.toml")
             .contains("PATH")
     );
 
     let rehearse = "dta ceremony rehearse next.toml --manifest out/manifest.json";
     for command in [rehearse, "dta ceremony rehearse found.toml"] {
-        let said = site.failed(4, command);
-        says(&said, "the key of erin cannot be used on this machine");
-        says(&said, "age-plugin-stick is not on the PATH");
+        let printed = instance.failed(4, command);
+        assert_contains(&printed, "the key of erin cannot be used on this machine");
+        assert_contains(&printed, "age-plugin-stick is not on the PATH");
     }
-    let said = site.failed(
+    let printed = instance.failed(
         4,
         "plugin dta ceremony rehearse found.toml --onto erin:1=paper",
     );
-    says(
-        said,
+    assert_contains(
+        printed,
         "a share on paper cannot be sealed to an age plugin's key",
     );
-    let said = site.failed(
+    let printed = instance.failed(
         4,
         &format!("mv sticks/tom drawer; plugin {rehearse} $(keys tom)"),
     );
-    says(said, "the stick of tom is not plugged in");
-    let said = site.failed(
+    assert_contains(printed, "the stick of tom is not plugged in");
+    let printed = instance.failed(
         4,
         &format!("cp sticks/dora sticks/tom; plugin {rehearse} $(keys tom)"),
     );
-    says(
-        said,
+    assert_contains(
+        printed,
         "the key of tom does not open what was just sealed to its recipient",
     );
-    let report = site.json(&format!("plugin {rehearse} $(keys erin) --json"));
+    let report = instance.json(&format!("plugin {rehearse} $(keys erin) --json"));
     assert_eq!(report["hardware_keys_not_tried"], json!(["tom"]));
 
-    site.ok(&format!(
+    instance.ok(&format!(
         "sed -i 's/age1stick1[a-z0-9]*/{NO_POINT}/' next.toml"
     ));
     for command in ["dta ceremony check next.toml", rehearse] {
-        says(
-            site.failed(4, &format!("plugin {command}")),
+        assert_contains(
+            instance.failed(4, &format!("plugin {command}")),
             "this is no key of a stick",
         );
     }
     // Dora leaves, but must consent.
-    let said = site.failed(4, &format!("next $(pubs otto tom); {rehearse}"));
-    says(said, "the key of dora cannot be used on this machine");
+    let printed = instance.failed(4, &format!("next $(pubs otto tom); {rehearse}"));
+    assert_contains(printed, "the key of dora cannot be used on this machine");
 }
 
 #[test]
 fn a_plan_may_have_the_tagged_form_of_a_plugins_key_but_not_the_reverse() {
-    let site = Site::new();
+    let instance = HardwareKeyFixture::new();
     // Both forms hold the same point.
     let replan = |name: &str, kind: &str| {
-        site.ok("next $(pubs dora otto tom)");
-        let path = site.0.path("next.toml");
+        instance.ok("next $(pubs dora otto tom)");
+        let path = instance.0.path("next.toml");
         let plan: toml::Table = read(&path).parse().unwrap();
         let holders = plan["unlock"]["holders"].as_array().unwrap();
         let holder = holders
             .iter()
             .find(|one| one["name"].as_str() == Some(name));
         let own = holder.unwrap()["recipient"].as_str().unwrap();
-        let other = site
+        let other = instance
             .sh(&format!(
                 "plugin age-plugin-stick --recipient {name} {kind}"
             ))
@@ -384,58 +388,58 @@ fn a_plan_may_have_the_tagged_form_of_a_plugins_key_but_not_the_reverse() {
     let rehearse =
         "plugin dta ceremony rehearse next.toml --manifest out/manifest.json $(keys dora tom)";
     replan("tom", "stick");
-    says(
-        site.failed(4, rehearse),
+    assert_contains(
+        instance.failed(4, rehearse),
         "the plan has another recipient for tom than their key file",
     );
 
     replan("dora", "tag");
-    site.ok(rehearse);
-    site.ok(
+    instance.ok(rehearse);
+    instance.ok(
         "dta ceremony reshare next.toml --open; dta ceremony reshare --request --out first.txt",
     );
 
     // Dora reads out the words of that form.
-    let shown = site.ok("plugin answer first.txt dora --out dora.txt");
+    let shown = instance.ok("plugin answer first.txt dora --out dora.txt");
     let (_, rest) = shown.split_once("those on your card: ").unwrap();
     let words = Vec::from_iter(rest.split(' ').take(6)).join(" ");
-    site.ok(&format!(
+    instance.ok(&format!(
         "plugin dta ceremony reshare next.toml --out new $OLD $(keys dora otto tom) --heard 'dora={words}' --heard 'tom={}'",
-        site.0.words_of("tom")
+        instance.0.fingerprint_of("tom")
     ));
-    site.unlocks_with([("dora", "new"), ("tom", "new")]);
+    instance.unlocks_with([("dora", "new"), ("tom", "new")]);
 
-    let shown = site.ok("dta lock; plugin dta unlock --share new/*-dora-*.share $(keys dora)");
+    let shown = instance.ok("dta lock; plugin dta unlock --share new/*-dora-*.share $(keys dora)");
     assert!(!shown.contains("NOT YOURS"), "{shown}");
 }
 
 #[test]
 fn a_holder_signs_nothing_if_her_entry_has_somebody_elses_hardware() {
-    let site = Site::new();
+    let instance = HardwareKeyFixture::new();
     for kind in ["tag", "stick"] {
-        site.ok(&format!(
+        instance.ok(&format!(
             "next $(pubs dora otto)
             sed -i s/age1stick1[a-z0-9]*/$(plugin age-plugin-stick --recipient erin {kind})/ next.toml
             dta ceremony reshare next.toml --open; dta ceremony reshare --request --out {kind}.txt
             dta ceremony reshare --abort"
         ));
-        says(
-            site.failed(4, &format!("plugin answer {kind}.txt dora --out dora.txt")),
+        assert_contains(
+            instance.failed(4, &format!("plugin answer {kind}.txt dora --out dora.txt")),
             "the plan seals the new share of dora to somebody else's key",
         );
-        assert!(!site.0.path("dora.txt").exists());
+        assert!(!instance.0.path("dora.txt").exists());
     }
 }
 
 #[test]
 fn at_the_terminal_a_holder_is_called_for_the_hardware_and_may_try_it_again() {
-    let site = Site::new();
-    site.ok("next $(pubs otto erin)
+    let instance = HardwareKeyFixture::new();
+    instance.ok("next $(pubs otto erin)
         dta ceremony reshare next.toml --open --minutes 1440
         plugin dta ceremony reshare next.toml --out new $OLD $(keys dora otto)");
     let path = format!("{PLUGINS}:{}", std::env::var("PATH").unwrap());
-    let sticks = site.0.arg("sticks");
-    let socket = site.0.arg("operator.sock");
+    let sticks = instance.0.arg("sticks");
+    let socket = instance.0.arg("operator.sock");
     let pin = "31415926";
     let environment = [
         ("PATH", &*path),
@@ -444,7 +448,9 @@ fn at_the_terminal_a_holder_is_called_for_the_hardware_and_may_try_it_again() {
         ("DTA_SOCKET", &socket),
     ];
     let arguments = "ceremony reshare next.toml --out new";
-    let mut terminal = site.0.on_terminal_with("vt100", arguments, &environment);
+    let mut terminal = instance
+        .0
+        .on_terminal_with("vt100", arguments, &environment);
     terminal.answer("Key file (Enter: not here):", "erin.holder");
     terminal
         .answer("Passphrase for", PASSPHRASE)
@@ -460,5 +466,5 @@ fn at_the_terminal_a_holder_is_called_for_the_hardware_and_may_try_it_again() {
     }
     let screen = terminal.end().ok();
     assert!(!screen.contains(pin), "{screen}");
-    site.unlocks_with([("erin", "new"), ("otto", "new")]);
+    instance.unlocks_with([("erin", "new"), ("otto", "new")]);
 }

@@ -1,4 +1,4 @@
-//! The built page in a real browser. `login/page/tests/holder.js` is the holder's hands, and describes its commands.
+//! The built page in a real browser. `login/page/tests/holder.js` drives the browser, and describes its commands.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -7,19 +7,19 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::common::page::{Entry, Page, Refusal, Shown};
+use crate::common::page_driver::{FieldEntry, PageDriver, ScreenContent, ScreenRefusal};
 use crate::common::process::chromium;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/dta-holder.html");
-const HANDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/login/page/tests/holder.js");
+const DRIVER_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/login/page/tests/holder.js");
 
-pub struct Browser {
-    hands: Child,
+pub struct BrowserPageDriver {
+    driver: Child,
     replies: BufReader<ChildStdout>,
     _home: tempfile::TempDir,
 }
 
-impl Browser {
+impl BrowserPageDriver {
     /// `engine` is `chromium`, `firefox` or `webkit`.
     pub fn start(engine: &str, environment: &[(&str, &str)]) -> Self {
         assert!(
@@ -32,8 +32,8 @@ impl Browser {
     pub fn with_page(page: &str, engine: &str, environment: &[(&str, &str)]) -> Self {
         let home = tempfile::tempdir().unwrap();
 
-        let mut hands = Command::new("node")
-            .args([HANDS, engine, page])
+        let mut driver = Command::new("node")
+            .args([DRIVER_SCRIPT, engine, page])
             .env("CHROMIUM", chromium())
             // Without a locale, Chromium saves no file whose name has an accent.
             .env("LC_ALL", "C.UTF-8")
@@ -44,8 +44,8 @@ impl Browser {
             .spawn()
             .unwrap();
         Self {
-            replies: BufReader::new(hands.stdout.take().unwrap()),
-            hands,
+            replies: BufReader::new(driver.stdout.take().unwrap()),
+            driver,
             _home: home,
         }
     }
@@ -53,7 +53,7 @@ impl Browser {
     /// `command` is a list of a name and its arguments.
     #[track_caller]
     pub fn ask<T: DeserializeOwned>(&mut self, command: Value) -> T {
-        writeln!(self.hands.stdin.as_ref().unwrap(), "{command}").unwrap();
+        writeln!(self.driver.stdin.as_ref().unwrap(), "{command}").unwrap();
 
         let mut reply = String::new();
         self.replies.read_line(&mut reply).unwrap();
@@ -61,21 +61,21 @@ impl Browser {
         serde_json::from_str(&reply).unwrap()
     }
 
-    pub fn press(&mut self, button: &str) -> Shown {
+    pub fn press(&mut self, button: &str) -> ScreenContent {
         self.ask(json!(["press", button]))
     }
 }
 
-impl Page for Browser {
+impl PageDriver for BrowserPageDriver {
     fn open(&mut self) {
-        self.ask::<Shown>(json!(["open"]));
+        self.ask::<ScreenContent>(json!(["open"]));
     }
 
-    fn submit(&mut self, entries: &[(&str, Entry)]) -> Result<Shown, Refusal> {
+    fn submit(&mut self, entries: &[(&str, FieldEntry)]) -> Result<ScreenContent, ScreenRefusal> {
         self.ask(json!(["submit", entries]))
     }
 
-    fn back(&mut self) -> Shown {
+    fn back(&mut self) -> ScreenContent {
         self.press("Back")
     }
 
@@ -84,10 +84,10 @@ impl Page for Browser {
     }
 }
 
-impl Drop for Browser {
+impl Drop for BrowserPageDriver {
     /// `wait` closes the script's input, and the script then closes its browser.
     fn drop(&mut self) {
-        let status = self.hands.wait().unwrap();
+        let status = self.driver.wait().unwrap();
         assert!(
             status.success() || std::thread::panicking(),
             "holder.js: {status}"

@@ -4,31 +4,33 @@
 
 mod browser;
 mod chromium;
-mod earlier;
-mod forged;
+mod earlier_releases;
+mod end_to_end;
+mod forged_requests;
+mod mistakes;
 mod reshares;
-mod slips;
-mod story;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use operator_protocol::plan::HOLDERS_APPROVE;
+use operator_protocol::plan::HOLDERS_APPROVE_PHRASE;
 
-use crate::common::page::{Errand, Page, Refusal, Shown, picked, typed};
+use crate::common::page_driver::{
+    AnswerTask, PageDriver, ScreenContent, ScreenRefusal, picked, typed,
+};
 use crate::common::{Dta, PASSPHRASE};
 
 const KEY_FILE: &str = "Your key file";
 const YOUR_PASSPHRASE: &str = "Your passphrase";
 
 /// A sealed D-TA of 1 of 2, and the errand of its first holder to unlock it.
-fn asking(name: &str) -> (Dta, Errand) {
-    let mut dta = Dta::found(name, 1, 2);
+fn asking(name: &str) -> (Dta, AnswerTask) {
+    let mut dta = Dta::initialise(name, 1, 2);
     dta.start();
 
     let request = ask_to_unlock(&dta);
-    let errand = Errand::new("unlock", request, dta.holder_key(1), Some(dta.share(1)));
-    (dta, errand)
+    let task = AnswerTask::new("unlock", request, dta.holder_key(1), Some(dta.share(1)));
+    (dta, task)
 }
 
 fn ask_to_unlock(dta: &Dta) -> PathBuf {
@@ -67,7 +69,8 @@ fn file(dta: &Dta, name: &str, contents: impl AsRef<[u8]>) -> PathBuf {
 /// The plan with its first two holders as approvers.
 fn with_approvers(plan: &str) -> String {
     let table: toml::Table = toml::from_str(plan).unwrap();
-    let mut plan = format!("{plan}\n[approval]\nm = 2\nholders_approve = {HOLDERS_APPROVE:?}\n");
+    let mut plan =
+        format!("{plan}\n[approval]\nm = 2\nholders_approve = {HOLDERS_APPROVE_PHRASE:?}\n");
 
     for holder in &table["unlock"]["holders"].as_array().unwrap()[..2] {
         plan += &format!(
@@ -80,11 +83,11 @@ fn with_approvers(plan: &str) -> String {
 
 /// Goes as far as the screen on which an approver reads the plan.
 fn read_plan(
-    page: &mut dyn Page,
+    page: &mut dyn PageDriver,
     plan: &Path,
     key: &Path,
     passphrase: &str,
-) -> Result<Shown, Refusal> {
+) -> Result<ScreenContent, ScreenRefusal> {
     page.begin("Approve a plan");
     page.submit(&[
         ("The plan that you reviewed", picked(plan)),
@@ -93,7 +96,7 @@ fn read_plan(
     ])
 }
 
-fn check_share(page: &mut dyn Page, key: &Path, share: &Path) -> Shown {
+fn check_share(page: &mut dyn PageDriver, key: &Path, share: &Path) -> ScreenContent {
     page.begin("Check my share");
     let entries = [
         (KEY_FILE, picked(key)),
@@ -105,7 +108,7 @@ fn check_share(page: &mut dyn Page, key: &Path, share: &Path) -> Shown {
 
 /// Makes a key in `folder`. Returns the key file and the public file.
 fn make_key(
-    page: &mut dyn Page,
+    page: &mut dyn PageDriver,
     name: &str,
     passphrase: &str,
     folder: &Path,
@@ -123,7 +126,7 @@ fn make_key(
 }
 
 /// Saves the key file in `folder`, and shows the page that it opens from there.
-fn save_key(page: &mut dyn Page, passphrase: &str, folder: &Path) -> PathBuf {
+fn save_key(page: &mut dyn PageDriver, passphrase: &str, folder: &Path) -> PathBuf {
     fs::create_dir_all(folder).unwrap();
     let key = page.save("your key file", folder);
 
@@ -137,7 +140,7 @@ fn save_key(page: &mut dyn Page, passphrase: &str, folder: &Path) -> PathBuf {
 
 /// Saves the key under the `new` passphrase in `folder`.
 fn change_passphrase(
-    page: &mut dyn Page,
+    page: &mut dyn PageDriver,
     key: &Path,
     old: &str,
     new: &str,

@@ -2,32 +2,34 @@
 
 use std::fs;
 
-use super::slips::{PIN, assert_marks, under_a_pin};
+use super::mistakes::{PIN, assert_marks, copy_share_with_pin};
 use super::{ask_to_unlock, assert_unlocks, check_share, file, request, with_file};
-use crate::common::page::{Entry, Errand, Native, Page, picked, save_copies, task_for, typed};
-use crate::common::typed::says;
-use crate::common::words::entry_for;
+use crate::common::fingerprints::entry_for;
+use crate::common::page_driver::{
+    AnswerTask, FieldEntry, NativePageDriver, PageDriver, picked, save_copies, task_for, typed,
+};
+use crate::common::shell_commands::assert_contains;
 use crate::common::{Dta, write_private};
-use crate::reshares::reshare_room::Reshare;
+use crate::reshares::reshare_driver::ReshareDriver;
 
 const SUBMIT: [&str; 3] = ["ceremony", "reshare", "--submit"];
 
 fn unlocked(name: &str) -> Dta {
-    let mut dta = Dta::found(name, 1, 1);
+    let mut dta = Dta::initialise(name, 1, 1);
     dta.start();
     dta.unlock(&[1]);
     dta
 }
 
 /// Opens the reshare whose plan is written. Returns the errand of the old holder, who stays.
-fn open(dta: &Dta) -> Errand {
+fn open(dta: &Dta) -> AnswerTask {
     let plan = dta.path("reshare.toml");
     with_file(dta, &["ceremony", "reshare", "--open"], &plan);
 
     let request = request(dta, &["ceremony", "reshare", "--request", "--out"]);
-    Errand {
+    AnswerTask {
         plan: Some(plan),
-        ..Errand::new("reshare", request, dta.holder_key(1), Some(dta.share(1)))
+        ..AnswerTask::new("reshare", request, dta.holder_key(1), Some(dta.share(1)))
     }
 }
 
@@ -42,43 +44,44 @@ fn commit(dta: &Dta) {
 #[test]
 fn an_old_holder_consents_and_waives_and_domain_holders_take_their_shares() {
     let dta = unlocked("waived");
-    let reshare = Reshare::new(&dta, 1, 2).with_domain(2, &["dora", "dan"]);
-    reshare.write();
+    let reshare = ReshareDriver::new(&dta, 1, 2).with_domain(2, &["dora", "dan"]);
+    reshare.write_plan();
     let mut old = open(&dta);
-    let page = &mut Native::default();
+    let page = &mut NativePageDriver::default();
 
     old.waived = vec![reshare.name(2)];
     let voice = |name: &str| entry_for(&dta.roles_of(name)[0]);
-    old.heard.extend(["dora", "dan"].map(voice));
+    old.confirmed_fingerprints
+        .extend(["dora", "dan"].map(voice));
     assert_marks(
         old.read(page),
         "The words of waived-new-2 as a holder",
         "but you gave 0",
     );
 
-    old.heard.extend([voice("waived-new-2")]);
+    old.confirmed_fingerprints.extend([voice("waived-new-2")]);
     let shown = old.read(page).unwrap();
-    says(
+    assert_contains(
         &shown.text,
         "You present your old share and sign the new manifest.",
     );
-    says(&shown.text, "You sign that waived-new-2 need not confirm.");
+    assert_contains(&shown.text, "You sign that waived-new-2 need not confirm.");
     let taken = old.answer(page).unwrap();
-    says(
-        format!("{:?}", page.visit.screen()),
+    assert_contains(
+        format!("{:?}", page.session.screen()),
         "Keep your old share until a drill",
     );
     with_file(&dta, &SUBMIT, &taken.answer);
 
     let domain_shares = ["dora", "dan"].map(|name| {
-        let errand = Errand {
+        let task = AnswerTask {
             key: reshare.domain_key(name),
             share: None,
             waived: Vec::new(),
             ..old.clone()
         };
-        says(errand.read(page).unwrap().text, "You take new domain share");
-        let mut answered = errand.answer(page).unwrap();
+        assert_contains(task.read(page).unwrap().text, "You take new domain share");
+        let mut answered = task.answer(page).unwrap();
         with_file(&dta, &SUBMIT, &answered.answer);
         answered.new_shares.remove(0)
     });
@@ -95,15 +98,15 @@ fn an_old_holder_consents_and_waives_and_domain_holders_take_their_shares() {
     dta.operator("lock").ok();
     let request = ask_to_unlock(&dta);
     let mut unlock =
-        |key, share| Errand::new("unlock", request.clone(), key, Some(share)).answer(page);
+        |key, share| AnswerTask::new("unlock", request.clone(), key, Some(share)).answer(page);
     let [of_dora, _] = domain_shares;
-    says(
+    assert_contains(
         unlock(reshare.domain_key("dora"), of_dora)
             .unwrap_err()
             .text,
         "that has \"unlock\" in its name",
     );
-    says(
+    assert_contains(
         unlock(old.key.clone(), dta.share(1)).unwrap_err().text,
         "your newest share",
     );
@@ -119,19 +122,19 @@ fn nothing_is_signed_until_each_copy_has_opened_from_where_it_was_saved() {
     const SECOND_PIN: &str = "A PIN for copy 2 of your new share";
     const AGAIN: &str = "The PIN for copy 2 of your new share again";
     let dta = unlocked("copies");
-    Reshare::new(&dta, 1, 1).write();
+    ReshareDriver::new(&dta, 1, 1).write_plan();
     let plan = fs::read_to_string(dta.path("reshare.toml")).unwrap();
     file(
         &dta,
         "reshare.toml",
         plan.replacen("\nn = 1\n", "\nn = 1\ncopies = 2\n", 1),
     );
-    let errand = open(&dta);
-    let page = &mut Native::default();
+    let task = open(&dta);
+    let page = &mut NativePageDriver::default();
 
     // An earlier visit has made other copies of the very same share.
-    let earlier = errand.answer(page).unwrap().new_shares;
-    errand.read(page).unwrap();
+    let earlier = task.answer(page).unwrap().new_shares;
+    task.read(page).unwrap();
     page.submit(&[]).unwrap();
 
     let mut choose = |pin, again| page.submit(&[(SECOND_PIN, typed(pin)), (AGAIN, typed(again))]);
@@ -156,7 +159,7 @@ fn nothing_is_signed_until_each_copy_has_opened_from_where_it_was_saved() {
             "is not the file that this page has just made",
         );
         assert!(
-            page.visit
+            page.session
                 .screen()
                 .downloads
                 .iter()
@@ -171,11 +174,11 @@ fn nothing_is_signed_until_each_copy_has_opened_from_where_it_was_saved() {
 
     // Only the second copy asks for a PIN, and `dta` opens both.
     assert_eq!(
-        check_share(page, &errand.key, plain).title,
+        check_share(page, &task.key, plain).title,
         "Your share opens"
     );
     assert_eq!(
-        check_share(page, &errand.key, with_pin).title,
+        check_share(page, &task.key, with_pin).title,
         "Type the share's PIN"
     );
     write_private(&dta.path("pin"), PIN);
@@ -187,25 +190,26 @@ fn nothing_is_signed_until_each_copy_has_opened_from_where_it_was_saved() {
 #[test]
 fn after_an_aborted_reshare_the_holder_still_has_the_old_share_and_is_sent_back_to_it() {
     let dta = unlocked("aborted");
-    Reshare::new(&dta, 1, 2).write();
-    let page = &mut Native::default();
+    ReshareDriver::new(&dta, 1, 2).write_plan();
+    let page = &mut NativePageDriver::default();
 
     // She takes the new share without consenting.
-    let errand = Errand {
+    let task = AnswerTask {
         share: None,
         ..open(&dta)
     };
-    let newest = errand.answer(page).unwrap().new_shares.remove(0);
-    says(
-        format!("{:?}", page.visit.screen()),
+    let newest = task.answer(page).unwrap().new_shares.remove(0);
+    assert_contains(
+        format!("{:?}", page.session.screen()),
         "Keep your old share until a drill",
     );
     dta.sh("dta ceremony reshare --abort; dta lock").ok();
 
     let request = ask_to_unlock(&dta);
-    let mut unlock =
-        |share| Errand::new("unlock", request.clone(), dta.holder_key(1), Some(share)).answer(page);
-    says(
+    let mut unlock = |share| {
+        AnswerTask::new("unlock", request.clone(), dta.holder_key(1), Some(share)).answer(page)
+    };
+    assert_contains(
         unlock(newest).unwrap_err().text,
         "only if the reshare that dealt this one was aborted",
     );
@@ -215,12 +219,12 @@ fn after_an_aborted_reshare_the_holder_still_has_the_old_share_and_is_sent_back_
 #[test]
 fn each_step_of_a_reshare_on_the_page_refuses_what_it_can_already_know() {
     let dta = unlocked("early");
-    Reshare::new(&dta, 1, 1).write();
-    let errand = open(&dta);
-    let page = &mut Native::default();
+    ReshareDriver::new(&dta, 1, 1).write_plan();
+    let task = open(&dta);
+    let page = &mut NativePageDriver::default();
 
     let plan = fs::read_to_string(dta.path("reshare.toml")).unwrap();
-    let mut other_plan = errand.clone();
+    let mut other_plan = task.clone();
     other_plan.plan = Some(file(&dta, "other.toml", format!("# another\n{plan}")));
     assert_marks(
         other_plan.read(page),
@@ -230,23 +234,23 @@ fn each_step_of_a_reshare_on_the_page_refuses_what_it_can_already_know() {
 
     // The session ends just before each step that looks at the clock.
     let too_late = dta.now() + 2 * 86_400;
-    let refuses_late = |page: &mut Native, entries: &[(&str, Entry)]| {
+    let refuses_late = |page: &mut NativePageDriver, entries: &[(&str, FieldEntry)]| {
         page.clock = Some(too_late);
-        says(
+        assert_contains(
             page.submit(entries).unwrap_err().text,
             "The session ended at",
         );
         page.clock = None;
         page.submit(entries).unwrap()
     };
-    let errand = Errand {
-        share: Some(under_a_pin(&dta, &errand)),
-        ..errand
+    let task = AnswerTask {
+        share: Some(copy_share_with_pin(&dta, &task)),
+        ..task
     };
 
     page.begin(task_for("reshare"));
-    refuses_late(page, &errand.files());
-    refuses_late(page, &[("Your passphrase", typed(&errand.passphrase))]);
+    refuses_late(page, &task.files());
+    refuses_late(page, &[("Your passphrase", typed(&task.passphrase))]);
     page.submit(&[("The share's PIN", typed(PIN))]).unwrap();
     refuses_late(page, &[]);
 

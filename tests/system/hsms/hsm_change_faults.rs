@@ -7,25 +7,25 @@ use std::time::{Duration, Instant};
 use hsm::HsmClient;
 use hsm::harness::SoftHsm;
 use test_support::full_disk::FullDisk;
-use test_support::kills::{KILLS_OF_ONE, Kills};
+use test_support::kills::{KillSchedule, MAX_KILLS_PER_DTA};
 
-use crate::common::faulty_hsm::{kill_at_work, watch_calls};
-use crate::common::process::{self, Ran};
-use crate::common::seal_keys;
-use crate::reshares::reshare_faults::{Solo, long};
+use crate::common::faulty_hsm::{kill_between_calls, watch_calls};
+use crate::common::process::{self, CommandOutput};
+use crate::common::seal_key_count;
+use crate::reshares::reshare_faults::{SingleHolderDta, is_long_run};
 use crate::reshares::reshare_two_hsms::started_hsm;
 
 /// A D-TA with one holder, and an HSM that is repeatedly added and removed.
-struct Pair {
-    solo: Solo,
+struct HsmChangeFaultFixture {
+    solo: SingleHolderDta,
     second: SoftHsm,
     attempts: usize,
 }
 
-impl Pair {
+impl HsmChangeFaultFixture {
     fn new(name: &str, environment: &[(&str, &str)]) -> Self {
         Self {
-            solo: Solo::new(name, environment),
+            solo: SingleHolderDta::new(name, environment),
             second: started_hsm(),
             attempts: 0,
         }
@@ -68,16 +68,16 @@ impl Pair {
     fn check(&mut self, what: &str) {
         assert_eq!(self.solo.issue(), self.solo.issued, "{what}");
         if !self.is_there() {
-            Ran::from(self.change().output().unwrap()).ok();
+            CommandOutput::from(self.change().output().unwrap()).ok();
         }
         let hsms = self.solo.dta.hsms();
         let label = hsms[1]["key"].as_str().unwrap().to_owned();
         let client = HsmClient::connect(&self.second.socket()).unwrap();
         client.check_seal_key(&label).unwrap();
         self.open_with_second(what);
-        Ran::from(self.change().output().unwrap()).ok();
-        assert_eq!(seal_keys(&self.second), 0, "{what}");
-        assert_eq!(seal_keys(&self.solo.dta.hsm), 1, "{what}");
+        CommandOutput::from(self.change().output().unwrap()).ok();
+        assert_eq!(seal_key_count(&self.second), 0, "{what}");
+        assert_eq!(seal_key_count(&self.solo.dta.hsm), 1, "{what}");
         assert!(self.solo.dta.status()["owed"].is_null(), "{what}");
         assert!(!self.is_there(), "{what}");
     }
@@ -98,12 +98,12 @@ impl Pair {
 
 #[test]
 fn killed_at_random_moments_a_change_of_hsms_is_not_done_or_done() {
-    let found = || Pair::new("comings", &[]);
+    let found = || HsmChangeFaultFixture::new("comings", &[]);
     let mut pair = found();
-    let mut kills = Kills::within(Duration::from_millis(500));
+    let mut kills = KillSchedule::within(Duration::from_millis(500));
     let mut number = 0;
     while let Some(delay) = kills.next() {
-        if number > 0 && number % KILLS_OF_ONE == 0 {
+        if number > 0 && number % MAX_KILLS_PER_DTA == 0 {
             assert_logged_in_full(&pair);
             pair = found();
         }
@@ -113,7 +113,7 @@ fn killed_at_random_moments_a_change_of_hsms_is_not_done_or_done() {
         pair.solo.restart();
         child.wait().unwrap();
         pair.solo.unlock();
-        kills.fell(pair.is_there() != before);
+        kills.record_outcome(pair.is_there() != before);
         number += 1;
         if number % 10 == 0 {
             pair.check(&format!("kill {number}"));
@@ -123,7 +123,7 @@ fn killed_at_random_moments_a_change_of_hsms_is_not_done_or_done() {
 }
 
 /// The next process logged in full whatever the killed one could not.
-fn assert_logged_in_full(pair: &Pair) {
+fn assert_logged_in_full(pair: &HsmChangeFaultFixture) {
     let entries = pair.solo.dta.audit_entries();
     assert!(
         entries
@@ -147,7 +147,7 @@ const STEPS: [&str; 7] = [
 
 #[test]
 fn either_hsm_lost_at_any_step_leaves_the_hsms_of_before_or_those_of_after() {
-    let mut pair = Pair::new("parted", &[]);
+    let mut pair = HsmChangeFaultFixture::new("parted", &[]);
     watch_calls(&mut pair.second);
     watch_calls(&mut pair.solo.dta.hsm);
     for step in STEPS {
@@ -168,7 +168,7 @@ fn either_hsm_lost_at_any_step_leaves_the_hsms_of_before_or_those_of_after() {
                 true => &mut pair.second,
                 false => &mut pair.solo.dta.hsm,
             };
-            kill_at_work(lost);
+            kill_between_calls(lost);
             child.wait().unwrap();
             lost.start_with(process::dta()).unwrap();
             // Both the same process and a restarted one keep working.
@@ -183,14 +183,18 @@ fn either_hsm_lost_at_any_step_leaves_the_hsms_of_before_or_those_of_after() {
 #[test]
 fn a_commit_of_hsms_that_is_written_and_not_synced_is_said_and_costs_no_key() {
     let disk = FullDisk::new();
-    let mut pair = Pair::new("wavering", &disk.under_an_authority());
+    let mut pair = HsmChangeFaultFixture::new("wavering", &disk.authority_environment());
     for restarts_unsynced in [false, true] {
         let mut command = pair.change();
         disk.fail_syncs();
-        let ran = Ran::from(command.output().unwrap());
-        assert_ne!(ran.code, 0, "{ran:?}");
-        let said = ran.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(said.contains("only a restart will show"), "{said}");
+        let output = CommandOutput::from(command.output().unwrap());
+        assert_ne!(output.code, 0, "{output:?}");
+        let printed = output
+            .stderr
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ");
+        assert!(printed.contains("only a restart will show"), "{printed}");
         if restarts_unsynced {
             pair.solo.dta.authority.as_mut().unwrap().kill();
             disk.allow_syncs();
@@ -209,28 +213,28 @@ fn a_commit_of_hsms_that_is_written_and_not_synced_is_said_and_costs_no_key() {
 #[test]
 fn a_disk_that_is_full_at_any_write_leaves_the_hsms_of_before_or_those_of_after() {
     let disk = FullDisk::new();
-    let mut pair = Pair::new("cramped", &disk.under_an_authority());
-    let stride = if long() { 1 } else { 4 };
+    let mut pair = HsmChangeFaultFixture::new("cramped", &disk.authority_environment());
+    let stride = if is_long_run() { 1 } else { 4 };
     let mut failed = 0;
     let mut limit = 1;
     loop {
         let before = pair.is_there();
         let mut command = pair.change();
         disk.fill_at(limit);
-        let ran = Ran::from(command.output().unwrap());
+        let output = CommandOutput::from(command.output().unwrap());
         disk.make_room();
         pair.solo.restart();
         pair.solo.unlock();
         let done = pair.is_there() != before;
-        assert!(done || ran.code != 0, "{ran:?}");
+        assert!(done || output.code != 0, "{output:?}");
         failed += usize::from(!done);
         pair.check(&format!("write {limit}"));
         // Far beyond the last write nothing fails any more.
-        if ran.code == 0 && !ran.stdout.contains("not everything is done") {
+        if output.code == 0 && !output.stdout.contains("not everything is done") {
             break;
         }
         limit += stride;
-        assert!(limit < 400, "{ran:?}");
+        assert!(limit < 400, "{output:?}");
     }
     println!("{failed} changes were not done, up to write {limit}");
     assert!(failed > 2, "{failed} failed");

@@ -5,32 +5,32 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use crate::api::requests::{day, refused};
-use crate::common::customer::{Customer, new_identity};
+use crate::api::bad_requests::{assert_problem, day};
+use crate::common::customer::{TestCustomer, new_identity};
 use crate::common::{Dta, process, write_private};
 
 #[test]
 fn a_wrong_hsm_pin_is_said_with_what_to_do() {
-    let mut dta = Dta::found("pin", 1, 1);
+    let mut dta = Dta::initialise("pin", 1, 1);
     write_private(&dta.hsm.pin_file(), "000000");
     dta.start();
-    let said = dta.enter_share(1, &dta.share(1));
-    assert_eq!(said.code, 5, "{said:?}");
-    assert!(said.stderr.contains("PIN"), "{said:?}");
+    let printed = dta.enter_share(1, &dta.share(1));
+    assert_eq!(printed.code, 5, "{printed:?}");
+    assert!(printed.stderr.contains("PIN"), "{printed:?}");
     assert_ne!(dta.status()["state"], "unlocked");
     assert_eq!(dta.status()["hsm"], "unavailable");
 }
 
 #[test]
 fn an_authority_whose_hsm_is_away_starts_sealed_and_says_so() {
-    let mut dta = Dta::found("away", 1, 1);
+    let mut dta = Dta::initialise("away", 1, 1);
     dta.start_authority();
     assert_eq!(dta.status()["state"], "sealed");
     assert_eq!(dta.status()["hsm"], "unavailable");
     let status = dta.operator("status");
     assert_eq!(status.code, 5, "{status:?}");
-    let said = dta.enter_share(1, &dta.share(1));
-    assert_eq!(said.code, 5, "{said:?}");
+    let printed = dta.enter_share(1, &dta.share(1));
+    assert_eq!(printed.code, 5, "{printed:?}");
     // With the HSM back, the same authority unlocks.
     dta.hsm.start_with(process::dta()).unwrap();
     dta.unlock(&[1]);
@@ -38,12 +38,12 @@ fn an_authority_whose_hsm_is_away_starts_sealed_and_says_so() {
 
 #[test]
 fn an_hsm_that_dies_during_unlock_leaves_it_sealed_and_the_shares_are_kept() {
-    let mut dta = Dta::found("dies", 2, 3);
+    let mut dta = Dta::initialise("dies", 2, 3);
     dta.start();
     dta.enter_share(1, &dta.share(1)).ok();
     dta.hsm.kill();
-    let said = dta.enter_share(2, &dta.share(2));
-    assert_eq!(said.code, 5, "{said:?}");
+    let printed = dta.enter_share(2, &dta.share(2));
+    assert_eq!(printed.code, 5, "{printed:?}");
     assert_ne!(dta.status()["state"], "unlocked");
     dta.hsm.start_with(process::dta()).unwrap();
     // Any further share of the open session finishes the job.
@@ -57,7 +57,7 @@ fn an_hsm_that_dies_during_unlock_leaves_it_sealed_and_the_shares_are_kept() {
 #[test]
 fn killing_the_hsm_process_leaves_an_unlocked_authority_issuing() {
     let mut dta = Dta::unlocked("survivor");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     dta.hsm.kill();
     let answer = customer.client_share(&dta, &new_identity());
     assert_eq!(answer.status, 200, "{:?}", answer.json());
@@ -66,9 +66,9 @@ fn killing_the_hsm_process_leaves_an_unlocked_authority_issuing() {
 }
 
 /// An HSM that does not answer until this is dropped.
-struct Stuck(Pid);
+struct FrozenHsm(Pid);
 
-impl Stuck {
+impl FrozenHsm {
     fn new(dta: &Dta) -> Self {
         let id = i32::try_from(dta.hsm.server().id()).unwrap();
         let pid = Pid::from_raw(id).unwrap();
@@ -77,7 +77,7 @@ impl Stuck {
     }
 }
 
-impl Drop for Stuck {
+impl Drop for FrozenHsm {
     fn drop(&mut self) {
         kill_process(self.0, Signal::CONT).unwrap();
     }
@@ -86,7 +86,7 @@ impl Drop for Stuck {
 #[test]
 fn a_revocation_that_waits_for_a_stuck_hsm_is_answered_in_time_and_nothing_was_done() {
     let dta = Dta::unlocked("stuck");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let ask = |path: &str, body: &Value| customer.send(&dta, &customer.draft(&dta, path, body));
     let revoke = |identity: &str| ask("/v1/revocations", &json!({ "identity": identity }));
     let permit = |identity: &str| {
@@ -94,7 +94,7 @@ fn a_revocation_that_waits_for_a_stuck_hsm_is_answered_in_time_and_nothing_was_d
         ask("/v1/time-permits", &body)
     };
     // A revocation by itself does not need the HSM.
-    let stuck = Stuck::new(&dta);
+    let stuck = FrozenHsm::new(&dta);
     assert_eq!(revoke(&new_identity()).status, 200);
     let out = dta.arg("one.backup");
     let identity = std::thread::scope(|scope| {
@@ -109,11 +109,11 @@ fn a_revocation_that_waits_for_a_stuck_hsm_is_answered_in_time_and_nothing_was_d
             });
             // Requests succeed until the backup takes the desk, and on a slow machine the permit may come first.
             if answer.status != 200 && held.status != 200 {
-                refused(&held, 403, "revoked");
+                assert_problem(&held, 403, "revoked");
                 break (identity, answer, started.elapsed());
             }
         };
-        refused(&answer, 503, "overloaded");
+        assert_problem(&answer, 503, "overloaded");
         assert_eq!(answer.header("retry-after"), Some("2"));
         let detail = answer.json()["detail"].as_str().unwrap().to_owned();
         assert!(detail.contains("nothing was changed"), "{detail}");
@@ -133,13 +133,13 @@ fn a_revocation_that_waits_for_a_stuck_hsm_is_answered_in_time_and_nothing_was_d
 
 #[test]
 fn without_a_checkpoint_for_too_long_nothing_is_issued_until_there_is_one() {
-    let mut dta = Dta::found("unsigned", 1, 1);
+    let mut dta = Dta::initialise("unsigned", 1, 1);
     let path = dta.path("authority.toml");
     let config = std::fs::read_to_string(&path).unwrap();
     write_private(&path, &format!("max_unsigned_seconds = 2\n{config}"));
     dta.start();
     dta.unlock(&[1]);
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     dta.hsm.kill();
     // The timer starts at the first entry without a checkpoint.
     let answer = customer.client_share(&dta, &new_identity());
@@ -178,8 +178,8 @@ fn without_a_checkpoint_for_too_long_nothing_is_issued_until_there_is_one() {
 fn a_token_that_is_gone_is_named_at_the_ceremony() {
     let dta = Dta::before_the_ceremony("gone", 1, 1);
     std::fs::rename(dta.hsm.token_directory(), dta.path("unplugged")).unwrap();
-    let said = dta.run_ceremony();
-    assert_eq!(said.code, 5, "{said:?}");
-    assert!(said.stderr.contains("token"), "{said:?}");
+    let printed = dta.run_ceremony();
+    assert_eq!(printed.code, 5, "{printed:?}");
+    assert!(printed.stderr.contains("token"), "{printed:?}");
     assert!(!dta.path("state/state.db").exists());
 }

@@ -3,17 +3,17 @@
 use hsm::harness::SoftHsm;
 use test_support::wait_for;
 
-use crate::common::process::{self, Ran};
-use crate::common::{Dta, seal_keys};
+use crate::common::process::{self, CommandOutput};
+use crate::common::{Dta, seal_key_count};
 use crate::hsms::several_hsms::urges_a_reshare;
-use crate::reshares::reshare_two_hsms::{reaches, started_hsm};
-use crate::storage::forged::{forge, start_twice};
+use crate::reshares::reshare_two_hsms::{configure_hsm_sockets, started_hsm};
+use crate::storage::forged_state::{forge, start_twice};
 
 fn flat(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-fn gone(dta: &Dta, serial: &str, again: &str) -> Ran {
+fn gone(dta: &Dta, serial: &str, again: &str) -> CommandOutput {
     dta.operator(&format!("hsm gone {serial:?} --yes {again:?}"))
 }
 
@@ -25,7 +25,7 @@ fn doctor_warns(dta: &Dta) -> bool {
 }
 
 /// An unlocked D-TA that removed its second HSM while that HSM was unreachable.
-struct InDebt {
+struct PendingDestructionFixture {
     dta: Dta,
     second: SoftHsm,
     serial: String,
@@ -33,19 +33,19 @@ struct InDebt {
     node: String,
 }
 
-fn in_debt(name: &str) -> InDebt {
+fn in_debt(name: &str) -> PendingDestructionFixture {
     let dta = Dta::unlocked(name);
     let mut second = started_hsm();
     let serial = second.client().token_info().unwrap().serial;
     dta.add_hsm(&second.socket(), "both", &[1, 3]).ok();
-    let said = flat(&gone(&dta, &serial, &serial).failed(6));
-    assert!(said.contains("belongs to this D-TA"), "{said}");
-    assert!(said.contains("dta hsm remove"), "{said}");
+    let printed = flat(&gone(&dta, &serial, &serial).failed(6));
+    assert!(printed.contains("belongs to this D-TA"), "{printed}");
+    assert!(printed.contains("dta hsm remove"), "{printed}");
     let node = dta.hsms()[1]["node"].as_str().unwrap().to_owned();
     second.kill();
     dta.remove_hsm((&serial, None), "without", &[1, 2]).ok();
     assert_eq!(dta.status()["owed"][0]["hsm"], serial.as_str());
-    InDebt {
+    PendingDestructionFixture {
         dta,
         second,
         serial,
@@ -60,7 +60,7 @@ fn count(dta: &Dta, event: &str) -> usize {
 
 #[test]
 fn an_hsm_that_is_declared_gone_is_owed_no_longer_and_the_log_says_who_said_so() {
-    let InDebt {
+    let PendingDestructionFixture {
         mut dta,
         mut second,
         serial,
@@ -68,24 +68,24 @@ fn an_hsm_that_is_declared_gone_is_owed_no_longer_and_the_log_says_who_said_so()
     } = in_debt("ashes");
 
     // Refused without confirmation, after a typing mistake, and for an HSM that owes nothing.
-    let said = flat(&dta.operator(&format!("hsm gone {serial:?}")).failed(4));
+    let printed = flat(&dta.operator(&format!("hsm gone {serial:?}")).failed(4));
     let wanted = format!("you have not confirmed that HSM {serial} is gone");
-    assert!(said.contains(&wanted), "{said}");
+    assert!(printed.contains(&wanted), "{printed}");
     gone(&dta, &serial, "another").failed(4);
-    let said = flat(&gone(&dta, "another", "another").failed(4));
+    let printed = flat(&gone(&dta, "another", "another").failed(4));
     let wanted = "no seal key on HSM another is waiting to be destroyed";
-    assert!(said.contains(wanted), "{said}");
+    assert!(printed.contains(wanted), "{printed}");
     assert_eq!(dta.status()["owed"][0]["hsm"], serial.as_str());
 
     let socket = second.socket().display().to_string();
     let sought = format!("hsm gone {serial:?} --yes {serial:?} --hsm-socket {socket:?}");
     let declared = dta.operator(&sought);
     assert!(urges_a_reshare(&declared), "{declared:?}");
-    let said = flat(&declared.ok());
-    assert!(said.contains("is declared gone"), "{said}");
+    let printed = flat(&declared.ok());
+    assert!(printed.contains("is declared gone"), "{printed}");
     assert!(
-        said.contains("Nobody could confirm that its seal key"),
-        "{said}"
+        printed.contains("Nobody could confirm that its seal key"),
+        "{printed}"
     );
     assert!(dta.status()["owed"].is_null());
     gone(&dta, &serial, &serial).failed(4);
@@ -108,16 +108,16 @@ fn an_hsm_that_is_declared_gone_is_owed_no_longer_and_the_log_says_who_said_so()
         dta.authority.as_mut().unwrap().kill();
         if back {
             second.start_with(process::dta()).unwrap();
-            assert_eq!(seal_keys(&second), 1);
-            reaches(&dta, &[&second.socket()]);
+            assert_eq!(seal_key_count(&second), 1);
+            configure_hsm_sockets(&dta, &[&second.socket()]);
         }
         dta.start_authority();
         assert!(dta.status()["owed"].is_null());
         assert!(back || doctor_warns(&dta));
     }
-    assert_eq!(seal_keys(&second), 1);
+    assert_eq!(seal_key_count(&second), 1);
     dta.unlock(&[1, 2]);
-    wait_for("cleared", || seal_keys(&second) == 0);
+    wait_for("cleared", || seal_key_count(&second) == 0);
     wait_for("logged", || count(&dta, "seal-key-destroyed") == 1);
     wait_for("forgotten", || !doctor_warns(&dta));
     dta.audit_verify().ok();
@@ -125,7 +125,7 @@ fn an_hsm_that_is_declared_gone_is_owed_no_longer_and_the_log_says_who_said_so()
 
 #[test]
 fn an_hsm_that_answers_when_it_is_declared_gone_is_cleared_instead() {
-    let InDebt {
+    let PendingDestructionFixture {
         dta,
         mut second,
         serial,
@@ -133,22 +133,22 @@ fn an_hsm_that_answers_when_it_is_declared_gone_is_cleared_instead() {
     } = in_debt("phoenix");
     let socket = second.socket().display().to_string();
     second.start_with(process::dta()).unwrap();
-    let said = dta
+    let printed = dta
         .operator(&format!(
             "hsm gone {serial:?} --yes {serial:?} --hsm-socket {socket:?} --json"
         ))
         .ok();
-    let said: serde_json::Value = serde_json::from_str(&said).unwrap();
-    assert_eq!(said["destroyed"][0]["hsm"], serial.as_str(), "{said}");
-    assert_eq!(said["given_up"], serde_json::json!([]));
-    assert_eq!(seal_keys(&second), 0);
+    let printed: serde_json::Value = serde_json::from_str(&printed).unwrap();
+    assert_eq!(printed["destroyed"][0]["hsm"], serial.as_str(), "{printed}");
+    assert_eq!(printed["given_up"], serde_json::json!([]));
+    assert_eq!(seal_key_count(&second), 0);
     assert!(dta.status()["owed"].is_null());
     assert_eq!(count(&dta, "hsm-declared-gone"), 0);
 }
 
 #[test]
 fn an_hsm_that_still_has_the_seal_key_and_not_its_node_key_is_not_declared_gone() {
-    let InDebt {
+    let PendingDestructionFixture {
         dta,
         mut second,
         serial,
@@ -159,10 +159,10 @@ fn an_hsm_that_still_has_the_seal_key_and_not_its_node_key_is_not_declared_gone(
     second.start_with(process::dta()).unwrap();
     // The HSM can no longer prove its identity, but the seal key is still visible.
     second.client().destroy_key(&node).unwrap();
-    let said = flat(&dta.operator(&sought).failed(6));
+    let printed = flat(&dta.operator(&sought).failed(6));
     assert!(
-        said.contains("it answers, and still has the seal key"),
-        "{said}"
+        printed.contains("it answers, and still has the seal key"),
+        "{printed}"
     );
     assert_eq!(dta.status()["owed"][0]["hsm"], serial.as_str());
     assert_eq!(count(&dta, "hsm-declared-gone"), 0);
@@ -170,7 +170,7 @@ fn an_hsm_that_still_has_the_seal_key_and_not_its_node_key_is_not_declared_gone(
 
 #[test]
 fn an_unsigned_entry_forgives_no_seal_key() {
-    let InDebt {
+    let PendingDestructionFixture {
         mut dta, serial, ..
     } = in_debt("debtor");
     let key = dta.status()["owed"][0]["key"].clone();

@@ -2,16 +2,17 @@
 
 use hsm::harness::SoftHsm;
 
-use crate::ceremonies::ceremony_flow::here;
-use crate::common::golden::golden;
+use crate::ceremonies::init_ceremony::run_in_dir;
+use crate::common::golden::assert_golden;
 use crate::common::{Dta, PASSPHRASE};
 use crate::reshares::reshare_screens::at_a_terminal;
 use crate::reshares::reshare_two_hsms::started_hsm;
 
 /// Removes this machine's paths, which a golden file must not contain.
-fn shortened(dta: &Dta, second: &SoftHsm, said: &str) -> String {
+fn shortened(dta: &Dta, second: &SoftHsm, printed: &str) -> String {
     let directory = dta.arg("");
-    said.replace(&second.socket().display().to_string(), "hsm2.sock")
+    printed
+        .replace(&second.socket().display().to_string(), "hsm2.sock")
         .replace(&format!("{directory}holders/"), "")
         .replace(&directory, "")
 }
@@ -37,10 +38,10 @@ fn an_hsm_that_comes_and_goes_shows_the_golden_screens() {
     };
 
     plan_of(&format!("--add --hsm-socket {new:?}"), "add.toml");
-    let mut said = at_a_terminal(&dta, "ceremony check add.toml", &[]);
+    let mut printed = at_a_terminal(&dta, "ceremony check add.toml", &[]);
     let yes = ("Continue? [y/N]", "y");
     let answers = [asked(1), yes, ("Press Enter", ""), asked(3), yes];
-    said += &at_a_terminal(
+    printed += &at_a_terminal(
         &dta,
         &format!(
             "hsm add add.toml --hsm-socket {new:?} --out hsm2 --holder-key {one:?} \
@@ -48,12 +49,12 @@ fn an_hsm_that_comes_and_goes_shows_the_golden_screens() {
         ),
         &answers,
     );
-    said += &desk("list");
+    printed += &desk("list");
     let verify = "ceremony verify --transcript hsm2/transcript-2.json \
                   --manifest out/manifest.json --manifest hsm2/manifest-2.json --plan add.toml \
                   --vkey hsm2/authority.vkey";
-    said += &at_a_terminal(&dta, verify, &[]);
-    golden("hsm-add.txt", &shortened(&dta, &second, &said));
+    printed += &at_a_terminal(&dta, verify, &[]);
+    assert_golden("hsm-add.txt", &shortened(&dta, &second, &printed));
 
     let hsms = dta.hsms();
     plan_of(
@@ -61,17 +62,17 @@ fn an_hsm_that_comes_and_goes_shows_the_golden_screens() {
         "less.toml",
     );
     let script = "ceremony script less.toml --manifest hsm2/manifest-2.json";
-    let script = here(&dta, script).ok();
+    let script = run_in_dir(&dta, script).ok();
     let long = script.lines().find(|line| line.chars().count() > 80);
     assert_eq!(long, None);
-    golden("script/hsm-remove.txt", &script);
-    let mut said = desk(&format!(
+    assert_golden("script/hsm-remove.txt", &script);
+    let mut printed = desk(&format!(
         "remove less.toml --open --hsm-socket {new:?} --minutes 1440"
     ));
-    said += &desk("remove --request --out request.txt");
+    printed += &desk("remove --request --out request.txt");
     for (key, number, answer) in [(&two, 2, "two.txt"), (&three, 3, "three.txt")] {
         let answers = [asked(number), yes];
-        said += &at_a_terminal(
+        printed += &at_a_terminal(
             &dta,
             &format!(
                 "hsm remove less.toml --remote request.txt --holder-key {key:?} \
@@ -80,10 +81,10 @@ fn an_hsm_that_comes_and_goes_shows_the_golden_screens() {
             &answers,
         );
     }
-    said += &desk("remove --submit two.txt");
-    said += &desk("remove --submit three.txt");
-    said += &desk("remove --commit --out without");
-    golden("hsm-remove.txt", &shortened(&dta, &second, &said));
+    printed += &desk("remove --submit two.txt");
+    printed += &desk("remove --submit three.txt");
+    printed += &desk("remove --commit --out without");
+    assert_golden("hsm-remove.txt", &shortened(&dta, &second, &printed));
 }
 
 #[test]
@@ -107,14 +108,17 @@ fn the_holders_who_sign_for_an_hsm_are_called_one_after_another() {
         ("Passphrase for", PASSPHRASE),
         ("Continue? [y/N]", "y"),
     ];
-    let said = at_a_terminal(
+    let printed = at_a_terminal(
         &dta,
         &format!("hsm add {plan:?} --hsm-socket {new:?} --out hsm2 --socket {socket:?}"),
         &answers,
     );
-    let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(said.contains("Signature 2 of the 2 needed"), "{said}");
-    assert!(said.contains("that holder is not expected now"), "{said}");
+    let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(printed.contains("Signature 2 of the 2 needed"), "{printed}");
+    assert!(
+        printed.contains("that holder is not expected now"),
+        "{printed}"
+    );
     assert_eq!(dta.hsms().len(), 2);
 }
 

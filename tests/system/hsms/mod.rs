@@ -5,4 +5,4 @@ mod hsm_faults;
 mod hsm_gone;
 mod hsm_screens;
 mod several_hsms;
-mod tokens;
+mod shared_tokens;

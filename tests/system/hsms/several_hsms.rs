@@ -12,10 +12,10 @@ use hsm::HsmClient;
 use serde_json::json;
 
 use crate::common::arguments::{IntoArguments, to_line};
-use crate::common::customer::{Customer, new_identity};
-use crate::common::process::{self, Ran};
-use crate::common::{Dta, seal_keys, write_holder};
-use crate::reshares::reshare_two_hsms::{reaches, started_hsm};
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::process::{self, CommandOutput};
+use crate::common::{Dta, seal_key_count, write_holder};
+use crate::reshares::reshare_two_hsms::{configure_hsm_sockets, started_hsm};
 
 impl Dta {
     /// Writes the plan for a change of HSMs, and returns its path.
@@ -26,7 +26,7 @@ impl Dta {
     }
 
     /// `dta hsm add` of the HSM behind this socket with these holders, by a plan of its own.
-    pub(crate) fn add_hsm(&self, hsm: &Path, out: &str, holders: &[u8]) -> Ran {
+    pub(crate) fn add_hsm(&self, hsm: &Path, out: &str, holders: &[u8]) -> CommandOutput {
         let socket = hsm.display().to_string();
         let plan = self.hsm_plan(&format!("--add --hsm-socket {socket:?}"));
         self.change_hsms(
@@ -42,7 +42,7 @@ impl Dta {
         (serial, socket): (&str, Option<&Path>),
         out: &str,
         holders: &[u8],
-    ) -> Ran {
+    ) -> CommandOutput {
         let plan = self.hsm_plan(&format!("--remove {serial:?}"));
         let socket = socket.map(|socket| socket.display().to_string());
         let mut words = vec!["remove", &plan];
@@ -52,13 +52,13 @@ impl Dta {
 
     /// `dta hsm list --json`.
     pub(crate) fn hsms(&self) -> Vec<serde_json::Value> {
-        let said = self.operator("hsm list --json").ok();
-        let list: serde_json::Value = serde_json::from_str(&said).unwrap();
+        let printed = self.operator("hsm list --json").ok();
+        let list: serde_json::Value = serde_json::from_str(&printed).unwrap();
         list["hsms"].as_array().unwrap().clone()
     }
 
     /// Runs `dta hsm add|remove PLAN` with these holders.
-    fn change_hsms(&self, words: impl IntoArguments, out: &str, holders: &[u8]) -> Ran {
+    fn change_hsms(&self, words: impl IntoArguments, out: &str, holders: &[u8]) -> CommandOutput {
         let words = to_line(words);
         let out = self.path(out);
         let keys = self.key_flags(holders.iter().copied());
@@ -90,22 +90,25 @@ impl Dta {
 #[test]
 fn a_second_hsm_opens_the_same_d_ta_and_then_the_first_can_go() {
     let mut dta = Dta::unlocked("second");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let identity = new_identity();
     let before = customer.client_share(&dta, &identity).json()["share"].clone();
     let second = started_hsm();
-    let said = dta.add_hsm(&second.socket(), "hsm2", &[1]).failed(2);
+    let printed = dta.add_hsm(&second.socket(), "hsm2", &[1]).failed(2);
     assert!(
-        said.contains("1 holder is present, but 2 are needed"),
-        "{said}"
+        printed.contains("1 holder is present, but 2 are needed"),
+        "{printed}"
     );
-    let said = dta.add_hsm(&second.socket(), "hsm2", &[1, 3]).ok();
+    let printed = dta.add_hsm(&second.socket(), "hsm2", &[1, 3]).ok();
     assert!(
-        said.contains("second-holder-3 has signed the new manifest"),
-        "{said}"
+        printed.contains("second-holder-3 has signed the new manifest"),
+        "{printed}"
     );
-    let said = dta.add_hsm(&second.socket(), "again", &[1, 3]).failed(6);
-    assert!(said.contains("already belongs to this D-TA"), "{said}");
+    let printed = dta.add_hsm(&second.socket(), "again", &[1, 3]).failed(6);
+    assert!(
+        printed.contains("already belongs to this D-TA"),
+        "{printed}"
+    );
     let hsms = dta.hsms();
     assert_eq!(hsms.len(), 2);
     assert_eq!(
@@ -113,10 +116,10 @@ fn a_second_hsm_opens_the_same_d_ta_and_then_the_first_can_go() {
         (&true.into(), &false.into())
     );
     let first_serial = hsms[0]["serial"].as_str().unwrap().to_owned();
-    let said = dta
+    let printed = dta
         .remove_hsm((&first_serial, None), "no", &[1, 2])
         .failed(6);
-    assert!(said.contains("is the one in use"), "{said}");
+    assert!(printed.contains("is the one in use"), "{printed}");
     // With two HSMs a reshare would leave a key behind.
     customer.pin_again(&[&dta], "");
 
@@ -134,15 +137,15 @@ fn a_second_hsm_opens_the_same_d_ta_and_then_the_first_can_go() {
         dta.dta(&format!("audit verify --log {log:?} --vkey {key:?}"))
     };
     verified("hsm2/authority.vkey").ok();
-    let said = verified("out/authority.vkey");
+    let printed = verified("out/authority.vkey");
     assert_ne!(
-        said.code, 0,
-        "the first key alone did not sign this: {said:?}"
+        printed.code, 0,
+        "the first key alone did not sign this: {printed:?}"
     );
 
     let first = dta.hsm.socket();
     let seal_key = hsms[0]["key"].as_str().unwrap().to_owned();
-    let said = dta
+    let printed = dta
         .remove_hsm((&first_serial, Some(&first)), "without", &[1, 2])
         .ok();
     let manifests = [
@@ -173,11 +176,12 @@ fn a_second_hsm_opens_the_same_d_ta_and_then_the_first_can_go() {
         paper("without/transcript-3.json")
     );
     assert!(
-        said.split_whitespace()
+        printed
+            .split_whitespace()
             .collect::<Vec<_>>()
             .join(" ")
             .contains(&format!("destroyed seal key {seal_key}")),
-        "{said}"
+        "{printed}"
     );
     let client = HsmClient::connect(&dta.hsm.socket()).unwrap();
     assert!(!client.seal_key_exists(&seal_key).unwrap());
@@ -229,12 +233,12 @@ fn a_change_of_hsms_that_nobody_signs_leaves_nothing_on_the_new_one() {
     for key in &keys {
         arguments.extend(["--holder-key", key, "--passphrase-file", &passphrase]);
     }
-    let said = dta.dta(&arguments).failed(4);
+    let printed = dta.dta(&arguments).failed(4);
     assert!(
-        said.contains("the key of unsigned-holder-1 is not in the roster"),
-        "{said}"
+        printed.contains("the key of unsigned-holder-1 is not in the roster"),
+        "{printed}"
     );
-    assert!(said.contains("The change was aborted"), "{said}");
+    assert!(printed.contains("The change was aborted"), "{printed}");
     let client = HsmClient::connect(&second.socket()).unwrap();
     let hsms = dta.hsms();
     assert_eq!(hsms.len(), 1);
@@ -259,8 +263,9 @@ fn a_change_of_hsms_that_nobody_signs_leaves_nothing_on_the_new_one() {
 }
 
 /// Whether a command has warned that a removed HSM keeps a key.
-pub(crate) fn urges_a_reshare(ran: &Ran) -> bool {
-    ran.stderr
+pub(crate) fn urges_a_reshare(output: &CommandOutput) -> bool {
+    output
+        .stderr
         .contains("Reshare now with `dta ceremony reshare`")
 }
 
@@ -286,14 +291,14 @@ fn a_removal_urges_a_reshare_if_only_the_node_key_survives_and_not_if_no_key_doe
     let removed = dta.remove_hsm((&serial, Some(&socket)), "half", &[1, 2]);
     assert!(urges_a_reshare(&removed), "{removed:?}");
 
-    let said = removed
+    let printed = removed
         .ok()
         .split_whitespace()
         .collect::<Vec<_>>()
         .join(" ");
     let wanted = format!("node key {node} may still be on HSM {serial}");
-    assert!(said.contains(&wanted), "{said}");
-    assert_eq!(seal_keys(&second), 0);
+    assert!(printed.contains(&wanted), "{printed}");
+    assert_eq!(seal_key_count(&second), 0);
     second.client().find_node_key(&node).unwrap();
 }
 
@@ -390,11 +395,11 @@ fn an_anchor_that_says_that_this_disk_is_old_is_not_written_over() {
     };
     let refused = |bytes: &str, expected: &[&str]| {
         client.put_data(&label, bytes.as_bytes()).unwrap();
-        let said = dta.add_hsm(&second.socket(), "hsm2", &[1, 3]).failed(6);
-        let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
+        let printed = dta.add_hsm(&second.socket(), "hsm2", &[1, 3]).failed(6);
+        let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
         let serial = client.token_info().unwrap().serial;
         for expected in expected.iter().chain([&serial.as_str()]) {
-            assert!(said.contains(expected), "{expected}: {said}");
+            assert!(printed.contains(expected), "{expected}: {printed}");
         }
         assert_eq!(client.get_data(&label).unwrap(), bytes.as_bytes());
         assert_eq!(dta.hsms().len(), 1);
@@ -423,8 +428,8 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
     ));
     dta.dta(&format!("ceremony check {plan:?}")).ok();
     let open = format!("hsm add {plan:?} --open --hsm-socket {socket:?}");
-    let said = dta.operator(&open).failed(4);
-    assert!(said.contains("needs 2 approvals"), "{said}");
+    let printed = dta.operator(&open).failed(4);
+    assert!(printed.contains("needs 2 approvals"), "{printed}");
     for name in ["xena", "yara"] {
         let key = dta.arg(&format!("{name}.holder"));
         let passphrase = dta.arg("passphrase");
@@ -470,10 +475,10 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
     let other = dta.arg("other.toml");
     std::fs::write(&other, text.replace("nobody approves alone", "x")).unwrap();
     std::fs::write(&other, format!("{text}# more\n")).unwrap();
-    let said = remote(&other, 1, &request, "no.txt").failed(4);
+    let printed = remote(&other, 1, &request, "no.txt").failed(4);
     assert!(
-        said.contains("the authority has a different plan"),
-        "{said}"
+        printed.contains("the authority has a different plan"),
+        "{printed}"
     );
     // A request with one letter changed.
     let mangled = dta.arg("mangled.txt");
@@ -495,52 +500,55 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
     .unwrap();
     let key = dta.holder_key(1).display().to_string();
     let passphrase = dta.arg("passphrase");
-    let said = dta.dta(&format!(
+    let printed = dta.dta(&format!(
         "hsm remove {less:?} --remote {request:?} --holder-key {key:?} \
          --passphrase-file {passphrase:?}"
     ));
-    said.failed(4);
+    printed.failed(4);
     // Someone who is not a holder.
     let key = dta.arg("xena.holder");
-    let said = dta
+    let printed = dta
         .dta(&format!(
             "hsm add {plan:?} --remote {request:?} --holder-key {key:?} \
              --passphrase-file {passphrase:?}"
         ))
         .failed(4);
     assert!(
-        said.contains("the key of xena is not in the roster"),
-        "{said}"
+        printed.contains("the key of xena is not in the roster"),
+        "{printed}"
     );
 
     remote(&plan, 1, &request, "one.txt").ok();
     remote(&plan, 3, &request, "three.txt").ok();
-    let said = dta
+    let printed = dta
         .operator(&format!("hsm add --submit {:?}", dta.arg("one.txt")))
         .ok();
-    assert!(said.contains("one more current holder"), "{said}");
+    assert!(printed.contains("one more current holder"), "{printed}");
     // An answer submitted twice counts once.
-    let said = dta
+    let printed = dta
         .operator(&format!("hsm add --submit {:?}", dta.arg("one.txt")))
         .ok();
-    assert!(said.contains("one more current holder"), "{said}");
+    assert!(printed.contains("one more current holder"), "{printed}");
     let out = dta.arg("hsm2");
     let commit = ["hsm", "add", "--commit", "--out"];
-    let said = dta.operator(&[&commit[..], &[&out]].concat()).failed(6);
-    assert!(said.contains("one more current holder must sign"), "{said}");
+    let printed = dta.operator(&[&commit[..], &[&out]].concat()).failed(6);
+    assert!(
+        printed.contains("one more current holder must sign"),
+        "{printed}"
+    );
     dta.operator(&format!("hsm add --submit {:?}", dta.arg("three.txt")))
         .ok();
-    let said = dta.operator("hsm add --show").ok();
+    let printed = dta.operator("hsm add --show").ok();
     assert!(
-        said.contains("purpose   hsm-add") && said.contains("nobody is missing"),
-        "{said}"
+        printed.contains("purpose   hsm-add") && printed.contains("nobody is missing"),
+        "{printed}"
     );
     dta.operator(&[&commit[..], &[&out]].concat()).ok();
     assert_eq!(dta.hsms().len(), 2);
-    let said = dta
+    let printed = dta
         .operator(&format!("hsm add --submit {:?}", dta.arg("three.txt")))
         .failed(4);
-    assert!(said.contains("no change of HSMs is open"), "{said}");
+    assert!(printed.contains("no change of HSMs is open"), "{printed}");
     let manifest = dta.arg("out/manifest.json");
     let vkey = dta.arg("hsm2/authority.vkey");
     let verify = format!(
@@ -583,12 +591,12 @@ fn keys_of_an_hsm_that_was_removed_while_it_was_away_are_owed_until_they_are_des
         second.kill();
         let removed = dta.remove_hsm((&serial, None), &gone, &[1, 2]);
         assert!(urges_a_reshare(&removed), "{removed:?}");
-        let said = removed.ok();
-        let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(said.contains("not everything is done"), "{said}");
+        let printed = removed.ok();
+        let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(printed.contains("not everything is done"), "{printed}");
         assert!(
-            said.contains("M shares and the disk can still open this epoch"),
-            "{said}"
+            printed.contains("M shares and the disk can still open this epoch"),
+            "{printed}"
         );
         assert_eq!(dta.hsms().len(), 1);
         let owed = dta.status()["owed"].clone();
@@ -596,38 +604,38 @@ fn keys_of_an_hsm_that_was_removed_while_it_was_away_are_owed_until_they_are_des
         assert_eq!(owed[0]["label"], label.as_str(), "{owed}");
         let unfinished = finish(&dta);
         assert!(urges_a_reshare(&unfinished), "{unfinished:?}");
-        let said = unfinished.failed(5);
-        assert!(said.contains("cannot reach HSM"), "{said}");
+        let printed = unfinished.failed(5);
+        assert!(printed.contains("cannot reach HSM"), "{printed}");
         second.start_with(process::dta()).unwrap();
-        assert_eq!(seal_keys(&second), 1);
+        assert_eq!(seal_key_count(&second), 1);
         if by_the_clock {
             // It is found without being named, after a restart, once the D-TA is unlocked.
-            reaches(&dta, &[&socket]);
+            configure_hsm_sockets(&dta, &[&socket]);
             dta.authority.as_mut().unwrap().kill();
             dta.start_authority();
             assert!(finish(&dta).failed(3).contains("sealed"));
-            assert_eq!(seal_keys(&second), 1);
+            assert_eq!(seal_key_count(&second), 1);
             dta.unlock(&[1, 2]);
         } else {
             let path = socket.display().to_string();
             let named = format!("hsm remove --finish --hsm-socket {path:?}");
-            let said = dta.operator(&named).ok();
-            let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
-            assert!(said.contains("destroyed seal key "), "{said}");
+            let printed = dta.operator(&named).ok();
+            let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
+            assert!(printed.contains("destroyed seal key "), "{printed}");
             let wanted = format!("on HSM {serial}; the key is gone");
-            assert!(said.contains(&wanted), "{said}");
+            assert!(printed.contains(&wanted), "{printed}");
         }
-        assert_eq!(seal_keys(&second), 0);
+        assert_eq!(seal_key_count(&second), 0);
         assert!(dta.status()["owed"].is_null());
-        let said = finish(&dta).ok();
-        assert!(said.contains("no keys are left to destroy"), "{said}");
+        let printed = finish(&dta).ok();
+        assert!(printed.contains("no keys are left to destroy"), "{printed}");
     }
     // The HSM is not forgotten either when an attempt to add it back fails.
     dta.add_hsm(&socket, "once-more", &[1, 3]).ok();
     second.kill();
     let away = dta.remove_hsm((&serial, None), "away", &[1, 2]);
     away.ok();
-    reaches(&dta, &[]);
+    configure_hsm_sockets(&dta, &[]);
     dta.authority.as_mut().unwrap().kill();
     dta.start_authority();
     dta.unlock(&[1, 2]);
@@ -639,7 +647,7 @@ fn keys_of_an_hsm_that_was_removed_while_it_was_away_are_owed_until_they_are_des
         .ok();
     dta.operator("hsm abort").ok();
     assert!(dta.status()["owed"].is_null());
-    assert_eq!(seal_keys(&second), 0);
+    assert_eq!(seal_key_count(&second), 0);
     let entries = dta.audit_entries();
     let destroyed = entries
         .iter()

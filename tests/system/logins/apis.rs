@@ -2,15 +2,15 @@
 
 use std::process::Command;
 
-use crate::common::login_site::{ETC, LoginSite};
-use crate::common::process::{Ran, dta};
-use crate::common::visitor::Visitor;
+use crate::common::login_instance::{ETC, LoginInstance};
+use crate::common::portal_client::TestPortalClient;
+use crate::common::process::{CommandOutput, dta};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const ORDERS: &str = "https://orders.example";
 
 /// Runs a program beside two APIs, a service and an application, to which Alice has just come back at `CALLBACK`.
-fn runs(site: &LoginSite, mut program: Command) {
+fn runs(instance: &LoginInstance, mut program: Command) {
     let apps = [
         format!("orders --resource {ORDERS} --introspect --list-claim policy staff read"),
         "stock --resource https://stock.example --introspect --es256".to_owned(),
@@ -22,34 +22,36 @@ fn runs(site: &LoginSite, mut program: Command) {
     ];
     for app in apps {
         let id = app.split(' ').next().unwrap();
-        site.write(&format!("{id}.secret"), &site.app(&app));
+        instance.write(&format!("{id}.secret"), &instance.add_app(&app));
     }
-    site.enrolled("alice");
-    site.run("user set alice --group staff --group union").ok();
-    let mut browser = Visitor::of(site);
+    instance.add_enrolled_user("alice");
+    instance
+        .run("user set alice --group staff --group union")
+        .ok();
+    let mut browser = TestPortalClient::new(instance);
     browser.sign_in("alice");
     let back = browser.get(&format!(
         "/authorize?client_id=shop&response_type=code&scope=openid+groups\
          &redirect_uri=https://shop.example/cb&resource={ORDERS}"
     ));
-    let ca = site.path(ETC).join("ca.pem");
+    let ca = instance.path(ETC).join("ca.pem");
     program
         .env("DTA", dta())
-        .env("ISSUER", &site.issuer)
+        .env("ISSUER", &instance.issuer)
         .env("CALLBACK", back.header("location").unwrap())
         .envs(["NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE"].map(|name| (name, &ca)));
-    Ran::from(program.output().unwrap()).ok();
+    CommandOutput::from(program.output().unwrap()).ok();
 }
 
 #[test]
 fn openid_client_gets_tokens_for_an_api_and_jose_checks_them() {
-    let site = LoginSite::start();
-    let mut node = site.command("node", "");
+    let instance = LoginInstance::start();
+    let mut node = instance.command("node", "");
     node.arg(format!("{ROOT}/login/page/tests/apis.js"));
-    runs(&site, node);
+    runs(&instance, node);
 
     let file = format!("{ETC}/verifier.toml");
-    let before = site.read(&file);
+    let before = instance.read(&file);
     for (change, reason) in [
         (
             &*format!("stock --resource {ORDERS}"),
@@ -58,10 +60,13 @@ fn openid_client_gets_tokens_for_an_api_and_jose_checks_them() {
         ("shop --claim sub staff root", "is a registered claim"),
         ("stock --client-credentials", "needs `may_call`"),
     ] {
-        let ran = site.run(&format!("app set {change}"));
-        assert!(ran.code != 0 && ran.stderr.contains(reason), "{ran:?}");
+        let output = instance.run(&format!("app set {change}"));
+        assert!(
+            output.code != 0 && output.stderr.contains(reason),
+            "{output:?}"
+        );
     }
-    assert_eq!(site.read(&file), before);
+    assert_eq!(instance.read(&file), before);
     for (change, doubt) in [
         (
             "set shop --claim role Staff Viewer",
@@ -72,19 +77,22 @@ fn openid_client_gets_tokens_for_an_api_and_jose_checks_them() {
             "application \"nightly\", `may_call`: no API has the resource \"https://stock.example\"",
         ),
     ] {
-        let ran = site.run(&format!("app {change}"));
-        assert!(ran.code == 0 && ran.stderr.contains(doubt), "{ran:?}");
-        assert!(site.run("doctor --root .").stdout.contains(doubt));
+        let output = instance.run(&format!("app {change}"));
+        assert!(
+            output.code == 0 && output.stderr.contains(doubt),
+            "{output:?}"
+        );
+        assert!(instance.run("doctor --root .").stdout.contains(doubt));
     }
-    site.run("app set shop --no-claims").ok();
-    assert!(before.contains("Viewer") && !site.read(&file).contains("Viewer"));
+    instance.run("app set shop --no-claims").ok();
+    assert!(before.contains("Viewer") && !instance.read(&file).contains("Viewer"));
 }
 
 #[test]
 #[ignore = "needs Authlib"]
 fn authlib_guards_an_api_by_introspection_and_offline() {
-    let site = LoginSite::start();
-    let mut python = site.command(format!("{ROOT}/target/authlib/bin/python"), "");
+    let instance = LoginInstance::start();
+    let mut python = instance.command(format!("{ROOT}/target/authlib/bin/python"), "");
     python.arg(format!("{ROOT}/tests/system/logins/flask_api.py"));
-    runs(&site, python);
+    runs(&instance, python);
 }

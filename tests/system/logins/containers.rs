@@ -11,14 +11,14 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::common::http::connect_from;
-use crate::common::login_site::{ETC, LoginSite};
-use crate::common::phone::Phone;
+use crate::common::login_instance::{ETC, LoginInstance};
+use crate::common::phone::SimulatedPhone;
+use crate::common::portal_client::TestPortalClient;
 use crate::common::process::{free_port, wait_for};
-use crate::common::visitor::Visitor;
 
 const PROXY: [u8; 4] = [127, 0, 0, 2];
 const APPLICATION: [u8; 4] = [127, 0, 0, 3];
-const STRANGER: [u8; 4] = [127, 0, 0, 4];
+const UNLISTED_CALLER: [u8; 4] = [127, 0, 0, 4];
 const BEHIND: &str = "behind = { proxies = ['127.0.0.2'], header = 'X-Forwarded-For' }";
 const INTERNAL: &str = "internal = { names = ['portal:8080'], callers = ['127.0.0.2/31'] }";
 
@@ -52,34 +52,36 @@ fn json_of(reply: &str) -> Value {
 
 /// What a process says when it does not start with these further keys.
 #[track_caller]
-fn refusal_of(site: &LoginSite, role: &str, keys: &str) -> String {
+fn refusal_of(instance: &LoginInstance, role: &str, keys: &str) -> String {
     let file = format!("{ETC}/{role}.toml");
-    let good = site.read(&file);
-    site.configure(role, keys);
-    let said = site.run(&format!("ping {role} --config {file}")).failed(2);
-    site.write(&file, &good);
-    said
+    let good = instance.read(&file);
+    instance.configure(role, keys);
+    let printed = instance
+        .run(&format!("ping {role} --config {file}"))
+        .failed(2);
+    instance.write(&file, &good);
+    printed
 }
 
 /// Replaces the portal's TLS by plain HTTP on all addresses.
-fn speak_plainly(site: &mut LoginSite, keys: &str) {
-    let port = site.port;
-    let socket = site.path("run/dta-login/login/verifier.sock");
-    site.write(
+fn speak_plainly(instance: &mut LoginInstance, keys: &str) {
+    let port = instance.port;
+    let socket = instance.path("run/dta-login/login/verifier.sock");
+    instance.write(
         &format!("{ETC}/portal.toml"),
         &format!(
             "listen = '0.0.0.0:{port}'\nverifier_socket = {socket:?}\nplain_http = true\n{keys}"
         ),
     );
-    site.start_portal();
+    instance.start_portal();
 }
 
 #[test]
 fn plain_http_is_for_the_listed_proxies_alone_and_no_reload_opens_it_to_others() {
-    let mut site = LoginSite::start();
-    let both = refusal_of(&site, "portal", &format!("plain_http = true\n{BEHIND}"));
+    let mut instance = LoginInstance::start();
+    let both = refusal_of(&instance, "portal", &format!("plain_http = true\n{BEHIND}"));
     assert!(both.contains("either `plain_http` or `tls_cert`"), "{both}");
-    speak_plainly(&mut site, &format!("{BEHIND}\nmax_connections = 8"));
+    speak_plainly(&mut instance, &format!("{BEHIND}\nmax_connections = 8"));
     for (keys, reason) in [
         ("plain_http = false", "`listen` must be a loopback address"),
         (
@@ -103,17 +105,17 @@ fn plain_http_is_for_the_listed_proxies_alone_and_no_reload_opens_it_to_others()
             "HOST or HOST:PORT",
         ),
     ] {
-        let said = refusal_of(&site, "portal", keys);
-        assert!(said.contains(reason), "{said}");
+        let printed = refusal_of(&instance, "portal", keys);
+        assert!(printed.contains(reason), "{printed}");
     }
 
-    let port = site.port;
+    let port = instance.port;
     let fields = format!("host: localhost:{port}\r\nx-forwarded-for: 127.0.0.2");
     let only_the_proxy_is_served = || {
         for line in ["GET /", "GET /health", "GET /jwks"] {
             has(&ask(PROXY, port, line, &fields, ""), 200, "");
             has(
-                &ask(STRANGER, port, line, &fields, ""),
+                &ask(UNLISTED_CALLER, port, line, &fields, ""),
                 403,
                 "127.0.0.4 is not a listed proxy",
             );
@@ -122,11 +124,12 @@ fn plain_http_is_for_the_listed_proxies_alone_and_no_reload_opens_it_to_others()
     // More than `max_connections`, and they take none of the proxy's places.
     let _idle = [(); 12].map(|()| connect_from(APPLICATION, port).unwrap());
     only_the_proxy_is_served();
-    site.run(&format!("ping portal --config {ETC}/portal.toml"))
+    instance
+        .run(&format!("ping portal --config {ETC}/portal.toml"))
         .ok();
 
-    let portal = site.portal.as_ref().unwrap();
-    site.configure(
+    let portal = instance.portal.as_ref().unwrap();
+    instance.configure(
         "portal",
         &format!("plain_http = false\nlisten = '127.0.0.1:{port}'"),
     );
@@ -142,37 +145,42 @@ fn plain_http_is_for_the_listed_proxies_alone_and_no_reload_opens_it_to_others()
 
 #[test]
 fn a_listed_application_redeems_a_code_by_an_internal_name_and_gets_nothing_else_there() {
-    let mut site = LoginSite::start();
-    let secret = site.app("app --redirect https://app.example/cb");
-    let phone = Phone::enrol(&site, "alice", &site.run("user add alice").ok());
-    let form = phone.code(&mut Visitor::of(&site), &secret).unwrap();
-    let port = site.port;
+    let mut instance = LoginInstance::start();
+    let secret = instance.add_app("app --redirect https://app.example/cb");
+    let phone = SimulatedPhone::enrol(&instance, "alice", &instance.run("user add alice").ok());
+    let form = phone
+        .code(&mut TestPortalClient::new(&instance), &secret)
+        .unwrap();
+    let port = instance.port;
     let inside = "host: portal:8080";
     let get = |from, path: &str, fields: &str| ask(from, port, &format!("GET {path}"), fields, "");
 
-    speak_plainly(&mut site, BEHIND);
+    speak_plainly(&mut instance, BEHIND);
     has(&get(APPLICATION, "/jwks", inside), 403, "not a listed");
     has(&get(PROXY, "/jwks", inside), 421, "this is served at");
 
-    speak_plainly(&mut site, &format!("{BEHIND}\n{INTERNAL}"));
+    speak_plainly(&mut instance, &format!("{BEHIND}\n{INTERNAL}"));
     let found = json_of(&get(
         APPLICATION,
         "/.well-known/openid-configuration",
         inside,
     ));
-    assert_eq!(found["issuer"], site.issuer);
+    assert_eq!(found["issuer"], instance.issuer);
     assert_eq!(
         found["authorization_endpoint"],
-        format!("{}/authorize", site.issuer)
+        format!("{}/authorize", instance.issuer)
     );
     assert_eq!(found["token_endpoint"], "http://portal:8080/token");
     assert_eq!(found["jwks_uri"], "http://portal:8080/jwks");
     let public = format!("host: localhost:{port}");
     let found = json_of(&get(PROXY, "/.well-known/openid-configuration", &public));
-    assert_eq!(found["token_endpoint"], format!("{}/token", site.issuer));
+    assert_eq!(
+        found["token_endpoint"],
+        format!("{}/token", instance.issuer)
+    );
 
     has(
-        &ask(STRANGER, port, "POST /token", inside, &form),
+        &ask(UNLISTED_CALLER, port, "POST /token", inside, &form),
         403,
         "not a listed",
     );
@@ -190,32 +198,38 @@ fn a_listed_application_redeems_a_code_by_an_internal_name_and_gets_nothing_else
     let passed_on = format!("{inside}\r\nx-forwarded-for: 192.0.2.1");
     has(&get(PROXY, "/jwks", &passed_on), 421, "this is served at");
     let posing = format!("{inside}\r\nx-forwarded-for: 127.0.0.3");
-    has(&get(STRANGER, "/jwks", &posing), 403, "not a listed");
+    has(&get(UNLISTED_CALLER, "/jwks", &posing), 403, "not a listed");
 }
 
 #[test]
 fn health_and_metrics_leave_loopback_only_for_listed_callers() {
-    let mut site = LoginSite::start();
+    let mut instance = LoginInstance::start();
     let ports = ["verifier", "portal"].map(|role| {
         let port = free_port();
         let everywhere = format!("monitor_listen = '0.0.0.0:{port}'");
-        let said = refusal_of(&site, role, &everywhere);
-        assert!(said.contains("unless `monitor_callers` lists"), "{said}");
-        let said = refusal_of(&site, role, "monitor_callers = []");
-        assert!(said.contains("`monitor_callers` is empty"), "{said}");
-        site.configure(
+        let printed = refusal_of(&instance, role, &everywhere);
+        assert!(
+            printed.contains("unless `monitor_callers` lists"),
+            "{printed}"
+        );
+        let printed = refusal_of(&instance, role, "monitor_callers = []");
+        assert!(printed.contains("`monitor_callers` is empty"), "{printed}");
+        instance.configure(
             role,
             &format!("{everywhere}\nmonitor_callers = ['127.0.0.2']"),
         );
         port
     });
-    site.start_verifier();
-    site.start_portal();
-    for (port, server) in ports.into_iter().zip([&site.verifier, &site.portal]) {
+    instance.start_verifier();
+    instance.start_portal();
+    for (port, server) in ports
+        .into_iter()
+        .zip([&instance.verifier, &instance.portal])
+    {
         wait_for("the listener", || connect_from(PROXY, port).is_ok());
         for (line, text) in [("GET /health", "true"), ("GET /metrics", "dta_build_info")] {
             has(&ask(PROXY, port, line, "host: pod", ""), 200, text);
-            assert_eq!(ask(STRANGER, port, line, "host: pod", ""), "");
+            assert_eq!(ask(UNLISTED_CALLER, port, line, "host: pod", ""), "");
         }
         let log = || server.as_ref().unwrap().log();
         wait_for("the warning", || log().contains("not in `monitor_callers`"));
@@ -224,37 +238,39 @@ fn health_and_metrics_leave_loopback_only_for_listed_callers() {
 
 #[test]
 fn a_back_channel_is_plain_only_for_an_application_that_asks_for_it() {
-    let mut site = LoginSite::start();
+    let mut instance = LoginInstance::start();
     let neighbour = TcpListener::bind("127.0.0.1:0").unwrap();
     // This spelling reaches the listener, and does not count as localhost.
     let port = neighbour.local_addr().unwrap().port();
     let address = format!("http://[::ffff:127.0.0.1]:{port}/out");
-    let secret = site.app("app --redirect https://app.example/cb");
-    let said = site.run(&format!("app set app --backchannel-logout {address}"));
+    let secret = instance.add_app("app --redirect https://app.example/cb");
+    let printed = instance.run(&format!("app set app --backchannel-logout {address}"));
     assert!(
-        said.stderr.contains("or with `plain_backchannel`"),
+        printed.stderr.contains("or with `plain_backchannel`"),
         "{}",
-        said.stderr
+        printed.stderr
     );
-    assert_ne!(said.code, 0);
+    assert_ne!(printed.code, 0);
 
     let file = format!("{ETC}/verifier.toml");
-    let asked = format!("{}plain_backchannel = true\n", site.read(&file));
+    let asked = format!("{}plain_backchannel = true\n", instance.read(&file));
     for (key, value) in [
         ("logout_redirect", format!("['{address}']")),
         ("radius = true\npassword_form", format!("'{address}'")),
         ("backchannel_logout", "'ftp://wiki/out'".to_owned()),
     ] {
-        site.write(&file, &format!("{asked}{key} = {value}\n"));
-        let said = refusal_of(&site, "verifier", "");
-        assert!(said.contains("must be a full https URL"), "{said}");
+        instance.write(&file, &format!("{asked}{key} = {value}\n"));
+        let printed = refusal_of(&instance, "verifier", "");
+        assert!(printed.contains("must be a full https URL"), "{printed}");
     }
-    site.write(&file, &format!("{asked}backchannel_logout = '{address}'\n"));
-    site.start_verifier();
-    site.run("app apply").ok();
-    let phone = Phone::enrol(&site, "alice", &site.run("user add alice").ok());
-    phone.code_flow(&mut Visitor::of(&site), &secret).unwrap();
-    site.run("user disable alice").ok();
+    instance.write(&file, &format!("{asked}backchannel_logout = '{address}'\n"));
+    instance.start_verifier();
+    instance.run("app apply").ok();
+    let phone = SimulatedPhone::enrol(&instance, "alice", &instance.run("user add alice").ok());
+    phone
+        .code_flow(&mut TestPortalClient::new(&instance), &secret)
+        .unwrap();
+    instance.run("user disable alice").ok();
     let mut stream = neighbour.accept().unwrap().0;
     let mut start = [0; 10];
     stream.read_exact(&mut start).unwrap();
@@ -263,11 +279,13 @@ fn a_back_channel_is_plain_only_for_an_application_that_asks_for_it() {
 
 #[test]
 fn a_verifier_on_postgresql_runs_from_mounted_secrets_and_forgets_its_disk() {
-    let mut site = LoginSite::prepare("https").with_postgres(true).running();
-    site.enrolled("alice");
-    site.verifier.take().unwrap().terminate();
+    let mut instance = LoginInstance::prepare("https")
+        .with_postgres(true)
+        .running();
+    instance.add_enrolled_user("alice");
+    instance.verifier.take().unwrap().terminate();
     // As the kubelet lays a volume out: each name leads through `..data` to a dated directory.
-    let etc = site.path(ETC);
+    let etc = instance.path(ETC);
     let secrets = [
         "customer.key",
         "server-share",
@@ -285,25 +303,28 @@ fn a_verifier_on_postgresql_runs_from_mounted_secrets_and_forgets_its_disk() {
     let start = format!("verifier --config {ETC}/verifier.toml");
     for name in secrets {
         chmod(name, 0o644);
-        let said = site.run(&start).stderr;
-        assert!(said.contains(name) && said.contains(" 0440"), "{said}");
+        let printed = instance.run(&start).stderr;
+        assert!(
+            printed.contains(name) && printed.contains(" 0440"),
+            "{printed}"
+        );
         // A group may read the signing key only if root owns it, as in a pod.
         let is_for_the_group = name != "customer.key" || rustix::process::geteuid().is_root();
         chmod(name, if is_for_the_group { 0o440 } else { 0o400 });
     }
 
-    let state = site.path("var/lib/dta-login/login");
+    let state = instance.path("var/lib/dta-login/login");
     fs::remove_dir_all(&state).unwrap();
-    site.start_verifier();
-    site.log_in("alice", "pin").ok();
+    instance.start_verifier();
+    instance.log_in("alice", "pin").ok();
 
     // The file `database-made` is all that tells a lost database from a new login.
-    site.verifier.take().unwrap().terminate();
+    instance.verifier.take().unwrap().terminate();
     fs::remove_dir_all(&state).unwrap();
-    site.empty_postgres();
-    let said = site.run(&start).failed(1);
+    instance.empty_postgres();
+    let printed = instance.run(&start).failed(1);
     assert!(
-        said.contains("the database in `[database]` is empty"),
-        "{said}"
+        printed.contains("the database in `[database]` is empty"),
+        "{printed}"
     );
 }

@@ -4,85 +4,93 @@ use std::thread::scope;
 
 use rustix::process::Signal;
 use serde_json::json;
-use sql::harness::Cluster;
+use sql::harness::TestPostgresCluster;
 
-use super::machines::{at_once, haproxy, phone};
-use crate::common::login_site::{LoginSite, PIN};
-use crate::common::machine::{Machine, await_health};
+use super::machines::{haproxy, phone, run_concurrently};
+use crate::common::login_instance::{LoginInstance, PIN};
+use crate::common::login_machine::{LoginMachine, await_health};
+use crate::common::portal_client::TestPortalClient;
 use crate::common::process::{free_port, wait_for};
-use crate::common::visitor::Visitor;
 use crate::common::write_private;
 use crate::guides::shell;
 
-fn standing(site: &LoginSite, name: &str) -> String {
+fn standing(instance: &LoginInstance, name: &str) -> String {
     let sql = format!(
         r#"SELECT state, wrong_in_a_row, (SELECT count(*) FROM spent WHERE strpos(who, identity) > 0 AND receipt IS NOT NULL)
            FROM device JOIN "user" ON id = device.user WHERE name = '{name}'"#
     );
-    site.cluster().sql("login", &sql)
+    instance.cluster().sql("login", &sql)
 }
 
 #[test]
 fn a_full_or_failing_database_costs_no_right_pin_a_try() {
-    let mut site = LoginSite::prepare("https").with_postgres(true).running();
+    let mut instance = LoginInstance::prepare("https")
+        .with_postgres(true)
+        .running();
     let names = ["ann", "bob", "cy", "di"];
-    names.iter().for_each(|name| site.enrolled(name));
-    let mut browser = Visitor::of(&site);
+    names
+        .iter()
+        .for_each(|name| instance.add_enrolled_user(name));
+    let mut browser = TestPortalClient::new(&instance);
     let sign_in = json!({ "to": "sign-in" });
     let mut answer = |name: &str, pin: &str| browser.answer(name, pin, &sign_in).unwrap();
-    let finish =
-        |site: &LoginSite, answer| Visitor::of(site).api("finish", &answer)["error"].take();
+    let finish = |instance: &LoginInstance, answer| {
+        TestPortalClient::new(instance).api("finish", &answer)["error"].take()
+    };
 
-    let doctor = |site: &LoginSite| site.run("doctor --root .").ok();
-    let said = doctor(&site);
-    assert!(said.contains("`max_connections` allows 97"), "{said}");
+    let doctor = |instance: &LoginInstance| instance.run("doctor --root .").ok();
+    let printed = doctor(&instance);
+    assert!(printed.contains("`max_connections` allows 97"), "{printed}");
     // The schema hides no table from the verifier that starts next.
-    site.cluster().sql(
+    instance.cluster().sql(
         "login",
         "CREATE SCHEMA AUTHORIZATION dta; ALTER ROLE dta CONNECTION LIMIT 2",
     );
-    site.start_verifier();
+    instance.start_verifier();
     for _ in 0..3 {
         let answers = [names, names].concat().into_iter();
         let answers = answers.map(|name| answer(name, PIN));
-        let verdicts = at_once(&site, [site.port; 3], answers, |browser, answer| {
-            browser.api("finish", &answer)
-        });
+        let verdicts =
+            run_concurrently(&instance, [instance.port; 3], answers, |browser, answer| {
+                browser.api("finish", &answer)
+            });
         let is_accepted = |verdict: &serde_json::Value| verdict["error"].is_null();
         assert!(verdicts.iter().all(is_accepted), "{verdicts:?}");
     }
-    let said = doctor(&site);
+    let printed = doctor(&instance);
     assert!(
-        said.contains("16 (1 with 16 each), and the CONNECTION LIMIT of the role allows 2")
-            && said.contains("`database.connections = 2`"),
-        "{said}"
+        printed.contains("16 (1 with 16 each), and the CONNECTION LIMIT of the role allows 2")
+            && printed.contains("`database.connections = 2`"),
+        "{printed}"
     );
-    site.cluster()
+    instance
+        .cluster()
         .sql("login", "ALTER ROLE dta CONNECTION LIMIT -1");
 
     // A try can be counted now, but neither refunded nor noted.
     for _ in 0..2 {
-        assert_eq!(finish(&site, answer("ann", "000000")), "wrong-pin");
+        assert_eq!(finish(&instance, answer("ann", "000000")), "wrong-pin");
     }
     let answers = [answer("bob", "000000"), answer("ann", PIN)];
-    site.cluster().sql(
+    instance.cluster().sql(
         "login",
         "REVOKE DELETE ON spent FROM dta; REVOKE INSERT ON event FROM dta",
     );
     for answer in answers {
-        assert_eq!(finish(&site, answer), "unavailable");
+        assert_eq!(finish(&instance, answer), "unavailable");
     }
-    assert_eq!(standing(&site, "ann"), "locked|3|3");
-    site.verifier = None;
-    site.cluster()
+    assert_eq!(standing(&instance, "ann"), "locked|3|3");
+    instance.verifier = None;
+    instance
+        .cluster()
         .sql("login", "GRANT ALL ON spent, event TO dta");
-    site.start_verifier();
-    wait_for("the refund", || standing(&site, "ann") == "active|2|2");
-    assert_eq!(standing(&site, "bob"), "active|1|1");
+    instance.start_verifier();
+    wait_for("the refund", || standing(&instance, "ann") == "active|2|2");
+    assert_eq!(standing(&instance, "bob"), "active|1|1");
 
     // Without its standby the server still answers queries, and no login has failed yet.
     let untested = answer("cy", PIN);
-    let cluster = site.cluster();
+    let cluster = instance.cluster();
     let wait_for_standby = |name: &str| {
         let sql = format!("ALTER SYSTEM SET synchronous_standby_names = '{name}'");
         cluster.sql("postgres", &sql);
@@ -92,14 +100,14 @@ fn a_full_or_failing_database_costs_no_right_pin_a_try() {
     let before = answered();
     wait_for_standby("nobody");
     let waiting = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
-    await_health(&site, site.port, 503);
+    await_health(&instance, instance.port, 503);
     wait_for("a commit that waits", || {
-        Visitor::of(&site).get("/health").status == 503
+        TestPortalClient::new(&instance).get("/health").status == 503
             && cluster.sql("postgres", &format!("SELECT count(*) {waiting}")) != "0"
     });
     // A commit whose wait is cancelled fails, and takes effect all the same.
     scope(|threads| {
-        let mut browser = Visitor::of(&site);
+        let mut browser = TestPortalClient::new(&instance);
         let login = threads.spawn(move || browser.api("finish", &untested));
         wait_for("the refusal", || {
             cluster.sql(
@@ -112,20 +120,22 @@ fn a_full_or_failing_database_costs_no_right_pin_a_try() {
     });
     assert_ne!(answered(), before);
     wait_for_standby("");
-    await_health(&site, site.port, 200);
-    wait_for("the refund", || standing(&site, "cy") == "active|0|0");
+    await_health(&instance, instance.port, 200);
+    wait_for("the refund", || standing(&instance, "cy") == "active|0|0");
 }
 
 #[test]
 fn haproxy_repeats_no_code_and_takes_a_challenge_past_a_frozen_verifier() {
-    let site = LoginSite::prepare("https").with_postgres(true).running();
-    let secret = site.app("app --redirect https://app.example/cb");
-    let mut frozen = Machine::join(&site, "two");
+    let instance = LoginInstance::prepare("https")
+        .with_postgres(true)
+        .running();
+    let secret = instance.add_app("app --redirect https://app.example/cb");
+    let mut frozen = LoginMachine::join(&instance, "two");
     let port = free_port();
     // It never learns of the frost, so every other request meets it.
-    let _haproxy = haproxy(&site, port, [site.port, frozen.port], "1h");
-    let alice = phone(&site, "alice");
-    let mut browser = Visitor::of(&site);
+    let _haproxy = haproxy(&instance, port, [instance.port, frozen.port], "1h");
+    let alice = phone(&instance, "alice");
+    let mut browser = TestPortalClient::new(&instance);
     let codes = [(); 2].map(|()| alice.code(&mut browser, &secret).unwrap());
     let sign_in = json!({ "to": "sign-in" });
     let answers = [(); 2].map(|()| browser.answer("alice", PIN, &sign_in).unwrap().to_string());
@@ -139,7 +149,7 @@ fn haproxy_repeats_no_code_and_takes_a_challenge_past_a_frozen_verifier() {
     let calls = finishes.chain(codes.iter().map(|body| ("POST /token", form, body)));
     let statuses = scope(|threads| {
         let call = |(line, kind, body): (&'static str, &str, &String)| {
-            let mut caller = Visitor::at(&site, port);
+            let mut caller = TestPortalClient::at(&instance, port);
             let body = body.clone();
             let kind = format!("content-type: {kind}");
             threads.spawn(move || caller.send(line, &[&kind], &body).status)
@@ -156,7 +166,7 @@ fn haproxy_repeats_no_code_and_takes_a_challenge_past_a_frozen_verifier() {
     // The code still lies in the frozen verifier's socket, and must not end these tokens.
     let tokens = browser.send("POST /token", &[], unused).json();
     verifier.signal(Signal::CONT);
-    await_health(&site, frozen.port, 200);
+    await_health(&instance, frozen.port, 200);
     assert_eq!(verifier.terminate(), 0);
     let token = tokens["access_token"].as_str().unwrap();
     let bearer = format!("authorization: Bearer {token}");
@@ -165,35 +175,35 @@ fn haproxy_repeats_no_code_and_takes_a_challenge_past_a_frozen_verifier() {
     // A code that no verifier has seen does go on to the other machine.
     for _ in 0..2 {
         let code = alice.code(&mut browser, &secret).unwrap();
-        let answer = Visitor::at(&site, port).send("POST /token", &[], &code);
+        let answer = TestPortalClient::at(&instance, port).send("POST /token", &[], &code);
         assert_eq!(answer.status, 200);
     }
-    let direct = Visitor::at(&site, frozen.port).send("POST /token", &[], unused);
+    let direct = TestPortalClient::at(&instance, frozen.port).send("POST /token", &[], unused);
     assert_eq!(direct.status, 503);
 }
 
 #[test]
 fn a_certificate_that_psql_takes_works_or_is_refused_with_a_command_that_mends_it() {
-    let site = LoginSite::prepare("https").with_postgres(false);
+    let instance = LoginInstance::prepare("https").with_postgres(false);
     let port = free_port();
-    let mut cluster = Cluster::made(port);
+    let mut cluster = TestPostgresCluster::create(port);
     cluster.configure("listen_addresses = '127.0.0.1'\nssl = on\nfsync = off");
-    write_private(&site.path("db.password"), "hunter2");
-    let sh = |script: &str| shell(&site.path("."), script).ok();
+    write_private(&instance.path("db.password"), "hunter2");
+    let sh = |script: &str| shell(&instance.path("."), script).ok();
     sh("for who in ca server other; do openssl ecparam -name prime256v1 -genkey -out $who.key; done
         for who in ca other; do openssl req -x509 -key $who.key -subj /CN=$who -out $who.crt; done
         openssl req -new -key server.key -subj /CN=localhost -out server.csr");
-    cluster.put("data/server.key", &site.read("server.key"));
+    cluster.write_private_file("data/server.key", &instance.read("server.key"));
     let mut set_up = |ca: &str| {
-        cluster.put("data/server.crt", &site.read("server.crt"));
+        cluster.write_private_file("data/server.crt", &instance.read("server.crt"));
         cluster.start(&[]);
         cluster.sql("postgres", "ALTER ROLE dta PASSWORD 'hunter2'");
-        let name = cluster.database();
-        std::fs::create_dir(site.path(&name)).unwrap();
-        site.run(&format!(
+        let name = cluster.create_database();
+        std::fs::create_dir(instance.path(&name)).unwrap();
+        instance.run(&format!(
             "setup login --root {name} --self-signed --customer customer.toml --issuer {} \
              --database postgres://dta@localhost:{port}/{name} --database-password-file db.password --database-ca-file {ca}.crt",
-            site.issuer
+            instance.issuer
         ))
     };
     let own = "openssl req -x509 -key server.key -out server.crt -subj";
@@ -241,14 +251,14 @@ fn a_certificate_that_psql_takes_works_or_is_refused_with_a_command_that_mends_i
             set_up(ca).ok();
             continue;
         };
-        let said = set_up(ca).failed(1);
-        assert!(said.contains(refusal), "{make}: {said}");
-        match said.split('`').find(|part| part.contains("openssl")) {
+        let printed = set_up(ca).failed(1);
+        assert!(printed.contains(refusal), "{make}: {printed}");
+        match printed.split('`').find(|part| part.contains("openssl")) {
             Some(command) => {
                 sh(&format!("{command}\nmv new.crt server.crt"));
                 set_up(ca).ok();
             }
-            None => assert!(said.contains("--database-ca-file"), "{said}"),
+            None => assert!(printed.contains("--database-ca-file"), "{printed}"),
         }
     }
 
@@ -267,8 +277,8 @@ fn a_certificate_that_psql_takes_works_or_is_refused_with_a_command_that_mends_i
         sh(&format!(
             "sed -i \"{edit}\" {root}/etc/dta/login/verifier.toml"
         ));
-        let said = site.run(&format!("doctor login --root {root}")).stdout;
-        assert!(said.contains("database"), "{said}");
-        assert_eq!(said.contains("any public CA"), warns, "{said}");
+        let printed = instance.run(&format!("doctor login --root {root}")).stdout;
+        assert!(printed.contains("database"), "{printed}");
+        assert_eq!(printed.contains("any public CA"), warns, "{printed}");
     }
 }

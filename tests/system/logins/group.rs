@@ -1,101 +1,106 @@
-//! The login in front of any 2 of 3 D-TAs. Founding them takes long, so one test goes through the group's whole life.
+//! The login service in front of any 2 of 3 D-TAs. Initialising them takes long, so one test goes through the group's
+//! whole life.
 
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::{rotation, stock, weekend};
-use crate::building::tunnel::Fleet;
+use super::{miracl, permit_expiry, rotation};
 use crate::common::Dta;
-use crate::common::customer::Customer;
-use crate::common::login_site::LoginSite;
+use crate::common::customer::TestCustomer;
+use crate::common::login_instance::LoginInstance;
 use crate::common::process::wait_for;
+use crate::developers::tunnel::MachineFleet;
 
 const NAMES: [&str; 3] = ["one", "two", "three"];
 
 #[test]
 fn devices_outlive_the_split_and_the_login_does_without_any_one_member() {
-    let mut site = LoginSite::start();
-    let mut three = LoginSite::found_dta("three");
-    site.enrolled("ann");
-    let status = site.json("user status");
+    let mut instance = LoginInstance::start();
+    let mut three = LoginInstance::unlocked_dta("three");
+    instance.add_enrolled_user("ann");
+    let status = instance.json("user status");
     assert!(status.get("spare").is_none(), "{status}");
-    let _stock = split_brings_the_new_member_what_was_revoked(&site, &three);
+    let _stock = split_brings_the_new_member_what_was_revoked(&instance, &three);
     for (name, dta) in NAMES
         .into_iter()
-        .zip([&site.dtas[0], &site.dtas[1], &three])
+        .zip([&instance.dtas[0], &instance.dtas[1], &three])
     {
-        frozen_member_is_named_and_costs_no_enrolment(&site, name, dta);
+        frozen_member_is_named_and_costs_no_enrolment(&instance, name, dta);
     }
-    revocation_reaches_a_member_that_was_away(&mut site, &mut three);
-    restore_waits_for_t_lists_and_a_start_makes_do_with_one(&mut site, &three);
-    a_new_key_and_machines_need_only_two(&mut site, &mut three);
+    revocation_reaches_a_member_that_was_away(&mut instance, &mut three);
+    restore_waits_for_t_lists_and_a_start_makes_do_with_one(&mut instance, &three);
+    a_new_key_and_machines_need_only_two(&mut instance, &mut three);
 }
 
 /// Returns the customer for MIRACL's client, whose files the verifier reads.
-fn split_brings_the_new_member_what_was_revoked(site: &LoginSite, three: &Dta) -> Customer {
-    let members = [&site.dtas[0], &site.dtas[1], three];
-    let section = site.customer.section(three);
-    let share = site.customer.arg("etc/dta/login/server-share");
-    site.customer.split(
+fn split_brings_the_new_member_what_was_revoked(
+    instance: &LoginInstance,
+    three: &Dta,
+) -> TestCustomer {
+    let members = [&instance.dtas[0], &instance.dtas[1], three];
+    let section = instance.customer.section(three);
+    let share = instance.customer.arg("etc/dta/login/server-share");
+    instance.customer.split(
         &members,
         &format!("--threshold 2 --add {section:?} --server-share {share:?}"),
     );
     // The verifier still has the old file, so the new member does not hear of this.
-    let lost = revoked(site, "lost");
-    assert!(site.json("user status")["owed"] == 0 && !lists(site, "three", &lost));
+    let lost = revoked(instance, "lost");
+    assert!(instance.json("user status")["owed"] == 0 && !lists(instance, "three", &lost));
 
-    let stock = stock_group(&members);
+    let stock = register_group_customer(&members);
     let customer = stock.path("customer.toml");
     let share = stock.path("server.share");
-    site.configure(
+    instance.configure(
         "verifier",
         "customer = '../../../customer.toml'\nstock_clients = true",
     );
-    site.configure(
+    instance.configure(
         "verifier",
         &format!("stock_customer = {customer:?}\nstock_server_share = {share:?}"),
     );
-    site.app("shop --stock --redirect https://shop.example/cb");
-    reload_until_all_serve(site);
-    wait_for("the revocation", || lists(site, "three", &lost));
-    site.customer.finish_split(&members);
-    site.log_in("ann", "pin").ok();
+    instance.add_app("shop --stock --redirect https://shop.example/cb");
+    reload_until_all_serve(instance);
+    wait_for("the revocation", || lists(instance, "three", &lost));
+    instance.customer.finish_split(&members);
+    instance.log_in("ann", "pin").ok();
     stock
 }
 
-fn frozen_member_is_named_and_costs_no_enrolment(site: &LoginSite, name: &str, dta: &Dta) {
+fn frozen_member_is_named_and_costs_no_enrolment(instance: &LoginInstance, name: &str, dta: &Dta) {
     let proxy = dta.proxy.as_ref().unwrap();
     proxy.signal(Signal::STOP);
     let user = format!("without-{name}");
-    site.enrolled(&user);
-    site.log_in(&user, "pin").ok();
-    stock::enrol_and_log_in(site, &format!("stock-{user}"));
+    instance.add_enrolled_user(&user);
+    instance.log_in(&user, "pin").ok();
+    miracl::enrol_and_log_in(instance, &format!("stock-{user}"));
     wait_for("the member's name", || {
-        let status = site.json("user status");
+        let status = instance.json("user status");
         status["spare"] == 0 && status["dtas"][name].is_string()
     });
     wait_for("the gauge", || {
-        site.monitored("/metrics")[0].contains("\ndta_login_dtas_spare{role=\"verifier\"} 0\n")
+        instance.monitor_replies("/metrics")[0]
+            .contains("\ndta_login_dtas_spare{role=\"verifier\"} 0\n")
     });
     wait_for("the log", || {
         let names_it = |line: &str| {
             line.contains("is not answering") && line.contains(&format!("D-TA {name}"))
         };
-        site.read("verifier.log").lines().any(names_it)
+        instance.read("verifier.log").lines().any(names_it)
     });
     proxy.signal(Signal::CONT);
-    reload_until_all_serve(site);
+    reload_until_all_serve(instance);
 }
 
-fn revocation_reaches_a_member_that_was_away(site: &mut LoginSite, three: &mut Dta) {
+fn revocation_reaches_a_member_that_was_away(instance: &mut LoginInstance, three: &mut Dta) {
     three.proxy.as_ref().unwrap().signal(Signal::STOP);
-    site.start_verifier();
-    assert_eq!(site.json("user status")["lacks_lists"], false);
-    let stolen = revoked(site, "stolen");
-    assert!(lists(site, "one", &stolen) && lists(site, "two", &stolen));
-    assert_eq!(site.json("user status")["owed"], 1);
+    instance.start_verifier();
+    assert_eq!(instance.json("user status")["lacks_lists"], false);
+    let stolen = revoked(instance, "stolen");
+    assert!(lists(instance, "one", &stolen) && lists(instance, "two", &stolen));
+    assert_eq!(instance.json("user status")["owed"], 1);
     // It may also complain of the split, which has used a copy of the login's key.
-    let doctor = site.run("doctor --root .").stdout;
+    let doctor = instance.run("doctor --root .").stdout;
     assert!(
         doctor.contains("D-TA three")
             && doctor.contains("no more parties may be away")
@@ -106,66 +111,75 @@ fn revocation_reaches_a_member_that_was_away(site: &mut LoginSite, three: &mut D
     // The requests that it has not read die with it.
     three.proxy = None;
     three.start_proxy();
-    reload_until_all_serve(site);
+    reload_until_all_serve(instance);
     wait_for("the last confirmation", || {
-        site.json("user status")["owed"] == 0
+        instance.json("user status")["owed"] == 0
     });
-    assert!(lists(site, "three", &stolen));
+    assert!(lists(instance, "three", &stolen));
 }
 
-fn restore_waits_for_t_lists_and_a_start_makes_do_with_one(site: &mut LoginSite, three: &Dta) {
-    site.run("user backup --out night.db").ok();
-    revoked(site, "ann");
-    site.verifier = None;
+fn restore_waits_for_t_lists_and_a_start_makes_do_with_one(
+    instance: &mut LoginInstance,
+    three: &Dta,
+) {
+    instance.run("user backup --out night.db").ok();
+    revoked(instance, "ann");
+    instance.verifier = None;
     three.proxy.as_ref().unwrap().signal(Signal::STOP);
-    site.empty_postgres();
-    site.run("user restore night.db").ok();
-    site.start_verifier();
-    wait_for("two whole lists", || site.run("user status").code == 0);
-    assert_eq!(site.json("user status")["waiting_for"], json!([]));
-    assert!(site.log_in("ann", "pin").failed(4).contains("revoked"));
-    site.log_in("without-one", "pin").ok();
+    instance.empty_postgres();
+    instance.run("user restore night.db").ok();
+    instance.start_verifier();
+    wait_for("two whole lists", || instance.run("user status").code == 0);
+    assert_eq!(instance.json("user status")["waiting_for"], json!([]));
+    assert!(instance.log_in("ann", "pin").failed(4).contains("revoked"));
+    instance.log_in("without-one", "pin").ok();
 
     // One device has no permit when a second member goes.
-    weekend::turn_permits_off(site);
-    site.enrolled("late");
-    site.configure("verifier", "permits = 'required'");
-    site.dtas[1].proxy = None;
-    site.start_verifier();
-    let ran = site.run("user status");
-    let status = ran.stdout.clone();
-    assert!(ran.failed(1).contains(weekend::RUN_OUT), "{status}");
+    permit_expiry::turn_permits_off(instance);
+    instance.add_enrolled_user("late");
+    instance.configure("verifier", "permits = 'required'");
+    instance.dtas[1].proxy = None;
+    instance.start_verifier();
+    let output = instance.run("user status");
+    let status = output.stdout.clone();
+    assert!(
+        output.failed(1).contains(permit_expiry::RUN_OUT),
+        "{status}"
+    );
     assert!(
         status.contains("too few parties have sent their revocations")
             && status.contains("nobody can enrol without 1 more"),
         "{status}"
     );
-    let added = site.run("user add too-late --no-mail");
-    assert!(added.stderr.contains(weekend::NOBODY_ENROLS), "{added:?}");
-    site.log_in("without-one", "pin").ok();
+    let added = instance.run("user add too-late --no-mail");
+    assert!(
+        added.stderr.contains(permit_expiry::NOBODY_ENROLS),
+        "{added:?}"
+    );
+    instance.log_in("without-one", "pin").ok();
 }
 
 /// With one member away: a device moves to a new key of the group, and machines get passes.
-fn a_new_key_and_machines_need_only_two(site: &mut LoginSite, three: &mut Dta) {
-    site.dtas[1].start_proxy();
+fn a_new_key_and_machines_need_only_two(instance: &mut LoginInstance, three: &mut Dta) {
+    instance.dtas[1].start_proxy();
     three.proxy.as_ref().unwrap().signal(Signal::CONT);
-    let members = [&site.dtas[0], &site.dtas[1], &*three];
-    let fleet = Fleet(Customer::of(&members, "plant-machines"));
+    let members = [&instance.dtas[0], &instance.dtas[1], &*three];
+    let fleet = MachineFleet(TestCustomer::register(&members, "plant-machines"));
     fleet.0.split(&members, "--threshold 2 --new");
 
     // The helpers split only `customer.toml`.
-    site.write("k1.toml", &site.read("customer.toml"));
-    site.configure("verifier", "customer = '../../../k1.toml'");
-    rotation::rotate(site, &members, "k2");
-    site.write("customer.toml", &site.read("k2.toml"));
-    wait_for("the new keys", || site.run("request key").code == 0);
-    site.customer.split(&members, "--threshold 2 --new");
-    site.write("k2.toml", &site.read("customer.toml"));
-    rotation::configure(site, "k2", false);
+    instance.write("k1.toml", &instance.read("customer.toml"));
+    instance.configure("verifier", "customer = '../../../k1.toml'");
+    rotation::rotate(instance, &members, "k2");
+    instance.write("customer.toml", &instance.read("k2.toml"));
+    wait_for("the new keys", || instance.run("request key").code == 0);
+    instance.customer.split(&members, "--threshold 2 --new");
+    instance.write("k2.toml", &instance.read("customer.toml"));
+    rotation::configure(instance, "k2", false);
 
     three.proxy = None;
-    site.start_verifier();
-    rotation::moves(site, "without-two");
+    instance.start_verifier();
+    rotation::assert_device_moves(instance, "without-two");
     for name in ["broker", "a.plant"] {
         fleet.add(name);
     }
@@ -174,8 +188,8 @@ fn a_new_key_and_machines_need_only_two(site: &mut LoginSite, three: &mut Dta) {
     fleet.run("machine revoke a.plant").ok();
 }
 
-fn stock_group(members: &[&Dta]) -> Customer {
-    let stock = Customer::of(&[], "stock");
+fn register_group_customer(members: &[&Dta]) -> TestCustomer {
+    let stock = TestCustomer::register(&[], "stock");
     for dta in members {
         let key = stock.arg("customer.pub");
         let suite = "--suite=MILAGRO";
@@ -193,23 +207,23 @@ fn stock_group(members: &[&Dta]) -> Customer {
 }
 
 /// Revokes the user's device, and returns its identity. Enrols the user first if there is none.
-fn revoked(site: &LoginSite, name: &str) -> String {
-    if !site.path(&format!("{name}.device")).exists() {
-        site.enrolled(name);
+fn revoked(instance: &LoginInstance, name: &str) -> String {
+    if !instance.path(&format!("{name}.device")).exists() {
+        instance.add_enrolled_user(name);
     }
-    let user = site.json(&format!("user revoke {name} --all"));
+    let user = instance.json(&format!("user revoke {name} --all"));
     user["devices"][0]["identity"].as_str().unwrap().to_owned()
 }
 
-fn lists(site: &LoginSite, dta: &str, identity: &str) -> bool {
-    let list = site.run(&format!(
+fn lists(instance: &LoginInstance, dta: &str, identity: &str) -> bool {
+    let list = instance.run(&format!(
         "request revocations --config customer.toml --dta {dta}"
     ));
     list.ok().contains(identity)
 }
 
 /// Without the reload, the verifier would ask again only after a minute.
-fn reload_until_all_serve(site: &LoginSite) {
-    site.verifier.as_ref().unwrap().signal(Signal::HUP);
-    wait_for("all three", || site.json("user status")["spare"] == 1);
+fn reload_until_all_serve(instance: &LoginInstance) {
+    instance.verifier.as_ref().unwrap().signal(Signal::HUP);
+    wait_for("all three", || instance.json("user status")["spare"] == 1);
 }

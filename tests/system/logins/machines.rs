@@ -6,35 +6,39 @@ use std::thread::scope;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-use sql::harness::Cluster;
+use sql::harness::TestPostgresCluster;
 
-use crate::common::login_site::{ETC, LoginSite, PIN};
-use crate::common::machine::{Machine, await_health};
-use crate::common::phone::Phone;
-use crate::common::process::{Server, children_of, free_port, run, wait_for};
-use crate::common::visitor::Visitor;
+use crate::common::login_instance::{ETC, LoginInstance, PIN};
+use crate::common::login_machine::{LoginMachine, await_health};
+use crate::common::phone::SimulatedPhone;
+use crate::common::portal_client::TestPortalClient;
+use crate::common::process::{ServerProcess, children_of, free_port, run, wait_for};
 use crate::common::{pki, write_private};
 use crate::guides::{read_guide, sh_blocks, shell};
 
 const GUIDE: &str = "guide/login/several-machines.md";
 
-pub(super) fn phone(site: &LoginSite, name: &str) -> Phone {
-    Phone::enrol(site, name, &site.run(&format!("user add {name}")).ok())
+pub(super) fn phone(instance: &LoginInstance, name: &str) -> SimulatedPhone {
+    SimulatedPhone::enrol(
+        instance,
+        name,
+        &instance.run(&format!("user add {name}")).ok(),
+    )
 }
 
 /// Runs `call` for each item at once, at the portals in turn.
-pub(super) fn at_once<I: Send, T: Send>(
-    site: &LoginSite,
+pub(super) fn run_concurrently<I: Send, T: Send>(
+    instance: &LoginInstance,
     ports: [u16; 3],
     items: impl IntoIterator<Item = I>,
-    call: impl Fn(&mut Visitor, I) -> T + Sync,
+    call: impl Fn(&mut TestPortalClient, I) -> T + Sync,
 ) -> Vec<T> {
     let calls = Vec::from_iter(items.into_iter().zip(ports.into_iter().cycle()));
     let start = &std::sync::Barrier::new(calls.len());
     let call = &call;
     scope(|threads| {
         let spawn = |(item, port)| {
-            let mut visitor = Visitor::at(site, port);
+            let mut visitor = TestPortalClient::at(instance, port);
             threads.spawn(move || {
                 visitor.get("/health");
                 start.wait();
@@ -52,23 +56,24 @@ fn count<T: PartialEq<U>, U>(all: &[T], wanted: U) -> usize {
 
 #[test]
 fn three_machines_decide_as_one() {
-    let site = LoginSite::prepare("https").with_postgres(true);
+    let instance = LoginInstance::prepare("https").with_postgres(true);
     // The verifier must not depend on the server's default.
-    site.cluster()
+    instance
+        .cluster()
         .configure("default_transaction_isolation = 'repeatable read'");
-    let site = site.running();
-    let secret = site.app("app --radius --redirect https://app.example/cb");
+    let instance = instance.running();
+    let secret = instance.add_app("app --radius --redirect https://app.example/cb");
     // Joining also takes the files that only some sites have.
-    fs::write(site.path(ETC).join("logo.png"), b"\x89PNG\0\xff").unwrap();
-    site.configure("verifier", "logo = 'logo.png'\nprevious = { customer = 'old.toml', server_share = 'old.share', last_day = 2020-01-01 }");
+    fs::write(instance.path(ETC).join("logo.png"), b"\x89PNG\0\xff").unwrap();
+    instance.configure("verifier", "logo = 'logo.png'\nprevious = { customer = 'old.toml', server_share = 'old.share', last_day = 2020-01-01 }");
     for (file, copy) in [("customer.toml", "old.toml"), ("server-share", "old.share")] {
-        fs::copy(site.path(ETC).join(file), site.path(ETC).join(copy)).unwrap();
+        fs::copy(instance.path(ETC).join(file), instance.path(ETC).join(copy)).unwrap();
     }
-    write_private(&site.path(ETC).join("outbound.password"), "kim:word");
+    write_private(&instance.path(ETC).join("outbound.password"), "kim:word");
     let proxy = "https_proxy=http://127.0.0.1:1\nno_proxy=*\n";
-    site.write(&format!("{ETC}/outbound.env"), proxy);
-    site.verifier.as_ref().unwrap().signal(Signal::HUP);
-    let others = ["two", "three"].map(|root| Machine::join(&site, root));
+    instance.write(&format!("{ETC}/outbound.env"), proxy);
+    instance.verifier.as_ref().unwrap().signal(Signal::HUP);
+    let others = ["two", "three"].map(|root| LoginMachine::join(&instance, root));
     for file in [
         "logo.png",
         "old.toml",
@@ -76,16 +81,16 @@ fn three_machines_decide_as_one() {
         "outbound.env",
         "outbound.password",
     ] {
-        assert!(site.path("two").join(ETC).join(file).exists(), "{file}");
+        assert!(instance.path("two").join(ETC).join(file).exists(), "{file}");
     }
-    let ports = [site.port, others[0].port, others[1].port];
-    let alice = phone(&site, "alice");
+    let ports = [instance.port, others[0].port, others[1].port];
+    let alice = phone(&instance, "alice");
 
     // Each request of this login goes to the next machine.
-    let mut browser = Visitor::of(&site);
-    browser.take_turns(&ports);
+    let mut browser = TestPortalClient::new(&instance);
+    browser.round_robin(&ports);
     let form = alice.code(&mut browser, &secret).unwrap();
-    let statuses = at_once(&site, ports, 0..50, |server, _| {
+    let statuses = run_concurrently(&instance, ports, 0..50, |server, _| {
         server.send("POST /token", &[], &form).status
     });
     assert_eq!([count(&statuses, 200), count(&statuses, 400)], [1, 49]);
@@ -96,31 +101,33 @@ fn three_machines_decide_as_one() {
         password["code"].as_str().unwrap()
     );
     let bearer = format!("authorization: Bearer {secret}");
-    let statuses = at_once(&site, ports, 0..50, |server, _| {
+    let statuses = run_concurrently(&instance, ports, 0..50, |server, _| {
         server.send("POST /otp/radius", &[&bearer], &form).status
     });
     assert_eq!([count(&statuses, 204), count(&statuses, 401)], [1, 49]);
 
     // The first login uses the invitation up, and only the last device to claim it can make one.
-    let invitation = others[0].run(&site, "user add bob").ok();
-    let bob = site.json("user show bob");
+    let invitation = others[0].run(&instance, "user add bob").ok();
+    let bob = instance.json("user show bob");
     let code = invitation.trim().split_once("code=").unwrap().1;
-    let claim = |browser: &mut Visitor, _| {
+    let claim = |browser: &mut TestPortalClient, _| {
         let mpin_id = format!("{}{}", bob["id"].as_str().unwrap(), login::random::<16>());
         let device = json!({ "mpin_id": mpin_id, "public_key": login::random::<65>() });
         let order = json!({ "code": code, "device": device, "label": "", "recipient": login::random::<32>() });
         browser.api("enrol", &order).get("error").is_none()
     };
-    let claims = [(); 5].map(|()| count(&at_once(&site, ports, 0..9, claim), true));
+    let claims = [(); 5].map(|()| count(&run_concurrently(&instance, ports, 0..9, claim), true));
     assert_eq!(claims.iter().sum::<usize>(), 5, "{claims:?}");
     assert_eq!(
-        site.cluster().sql("login", "SELECT count(*) FROM device"),
+        instance
+            .cluster()
+            .sql("login", "SELECT count(*) FROM device"),
         "2"
     );
-    let invitation = others[1].run(&site, "user invite bob").ok();
-    site.enrol("bob", &invitation).ok();
+    let invitation = others[1].run(&instance, "user invite bob").ok();
+    instance.enrol("bob", &invitation).ok();
     let code = json!({ "code": invitation.trim().split_once("code=").unwrap().1 });
-    let refusals = at_once(&site, ports, 0..3, |browser, _| {
+    let refusals = run_concurrently(&instance, ports, 0..3, |browser, _| {
         browser.api("invitation", &code)["error"].take()
     });
     assert_eq!(refusals, ["unknown-code"; 3]);
@@ -131,14 +138,14 @@ fn three_machines_decide_as_one() {
             .answer("alice", &format!("{guess:06}"), &sign_in)
             .unwrap()
     }));
-    let verdicts = at_once(&site, ports, guesses, |thief, guess| {
+    let verdicts = run_concurrently(&instance, ports, guesses, |thief, guess| {
         thief.api("finish", &guess)["error"].take()
     });
     assert_eq!(
         [count(&verdicts, "wrong-pin"), count(&verdicts, "locked")],
         [2, 48]
     );
-    let events = site.json("user events alice");
+    let events = instance.json("user events alice");
     let tried = events
         .as_array()
         .unwrap()
@@ -147,36 +154,43 @@ fn three_machines_decide_as_one() {
     assert_eq!(tried.count(), 3);
 
     let differ = || {
-        site.monitored("/metrics")[0].contains("dta_login_verifiers_differ{role=\"verifier\"} 1")
+        instance.monitor_replies("/metrics")[0]
+            .contains("dta_login_verifiers_differ{role=\"verifier\"} 1")
     };
     assert!(
-        site.run("doctor --root .")
+        instance
+            .run("doctor --root .")
             .ok()
             .contains("3 running, all alike")
             && !differ()
     );
-    site.configure("verifier", "third_factor = true");
-    site.app("another --redirect https://other.example/cb");
+    instance.configure("verifier", "third_factor = true");
+    instance.add_app("another --redirect https://other.example/cb");
     assert!(
         others[1]
-            .run(&site, "user status")
+            .run(&instance, "user status")
             .ok()
             .contains("the verifiers differ")
             && differ()
     );
 }
 
-/// With the guide's configuration, but for the time between two checks of the health.
-pub(super) fn haproxy(site: &LoginSite, port: u16, portals: [u16; 2], interval: &str) -> Server {
+/// Starts HAProxy with the guide's configuration, except for the interval between health checks.
+pub(super) fn haproxy(
+    instance: &LoginInstance,
+    port: u16,
+    portals: [u16; 2],
+    interval: &str,
+) -> ServerProcess {
     let guide = read_guide(GUIDE);
     let config = guide
         .split("```")
         .find_map(|block| block.strip_prefix("haproxy\n"))
         .unwrap();
-    site.write(
+    instance.write(
         "login.pem",
         &["tls.pem", "tls.key"]
-            .map(|file| site.read(&format!("{ETC}/{file}")))
+            .map(|file| instance.read(&format!("{ETC}/{file}")))
             .concat(),
     );
     let config = config
@@ -190,10 +204,10 @@ pub(super) fn haproxy(site: &LoginSite, port: u16, portals: [u16; 2], interval: 
         .replace("login.example", "localhost")
         .replace("one.example:443", &format!("127.0.0.1:{}", portals[0]))
         .replace("two.example:443", &format!("127.0.0.1:{}", portals[1]));
-    site.write("haproxy.cfg", &format!("global\n    maxconn 200\n{config}"));
-    let mut haproxy = Server::start(
-        site.command("haproxy", "-db -f haproxy.cfg"),
-        &site.path("haproxy.log"),
+    instance.write("haproxy.cfg", &format!("global\n    maxconn 200\n{config}"));
+    let mut haproxy = ServerProcess::start(
+        instance.command("haproxy", "-db -f haproxy.cfg"),
+        &instance.path("haproxy.log"),
     );
     haproxy.wait_until("listening", || {
         std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
@@ -203,13 +217,15 @@ pub(super) fn haproxy(site: &LoginSite, port: u16, portals: [u16; 2], interval: 
 
 #[test]
 fn behind_haproxy_no_new_login_fails_whichever_process_is_killed() {
-    let site = LoginSite::prepare("https").with_postgres(true).running();
-    let secret = site.app("app --redirect https://app.example/cb");
-    let mut machines = ["two", "three"].map(|root| Machine::join(&site, root));
+    let instance = LoginInstance::prepare("https")
+        .with_postgres(true)
+        .running();
+    let secret = instance.add_app("app --redirect https://app.example/cb");
+    let mut machines = ["two", "three"].map(|root| LoginMachine::join(&instance, root));
     let port = free_port();
-    let phones = ["a", "b", "c", "d"].map(|name| phone(&site, name));
+    let phones = ["a", "b", "c", "d"].map(|name| phone(&instance, name));
     let _haproxy = haproxy(
-        &site,
+        &instance,
         port,
         machines.each_ref().map(|machine| machine.port),
         "1s",
@@ -218,12 +234,12 @@ fn behind_haproxy_no_new_login_fails_whichever_process_is_killed() {
     let moment = AtomicU32::new(0);
     let done = AtomicU32::new(0);
     let is_over = AtomicBool::new(false);
-    let log_in = |phone: &Phone| {
-        let mut browser = Visitor::at(&site, port);
+    let log_in = |phone: &SimulatedPhone| {
+        let mut browser = TestPortalClient::at(&instance, port);
         while !is_over.load(Ordering::SeqCst) {
             let began = moment.load(Ordering::SeqCst);
             let flow = phone.code_flow(&mut browser, &secret);
-            let is_spared = began % 2 == 0 && began == moment.load(Ordering::SeqCst);
+            let is_spared = began.is_multiple_of(2) && began == moment.load(Ordering::SeqCst);
             assert!(flow.is_ok() || !is_spared, "{flow:?}");
             done.fetch_add(1, Ordering::SeqCst);
         }
@@ -246,8 +262,8 @@ fn behind_haproxy_no_new_login_fails_whichever_process_is_killed() {
             machines[machine].servers[process] = None;
             moment.fetch_add(1, Ordering::SeqCst);
             more_logins();
-            machines[machine].start(&site);
-            let log = || site.read("haproxy.log");
+            machines[machine].start(&instance);
+            let log = || instance.read("haproxy.log");
             wait_for("HAProxy to take it back", || {
                 log().matches(" is UP").count() >= log().matches(" is DOWN").count()
             });
@@ -258,12 +274,14 @@ fn behind_haproxy_no_new_login_fails_whichever_process_is_killed() {
 /// A busy verifier is almost as slow as a frozen one, and only the portal can tell them apart.
 #[test]
 fn haproxy_waits_for_the_portals_verdict_on_a_slow_verifier() {
-    let site = LoginSite::prepare("https").with_postgres(true).running();
-    let mut frozen = Machine::join(&site, "two");
+    let instance = LoginInstance::prepare("https")
+        .with_postgres(true)
+        .running();
+    let mut frozen = LoginMachine::join(&instance, "two");
     frozen.servers[0].as_mut().unwrap().signal(Signal::STOP);
 
-    let _haproxy = haproxy(&site, free_port(), [site.port, frozen.port], "1s");
-    let log = || site.read("haproxy.log");
+    let _haproxy = haproxy(&instance, free_port(), [instance.port, frozen.port], "1s");
+    let log = || instance.read("haproxy.log");
     wait_for("HAProxy to leave it out", || {
         log().contains("once/two is DOWN")
     });
@@ -279,15 +297,15 @@ impl<F: Fn()> Drop for OnDrop<F> {
 }
 
 /// A primary and its standby on TCP with TLS, and the certificate of their CA.
-fn pair() -> ([(Cluster, u16); 2], String) {
+fn pair() -> ([(TestPostgresCluster, u16); 2], String) {
     let (ca, chain, key) = pki::certificates();
     let ports = [free_port(), free_port()];
-    let mut primary = Cluster::made(ports[0]);
-    primary.put("data/server.crt", &chain);
-    primary.put("data/server.key", &key);
+    let mut primary = TestPostgresCluster::create(ports[0]);
+    primary.write_private_file("data/server.crt", &chain);
+    primary.write_private_file("data/server.key", &key);
     primary.configure("listen_addresses = '127.0.0.1'\nssl = on");
     primary.start(&[]);
-    let mut standby = primary.standby(ports[1]);
+    let mut standby = primary.create_standby(ports[1]);
     standby.start(&[]);
     ([(primary, ports[0]), (standby, ports[1])], ca)
 }
@@ -297,32 +315,35 @@ fn a_fail_over_to_a_synchronous_standby_loses_no_try_and_no_revocation() {
     let ([(primary, first), (standby, second)], ca) = pair();
     primary.sql("postgres", "ALTER ROLE dta PASSWORD 'hunter2'");
     primary.sql("postgres", "CREATE DATABASE login OWNER dta");
-    let mut site = LoginSite::prepare("https").with_postgres(false);
-    site.write("db-ca.pem", &ca);
-    site.write("other-ca.pem", &pki::certificates().0);
-    write_private(&site.path("db.password"), "hunter2\r\n");
-    write_private(&site.path("wrong.password"), "hunter3\n");
+    let mut instance = LoginInstance::prepare("https").with_postgres(false);
+    instance.write("db-ca.pem", &ca);
+    instance.write("other-ca.pem", &pki::certificates().0);
+    write_private(&instance.path("db.password"), "hunter2\r\n");
+    write_private(&instance.path("wrong.password"), "hunter3\n");
     let flags = |password, ca| {
         format!(
             "--database postgres://dta@localhost:{second},localhost:{first}/login --database-password-file {password}.password --database-ca-file {ca}-ca.pem"
         )
     };
-    for (flags, said) in [
+    for (flags, printed) in [
         (flags("wrong", "db"), "password authentication failed"),
         (flags("db", "other"), "certificate"),
     ] {
-        let refusal = site.set_up(&flags).failed(1);
+        let refusal = instance.set_up(&flags).failed(1);
         assert!(
-            refusal.contains(said) && !refusal.contains("hunter") && !site.path(ETC).exists(),
+            refusal.contains(printed)
+                && !refusal.contains("hunter")
+                && !instance.path(ETC).exists(),
             "{refusal}"
         );
     }
-    site.set_up(&flags("db", "db")).ok();
-    site = site.started();
-    site.configure("portal", "requests_per_minute = 1000000");
-    site.start_portal();
+    instance.set_up(&flags("db", "db")).ok();
+    instance = instance.started();
+    instance.configure("portal", "requests_per_minute = 1000000");
+    instance.start_portal();
     assert!(
-        site.run("doctor --root .")
+        instance
+            .run("doctor --root .")
             .ok()
             .contains("its standby is asynchronous")
     );
@@ -332,24 +353,27 @@ fn a_fail_over_to_a_synchronous_standby_loses_no_try_and_no_revocation() {
     );
     primary.sql("postgres", "SELECT pg_reload_conf()");
     wait_for("the setting", || {
-        site.run("doctor --root .")
+        instance
+            .run("doctor --root .")
             .ok()
             .contains("each commit waits for a standby")
     });
 
     // The new password must be the one with which it finds the promoted standby.
     primary.sql("postgres", "ALTER ROLE dta PASSWORD 'hunter4'");
-    write_private(&site.path(ETC).join("database.password"), "hunter4");
-    let secret = site.app("app --redirect https://app.example/cb");
-    let other = Machine::join(&site, "two");
-    let [busy, lost] = ["busy", "lost"].map(|name| phone(&site, name));
+    write_private(&instance.path(ETC).join("database.password"), "hunter4");
+    let secret = instance.add_app("app --redirect https://app.example/cb");
+    let other = LoginMachine::join(&instance, "two");
+    let [busy, lost] = ["busy", "lost"].map(|name| phone(&instance, name));
     let victims = Vec::from_iter((0..6).map(|number| format!("victim{number}")));
-    victims.iter().for_each(|name| site.enrolled(name));
-    let mut browser = Visitor::at(&site, other.port);
+    victims
+        .iter()
+        .for_each(|name| instance.add_enrolled_user(name));
+    let mut browser = TestPortalClient::at(&instance, other.port);
     // The standby has this code too, but the fail-over ends it.
     let code = busy.code(&mut browser, &secret).unwrap();
     // The D-TAs do not hear of this one, so only the database can keep it.
-    site.run("user revoke lost --all --replaced").ok();
+    instance.run("user revoke lost --all --replaced").ok();
     let sign_in = json!({ "to": "sign-in" });
     let open = browser.answer("busy", PIN, &sign_in).unwrap();
     let mut guesses = Vec::new();
@@ -361,9 +385,9 @@ fn a_fail_over_to_a_synchronous_standby_loses_no_try_and_no_revocation() {
     let verdicts: Vec<(&String, Value)> = scope(|threads| {
         for ((name, guess), port) in guesses
             .iter()
-            .zip([site.port, other.port].into_iter().cycle())
+            .zip([instance.port, other.port].into_iter().cycle())
         {
-            let mut thief = Visitor::at(&site, port);
+            let mut thief = TestPortalClient::at(&instance, port);
             let tell = tell.clone();
             threads.spawn(move || tell.send((*name, thief.api("finish", guess)["error"].take())));
         }
@@ -382,19 +406,20 @@ fn a_fail_over_to_a_synchronous_standby_loses_no_try_and_no_revocation() {
             .all(|(_, verdict)| verdict == "wrong-pin" || verdict == "unavailable"),
         "{verdicts:?}"
     );
-    await_health(&site, other.port, 503);
+    await_health(&instance, other.port, 503);
     for phone in [&busy, &lost] {
         assert_eq!(phone.sign_in(&mut browser, None).unwrap_err().status, 503);
     }
     assert!(
-        site.run("doctor --root .")
+        instance
+            .run("doctor --root .")
             .stdout
             .contains("cannot reach a primary")
     );
 
     standby.sql("postgres", "SELECT pg_promote()");
-    await_health(&site, site.port, 200);
-    await_health(&site, other.port, 200);
+    await_health(&instance, instance.port, 200);
+    await_health(&instance, other.port, 200);
     assert!(browser.is_signed_in());
     assert_eq!(browser.api("finish", &open)["error"], "expired");
     let refusal = browser.send("POST /token", &[], &code).json();
@@ -408,7 +433,8 @@ fn a_fail_over_to_a_synchronous_standby_loses_no_try_and_no_revocation() {
         let confirmed = verdicts
             .iter()
             .filter(|(one, verdict)| *one == name && verdict == "wrong-pin");
-        let kept = site.json(&format!("user show {name}"))["devices"][0]["wrong_in_a_row"].as_u64();
+        let kept =
+            instance.json(&format!("user show {name}"))["devices"][0]["wrong_in_a_row"].as_u64();
         assert!(
             kept >= Some(confirmed.count() as u64),
             "{name}: {verdicts:?}"
@@ -418,18 +444,20 @@ fn a_fail_over_to_a_synchronous_standby_loses_no_try_and_no_revocation() {
 
 #[test]
 fn after_an_asynchronous_loss_the_d_tas_bring_a_revocation_back_before_anybody_logs_in() {
-    let mut site = LoginSite::prepare("https").with_postgres(true).running();
-    let lost = phone(&site, "lost");
-    let mut behind = site.cluster().standby(5432);
-    site.run("user revoke lost --all").ok();
+    let mut instance = LoginInstance::prepare("https")
+        .with_postgres(true)
+        .running();
+    let lost = phone(&instance, "lost");
+    let mut behind = instance.cluster().create_standby(5432);
+    instance.run("user revoke lost --all").ok();
     // The copy takes the primary's place at its socket.
-    let socket = site.cluster().path("");
-    site.postgres.as_mut().unwrap().stop();
+    let socket = instance.cluster().path("");
+    instance.postgres.as_mut().unwrap().stop();
     behind.start(&[]);
     behind.sql("postgres", "SELECT pg_promote()");
     assert_eq!(behind.sql("login", "SELECT state FROM device"), "active");
     std::os::unix::fs::symlink(behind.path(".s.PGSQL.5432"), socket.join(".s.PGSQL.5432")).unwrap();
-    let mut browser = Visitor::of(&site);
+    let mut browser = TestPortalClient::new(&instance);
     wait_for("the revocation", || {
         let refusal = lost.sign_in(&mut browser, None).unwrap_err();
         refusal.status != 503 && refusal.json()["error"] == "revoked"
@@ -446,10 +474,10 @@ fn a_password_in_the_configuration_is_refused_without_being_shown() {
         "[database]\nurl = \"postgres://dta@db/login?password=hunter2\"",
     ] {
         fs::write(&file, line).unwrap();
-        let said = run(&format!("verifier --config {file:?}"), &[]).failed(2);
+        let printed = run(&format!("verifier --config {file:?}"), &[]).failed(2);
         assert!(
-            said.contains("password_file") && !said.contains("hunter2"),
-            "{said}"
+            printed.contains("password_file") && !printed.contains("hunter2"),
+            "{printed}"
         );
     }
 }
@@ -503,21 +531,21 @@ fn a_login_is_set_up_on_postgres_by_hand_and_moves_back_as_the_reference_says() 
 /// Runs commands that start two verifiers, move Alice to another database, and list her at the end.
 fn follow_on_two_machines(commands: &str) {
     let ([(primary, first), (standby, second)], db_ca) = pair();
-    let site = LoginSite::prepare("https").with_postgres(false);
+    let instance = LoginInstance::prepare("https").with_postgres(false);
     let (ca, chain, key) = pki::certificates();
     for machine in ["one", "two"] {
-        fs::create_dir_all(site.path(machine).join(ETC)).unwrap();
+        fs::create_dir_all(instance.path(machine).join(ETC)).unwrap();
         for (file, text) in [("fullchain.pem", &chain), ("privkey.pem", &key)] {
-            write_private(&site.path(machine).join(ETC).join(file), text);
+            write_private(&instance.path(machine).join(ETC).join(file), text);
         }
     }
-    site.write("ca.pem", &ca);
-    site.write("one/db-ca.pem", &db_ca);
+    instance.write("ca.pem", &ca);
+    instance.write("one/db-ca.pem", &db_ca);
     let commands = commands
         .replace("-o dta-verifier", "-o $UID")
         .replace("# on the database's", "on the")
         .replace("# on ", "on ")
-        .replace("https://login.example", &site.issuer)
+        .replace("https://login.example", &instance.issuer)
         .replace(
             "db1.example,db2.example,db3.example",
             &format!("localhost:{first},localhost:{second}"),
@@ -526,16 +554,17 @@ fn follow_on_two_machines(commands: &str) {
         .replace(" /etc/", " etc/");
     let stage = format!(
         "PORT={} OTHER_PORT={} PRIMARY={:?} PRIMARY_PORT={first} STANDBY={:?} STANDBY_PORT={second}\n{}",
-        site.port,
+        instance.port,
         free_port(),
         primary.path(""),
         standby.path(""),
         include_str!("../guides/machines.sh")
     );
-    let said = shell(&site.path("."), &format!("{stage}\n{commands}")).ok();
-    assert_eq!(said.matches("\nverifier  ").count(), 2, "{said}");
+    let printed = shell(&instance.path("."), &format!("{stage}\n{commands}")).ok();
+    assert_eq!(printed.matches("\nverifier  ").count(), 2, "{printed}");
     assert!(
-        said.contains("restored 1 user;") && said.lines().last().unwrap().starts_with("alice"),
-        "{said}"
+        printed.contains("restored 1 user;")
+            && printed.lines().last().unwrap().starts_with("alice"),
+        "{printed}"
     );
 }

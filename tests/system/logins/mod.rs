@@ -1,23 +1,23 @@
 //! The login service, with two D-TAs behind it. `packaging/scripts/relying-parties.sh` runs the tests that are ignored here.
 
 mod apis;
+mod app_apply;
 mod applications;
-mod applying;
-mod around;
 mod containers;
-mod core;
 mod database;
+mod device_lifecycle;
 mod group;
-mod lists;
+mod guarantees;
+mod integrations;
 mod machines;
+mod miracl;
+mod misconfigured_verifier;
 mod oidc;
-mod outside;
+mod permit_expiry;
 mod process;
-mod promises;
 mod refusals;
 mod rotation;
 mod secret_files;
-mod stock;
-mod theft;
-mod weekend;
-mod wrong_machine;
+mod stolen_key;
+mod third_party;
+mod user_import;

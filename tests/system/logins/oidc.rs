@@ -7,23 +7,23 @@ use jsonwebtoken::jwk::JwkSet;
 use jsonwebtoken::{DecodingKey, Validation};
 use serde_json::{Value, json};
 
-use crate::common::clock::{Clock, Monotonic};
-use crate::common::http::Answer;
-use crate::common::login_site::{ETC, LoginSite, PIN};
-use crate::common::visitor::Visitor;
+use crate::common::clock::{FakeClock, MonotonicMode};
+use crate::common::http::HttpResponse;
+use crate::common::login_instance::{ETC, LoginInstance, PIN};
+use crate::common::portal_client::TestPortalClient;
 
-const BACK: &str = "redirect_uri=https://app.example/cb";
-const ASK: &str = "client_id=app&response_type=code&scope=openid";
+const REDIRECT: &str = "redirect_uri=https://app.example/cb";
+const AUTHORIZE_QUERY: &str = "client_id=app&response_type=code&scope=openid";
 /// RFC 7636, appendix B.
 const CHALLENGE: &str =
     "code_challenge=E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM&code_challenge_method=S256";
 const VERIFIER: &str = "code_verifier=dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk";
 
 /// Alice is signed in, and the verifier's clock stands still.
-struct Scene {
-    site: LoginSite,
-    browser: Visitor,
-    server: Visitor,
+struct OidcFixture {
+    instance: LoginInstance,
+    browser: TestPortalClient,
+    server: TestPortalClient,
     secret: String,
 }
 
@@ -36,43 +36,47 @@ fn parameters(address: &str) -> Parameters {
         .collect()
 }
 
-impl Scene {
+impl OidcFixture {
     fn new() -> Self {
-        let mut site = LoginSite::prepare("https");
-        site.clock = Some(Clock::new(&site.path("clock"), Monotonic::Stays));
-        let site = site.running();
-        let secret = site
-            .app("app --redirect https://app.example/cb --logout-redirect https://app.example/bye");
-        site.app("spa --public --es256 --scope profile --redirect https://app.example/cb");
-        site.enrolled("alice");
-        site.enrolled("bob");
-        let mut scene = Self {
-            browser: Visitor::of(&site),
-            server: Visitor::of(&site),
-            site,
+        let mut instance = LoginInstance::prepare("https");
+        instance.clock = Some(FakeClock::new(
+            &instance.path("clock"),
+            MonotonicMode::Stays,
+        ));
+        let instance = instance.running();
+        let secret = instance.add_app(
+            "app --redirect https://app.example/cb --logout-redirect https://app.example/bye",
+        );
+        instance.add_app("spa --public --es256 --scope profile --redirect https://app.example/cb");
+        instance.add_enrolled_user("alice");
+        instance.add_enrolled_user("bob");
+        let mut fixture = Self {
+            browser: TestPortalClient::new(&instance),
+            server: TestPortalClient::new(&instance),
+            instance,
             secret,
         };
-        scene.wait(0);
-        scene.browser.sign_in("alice");
-        scene
+        fixture.wait(0);
+        fixture.browser.sign_in("alice");
+        fixture
     }
 
     fn wait(&self, seconds: u64) {
-        let clock = self.site.clock.as_ref().unwrap();
+        let clock = self.instance.clock.as_ref().unwrap();
         clock.stop_at(clock.now() + seconds);
     }
 
     fn authorize(&mut self, query: &str) -> Parameters {
         parameters(
             self.browser
-                .get(&format!("/authorize?{BACK}&{query}"))
+                .get(&format!("/authorize?{REDIRECT}&{query}"))
                 .header("location")
                 .unwrap(),
         )
     }
 
     fn ask(&mut self, more: &str) -> Parameters {
-        self.authorize(&format!("{ASK}{more}"))
+        self.authorize(&format!("{AUTHORIZE_QUERY}{more}"))
     }
 
     fn type_pin(&mut self, name: &str, page: &Parameters) -> Parameters {
@@ -88,7 +92,7 @@ impl Scene {
         )
     }
 
-    fn post(&mut self, back: &Parameters, fields: &[&str], more: &str) -> Answer {
+    fn post(&mut self, back: &Parameters, fields: &[&str], more: &str) -> HttpResponse {
         self.server.send(
             "POST /token",
             fields,
@@ -106,7 +110,7 @@ impl Scene {
 
     fn tokens(&mut self, more: &str) -> Value {
         let back = self.ask(more);
-        self.redeem(&back, BACK)
+        self.redeem(&back, REDIRECT)
     }
 
     fn claims(&mut self, tokens: &Value, audience: &str) -> Value {
@@ -115,7 +119,7 @@ impl Scene {
         let header = jsonwebtoken::decode_header(token).unwrap();
         let mut rules = Validation::new(header.alg);
         rules.set_audience(&[audience]);
-        rules.set_issuer(&[&self.site.issuer]);
+        rules.set_issuer(&[&self.instance.issuer]);
         jsonwebtoken::decode(
             token,
             &DecodingKey::from_jwk(keys.find(&header.kid.unwrap()).unwrap()).unwrap(),
@@ -125,7 +129,7 @@ impl Scene {
         .claims
     }
 
-    fn userinfo(&mut self, method: &str, tokens: &Value) -> Answer {
+    fn userinfo(&mut self, method: &str, tokens: &Value) -> HttpResponse {
         self.server.send(
             &format!("{method} /userinfo"),
             &[&format!(
@@ -144,30 +148,30 @@ fn text(value: &Value) -> &str {
 
 #[test]
 fn claims_follow_scope_and_application_and_outlast_a_change_of_keys() {
-    let mut scene = Scene::new();
-    let bare = scene.tokens(
+    let mut fixture = OidcFixture::new();
+    let bare = fixture.tokens(
         "&display=popup&ui_locales=se&claims_locales=se&acr_values=1&claims=%7B%7D&unknown=1",
     );
-    let claims = scene.claims(&bare, "app");
+    let claims = fixture.claims(&bare, "app");
     assert!(claims["nonce"].is_null() && claims["email"].is_null() && claims["iat"].is_u64());
     assert_eq!(claims["amr"], json!(["pin", "swk", "mfa"]));
-    let all = scene.tokens("+groups+email+phone+address+profile+offline_access&nonce=n%261");
-    assert_eq!(scene.claims(&all, "app")["nonce"], "n&1");
+    let all = fixture.tokens("+groups+email+phone+address+profile+offline_access&nonce=n%261");
+    assert_eq!(fixture.claims(&all, "app")["nonce"], "n&1");
     let wanted = json!({ "sub": claims["sub"], "preferred_username": "alice", "email": "alice@example.com", "email_verified": true, "groups": ["staff"] });
-    let in_body = scene.server.send(
+    let in_body = fixture.server.send(
         "POST /userinfo",
         &[],
         &format!("access_token={}", text(&all["access_token"])),
     );
     for answer in [
-        scene.userinfo("GET", &all),
-        scene.userinfo("POST", &all),
+        fixture.userinfo("GET", &all),
+        fixture.userinfo("POST", &all),
         in_body,
     ] {
         assert_eq!(answer.json(), wanted);
     }
     assert_eq!(
-        scene
+        fixture
             .server
             .get(&format!(
                 "/userinfo?access_token={}",
@@ -177,10 +181,10 @@ fn claims_follow_scope_and_application_and_outlast_a_change_of_keys() {
         401
     );
 
-    let back = scene.authorize(&format!(
+    let back = fixture.authorize(&format!(
         "client_id=spa&response_type=code&scope=email+openid+profile&{CHALLENGE}"
     ));
-    let public = scene.post(&back, &[], &format!("client_id=spa&{BACK}&{VERIFIER}"));
+    let public = fixture.post(&back, &[], &format!("client_id=spa&{REDIRECT}&{VERIFIER}"));
     assert_eq!(
         (
             public.header("cache-control"),
@@ -189,47 +193,47 @@ fn claims_follow_scope_and_application_and_outlast_a_change_of_keys() {
         (Some("no-store"), Some("*"))
     );
     assert_eq!(public.json()["scope"], "openid profile");
-    assert!(scene.claims(&public.json(), "spa")["email"].is_null());
+    assert!(fixture.claims(&public.json(), "spa")["email"].is_null());
 
-    scene
-        .site
+    fixture
+        .instance
         .run(&format!("app new-key --out {ETC}/next.pem"))
         .ok();
-    scene.site.configure(
+    fixture.instance.configure(
         "verifier",
         "id_token_keys = ['next.pem', 'id-token-rs256.pem']",
     );
-    scene.site.run("app remove spa").ok();
-    let next = scene.tokens("");
-    assert_eq!(scene.claims(&next, "app"), scene.claims(&bare, "app"));
+    fixture.instance.run("app remove spa").ok();
+    let next = fixture.tokens("");
+    assert_eq!(fixture.claims(&next, "app"), fixture.claims(&bare, "app"));
     assert_ne!(next["id_token"], bare["id_token"]);
-    assert_eq!(scene.userinfo("GET", &public.json()).status, 401);
+    assert_eq!(fixture.userinfo("GET", &public.json()).status, 401);
 }
 
 #[test]
 fn a_code_works_once_and_a_second_use_revokes_the_token() {
-    let mut scene = Scene::new();
+    let mut fixture = OidcFixture::new();
     for pause in [0, 30, 600] {
-        let back = scene.ask("");
-        let tokens = scene.redeem(&back, BACK);
-        scene.wait(pause);
-        assert_eq!(scene.userinfo("GET", &tokens).status, 200);
-        assert_eq!(scene.redeem(&back, BACK)["error"], "invalid_grant");
-        assert_eq!(scene.userinfo("GET", &tokens).status, 401);
+        let back = fixture.ask("");
+        let tokens = fixture.redeem(&back, REDIRECT);
+        fixture.wait(pause);
+        assert_eq!(fixture.userinfo("GET", &tokens).status, 200);
+        assert_eq!(fixture.redeem(&back, REDIRECT)["error"], "invalid_grant");
+        assert_eq!(fixture.userinfo("GET", &tokens).status, 401);
     }
-    let late = scene.ask("");
-    scene.wait(60);
-    assert_eq!(scene.redeem(&late, BACK)["error"], "invalid_grant");
+    let late = fixture.ask("");
+    fixture.wait(60);
+    assert_eq!(fixture.redeem(&late, REDIRECT)["error"], "invalid_grant");
     for (asked, form) in [
-        (CHALLENGE, BACK.to_owned()),
-        (CHALLENGE, format!("{BACK}&{VERIFIER}x")),
-        ("", format!("{BACK}&{VERIFIER}")),
-        ("", format!("{BACK}/")),
+        (CHALLENGE, REDIRECT.to_owned()),
+        (CHALLENGE, format!("{REDIRECT}&{VERIFIER}x")),
+        ("", format!("{REDIRECT}&{VERIFIER}")),
+        ("", format!("{REDIRECT}/")),
         ("", String::new()),
     ] {
-        let back = scene.ask(&format!("&{asked}"));
+        let back = fixture.ask(&format!("&{asked}"));
         assert_eq!(
-            scene.redeem(&back, &form)["error"],
+            fixture.redeem(&back, &form)["error"],
             "invalid_grant",
             "{form}"
         );
@@ -238,25 +242,29 @@ fn a_code_works_once_and_a_second_use_revokes_the_token() {
         ("app".to_owned(), 401),
         ("app&client_secret=x".to_owned(), 401),
         ("spa".to_owned(), 400),
-        (format!("app&client_secret={}", scene.secret), 200),
+        (format!("app&client_secret={}", fixture.secret), 200),
     ] {
-        let back = scene.ask(&format!("&{CHALLENGE}"));
+        let back = fixture.ask(&format!("&{CHALLENGE}"));
         assert_eq!(
-            scene
-                .post(&back, &[], &format!("{BACK}&{VERIFIER}&client_id={who}"))
+            fixture
+                .post(
+                    &back,
+                    &[],
+                    &format!("{REDIRECT}&{VERIFIER}&client_id={who}")
+                )
                 .status,
             status,
             "{who}"
         );
     }
-    let tokens = scene.tokens("");
-    scene.site.run("user disable alice").ok();
-    assert_eq!(scene.userinfo("GET", &tokens).status, 401);
+    let tokens = fixture.tokens("");
+    fixture.instance.run("user disable alice").ok();
+    assert_eq!(fixture.userinfo("GET", &tokens).status, 401);
 }
 
 #[test]
 fn redirect_addresses_match_exactly_and_other_errors_go_back() {
-    let mut scene = Scene::new();
+    let mut fixture = OidcFixture::new();
     for address in [
         "",
         "https://app.example/cb/",
@@ -264,11 +272,11 @@ fn redirect_addresses_match_exactly_and_other_errors_go_back() {
         "https://app.example/cb%3Fx",
         "https://app.example:443/cb",
         "https://app.example/bye",
-        &format!("https://evil.example&{BACK}"),
+        &format!("https://evil.example&{REDIRECT}"),
     ] {
-        let page = scene
-            .browser
-            .get(&format!("/authorize?{ASK}&redirect_uri={address}"));
+        let page = fixture.browser.get(&format!(
+            "/authorize?{AUTHORIZE_QUERY}&redirect_uri={address}"
+        ));
         assert_eq!(
             (page.status, page.header("location")),
             (400, None),
@@ -277,56 +285,73 @@ fn redirect_addresses_match_exactly_and_other_errors_go_back() {
         assert!(String::from_utf8_lossy(&page.body).contains("unknown-redirect"));
     }
     for (query, error) in [
-        (ASK.replace("code", ""), "invalid_request"),
-        (ASK.replace("code", "token"), "unsupported_response_type"),
-        (ASK.replace("openid", "email"), "invalid_scope"),
-        (ASK.replace("app", "spa"), "invalid_request"),
+        (AUTHORIZE_QUERY.replace("code", ""), "invalid_request"),
         (
-            format!("{ASK}&{}", CHALLENGE.replace("S256", "plain")),
+            AUTHORIZE_QUERY.replace("code", "token"),
+            "unsupported_response_type",
+        ),
+        (AUTHORIZE_QUERY.replace("openid", "email"), "invalid_scope"),
+        (AUTHORIZE_QUERY.replace("app", "spa"), "invalid_request"),
+        (
+            format!("{AUTHORIZE_QUERY}&{}", CHALLENGE.replace("S256", "plain")),
             "invalid_request",
         ),
-        (format!("{ASK}&nonce=1&nonce=2"), "invalid_request"),
-        (format!("{ASK}&prompt=none+login"), "invalid_request"),
-        (format!("{ASK}&id_token_hint=a.b.c"), "invalid_request"),
-        (format!("{ASK}&request=a.b."), "request_not_supported"),
         (
-            format!("{ASK}&request_uri=urn:x"),
+            format!("{AUTHORIZE_QUERY}&nonce=1&nonce=2"),
+            "invalid_request",
+        ),
+        (
+            format!("{AUTHORIZE_QUERY}&prompt=none+login"),
+            "invalid_request",
+        ),
+        (
+            format!("{AUTHORIZE_QUERY}&id_token_hint=a.b.c"),
+            "invalid_request",
+        ),
+        (
+            format!("{AUTHORIZE_QUERY}&request=a.b."),
+            "request_not_supported",
+        ),
+        (
+            format!("{AUTHORIZE_QUERY}&request_uri=urn:x"),
             "request_uri_not_supported",
         ),
     ] {
-        let back = scene.authorize(&format!("{query}&state=a%0D%0A%26b"));
+        let back = fixture.authorize(&format!("{query}&state=a%0D%0A%26b"));
         assert_eq!(
             [&back["error"], &back["state"], &back["iss"]],
-            [error, "a\r\n&b", &scene.site.issuer],
+            [error, "a\r\n&b", &fixture.instance.issuer],
             "{query}"
         );
     }
-    let posted = scene
-        .server
-        .send("POST /authorize", &[], &format!("{ASK}&{BACK}"));
+    let posted = fixture.server.send(
+        "POST /authorize",
+        &[],
+        &format!("{AUTHORIZE_QUERY}&{REDIRECT}"),
+    );
     assert_eq!(posted.status, 303);
-    let followed = scene.browser.get(posted.header("location").unwrap());
+    let followed = fixture.browser.get(posted.header("location").unwrap());
     assert!(parameters(followed.header("location").unwrap()).contains_key("code"));
 }
 
 #[test]
 fn prompts_ages_and_hints_decide_whether_a_pin_is_typed() {
-    let mut scene = Scene::new();
-    let first = scene.tokens("");
-    let began = scene.claims(&first, "app")["auth_time"].as_u64().unwrap();
+    let mut fixture = OidcFixture::new();
+    let first = fixture.tokens("");
+    let began = fixture.claims(&first, "app")["auth_time"].as_u64().unwrap();
     let hint = format!("&id_token_hint={}", text(&first["id_token"]));
-    scene.wait(2);
+    fixture.wait(2);
     for more in [
         "&prompt=none",
         "&max_age=10000",
         "&login_hint=ALICE@example.com",
         &format!("{hint}&prompt=none"),
     ] {
-        let tokens = scene.tokens(more);
-        assert_eq!(scene.claims(&tokens, "app")["auth_time"], began, "{more}");
+        let tokens = fixture.tokens(more);
+        assert_eq!(fixture.claims(&tokens, "app")["auth_time"], began, "{more}");
     }
-    let framed = scene.browser.send(
-        &format!("GET /authorize?{ASK}&{BACK}&prompt=none"),
+    let framed = fixture.browser.send(
+        &format!("GET /authorize?{AUTHORIZE_QUERY}&{REDIRECT}&prompt=none"),
         &["sec-fetch-dest: iframe"],
         "",
     );
@@ -340,24 +365,24 @@ fn prompts_ages_and_hints_decide_whether_a_pin_is_typed() {
         ("&prompt=login", "alice"),
         ("&login_hint=bob", "bob"),
     ] {
-        let page = scene.ask(more);
-        let cookies = scene.browser.cookies.clone();
-        let back = scene.type_pin(name, &page);
-        let tokens = scene.redeem(&back, BACK);
-        assert_eq!(scene.claims(&tokens, "app")["auth_time"], began + 2);
-        scene.server.cookies = cookies;
+        let page = fixture.ask(more);
+        let cookies = fixture.browser.cookies.clone();
+        let back = fixture.type_pin(name, &page);
+        let tokens = fixture.redeem(&back, REDIRECT);
+        assert_eq!(fixture.claims(&tokens, "app")["auth_time"], began + 2);
+        fixture.server.cookies = cookies;
         assert!(
-            !scene.server.is_signed_in(),
+            !fixture.server.is_signed_in(),
             "each login has a new session id"
         );
     }
     assert_eq!(
-        scene.ask(&format!("{hint}&prompt=none"))["error"],
+        fixture.ask(&format!("{hint}&prompt=none"))["error"],
         "login_required"
     );
-    let page = scene.ask(&hint);
+    let page = fixture.ask(&hint);
     assert_eq!(
-        scene.browser.prove(
+        fixture.browser.prove(
             "bob",
             &json!({ "to": "sign-in", "request": page["request"] })
         )["error"],
@@ -367,16 +392,16 @@ fn prompts_ages_and_hints_decide_whether_a_pin_is_typed() {
 
 #[test]
 fn a_login_ends_in_the_browser_and_the_tab_where_it_began() {
-    let mut scene = Scene::new();
+    let mut fixture = OidcFixture::new();
     // Both tabs arrive before either has a cookie.
     let [(first, mark), (second, _)] = ["&state=1", "&state=2"].map(|state| {
-        scene.browser.cookies.clear();
-        (scene.ask(state), scene.browser.cookies.clone())
+        fixture.browser.cookies.clear();
+        (fixture.ask(state), fixture.browser.cookies.clone())
     });
-    scene.browser.cookies.extend(mark);
-    let mut other = Visitor::of(&scene.site);
+    fixture.browser.cookies.extend(mark);
+    let mut other = TestPortalClient::new(&fixture.instance);
     let purpose = json!({ "to": "sign-in", "request": first["request"] });
-    let marked = other.get(&format!("/authorize?{ASK}&{BACK}"));
+    let marked = other.get(&format!("/authorize?{AUTHORIZE_QUERY}&{REDIRECT}"));
     assert!(
         marked
             .header("set-cookie")
@@ -385,41 +410,41 @@ fn a_login_ends_in_the_browser_and_the_tab_where_it_began() {
     );
     other.sign_in("alice");
     assert_eq!(other.prove("alice", &purpose)["error"], "stale-request");
-    let answer = scene.browser.answer("alice", PIN, &purpose).unwrap();
+    let answer = fixture.browser.answer("alice", PIN, &purpose).unwrap();
     assert_eq!(other.api("finish", &answer)["error"], "stale-request");
-    let onward = json!({ "onward": scene.browser.api("finish", &answer)["onward"] });
+    let onward = json!({ "onward": fixture.browser.api("finish", &answer)["onward"] });
     assert_eq!(other.api("onward", &onward)["error"], "stale-request");
 
-    let second = scene.type_pin("alice", &second);
-    scene.wait(120);
-    let first = parameters(text(&scene.browser.api("onward", &onward)["redirect"]));
+    let second = fixture.type_pin("alice", &second);
+    fixture.wait(120);
+    let first = parameters(text(&fixture.browser.api("onward", &onward)["redirect"]));
     assert_eq!([&first["state"], &second["state"]], ["1", "2"]);
-    assert!(scene.redeem(&first, BACK)["id_token"].is_string());
-    assert_eq!(scene.browser.api("onward", &onward)["error"], "expired");
+    assert!(fixture.redeem(&first, REDIRECT)["id_token"].is_string());
+    assert_eq!(fixture.browser.api("onward", &onward)["error"], "expired");
 
     // With the flag, `finish` itself gives the code, also only once and only to this browser.
-    let third = scene.ask("&prompt=login&state=3");
+    let third = fixture.ask("&prompt=login&state=3");
     let purpose = json!({ "to": "sign-in", "request": third["request"] });
-    let answer = scene.browser.answer("alice", PIN, &purpose).unwrap();
+    let answer = fixture.browser.answer("alice", PIN, &purpose).unwrap();
     assert_eq!(
         other.api("finish?onward", &answer)["error"],
         "stale-request"
     );
-    let accepted = scene.browser.api("finish?onward", &answer);
+    let accepted = fixture.browser.api("finish?onward", &answer);
     assert!(accepted["onward"].is_null(), "{accepted}");
     let third = parameters(text(&accepted["redirect"]));
     assert_eq!(third["state"], "3");
-    assert!(scene.redeem(&third, BACK)["id_token"].is_string());
+    assert!(fixture.redeem(&third, REDIRECT)["id_token"].is_string());
     assert_eq!(
-        scene.browser.api("finish?onward", &answer)["error"],
+        fixture.browser.api("finish?onward", &answer)["error"],
         "expired"
     );
 }
 
 #[test]
 fn only_an_id_token_of_this_session_logs_out_without_asking() {
-    let mut scene = Scene::new();
-    let tokens = scene.tokens("");
+    let mut fixture = OidcFixture::new();
+    let tokens = fixture.tokens("");
     let target = format!(
         "/logout?id_token_hint={}&state=s&post_logout_redirect_uri=https://app.example/bye",
         text(&tokens["id_token"])
@@ -429,9 +454,9 @@ fn only_an_id_token_of_this_session_logs_out_without_asking() {
         target.replace("hint=", "hint=x"),
         target.replace("id_token_hint", "x"),
     ] {
-        let page = scene.browser.get(&doubtful);
+        let page = fixture.browser.get(&doubtful);
         assert!(
-            page.header("location").unwrap().contains("#logout=") && scene.browser.is_signed_in(),
+            page.header("location").unwrap().contains("#logout=") && fixture.browser.is_signed_in(),
             "{doubtful}"
         );
     }
@@ -443,7 +468,7 @@ fn only_an_id_token_of_this_session_logs_out_without_asking() {
         ],
     ] {
         assert_eq!(
-            scene
+            fixture
                 .browser
                 .send("POST /api/sign-out", fields, "{}")
                 .status,
@@ -451,34 +476,34 @@ fn only_an_id_token_of_this_session_logs_out_without_asking() {
         );
     }
     assert_eq!(
-        scene.browser.get(&target).header("location"),
+        fixture.browser.get(&target).header("location"),
         Some("https://app.example/bye?state=s")
     );
-    assert_eq!(scene.ask("&prompt=none")["error"], "login_required");
-    assert_eq!(scene.userinfo("GET", &tokens).status, 401);
+    assert_eq!(fixture.ask("&prompt=none")["error"], "login_required");
+    assert_eq!(fixture.userinfo("GET", &tokens).status, 401);
 
-    scene.browser.sign_in("alice");
-    let question = parameters(scene.browser.get(&target).header("location").unwrap());
-    assert!(scene.browser.is_signed_in());
+    fixture.browser.sign_in("alice");
+    let question = parameters(fixture.browser.get(&target).header("location").unwrap());
+    assert!(fixture.browser.is_signed_in());
     assert_eq!(
-        scene.browser.api("sign-out", &json!(question))["redirect"],
+        fixture.browser.api("sign-out", &json!(question))["redirect"],
         "https://app.example/bye?state=s"
     );
-    assert!(!scene.browser.is_signed_in());
+    assert!(!fixture.browser.is_signed_in());
 }
 
 #[test]
 fn a_server_or_a_frame_ends_the_session_that_it_names_or_is_told_that_it_has_not() {
-    let mut scene = Scene::new();
+    let mut fixture = OidcFixture::new();
     for (method, fields) in [
         ("GET", &[][..]),
         ("POST", &[]),
         ("GET", &["sec-fetch-dest: iframe"]),
     ] {
-        scene.browser.sign_in("alice");
-        let hint = format!("id_token_hint={}", text(&scene.tokens("")["id_token"]));
+        fixture.browser.sign_in("alice");
+        let hint = format!("id_token_hint={}", text(&fixture.tokens("")["id_token"]));
         let mut call = |form: &str| {
-            scene
+            fixture
                 .server
                 .send(&format!("{method} /logout?{form}"), fields, form)
                 .status
@@ -487,27 +512,30 @@ fn a_server_or_a_frame_ends_the_session_that_it_names_or_is_told_that_it_has_not
             [call("client_id=app"), call(&format!("{hint}x"))],
             [400, 400]
         );
-        assert!(scene.browser.is_signed_in());
+        assert!(fixture.browser.is_signed_in());
         assert_eq!(call(&hint), 303);
-        assert!(!scene.browser.is_signed_in(), "{method} {fields:?}");
+        assert!(!fixture.browser.is_signed_in(), "{method} {fields:?}");
     }
 }
 
 #[test]
 fn answers_go_back_in_the_mode_that_was_asked_for_with_the_persons_names() {
-    let mut scene = Scene::new();
-    scene
-        .site
+    let mut fixture = OidcFixture::new();
+    fixture
+        .instance
         .run("user set alice --given-name Alice --family-name Abel")
         .ok();
-    let back = scene.browser.get(&format!(
-        "/authorize?{BACK}&{ASK}+profile&response_mode=fragment"
+    let back = fixture.browser.get(&format!(
+        "/authorize?{REDIRECT}&{AUTHORIZE_QUERY}+profile&response_mode=fragment"
     ));
     let back = back.header("location").unwrap();
     assert!(back.starts_with("https://app.example/cb#code="), "{back}");
-    let tokens = scene.redeem(&parameters(back), BACK);
-    let claims = scene.claims(&tokens, "app");
-    let discovery = scene.server.get("/.well-known/openid-configuration").json();
+    let tokens = fixture.redeem(&parameters(back), REDIRECT);
+    let claims = fixture.claims(&tokens, "app");
+    let discovery = fixture
+        .server
+        .get("/.well-known/openid-configuration")
+        .json();
     assert_eq!(
         [
             &claims["name"],
@@ -526,8 +554,8 @@ fn answers_go_back_in_the_mode_that_was_asked_for_with_the_persons_names() {
             "error",
         ),
     ] {
-        let page = scene.browser.get(&format!(
-            "/authorize?{BACK}&{ASK}&{more}&state=%22%3E%3Cb%3E"
+        let page = fixture.browser.get(&format!(
+            "/authorize?{REDIRECT}&{AUTHORIZE_QUERY}&{more}&state=%22%3E%3Cb%3E"
         ));
         let page = String::from_utf8_lossy(&page.body);
         for part in [
@@ -539,7 +567,7 @@ fn answers_go_back_in_the_mode_that_was_asked_for_with_the_persons_names() {
         }
     }
     assert_eq!(
-        scene.server.get("/userinfo").header("www-authenticate"),
+        fixture.server.get("/userinfo").header("www-authenticate"),
         Some("Bearer")
     );
 }

@@ -6,17 +6,17 @@ use std::net::TcpStream;
 
 use rustix::process::Signal;
 
-use crate::common::clock::{Clock, Monotonic};
-use crate::common::login_site::{DATABASE, ETC, LoginSite};
+use crate::common::clock::{FakeClock, MonotonicMode};
+use crate::common::login_instance::{DATABASE, ETC, LoginInstance};
 use crate::common::pki;
-use crate::common::process::{self, Server, dta, free_port, wait_for};
-use crate::common::visitor::Visitor;
-use crate::sites::monitoring::{metrics_under, words};
+use crate::common::portal_client::TestPortalClient;
+use crate::common::process::{self, ServerProcess, dta, free_port, wait_for};
+use crate::instances::monitoring::{metrics_under, names_with_prefix};
 
 #[test]
 fn a_portal_serves_its_own_host_and_audience_within_each_callers_limit() {
-    let mut site = LoginSite::start();
-    let mut visitor = Visitor::of(&site);
+    let mut instance = LoginInstance::start();
+    let mut visitor = TestPortalClient::new(&instance);
     assert_eq!(
         ["/", "/jwks", "/site", "/token"].map(|path| visitor.get(path).status),
         [200, 200, 404, 405]
@@ -32,11 +32,11 @@ fn a_portal_serves_its_own_host_and_audience_within_each_callers_limit() {
     );
     visitor.host = own;
 
-    site.configure("portal", "serves = ['people']\nrequests_per_minute = 1\nbehind = { proxies = ['127.0.0.1'], header = 'X-Forwarded-For' }");
-    let clock = Clock::new(&site.path("clock"), Monotonic::Stays);
+    instance.configure("portal", "serves = ['people']\nrequests_per_minute = 1\nbehind = { proxies = ['127.0.0.1'], header = 'X-Forwarded-For' }");
+    let clock = FakeClock::new(&instance.path("clock"), MonotonicMode::Stays);
     clock.stop_at(clock.now());
-    site.clock = Some(clock);
-    site.start_portal();
+    instance.clock = Some(clock);
+    instance.start_portal();
     assert_eq!(
         ["/", "/jwks"].map(|path| visitor.get(path).status),
         [200, 404]
@@ -53,20 +53,21 @@ fn a_portal_serves_its_own_host_and_audience_within_each_callers_limit() {
     });
     assert_eq!(statuses, [400, 429, 400]);
 
-    site.configure("portal", "serves = ['applications']");
-    site.portal.as_ref().unwrap().signal(Signal::HUP);
+    instance.configure("portal", "serves = ['applications']");
+    instance.portal.as_ref().unwrap().signal(Signal::HUP);
     wait_for("the reload", || visitor.get("/authorize").status == 404);
     assert_eq!(visitor.get("/jwks").status, 200);
-    site.run(&format!(
-        "user check-page {} --ca-file {ETC}/ca.pem",
-        site.issuer
-    ))
-    .failed(4);
+    instance
+        .run(&format!(
+            "user check-page {} --ca-file {ETC}/ca.pem",
+            instance.issuer
+        ))
+        .failed(4);
 }
 
 #[test]
 fn a_balancers_error_page_is_no_break_in_and_hides_none() {
-    for (first, exit, said) in [(502, 1, "502 Bad Gateway"), (200, 4, "these differ: /\n")] {
+    for (first, exit, printed) in [(502, 1, "502 Bad Gateway"), (200, 4, "these differ: /\n")] {
         let balancer = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://localhost:{}", balancer.local_addr().unwrap().port());
         std::thread::spawn(move || {
@@ -79,43 +80,50 @@ fn a_balancers_error_page_is_no_break_in_and_hides_none() {
         });
 
         let error = process::run(&format!("login check-page {url:?}"), &[]).failed(exit);
-        assert!(error.contains(said), "{error}");
+        assert!(error.contains(printed), "{error}");
     }
 }
 
 #[test]
 fn nothing_ordinary_stops_them_and_whoever_watches_knows() {
-    let mut site = LoginSite::start();
-    site.configure("verifier", "mail_command = ['cat']");
-    site.start_verifier();
-    site.enrolled("alice");
-    site.run("user invite alice").ok();
-    let mut served = words(&site.monitored("/metrics").concat(), "dta_");
+    let mut instance = LoginInstance::start();
+    instance.configure("verifier", "mail_command = ['cat']");
+    instance.start_verifier();
+    instance.add_enrolled_user("alice");
+    instance.run("user invite alice").ok();
+    let mut served = names_with_prefix(&instance.monitor_replies("/metrics").concat(), "dta_");
     let documented = metrics_under("The login's metrics");
     let is_new = served.insert("dta_login_dtas_spare".to_owned());
     assert!(is_new, "only a group has this gauge");
     for gauge in ["dta_login_verifiers", "dta_login_verifiers_differ"] {
-        assert_eq!(served.insert(gauge.to_owned()), site.postgres.is_none());
+        assert_eq!(served.insert(gauge.to_owned()), instance.postgres.is_none());
     }
     assert_eq!(
         &served - &metrics_under("Metrics"),
         &documented - &metrics_under("Metrics")
     );
-    assert!(!site.monitored("/metrics").concat().contains("alice"));
     assert!(
-        site.run("doctor --root .")
+        !instance
+            .monitor_replies("/metrics")
+            .concat()
+            .contains("alice")
+    );
+    assert!(
+        instance
+            .run("doctor --root .")
             .ok()
             .contains("everybody is covered until")
     );
 
-    let health_is = |site: &LoginSite, wanted: &str| {
+    let health_is = |instance: &LoginInstance, wanted: &str| {
         wait_for(wanted, || {
-            site.monitored("/health")
+            instance
+                .monitor_replies("/health")
                 .iter()
                 .all(|reply| reply.contains(wanted))
         })
     };
-    let rename = |site: &LoginSite, [from, to]: [usize; 2]| match &site.postgres {
+    let rename = |instance: &LoginInstance, [from, to]: [usize; 2]| match &instance.postgres {
         Some(cluster) => {
             let names = ["meta", "rotated"];
             cluster.sql(
@@ -124,18 +132,18 @@ fn nothing_ordinary_stops_them_and_whoever_watches_knows() {
             );
         }
         None => {
-            let paths = [DATABASE, "rotated"].map(|name| site.path(name));
+            let paths = [DATABASE, "rotated"].map(|name| instance.path(name));
             fs::rename(&paths[from], &paths[to]).unwrap();
         }
     };
-    rename(&site, [0, 1]);
-    health_is(&site, "database");
-    site.log_in("alice", "pin").failed(1);
-    rename(&site, [1, 0]);
-    fs::remove_file(site.path("run/dta-login/login/verifier.sock")).unwrap();
-    health_is(&site, "200 OK");
+    rename(&instance, [0, 1]);
+    health_is(&instance, "database");
+    instance.log_in("alice", "pin").failed(1);
+    rename(&instance, [1, 0]);
+    fs::remove_file(instance.path("run/dta-login/login/verifier.sock")).unwrap();
+    health_is(&instance, "200 OK");
 
-    site.write(
+    instance.write(
         &format!("{ETC}/server-share"),
         &hex::encode(
             <mpin::MasterSecret>::random()
@@ -144,20 +152,21 @@ fn nothing_ordinary_stops_them_and_whoever_watches_knows() {
                 .to_compressed(),
         ),
     );
-    let good = site.read(&format!("{ETC}/portal.toml"));
-    site.configure("portal", "lisen = 1");
-    site.verifier
+    let good = instance.read(&format!("{ETC}/portal.toml"));
+    instance.configure("portal", "lisen = 1");
+    instance
+        .verifier
         .iter()
-        .chain(&site.portal)
+        .chain(&instance.portal)
         .for_each(|server| server.signal(Signal::HUP));
     let has_failed = |text: &String| {
         text.lines()
             .any(|line| line.starts_with("dta_reload_failed") && line.ends_with('1'))
     };
     wait_for("both to keep their configuration", || {
-        site.monitored("/metrics").iter().all(has_failed)
+        instance.monitor_replies("/metrics").iter().all(has_failed)
     });
-    let doctor = site.run("doctor --root .");
+    let doctor = instance.run("doctor --root .");
     assert!(
         doctor.code == 1
             && doctor.stdout.contains("is not the server share")
@@ -167,28 +176,28 @@ fn nothing_ordinary_stops_them_and_whoever_watches_knows() {
 
     let (ca, chain, key) = pki::certificates();
     for (file, text) in [("ca.pem", ca), ("tls.pem", chain), ("tls.key", key)] {
-        site.write(&format!("{ETC}/{file}"), &text);
+        instance.write(&format!("{ETC}/{file}"), &text);
     }
     // A certificate of another CA is loaded only on request.
-    site.write(&format!("{ETC}/portal.toml"), &good);
-    site.portal.as_ref().unwrap().signal(Signal::HUP);
+    instance.write(&format!("{ETC}/portal.toml"), &good);
+    instance.portal.as_ref().unwrap().signal(Signal::HUP);
     wait_for("the new certificate", || {
-        site.log_in("alice", "pin").code == 0
+        instance.log_in("alice", "pin").code == 0
     });
-    site.verifier = None;
+    instance.verifier = None;
     assert_eq!(
-        ["/", "/authorize"].map(|path| Visitor::of(&site).get(path).status),
+        ["/", "/authorize"].map(|path| TestPortalClient::new(&instance).get(path).status),
         [200, 503]
     );
 }
 
 #[test]
 fn a_reload_raises_the_portals_limit_and_names_a_new_state_directory() {
-    let mut site = LoginSite::prepare("http").running();
-    site.configure("portal", "max_connections_per_address = 2");
-    site.start_portal();
+    let mut instance = LoginInstance::prepare("http").running();
+    instance.configure("portal", "max_connections_per_address = 2");
+    instance.start_portal();
     let serves_ten = || {
-        let open = [(); 10].map(|()| TcpStream::connect(("127.0.0.1", site.port)).unwrap());
+        let open = [(); 10].map(|()| TcpStream::connect(("127.0.0.1", instance.port)).unwrap());
         open.iter().all(|mut one| {
             let request = b"GET /health HTTP/1.1\r\nhost: localhost\r\n\r\n";
             one.write_all(request).is_ok() && one.read_exact(&mut [0]).is_ok()
@@ -196,47 +205,58 @@ fn a_reload_raises_the_portals_limit_and_names_a_new_state_directory() {
     };
     assert!(!serves_ten());
 
-    site.configure("portal", "max_connections_per_address = 99");
-    site.configure("portal", "listen = '127.0.0.1:0'");
-    site.portal.as_ref().unwrap().reload_names("listen");
+    instance.configure("portal", "max_connections_per_address = 99");
+    instance.configure("portal", "listen = '127.0.0.1:0'");
+    instance
+        .portal
+        .as_ref()
+        .unwrap()
+        .reload_expecting_restart_for("listen");
     assert!(serves_ten());
 
     // Every reload names the key, until a restart.
-    site.configure("verifier", "state_dir = 'moved'");
+    instance.configure("verifier", "state_dir = 'moved'");
     for _ in 0..2 {
-        site.verifier.as_ref().unwrap().reload_names("state_dir");
+        instance
+            .verifier
+            .as_ref()
+            .unwrap()
+            .reload_expecting_restart_for("state_dir");
     }
-    site.run("user add alice").ok();
-    assert!(!site.path(ETC).join("moved").exists());
+    instance.run("user add alice").ok();
+    assert!(!instance.path(ETC).join("moved").exists());
 }
 
 #[test]
 fn each_service_of_a_login_that_is_down_fails_the_doctor() {
-    let mut site = LoginSite::start();
-    let fails = |site: &LoginSite, what: &str| {
-        let ran = site.run("doctor --root .");
+    let mut instance = LoginInstance::start();
+    let fails = |instance: &LoginInstance, what: &str| {
+        let output = instance.run("doctor --root .");
         let line = format!("FAIL service       {what}");
-        assert!(ran.code == 1 && ran.stdout.contains(&line), "{ran:?}");
+        assert!(
+            output.code == 1 && output.stdout.contains(&line),
+            "{output:?}"
+        );
     };
 
     let listen = format!("127.0.0.1:{}", free_port());
     let keys = format!(
         "listen = '{listen}'\nurl = 'http://{listen}'\nissuer = '{}'",
-        site.issuer
+        instance.issuer
     );
-    site.write(&format!("{ETC}/console.toml"), &keys);
-    site.configure("console", "verifier_socket = 'console.sock'");
-    let command = site.command(dta(), &format!("console --config {ETC}/console.toml"));
-    let mut console = Server::start(command, &site.path("console.log"));
+    instance.write(&format!("{ETC}/console.toml"), &keys);
+    instance.configure("console", "verifier_socket = 'console.sock'");
+    let command = instance.command(dta(), &format!("console --config {ETC}/console.toml"));
+    let mut console = ServerProcess::start(command, &instance.path("console.log"));
     console.wait_until("listening", || TcpStream::connect(&listen).is_ok());
-    site.run("doctor --root .").ok();
+    instance.run("doctor --root .").ok();
 
-    site.configure("console", "client_id = 'desk'");
-    console.reload_names("client_id");
+    instance.configure("console", "client_id = 'desk'");
+    console.reload_expecting_restart_for("client_id");
     drop(console);
-    fails(&site, "no console answers");
-    site.portal = None;
-    fails(&site, "no portal answers");
-    site.verifier.take().unwrap().terminate();
-    fails(&site, "the verifier is not running");
+    fails(&instance, "no console answers");
+    instance.portal = None;
+    fails(&instance, "no portal answers");
+    instance.verifier.take().unwrap().terminate();
+    fails(&instance, "the verifier is not running");
 }

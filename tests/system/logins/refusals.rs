@@ -6,54 +6,60 @@ use std::os::unix::fs::PermissionsExt;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 
-use super::stock::serve_stock_clients;
-use crate::common::login_site::LoginSite;
-use crate::common::visitor::Visitor;
+use super::miracl::serve_miracl_clients;
+use crate::common::login_instance::LoginInstance;
+use crate::common::portal_client::TestPortalClient;
 
 const SOCKETS: &str = "run/dta-login/login";
 const CONSOLE: &str = "client_id=console&redirect_uri=https://console.example/";
 
 /// Restarts the verifier with a help desk of the group `staff` and further `keys`. Returns the secret of its console.
-fn open_help_desk(site: &mut LoginSite, keys: &str) -> String {
-    let secret = site.app("console --redirect https://console.example/");
-    let socket = site.path(SOCKETS).join("operator.sock");
-    site.configure("verifier", &format!("operator_socket = {socket:?}"));
-    site.configure(
+fn open_help_desk(instance: &mut LoginInstance, keys: &str) -> String {
+    let secret = instance.add_app("console --redirect https://console.example/");
+    let socket = instance.path(SOCKETS).join("operator.sock");
+    instance.configure("verifier", &format!("operator_socket = {socket:?}"));
+    instance.configure(
         "verifier",
         &format!("[help_desk]\ngroup = 'staff'\napplication = 'console'\n{keys}"),
     );
-    site.start_verifier();
+    instance.start_verifier();
     secret
 }
 
 /// Posts `body` to a socket of the verifier. Returns `ANSWER:STATUS`, with the status `000` if the verifier hangs up.
-fn post(site: &LoginSite, uid: Option<u32>, socket: &str, token: &str, body: &Value) -> String {
+fn post(
+    instance: &LoginInstance,
+    uid: Option<u32>,
+    socket: &str,
+    token: &str,
+    body: &Value,
+) -> String {
     let user = String::from_iter(
         uid.map(|uid| format!("setpriv --reuid {uid} --regid {uid} --clear-groups")),
     );
     let line = format!(
         "{user} curl -qs --noproxy * -w :%{{http_code}} --unix-socket {socket} --oauth2-bearer {token} -d {body} http://localhost/"
     );
-    let ran = site
+    let output = instance
         .command("env", &line)
-        .current_dir(site.path(SOCKETS))
+        .current_dir(instance.path(SOCKETS))
         .output();
-    String::from_utf8(ran.unwrap().stdout).unwrap()
+    String::from_utf8(output.unwrap().stdout).unwrap()
 }
 
 #[test]
 fn a_foreign_user_is_turned_away_at_each_socket_of_the_verifier() {
-    let mut site = LoginSite::start();
-    site.configure("verifier", "portal_users = ['47110']");
-    open_help_desk(&mut site, "users = ['47111']");
+    let mut instance = LoginInstance::start();
+    instance.configure("verifier", "portal_users = ['47110']");
+    open_help_desk(&mut instance, "users = ['47111']");
 
     // The files let everybody in, so that only the verifier's own check is left.
     let sockets = ["verifier.sock", "console.sock", "operator.sock"];
     let set_mode =
         |path, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
-    set_mode(site.path(SOCKETS), 0o755);
+    set_mode(instance.path(SOCKETS), 0o755);
     for socket in sockets {
-        set_mode(site.path(SOCKETS).join(socket), 0o666);
+        set_mode(instance.path(SOCKETS).join(socket), 0o666);
     }
 
     for (uid, expected) in [
@@ -62,17 +68,17 @@ fn a_foreign_user_is_turned_away_at_each_socket_of_the_verifier() {
         (47_111, [false, true, false]),
     ] {
         let answers =
-            sockets.map(|socket| post(&site, Some(uid), socket, "none", &json!({})) != ":000");
+            sockets.map(|socket| post(&instance, Some(uid), socket, "none", &json!({})) != ":000");
         assert_eq!(answers, expected, "uid {uid}");
     }
 }
 
 #[test]
 fn the_consoles_socket_shows_nothing_beyond_the_role_that_the_verifier_knows() {
-    let mut site = LoginSite::start();
-    let secret = open_help_desk(&mut site, "admin_group = 'root'");
-    site.enrolled("hedy");
-    let mut browser = Visitor::of(&site);
+    let mut instance = LoginInstance::start();
+    let secret = open_help_desk(&mut instance, "admin_group = 'root'");
+    instance.add_enrolled_user("hedy");
+    let mut browser = TestPortalClient::new(&instance);
     browser.sign_in("hedy");
     let back = browser.get(&format!(
         "/authorize?{CONSOLE}&response_type=code&scope=openid"
@@ -97,18 +103,18 @@ fn the_consoles_socket_shows_nothing_beyond_the_role_that_the_verifier_knows() {
             "only an administrator can do this:409",
         ),
     ] {
-        let answer = post(&site, None, "console.sock", token, &sent);
+        let answer = post(&instance, None, "console.sock", token, &sent);
         assert!(answer.ends_with(ending), "{sent}: {answer}");
     }
 }
 
 #[test]
 fn each_endpoint_checks_its_callers_secret_method_origin_and_cookie() {
-    let site = LoginSite::start();
-    serve_stock_clients(&site);
-    let secret = site.app("bank --stock --redirect https://bank.example/");
-    site.app("plain --redirect https://plain.example/");
-    let mut visitor = Visitor::of(&site);
+    let instance = LoginInstance::start();
+    serve_miracl_clients(&instance);
+    let secret = instance.add_app("bank --stock --redirect https://bank.example/");
+    instance.add_app("plain --redirect https://plain.example/");
+    let mut visitor = TestPortalClient::new(&instance);
 
     for path in [
         "/token",
@@ -144,7 +150,7 @@ fn each_endpoint_checks_its_callers_secret_method_origin_and_cookie() {
         );
     }
 
-    site.enrolled("alice");
+    instance.add_enrolled_user("alice");
     visitor.sign_in("alice");
     let by_get = visitor.send(
         "GET /api/sign-out",

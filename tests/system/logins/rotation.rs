@@ -3,11 +3,11 @@
 use serde_json::json;
 
 use crate::common::Dta;
-use crate::common::login_site::{ETC, LoginSite};
+use crate::common::login_instance::{ETC, LoginInstance};
 use crate::common::process::wait_for;
 
 /// Rotates at these D-TAs, and writes `KEY.toml`, which pins only the new keys.
-pub(super) fn rotate(site: &LoginSite, dtas: &[&Dta], key: &str) {
+pub(super) fn rotate(instance: &LoginInstance, dtas: &[&Dta], key: &str) {
     let mut file: toml::Table = "key_file = 'customer.key'".parse().unwrap();
     let section = |dta: &&Dta| {
         let mut printed: toml::Table = dta
@@ -33,20 +33,24 @@ pub(super) fn rotate(site: &LoginSite, dtas: &[&Dta], key: &str) {
         "dta".to_owned(),
         Vec::from_iter(dtas.iter().map(section)).into(),
     );
-    site.write(&format!("{key}.toml"), &file.to_string());
+    instance.write(&format!("{key}.toml"), &file.to_string());
 }
 
 /// Fetches the server share of `KEY.toml`, and makes today's key the previous one.
-pub(super) fn configure(site: &LoginSite, key: &str, new_pin: bool) {
+pub(super) fn configure(instance: &LoginInstance, key: &str, new_pin: bool) {
     wait_for("the new key", || {
-        site.run(&format!(
-            "request server-share --config {key}.toml --out {key}.share"
-        ))
-        .code
+        instance
+            .run(&format!(
+                "request server-share --config {key}.toml --out {key}.share"
+            ))
+            .code
             == 0
     });
-    let old: toml::Table = site.read(&format!("{ETC}/verifier.toml")).parse().unwrap();
-    site.configure(
+    let old: toml::Table = instance
+        .read(&format!("{ETC}/verifier.toml"))
+        .parse()
+        .unwrap();
+    instance.configure(
         "verifier",
         &format!(
             "customer = '../../../{key}.toml'\nserver_share = '../../../{key}.share'\n\
@@ -58,41 +62,42 @@ pub(super) fn configure(site: &LoginSite, key: &str, new_pin: bool) {
 
 /// The user's device is under the previous key, and then under the new one.
 #[track_caller]
-pub(super) fn moves(site: &LoginSite, name: &str) {
+pub(super) fn assert_device_moves(instance: &LoginInstance, name: &str) {
     let left = || {
-        site.json("user status")["devices_to_move"]
+        instance.json("user status")["devices_to_move"]
             .as_u64()
             .unwrap()
     };
     let before = left();
     for _ in 0..2 {
-        site.log_in(name, "pin").ok();
+        instance.log_in(name, "pin").ok();
         assert_eq!(left(), before - 1);
     }
 }
 
 #[test]
 fn a_device_moves_at_its_next_login_unless_a_d_ta_is_away() {
-    let mut site = LoginSite::start();
-    site.enrolled("ann");
-    site.enrolled("ben");
-    let copy = site.read("ann.device");
-    rotate(&site, &[&site.dtas[0], &site.dtas[1]], "k2");
-    configure(&site, "k2", false);
-    site.start_verifier();
+    let mut instance = LoginInstance::start();
+    instance.add_enrolled_user("ann");
+    instance.add_enrolled_user("ben");
+    let copy = instance.read("ann.device");
+    rotate(&instance, &[&instance.dtas[0], &instance.dtas[1]], "k2");
+    configure(&instance, "k2", false);
+    instance.start_verifier();
     assert!(
-        site.run("user status")
+        instance
+            .run("user status")
             .ok()
             .contains("old key   2 devices of 2 users; they can move until 2999")
     );
-    moves(&site, "ann");
+    assert_device_moves(&instance, "ann");
 
     let file = format!("{ETC}/verifier.toml");
-    let settings = site.read(&file);
+    let settings = instance.read(&file);
     for (year, state) in [("2020", "cannot move"), ("2999", "old key")] {
-        site.write(&file, &settings.replace("2999-", &format!("{year}-")));
-        site.start_verifier();
-        let list = site.run("user list").ok();
+        instance.write(&file, &settings.replace("2999-", &format!("{year}-")));
+        instance.start_verifier();
+        let list = instance.run("user list").ok();
         assert!(list.contains(&format!("{:<24} 1 device", "ann")), "{list}");
         assert!(
             list.contains(&format!("{:<24} {state:<11} ", "ben")),
@@ -100,31 +105,32 @@ fn a_device_moves_at_its_next_login_unless_a_d_ta_is_away() {
         );
     }
 
-    site.write("copy.device", &copy);
-    assert!(site.log_in("copy", "pin").failed(4).contains("removed"));
+    instance.write("copy.device", &copy);
+    assert!(instance.log_in("copy", "pin").failed(4).contains("removed"));
 
-    site.dtas[1].proxy = None;
-    site.log_in("ben", "pin").ok();
-    assert_eq!(site.json("user status")["users_to_move"], json!(1));
+    instance.dtas[1].proxy = None;
+    instance.log_in("ben", "pin").ok();
+    assert_eq!(instance.json("user status")["users_to_move"], json!(1));
 
     // Nobody is asked for a new PIN that could not be set up. This file would fail if it were read.
     let with_new_pin = settings.replace("new_pin = false", "new_pin = true");
-    site.write(&file, &with_new_pin);
-    site.start_verifier();
-    let kept = site.run("device login --device ben.device --pin-file pin --new-pin-file missing");
+    instance.write(&file, &with_new_pin);
+    instance.start_verifier();
+    let kept =
+        instance.run("device login --device ben.device --pin-file pin --new-pin-file missing");
     assert!(kept.stderr.contains("another time"), "{kept:?}");
     kept.ok();
-    site.write(&file, &settings);
+    instance.write(&file, &settings);
 
-    site.dtas[1].start_proxy();
-    site.start_verifier();
-    moves(&site, "ben");
+    instance.dtas[1].start_proxy();
+    instance.start_verifier();
+    assert_device_moves(&instance, "ben");
 
-    for dta in &site.dtas {
+    for dta in &instance.dtas {
         dta.operator("customer retire login k1 --yes k1").ok();
     }
-    site.write(&file, &site.read(&file).replace("2999", "2020"));
-    site.start_verifier();
-    site.log_in("ann", "pin").ok();
-    assert!(!site.run("user status").ok().contains("old key"));
+    instance.write(&file, &instance.read(&file).replace("2999", "2020"));
+    instance.start_verifier();
+    instance.log_in("ann", "pin").ok();
+    assert!(!instance.run("user status").ok().contains("old key"));
 }

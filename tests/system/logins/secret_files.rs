@@ -1,18 +1,19 @@
 //! Secret files that more people can use than must.
 
-use crate::common::login_site::{ETC, LoginSite};
-use crate::common::process::{Ran, dta};
-use crate::common::typed::says;
+use crate::common::login_instance::{ETC, LoginInstance};
+use crate::common::process::{CommandOutput, dta};
+use crate::common::shell_commands::assert_contains;
 
 #[test]
 fn a_new_login_refuses_each_secret_that_a_group_can_change_and_doctor_names_it() {
-    let site = LoginSite::prepare("http");
-    site.set_up("").ok();
+    let instance = LoginInstance::prepare("http");
+    instance.set_up("").ok();
     let shell = |line: &str| {
-        Ran::from(
-            site.command("sh", "-ec")
+        CommandOutput::from(
+            instance
+                .command("sh", "-ec")
                 .arg(line)
-                .current_dir(site.path(ETC))
+                .current_dir(instance.path(ETC))
                 .output()
                 .unwrap(),
         )
@@ -25,13 +26,13 @@ fn a_new_login_refuses_each_secret_that_a_group_can_change_and_doctor_names_it()
             dta().display()
         );
         let refused = shell(&line).failed(4);
-        says(&refused, file);
-        says(&refused, "its group can read or change it");
-        says(
+        assert_contains(&refused, file);
+        assert_contains(&refused, "its group can read or change it");
+        assert_contains(
             shell(&format!(
                 "'{}' doctor --root {}",
                 dta().display(),
-                site.path("").display()
+                instance.path("").display()
             ))
             .stdout,
             "contains a secret",

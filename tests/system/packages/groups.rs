@@ -5,10 +5,10 @@ use serde_json::Value;
 
 use super::{login, sh};
 use crate::common::Dta;
-use crate::common::customer::{Customer, new_identity};
-use crate::common::evil_proxy::{EvilProxy, Mischief};
-use crate::common::process::Ran;
-use crate::common::typed::says;
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::evil_proxy::{EvilProxy, ProxyBehaviour};
+use crate::common::process::CommandOutput;
+use crate::common::shell_commands::assert_contains;
 
 const DRIVERS: [&str; 2] = [
     "env COMPILED_WASM=$PWD/compiled PYTHONPATH=$ROOT/clients/python/src $ROOT/target/clients/bin/python -B $ROOT/clients/python/tests/drive.py",
@@ -20,9 +20,9 @@ const POLICY: &str = "permit_window_days = 3
 per_minute = 1000
 burst = 1000";
 
-struct Group {
+struct PackageGroupFixture {
     dtas: [Dta; 3],
-    customer: Customer,
+    customer: TestCustomer,
     tomorrow: String,
     /// The drivers' call for a client share, the server share and a permit.
     everything: String,
@@ -30,11 +30,11 @@ struct Group {
     expected: String,
 }
 
-impl Group {
+impl PackageGroupFixture {
     /// The split is left unfinished, so each member still serves its own key `k1`.
     fn from_two_dtas() -> Self {
         let dtas = ["east", "north", "west"].map(Dta::unlocked);
-        let customer = Customer::of(&[&dtas[0], &dtas[1]], "acme");
+        let customer = TestCustomer::register(&[&dtas[0], &dtas[1]], "acme");
         let west = customer.section(&dtas[2]);
         for dta in &dtas {
             let script =
@@ -70,7 +70,7 @@ impl Group {
 
     /// Runs both drivers, with `customer.toml` passed through the filter `edit`. No call times out, so a driver that
     /// waits for a frozen member, even to exit, is ended by `timeout`.
-    fn both_with(&self, edit: &str, call: &str) -> [Ran; 2] {
+    fn both_with(&self, edit: &str, call: &str) -> [CommandOutput; 2] {
         let here = &self.customer.path(".");
         let script = format!(
             "{{ printf '%s_seconds = 3600\\n' timeout deadline; grep -v _seconds customer.toml; }} | {edit} >used.toml"
@@ -84,19 +84,19 @@ impl Group {
         })
     }
 
-    fn both(&self, call: &str) -> [Ran; 2] {
+    fn both(&self, call: &str) -> [CommandOutput; 2] {
         self.both_with("cat", call)
     }
 
     /// Both get everything, and name this member and no other.
     #[track_caller]
     fn do_without(&self, dta: &Dta, edit: &str) {
-        for ran in self.both_with(edit, &self.everything) {
-            let said = ran.ok();
-            let (shares, named) = said.split_once("without ").expect(&said);
+        for output in self.both_with(edit, &self.everything) {
+            let printed = output.ok();
+            let (shares, named) = printed.split_once("without ").expect(&printed);
             assert_eq!(shares, self.expected);
-            assert!(named.starts_with(&format!("{}: ", dta.name)), "{said}");
-            assert_eq!(named.lines().count(), 1, "{said}");
+            assert!(named.starts_with(&format!("{}: ", dta.name)), "{printed}");
+            assert_eq!(named.lines().count(), 1, "{printed}");
         }
     }
 
@@ -121,10 +121,10 @@ impl Group {
         // East signs its replies, but issues with its old key.
         let wrong_key = "sed '0,/keys.k2/s//keys.k1/'";
         self.do_without(&self.dtas[0], wrong_key);
-        for ran in self.both_with("sed '/^number = 3/,$!s/keys.k2/keys.k1/'", &self.everything) {
-            let said = ran.failed(1);
-            says(&said, "Unverified: D-TA east");
-            says(&said, "commitment");
+        for output in self.both_with("sed '/^number = 3/,$!s/keys.k2/keys.k1/'", &self.everything) {
+            let printed = output.failed(1);
+            assert_contains(&printed, "Unverified: D-TA east");
+            assert_contains(&printed, "commitment");
         }
     }
 
@@ -137,23 +137,23 @@ impl Group {
     fn a_revocation_needs_two_parties(&self) {
         let lost = new_identity();
         self.while_frozen(&[0], || {
-            let said = self.both(&format!("revoke {lost}")).map(Ran::ok);
+            let printed = self.both(&format!("revoke {lost}")).map(CommandOutput::ok);
             let again = self
                 .customer
                 .request(&format!("revoke --identity {lost:?} --json"));
             let again: Value = serde_json::from_str(&again.ok()).unwrap();
             let day = again["in_force_from"].as_str().unwrap();
-            for said in said {
+            for printed in printed {
                 assert_eq!(
-                    said,
+                    printed,
                     format!("east lacks it: has not answered yet\n{day}\n")
                 );
             }
         });
         // One member's word ends a request, though the others never answer.
         self.while_frozen(&[0, 1], || {
-            for ran in self.both(&format!("permits {} {lost}", self.tomorrow)) {
-                assert_eq!(ran.ok(), "revoked at west\n");
+            for output in self.both(&format!("permits {} {lost}", self.tomorrow)) {
+                assert_eq!(output.ok(), "revoked at west\n");
             }
         });
     }
@@ -181,24 +181,24 @@ impl Group {
             ("sed '0,/\"RO\"/s//\"NU\"/'", "have the same suite"),
             (together, "cannot be used with [group]"),
         ] {
-            for ran in self.both_with(edit, &self.everything) {
-                let said = ran.failed(1);
-                says(&said, "ConfigError: ");
-                says(&said, reason);
+            for output in self.both_with(edit, &self.everything) {
+                let printed = output.failed(1);
+                assert_contains(&printed, "ConfigError: ");
+                assert_contains(&printed, reason);
             }
-            let said = self
+            let printed = self
                 .customer
                 .sh("dta request key --config used.toml")
                 .failed(2);
-            says(Vec::from_iter(said.split_whitespace()).join(" "), reason);
+            assert_contains(Vec::from_iter(printed.split_whitespace()).join(" "), reason);
         }
     }
 
     fn parts_are_never_added(&self) {
-        for ran in self.both_with("sed '/^number = /d; /^.group/,$d'", &self.everything) {
-            assert_eq!(ran.stdout, "");
-            says(
-                ran.failed(1),
+        for output in self.both_with("sed '/^number = /d; /^.group/,$d'", &self.everything) {
+            assert_eq!(output.stdout, "");
+            assert_contains(
+                output.failed(1),
                 "ConfigError: D-TA east: it is a member of a group, but customer.toml has no [group]",
             );
         }
@@ -218,7 +218,7 @@ impl Group {
     fn the_example_site_refuses_it(&self) {
         let script =
             "timeout 120 node $ROOT/docs/examples/browser/server.mjs customer.toml alice 0";
-        says(
+        assert_contains(
             sh(&self.customer.path("."), script).failed(2),
             "describes a group",
         );
@@ -233,8 +233,8 @@ impl Group {
     }
 
     fn a_forged_reply_is_left_out(&mut self) -> EvilProxy {
-        let evil = EvilProxy::of(&mut self.dtas[2]);
-        evil.begin(Mischief::ChangeReply(Box::new(|reply| {
+        let evil = EvilProxy::replacing(&mut self.dtas[2]);
+        evil.set_behaviour(ProxyBehaviour::ChangeReply(Box::new(|reply| {
             drop(reply.headers_mut().remove("signature"));
         })));
         self.do_without(&self.dtas[2], "cat");
@@ -244,23 +244,23 @@ impl Group {
     /// West's replies are already forged.
     fn one_party_is_not_enough(&self) {
         self.dtas[1].sh("dta lock").ok();
-        for ran in self.both(&self.everything) {
-            says(ran.failed(1), "Refused: D-TA north: it is locked");
+        for output in self.both(&self.everything) {
+            assert_contains(output.failed(1), "Refused: D-TA north: it is locked");
         }
-        for ran in self.both(&format!("revoke {}", new_identity())) {
-            says(&ran.stdout, "north lacks it: it is locked");
-            says(
-                &ran.stdout,
+        for output in self.both(&format!("revoke {}", new_identity())) {
+            assert_contains(&output.stdout, "north lacks it: it is locked");
+            assert_contains(
+                &output.stdout,
                 "west lacks it: its reply, with status 200, is not signed",
             );
-            says(ran.failed(1), "Refused: D-TA north: it is locked");
+            assert_contains(output.failed(1), "Refused: D-TA north: it is locked");
         }
     }
 }
 
 #[test]
 fn both_packages_need_only_two_members_of_a_group_and_name_the_third() {
-    let mut group = Group::from_two_dtas();
+    let mut group = PackageGroupFixture::from_two_dtas();
     group.any_member_may_be_frozen();
     group.a_wrong_share_is_left_out();
     group.logs_in_with_a_member_away();

@@ -4,14 +4,14 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::Stdio;
 
-use mpin::server::{Login, PermitPolicy, Verifier};
-use mpin::{Challenge, Claim, Day, KnowledgeProof, LoginPoint, ServerShare, Suite};
+use mpin::server::{LoginVerdict, MpinVerifier, PermitPolicy};
+use mpin::{ChallengeScalar, Day, IdentityClaim, KnowledgeProof, LoginPoint, ServerShare, Suite};
 use rustix::process::Signal;
 use serde_json::Value;
 
 use super::{command, sh};
 use crate::common::Dta;
-use crate::common::customer::Customer;
+use crate::common::customer::TestCustomer;
 use crate::common::process::chromium;
 
 /// Installs both packages and the example beside the customer's files.
@@ -24,14 +24,14 @@ pub(super) fn install(here: &Path) {
     sh(here, script).ok();
 }
 
-pub(super) fn verifier_of(customer: &Customer) -> Verifier {
+pub(super) fn verifier_of(customer: &TestCustomer) -> MpinVerifier {
     let share = customer.sh("dta request server-share --raw").ok();
     let share = ServerShare::from_compressed(&hex::decode(share.trim()).unwrap()).unwrap();
-    Verifier::new(share, PermitPolicy::Required)
+    MpinVerifier::new(share, PermitPolicy::Required)
 }
 
 /// The verdict of a server in Rust on all the messages of one login.
-pub(super) fn verdict(verifier: &Verifier, login: &Value) -> Login {
+pub(super) fn verdict(verifier: &MpinVerifier, login: &Value) -> LoginVerdict {
     let text = |name: &str| login[name].as_str().unwrap();
     let bytes = |name: &str| hex::decode(text(name)).unwrap();
     let point = |name: &str| LoginPoint::from_compressed(&bytes(name)).unwrap();
@@ -45,8 +45,8 @@ pub(super) fn verdict(verifier: &Verifier, login: &Value) -> Login {
     ));
 
     let day = Day::new(login["day"].as_u64().unwrap().try_into().unwrap());
-    let claim = Claim::with_permit(Suite::Ro, &text("identity").parse().unwrap(), day);
-    let y = Challenge::from_be_bytes(&bytes("y").try_into().unwrap()).unwrap();
+    let claim = IdentityClaim::with_permit(Suite::Ro, &text("identity").parse().unwrap(), day);
+    let y = ChallengeScalar::from_be_bytes(&bytes("y").try_into().unwrap()).unwrap();
     let pending = verifier.open_with(&claim, day, point("u"), y).unwrap();
 
     let proof = KnowledgeProof::from_bytes(&bytes("proof")).unwrap();
@@ -57,7 +57,7 @@ pub(super) fn verdict(verifier: &Verifier, login: &Value) -> Login {
 }
 
 /// The name that each package stores for the customer's master keys.
-pub(super) fn key_names(customer: &Customer) -> String {
+pub(super) fn key_names(customer: &TestCustomer) -> String {
     let script = r#"node --input-type=module -e "import { Client } from '$ROOT/clients/javascript/src/index.js';
 const store = { get() {}, set: console.log, take() {}, increment() {} };
 await (await new Client().loginServer(store)).nameKey();"
@@ -71,13 +71,13 @@ Client().login_server(Mock(get={}.get, set=print)).name_key()""#;
 }
 
 /// Runs `story.mjs`, and is its device and its server in Rust.
-pub(super) fn the_example_works_with_both_servers(customer: &Customer) {
+pub(super) fn the_example_works_with_both_servers(customer: &TestCustomer) {
     let here = customer.path(".");
     install(&here);
     let verifier = verifier_of(customer);
 
     converse(&here, "story.mjs", |line| match line.split_once(' ') {
-        Some(("device", request)) => hex::encode(page::answer(request.as_bytes()).unwrap()),
+        Some(("device", request)) => hex::encode(page::handle_request(request.as_bytes()).unwrap()),
         Some(("server", login)) => format!("{:?}", verdict(&verifier, &login.parse().unwrap())),
         _ => panic!("the story says: {line}"),
     });
@@ -109,13 +109,13 @@ fn converse(here: &Path, script: &str, mut answer: impl FnMut(&str) -> String) {
 #[test]
 fn logins_survive_outages_midnights_and_new_keys() {
     let mut dtas = ["east", "west"].map(|name| {
-        let mut dta = Dta::found(name, 2, 3);
+        let mut dta = Dta::initialise(name, 2, 3);
         dta.set_clock(0);
         dta.start();
         dta.unlock(&[1, 2]);
         dta
     });
-    let customer = Customer::of(&dtas.each_ref(), "acme");
+    let customer = TestCustomer::register(&dtas.each_ref(), "acme");
     let here = customer.path(".");
     install(&here);
 
@@ -152,7 +152,7 @@ fn logins_survive_outages_midnights_and_new_keys() {
 #[ignore = "downloads Vite and esbuild; make test-long runs it"]
 fn the_browser_entry_works_under_vite_and_esbuild() {
     let dtas = ["east", "west"].map(Dta::unlocked);
-    let customer = Customer::of(&dtas.each_ref(), "acme");
+    let customer = TestCustomer::register(&dtas.each_ref(), "acme");
     let here = customer.path(".");
     install(&here);
 

@@ -11,17 +11,19 @@ use std::process::Command;
 
 use test_support::full_disk::on_a_full_disk;
 
-use crate::common::customer::{Customer, new_identity};
-use crate::common::evil_proxy::{EvilProxy, Mischief};
-use crate::common::http::Connection;
-use crate::common::process::{Ran, wait_for};
-use crate::common::typed::{before_and_after_sudo, on_a_read_only_disk, says, shell, with_sudo};
-use crate::common::watched::append;
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::evil_proxy::{EvilProxy, ProxyBehaviour};
+use crate::common::http::HttpsConnection;
+use crate::common::monitored_dta::append;
+use crate::common::process::{CommandOutput, wait_for};
+use crate::common::shell_commands::{
+    assert_contains, before_and_after_sudo, on_a_read_only_disk, shell, with_sudo,
+};
 use crate::common::{Dta, write_private};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-struct Package {
+struct ClientPackage {
     folder: &'static str,
     ending: &'static str,
     /// Installs from the folder, and from a git URL. `packaging/scripts/clients.sh` installs the dependencies.
@@ -29,7 +31,7 @@ struct Package {
     program: &'static str,
 }
 
-const PYTHON: Package = Package {
+const PYTHON: ClientPackage = ClientPackage {
     folder: "python",
     ending: "py",
     install: [
@@ -39,7 +41,7 @@ const PYTHON: Package = Package {
     program: "PYTHONPATH=lib $ROOT/target/clients/bin/python",
 };
 
-const JAVASCRIPT: Package = Package {
+const JAVASCRIPT: ClientPackage = ClientPackage {
     folder: "javascript",
     ending: "mjs",
     install: [
@@ -49,7 +51,7 @@ const JAVASCRIPT: Package = Package {
     program: "node",
 };
 
-fn sh(directory: &Path, script: &str) -> Ran {
+fn sh(directory: &Path, script: &str) -> CommandOutput {
     command(directory, script).output().unwrap().into()
 }
 
@@ -76,18 +78,18 @@ fn root_without_spaces() -> String {
 }
 
 /// A developer with a package, and the D-TAs of that customer.
-struct Developer {
-    package: Package,
+struct PackageFixture {
+    package: ClientPackage,
     dtas: [Dta; 2],
-    customer: Customer,
+    customer: TestCustomer,
 }
 
-impl Developer {
-    fn installs(package: Package) -> Self {
+impl PackageFixture {
+    fn installs(package: ClientPackage) -> Self {
         let dtas = ["east", "west"].map(Dta::unlocked);
-        let customer = Customer::of(&dtas.each_ref(), "acme");
+        let customer = TestCustomer::register(&dtas.each_ref(), "acme");
         let here = customer.path(".");
-        let Package {
+        let ClientPackage {
             folder,
             ending,
             program,
@@ -105,7 +107,7 @@ impl Developer {
             .unwrap();
         write_private(&here.join(format!("first.{ending}")), example);
         for install in package.install {
-            says(
+            assert_contains(
                 sh(&here, &format!("{install}; {program} first.{ending}")).ok(),
                 "a client share of 48 bytes\na permit for 2",
             );
@@ -118,8 +120,8 @@ impl Developer {
     }
 
     /// With `customer.toml` passed through the filter `edit`.
-    fn calls_with(&self, edit: &str, call: &str) -> Ran {
-        let Package {
+    fn calls_with(&self, edit: &str, call: &str) -> CommandOutput {
+        let ClientPackage {
             program, ending, ..
         } = self.package;
         sh(
@@ -128,7 +130,7 @@ impl Developer {
         )
     }
 
-    fn calls(&self, call: &str) -> Ran {
+    fn calls(&self, call: &str) -> CommandOutput {
         self.calls_with("cat", call)
     }
 
@@ -191,7 +193,7 @@ impl Developer {
     }
 
     fn checks_logins_with_a_key_from_memory(self) -> Self {
-        let Package {
+        let ClientPackage {
             program, ending, ..
         } = self.package;
         let script = format!(
@@ -224,23 +226,23 @@ print(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).dec
     }
 
     fn leaves_notes_and_evidence(mut self) -> Self {
-        self.dtas.iter().for_each(Dta::sign_all);
+        self.dtas.iter().for_each(Dta::wait_for_checkpoint);
         let statement: serde_json::Value =
             self.customer.request("log --json").ok().parse().unwrap();
         assert_eq!(statement["dtas"][0]["cannot_tell"], serde_json::json!({}));
         let call = format!("client-share {}", new_identity());
         self.dtas[0].snapshot();
         self.dtas[0].unlock(&[1, 2]);
-        self.dtas[0].sign_all();
+        self.dtas[0].wait_for_checkpoint();
         self.calls(&call).ok();
         self.dtas[0].fork();
         // The package cannot tell, but sets the old checkpoint aside.
         for _ in 0..2 {
             self.calls(&call).ok();
-            self.dtas[0].sign_all();
+            self.dtas[0].wait_for_checkpoint();
         }
         self.customer.request("log").failed(4);
-        says(self.calls(&call).failed(1), "its log was rewritten");
+        assert_contains(self.calls(&call).failed(1), "its log was rewritten");
         self.customer
             .sh("dta request accept-log --dta east --yes --without-reason")
             .ok();
@@ -248,7 +250,7 @@ print(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).dec
     }
 
     fn command(&self, call: &str) -> String {
-        let Package {
+        let ClientPackage {
             program, ending, ..
         } = self.package;
         format!("{program} drive.{ending} customer.toml {call}")
@@ -268,12 +270,12 @@ print(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).dec
 
     fn revokes_on_a_read_only_disk(self) -> Self {
         self.calls(&format!("client-share {}", new_identity())).ok();
-        self.dtas.iter().for_each(Dta::sign_all);
+        self.dtas.iter().for_each(Dta::wait_for_checkpoint);
 
         let lost = new_identity();
         let script = on_a_read_only_disk("seen", &self.command(&format!("revoke {lost}")));
         let revoked = sh(&self.customer.path("."), &script);
-        says(&revoked.stderr, "so a rollback may go unnoticed");
+        assert_contains(&revoked.stderr, "so a rollback may go unnoticed");
         revoked.ok();
 
         let permits = format!("permits {} {lost}", self.tomorrow());
@@ -282,7 +284,7 @@ print(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).dec
     }
 
     /// Makes a call while the disk of `seen` is full, and then runs `more` there.
-    fn calls_on_a_full_disk(&self, call: &str, more: &str) -> Ran {
+    fn calls_on_a_full_disk(&self, call: &str, more: &str) -> CommandOutput {
         let script = format!("{}; {more}", self.command(call));
         sh(&self.customer.path("."), &on_a_full_disk("seen", &script))
     }
@@ -290,7 +292,7 @@ print(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).dec
     /// So does `dta request`. Both leave the saved checkpoints as they were.
     fn revokes_on_a_full_disk(self) -> Self {
         self.calls(&format!("client-share {}", new_identity())).ok();
-        self.dtas.iter().for_each(Dta::sign_all);
+        self.dtas.iter().for_each(Dta::wait_for_checkpoint);
         let one = new_identity();
         let other = new_identity();
         let more = format!(
@@ -312,11 +314,11 @@ print(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).dec
         for _ in 0..5 {
             self.customer.client_share(&self.dtas[1], &new_identity());
         }
-        self.dtas[1].sign_all();
+        self.dtas[1].wait_for_checkpoint();
         self.calls(&call).ok();
-        self.dtas[1].put_the_snapshot_back();
-        self.dtas[1].unlock_anew();
-        says(
+        self.dtas[1].restore_snapshot();
+        self.dtas[1].unlock_accepting_any_log();
+        assert_contains(
             self.calls_on_a_full_disk(&call, "").failed(1),
             "its state was rolled back",
         );
@@ -335,39 +337,41 @@ print(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).dec
             )
         };
         for (call, _) in self.issuing() {
-            let said = self.calls_with(&mixed("commitment"), &call).failed(1);
-            says(&said, "Unverified: D-TA east");
-            says(&said, "commitment");
+            let printed = self.calls_with(&mixed("commitment"), &call).failed(1);
+            assert_contains(&printed, "Unverified: D-TA east");
+            assert_contains(&printed, "commitment");
         }
         let call = &format!("client-share {}", new_identity());
-        says(
+        assert_contains(
             self.calls_with(&mixed("node_key"), call).failed(1),
             "no pinned node key",
         );
-        says(
+        assert_contains(
             self.calls_with("sed s/^url/uri/", call).failed(1),
             "unknown key uri",
         );
-        says(
+        assert_contains(
             self.calls("server-share k2").failed(1),
             "ConfigError: D-TA east: pass key",
         );
 
-        let evil = EvilProxy::of(&mut self.dtas[1]);
+        let evil = EvilProxy::replacing(&mut self.dtas[1]);
         self.calls(call).ok();
-        evil.begin(Mischief::AnswerWith(evil.seen().pop().unwrap().1));
-        says(
+        evil.set_behaviour(ProxyBehaviour::AnswerWith(
+            evil.take_exchanges().pop().unwrap().1,
+        ));
+        assert_contains(
             self.calls(call).failed(1),
             "the signature of its reply is invalid",
         );
-        evil.begin(Mischief::ChangeReply(Box::new(|reply| {
+        evil.set_behaviour(ProxyBehaviour::ChangeReply(Box::new(|reply| {
             drop(reply.headers_mut().remove("signature"))
         })));
-        says(self.calls(call).failed(1), "is not signed");
+        assert_contains(self.calls(call).failed(1), "is not signed");
         drop(evil);
-        says(self.calls(call).failed(1), "Unavailable: D-TA west");
+        assert_contains(self.calls(call).failed(1), "Unavailable: D-TA west");
         self.dtas[0].sh("dta lock").ok();
-        says(
+        assert_contains(
             self.calls(call).failed(1),
             "Refused: D-TA east: it is locked",
         );
@@ -376,7 +380,7 @@ print(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).dec
 
 #[test]
 fn the_python_package_works_from_an_empty_folder() {
-    Developer::installs(PYTHON)
+    PackageFixture::installs(PYTHON)
         .gets_what_dta_request_gets()
         .checks_logins_with_a_key_from_memory()
         .signs_with_p256()
@@ -390,7 +394,7 @@ fn the_python_package_works_from_an_empty_folder() {
 
 #[test]
 fn the_javascript_package_works_from_an_empty_folder() {
-    Developer::installs(JAVASCRIPT)
+    PackageFixture::installs(JAVASCRIPT)
         .gets_what_dta_request_gets()
         .checks_logins_with_a_key_from_memory()
         .signs_with_p256()
@@ -403,36 +407,36 @@ fn the_javascript_package_works_from_an_empty_folder() {
 }
 
 /// Runs the table of cases with one client.
-fn behaves_as_the_table_says(client: &str) {
+fn assert_matches_table(client: &str) {
     let dta = Dta::unlocked("east");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let script =
         format!("$ROOT/target/clients/bin/python -B $ROOT/tests/system/packages/cases.py {client}");
-    says(sh(&customer.path("."), &script).ok(), " cases, 0 failed");
+    assert_contains(sh(&customer.path("."), &script).ok(), " cases, 0 failed");
 }
 
 #[test]
 fn the_rust_client_behaves_as_the_table_says() {
-    behaves_as_the_table_says("rust");
+    assert_matches_table("rust");
 }
 
 #[test]
 fn the_python_client_behaves_as_the_table_says() {
-    behaves_as_the_table_says("python");
+    assert_matches_table("python");
 }
 
 #[test]
 fn the_javascript_client_behaves_as_the_table_says() {
-    behaves_as_the_table_says("javascript");
+    assert_matches_table("javascript");
 }
 
 #[test]
 fn every_client_starts_and_revokes_while_the_hsm_is_down_and_probes_get_503() {
-    let mut dta = Dta::found("east", 1, 1);
+    let mut dta = Dta::initialise("east", 1, 1);
     append(&dta.path("authority.toml"), "max_unsigned_seconds = 2\n");
     dta.start();
     dta.unlock(&[1]);
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     dta.hsm.kill();
     wait_for("the outage", || {
         customer.client_share(&dta, &new_identity()).status == 503
@@ -448,7 +452,7 @@ fn every_client_starts_and_revokes_while_the_hsm_is_down_and_probes_get_503() {
         ("user-agent: probe\r\n", 503),
     ] {
         let head = format!("GET /v1/authority HTTP/1.1\r\nhost: localhost\r\n{fields}\r\n");
-        let answer = Connection::open(&dta.ca_pem, dta.port)
+        let answer = HttpsConnection::open(&dta.ca_pem, dta.port)
             .unwrap()
             .exchange(&head, &[]);
         assert_eq!(answer.unwrap().status, status, "{fields}");
@@ -462,7 +466,7 @@ fn every_client_starts_and_revokes_while_the_hsm_is_down_and_probes_get_503() {
     ] {
         let lost = new_identity();
         sh(&customer.path("."), &format!("{revoke} {lost}")).ok();
-        says(customer.request("revocations").ok(), &lost);
+        assert_contains(customer.request("revocations").ok(), &lost);
     }
 }
 
@@ -481,7 +485,7 @@ fn every_built_package_carries_the_licence() {
           tar -xOf "$packed" --wildcards '*/NOTICES.txt' | cmp - wheel/*.dist-info/licenses/NOTICES.txt
         done
         cat wheel/*.dist-info/METADATA"#;
-    says(sh(directory.path(), script).ok(), "License-File: LICENSE");
+    assert_contains(sh(directory.path(), script).ok(), "License-File: LICENSE");
 }
 
 #[test]
@@ -503,5 +507,5 @@ print(issue_client_share.sync(client=client, body=ClientShareRequest("5a" * 32))
     let script = "PATH=$ROOT/target/clients/bin:$PATH
         openapi-python-client generate --path $ROOT/docs/openapi.json --meta none --output-path generated --fail-on-warning
         python ask.py";
-    says(sh(&dta.path("."), script).ok(), "/problems/unsigned");
+    assert_contains(sh(&dta.path("."), script).ok(), "/problems/unsigned");
 }

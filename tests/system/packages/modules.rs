@@ -5,13 +5,13 @@ use std::path::Path;
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use mpin::server::Login;
+use mpin::server::LoginVerdict;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::login::{install, verdict, verifier_of};
 use super::{PYTHON, command, sh};
 use crate::common::Dta;
-use crate::common::customer::Customer;
+use crate::common::customer::TestCustomer;
 
 const SCRIPTS: &str = "$ROOT/tests/system/packages/modules";
 
@@ -25,7 +25,7 @@ fn the_modules_hide_their_secrets_and_check_each_proof_once() {
 #[test]
 fn a_bundled_server_needs_no_file_of_the_package() {
     let dta = Dta::unlocked("east");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let here = customer.path(".");
 
     let bundle = format!(
@@ -69,7 +69,7 @@ fn the_cost_of_a_checked_login() {
     const ROUNDS: usize = 101;
 
     let dta = Dta::unlocked("east");
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let here = customer.path(".");
     install(&here);
     sh(&here, &format!("cp {SCRIPTS}/*.* .")).ok();
@@ -82,7 +82,7 @@ fn the_cost_of_a_checked_login() {
         let login = std::fs::read_to_string(here.join("login.json")).unwrap();
         let login = login.parse().unwrap();
         let start = cpu_time();
-        assert_eq!(verdict(&verifier, &login), Login::Accepted);
+        assert_eq!(verdict(&verifier, &login), LoginVerdict::Accepted);
         1000.0 * (cpu_time() - start).as_secs_f64()
     };
 

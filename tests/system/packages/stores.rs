@@ -1,16 +1,16 @@
 //! The packages' stores: by themselves, in `stores/`, and behind whole sites under `dta dev`, in `sites/`.
 
-use sql::harness::Cluster;
+use sql::harness::TestPostgresCluster;
 
 use super::sh;
-use crate::common::typed::says;
+use crate::common::shell_commands::assert_contains;
 
 const INSTALL_PYTHON: &str = "$PIP $ROOT/clients/python; export PYTHONPATH=$PWD/lib";
 
 /// Runs `script` outside the checkout, with the JavaScript package, the files of `folder`, and a database of its own.
 fn run(folder: &str, schema: &str, script: &str) -> String {
-    let cluster = Cluster::running("fsync = off");
-    let database = cluster.database();
+    let cluster = TestPostgresCluster::start_new("fsync = off");
+    let database = cluster.create_database();
     cluster.sql(&database, schema);
     let url = cluster.url(&database);
 
@@ -26,9 +26,9 @@ fn run(folder: &str, schema: &str, script: &str) -> String {
     sh(here.path(), &script).ok()
 }
 
-fn a_site_survives(script: &str) {
-    let said = run("sites", "SET ROLE dta; CREATE TABLE sessions ()", script);
-    says(said, "the site has survived");
+fn assert_deployment_survives(script: &str) {
+    let printed = run("sites", "SET ROLE dta; CREATE TABLE sessions ()", script);
+    assert_contains(printed, "the site has survived");
 }
 
 #[test]
@@ -38,13 +38,13 @@ fn the_stores_keep_the_rules_and_the_check_finds_those_that_do_not() {
         $ROOT/target/clients/bin/python stores.py
         node stores.mjs"
     );
-    let said = run("stores", include_str!("stores/schema.sql"), &script);
-    says(said, " fail 0");
+    let printed = run("stores", include_str!("stores/schema.sql"), &script);
+    assert_contains(printed, " fail 0");
 }
 
 #[test]
 fn an_express_site_survives_guesses_a_rotation_and_a_locked_midnight() {
-    a_site_survives("dta dev -- node story.mjs 1 node express-site.mjs");
+    assert_deployment_survives("dta dev -- node story.mjs 1 node express-site.mjs");
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn an_express_site_survives_guesses_a_rotation_and_a_locked_midnight() {
 fn a_django_site_survives_guesses_a_rotation_and_a_locked_midnight() {
     let gunicorn = "$ROOT/target/clients/bin/python -m gunicorn --config gunicorn_config.py";
     for option in ["", "--preload"] {
-        a_site_survives(&format!(
+        assert_deployment_survives(&format!(
             "{INSTALL_PYTHON}; dta dev -- node story.mjs 2 {gunicorn} {option}"
         ));
     }

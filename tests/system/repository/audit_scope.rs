@@ -168,7 +168,7 @@ pub(super) fn is_product(path: &str) -> bool {
 }
 
 fn is_for_tests(name: &str) -> bool {
-    matches!(name, "tests" | "testing" | "testpage" | "testroom")
+    matches!(name, "tests" | "testing" | "testpage")
 }
 
 /// The words and the punctuation of Rust code, without its comments, strings and character literals.
@@ -263,7 +263,7 @@ fn test_module(tokens: &[&str]) -> Option<usize> {
 }
 
 /// Whether the file at `path` names a type. A bare name counts wherever it stands, except in a plain re-export. A name
-/// such as `hsm::Pin` counts only where the file defines it, or reaches it by a path into that crate.
+/// such as `hsm::HsmPin` counts only where the file defines it, or reaches it by a path into that crate.
 fn names_type(path: &str, tokens: &[&str], name: &str) -> bool {
     let (owner, word) = name.split_once("::").unwrap_or(("", name));
     let is_in_owner = format!("/{path}").contains(&format!("/{owner}/src/"));

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
-use crate::common::process::{Ran, authority_for, dta};
+use crate::common::process::{CommandOutput, authority_for, dta};
 use crate::common::{Dta, PASSPHRASE, write_private};
 
 const SETTING: &str = "DTA_TEST_CHEAP_KEYS";
@@ -16,12 +16,12 @@ const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/quick/release
 fn work_factor(program: &mut Command) -> u8 {
     let directory = tempfile::tempdir().unwrap();
     write_private(&directory.path().join("passphrase"), PASSPHRASE);
-    let ran = program
+    let output = program
         .args(["holder", "new", "ann", "--passphrase-file", "passphrase"])
         .current_dir(&directory)
         .output()
         .expect("`make test-slow` builds the program");
-    Ran::from(ran).ok();
+    CommandOutput::from(output).ok();
     work_factor_of(&std::fs::read_to_string(directory.path().join("ann.holder")).unwrap())
 }
 
@@ -60,7 +60,7 @@ fn only_the_throwaway_key_of_dev_is_cheap_in_the_program_that_users_get() {
         let dev = Command::new(PROGRAM)
             .args(["dev", "--", "sh", "-c", &script])
             .output();
-        Ran::from(dev.unwrap()).ok()
+        CommandOutput::from(dev.unwrap()).ok()
     };
     assert_eq!(work_factor_of(&key_after("true")), 2);
 
@@ -71,7 +71,7 @@ fn only_the_throwaway_key_of_dev_is_cheap_in_the_program_that_users_get() {
 
 #[test]
 fn an_authority_that_is_not_told_its_hash_computes_it() {
-    let mut dta = Dta::found("hashed", 1, 1);
+    let mut dta = Dta::initialise("hashed", 1, 1);
     dta.hsm.start_with(&dta.program).unwrap();
     let mut authority = dta.spawn_authority(&[("DTA_TEST_HASHES", "")]);
     authority.wait_until("sealed", || dta.operator("status").code == 3);

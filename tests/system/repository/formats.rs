@@ -13,13 +13,19 @@ fn every_operator_operation_is_listed() {
     assert_listed(
         SOCKETS,
         "`operator.sock`",
-        &variants("crates/operator-protocol/src/operator/op.rs", "Op"),
+        &variants(
+            "crates/operator-protocol/src/operator/operation.rs",
+            "OperatorOp",
+        ),
     );
 }
 
 #[test]
 fn every_operation_of_the_verifier_is_listed() {
-    let orders = variants("login/server/src/verifier/operator.rs", "Order");
+    let orders = variants(
+        "login/server/src/verifier/operator.rs",
+        "LoginOperatorRequest",
+    );
     assert_listed(LOGIN, "The verifier's operator socket", &orders);
 }
 
@@ -28,9 +34,12 @@ fn every_hsm_operation_is_listed() {
     assert_listed(
         SOCKETS,
         "`hsm.sock`",
-        &variants("crates/hsm-client/src/protocol.rs", "Request"),
+        &variants("crates/hsm-client/src/protocol.rs", "HsmRequest"),
     );
-    let officer = variants("hsm/src/officer/protocol.rs", "Request");
+    let officer = variants(
+        "hsm/src/security_officer/protocol.rs",
+        "SecurityOfficerRequest",
+    );
     assert_listed(SOCKETS, "The security officer's process", &officer);
 }
 
@@ -39,13 +48,13 @@ fn every_audit_event_is_listed() {
     assert_listed(
         AUDIT_LOG,
         "Entries",
-        &variants("crates/audit/src/event.rs", "Event"),
+        &variants("crates/audit/src/event.rs", "AuditEvent"),
     );
 }
 
 #[test]
 fn every_internal_path_is_listed() {
-    let source = read("crates/server-support/src/link.rs");
+    let source = read("crates/server-support/src/proxy_link.rs");
     let paths: Vec<String> = source
         .split('"')
         .filter(|text| text.starts_with("/internal/v"))

@@ -2,7 +2,7 @@
 
 use super::audit_scope::{is_product, sources};
 
-/// Things of which a site may well have exactly one.
+/// Things of which an instance may well have exactly one.
 const NOUNS: [&str; 8] = [
     "devices",
     "users",

@@ -75,19 +75,19 @@ fn the_workflow_attests_only_files_that_their_job_has_listed() {
         for job in dist{,-arm64,-image-amd64,-image-arm64}; do
             (mkdir -p built/$job; cd built/$job; echo $job | tee dta-$job.{a,b}; sha256sum dta* >SHA256SUMS)
         done >/dev/null";
-    let after = |slip: &str| {
+    let after = |mistake: &str| {
         let top = tempfile::tempdir().unwrap();
-        shell(&top, &format!("{jobs}\n{slip}")).ok();
+        shell(&top, &format!("{jobs}\n{mistake}")).ok();
         shell(&top, gather)
     };
 
     after("").ok();
-    for slip in [
+    for mistake in [
         "echo unlisted >built/dist/dta-extra",
         "echo changed >built/dist/dta-dist.a",
         "rm built/dist/dta-dist.a",
         "cd built/dist-arm64; echo replaced >dta-dist.a; sha256sum dta* >SHA256SUMS",
     ] {
-        after(slip).failed(1);
+        after(mistake).failed(1);
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use crate::common::process::Ran;
+use crate::common::process::CommandOutput;
 
 /// Each crate that these kinds of dependency bring into the workspace, with its features.
 fn crates_with_features(edges: &str) -> BTreeSet<String> {
@@ -13,7 +13,7 @@ fn crates_with_features(edges: &str) -> BTreeSet<String> {
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output();
 
-    let tree = Ran::from(tree.unwrap()).ok();
+    let tree = CommandOutput::from(tree.unwrap()).ok();
     let lines = tree.lines().map(|line| line.trim_end_matches(" (*)"));
     lines.map(str::to_owned).collect()
 }

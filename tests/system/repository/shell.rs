@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::common::process::Ran;
+use crate::common::process::CommandOutput;
 
 /// `take FILE` copies a file of the sources, and `stand_in FILE COMMAND` writes a script in the place of a slow tool.
 const PRELUDE: &str = r#"
@@ -12,9 +12,9 @@ const PRELUDE: &str = r#"
     stand_in() { mkdir -p "${1%/*}"; printf '#!/bin/sh\n%s\n' "$2" >"$1"; chmod +x "$1"; }"#;
 
 /// The script sees neither the gate's variables nor the developer's settings for git.
-pub(super) fn shell(folder: impl AsRef<Path>, script: &str) -> Ran {
+pub(super) fn shell(folder: impl AsRef<Path>, script: &str) -> CommandOutput {
     let needed = ["PATH", "HOME", "RUSTUP_HOME", "RUSTUP_TOOLCHAIN"];
-    let ran = Command::new("bash")
+    let output = Command::new("bash")
         .args(["-ec", &format!("{PRELUDE}\n{script}")])
         .current_dir(folder)
         .env_clear()
@@ -22,5 +22,5 @@ pub(super) fn shell(folder: impl AsRef<Path>, script: &str) -> Ran {
         .env("GIT_CONFIG_GLOBAL", "/dev/null")
         .env("SOURCES", env!("CARGO_MANIFEST_DIR"))
         .output();
-    Ran::from(ran.unwrap())
+    CommandOutput::from(output.unwrap())
 }

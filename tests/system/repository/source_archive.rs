@@ -34,12 +34,18 @@ fn an_archive_has_the_commit_and_the_files_of_its_checkout_and_says_what_needs_t
     let archive = "other/the archive";
 
     let commit = shell("checkout", "git rev-parse --short=12 HEAD").ok();
-    let said = shell("checkout", DESCRIBE).ok();
-    assert!(said.starts_with(&format!("{commit}1700000000\n")), "{said}");
-    assert!(said.ends_with(&format!("DTA_COMMIT={commit}")), "{said}");
-    assert_eq!(shell(archive, DESCRIBE).ok(), said);
+    let printed = shell("checkout", DESCRIBE).ok();
+    assert!(
+        printed.starts_with(&format!("{commit}1700000000\n")),
+        "{printed}"
+    );
+    assert!(
+        printed.ends_with(&format!("DTA_COMMIT={commit}")),
+        "{printed}"
+    );
+    assert_eq!(shell(archive, DESCRIBE).ok(), printed);
     shell(archive, "packaging/scripts/source.sh copy ../../again").ok();
-    assert_eq!(shell("again", DESCRIBE).ok(), said);
+    assert_eq!(shell("again", DESCRIBE).ok(), printed);
 
     let refusal = shell(archive, "packaging/scripts/last-release.sh").failed(1);
     assert!(refusal.contains("needs git's history"), "{refusal}");

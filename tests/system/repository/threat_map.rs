@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use crate::common::typed::{says, shell};
+use crate::common::shell_commands::{assert_contains, shell};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const SECTIONS: [&str; 4] = [
@@ -142,7 +142,7 @@ fn a_map_with_a_gap_or_a_dead_name_is_refused() {
         ""
     );
     assert_eq!(check(ROW, "| disk | no key | Mathematics: AES. |"), "");
-    says(check(&ROW.repeat(2), ""), "two rows have the id disk");
+    assert_contains(check(&ROW.repeat(2), ""), "two rows have the id disk");
     for (line, fault) in [
         ("", "the map lacks the row disk"),
         ("| tape | no key | `runs` |", "has no row tape"),
@@ -154,7 +154,7 @@ fn a_map_with_a_gap_or_a_dead_name_is_refused() {
         ("| disk | no key | `gone/shares` |", "no model proves"),
         ("| disk | no key | `hsms/aborted-half` |", "no model proves"),
     ] {
-        says(check(ROW, line), fault);
+        assert_contains(check(ROW, line), fault);
     }
 }
 

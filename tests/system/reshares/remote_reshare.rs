@@ -1,4 +1,5 @@
-//! Remote reshares: requests and answers as text, approvals, papers, and refusing people who may not take part.
+//! Remote reshares: requests and answers as text, approvals, ceremony documents, and refusing people who may not take
+//! part.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
@@ -6,31 +7,31 @@ use std::path::Path;
 
 use ceremony::keys::{HolderSecrets, sharefile};
 use hsm::HsmClient;
-use operator_protocol::armour::Armoured;
-use quorum::{Collector, SetKind};
+use operator_protocol::armour::ArmourKind;
+use quorum::{SetKind, ShareCollector};
 use serde_json::{Value, json};
-use state::{SealContext, SealingKey, StateDir, open_k_hsm};
+use state::{SealContext, SealingKey, StateDir, unwrap_k_hsm};
 
-use crate::common::process::Ran;
-use crate::common::typed::says;
+use crate::common::process::CommandOutput;
+use crate::common::shell_commands::assert_contains;
 use crate::common::{Dta, write_private};
-use crate::reshares::reshare_room::Reshare;
+use crate::reshares::reshare_driver::ReshareDriver;
 
-impl Reshare<'_> {
+impl ReshareDriver<'_> {
     /// `dta ceremony reshare --...` on the authority's machine.
-    fn at_the_desk(&self, arguments: &[&str]) -> Ran {
+    fn at_the_desk(&self, arguments: &[&str]) -> CommandOutput {
         self.dta
             .operator(&[&["ceremony", "reshare"], arguments].concat())
     }
 
-    fn open(&self) -> Ran {
+    fn open(&self) -> CommandOutput {
         self.at_the_desk(&[&self.dta.arg("reshare.toml"), "--open", "--minutes", "60"])
     }
 
     /// Opens the reshare and writes the request.
     #[track_caller]
     fn request(&self, name: &str) -> String {
-        self.write();
+        self.write_plan();
         self.open().ok();
         let out = self.dta.arg(name);
         self.at_the_desk(&["--request", "--out", &out]).ok();
@@ -38,7 +39,7 @@ impl Reshare<'_> {
     }
 
     /// Answers `request` with `key`, on a machine that has nothing else. Writes `NAME.txt`.
-    fn answer(&self, request: &str, key: &Path, name: &str, more: &[&str]) -> Ran {
+    fn answer(&self, request: &str, key: &Path, name: &str, more: &[&str]) -> CommandOutput {
         let plan = self.dta.arg("reshare.toml");
         let key = key.display().to_string();
         let answer = self.dta.arg(&format!("{name}.txt"));
@@ -51,7 +52,7 @@ impl Reshare<'_> {
         self.dta.dta(&arguments)
     }
 
-    fn answer_of_old(&self, request: &str, number: u8) -> Ran {
+    fn answer_of_old(&self, request: &str, number: u8) -> CommandOutput {
         let share = self.dta.share(number).display().to_string();
         let key = self.dta.holder_key(number);
         self.answer(
@@ -62,16 +63,16 @@ impl Reshare<'_> {
         )
     }
 
-    fn answer_of_new(&self, request: &str, number: u8) -> Ran {
+    fn answer_of_new(&self, request: &str, number: u8) -> CommandOutput {
         let name = format!("new-{number}");
         self.answer(request, &self.key(number), &name, &[])
     }
 
-    fn submit(&self, name: &str) -> Ran {
+    fn submit(&self, name: &str) -> CommandOutput {
         self.at_the_desk(&["--submit", &self.dta.arg(&format!("{name}.txt"))])
     }
 
-    fn verify(&self, directory: &str) -> Ran {
+    fn verify(&self, directory: &str) -> CommandOutput {
         let dta = self.dta;
         let transcript = dta.arg(&format!("{directory}/transcript-2.json"));
         let manifest = dta.arg("out/manifest.json");
@@ -94,7 +95,7 @@ impl Reshare<'_> {
 }
 
 /// A request or answer that someone in the middle has changed and armoured again.
-fn changed(kind: Armoured, path: &str, change: impl FnOnce(&mut Value)) -> String {
+fn changed(kind: ArmourKind, path: &str, change: impl FnOnce(&mut Value)) -> String {
     let text = std::fs::read(path).unwrap();
     let mut document = serde_json::from_slice(&kind.read(&text).unwrap()).unwrap();
     change(&mut document);
@@ -134,14 +135,14 @@ pub fn assert_knows_its_manifest(key: &Path, unlock: impl FnOnce()) {
 #[test]
 fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
     let dta = Dta::unlocked("afar");
-    let plan = Reshare::new(&dta, 2, 3);
+    let plan = ReshareDriver::new(&dta, 2, 3);
     let request = plan.request("request.txt");
     let text = std::fs::read_to_string(&request).unwrap();
     let (_sentences, block) = text.split_once("\n\n").unwrap();
     assert!(block.lines().all(|line| line.len() <= 64), "{text}");
 
     // Holder 1 is in both sets, holder 2 leaves, and the others are new.
-    let said = plan.answer_of_old(&request, 1).stderr;
+    let printed = plan.answer_of_old(&request, 1).stderr;
     for wanted in [
         "afar asks for: reshare",
         "1 afar-holder-1 <- you",
@@ -150,11 +151,11 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
         "You take new share 1 and confirm it.",
         "is your new share. It was read back and opens; keep it",
     ] {
-        assert!(unwrapped(&said).contains(wanted), "{wanted}: {said}");
+        assert!(unwrapped(&printed).contains(wanted), "{wanted}: {printed}");
     }
     assert!(
-        said.lines().all(|line| line.chars().count() <= 200),
-        "{said}"
+        printed.lines().all(|line| line.chars().count() <= 200),
+        "{printed}"
     );
     plan.answer_of_old(&request, 2).ok();
     assert!(!dta.path("old-2-share").exists(), "who leaves gets nothing");
@@ -176,8 +177,8 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
     ] {
         assert!(unwrapped(&shown).contains(wanted), "{wanted}: {shown}");
     }
-    let said = plan.at_the_desk(&["--commit", "--out", &dta.arg("done")]);
-    assert!(said.failed(6).contains("the reshare is not complete"));
+    let printed = plan.at_the_desk(&["--commit", "--out", &dta.arg("done")]);
+    assert!(printed.failed(6).contains("the reshare is not complete"));
     // Mail adds its own text.
     let answer = std::fs::read_to_string(dta.path("new-2.txt")).unwrap();
     let mail: String = answer.lines().map(|line| format!("> {line}\r\n")).collect();
@@ -189,20 +190,20 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
         "--submit old-1.txt reshare.toml",
         "--submit old-1.txt plan-copy",
     ] {
-        let ran = dta.sh(&format!(
+        let output = dta.sh(&format!(
             "cp reshare.toml plan-copy; dta ceremony reshare {line} --json"
         ));
-        says(&ran.stderr, "warning: PLAN (");
-        says(&ran.stderr, ") is ignored with --submit");
-        let progress: Value = serde_json::from_str(&ran.ok()).unwrap();
+        assert_contains(&output.stderr, "warning: PLAN (");
+        assert_contains(&output.stderr, ") is ignored with --submit");
+        let progress: Value = serde_json::from_str(&output.ok()).unwrap();
         assert!(progress["consented"].is_array(), "{progress}");
     }
 
     // An empty file is a bad answer and no plan, and it stops no other answer.
-    let ran = dta.sh(": >empty; dta ceremony reshare --submit old-2.txt empty mail.txt --json");
-    assert_ne!(ran.code, 0, "{ran:?}");
-    says(&ran.stderr, "1 of 3 answers failed");
-    let report: Value = serde_json::from_str(&ran.stdout).unwrap();
+    let output = dta.sh(": >empty; dta ceremony reshare --submit old-2.txt empty mail.txt --json");
+    assert_ne!(output.code, 0, "{output:?}");
+    assert_contains(&output.stderr, "1 of 3 answers failed");
+    let report: Value = serde_json::from_str(&output.stdout).unwrap();
     assert_eq!(report["refused"][0]["file"], "empty");
     assert_eq!(report["accepted"][1]["file"], "mail.txt");
 
@@ -210,21 +211,21 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
         .sh("dta ceremony reshare --submit old-1.txt new-3.txt")
         .ok();
     assert!(shown.contains("nobody is missing"), "{shown}");
-    let said = plan
+    let printed = plan
         .at_the_desk(&["--commit", "--out", &dta.arg("done")])
         .ok();
     assert!(
-        said.contains("From now on 2 of 3 holders unlock it"),
-        "{said}"
+        printed.contains("From now on 2 of 3 holders unlock it"),
+        "{printed}"
     );
 
-    let said = plan.verify("done").ok();
+    let printed = plan.verify("done").ok();
     for wanted in [
         "signed by afar-holder-1, afar-holder-2",
         "3 of 3 new holders have confirmed their shares",
         "authority.vkey matches the manifest's node key",
     ] {
-        assert!(unwrapped(&said).contains(wanted), "{wanted}: {said}");
+        assert!(unwrapped(&printed).contains(wanted), "{wanted}: {printed}");
     }
     // The log names this exact transcript, and the authority has kept it.
     let entries = dta.audit_entries();
@@ -233,7 +234,7 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
         .as_str()
         .unwrap()
         .to_owned();
-    assert!(said.contains(&hash), "{said}");
+    assert!(printed.contains(&hash), "{printed}");
     plan.at_the_desk(&["--papers", "--out", &dta.arg("again")])
         .ok();
     for paper in ["transcript-2.json", "manifest-2.json"] {
@@ -253,7 +254,7 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
 #[test]
 fn answers_from_elsewhere_and_holders_at_the_terminal_make_one_reshare() {
     let dta = Dta::unlocked("mixed");
-    let mut plan = Reshare::new(&dta, 2, 3);
+    let mut plan = ReshareDriver::new(&dta, 2, 3);
     let request = plan.request("request.txt");
     // New holder 3 cannot come. Both old holders sign a waiver, one of them by mail.
     let absent = plan.name(3);
@@ -265,10 +266,10 @@ fn answers_from_elsewhere_and_holders_at_the_terminal_make_one_reshare() {
     plan.old = vec![1];
     plan.waived = vec![3];
     let arguments = plan.arguments();
-    let said = dta.dta(&arguments).ok();
+    let printed = dta.dta(&arguments).ok();
     assert!(
-        said.contains("From now on 2 of 3 holders unlock it"),
-        "{said}"
+        printed.contains("From now on 2 of 3 holders unlock it"),
+        "{printed}"
     );
     let proven = unwrapped(&plan.verify("reshare").ok());
     assert!(
@@ -285,21 +286,21 @@ fn answers_from_elsewhere_and_holders_at_the_terminal_make_one_reshare() {
         2
     );
     // Nothing is left open, and the request is now out of date.
-    let said = plan.submit("old-2").failed(4);
-    assert!(said.contains("no reshare is open"), "{said}");
+    let printed = plan.submit("old-2").failed(4);
+    assert!(printed.contains("no reshare is open"), "{printed}");
     std::fs::remove_file(dta.path("old-2.txt")).unwrap();
     let key = dta.holder_key(1);
     let share = dta.share(1).display().to_string();
-    let said = plan
+    let printed = plan
         .answer(&request, &key, "late", &["--share", &share])
         .failed(4);
-    assert!(said.contains("its state was rolled back"), "{said}");
+    assert!(printed.contains("its state was rolled back"), "{printed}");
 }
 
 #[test]
 fn a_share_that_was_waived_from_elsewhere_is_written_at_the_commit() {
     let dta = Dta::unlocked("waived");
-    let plan = Reshare::new(&dta, 2, 3);
+    let plan = ReshareDriver::new(&dta, 2, 3);
     let request = plan.request("request.txt");
     let absent = plan.name(3);
     for number in [1, 2] {
@@ -315,17 +316,17 @@ fn a_share_that_was_waived_from_elsewhere_is_written_at_the_commit() {
     // Existing papers are detected before anything is done.
     std::fs::create_dir(dta.path("taken")).unwrap();
     write_private(&dta.path("taken/manifest-2.json"), "");
-    let said = plan
+    let printed = plan
         .at_the_desk(&["--commit", "--out", &dta.arg("taken")])
         .failed(6);
-    assert!(said.contains("manifest-2.json"), "{said}");
+    assert!(printed.contains("manifest-2.json"), "{printed}");
     assert_eq!(dta.status()["set"]["epoch"], 1);
-    let said = plan
+    let printed = plan
         .at_the_desk(&["--commit", "--out", &dta.arg("reshare")])
         .ok();
     let kept = plan.share(3);
     let name = kept.file_name().unwrap().to_str().unwrap();
-    assert!(said.contains(name), "{said}");
+    assert!(printed.contains(name), "{printed}");
     dta.operator("lock").ok();
     plan.enter(&kept, 3).ok();
 }
@@ -333,17 +334,17 @@ fn a_share_that_was_waived_from_elsewhere_is_written_at_the_commit() {
 #[test]
 fn those_at_the_terminal_are_not_enough_and_the_reshare_stays_open_for_the_others() {
     let dta = Dta::unlocked("partly");
-    let mut plan = Reshare::new(&dta, 1, 2);
+    let mut plan = ReshareDriver::new(&dta, 1, 2);
     let request = plan.request("request.txt");
     plan.old = vec![1];
     let mut arguments = plan.arguments();
     arguments.truncate(arguments.len() - 4);
-    let said = unwrapped(&dta.dta(&arguments).ok());
+    let printed = unwrapped(&dta.dta(&arguments).ok());
     assert!(
-        said.contains(
+        printed.contains(
             "1 more holder of the current set must consent; not confirmed by partly-new-2"
         ),
-        "{said}"
+        "{printed}"
     );
     plan.answer_of_old(&request, 3).ok();
     plan.answer_of_new(&request, 2).ok();
@@ -360,15 +361,15 @@ fn those_at_the_terminal_are_not_enough_and_the_reshare_stays_open_for_the_other
 #[test]
 fn a_plan_that_names_approvers_is_refused_by_command_authority_and_holders_until_they_approve() {
     let dta = Dta::unlocked("approve");
-    let plan = Reshare::new(&dta, 1, 1);
-    plan.write();
+    let plan = ReshareDriver::new(&dta, 1, 1);
+    plan.write_plan();
     let text = std::fs::read_to_string(dta.path("reshare.toml")).unwrap();
     let mut approval = "\n[approval]\nm = 2\n".to_owned();
     let passphrase =
         ceremony::keys::passphrase::Passphrase::from_file(&dta.path("passphrase")).unwrap();
     for name in ["xena", "yves"] {
         let key = HolderSecrets::generate(&name.parse().unwrap()).unwrap();
-        key.write_weakly(&dta.path("new-holders"), &passphrase)
+        key.write_with_cheap_kdf(&dta.path("new-holders"), &passphrase)
             .unwrap();
         let sign_key = key.public().sign_key;
         approval +=
@@ -377,10 +378,10 @@ fn a_plan_that_names_approvers_is_refused_by_command_authority_and_holders_until
     let text = text + &approval;
     std::fs::write(dta.path("reshare.toml"), &text).unwrap();
 
-    let said = plan.open().failed(4);
+    let printed = plan.open().failed(4);
     assert!(
-        said.contains("the plan needs 2 approvals of this exact file but has 0"),
-        "{said}"
+        printed.contains("the plan needs 2 approvals of this exact file but has 0"),
+        "{printed}"
     );
     // The authority also refuses a caller that bypasses the command.
     let problem = ask(
@@ -400,8 +401,8 @@ fn a_plan_that_names_approvers_is_refused_by_command_authority_and_holders_until
              --out {out:?} --json",
             dta.arg("reshare.toml")
         );
-        let said: Value = serde_json::from_str(&dta.dta(&arguments).ok()).unwrap();
-        files.push(said["approval"].as_str().unwrap().to_owned());
+        let printed: Value = serde_json::from_str(&dta.dta(&arguments).ok()).unwrap();
+        files.push(printed["approval"].as_str().unwrap().to_owned());
     }
     let open = |approvals: &[&String]| {
         let plan_file = dta.arg("reshare.toml");
@@ -411,22 +412,25 @@ fn a_plan_that_names_approvers_is_refused_by_command_authority_and_holders_until
         }
         plan.at_the_desk(&arguments)
     };
-    let said = open(&[&files[0], &files[0]]).failed(4);
-    assert!(said.contains("each approver counts only once"), "{said}");
+    let printed = open(&[&files[0], &files[0]]).failed(4);
+    assert!(
+        printed.contains("each approver counts only once"),
+        "{printed}"
+    );
     open(&[&files[0], &files[1]]).ok();
     plan.at_the_desk(&["--request", "--out", &dta.arg("request.txt")])
         .ok();
     // A holder does not answer a request with an approval removed.
     let fewer = changed(
-        Armoured::ChangeRequest,
+        ArmourKind::ReshareRequest,
         &dta.arg("request.txt"),
         |request| {
             request["approvals"].as_array_mut().unwrap().pop();
         },
     );
     write_private(&dta.path("fewer.txt"), &fewer);
-    let said = plan.answer_of_old(&dta.arg("fewer.txt"), 1).failed(4);
-    assert!(said.contains("the plan needs 2 approvals"), "{said}");
+    let printed = plan.answer_of_old(&dta.arg("fewer.txt"), 1).failed(4);
+    assert!(printed.contains("the plan needs 2 approvals"), "{printed}");
     plan.dta.dta(&plan.arguments()).ok();
     let proven = plan.verify("reshare").ok();
     assert!(
@@ -447,26 +451,26 @@ pub fn ask(dta: &Dta, request: &Value) -> Value {
 #[test]
 fn a_holder_elsewhere_refuses_what_must_not_be_answered_and_says_why() {
     let dta = Dta::unlocked("trust");
-    let plan = Reshare::new(&dta, 2, 2);
+    let plan = ReshareDriver::new(&dta, 2, 2);
     let request = plan.request("request.txt");
     let refused = |text: &str, number: u8| {
         let path = dta.path("bad.txt");
         write_private(&path, text);
-        let said = plan
+        let printed = plan
             .answer_of_old(&path.display().to_string(), number)
             .failed(4);
-        assert!(said.contains("try: "), "{said}");
-        unwrapped(&said)
+        assert!(printed.contains("try: "), "{printed}");
+        unwrapped(&printed)
     };
     // A different plan from the one that was reviewed.
     plan.edit(
         "m = 2",
         "m = 1\none_alone = \"any one holder opens this alone\"",
     );
-    let said = plan.answer_of_old(&request, 1).failed(4);
+    let printed = plan.answer_of_old(&request, 1).failed(4);
     assert!(
-        said.contains("the authority has a different plan: the first difference is on line "),
-        "{said}"
+        printed.contains("the authority has a different plan: the first difference is on line "),
+        "{printed}"
     );
     plan.edit(
         "m = 1\none_alone = \"any one holder opens this alone\"",
@@ -474,49 +478,52 @@ fn a_holder_elsewhere_refuses_what_must_not_be_answered_and_says_why() {
     );
     // Mangled in transit.
     let whole = std::fs::read_to_string(&request).unwrap();
-    let said = refused(&whole[..whole.len() / 2], 1);
-    assert!(said.contains("it was cut off"), "{said}");
+    let printed = refused(&whole[..whole.len() / 2], 1);
+    assert!(printed.contains("it was cut off"), "{printed}");
     // A manifest, a share or a session that somebody changed.
-    let with = |change: fn(&mut Value)| changed(Armoured::ChangeRequest, &request, change);
-    let said = refused(
+    let with = |change: fn(&mut Value)| changed(ArmourKind::ReshareRequest, &request, change);
+    let printed = refused(
         &with(|r| r["proposal"]["proposal"]["manifest"]["created"] = json!("2020-01-01T00:00:00Z")),
         1,
     );
     assert!(
-        said.contains("the proposal is not signed by a node of this authority"),
-        "{said}"
+        printed.contains("the proposal is not signed by a node of this authority"),
+        "{printed}"
     );
-    let said = refused(
+    let printed = refused(
         &with(|r| r["chain"][0]["manifest"]["authority"] = json!("other")),
         1,
     );
     assert!(
-        said.contains("the request's manifest chain does not verify"),
-        "{said}"
+        printed.contains("the request's manifest chain does not verify"),
+        "{printed}"
     );
-    let said = refused(
+    let printed = refused(
         &with(|r| r["session"]["session"]["purpose"] = json!("unlock")),
         1,
     );
     assert!(
-        said.contains("not signed by a node of this authority"),
-        "{said}"
+        printed.contains("not signed by a node of this authority"),
+        "{printed}"
     );
-    let said = refused(
+    let printed = refused(
         &with(|r| {
             let shares = r["shares"].as_array_mut().unwrap();
             shares.swap(0, 1);
         }),
         1,
     );
-    assert!(said.contains("the new share of trust-holder-1"), "{said}");
+    assert!(
+        printed.contains("the new share of trust-holder-1"),
+        "{printed}"
+    );
     // Someone who has no part in this reshare.
-    let said = plan
+    let printed = plan
         .answer(&request, &dta.holder_key(3), "nobody", &[])
         .failed(4);
     assert!(
-        said.contains("trust-holder-3 is not a new holder"),
-        "{said}"
+        printed.contains("trust-holder-3 is not a new holder"),
+        "{printed}"
     );
 
     // A session that the right node signed for another purpose.
@@ -526,19 +533,20 @@ fn a_holder_elsewhere_refuses_what_must_not_be_answered_and_says_why() {
     let out = dta.arg("unlock.txt");
     dta.operator(&format!("session request --out {out:?}")).ok();
     let unlock = std::fs::read(dta.path("unlock.txt")).unwrap();
-    let unlock: Value = serde_json::from_slice(&Armoured::Request.read(&unlock).unwrap()).unwrap();
-    let other = changed(Armoured::ChangeRequest, &request, |r| {
+    let unlock: Value =
+        serde_json::from_slice(&ArmourKind::SessionRequest.read(&unlock).unwrap()).unwrap();
+    let other = changed(ArmourKind::ReshareRequest, &request, |r| {
         r["session"] = unlock["session"].clone()
     });
-    let said = refused(&other, 1);
+    let printed = refused(&other, 1);
     assert!(
-        said.contains("the session asks for `unlock`, not for `reshare`"),
-        "{said}"
+        printed.contains("the session asks for `unlock`, not for `reshare`"),
+        "{printed}"
     );
-    let said = plan.answer_of_old(&dta.arg("unlock.txt"), 1).failed(4);
+    let printed = plan.answer_of_old(&dta.arg("unlock.txt"), 1).failed(4);
     assert!(
-        said.contains("this is a request, but a reshare request is expected"),
-        "{said}"
+        printed.contains("this is a request, but a reshare request is expected"),
+        "{printed}"
     );
 
     // A made-up D-TA of the same name, whose plan names the real holders.
@@ -548,18 +556,18 @@ fn a_holder_elsewhere_refuses_what_must_not_be_answered_and_says_why() {
         let public = dta.holder_key(number).with_extension("holder.pub");
         std::fs::copy(&public, holders.join(public.file_name().unwrap())).unwrap();
     }
-    let theirs = Reshare::new(&fake, 1, 1);
+    let theirs = ReshareDriver::new(&fake, 1, 1);
     let forged = theirs.request("forged.txt");
     std::fs::copy(fake.path("reshare.toml"), dta.path("reshare.toml")).unwrap();
-    let said = plan.answer_of_old(&forged, 1).failed(4);
-    assert!(said.contains("this share is for authority"), "{said}");
+    let printed = plan.answer_of_old(&forged, 1).failed(4);
+    assert!(printed.contains("this share is for authority"), "{printed}");
 }
 
 #[test]
 fn every_copy_of_a_new_share_has_the_pin_that_its_holder_wants() {
     let dta = Dta::unlocked("copies");
-    let plan = Reshare::new(&dta, 1, 2);
-    plan.write();
+    let plan = ReshareDriver::new(&dta, 1, 2);
+    plan.write_plan();
     plan.edit("n = 2\n", "n = 2\ncopies = 2\n");
     plan.open().ok();
     let request = dta.arg("request.txt");
@@ -568,14 +576,15 @@ fn every_copy_of_a_new_share_has_the_pin_that_its_holder_wants() {
     let pin = format!("{}:2={}", plan.name(2), dta.arg("pin"));
     plan.answer(&request, &plan.key(2), "new-2", &["--new-pin-file", &pin])
         .ok();
-    let said = plan.answer(
+    let printed = plan.answer(
         &request,
         &plan.key(2),
         "again",
         &["--new-pin-file", "nobody:1=x"],
     );
     assert!(
-        said.failed(2)
+        printed
+            .failed(2)
             .contains("the plan has no copy 1 of a share for nobody")
     );
     let mut names: Vec<_> = std::fs::read_dir(dta.path("new-2-share"))
@@ -592,8 +601,8 @@ fn every_copy_of_a_new_share_has_the_pin_that_its_holder_wants() {
     plan.at_the_desk(&["--commit", "--out", &dta.arg("reshare")])
         .ok();
     dta.operator("lock").ok();
-    let said = plan.enter(&names[1], 2).failed(4);
-    assert!(said.contains("PIN"), "{said}");
+    let printed = plan.enter(&names[1], 2).failed(4);
+    assert!(printed.contains("PIN"), "{printed}");
     plan.enter(&names[0], 2).ok();
     assert_eq!(dta.status()["state"], "unlocked");
 }
@@ -601,21 +610,21 @@ fn every_copy_of_a_new_share_has_the_pin_that_its_holder_wants() {
 #[test]
 fn locking_ends_an_open_reshare_and_answers_to_it_are_worth_nothing_in_the_next() {
     let dta = Dta::unlocked("lockup");
-    let plan = Reshare::new(&dta, 1, 1);
+    let plan = ReshareDriver::new(&dta, 1, 1);
     let request = plan.request("request.txt");
-    let said = plan.open().failed(6);
-    assert!(said.contains("a reshare is already open"), "{said}");
+    let printed = plan.open().failed(6);
+    assert!(printed.contains("a reshare is already open"), "{printed}");
     plan.answer_of_old(&request, 1).ok();
     dta.operator("lock").ok();
     plan.submit("old-1").failed(3);
     dta.unlock(&[1, 2]);
-    let said = plan.submit("old-1").failed(4);
-    assert!(said.contains("no reshare is open"), "{said}");
+    let printed = plan.submit("old-1").failed(4);
+    assert!(printed.contains("no reshare is open"), "{printed}");
     plan.open().ok();
-    let said = plan.submit("old-1").failed(4);
+    let printed = plan.submit("old-1").failed(4);
     assert!(
-        said.contains("this answer is not for the reshare that is open"),
-        "{said}"
+        printed.contains("this answer is not for the reshare that is open"),
+        "{printed}"
     );
     plan.at_the_desk(&["--abort"]).ok();
     assert_eq!(dta.status()["set"]["epoch"], 1);
@@ -624,25 +633,25 @@ fn locking_ends_an_open_reshare_and_answers_to_it_are_worth_nothing_in_the_next(
 #[test]
 fn a_reshare_gives_the_escrow_new_holders_and_every_secret_is_escrowed_to_them() {
     let mut dta = Dta::unlocked("escrow");
-    let _customer = crate::common::customer::Customer::of(&[&dta], "acme");
+    let _customer = crate::common::customer::TestCustomer::register(&[&dta], "acme");
     let passphrase =
         ceremony::keys::passphrase::Passphrase::from_file(&dta.path("passphrase")).unwrap();
     {
-        let mut plan = Reshare::new(&dta, 1, 1).with_domain(2, &["dora", "dan"]);
+        let mut plan = ReshareDriver::new(&dta, 1, 1).with_domain(2, &["dora", "dan"]);
         plan.domain.clear();
         let request = plan.request("request.txt");
         for name in ["dora", "dan"] {
-            let said = plan
+            let printed = plan
                 .answer(&request, &plan.domain_key(name), name, &[])
                 .stderr;
-            assert!(said.contains("You take new domain share"), "{said}");
+            assert!(printed.contains("You take new domain share"), "{printed}");
             plan.submit(name).ok();
         }
         // A domain share cannot be waived, and the other holders are at the terminal.
-        let said = dta.dta(&plan.arguments()).ok();
+        let printed = dta.dta(&plan.arguments()).ok();
         assert!(
-            said.contains("From now on 1 of 1 holders unlock it"),
-            "{said}"
+            printed.contains("From now on 1 of 1 holders unlock it"),
+            "{printed}"
         );
         let proven = unwrapped(&plan.verify("reshare").ok());
         assert!(
@@ -654,7 +663,7 @@ fn a_reshare_gives_the_escrow_new_holders_and_every_secret_is_escrowed_to_them()
     let state = StateDir::open(&dta.path("state")).unwrap();
     let chain = state.chain();
     let open = |kind: SetKind, holders: &[(std::path::PathBuf, &str)]| {
-        let mut collector = Collector::of_kind(chain, kind).unwrap();
+        let mut collector = ShareCollector::for_kind(chain, kind).unwrap();
         for (key, directory) in holders {
             let key = HolderSecrets::open(key, &passphrase).unwrap();
             let mut files = std::fs::read_dir(dta.path(directory)).unwrap();
@@ -665,10 +674,10 @@ fn a_reshare_gives_the_escrow_new_holders_and_every_secret_is_escrowed_to_them()
         }
         collector.combine().unwrap()
     };
-    let context = SealContext::of(chain);
+    let context = SealContext::from_chain(chain);
     let unlock = open(SetKind::Unlock, &[(dta.holder_key(1), "reshare")]);
     let client = HsmClient::connect(&dta.hsm.socket()).unwrap();
-    let k_hsm = open_k_hsm(
+    let k_hsm = unwrap_k_hsm(
         &client,
         &state.wraps()[0],
         &context,
@@ -685,6 +694,6 @@ fn a_reshare_gives_the_escrow_new_holders_and_every_secret_is_escrowed_to_them()
     let secret = open(SetKind::Domain, &holders).domain_key(&domain.set.set_id());
     assert!(registry.master_keys().count() > 0);
     for master in registry.master_keys() {
-        state::open_escrow(&secret, chain.authority_id(), master).unwrap();
+        state::decrypt_escrow(&secret, chain.authority_id(), master).unwrap();
     }
 }

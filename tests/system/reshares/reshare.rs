@@ -8,13 +8,13 @@ use ceremony::keys::passphrase::Passphrase;
 use ceremony::keys::{HolderSecrets, sharefile};
 use hsm::HsmClient;
 use hsm::harness::SoftHsm;
-use quorum::{Collector, ManifestChain};
-use state::{PendingObject, SealContext, SealingKey, StateDir, open_k_hsm};
+use quorum::{ManifestChain, ShareCollector};
+use state::{PendingSealKeyObject, SealContext, SealingKey, StateDir, unwrap_k_hsm};
 use zeroize::Zeroizing;
 
-use crate::common::customer::{Customer, new_identity};
+use crate::common::customer::{TestCustomer, new_identity};
 use crate::common::{Dta, copy_directory, process};
-use crate::reshares::reshare_room::Reshare;
+use crate::reshares::reshare_driver::ReshareDriver;
 
 /// How often this event is in the audit log.
 fn count(dta: &Dta, event: &str) -> usize {
@@ -30,11 +30,11 @@ mod smoke {
     #[test]
     fn new_holders_open_it_with_the_same_secrets_and_the_old_shares_are_stale() {
         let dta = Dta::unlocked("handover");
-        let customer = Customer::of(&[&dta], "acme");
+        let customer = TestCustomer::register(&[&dta], "acme");
         let identity = new_identity();
         let before = customer.client_share(&dta, &identity).json()["share"].clone();
-        let plan = Reshare::new(&dta, 3, 4);
-        let said = plan.run().ok();
+        let plan = ReshareDriver::new(&dta, 3, 4);
+        let printed = plan.run().ok();
         for wanted in [
             "[ 1/10]",
             "unlock set: 3 of 4 instead of 2 of 3",
@@ -43,12 +43,12 @@ mod smoke {
             "destroyed on the HSM and confirmed gone",
             "From now on 3 of 4 holders unlock it; the old shares no longer work.",
         ] {
-            let flat = said.split_whitespace().collect::<Vec<_>>().join(" ");
-            assert!(flat.contains(wanted), "{wanted}: {said}");
+            let flat = printed.split_whitespace().collect::<Vec<_>>().join(" ");
+            assert!(flat.contains(wanted), "{wanted}: {printed}");
         }
         assert!(
-            said.lines().all(|line| line.chars().count() <= 200),
-            "{said}"
+            printed.lines().all(|line| line.chars().count() <= 200),
+            "{printed}"
         );
         let during = customer.client_share(&dta, &identity).json()["share"].clone();
         assert_eq!(before, during, "issuing goes on with the same secret");
@@ -79,7 +79,7 @@ mod smoke {
 #[test]
 fn a_holder_who_cannot_come_is_waived_by_the_old_ones_and_the_log_says_so() {
     let dta = Dta::unlocked("waive");
-    let mut plan = Reshare::new(&dta, 2, 3);
+    let mut plan = ReshareDriver::new(&dta, 2, 3);
     plan.waived = vec![3];
     plan.run().ok();
     let entries = dta.audit_entries();
@@ -97,28 +97,28 @@ fn a_holder_who_cannot_come_is_waived_by_the_old_ones_and_the_log_says_so() {
 #[test]
 fn what_is_missing_is_said_before_anything_is_opened() {
     let dta = Dta::unlocked("missing");
-    let mut plan = Reshare::new(&dta, 2, 3);
+    let mut plan = ReshareDriver::new(&dta, 2, 3);
     plan.old = vec![1];
-    let said = plan.run().failed(2);
+    let printed = plan.run().failed(2);
     assert!(
-        said.contains("you passed 1 share of the current set, but 2 are needed"),
-        "{said}"
+        printed.contains("you passed 1 share of the current set, but 2 are needed"),
+        "{printed}"
     );
     plan.old = vec![1, 2];
     let mut arguments = plan.arguments();
     arguments.truncate(arguments.len() - 4);
-    let said = dta.dta(&arguments).failed(2);
+    let printed = dta.dta(&arguments).failed(2);
     assert!(
-        said.contains("you did not pass the key of new holder missing-new-3"),
-        "{said}"
+        printed.contains("you did not pass the key of new holder missing-new-3"),
+        "{printed}"
     );
     assert_eq!(count(&dta, "reshare-opened"), 0);
     plan.run().ok();
     // The same plan again is refused: it follows a different manifest.
-    let said = dta.dta(&plan.arguments()).failed(6);
+    let printed = dta.dta(&plan.arguments()).failed(6);
     assert!(
-        said.contains("the plan does not succeed the current manifest"),
-        "{said}"
+        printed.contains("the plan does not succeed the current manifest"),
+        "{printed}"
     );
 }
 
@@ -126,21 +126,21 @@ fn what_is_missing_is_said_before_anything_is_opened() {
 fn a_sealed_authority_or_one_without_its_hsm_is_not_reshared_and_the_old_set_still_opens() {
     let mut dta = Dta::unlocked("refuse");
     {
-        let plan = Reshare::new(&dta, 2, 2);
+        let plan = ReshareDriver::new(&dta, 2, 2);
         dta.operator("lock").ok();
         plan.run().failed(3);
         dta.unlock(&[1, 2]);
-        plan.write();
+        plan.write_plan();
     }
     dta.hsm.kill();
-    let arguments = Reshare {
+    let arguments = ReshareDriver {
         old: vec![1, 2],
         directory: "reshare".to_owned(),
-        ..Reshare::again(&dta, 2, 2)
+        ..ReshareDriver::with_existing_holders(&dta, 2, 2)
     }
     .arguments();
-    let said = dta.dta(&arguments);
-    assert_eq!(said.code, 5, "{said:?}");
+    let printed = dta.dta(&arguments);
+    assert_eq!(printed.code, 5, "{printed:?}");
     dta.hsm.start_with(process::dta()).unwrap();
     dta.operator("lock").ok();
     dta.unlock(&[2, 3]);
@@ -157,7 +157,7 @@ pub fn try_to_open(dta: &Dta, state: &Path, hsm: &SoftHsm) -> Result<(), String>
 
 /// The quorum's half of the lock, from M shares of the set in these manifests.
 fn half_of(dta: &Dta, chain: &ManifestChain, shares: &[(PathBuf, PathBuf)]) -> Zeroizing<[u8; 32]> {
-    let mut collector = Collector::new(chain);
+    let mut collector = ShareCollector::new(chain);
     let passphrase = Passphrase::from_file(&dta.path("passphrase")).unwrap();
     for (key, share) in shares {
         let key = HolderSecrets::open(key, &passphrase).unwrap();
@@ -172,11 +172,11 @@ fn half_of(dta: &Dta, chain: &ManifestChain, shares: &[(PathBuf, PathBuf)]) -> Z
 /// Opens everything in a state directory with that half, and with the other one from the HSM.
 fn open_with(state: &StateDir, half: &Zeroizing<[u8; 32]>, hsm: &SoftHsm) -> Result<(), String> {
     let chain = state.chain();
-    let context = SealContext::of(chain);
+    let context = SealContext::from_chain(chain);
     let client = HsmClient::connect(&hsm.socket()).unwrap();
     let serial = client.token_info().unwrap().serial;
     let wrap = state.wrap_for(&serial).unwrap();
-    let k_hsm = open_k_hsm(&client, wrap, &context, &chain.current().check_value)
+    let k_hsm = unwrap_k_hsm(&client, wrap, &context, &chain.current().check_value)
         .map_err(|e| e.to_string())?;
     let key = SealingKey::derive(&k_hsm, half, context).map_err(|e| e.to_string())?;
     let registry = state.unlock(&key).map_err(|e| e.to_string())?;
@@ -189,7 +189,7 @@ fn open_with(state: &StateDir, half: &Zeroizing<[u8; 32]>, hsm: &SoftHsm) -> Res
 #[test]
 fn old_shares_with_an_old_backup_and_todays_hsm_open_nothing() {
     let mut dta = Dta::unlocked("backup");
-    let _customer = Customer::of(&[&dta], "acme");
+    let _customer = TestCustomer::register(&[&dta], "acme");
     dta.authority.as_mut().unwrap().terminate();
     let backup = dta.path("backup");
     copy_directory(&dta.path("state"), &backup);
@@ -199,7 +199,7 @@ fn old_shares_with_an_old_backup_and_todays_hsm_open_nothing() {
 
     dta.start_authority();
     dta.unlock(&[1, 2]);
-    let reshare = Reshare::new(&dta, 2, 3);
+    let reshare = ReshareDriver::new(&dta, 2, 3);
     reshare.run().ok();
     let new = [1, 2].map(|number| (reshare.key(number), reshare.share(number)));
     let refused = try_to_open(&dta, &backup, &dta.hsm).unwrap_err();
@@ -258,17 +258,17 @@ fn killed_at_any_step_a_reshare_is_not_done_or_done_and_leaves_one_seal_key() {
     let mut epochs = [0, 0];
     let mut unanswered = 0;
     for (at, step) in STEPS.iter().enumerate() {
-        let (epoch, said) = kill_at(&format!("kill{at}"), step);
+        let (epoch, printed) = kill_at(&format!("kill{at}"), step);
         epochs[epoch - 1] += 1;
         // If the reshare took effect, the command must never report that nothing was done.
-        if let (2, Some(said)) = (epoch, said) {
-            let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
+        if let (2, Some(printed)) = (epoch, printed) {
+            let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
             for wanted in [
                 "the change may or may not have been made",
                 "keep both the old and the new shares",
                 "if `dta status` shows epoch 2, the reshare is done",
             ] {
-                assert!(said.contains(wanted), "{step}: {said}");
+                assert!(printed.contains(wanted), "{step}: {printed}");
             }
             unanswered += 1;
         }
@@ -284,12 +284,12 @@ fn killed_at_any_step_a_reshare_is_not_done_or_done_and_leaves_one_seal_key() {
 /// command failed, its message.
 fn kill_at(name: &str, step: &str) -> (usize, Option<String>) {
     let mut dta = Dta::unlocked(name);
-    let customer = Customer::of(&[&dta], "acme");
+    let customer = TestCustomer::register(&[&dta], "acme");
     let identity = new_identity();
     let before = customer.client_share(&dta, &identity).json()["share"].clone();
     let (arguments, (m, n)) = {
-        let plan = Reshare::new(&dta, 2, 3);
-        plan.write();
+        let plan = ReshareDriver::new(&dta, 2, 3);
+        plan.write_plan();
         (plan.arguments(), (plan.m, plan.n))
     };
     let reshare = Command::new(process::dta())
@@ -313,16 +313,16 @@ fn kill_at(name: &str, step: &str) -> (usize, Option<String>) {
     }
     dta.authority.as_mut().unwrap().kill();
     let ended = reshare.wait_with_output().unwrap();
-    let said = String::from_utf8_lossy(&ended.stderr).into_owned();
+    let printed = String::from_utf8_lossy(&ended.stderr).into_owned();
 
     let client = HsmClient::connect(&dta.hsm.socket()).unwrap();
     let genesis = std::fs::read(dta.path("out/manifest.json")).unwrap();
     let genesis = ManifestChain::verify(vec![serde_json::from_slice(&genesis).unwrap()]).unwrap();
     let old_key = genesis.current().hsm_keys[0].key_label.to_string();
-    let label = PendingObject::label(&genesis.authority_id());
+    let label = PendingSealKeyObject::label(&genesis.authority_id());
     let pending = || {
         let bytes = client.get_data(&label).unwrap();
-        PendingObject::decode(&bytes, genesis.authority_id())
+        PendingSealKeyObject::decode(&bytes, genesis.authority_id())
             .unwrap()
             .key
     };
@@ -338,10 +338,10 @@ fn kill_at(name: &str, step: &str) -> (usize, Option<String>) {
     if epoch == 1 {
         dta.unlock(&[1, 2]);
     } else {
-        let plan = Reshare {
+        let plan = ReshareDriver {
             old: vec![1, 2],
             directory: "reshare".to_owned(),
-            ..Reshare::again(&dta, m, n)
+            ..ReshareDriver::with_existing_holders(&dta, m, n)
         };
         plan.unlock(&[2, 3]);
     }
@@ -354,15 +354,15 @@ fn kill_at(name: &str, step: &str) -> (usize, Option<String>) {
     }
     if epoch == 1 {
         // Nothing stands in the way of another attempt.
-        let again = Reshare {
+        let again = ReshareDriver {
             old: vec![2, 3],
             directory: "second".to_owned(),
-            ..Reshare::again(&dta, m, n)
+            ..ReshareDriver::with_existing_holders(&dta, m, n)
         };
         again.run().ok();
     }
     let after = customer.client_share(&dta, &identity).json()["share"].clone();
     assert_eq!(before, after, "{step}");
     dta.audit_verify().ok();
-    (epoch, (!ended.status.success()).then_some(said))
+    (epoch, (!ended.status.success()).then_some(printed))
 }

@@ -11,22 +11,22 @@ use hsm::HsmClient;
 use hsm::harness::SoftHsm;
 use quorum::ManifestChain;
 use test_support::full_disk::FullDisk;
-use test_support::kills::{KILLS_OF_ONE, Kills};
+use test_support::kills::{KillSchedule, MAX_KILLS_PER_DTA};
 
-use crate::common::customer::{Customer, new_identity};
-use crate::common::faulty_hsm::{kill_at_work, watch_calls};
-use crate::common::process::{self, Ran};
-use crate::common::{Dta, seal_keys, write_holder};
-use crate::reshares::reshare_two_hsms::{reaches, started_hsm};
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::faulty_hsm::{kill_between_calls, watch_calls};
+use crate::common::process::{self, CommandOutput};
+use crate::common::{Dta, seal_key_count, write_holder};
+use crate::reshares::reshare_two_hsms::{configure_hsm_sockets, started_hsm};
 
 /// A D-TA with one holder, reshared to that same holder again and again, so every reshare is short.
-pub(crate) struct Solo {
+pub(crate) struct SingleHolderDta {
     pub(crate) dta: Dta,
     /// A second HSM of the D-TA.
     second: Option<SoftHsm>,
     /// The holder's key for each new domain set, if reshares deal one.
     domain: Option<PathBuf>,
-    pub(crate) customer: Customer,
+    pub(crate) customer: TestCustomer,
     pub(crate) identity: String,
     /// What the D-TA must issue, whatever happens.
     pub(crate) issued: serde_json::Value,
@@ -34,7 +34,7 @@ pub(crate) struct Solo {
     environment: Vec<(String, String)>,
 }
 
-impl Solo {
+impl SingleHolderDta {
     pub(crate) fn new(name: &str, environment: &[(&str, &str)]) -> Self {
         Self::with(name, environment, None)
     }
@@ -61,7 +61,7 @@ impl Solo {
         let plan = solo.dta.dta(&arguments).ok();
         std::fs::write(solo.dta.path("plan.toml"), plan).unwrap();
         solo.domain = Some(solo.dta.path("dora.holder"));
-        Ran::from(solo.reshare().output().unwrap()).ok();
+        CommandOutput::from(solo.reshare().output().unwrap()).ok();
         solo.check("before anything is broken");
         solo
     }
@@ -76,15 +76,15 @@ impl Solo {
     }
 
     fn with(name: &str, environment: &[(&str, &str)], second: Option<SoftHsm>) -> Self {
-        let mut dta = Dta::found(name, 1, 1);
+        let mut dta = Dta::initialise(name, 1, 1);
         dta.hsm.start_with(process::dta()).unwrap();
         if let Some(second) = &second {
-            reaches(&dta, &[&second.socket()]);
+            configure_hsm_sockets(&dta, &[&second.socket()]);
         }
         let mut solo = Self {
             second,
             domain: None,
-            customer: Customer::of(&[], "acme"),
+            customer: TestCustomer::register(&[], "acme"),
             identity: new_identity(),
             issued: serde_json::Value::Null,
             attempts: 0,
@@ -97,7 +97,7 @@ impl Solo {
         solo.start();
         solo.unlock();
         solo.dta.start_proxy();
-        solo.customer = Customer::of(&[&solo.dta], "acme");
+        solo.customer = TestCustomer::register(&[&solo.dta], "acme");
         solo.issued = solo.issue();
         solo
     }
@@ -145,8 +145,8 @@ impl Solo {
 
     #[track_caller]
     pub(crate) fn unlock(&self) {
-        let ran = self.dta.enter_share(1, &self.share());
-        assert_eq!(ran.code, 0, "{ran:?}\n{}", self.dta.authority_log());
+        let output = self.dta.enter_share(1, &self.share());
+        assert_eq!(output.code, 0, "{output:?}\n{}", self.dta.authority_log());
         assert_eq!(self.dta.status()["state"], "unlocked");
         self.dta.wait_for_the_proxy();
     }
@@ -206,11 +206,11 @@ impl Solo {
         assert_eq!(self.issue(), self.issued, "{what}");
         let started = Instant::now();
         for hsm in std::iter::once(&self.dta.hsm).chain(&self.second) {
-            while seal_keys(hsm) != 1 {
+            while seal_key_count(hsm) != 1 {
                 assert!(
                     started.elapsed() < Duration::from_secs(60),
                     "{what}: {} on {}\n{}",
-                    seal_keys(hsm),
+                    seal_key_count(hsm),
                     hsm.label(),
                     self.dta.authority_log()
                 );
@@ -244,20 +244,20 @@ impl Solo {
         let share = share.display().to_string();
         let key = key.display().to_string();
         let passphrase = self.dta.arg("passphrase");
-        let ran = self.dta.dta(&format!(
+        let output = self.dta.dta(&format!(
             "ceremony drill --domain --backup {backup:?} --json --share {share:?} \
              --holder-key {key:?} --passphrase-file {passphrase:?}"
         ));
-        assert_eq!(ran.code, 0, "{what}: {ran:?}");
-        let report: serde_json::Value = serde_json::from_str(&ran.stdout).unwrap();
+        assert_eq!(output.code, 0, "{what}: {output:?}");
+        let report: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
         let keys = report["report"]["keys"].as_array().map(Vec::len);
-        assert_eq!(keys, Some(1), "{what}: {ran:?}");
+        assert_eq!(keys, Some(1), "{what}: {output:?}");
     }
 
-    fn hsm(&mut self, which: Lost) -> &mut SoftHsm {
+    fn hsm(&mut self, which: LostHsm) -> &mut SoftHsm {
         match which {
-            Lost::InUse => &mut self.dta.hsm,
-            Lost::Second => self.second.as_mut().unwrap(),
+            LostHsm::InUse => &mut self.dta.hsm,
+            LostHsm::Second => self.second.as_mut().unwrap(),
         }
     }
 
@@ -275,15 +275,15 @@ impl Solo {
 
 /// Which HSM is lost.
 #[derive(Clone, Copy)]
-enum Lost {
+enum LostHsm {
     InUse,
     Second,
 }
 
 /// Numbers that look random, from a seed that is printed.
-pub(crate) struct Dice(u64);
+pub(crate) struct SeededRng(u64);
 
-impl Dice {
+impl SeededRng {
     pub(crate) fn new() -> Self {
         let seed = std::env::var("DTA_TEST_SEED").ok();
         // The gate throws the same numbers every time. The long run looks for new ones.
@@ -294,7 +294,7 @@ impl Dice {
                 .as_nanos() as u64
                 | 1
         };
-        let usual = if long() {
+        let usual = if is_long_run() {
             fresh()
         } else {
             0x9e37_79b9_7f4a_7c15
@@ -312,20 +312,20 @@ impl Dice {
     }
 }
 
-pub(crate) fn long() -> bool {
+pub(crate) fn is_long_run() -> bool {
     std::env::var_os("DTA_TEST_LONG").is_some()
 }
 
 /// Picks the points to fail at: one from each eighth of `many`, or all of them in long mode.
-pub(crate) fn moments(many: usize) -> Vec<usize> {
+pub(crate) fn failure_points(many: usize) -> Vec<usize> {
     let many = u64::try_from(many).unwrap();
-    let mut dice = Dice::new();
+    let mut rng = SeededRng::new();
     let moment = |part: u64| {
         let from = part * many / 8;
         let to = (part + 1) * many / 8;
-        1 + from + dice.below((to - from).max(1))
+        1 + from + rng.below((to - from).max(1))
     };
-    let moments: Vec<u64> = match long() {
+    let moments: Vec<u64> = match is_long_run() {
         true => (1..=many).collect(),
         false => (0..8).map(moment).collect(),
     };
@@ -337,20 +337,20 @@ pub(crate) fn moments(many: usize) -> Vec<usize> {
 
 #[test]
 fn killed_at_random_moments_a_reshare_is_not_done_or_done_and_its_set_opens() {
-    kill_at_random_moments(|| Solo::with_domain("random", &[]));
+    kill_at_random_moments(|| SingleHolderDta::with_domain("random", &[]));
 }
 
 #[test]
 fn killed_at_random_moments_a_reshare_with_two_hsms_is_not_done_or_done_on_both() {
-    kill_at_random_moments(|| Solo::with_two_hsms("random2", &[]));
+    kill_at_random_moments(|| SingleHolderDta::with_two_hsms("random2", &[]));
 }
 
-fn kill_at_random_moments(found: impl Fn() -> Solo) {
+fn kill_at_random_moments(found: impl Fn() -> SingleHolderDta) {
     let mut solo = found();
-    let mut kills = Kills::within(Duration::from_millis(500));
+    let mut kills = KillSchedule::within(Duration::from_millis(500));
     let mut number = 0;
     while let Some(delay) = kills.next() {
-        if number > 0 && number % KILLS_OF_ONE == 0 {
+        if number > 0 && number % MAX_KILLS_PER_DTA == 0 {
             solo.dta.audit_verify().ok();
             solo = found();
         }
@@ -362,7 +362,7 @@ fn kill_at_random_moments(found: impl Fn() -> Solo) {
         solo.unlock();
         let epochs = solo.epoch() - before;
         assert!(epochs <= 1, "{epochs} epochs at once");
-        kills.fell(epochs == 1);
+        kills.record_outcome(epochs == 1);
         number += 1;
         if number % 10 == 0 {
             solo.check(&format!("kill {number}"));
@@ -385,19 +385,22 @@ const STEPS: [&str; 8] = [
 
 #[test]
 fn an_hsm_lost_at_any_step_leaves_the_old_set_or_the_new_one() {
-    lose_an_hsm_at_any_step(Solo::with_domain("gone", &[]), Lost::InUse);
+    lose_an_hsm_at_any_step(SingleHolderDta::with_domain("gone", &[]), LostHsm::InUse);
 }
 
 #[test]
 fn the_second_hsm_lost_at_any_step_leaves_the_old_set_or_the_new_one_on_both() {
-    lose_an_hsm_at_any_step(Solo::with_two_hsms("gone2", &[]), Lost::Second);
+    lose_an_hsm_at_any_step(
+        SingleHolderDta::with_two_hsms("gone2", &[]),
+        LostHsm::Second,
+    );
 }
 
-fn lose_an_hsm_at_any_step(mut solo: Solo, lost: Lost) {
+fn lose_an_hsm_at_any_step(mut solo: SingleHolderDta, lost: LostHsm) {
     watch_calls(solo.hsm(lost));
     for step in STEPS {
         let mut child = solo.reshare_until(step);
-        kill_at_work(solo.hsm(lost));
+        kill_between_calls(solo.hsm(lost));
         child.wait().unwrap();
         solo.hsm(lost).start_with(process::dta()).unwrap();
         // Both the same process and a restarted one keep working.
@@ -412,7 +415,7 @@ fn lose_an_hsm_at_any_step(mut solo: Solo, lost: Lost) {
 
 #[test]
 fn killed_at_any_step_a_reshare_with_two_hsms_is_not_done_or_done_on_both() {
-    let mut solo = Solo::with_two_hsms("steps2", &[]);
+    let mut solo = SingleHolderDta::with_two_hsms("steps2", &[]);
     let second = HsmClient::connect(&solo.second.as_ref().unwrap().socket()).unwrap();
     let serial = second.token_info().unwrap().serial;
     // Steps that run on one HSM and then the other are also interrupted in between.
@@ -438,16 +441,20 @@ fn killed_at_any_step_a_reshare_with_two_hsms_is_not_done_or_done_on_both() {
 #[test]
 fn a_commit_that_is_written_and_not_synced_costs_no_seal_key() {
     let disk = FullDisk::new();
-    let mut solo = Solo::new("unsynced", &disk.under_an_authority());
+    let mut solo = SingleHolderDta::new("unsynced", &disk.authority_environment());
     // The disk recovers, or the process ends before it does and the next one finds what the log has.
     for restarts_unsynced in [false, true] {
         let before = solo.epoch();
         let mut command = solo.reshare();
         disk.fail_syncs();
-        let ran = Ran::from(command.output().unwrap());
-        assert_ne!(ran.code, 0, "{ran:?}");
-        let said = ran.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(said.contains("only a restart will show"), "{said}");
+        let output = CommandOutput::from(command.output().unwrap());
+        assert_ne!(output.code, 0, "{output:?}");
+        let printed = output
+            .stderr
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ");
+        assert!(printed.contains("only a restart will show"), "{printed}");
         if restarts_unsynced {
             solo.dta.authority.as_mut().unwrap().kill();
             disk.allow_syncs();
@@ -457,7 +464,7 @@ fn a_commit_that_is_written_and_not_synced_costs_no_seal_key() {
             assert!(solo.epoch() - before <= 1);
         } else {
             disk.allow_syncs();
-            Ran::from(solo.reshare().output().unwrap()).ok();
+            CommandOutput::from(solo.reshare().output().unwrap()).ok();
             assert_eq!(solo.epoch(), before + 1, "the first one was not done");
         }
         solo.check("not synced");
@@ -468,31 +475,31 @@ fn a_commit_that_is_written_and_not_synced_costs_no_seal_key() {
 #[test]
 fn a_disk_that_is_full_at_any_write_leaves_the_old_set_or_the_new_one() {
     let disk = FullDisk::new();
-    let mut solo = Solo::with_domain("full", &disk.under_an_authority());
-    let stride = if long() { 1 } else { 4 };
+    let mut solo = SingleHolderDta::with_domain("full", &disk.authority_environment());
+    let stride = if is_long_run() { 1 } else { 4 };
     let mut failed = 0;
     let mut limit = 1;
     loop {
         let before = solo.epoch();
         let mut command = solo.reshare();
         disk.fill_at(limit);
-        let ran = Ran::from(command.output().unwrap());
+        let output = CommandOutput::from(command.output().unwrap());
         disk.make_room();
         solo.restart();
         solo.unlock();
         let after = solo.epoch();
         assert!(after - before <= 1);
-        if ran.code == 0 {
-            assert_eq!(after, before + 1, "{ran:?}");
+        if output.code == 0 {
+            assert_eq!(after, before + 1, "{output:?}");
         }
         failed += usize::from(after == before);
         solo.check(&format!("write {limit}"));
         // Far beyond the last write of a reshare nothing fails any more.
-        if ran.code == 0 && !ran.stdout.contains("not been destroyed yet") {
+        if output.code == 0 && !output.stdout.contains("not been destroyed yet") {
             break;
         }
         limit += stride;
-        assert!(limit < 400, "{ran:?}");
+        assert!(limit < 400, "{output:?}");
     }
     println!("{failed} reshares were not done, up to write {limit}");
     assert!(failed > 2, "{failed} failed");

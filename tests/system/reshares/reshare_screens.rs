@@ -1,11 +1,11 @@
 //! The golden screens for a reshare, at one terminal and remotely.
 
 use crate::common::arguments::IntoArguments;
-use crate::common::golden::golden;
+use crate::common::fingerprints::FINGERPRINT_PROMPT;
+use crate::common::golden::assert_golden;
 use crate::common::pty::assert_plain;
-use crate::common::words::SIX_WORDS;
 use crate::common::{Dta, PASSPHRASE};
-use crate::reshares::reshare_room::Reshare;
+use crate::reshares::reshare_driver::ReshareDriver;
 
 /// Types the answers, and returns the resulting screen.
 #[track_caller]
@@ -38,11 +38,11 @@ pub(crate) fn at_a_terminal(
 #[test]
 fn a_reshare_shows_the_golden_screens_at_the_terminal_and_elsewhere() {
     let dta = Dta::unlocked("golden");
-    let plan = Reshare::new(&dta, 2, 2);
-    plan.write();
+    let plan = ReshareDriver::new(&dta, 2, 2);
+    plan.write_plan();
     let socket = dta.arg("operator.sock");
     let directory = dta.arg("");
-    let mut said = String::new();
+    let mut printed = String::new();
 
     let first = dta.share(1);
     let second = dta.share(2);
@@ -68,22 +68,22 @@ fn a_reshare_shows_the_golden_screens_at_the_terminal_and_elsewhere() {
     let yes = ("Continue? [y/N]", "y");
     let pin = ("PIN: ", "");
     let leave = ("Press Enter", "");
-    let words = dta.words_of(&plan.name(2));
-    let heard = (SIX_WORDS, words.as_str());
+    let words = dta.fingerprint_of(&plan.name(2));
+    let heard = (FINGERPRINT_PROMPT, words.as_str());
     let answers = [
         &[passphrase(0), heard, yes, pin, leave][..],
         &[passphrase(1), heard, yes, leave],
         &[passphrase(2), yes, pin],
     ]
     .concat();
-    said += &at_a_terminal(&dta, &format!("{reshare} {table}"), &answers);
+    printed += &at_a_terminal(&dta, &format!("{reshare} {table}"), &answers);
     let verify = "ceremony verify --transcript reshare/transcript-2.json \
                   --manifest out/manifest.json --manifest reshare/manifest-2.json \
                   --plan reshare.toml";
-    said += &at_a_terminal(&dta, verify, &[]);
+    printed += &at_a_terminal(&dta, verify, &[]);
 
     // The next reshare goes by mail, from the set just created to the same two holders.
-    plan.write();
+    plan.write_plan();
     let share = |number: u8| plan.share(number).display().to_string();
     let first = share(1);
     let second = share(2);
@@ -91,8 +91,8 @@ fn a_reshare_shows_the_golden_screens_at_the_terminal_and_elsewhere() {
         let arguments = format!("ceremony reshare {more} --socket {socket:?}");
         at_a_terminal(&dta, &arguments, &[])
     };
-    said += &at_the_desk("reshare.toml --open --minutes 1440");
-    said += &at_the_desk("--request --out request.txt");
+    printed += &at_the_desk("reshare.toml --open --minutes 1440");
+    printed += &at_the_desk("--request --out request.txt");
     for (share, key, name) in [(&first, &old, "one"), (&second, &new, "two")] {
         let answer = format!("{name}.txt");
         let answers = [
@@ -100,7 +100,7 @@ fn a_reshare_shows_the_golden_screens_at_the_terminal_and_elsewhere() {
             ("Continue? [y/N]", "y"),
             ("PIN: ", ""),
         ];
-        said += &at_a_terminal(
+        printed += &at_a_terminal(
             &dta,
             &format!(
                 "{reshare} --remote request.txt --share {share:?} --holder-key {key:?} \
@@ -109,12 +109,12 @@ fn a_reshare_shows_the_golden_screens_at_the_terminal_and_elsewhere() {
             &answers,
         );
     }
-    said += &at_the_desk("--submit one.txt");
-    said += &at_the_desk("--submit two.txt");
-    said += &at_the_desk("--commit --out done");
-    let shortened = said
+    printed += &at_the_desk("--submit one.txt");
+    printed += &at_the_desk("--submit two.txt");
+    printed += &at_the_desk("--commit --out done");
+    let shortened = printed
         .replace(&directory, "")
         .replace("new-holders/", "")
         .replace("holders/", "");
-    golden("reshare.txt", &shortened);
+    assert_golden("reshare.txt", &shortened);
 }

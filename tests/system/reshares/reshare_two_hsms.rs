@@ -1,4 +1,4 @@
-//! A reshare on a D-TA with two HSMs. It runs on both, and a step that one HSM missed stays owed until it is done.
+//! A reshare on a D-TA with two HSMs. It runs on both, and a step that one HSM missed stays pending until it is done.
 
 use std::io::{Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use hsm::harness::SoftHsm;
 use test_support::wait_for;
 
-use crate::common::customer::{Customer, new_identity};
-use crate::common::process::{self, Ran};
-use crate::common::{Dta, copy_directory, seal_keys, write_private};
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::process::{self, CommandOutput};
+use crate::common::{Dta, copy_directory, seal_key_count, write_private};
 use crate::reshares::reshare::{restrict, try_to_open};
-use crate::reshares::reshare_room::Reshare;
+use crate::reshares::reshare_driver::ReshareDriver;
 
 /// Another token, with its `dta hsm`.
 pub fn started_hsm() -> SoftHsm {
@@ -23,7 +23,7 @@ pub fn started_hsm() -> SoftHsm {
 }
 
 /// Names the sockets of further HSMs in `authority.toml`.
-pub fn reaches(dta: &Dta, sockets: &[&Path]) {
+pub fn configure_hsm_sockets(dta: &Dta, sockets: &[&Path]) {
     let path = dta.path("authority.toml");
     let text = std::fs::read_to_string(&path).unwrap();
     let mut lines: Vec<_> = text
@@ -36,12 +36,12 @@ pub fn reaches(dta: &Dta, sockets: &[&Path]) {
 }
 
 /// An unlocked D-TA with two HSMs.
-struct Pair {
+struct TwoHsmDta {
     dta: Dta,
     second: SoftHsm,
 }
 
-impl Pair {
+impl TwoHsmDta {
     fn new(name: &str) -> Self {
         let second = started_hsm();
         let socket = second.socket();
@@ -50,8 +50,8 @@ impl Pair {
 
     /// The authority reaches the second HSM through `socket`.
     fn behind(name: &str, second: SoftHsm, socket: &Path) -> Self {
-        let mut dta = Dta::found(name, 2, 3);
-        reaches(&dta, &[socket]);
+        let mut dta = Dta::initialise(name, 2, 3);
+        configure_hsm_sockets(&dta, &[socket]);
         dta.start();
         dta.unlock(&[1, 2]);
         dta.add_hsm(&second.socket(), "hsm2", &[1, 2]).ok();
@@ -87,7 +87,7 @@ impl Pair {
             &format!("hsm_socket = {second:?}"),
         );
         write_private(&path, &text);
-        reaches(&self.dta, &[&first]);
+        configure_hsm_sockets(&self.dta, &[&first]);
         self.dta.start_authority();
     }
 
@@ -95,7 +95,7 @@ impl Pair {
     #[track_caller]
     fn has_one_key_each(&self) {
         for hsm in [&self.dta.hsm, &self.second] {
-            assert_eq!(seal_keys(hsm), 1, "{}", self.dta.authority_log());
+            assert_eq!(seal_key_count(hsm), 1, "{}", self.dta.authority_log());
         }
     }
 
@@ -116,8 +116,8 @@ fn flat(text: &str) -> String {
 
 #[test]
 fn after_a_reshare_with_two_hsms_each_opens_the_new_set_and_neither_the_old_one() {
-    let mut pair = Pair::new("pair");
-    let customer = Customer::of(&[&pair.dta], "acme");
+    let mut pair = TwoHsmDta::new("pair");
+    let customer = TestCustomer::register(&[&pair.dta], "acme");
     let identity = new_identity();
     let before = customer.client_share(&pair.dta, &identity).json()["share"].clone();
     pair.dta.authority.as_mut().unwrap().terminate();
@@ -131,12 +131,12 @@ fn after_a_reshare_with_two_hsms_each_opens_the_new_set_and_neither_the_old_one(
     pair.dta.start_authority();
     pair.dta.unlock(&[1, 2]);
 
-    let said = Reshare::new(&pair.dta, 2, 3).run().ok();
-    assert!(said.contains("[10/10]"), "{said}");
+    let printed = ReshareDriver::new(&pair.dta, 2, 3).run().ok();
+    assert!(printed.contains("[10/10]"), "{printed}");
     for hsm in [&pair.dta.hsm, &pair.second] {
         let serial = hsm.client().token_info().unwrap().serial;
         let wanted = format!("destroyed on HSM {serial} and confirmed gone");
-        assert!(flat(&said).contains(&wanted), "{said}");
+        assert!(flat(&printed).contains(&wanted), "{printed}");
         let refused = try_to_open(&pair.dta, &backup, hsm).unwrap_err();
         assert!(refused.contains("seal key"), "{refused}");
     }
@@ -145,65 +145,69 @@ fn after_a_reshare_with_two_hsms_each_opens_the_new_set_and_neither_the_old_one(
     assert_eq!(pair.destroyed("superseded").len(), 2);
 
     pair.dta.operator("lock").ok();
-    Reshare::again(&pair.dta, 2, 3).unlock(&[1, 3]);
+    ReshareDriver::with_existing_holders(&pair.dta, 2, 3).unlock(&[1, 3]);
     customer.pin_again(&[&pair.dta], "");
     // The first HSM burns down.
     pair.dta.hsm.kill();
     pair.go_over_to_the_second();
-    Reshare::again(&pair.dta, 2, 3).unlock(&[2, 3]);
+    ReshareDriver::with_existing_holders(&pair.dta, 2, 3).unlock(&[2, 3]);
     let after = customer.client_share(&pair.dta, &identity).json()["share"].clone();
     assert_eq!(before, after, "the same secret");
 }
 
 #[test]
 fn a_second_hsm_that_is_away_is_named_and_nothing_is_changed() {
-    let mut pair = Pair::new("away");
+    let mut pair = TwoHsmDta::new("away");
     let serial = pair.serial();
     pair.second.kill();
-    let refused = |ran: Ran| {
-        let said = flat(&ran.failed(5));
+    let refused = |output: CommandOutput| {
+        let printed = flat(&output.failed(5));
         let wanted = format!("cannot reach HSM {}, serial {serial}", pair.second.label());
-        assert!(said.contains(&wanted), "{said}");
+        assert!(printed.contains(&wanted), "{printed}");
         assert!(
-            said.contains("remove the HSM with `dta hsm remove`"),
-            "{said}"
+            printed.contains("remove the HSM with `dta hsm remove`"),
+            "{printed}"
         );
     };
-    refused(Reshare::new(&pair.dta, 2, 3).run());
+    refused(ReshareDriver::new(&pair.dta, 2, 3).run());
     assert_eq!(pair.epoch(), 1);
     pair.has_one_key_each();
 
     // The HSM is lost after everything is prepared, but before the holders answer.
     pair.second.start_with(process::dta()).unwrap();
-    let plan = Reshare::again(&pair.dta, 2, 3);
-    plan.write();
+    let plan = ReshareDriver::with_existing_holders(&pair.dta, 2, 3);
+    plan.write_plan();
     let path = pair.dta.arg("reshare.toml");
     pair.dta
         .operator(&format!("ceremony reshare {path:?} --open --minutes 60"))
         .ok();
-    assert_eq!(seal_keys(&pair.second), 2);
+    assert_eq!(seal_key_count(&pair.second), 2);
     pair.second.kill();
     let label = pair.second.label().to_owned();
-    let refused = |ran: Ran| {
-        let said = flat(&ran.failed(5));
+    let refused = |output: CommandOutput| {
+        let printed = flat(&output.failed(5));
         assert!(
-            said.contains(&format!("cannot reach HSM {label}, serial {serial}")),
-            "{said}"
+            printed.contains(&format!("cannot reach HSM {label}, serial {serial}")),
+            "{printed}"
         );
     };
     refused(pair.dta.dta(&plan.arguments()));
     assert_eq!(pair.epoch(), 1);
     pair.dta.operator("ceremony reshare --abort").ok();
-    assert_eq!(seal_keys(&pair.dta.hsm), 1, "the new key is gone again");
+    assert_eq!(
+        seal_key_count(&pair.dta.hsm),
+        1,
+        "the new key is gone again"
+    );
     pair.second.start_with(process::dta()).unwrap();
-    wait_for("cleared up", || seal_keys(&pair.second) == 1);
+    wait_for("cleared up", || seal_key_count(&pair.second) == 1);
     pair.dta.operator("lock").ok();
     pair.dta.unlock(&[2, 3]);
     assert_eq!(pair.destroyed("uncommitted").len(), 2);
 }
 
 /// A socket in front of an HSM's socket. While shut, it hangs up on any request that contains all these words.
-pub fn gate(at: &Path, hsm: PathBuf, words: &[&str]) -> Arc<AtomicBool> {
+pub fn filtering_socket(at: &Path, hsm: PathBuf, words: &[&str]) -> Arc<AtomicBool> {
     let words: Arc<[String]> = words.iter().map(|word| (*word).to_owned()).collect();
     let listener = UnixListener::bind(at).unwrap();
     let shut = Arc::new(AtomicBool::new(true));
@@ -244,25 +248,28 @@ fn what_a_second_hsm_missed_is_owed_and_said_until_it_is_back() {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("gate.sock");
     let second = started_hsm();
-    let shut = gate(&socket, second.socket(), &["\"op\":\"destroy-key\""]);
-    let mut pair = Pair::behind("owed", second, &socket);
+    let shut = filtering_socket(&socket, second.socket(), &["\"op\":\"destroy-key\""]);
+    let mut pair = TwoHsmDta::behind("owed", second, &socket);
     let serial = pair.serial();
     let label = pair.second.label().to_owned();
-    let said = flat(&Reshare::new(&pair.dta, 2, 3).run().ok());
+    let printed = flat(&ReshareDriver::new(&pair.dta, 2, 3).run().ok());
     assert!(
-        said.contains("the old seal key has not been destroyed yet"),
-        "{said}"
+        printed.contains("the old seal key has not been destroyed yet"),
+        "{printed}"
     );
     assert!(
-        said.contains("From now on 2 of 3 holders unlock it"),
-        "{said}"
+        printed.contains("From now on 2 of 3 holders unlock it"),
+        "{printed}"
     );
-    assert_eq!((seal_keys(&pair.dta.hsm), seal_keys(&pair.second)), (1, 2));
+    assert_eq!(
+        (seal_key_count(&pair.dta.hsm), seal_key_count(&pair.second)),
+        (1, 2)
+    );
     for restarted in [false, true] {
         if restarted {
             pair.dta.authority.as_mut().unwrap().kill();
             pair.dta.start_authority();
-            Reshare::again(&pair.dta, 2, 3).unlock(&[2, 3]);
+            ReshareDriver::with_existing_holders(&pair.dta, 2, 3).unlock(&[2, 3]);
         }
         assert_eq!(pair.epoch(), 2);
         let owed = &pair.dta.status()["owed"];
@@ -271,9 +278,9 @@ fn what_a_second_hsm_missed_is_owed_and_said_until_it_is_back() {
             (&owed[0]["hsm"], &owed[0]["label"]),
             (&serial.as_str().into(), &label.as_str().into())
         );
-        let said = flat(&pair.dta.operator("status").ok());
+        let printed = flat(&pair.dta.operator("status").ok());
         let wanted = format!("on HSM {label}, serial {serial}, is not destroyed yet");
-        assert!(said.contains(&wanted), "{said}");
+        assert!(printed.contains(&wanted), "{printed}");
     }
     shut.store(false, Ordering::Relaxed);
     wait_for("paid", || pair.dta.status()["owed"].is_null());
@@ -284,7 +291,7 @@ fn what_a_second_hsm_missed_is_owed_and_said_until_it_is_back() {
 
 #[test]
 fn a_disk_that_another_hsm_knows_to_be_older_is_refused_though_the_one_in_use_does_not() {
-    let mut pair = Pair::new("elder");
+    let mut pair = TwoHsmDta::new("elder");
     // Simulates the second HSM having seen a manifest that this disk and the first HSM have not.
     let id = pair.dta.authority_id().to_owned();
     let later = format!(
@@ -297,40 +304,40 @@ fn a_disk_that_another_hsm_knows_to_be_older_is_refused_though_the_one_in_use_do
     pair.dta.authority.as_mut().unwrap().terminate();
     let mut refused = pair.dta.spawn_authority(&[]);
     assert_eq!(refused.wait_for_end(), 6, "{}", refused.log());
-    let said = flat(&refused.log());
-    assert!(said.contains("an older copy was put back"), "{said}");
+    let printed = flat(&refused.log());
+    assert!(printed.contains("an older copy was put back"), "{printed}");
     // The HSM is unreachable at start-up, and back in time for the unlock.
     pair.second.kill();
     pair.dta.start_authority();
     pair.second.start_with(process::dta()).unwrap();
-    let said = flat(&pair.dta.enter_share(1, &pair.dta.share(1)).failed(6));
-    assert!(said.contains("an older copy was put back"), "{said}");
+    let printed = flat(&pair.dta.enter_share(1, &pair.dta.share(1)).failed(6));
+    assert!(printed.contains("an older copy was put back"), "{printed}");
     assert_eq!(client.get_data(&label).unwrap(), later.as_bytes());
 }
 
 #[test]
 fn a_stranger_with_the_label_and_serial_number_of_the_second_hsm_is_refused_and_named() {
-    let pair = Pair::new("stranger");
+    let pair = TwoHsmDta::new("stranger");
     let serial = pair.serial();
     // The token looks the same, but holds a different node key.
     let client = pair.second.client();
     let node = pair.node();
     client.destroy_key(&node).unwrap();
     client.create_node_key(&node).unwrap();
-    let said = flat(&Reshare::new(&pair.dta, 2, 3).run().failed(5));
+    let printed = flat(&ReshareDriver::new(&pair.dta, 2, 3).run().failed(5));
     let wanted = format!(
         "the token on {} claims to be HSM {}, serial {serial}, but lacks its node key",
         pair.second.socket().display(),
         pair.second.label()
     );
-    assert!(said.contains(&wanted), "{said}");
+    assert!(printed.contains(&wanted), "{printed}");
     assert_eq!(pair.epoch(), 1);
     pair.has_one_key_each();
 }
 
 #[test]
 fn a_d_ta_whose_hsm_is_away_at_the_start_finds_out_later_which_node_it_is() {
-    let mut pair = Pair::new("late");
+    let mut pair = TwoHsmDta::new("late");
     pair.second.kill();
     pair.go_over_to_the_second();
     pair.second.start_with(process::dta()).unwrap();

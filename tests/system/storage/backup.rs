@@ -4,18 +4,18 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use test_support::kills::{Kills, kill_after};
+use test_support::kills::{KillSchedule, kill_after};
 
-use crate::ceremonies::ceremony_flow::here;
+use crate::ceremonies::init_ceremony::run_in_dir;
 use crate::common::arguments::{IntoArguments, to_line};
-use crate::common::customer::{Customer, new_identity};
-use crate::common::golden::golden;
-use crate::common::process::Ran;
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::golden::assert_golden;
+use crate::common::process::CommandOutput;
 use crate::common::pty::assert_plain;
 use crate::common::{Dta, copy_directory};
-use crate::reshares::reshare_room::Reshare;
+use crate::reshares::reshare_driver::ReshareDriver;
 
-pub(crate) fn backup(dta: &Dta, name: &str) -> Ran {
+pub(crate) fn backup(dta: &Dta, name: &str) -> CommandOutput {
     dta.operator(&format!("backup --out {:?}", dta.arg(name)))
 }
 
@@ -31,7 +31,7 @@ pub(crate) fn restore_arguments(dta: &Dta, backup: &str, more: impl IntoArgument
     .into_arguments()
 }
 
-pub(crate) fn restore(dta: &Dta, backup: &str, more: impl IntoArguments) -> Ran {
+pub(crate) fn restore(dta: &Dta, backup: &str, more: impl IntoArguments) -> CommandOutput {
     dta.dta(&restore_arguments(dta, backup, more))
 }
 
@@ -43,9 +43,9 @@ pub(crate) fn lose_the_disk(dta: &mut Dta) {
 }
 
 /// Masks times, and sizes that vary between runs.
-fn without_sizes(said: &str) -> String {
+fn without_sizes(printed: &str) -> String {
     let mut text = String::new();
-    for line in said.lines() {
+    for line in printed.lines() {
         let words: Vec<_> = line.split(' ').collect();
         let mask = |(at, word): (usize, &&str)| match words.get(at + 1) {
             _ if word.len() == 20 && word.ends_with('Z') => "TIME".to_owned(),
@@ -68,8 +68,8 @@ fn events(dta: &Dta, name: &str) -> Vec<serde_json::Value> {
 #[test]
 fn a_backup_is_one_private_file_that_says_what_it_is_and_is_logged() {
     let dta = Dta::unlocked("saver");
-    let _acme = Customer::of(&[&dta], "acme");
-    let said = backup(&dta, "one.backup").ok();
+    let _acme = TestCustomer::register(&[&dta], "acme");
+    let printed = backup(&dta, "one.backup").ok();
     for wanted in [
         "backup of saver",
         dta.authority_id(),
@@ -77,15 +77,15 @@ fn a_backup_is_one_private_file_that_says_what_it_is_and_is_logged() {
         "1, 0 of them suspended",
         "1 served, 0 retired",
     ] {
-        assert!(said.contains(wanted), "{wanted}: {said}");
+        assert!(printed.contains(wanted), "{wanted}: {printed}");
     }
     let mode = std::fs::metadata(dta.path("one.backup"))
         .unwrap()
         .permissions()
         .mode();
     assert_eq!(mode & 0o777, 0o600);
-    let said = backup(&dta, "one.backup").failed(6);
-    assert!(said.contains("exists"), "{said}");
+    let printed = backup(&dta, "one.backup").failed(6);
+    assert!(printed.contains("exists"), "{printed}");
 
     let file = dta.arg("one.backup");
     let shown = dta.dta(&format!("backup inspect {file:?} --json")).ok();
@@ -101,10 +101,10 @@ fn a_backup_is_one_private_file_that_says_what_it_is_and_is_logged() {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(dta.path("bad.backup"), &bytes).unwrap();
-    let said = dta
+    let printed = dta
         .dta(&format!("backup inspect {:?}", dta.arg("bad.backup")))
         .failed(4);
-    assert!(said.contains("it is damaged"), "{said}");
+    assert!(printed.contains("it is damaged"), "{printed}");
 
     dta.operator("lock").ok();
     backup(&dta, "sealed.backup").failed(3);
@@ -117,15 +117,15 @@ mod smoke {
     #[test]
     fn a_lost_disk_is_restored_with_the_surviving_log() {
         let mut dta = Dta::unlocked("phoenix");
-        let acme = Customer::of(&[&dta], "acme");
+        let acme = TestCustomer::register(&[&dta], "acme");
         let identity = new_identity();
         let before = acme.client_share(&dta, &identity).json()["share"].clone();
         let socket = dta.arg("operator.sock");
-        let made = here(
+        let made = run_in_dir(
             &dta,
             &format!("backup --out one.backup --socket {socket:?}"),
         );
-        let mut said = format!("$ dta backup --out one.backup\n{}\n", made.ok());
+        let mut printed = format!("$ dta backup --out one.backup\n{}\n", made.ok());
         lose_the_disk(&mut dta);
 
         let audit = dta.arg("saved");
@@ -134,20 +134,20 @@ mod smoke {
             "ceremony restore --backup one.backup --state-dir state --hsm-config {hsm:?} \
              --audit saved --anchor-dir anchor"
         );
-        let restored = here(&dta, &words).ok();
+        let restored = run_in_dir(&dta, &words).ok();
         assert_plain(&restored);
         let words = words.into_arguments().join(" ").replace(&hsm, "hsm.toml");
-        said.push_str(&format!("$ dta {words}\n{restored}"));
-        golden("restore.txt", &without_sizes(&said));
-        let said = restore(&dta, "one.backup", &format!("--audit {audit:?}")).failed(6);
-        assert!(said.contains("is not empty"), "{said}");
+        printed.push_str(&format!("$ dta {words}\n{restored}"));
+        assert_golden("restore.txt", &without_sizes(&printed));
+        let printed = restore(&dta, "one.backup", &format!("--audit {audit:?}")).failed(6);
+        assert!(printed.contains("is not empty"), "{printed}");
         dta.start_authority();
         assert_eq!(dta.status()["state"], "sealed");
         dta.unlock(&[1, 3]);
         assert_eq!(acme.client_share(&dta, &identity).json()["share"], before);
         assert_eq!(events(&dta, "restored").len(), 1);
         assert!(!events(&dta, "ceremony-init").is_empty(), "the log goes on");
-        let _next = Customer::of(&[&dta], "next");
+        let _next = TestCustomer::register(&[&dta], "next");
         dta.authority.as_mut().unwrap().terminate();
         dta.audit_verify().ok();
         dta.start_authority();
@@ -158,44 +158,47 @@ mod smoke {
 #[test]
 fn changes_after_the_backup_are_named_and_given_up_only_when_told() {
     let mut dta = Dta::unlocked("later");
-    let acme = Customer::of(&[&dta], "acme");
+    let acme = TestCustomer::register(&[&dta], "acme");
     backup(&dta, "one.backup").ok();
-    let later = Customer::of(&[&dta], "latecomer");
+    let later = TestCustomer::register(&[&dta], "latecomer");
     lose_the_disk(&mut dta);
     let audit = dta.arg("saved");
-    let said = restore(&dta, "one.backup", &format!("--audit {audit:?}")).failed(6);
+    let printed = restore(&dta, "one.backup", &format!("--audit {audit:?}")).failed(6);
     for wanted in [
         "customer-added latecomer",
         "master-key-created latecomer k1",
         "--accept-older",
         "removed: ",
     ] {
-        assert!(said.contains(wanted), "{wanted}: {said}");
+        assert!(printed.contains(wanted), "{wanted}: {printed}");
     }
     assert!(!dta.path("state").exists(), "nothing is left");
     let accepted = format!("--audit {audit:?} --accept-older");
-    let said = restore(&dta, "one.backup", &accepted).ok();
-    assert!(said.contains("customer-added latecomer"), "{said}");
+    let printed = restore(&dta, "one.backup", &accepted).ok();
+    assert!(printed.contains("customer-added latecomer"), "{printed}");
     dta.start_authority();
     dta.unlock(&[1, 2]);
     assert_eq!(acme.client_share(&dta, &new_identity()).status, 200);
     let answer = later.client_share(&dta, &new_identity());
     assert_eq!(answer.json()["type"], "/problems/unknown-key");
-    let said = &events(&dta, "restored")[0];
-    assert_eq!((&said["generation"], &said["lost"]), (&1.into(), &2.into()));
+    let printed = &events(&dta, "restored")[0];
+    assert_eq!(
+        (&printed["generation"], &printed["lost"]),
+        (&1.into(), &2.into())
+    );
 }
 
 #[test]
 fn a_lost_log_is_begun_anew_and_its_first_entry_commits_to_the_lost_one() {
     let mut dta = Dta::unlocked("ashes");
-    let acme = Customer::of(&[&dta], "acme");
+    let acme = TestCustomer::register(&[&dta], "acme");
     backup(&dta, "one.backup").ok();
     acme.client_share(&dta, &new_identity());
     lose_the_disk(&mut dta);
     let anchored = std::fs::read_dir(dta.path("anchor")).unwrap().next();
     let anchored = std::fs::read_to_string(anchored.unwrap().unwrap().path()).unwrap();
-    let said = restore(&dta, "one.backup", "--log-is-lost").ok();
-    assert!(said.contains("started a new audit log"), "{said}");
+    let printed = restore(&dta, "one.backup", "--log-is-lost").ok();
+    assert!(printed.contains("started a new audit log"), "{printed}");
     dta.start_authority();
     // The operators have told the holders that the log they were shown is lost.
     for number in [1, 2] {
@@ -227,22 +230,25 @@ fn without_log_or_word_of_it_or_with_anothers_nothing_is_restored() {
     restore(&dta, "one.backup", "").failed(2);
     let other = Dta::unlocked("other");
     let audit = other.arg("state/audit");
-    let said = restore(&dta, "one.backup", &format!("--audit {audit:?}")).failed(6);
-    assert!(said.contains("in use"), "{said}");
+    let printed = restore(&dta, "one.backup", &format!("--audit {audit:?}")).failed(6);
+    assert!(printed.contains("in use"), "{printed}");
     copy_directory(&other.path("state/audit"), &dta.path("foreign"));
     let audit = dta.arg("foreign");
-    let said = restore(&dta, "one.backup", &format!("--audit {audit:?}")).failed(4);
-    assert!(said.contains("the audit log does not verify"), "{said}");
+    let printed = restore(&dta, "one.backup", &format!("--audit {audit:?}")).failed(4);
+    assert!(
+        printed.contains("the audit log does not verify"),
+        "{printed}"
+    );
     let hsm = other.hsm.config_path().display().to_string();
     let (name, value) = other.hsm.environment();
     let mut arguments = restore_arguments(&dta, "one.backup", "--log-is-lost");
     let at = arguments.iter().position(|word| word == "--hsm-config");
     arguments[at.unwrap() + 1] = hsm;
     let pair = (name.to_str().unwrap(), value.to_str().unwrap());
-    let said = crate::common::process::run(&arguments, &[pair]).failed(4);
+    let printed = crate::common::process::run(&arguments, &[pair]).failed(4);
     assert!(
-        said.contains("is not listed in the backup's manifest"),
-        "{said}"
+        printed.contains("is not listed in the backup's manifest"),
+        "{printed}"
     );
     assert!(!dta.path("state").exists());
 }
@@ -250,39 +256,39 @@ fn without_log_or_word_of_it_or_with_anothers_nothing_is_restored() {
 #[test]
 fn a_backup_from_before_a_reshare_is_refused_and_one_after_it_restored() {
     let mut dta = Dta::unlocked("moved");
-    let acme = Customer::of(&[&dta], "acme");
+    let acme = TestCustomer::register(&[&dta], "acme");
     backup(&dta, "before.backup").ok();
-    let plan = Reshare::new(&dta, 2, 3);
+    let plan = ReshareDriver::new(&dta, 2, 3);
     plan.run().ok();
     backup(&dta, "after.backup").ok();
     dta.authority.as_mut().unwrap().terminate();
     std::fs::rename(dta.path("state"), dta.path("lost")).unwrap();
-    let said = restore(&dta, "before.backup", "--log-is-lost").failed(4);
+    let printed = restore(&dta, "before.backup", "--log-is-lost").failed(4);
     for wanted in [
         "the backup is from epoch 1, but the token is at epoch 2",
         "made before a reshare",
         "after the last reshare",
     ] {
-        assert!(said.contains(wanted), "{wanted}: {said}");
+        assert!(printed.contains(wanted), "{wanted}: {printed}");
     }
     let audit = dta.arg("lost/audit");
     restore(&dta, "after.backup", &format!("--audit {audit:?}")).ok();
     dta.start_authority();
-    Reshare::again(&dta, 2, 3).unlock(&[1, 3]);
+    ReshareDriver::with_existing_holders(&dta, 2, 3).unlock(&[1, 3]);
     assert_eq!(acme.client_share(&dta, &new_identity()).status, 200);
 }
 
 #[test]
 fn a_restore_killed_at_any_moment_leaves_no_d_ta_or_a_whole_one() {
-    let mut dta = Dta::found("slain", 1, 1);
+    let mut dta = Dta::initialise("slain", 1, 1);
     dta.start();
     dta.unlock(&[1]);
-    let acme = Customer::of(&[&dta], "acme");
+    let acme = TestCustomer::register(&[&dta], "acme");
     backup(&dta, "one.backup").ok();
     lose_the_disk(&mut dta);
     let audit = dta.arg("saved");
     let arguments = restore_arguments(&dta, "one.backup", &format!("--audit {audit:?}"));
-    let mut kills = Kills::within(Duration::from_millis(400));
+    let mut kills = KillSchedule::within(Duration::from_millis(400));
     while let Some(delay) = kills.next() {
         let (name, value) = dta.hsm.environment();
         let mut child = Command::new(crate::common::process::dta())
@@ -301,7 +307,7 @@ fn a_restore_killed_at_any_moment_leaves_no_d_ta_or_a_whole_one() {
             let last = dta.audit_entries().pop().unwrap();
             assert_eq!(last["event"], "restored", "after {delay:?}");
         }
-        kills.fell(restored);
+        kills.record_outcome(restored);
         let _ = std::fs::remove_dir_all(dta.path("state"));
     }
     dta.dta(&arguments).ok();

@@ -3,13 +3,13 @@
 use hsm::harness::SoftHsm;
 
 use crate::common::arguments::IntoArguments;
-use crate::common::customer::{Customer, new_identity};
-use crate::common::process::Ran;
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::process::CommandOutput;
 use crate::common::{Dta, copy_directory};
 use crate::reshares::reshare_two_hsms::started_hsm;
 
 /// `dta ceremony restore` of `one.backup` through this HSM.
-fn restore(dta: &Dta, hsm: &SoftHsm, more: impl IntoArguments) -> Ran {
+fn restore(dta: &Dta, hsm: &SoftHsm, more: impl IntoArguments) -> CommandOutput {
     let [backup, state, anchor] = ["one.backup", "state", "anchor"].map(|name| dta.path(name));
     let config = hsm.config_path();
 
@@ -38,15 +38,15 @@ fn lose_the_disk(dta: &mut Dta) {
 #[test]
 fn a_d_ta_whose_disk_and_hsm_burn_is_restored_with_its_second_hsm() {
     let mut dta = Dta::unlocked("burnt");
-    let acme = Customer::of(&[&dta], "acme");
+    let acme = TestCustomer::register(&[&dta], "acme");
     let identity = new_identity();
     let before = acme.client_share(&dta, &identity).json()["share"].clone();
     let second = started_hsm();
-    let said = dta.add_hsm(&second.socket(), "hsm2", &[1, 3]).ok();
-    let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
+    let printed = dta.add_hsm(&second.socket(), "hsm2", &[1, 3]).ok();
+    let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
     let wanted =
         "run `dta backup --out FILE` now; restoring an earlier backup would undo this change";
-    assert!(said.contains(wanted), "{said}");
+    assert!(printed.contains(wanted), "{printed}");
     // The node key of the first HSM signs the backup and every checkpoint so far.
     backup(&dta);
     lose_the_disk(&mut dta);
@@ -54,8 +54,8 @@ fn a_d_ta_whose_disk_and_hsm_burn_is_restored_with_its_second_hsm() {
     std::fs::remove_dir_all(dta.hsm.token_directory()).unwrap();
 
     let audit = dta.arg("saved");
-    let said = restore(&dta, &second, &format!("--audit {audit:?}")).ok();
-    assert!(said.contains("[6/6]"), "{said}");
+    let printed = restore(&dta, &second, &format!("--audit {audit:?}")).ok();
+    assert!(printed.contains("[6/6]"), "{printed}");
     dta.use_hsm(&second.socket());
     dta.start_authority();
     dta.unlock(&[2, 3]);
@@ -67,7 +67,7 @@ fn a_d_ta_whose_disk_and_hsm_burn_is_restored_with_its_second_hsm() {
 #[test]
 fn a_log_that_the_second_hsm_signed_is_taken_over_and_begun_anew_with_the_first() {
     let mut dta = Dta::unlocked("signed");
-    let acme = Customer::of(&[&dta], "acme");
+    let acme = TestCustomer::register(&[&dta], "acme");
     let identity = new_identity();
     let before = acme.client_share(&dta, &identity).json()["share"].clone();
     let second = started_hsm();
@@ -80,8 +80,8 @@ fn a_log_that_the_second_hsm_signed_is_taken_over_and_begun_anew_with_the_first(
     let audit = dta.arg("saved");
     restore(&dta, &dta.hsm, &format!("--audit {audit:?}")).ok();
     std::fs::remove_dir_all(dta.path("state")).unwrap();
-    let said = restore(&dta, &dta.hsm, "--log-is-lost").ok();
-    assert!(said.contains("started a new audit log"), "{said}");
+    let printed = restore(&dta, &dta.hsm, "--log-is-lost").ok();
+    assert!(printed.contains("started a new audit log"), "{printed}");
     let socket = dta.hsm.socket();
     dta.use_hsm(&socket);
     dta.start_authority();
@@ -111,25 +111,25 @@ fn a_backup_from_before_a_change_of_hsms_is_refused_by_restore_and_by_a_drill_wi
     let share = share.display().to_string();
     let key = key.display().to_string();
     let passphrase_file = dta.arg("passphrase");
-    let said = dta
+    let printed = dta
         .operator(&format!(
             "ceremony drill --backup {file:?} --share {share:?} --holder-key {key:?} \
              --passphrase-file {passphrase_file:?}"
         ))
         .failed(6);
-    let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
+    let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(
-        said.contains("made before an HSM was added or removed"),
-        "{said}"
+        printed.contains("made before an HSM was added or removed"),
+        "{printed}"
     );
     lose_the_disk(&mut dta);
     let audit = dta.arg("saved");
-    let said = restore(&dta, &dta.hsm, &format!("--audit {audit:?}")).failed(4);
-    let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
+    let printed = restore(&dta, &dta.hsm, &format!("--audit {audit:?}")).failed(4);
+    let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(
-        said.contains("the backup was made before an HSM was added or removed"),
-        "{said}"
+        printed.contains("the backup was made before an HSM was added or removed"),
+        "{printed}"
     );
-    assert!(!said.contains("reshare"), "{said}");
+    assert!(!printed.contains("reshare"), "{printed}");
     assert!(!dta.path("state").exists(), "nothing is left");
 }

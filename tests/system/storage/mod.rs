@@ -2,10 +2,10 @@
 
 pub mod backup;
 mod backup_hsms;
-pub mod forged;
+pub mod forged_state;
 pub mod recover;
 mod recover_terminal;
 mod restore_faults;
-pub mod secrets;
-mod start_reads;
+pub mod secret_leaks;
+mod startup_reads;
 mod state_faults;

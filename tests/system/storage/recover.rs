@@ -6,41 +6,41 @@ use ceremony::keys::HolderSecrets;
 use ceremony::keys::passphrase::Passphrase;
 use hsm::harness::SoftHsm;
 
-use crate::ceremonies::share_objects::with_a_scanner;
+use crate::ceremonies::share_media::with_a_scanner;
 use crate::common::arguments::{IntoArguments, to_line};
-use crate::common::customer::{Customer, new_identity};
-use crate::common::golden::golden;
-use crate::common::process::{Ran, dta};
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::golden::assert_golden;
+use crate::common::process::{CommandOutput, dta};
 use crate::common::pty::assert_plain;
 use crate::common::{Dta, write_holder};
 use crate::reshares::remote_reshare::assert_knows_its_manifest;
 
 /// A D-TA with a domain set of fred, gina and hans, 2 of 3, in a directory where relative paths look the same everywhere.
-pub struct Red {
+pub struct RecoverableDta {
     pub dta: Dta,
     /// The replacement token.
     pub spare: SoftHsm,
 }
 
-impl Red {
-    pub fn founded(name: &str) -> Self {
+impl RecoverableDta {
+    pub fn initialised(name: &str) -> Self {
         let dta = Dta::before_the_ceremony(name, 2, 2);
         let spare = SoftHsm::new().unwrap();
-        let red = Self { dta, spare };
-        let mut arguments = red.plan_arguments(&red.dta.hsm);
+        let fixture = Self { dta, spare };
+        let mut arguments = fixture.plan_arguments(&fixture.dta.hsm);
         arguments.extend(["--domain-m", "2"].map(String::from));
         for holder in ["fred", "gina", "hans"] {
-            red.new_key(holder);
+            fixture.new_key(holder);
             arguments.extend(["--domain-pub".to_owned(), format!("{holder}.holder.pub")]);
         }
-        let plan = red.here(&arguments, &red.dta.hsm).ok();
-        std::fs::write(red.dta.path("plan.toml"), plan).unwrap();
-        let mut run = red.dta.ceremony_arguments();
+        let plan = fixture.here(&arguments, &fixture.dta.hsm).ok();
+        std::fs::write(fixture.dta.path("plan.toml"), plan).unwrap();
+        let mut run = fixture.dta.ceremony_arguments();
         for holder in ["fred", "gina", "hans"] {
-            run.extend(red.key_arguments(holder));
+            run.extend(fixture.key_arguments(holder));
         }
-        red.dta.dta(&run).ok();
-        red
+        fixture.dta.dta(&run).ok();
+        fixture
     }
 
     /// `dta ceremony plan` for the unlock holders 1 and 2 on a token.
@@ -72,7 +72,7 @@ impl Red {
         write_holder(&secrets, &self.dta.path("."), &passphrase);
     }
 
-    fn here(&self, arguments: impl IntoArguments, token: &SoftHsm) -> Ran {
+    fn here(&self, arguments: impl IntoArguments, token: &SoftHsm) -> CommandOutput {
         let mut command = self.dta.command(arguments);
         command.envs([token.environment()]).output().unwrap().into()
     }
@@ -86,7 +86,7 @@ impl Red {
             .as_str()
             .or(described["set_id"].as_str());
         self.dta
-            .dealt(&format!("{}-1-{index}-1.share", set_id.unwrap()))
+            .ceremony_file(&format!("{}-1-{index}-1.share", set_id.unwrap()))
     }
 
     /// Moves a domain share onto paper, leaving no other copy. Returns the page's text.
@@ -126,7 +126,7 @@ impl Red {
         std::fs::write(self.dta.path("recover.toml"), plan).unwrap();
     }
 
-    pub fn recover(&self, shares: &[String], more: impl IntoArguments) -> Ran {
+    pub fn recover(&self, shares: &[String], more: impl IntoArguments) -> CommandOutput {
         let config = self.spare.config_path();
         let more = to_line(more);
         let mut line = format!(
@@ -174,74 +174,77 @@ impl Red {
 
 #[test]
 fn a_d_ta_that_lost_its_hsm_issues_the_same_shares_from_another_token() {
-    let mut red = Red::founded("red");
-    red.dta.start();
+    let mut fixture = RecoverableDta::initialised("red");
+    fixture.dta.start();
     for number in 1..=2 {
-        let share = red.dta.path(&red.share("unlock", number));
-        red.dta.enter_share(number, &share).ok();
+        let share = fixture.dta.path(&fixture.share("unlock", number));
+        fixture.dta.enter_share(number, &share).ok();
     }
-    let acme = Customer::of(&[&red.dta], "acme");
+    let acme = TestCustomer::register(&[&fixture.dta], "acme");
     let identity = new_identity();
-    let before = acme.client_share(&red.dta, &identity).json()["share"].clone();
-    let created = red.dta.audit_entries().into_iter();
+    let before = acme.client_share(&fixture.dta, &identity).json()["share"].clone();
+    let created = fixture.dta.audit_entries().into_iter();
     let created: Vec<_> = created
         .filter(|entry| entry["event"] == "master-key-created")
         .collect();
     assert!(created[0]["escrow"].is_string(), "{created:#?}");
-    let out = red.dta.arg("one.backup");
-    red.dta.operator(&format!("backup --out {out:?}")).ok();
-    red.dta.authority.as_mut().unwrap().terminate();
-    red.dta.hsm.kill();
-    std::fs::rename(red.dta.path("state"), red.dta.path("lost")).unwrap();
-    std::fs::rename(acme.path("customer.toml"), red.dta.path("acme.toml")).unwrap();
+    let out = fixture.dta.arg("one.backup");
+    fixture.dta.operator(&format!("backup --out {out:?}")).ok();
+    fixture.dta.authority.as_mut().unwrap().terminate();
+    fixture.dta.hsm.kill();
+    std::fs::rename(fixture.dta.path("state"), fixture.dta.path("lost")).unwrap();
+    std::fs::rename(acme.path("customer.toml"), fixture.dta.path("acme.toml")).unwrap();
 
-    red.write_recovery_plan("one.backup");
-    let wrong = [red.share("unlock", 1), red.share("domain", 1)];
-    let said = red.recover(&wrong, "").failed(2);
-    assert!(said.contains("or --without-pins"), "{said}");
-    let said = red.recover(&wrong, "--without-pins").failed(4);
+    fixture.write_recovery_plan("one.backup");
+    let wrong = [fixture.share("unlock", 1), fixture.share("domain", 1)];
+    let printed = fixture.recover(&wrong, "").failed(2);
+    assert!(printed.contains("or --without-pins"), "{printed}");
+    let printed = fixture.recover(&wrong, "--without-pins").failed(4);
     assert!(
-        said.contains("the key of red-holder-1 does not belong to any holder of this domain set"),
-        "{said}"
+        printed
+            .contains("the key of red-holder-1 does not belong to any holder of this domain set"),
+        "{printed}"
     );
     assert!(
-        said.contains("only 1 of the 2 domain shares needed were entered"),
-        "{said}"
+        printed.contains("only 1 of the 2 domain shares needed were entered"),
+        "{printed}"
     );
-    assert!(!red.dta.path("state").exists() && !red.dta.path("recovery").exists());
+    assert!(!fixture.dta.path("state").exists() && !fixture.dta.path("recovery").exists());
 
     // fred has only a paper copy.
-    let shares = [red.onto_paper("fred", 1), red.share("domain", 3)];
-    let ran = red.recover(&shares, "--pins acme.toml");
-    assert_plain(&ran.stdout);
-    assert_plain(&ran.stderr);
+    let shares = [fixture.onto_paper("fred", 1), fixture.share("domain", 3)];
+    let output = fixture.recover(&shares, "--pins acme.toml");
+    assert_plain(&output.stdout);
+    assert_plain(&output.stderr);
     let verify = "ceremony verify --transcript recovery/transcript.json \
                   --manifest recovery/manifest.json --plan recover.toml \
                   --vkey recovery/authority.vkey";
-    let said = format!(
+    let printed = format!(
         "$ dta ceremony recover recover.toml --backup one.backup --state-dir state --out recovery --hsm-config hsm.toml \
          --pins acme.toml --share FILE --share FILE\n{}\n\
          $ dta ceremony verify --transcript recovery/transcript.json --manifest recovery/manifest.json --plan recover.toml \
          --vkey recovery/authority.vkey\n{}",
-        ran.ok(),
-        red.here(verify, &red.spare).ok()
+        output.ok(),
+        fixture.here(verify, &fixture.spare).ok()
     );
-    golden("recover.txt", &without_times(&said));
+    assert_golden("recover.txt", &without_times(&printed));
 
-    assert_knows_its_manifest(&red.dta.holder_key(1), || red.start_again("recovery"));
-    acme.pin_again(&[&red.dta], "");
+    assert_knows_its_manifest(&fixture.dta.holder_key(1), || {
+        fixture.start_again("recovery")
+    });
+    acme.pin_again(&[&fixture.dta], "");
     assert_eq!(
-        acme.client_share(&red.dta, &identity).json()["share"],
+        acme.client_share(&fixture.dta, &identity).json()["share"],
         before
     );
-    let entries = red.dta.audit_entries();
+    let entries = fixture.dta.audit_entries();
     assert_eq!(entries[0]["event"], "ceremony-recover");
-    assert_still_whole(&red.dta, &red.dta.path("lost"));
+    assert_still_whole(&fixture.dta, &fixture.dta.path("lost"));
 }
 
 /// Replaces the backup's time with `TIME`.
-fn without_times(said: &str) -> String {
-    let words = said.split_inclusive([' ', '\n']);
+fn without_times(printed: &str) -> String {
+    let words = printed.split_inclusive([' ', '\n']);
     let is_time = |word: &str| word.len() == 20 && word.ends_with('Z') && word.contains('T');
     words
         .map(|word| {
@@ -258,6 +261,6 @@ fn without_times(said: &str) -> String {
 fn assert_still_whole(dta: &Dta, lost: &Path) {
     let log = lost.join("audit").display().to_string();
     let key = dta.arg("out/authority.vkey");
-    let said = dta.dta(&format!("audit verify --log {log:?} --vkey {key:?}"));
-    said.ok();
+    let printed = dta.dta(&format!("audit verify --log {log:?} --vkey {key:?}"));
+    printed.ok();
 }

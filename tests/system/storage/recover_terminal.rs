@@ -3,33 +3,37 @@
 use std::process::Command;
 
 use crate::common::PASSPHRASE;
-use crate::common::customer::Customer;
-use crate::common::golden::golden;
-use crate::common::process::{Ran, children_of};
+use crate::common::customer::TestCustomer;
+use crate::common::golden::assert_golden;
+use crate::common::process::{CommandOutput, children_of};
 use crate::common::pty::{Pty, assert_plain};
-use crate::storage::recover::Red;
-use crate::terminal::sit_down;
+use crate::storage::recover::RecoverableDta;
+use crate::terminal::take_turn;
 
-impl Red {
+impl RecoverableDta {
     /// A D-TA that has lost its HSM and disk, with a backup, a customer's customer.toml and a plan.
     pub fn lost(name: &str) -> Self {
-        let mut red = Self::founded(name);
-        red.dta.start();
+        let mut fixture = Self::initialised(name);
+        fixture.dta.start();
         for number in 1..=2 {
-            let share = red.dta.path(&red.share("unlock", number));
-            red.dta.enter_share(number, &share).ok();
+            let share = fixture.dta.path(&fixture.share("unlock", number));
+            fixture.dta.enter_share(number, &share).ok();
         }
-        let acme = Customer::of(&[&red.dta], "acme");
-        std::fs::rename(acme.path("customer.toml"), red.dta.path("acme.toml")).unwrap();
-        let out = red.dta.arg("one.backup");
-        red.dta.operator(&format!("backup --out {out:?}")).ok();
-        red.dta.authority.as_mut().unwrap().terminate();
-        red.dta.hsm.kill();
-        std::fs::rename(red.dta.path("state"), red.dta.path("lost")).unwrap();
-        red.write_recovery_plan("one.backup");
-        std::fs::copy(red.spare.config_path(), red.dta.path("new-hsm.toml")).unwrap();
-        std::fs::copy(red.spare.pin_file(), red.dta.path("pin")).unwrap();
-        red
+        let acme = TestCustomer::register(&[&fixture.dta], "acme");
+        std::fs::rename(acme.path("customer.toml"), fixture.dta.path("acme.toml")).unwrap();
+        let out = fixture.dta.arg("one.backup");
+        fixture.dta.operator(&format!("backup --out {out:?}")).ok();
+        fixture.dta.authority.as_mut().unwrap().terminate();
+        fixture.dta.hsm.kill();
+        std::fs::rename(fixture.dta.path("state"), fixture.dta.path("lost")).unwrap();
+        fixture.write_recovery_plan("one.backup");
+        std::fs::copy(
+            fixture.spare.config_path(),
+            fixture.dta.path("new-hsm.toml"),
+        )
+        .unwrap();
+        std::fs::copy(fixture.spare.pin_file(), fixture.dta.path("pin")).unwrap();
+        fixture
     }
 
     /// The command's arguments without keys, so everyone is prompted.
@@ -73,7 +77,7 @@ impl Red {
             terminal.answer("Passphrase for", PASSPHRASE).agree();
             terminal.answer("Press Enter, then leave the keyboard.", "");
         }
-        sit_down(terminal, &self.dta, 1);
+        take_turn(terminal, &self.dta, 1);
         terminal.answer("Press Enter, then leave the keyboard.", "");
         terminal.expect("'s turn.");
     }
@@ -94,15 +98,15 @@ fn words_to_go_on(screen: &str) -> Vec<String> {
     }
     assert!(script.starts_with("  dta "), "{screen}");
     let script = script.replacen("  dta", "printf '%s\\n'", 1);
-    let said = Command::new("sh").args(["-c", &script]).output().unwrap();
-    let said = String::from_utf8(said.stdout).unwrap();
-    said.lines().map(str::to_owned).collect()
+    let printed = Command::new("sh").args(["-c", &script]).output().unwrap();
+    let printed = String::from_utf8(printed.stdout).unwrap();
+    printed.lines().map(str::to_owned).collect()
 }
 
 /// The screen output after the last prompt.
-fn after_the_last_question(red: &Red, screen: &str) -> String {
+fn after_the_last_question(fixture: &RecoverableDta, screen: &str) -> String {
     let (_, after) = screen.rsplit_once("PIN: \n").unwrap();
-    let after = after.replace(&red.dta.arg(""), "");
+    let after = after.replace(&fixture.dta.arg(""), "");
     let (before, socket) = after.split_once("/dta-hsm-").unwrap();
     let random = &socket[..socket.find('/').unwrap()];
     format!("{before}/dta-hsm-{socket}").replace(random, "??????")
@@ -114,12 +118,12 @@ fn flat(screen: &str) -> String {
 
 #[test]
 fn a_recovery_at_the_terminal_shows_the_golden_screens() {
-    let red = Red::lost("red");
-    let words = red.recover_words();
-    let mut terminal = red.at_the_terminal("xterm", &words);
-    red.come_up_to_the_second(&mut terminal);
-    sit_down(&mut terminal, &red.dta, 2);
-    let Ran { code, stdout, .. } = terminal.end();
+    let fixture = RecoverableDta::lost("red");
+    let words = fixture.recover_words();
+    let mut terminal = fixture.at_the_terminal("xterm", &words);
+    fixture.come_up_to_the_second(&mut terminal);
+    take_turn(&mut terminal, &fixture.dta, 2);
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     let cleared = "\u{1b}[H\u{1b}[2J\u{1b}[3J";
     let plain = stdout.replace(cleared, "");
@@ -127,24 +131,24 @@ fn a_recovery_at_the_terminal_shows_the_golden_screens() {
     assert_plain(&plain.collect::<Vec<_>>().join("\n"));
     let screen = stdout
         .replace(cleared, "~~~~ the screen is cleared ~~~~\n")
-        .replace(&red.dta.arg(""), "");
-    let said = format!("$ dta {}\n{screen}", words.join(" "));
-    golden("recover-at-the-terminal.txt", &said);
+        .replace(&fixture.dta.arg(""), "");
+    let printed = format!("$ dta {}\n{screen}", words.join(" "));
+    assert_golden("recover-at-the-terminal.txt", &printed);
 }
 
 #[test]
 fn a_recovery_that_stops_says_what_is_left_and_where_and_a_second_try_by_the_command_it_names_works()
  {
-    let mut red = Red::lost("again");
+    let mut fixture = RecoverableDta::lost("again");
     // Each recovery here takes the token from the one before.
-    let mut typed = red.recover_words();
+    let mut typed = fixture.recover_words();
     typed.push("--yes".to_owned());
-    let token = format!("on token {:?} (serial ", red.spare.label());
+    let token = format!("on token {:?} (serial ", fixture.spare.label());
 
     // After an abort, everything is removed.
-    let mut terminal = red.until_the_second_holder(&typed);
-    terminal.expect("Key file [").break_off();
-    let Ran { code, stdout, .. } = terminal.end();
+    let mut terminal = fixture.until_the_second_holder(&typed);
+    terminal.expect("Key file [").abort_ceremony();
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 1, "{stdout}");
     for wanted in [
         "removed: recovery/",
@@ -159,43 +163,46 @@ fn a_recovery_that_stops_says_what_is_left_and_where_and_a_second_try_by_the_com
         assert!(flat(&stdout).contains(wanted), "{wanted}: {stdout}");
     }
     assert!(!stdout.contains("left: "), "{stdout}");
-    assert_goes_on(&red, words_to_go_on(&stdout), &typed);
+    assert_goes_on(&fixture, words_to_go_on(&stdout), &typed);
 
     // The HSM is gone: its keys remain on it, and the tool reports that.
-    let mut terminal = red.until_the_second_holder(&typed);
+    let mut terminal = fixture.until_the_second_holder(&typed);
     for process in children_of(terminal.id()) {
         let killed = Command::new("sh")
             .args(["-c", "kill -9 $0", &process.to_string()])
             .status();
         assert!(killed.unwrap().success());
     }
-    sit_down(&mut terminal, &red.dta, 2);
-    let Ran { code, stdout, .. } = terminal.end();
+    take_turn(&mut terminal, &fixture.dta, 2);
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 5, "{stdout}");
-    let said = flat(&stdout);
+    let printed = flat(&stdout);
     for key in ["left: key dta-seal-", "left: key dta-node-"] {
-        assert!(said.contains(key), "{stdout}");
+        assert!(printed.contains(key), "{stdout}");
     }
     let wanted = "it opens nothing and blocks nothing, so remove it with the vendor's tool";
-    assert!(said.contains(wanted) && said.contains(&token), "{stdout}");
-    golden(
-        "recover-stopped.txt",
-        &after_the_last_question(&red, &stdout),
+    assert!(
+        printed.contains(wanted) && printed.contains(&token),
+        "{stdout}"
     );
-    assert!(!red.dta.path("state").exists() && !red.dta.path("recovery").exists());
-    assert_goes_on(&red, words_to_go_on(&stdout), &typed);
+    assert_golden(
+        "recover-stopped.txt",
+        &after_the_last_question(&fixture, &stdout),
+    );
+    assert!(!fixture.dta.path("state").exists() && !fixture.dta.path("recovery").exists());
+    assert_goes_on(&fixture, words_to_go_on(&stdout), &typed);
 
     // After a kill nothing is reported until the next run, which names the obstacle and a way around it.
-    let mut terminal = red.until_the_second_holder(&typed);
+    let mut terminal = fixture.until_the_second_holder(&typed);
     terminal.kill();
-    let Ran { code, stdout, .. } = red.at_the_terminal("vt100", &typed).end();
+    let CommandOutput { code, stdout, .. } = fixture.at_the_terminal("vt100", &typed).end();
     assert_eq!(code, 6, "{stdout}");
-    let said = flat(&stdout);
+    let printed = flat(&stdout);
     for wanted in [
         "Files left by a killed ceremony open nothing, and you can remove them by hand",
         "-2-1-1.share already exists",
     ] {
-        assert!(said.contains(wanted), "{wanted}: {stdout}");
+        assert!(printed.contains(wanted), "{wanted}: {stdout}");
     }
     let elsewhere: Vec<_> = typed
         .iter()
@@ -206,30 +213,30 @@ fn a_recovery_that_stops_says_what_is_left_and_where_and_a_second_try_by_the_com
         .collect();
     let words = words_to_go_on(&stdout);
     assert_eq!(words, elsewhere);
-    finish(&red, &words);
-    red.start_again("recovery-2");
+    finish(&fixture, &words);
+    fixture.start_again("recovery-2");
 }
 
 /// Asserts that the command matches the typed one and works. Moves its output aside for the next run.
 #[track_caller]
-fn assert_goes_on(red: &Red, words: Vec<String>, typed: &[String]) {
+fn assert_goes_on(fixture: &RecoverableDta, words: Vec<String>, typed: &[String]) {
     assert_eq!(words, typed);
-    finish(red, &words);
+    finish(fixture, &words);
     for directory in ["state", "recovery"] {
-        std::fs::remove_dir_all(red.dta.path(directory)).unwrap();
+        std::fs::remove_dir_all(fixture.dta.path(directory)).unwrap();
     }
 }
 
 /// Runs a recovery from start to finish.
 #[track_caller]
-fn finish(red: &Red, words: &[String]) {
-    let mut terminal = red.until_the_second_holder(words);
-    sit_down(&mut terminal, &red.dta, 2);
-    let Ran { code, stdout, .. } = terminal.end();
+fn finish(fixture: &RecoverableDta, words: &[String]) {
+    let mut terminal = fixture.until_the_second_holder(words);
+    take_turn(&mut terminal, &fixture.dta, 2);
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert!(
         stdout.contains("The D-TA is recovered, and 2 of 2 holders can open it."),
         "{stdout}"
     );
-    assert!(red.dta.path("state/state.db").exists());
+    assert!(fixture.dta.path("state/state.db").exists());
 }

@@ -7,17 +7,17 @@ use std::path::{Path, PathBuf};
 use test_support::full_disk::{FullDisk, NEVER};
 
 use crate::common::Dta;
-use crate::common::customer::{Customer, new_identity};
-use crate::common::faulty_hsm::{Fault, FaultyHsm};
-use crate::common::process::Ran;
-use crate::reshares::reshare_faults::{long, moments};
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::faulty_hsm::{FaultyHsm, InjectedHsmFault};
+use crate::common::process::CommandOutput;
+use crate::reshares::reshare_faults::{failure_points, is_long_run};
 use crate::storage::backup::{backup, lose_the_disk, restore_arguments};
 
 /// A D-TA of one holder whose disk is lost.
-struct Lost {
+struct RestoreFixture {
     dta: Dta,
     hsm: FaultyHsm,
-    customer: Customer,
+    customer: TestCustomer,
     identity: String,
     issued: serde_json::Value,
     arguments: Vec<String>,
@@ -25,12 +25,12 @@ struct Lost {
     sources: BTreeMap<PathBuf, Vec<u8>>,
 }
 
-impl Lost {
+impl RestoreFixture {
     fn new(name: &str, log_survives: bool) -> Self {
-        let mut dta = Dta::found(name, 1, 1);
+        let mut dta = Dta::initialise(name, 1, 1);
         dta.start();
         dta.unlock(&[1]);
-        let customer = Customer::of(&[&dta], "acme");
+        let customer = TestCustomer::register(&[&dta], "acme");
         let identity = new_identity();
         let issued = customer.client_share(&dta, &identity).json()["share"].clone();
         backup(&dta, "one.backup").ok();
@@ -51,26 +51,29 @@ impl Lost {
         }
     }
 
-    fn restore(&self, fault: Fault, environment: &[(&str, &str)]) -> Ran {
+    fn restore(&self, fault: InjectedHsmFault, environment: &[(&str, &str)]) -> CommandOutput {
         self.hsm.run(fault, &self.arguments, environment)
     }
 
     /// Checks the state after an interrupted restore, and returns whether it completed. If not, repeats it.
-    fn aftermath(&self, ran: &Ran, what: &str) -> bool {
+    fn aftermath(&self, output: &CommandOutput, what: &str) -> bool {
         let now = sources(&self.dta);
         let changed = now
             .iter()
             .filter(|(path, bytes)| self.sources.get(*path) != Some(*bytes));
         let changed: Vec<_> = changed.map(|(path, _)| path).collect();
-        assert!(changed.is_empty(), "{what}: {changed:?} changed: {ran:?}");
-        assert_eq!(now.len(), self.sources.len(), "{what}: {ran:?}");
-        let done = ran.code == 0;
+        assert!(
+            changed.is_empty(),
+            "{what}: {changed:?} changed: {output:?}"
+        );
+        assert_eq!(now.len(), self.sources.len(), "{what}: {output:?}");
+        let done = output.code == 0;
         if !done {
-            assert!(ran.stderr.contains("error: "), "{what}: {ran:?}");
-            assert!(ran.stderr.contains("try: "), "{what}: {ran:?}");
-            assert!(!ran.stderr.contains("left: "), "{what}: {ran:?}");
-            assert!(!self.dta.path("state").exists(), "{what}: {ran:?}");
-            self.restore(Fault::None, &[]).ok();
+            assert!(output.stderr.contains("error: "), "{what}: {output:?}");
+            assert!(output.stderr.contains("try: "), "{what}: {output:?}");
+            assert!(!output.stderr.contains("left: "), "{what}: {output:?}");
+            assert!(!self.dta.path("state").exists(), "{what}: {output:?}");
+            self.restore(InjectedHsmFault::None, &[]).ok();
         }
         let state = state::StateDir::open(&self.dta.path("state")).unwrap();
         assert_eq!(state.generation().unwrap(), 1, "{what}");
@@ -123,16 +126,16 @@ fn sources(dta: &Dta) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
-fn lose_the_hsm_at_any_call(lost: Lost) {
-    lost.restore(Fault::None, &[]).ok();
+fn lose_the_hsm_at_any_call(lost: RestoreFixture) {
+    lost.restore(InjectedHsmFault::None, &[]).ok();
     let calls = lost.hsm.calls();
     assert!(calls > 20, "{calls} calls were seen");
     let mut done = 0;
-    let moments = moments(calls);
+    let moments = failure_points(calls);
     for at in &moments {
         lost.remove();
-        let ran = lost.restore(Fault::LostAt(*at), &[]);
-        done += usize::from(lost.aftermath(&ran, &format!("call {at} of {calls}")));
+        let output = lost.restore(InjectedHsmFault::LostAt(*at), &[]);
+        done += usize::from(lost.aftermath(&output, &format!("call {at} of {calls}")));
     }
     println!(
         "{calls} calls: {} times lost, {done} times done all the same",
@@ -144,20 +147,20 @@ fn lose_the_hsm_at_any_call(lost: Lost) {
 
 #[test]
 fn the_hsm_lost_at_any_call_of_a_restore_leaves_no_d_ta_or_a_whole_one() {
-    lose_the_hsm_at_any_call(Lost::new("bereft", true));
+    lose_the_hsm_at_any_call(RestoreFixture::new("bereft", true));
 }
 
 #[test]
 fn the_hsm_lost_at_any_call_of_a_restore_without_the_log_leaves_no_d_ta_or_a_whole_one() {
-    lose_the_hsm_at_any_call(Lost::new("logless", false));
+    lose_the_hsm_at_any_call(RestoreFixture::new("logless", false));
 }
 
-fn fill_the_disk_at_any_write(lost: Lost) {
+fn fill_the_disk_at_any_write(lost: RestoreFixture) {
     let disk = FullDisk::new();
     let state = lost.dta.arg("state");
     let full = |at: usize| {
         disk.fill_at(at);
-        lost.restore(Fault::None, &disk.environment(&state))
+        lost.restore(InjectedHsmFault::None, &disk.environment(&state))
     };
 
     full(NEVER).ok();
@@ -165,15 +168,19 @@ fn fill_the_disk_at_any_write(lost: Lost) {
     assert!(writes > 10, "{writes} writes were seen");
     let mut done = 0;
     // Most of the writes only fill the log's reserve space, and are all alike.
-    let last = if long() { writes } else { writes.min(45) };
-    let moments: Vec<_> = moments(last)
+    let last = if is_long_run() {
+        writes
+    } else {
+        writes.min(45)
+    };
+    let moments: Vec<_> = failure_points(last)
         .into_iter()
         .map(|at| writes - last + at)
         .collect();
     for at in &moments {
         lost.remove();
-        let ran = full(*at);
-        done += usize::from(lost.aftermath(&ran, &format!("write {at} of {writes}")));
+        let output = full(*at);
+        done += usize::from(lost.aftermath(&output, &format!("write {at} of {writes}")));
     }
     println!(
         "{writes} writes: {} times full, {done} times done all the same",
@@ -185,10 +192,10 @@ fn fill_the_disk_at_any_write(lost: Lost) {
 
 #[test]
 fn a_disk_full_at_any_write_of_a_restore_leaves_no_d_ta_or_a_whole_one() {
-    fill_the_disk_at_any_write(Lost::new("bursting", true));
+    fill_the_disk_at_any_write(RestoreFixture::new("bursting", true));
 }
 
 #[test]
 fn a_disk_full_at_any_write_of_a_restore_without_the_log_leaves_no_d_ta_or_a_whole_one() {
-    fill_the_disk_at_any_write(Lost::new("logfull", false));
+    fill_the_disk_at_any_write(RestoreFixture::new("logfull", false));
 }

@@ -2,16 +2,19 @@
 
 use test_support::kills;
 
-use crate::common::customer::{Customer, new_identity};
+use crate::common::customer::{TestCustomer, new_identity};
 use crate::common::{Dta, copy_directory};
 
 #[test]
 fn a_second_ceremony_into_the_same_directory_is_refused() {
-    let dta = Dta::found("twice", 1, 1);
+    let dta = Dta::initialise("twice", 1, 1);
     let manifest = std::fs::read(dta.path("out/manifest.json")).unwrap();
-    let said = dta.run_ceremony();
-    assert_eq!(said.code, 6, "{said:?}");
-    assert!(said.stderr.contains("already contains a D-TA"), "{said:?}");
+    let printed = dta.run_ceremony();
+    assert_eq!(printed.code, 6, "{printed:?}");
+    assert!(
+        printed.stderr.contains("already contains a D-TA"),
+        "{printed:?}"
+    );
     assert_eq!(
         std::fs::read(dta.path("out/manifest.json")).unwrap(),
         manifest
@@ -20,7 +23,7 @@ fn a_second_ceremony_into_the_same_directory_is_refused() {
 
 #[test]
 fn a_second_authority_on_one_state_directory_is_refused() {
-    let mut dta = Dta::found("pair", 1, 1);
+    let mut dta = Dta::initialise("pair", 1, 1);
     dta.start();
     let mut second = dta.spawn_authority(&[]);
     assert_eq!(second.wait_for_end(), 6, "{}", second.log());
@@ -36,8 +39,8 @@ fn a_row_deleted_or_added_by_hand_is_noticed_at_unlock() {
         "INSERT INTO customer SELECT 'third', body, mac FROM customer WHERE key = 'acme'",
     ] {
         let mut dta = Dta::unlocked("rows");
-        let _acme = Customer::of(&[&dta], "acme");
-        let _other = Customer::of(&[&dta], "other");
+        let _acme = TestCustomer::register(&[&dta], "acme");
+        let _other = TestCustomer::register(&[&dta], "other");
         dta.operator("customer suspend other").ok();
         dta.authority.as_mut().unwrap().terminate();
         let database = rusqlite::Connection::open(dta.path("state/state.db")).unwrap();
@@ -47,22 +50,22 @@ fn a_row_deleted_or_added_by_hand_is_noticed_at_unlock() {
         drop(database);
         dta.start_authority();
         dta.enter_share(1, &dta.share(1)).ok();
-        let said = dta.enter_share(2, &dta.share(2));
-        assert_eq!(said.code, 6, "{sql}: {said:?}");
+        let printed = dta.enter_share(2, &dta.share(2));
+        assert_eq!(printed.code, 6, "{sql}: {printed:?}");
         assert_ne!(dta.status()["state"], "unlocked");
         let table = if sql.contains("signing_key") {
             "signing"
         } else {
             "customer"
         };
-        assert!(said.stderr.contains(table), "{sql}: {said:?}");
+        assert!(printed.stderr.contains(table), "{sql}: {printed:?}");
     }
 }
 
 #[test]
 fn a_generation_changed_by_hand_does_not_lock_the_true_state_out() {
     let mut dta = Dta::unlocked("forged");
-    let _acme = Customer::of(&[&dta], "acme");
+    let _acme = TestCustomer::register(&[&dta], "acme");
     dta.authority.as_mut().unwrap().terminate();
     copy_directory(&dta.path("state"), &dta.path("copy"));
     let database = rusqlite::Connection::open(dta.path("state/state.db")).unwrap();
@@ -71,9 +74,9 @@ fn a_generation_changed_by_hand_does_not_lock_the_true_state_out() {
     drop(database);
     dta.start_authority();
     dta.enter_share(1, &dta.share(1)).ok();
-    let said = dta.enter_share(2, &dta.share(2));
-    assert_eq!(said.code, 6, "{said:?}");
-    assert!(said.stderr.contains("registry"), "{said:?}");
+    let printed = dta.enter_share(2, &dta.share(2));
+    assert_eq!(printed.code, 6, "{printed:?}");
+    assert!(printed.stderr.contains("registry"), "{printed:?}");
     dta.authority.as_mut().unwrap().terminate();
     for name in ["state.db", "state.db-wal", "state.db-shm"] {
         let _ = std::fs::remove_file(dta.path("state").join(name));
@@ -97,7 +100,7 @@ fn an_older_copy_of_the_whole_state_directory_is_noticed_at_start() {
     copy_directory(&dta.path("state"), &dta.path("copy"));
     dta.start_authority();
     dta.unlock(&[1, 2]);
-    let _customer = Customer::of(&[&dta], "acme");
+    let _customer = TestCustomer::register(&[&dta], "acme");
     dta.authority.as_mut().unwrap().terminate();
     std::fs::remove_dir_all(dta.path("state")).unwrap();
     copy_directory(&dta.path("copy"), &dta.path("state"));
@@ -117,13 +120,13 @@ fn a_manifest_whose_seal_key_the_log_calls_destroyed_is_refused_at_start() {
     dta.authority.as_mut().unwrap().kill();
     // Simulates a later manifest that neither this disk nor this HSM has seen.
     let vkey = std::fs::read_to_string(dta.path("out/authority.vkey")).unwrap();
-    let (log, _) = audit::Log::open(
+    let (log, _) = audit::AuditLog::open(
         &dta.path("state/audit"),
         &vkey.trim().parse().unwrap(),
-        audit::Options::default(),
+        audit::LogOptions::default(),
     )
     .unwrap();
-    log.append_blocking(audit::Event::SealKeyDestroyed {
+    log.append_blocking(audit::AuditEvent::SealKeyDestroyed {
         hsm: hsm.clone(),
         key: key.clone(),
         reason: "superseded".to_owned(),
@@ -132,13 +135,16 @@ fn a_manifest_whose_seal_key_the_log_calls_destroyed_is_refused_at_start() {
     drop(log);
     let mut refused = dta.spawn_authority(&[]);
     assert_eq!(refused.wait_for_end(), 6, "{}", refused.log());
-    let said = refused.log();
-    let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
+    let printed = refused.log();
+    let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
     let wanted = format!(
         "its manifest uses seal key {key} on HSM {hsm}, which the audit log records as destroyed"
     );
-    assert!(said.contains(&wanted), "{said}");
-    assert!(said.contains("put the newest state.db back"), "{said}");
+    assert!(printed.contains(&wanted), "{printed}");
+    assert!(
+        printed.contains("put the newest state.db back"),
+        "{printed}"
+    );
     let entries = dta.audit_entries();
     assert_eq!(entries.last().unwrap()["event"], "start-refused");
 }
@@ -150,7 +156,7 @@ fn an_older_copy_of_state_db_alone_is_noticed_at_start() {
     std::fs::copy(dta.path("state/state.db"), dta.path("old.db")).unwrap();
     dta.start_authority();
     dta.unlock(&[1, 2]);
-    let _customer = Customer::of(&[&dta], "acme");
+    let _customer = TestCustomer::register(&[&dta], "acme");
     dta.authority.as_mut().unwrap().terminate();
     for suffix in ["-wal", "-shm"] {
         let _ = std::fs::remove_file(dta.path(&format!("state/state.db{suffix}")));
@@ -173,9 +179,9 @@ fn a_missing_audit_log_is_refused_and_never_made_anew() {
 
 #[test]
 fn killing_the_authority_at_any_moment_loses_no_accepted_change() {
-    let moments = kills::moments(12, 1_000, 0..60);
+    let moments = kills::kill_delays(12, 1_000, 0..60);
     let rounds = moments.len();
-    let mut dta = Dta::found("killed", 1, 1);
+    let mut dta = Dta::initialise("killed", 1, 1);
     dta.start();
     let mut accepted: Vec<String> = Vec::new();
     for (round, pause) in moments.enumerate() {
@@ -214,7 +220,7 @@ fn killing_the_authority_at_any_moment_loses_no_accepted_change() {
         );
     }
     println!("{} accepted changes over {rounds} kills", accepted.len());
-    let customer = Customer::of(&[&dta], "last");
+    let customer = TestCustomer::register(&[&dta], "last");
     let answer = customer.client_share(&dta, &new_identity());
     assert_eq!(
         answer.status,

@@ -3,14 +3,16 @@
 
 use super::*;
 use crate::ceremonies::admin;
-use crate::ceremonies::admin_terminal::call_the_roll;
-use crate::storage::recover::Red;
+use crate::ceremonies::admin_terminal::answer_attendance;
+use crate::storage::recover::RecoverableDta;
 
-const CALL: &str = "Share file, or paper (Enter: no more holders):";
+const SHARE_PROMPT: &str = "Share file, or paper (Enter: no more holders):";
 
 /// One holder's turn: share and key, and the passphrase as often as it is asked for.
 fn come(terminal: &mut Pty, share: &str, key: &str, passphrases: &[&str]) {
-    terminal.answer(CALL, share).answer("Key file:", key);
+    terminal
+        .answer(SHARE_PROMPT, share)
+        .answer("Key file:", key);
     for passphrase in passphrases {
         terminal.answer("Passphrase for", passphrase);
     }
@@ -19,7 +21,18 @@ fn come(terminal: &mut Pty, share: &str, key: &str, passphrases: &[&str]) {
 /// One holder has forgotten the passphrase, and another's files are missing.
 fn two_fail(terminal: &mut Pty, share: &str, key: &str) {
     terminal.expect("Next holder, please.");
-    come(terminal, share, key, &[WRONG, WRONG, WRONG, WRONG, ""]);
+    come(
+        terminal,
+        share,
+        key,
+        &[
+            WRONG_PASSPHRASE,
+            WRONG_PASSPHRASE,
+            WRONG_PASSPHRASE,
+            WRONG_PASSPHRASE,
+            "",
+        ],
+    );
     for _ in 0..5 {
         come(terminal, "nowhere.share", "nowhere.holder", &[]);
         terminal.expect("error: cannot open the key of nowhere.holder");
@@ -27,27 +40,30 @@ fn two_fail(terminal: &mut Pty, share: &str, key: &str) {
 }
 
 /// A D-TA with a domain set of fred, gina and hans, sealed, and a backup of it.
-fn backed_up(name: &str) -> Red {
-    let mut red = Red::founded(name);
-    red.dta.start();
+fn backed_up(name: &str) -> RecoverableDta {
+    let mut fixture = RecoverableDta::initialised(name);
+    fixture.dta.start();
     for number in [1, 2] {
-        let share = red.dta.path(&red.share("unlock", number));
-        red.dta.enter_share(number, &share).ok();
+        let share = fixture.dta.path(&fixture.share("unlock", number));
+        fixture.dta.enter_share(number, &share).ok();
     }
-    let backup = red.dta.arg("one.backup");
-    red.dta.operator(&format!("backup --out {backup:?}")).ok();
-    red
+    let backup = fixture.dta.arg("one.backup");
+    fixture
+        .dta
+        .operator(&format!("backup --out {backup:?}"))
+        .ok();
+    fixture
 }
 
 #[test]
 fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
-    let red = backed_up("passed");
-    let dta = &red.dta;
-    let share = |index| red.share("domain", index);
+    let fixture = backed_up("passed");
+    let dta = &fixture.dta;
+    let share = |index| fixture.share("domain", index);
     let drill = "ceremony drill --domain --backup one.backup";
     let mut terminal = dta.on_terminal("vt100", drill);
     terminal
-        .answer(CALL, &share(1))
+        .answer(SHARE_PROMPT, &share(1))
         .answer("own copy? [y/N]", "n");
     terminal.expect("try: copy the share").kill();
 
@@ -56,7 +72,7 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
     let mut terminal = dta.on_terminal("vt100", drill);
     two_fail(&mut terminal, &share(1), "fred.holder");
     // A valid share from another set is refused by name, and nothing else is lost.
-    let unlock = red.share("unlock", 1);
+    let unlock = fixture.share("unlock", 1);
     let key = dta.key_name(1);
     come(&mut terminal, &share(2), "gina.holder", &[PASSPHRASE]);
     terminal.agree();
@@ -64,24 +80,24 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
     terminal.answer("Press Enter, then leave the keyboard.", "");
     terminal.expect("1 of 2 shares accepted");
     terminal
-        .answer(CALL, "")
+        .answer(SHARE_PROMPT, "")
         .answer("the operator types end:", "");
     come(&mut terminal, &unlock, &key, &[PASSPHRASE]);
     terminal.expect("error: the key of passed-holder-1 does not belong to any holder of this");
     come(&mut terminal, &share(3), "hans.holder", &[PASSPHRASE]);
     terminal.agree();
-    let Ran { code, stdout, .. } = terminal.end();
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert!(stdout.contains("signed    gina, hans"), "{stdout}");
     assert_cleared(&stdout);
 
-    red.write_recovery_plan("one.backup");
-    let hsm = red.spare.config_path().display().to_string();
+    fixture.write_recovery_plan("one.backup");
+    let hsm = fixture.spare.config_path().display().to_string();
     let arguments = format!(
         "ceremony recover recover.toml --backup one.backup --without-pins --state-dir recovered \
          --hsm-config {hsm:?} --out recovery"
     );
-    let (name, value) = red.spare.environment();
+    let (name, value) = fixture.spare.environment();
     let spare = (name.to_str().unwrap(), value.to_str().unwrap());
     let mut terminal = dta.on_terminal_with("vt100", &arguments, &[spare]);
     two_fail(&mut terminal, &share(1), "fred.holder");
@@ -91,10 +107,10 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
     come(&mut terminal, &share(3), "hans.holder", &[PASSPHRASE]);
     terminal.agree();
     terminal.answer("Press Enter, then leave the keyboard.", "");
-    sit_down(&mut terminal, dta, 1);
+    take_turn(&mut terminal, dta, 1);
     terminal.answer("Press Enter", "");
-    sit_down(&mut terminal, dta, 2);
-    let Ran { code, stdout, .. } = terminal.end();
+    take_turn(&mut terminal, dta, 2);
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert!(stdout.contains("The D-TA is recovered"), "{stdout}");
     assert_cleared(&stdout);
@@ -102,7 +118,7 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
 
 #[test]
 fn an_admin_holder_who_fails_does_not_end_a_use_of_the_so_pin() {
-    let dta = admin::founded("blues");
+    let dta = admin::initialised_dta("blues");
     let hsm = dta.hsm.config_path().display().to_string();
     let arguments =
         format!("ceremony admin renew --state-dir state --hsm-config {hsm:?} --out admin-2");
@@ -113,14 +129,14 @@ fn an_admin_holder_who_fails_does_not_end_a_use_of_the_so_pin() {
     };
     let mut terminal = dta.on_terminal("vt100", &arguments);
     // Ann is not here for her new share; the others take theirs without a PIN.
-    call_the_roll(&mut terminal, &["n", "y", "y"]);
+    answer_attendance(&mut terminal, &["n", "y", "y"]);
     two_fail(&mut terminal, &share("ann"), "ann.holder");
     come(&mut terminal, &share("bea"), "bea.holder", &[PASSPHRASE]);
     terminal.agree().answer("PIN:", "");
     terminal.answer("Press Enter, then leave the keyboard.", "");
     come(&mut terminal, &share("cleo"), "cleo.holder", &[PASSPHRASE]);
     terminal.agree().answer("PIN:", "");
-    let Ran { code, stdout, .. } = terminal.end();
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_no_secret(&stdout);
 }

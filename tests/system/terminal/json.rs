@@ -24,24 +24,24 @@ fn with_json_a_ceremony_at_the_terminal_prints_one_object_and_shows_its_steps_to
     let mut terminal = dta.on_terminal_into_a_file(&arguments);
     terminal.expect("[ 1/17] plan for piped checked");
     terminal.expect("It is piped-holder-1's turn.");
-    sit_down(&mut terminal, &dta, 1);
+    take_turn(&mut terminal, &dta, 1);
     terminal.answer("Press Enter", "");
     // The terminal's screen is cleared, without touching standard output.
     terminal.expect(&"\r\n".repeat(24));
-    sit_down(&mut terminal, &dta, 2);
-    let Ran { code, stdout, .. } = terminal.end();
+    take_turn(&mut terminal, &dta, 2);
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_eq!(the_object(&dta)["n"], 2);
 }
 
 #[test]
 fn with_json_the_admin_set_is_asked_at_the_terminal_and_one_object_is_printed() {
-    let dta = admin::founded("inky");
+    let dta = admin::initialised_dta("inky");
     let hsm = dta.hsm.config_path().display().to_string();
     let mut arguments = vec!["ceremony", "admin", "renew", "--state-dir", "state"];
     arguments.extend(["--hsm-config", &hsm, "--out", "admin-2", "--json"]);
     let mut terminal = dta.on_terminal_into_a_file(&arguments);
-    admin_terminal::call_the_roll(&mut terminal, &["y", "y", "n"]);
+    admin_terminal::answer_attendance(&mut terminal, &["y", "y", "n"]);
     for holder in ["ann", "bea"] {
         let share = admin::share_of(&dta, holder, "admin-1");
         terminal.answer("(Enter: no more holders):", &share.display().to_string());
@@ -52,14 +52,14 @@ fn with_json_the_admin_set_is_asked_at_the_terminal_and_one_object_is_printed() 
             terminal.answer("Press Enter", "");
         }
     }
-    let Ran { code, stdout, .. } = terminal.end();
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_eq!(the_object(&dta)["number"], 2);
 }
 
 #[test]
 fn json_is_no_consent_to_an_unlock_from_anywhere_nor_to_a_drill() {
-    let mut dta = Dta::found("mum", 1, 1);
+    let mut dta = Dta::initialise("mum", 1, 1);
     dta.start();
     let socket = dta.arg("operator.sock");
     dta.operator("session open").ok();
@@ -77,7 +77,7 @@ fn json_is_no_consent_to_an_unlock_from_anywhere_nor_to_a_drill() {
         terminal.expect("mum asks for: unlock").expect("<- you");
         terminal.expect("\nThere is no record that this key");
         terminal.answer("Give your share? [y/N]", "");
-        let Ran { code, stdout, .. } = terminal.end();
+        let CommandOutput { code, stdout, .. } = terminal.end();
         assert_eq!(code, 4, "{stdout}");
         assert!(stdout.contains("you did not agree"), "{stdout}");
         assert!(!dta.path("answer.txt").exists());
@@ -101,8 +101,8 @@ fn json_is_no_consent_to_an_unlock_from_anywhere_nor_to_a_drill() {
         terminal.answer("Passphrase for", PASSPHRASE);
         terminal.expect("mum asks for: drill");
         terminal.answer("Give your share for a drill? [y/N]", answer);
-        let ran = terminal.end();
-        assert_eq!(ran.code, code, "{}", ran.stdout);
+        let output = terminal.end();
+        assert_eq!(output.code, code, "{}", output.stdout);
     }
     assert_eq!(the_object(&dta)["outcome"]["keys"], 0);
 }
@@ -126,7 +126,7 @@ fn with_json_the_holders_who_sign_for_an_hsm_are_called_and_one_object_is_printe
         }
     }
     terminal.expect("enough holders have signed");
-    let Ran { code, stdout, .. } = terminal.end();
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_eq!(the_object(&dta)["files"].as_array().unwrap().len(), 3);
     assert_eq!(dta.hsms().len(), 2);

@@ -5,30 +5,30 @@ use ceremony::keys::passphrase::Passphrase;
 
 use super::*;
 use crate::common::arguments::IntoArguments;
-use crate::common::words::SIX_WORDS;
+use crate::common::fingerprints::FINGERPRINT_PROMPT;
 use crate::common::write_holder;
 
 /// The maximum length of a holder's or an authority's name.
-const LONGEST: usize = 64;
+const MAX_NAME_LEN: usize = 64;
 const YES: (&str, &str) = ("[y/N]", "y");
 
 /// A D-TA whose names differ in their last letters only.
-struct Long {
+struct LongNamesDta {
     dta: Dta,
     authority: String,
 }
 
-impl Long {
+impl LongNamesDta {
     fn planned() -> Self {
         // The test's holders are named after their D-TA: `...-holder-1`.
-        let name = "n".repeat(LONGEST - "-holder-1".len());
+        let name = "n".repeat(MAX_NAME_LEN - "-holder-1".len());
         let dta = Dta::before_the_ceremony(&name, 2, 2);
         let long = Self {
             authority: format!("{name}authority"),
             dta,
         };
-        assert_eq!(long.authority.len(), LONGEST);
-        assert_eq!(long.dta.holder(1).len(), LONGEST);
+        assert_eq!(long.authority.len(), MAX_NAME_LEN);
+        assert_eq!(long.dta.holder(1).len(), MAX_NAME_LEN);
         let passphrase = Passphrase::from_file(&long.dta.path("passphrase")).unwrap();
         for person in ["admin", "domain", "newdomain", "xena", "yves", "unlocknew"] {
             let holder = HolderSecrets::generate(&long.name(person).parse().unwrap()).unwrap();
@@ -43,7 +43,7 @@ impl Long {
     fn name(&self, person: &str) -> String {
         match person.parse() {
             Ok(number) => self.dta.holder(number),
-            Err(_) => format!("{}{person}", "n".repeat(LONGEST - person.len())),
+            Err(_) => format!("{}{person}", "n".repeat(MAX_NAME_LEN - person.len())),
         }
     }
 
@@ -81,7 +81,7 @@ impl Long {
         for (prompt, answer) in answers {
             terminal.answer(prompt, answer);
         }
-        let Ran { code, stdout, .. } = terminal.end();
+        let CommandOutput { code, stdout, .. } = terminal.end();
         assert_eq!(code, 0, "{words:?}: {stdout}");
         assert_no_secret(&stdout);
         let typed = answers.iter().filter(|(_, answer)| !answer.is_empty());
@@ -140,11 +140,11 @@ fn read_json(dta: &Dta, file: &str) -> serde_json::Value {
 
 #[test]
 fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them() {
-    let mut long = Long::planned();
+    let mut long = LongNamesDta::planned();
     let hsm = long.dta.hsm.config_path().display().to_string();
     let so_pin = long.dta.hsm.so_pin_path().display().to_string();
     let socket = long.dta.arg("operator.sock");
-    let key = |long: &Long, person: &str| long.key(person);
+    let key = |long: &LongNamesDta, person: &str| long.key(person);
     let one = key(&long, "1");
     let two = key(&long, "2");
     let admin = key(&long, "admin");
@@ -176,7 +176,8 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     let founded = long.shows(&run, &answers);
     assert!(founded.contains(&long.name("domain")), "{founded}");
     let manifest = read_json(&long.dta, "out/manifest.json");
-    let share = |long: &Long, kind: &str, index| long.share("out", &set_of(&manifest, kind), index);
+    let share =
+        |long: &LongNamesDta, kind: &str, index| long.share("out", &set_of(&manifest, kind), index);
     let first = share(&long, "unlock", 1);
     let second = share(&long, "unlock", 2);
     long.shows(
@@ -192,20 +193,20 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     // Unlock, locally and remotely.
     long.dta.start();
     let at_the_machine = ["--socket", &socket];
-    let desk = |long: &Long, words: &[&str]| {
+    let desk = |long: &LongNamesDta, words: &[&str]| {
         long.shows(&[words, &at_the_machine].concat(), &[]);
     };
     desk(&long, &["session", "open"]);
     desk(&long, &["session", "request", "--out", "request.txt"]);
     let yes = [("Passphrase for", PASSPHRASE), YES];
-    let said = long.shows(
+    let printed = long.shows(
         &format!(
             "unlock --remote request.txt --out answer.txt --share {first:?} --holder-key {one:?}"
         ),
         &yes,
     );
     for name in [&long.authority, &long.name("1"), &long.name("2")] {
-        assert!(said.contains(name), "{name}: {said}");
+        assert!(printed.contains(name), "{name}: {printed}");
     }
     desk(&long, &["session", "submit", "answer.txt"]);
     desk(&long, &["session", "show", "--no-wait"]);
@@ -221,8 +222,8 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     let own = [("own copy? [y/N]", "y"), yes[0], yes[1]];
     long.shows(&[&drill[..], &people, &at_the_machine].concat(), &own);
     desk(&long, &["ceremony", "drill", "--close"]);
-    let red = share(&long, "domain", 1);
-    let people = ["--domain", "--share", &red, "--holder-key", &domain];
+    let fixture = share(&long, "domain", 1);
+    let people = ["--domain", "--share", &fixture, "--holder-key", &domain];
     long.shows(&[&drill[..], &people].concat(), &own);
 
     // A reshare to another unlock holder and another domain set, reviewed remotely and carried out at the terminal.
@@ -249,13 +250,15 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     ];
     let people = ["--share", &first, "--holder-key", &one];
     let voices = [("unlocknew", 0), ("newdomain", 0), ("xena", 1), ("yves", 1)]
-        .map(|(person, role)| long.dta.roles_of(&long.name(person))[role].words());
-    let heard = voices.each_ref().map(|words| (SIX_WORDS, words.as_str()));
+        .map(|(person, role)| long.dta.roles_of(&long.name(person))[role].fingerprint());
+    let heard = voices
+        .each_ref()
+        .map(|words| (FINGERPRINT_PROMPT, words.as_str()));
     let pins = [&yes[..1], &heard, &[YES, ("PIN:", "")]].concat();
-    let said = long.shows(&[&reshare[..], &remote, &people].concat(), &pins);
+    let printed = long.shows(&[&reshare[..], &remote, &people].concat(), &pins);
     for person in ["2", "unlocknew", "domain", "newdomain"] {
         let name = long.name(person);
-        assert!(said.contains(&name), "{name}: {said}");
+        assert!(printed.contains(&name), "{name}: {printed}");
     }
     desk(&long, &["ceremony", "reshare", "--submit", "far-1.txt"]);
     desk(&long, &["ceremony", "reshare", "--show"]);
@@ -263,7 +266,7 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     let here = ["--out", "reshare"];
     let here = [&reshare[..], &here, &approvals, &at_the_machine].concat();
     let new = key(&long, "unlocknew");
-    let red = key(&long, "newdomain");
+    let fixture = key(&long, "newdomain");
     let turn = |key| [("Key file", key), ("Passphrase for", PASSPHRASE)];
     let mut answers = Vec::new();
     answers.extend(turn(one.as_str()));
@@ -276,7 +279,7 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     answers.extend([YES, ("Press Enter", "")]);
     answers.extend(turn(&new));
     answers.extend([YES, ("PIN:", ""), ("Press Enter", "")]);
-    answers.extend(turn(&red));
+    answers.extend(turn(&fixture));
     answers.extend([YES, ("PIN:", "")]);
     long.shows(&here, &answers);
 

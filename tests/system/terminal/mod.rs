@@ -1,17 +1,17 @@
 //! Ceremonies and holders at a real terminal: what is shown, what is not, and what a typing error costs.
 
-mod at_home;
+mod answer_without_flags;
+mod control_keys;
 mod holders;
 mod json;
-mod keys;
 mod long_names;
+pub mod memory_traces;
+mod mistakes;
 mod paper;
-mod practice;
+mod rehearsal;
 mod reshare;
 mod reshare_domain;
-mod reshare_slips;
-mod slips;
-pub mod traces;
+mod reshare_mistakes;
 mod turns;
 mod unlock;
 mod widths;
@@ -20,13 +20,13 @@ use std::fs::File;
 
 use self::unlock::unlock_arguments;
 use crate::common::arguments::IntoArguments;
-use crate::common::golden::golden;
-use crate::common::process::{Ran, faketime_library};
-use crate::common::pty::{CTRL_C, Place, Pty, assert_plain};
+use crate::common::golden::assert_golden;
+use crate::common::process::{CommandOutput, faketime_library};
+use crate::common::pty::{CTRL_C, Pty, PtyOptions, assert_plain};
 use crate::common::{Dta, PASSPHRASE};
 
 /// What a holder at the wrong keyboard might type. It must never appear on screen.
-const WRONG: &str = "the wrong words of somebody";
+const WRONG_PASSPHRASE: &str = "the wrong words of somebody";
 pub const PIN: &str = "97531864";
 /// The escape sequence that clears the screen and the scrollback.
 pub const CLEARED: &str = "\x1b[H\x1b[2J\x1b[3J";
@@ -61,7 +61,7 @@ impl Dta {
     ) -> Pty {
         let (name, value) = self.hsm.environment();
         let softhsm = (name.to_str().unwrap(), value.to_str().unwrap());
-        let place = Place {
+        let place = PtyOptions {
             directory: &self.path("."),
             environment: &[&[softhsm], more].concat(),
             term,
@@ -90,7 +90,7 @@ impl Dta {
 }
 
 /// One holder's turn without mistakes.
-pub fn sit_down(terminal: &mut Pty, dta: &Dta, number: u8) {
+pub fn take_turn(terminal: &mut Pty, dta: &Dta, number: u8) {
     terminal.answer("Key file [", &dta.key_name(number));
     terminal.answer("Passphrase for", PASSPHRASE).agree();
     terminal.answer("a file, or on paper? [file]:", "");
@@ -99,7 +99,7 @@ pub fn sit_down(terminal: &mut Pty, dta: &Dta, number: u8) {
 
 #[track_caller]
 fn assert_no_secret(screen: &str) {
-    for secret in [PASSPHRASE, WRONG, PIN] {
+    for secret in [PASSPHRASE, WRONG_PASSPHRASE, PIN] {
         assert!(!screen.contains(secret), "{secret:?} is shown:\n{screen}");
     }
 }
@@ -116,23 +116,23 @@ fn a_ceremony_at_a_serial_console_asks_again_and_shows_no_secret() {
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.expect("error: this key belongs to serial-holder-2; it is not the key that the plan");
     terminal.answer("Key file [", &dta.key_name(1));
-    terminal.expect("Passphrase for").expect_quiet();
-    terminal.type_line(WRONG).type_line(PASSPHRASE);
+    terminal.expect("Passphrase for").expect_echo_off();
+    terminal.type_line(WRONG_PASSPHRASE).type_line(PASSPHRASE);
     terminal.expect("try: enter it again").agree();
     terminal.answer("a file, or on paper? [file]:", "stone");
     terminal.expect("error: \"stone\" is not a valid medium for a copy");
     terminal.answer("a file, or on paper? [file]:", "file");
     terminal.expect("4 to 48 digits or a passphrase");
-    terminal.expect("PIN:").expect_quiet();
+    terminal.expect("PIN:").expect_echo_off();
     terminal.type_line("12").expect("error: ");
     terminal.answer("PIN:", PIN);
-    terminal.answer("Type it again:", WRONG);
+    terminal.answer("Type it again:", WRONG_PASSPHRASE);
     terminal.expect("the two PIN entries differ");
     terminal.answer("PIN:", PIN).answer("Type it again:", PIN);
     terminal.expect("serial-holder-1 signed");
     terminal.answer("Press Enter, then leave the keyboard.", "");
-    sit_down(&mut terminal, &dta, 2);
-    let Ran { code, stdout, .. } = terminal.end();
+    take_turn(&mut terminal, &dta, 2);
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert!(stdout.contains("2 of 2 holders can open it"), "{stdout}");
     assert_no_secret(&stdout);
@@ -168,7 +168,7 @@ fn a_ceremony_at_a_serial_console_asks_again_and_shows_no_secret() {
             .expect("wrong PIN");
     }
     terminal.answer("PIN of this copy:", "");
-    let Ran { code, stdout, .. } = terminal.end();
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 4, "{stdout}");
     assert_eq!(
         std::fs::read(&share).unwrap(),
@@ -210,15 +210,15 @@ fn between_two_holders_the_screen_and_what_can_be_scrolled_back_to_are_cleared()
             .display()
             .to_string(),
     );
-    let Ran { code, stdout, .. } = terminal.end();
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_no_secret(&stdout);
-    let said = stdout.replace(CLEARED, "~~~~ the screen is cleared ~~~~\n");
-    let said = said.replace(&dta.hsm.config_path().display().to_string(), "hsm.toml");
-    golden(
+    let printed = stdout.replace(CLEARED, "~~~~ the screen is cleared ~~~~\n");
+    let printed = printed.replace(&dta.hsm.config_path().display().to_string(), "hsm.toml");
+    assert_golden(
         "init-at-the-terminal.txt",
         &format!(
-            "$ dta ceremony run plan.toml --state-dir state --hsm-config hsm.toml --out out\n{said}"
+            "$ dta ceremony run plan.toml --state-dir state --hsm-config hsm.toml --out out\n{printed}"
         ),
     );
 }
@@ -258,15 +258,15 @@ fn the_interrupt_key_at_any_question_takes_back_what_was_begun_and_the_terminal_
     ];
     for asked in questions {
         let mut terminal = dta.ceremony("vt100");
-        assert!(terminal.is_as_before());
+        assert!(terminal.has_default_modes());
         let (last, before) = asked.split_last().unwrap();
         for (prompt, answer) in before {
             terminal.answer(prompt, &answer.replace("KEY", &dta.key_name(1)));
         }
         terminal.expect(last.0).press(b"half a wo").press(CTRL_C);
         terminal.expect("error: interrupted at the keyboard");
-        assert!(terminal.is_as_before() || last.0.is_empty());
-        let Ran { code, stdout, .. } = terminal.end();
+        assert!(terminal.has_default_modes() || last.0.is_empty());
+        let CommandOutput { code, stdout, .. } = terminal.end();
         assert_eq!(code, 1, "{stdout}");
         assert!(stdout.contains("try: run this command again"), "{stdout}");
         assert!(!stdout.contains("left: key"), "{stdout}");
@@ -279,7 +279,7 @@ fn the_interrupt_key_at_any_question_takes_back_what_was_begun_and_the_terminal_
 fn a_line_that_hangs_up_takes_back_what_was_begun() {
     let dta = Dta::before_the_ceremony("hungup", 2, 2);
     let mut terminal = dta.ceremony("vt100");
-    sit_down(&mut terminal, &dta, 1);
+    take_turn(&mut terminal, &dta, 1);
     terminal.expect("Press Enter");
     assert!(terminal.hang_up(), "it runs on without a terminal");
     dta.assert_nothing_was_founded();
@@ -303,13 +303,13 @@ fn a_clock_set_back_in_the_middle_of_a_ceremony_is_said_by_whoever_verifies_it()
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
     ];
     let mut terminal = dta.ceremony_with("vt100", &environment);
-    sit_down(&mut terminal, &dta, 1);
+    take_turn(&mut terminal, &dta, 1);
     terminal.expect("Press Enter");
     std::fs::write(dta.path("new"), "-3600").unwrap();
     std::fs::rename(dta.path("new"), &clock).unwrap();
     terminal.type_line("");
-    sit_down(&mut terminal, &dta, 2);
-    let Ran { code, stdout, .. } = terminal.end();
+    take_turn(&mut terminal, &dta, 2);
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     let verified = dta
         .on_terminal(
@@ -338,14 +338,14 @@ fn a_new_key_is_made_at_the_terminal_with_a_passphrase_that_is_never_shown() {
     terminal.answer("New passphrase", &format!("{PASSPHRASE}\x1b[D"));
     terminal.expect("error: the input has a control character");
     terminal.answer("New passphrase", PASSPHRASE);
-    terminal.answer("Type it again:", WRONG);
+    terminal.answer("Type it again:", WRONG_PASSPHRASE);
     terminal.expect("error: the two entries differ");
     // Both are entered ahead, and the first is pasted.
-    terminal.expect("New passphrase").expect_quiet();
+    terminal.expect("New passphrase").expect_echo_off();
     let pasted = format!("\x1b[200~{PASSPHRASE}\x1b[201~");
     terminal.type_line(&pasted).type_line(PASSPHRASE);
     terminal.expect("signing key");
-    let Ran { code, stdout, .. } = terminal.end();
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_no_secret(&stdout);
     assert_plain(&stdout);
@@ -358,9 +358,10 @@ fn a_new_key_is_made_at_the_terminal_with_a_passphrase_that_is_never_shown() {
 }
 
 /// Paths of this test's directory as a holder would have them.
-fn shortened(dta: &Dta, said: &str) -> String {
+fn shortened(dta: &Dta, printed: &str) -> String {
     let directory = dta.arg("");
-    said.replace(&format!("{directory}holders/"), "")
+    printed
+        .replace(&format!("{directory}holders/"), "")
         .replace("new-holders/", "")
         .replace(&directory, "")
 }

@@ -59,8 +59,8 @@ fn a_holder_takes_the_share_on_paper_at_the_ceremony_and_a_mangled_word_is_named
     }
     terminal.expect("papered-holder-1 signed");
     terminal.answer("Press Enter", "");
-    sit_down(&mut terminal, &dta, 2);
-    let Ran { code, stdout, .. } = terminal.end();
+    take_turn(&mut terminal, &dta, 2);
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert!(stdout.contains(".paper.html"), "{stdout}");
     assert_plain(&stdout);
@@ -70,17 +70,17 @@ fn a_holder_takes_the_share_on_paper_at_the_ceremony_and_a_mangled_word_is_named
     dta.start();
     let holder_key = dta.holder_key(1);
     let passphrase_file = dta.arg("passphrase");
-    let said = dta.operator(&format!(
+    let printed = dta.operator(&format!(
         "unlock --paper {page:?} --holder-key {holder_key:?} \
          --passphrase-file {passphrase_file:?}"
     ));
-    said.ok();
+    printed.ok();
     dta.unlock(&[2]);
 }
 
 #[test]
 fn a_copy_on_paper_is_typed_back_at_the_terminal() {
-    let dta = Dta::found("typed", 1, 1);
+    let dta = Dta::initialise("typed", 1, 1);
     let share = dta.share(1).display().to_string();
     let key = dta.key_name(1);
     let arguments =
@@ -94,7 +94,7 @@ fn a_copy_on_paper_is_typed_back_at_the_terminal() {
         terminal.answer(&format!("line {}", number + 1), line);
     }
     terminal.expect("read back copy 2 of share 1");
-    let Ran { code, stdout, .. } = terminal.end();
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_plain(&stdout);
 
@@ -116,7 +116,7 @@ fn a_copy_on_paper_is_typed_back_at_the_terminal() {
 
 #[test]
 fn a_holder_is_told_before_choosing_a_passphrase_that_it_alone_protects_the_page() {
-    let dta = Dta::found("alone", 1, 1);
+    let dta = Dta::initialise("alone", 1, 1);
     let share = dta.share(1).display().to_string();
     let key = dta.key_name(1);
     let mut terminal = dta.on_terminal(

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::*;
-use crate::reshares::reshare_room::Reshare;
+use crate::reshares::reshare_driver::ReshareDriver;
 
 /// `dta ceremony reshare` with no keys on the command line.
 pub(super) fn arguments(dta: &Dta) -> Vec<String> {
@@ -18,30 +18,33 @@ pub(super) fn arguments(dta: &Dta) -> Vec<String> {
 }
 
 /// A path as somebody in the D-TA's own directory types it.
-pub(super) fn near(dta: &Dta, path: &Path) -> String {
+pub(super) fn relative_path(dta: &Dta, path: &Path) -> String {
     path.display().to_string().replace(&dta.arg(""), "")
 }
 
 /// An old holder's turn without mistakes.
-pub(super) fn old_holder(terminal: &mut Pty, dta: &Dta, number: u8) {
+pub(super) fn take_old_holder_turn(terminal: &mut Pty, dta: &Dta, number: u8) {
     terminal
         .expect("Key file")
         .answer(":", &dta.key_name(number));
     terminal.answer("Passphrase for", PASSPHRASE);
-    terminal.answer("Share file, or paper:", &near(dta, &dta.share(number)));
-    terminal.hear(dta).agree();
+    terminal.answer(
+        "Share file, or paper:",
+        &relative_path(dta, &dta.share(number)),
+    );
+    terminal.confirm_fingerprints(dta).agree();
 }
 
 #[test]
 fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
-    let mut dta = Dta::found("golden", 2, 3);
+    let mut dta = Dta::initialise("golden", 2, 3);
     dta.start();
     dta.unlock(&[1, 2]);
-    let reshare = Reshare::new(&dta, 2, 2);
-    reshare.write();
+    let reshare = ReshareDriver::new(&dta, 2, 2);
+    reshare.write_plan();
     let arguments = arguments(&dta);
-    let name = |path: PathBuf| near(&dta, &path);
-    let old = |terminal: &mut Pty, number: u8| old_holder(terminal, &dta, number);
+    let name = |path: PathBuf| relative_path(&dta, &path);
+    let old = |terminal: &mut Pty, number: u8| take_old_holder_turn(terminal, &dta, number);
     // The interrupt key, before and after somebody has signed: the old set stays current.
     let mut terminal = dta.on_terminal("vt100", &arguments);
     terminal.expect("Old share 1 of the 2 needed.");
@@ -56,7 +59,7 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     terminal.answer("Key file:", &name(reshare.key(2)));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.agree().answer("PIN:", "");
-    terminal.expect("Enter to type the words:").break_off();
+    terminal.expect("Enter to type the words:").abort_ceremony();
     let given_up = terminal.end();
     assert_eq!(given_up.code, 1, "{}", given_up.stdout);
     assert!(
@@ -89,7 +92,7 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     terminal.answer("Share file, or paper:", &name(dta.share(3)));
     terminal.expect("is not sealed to the key of golden-holder-2");
     terminal.answer("Share file, or paper:", &name(dta.share(2)));
-    terminal.hear(&dta);
+    terminal.confirm_fingerprints(&dta);
     // Each holder sees the changes on a cleared screen.
     terminal.expect("unlock set: 2 of 2 instead of 2 of 3; joining: golden-new-2;");
     terminal.answer("Continue? [y/N]", "y");
@@ -98,13 +101,13 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     terminal.answer("Key file:", &name(reshare.key(2)));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.agree().answer("PIN:", "");
-    let Ran { code, stdout, .. } = terminal.end();
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_no_secret(&stdout);
     assert_plain(&stdout);
-    let said = format!("$ dta ceremony reshare reshare.toml --out reshare\n{stdout}");
-    golden("reshare-at-the-terminal.txt", &shortened(&dta, &said));
+    let printed = format!("$ dta ceremony reshare reshare.toml --out reshare\n{stdout}");
+    assert_golden("reshare-at-the-terminal.txt", &shortened(&dta, &printed));
     dta.operator("lock").ok();
-    let said = dta.enter_share(1, &dta.share(1)).failed(4);
-    assert!(said.contains("stale-epoch"), "{said}");
+    let printed = dta.enter_share(1, &dta.share(1)).failed(4);
+    assert!(printed.contains("stale-epoch"), "{printed}");
 }

@@ -1,21 +1,24 @@
 //! A reshare at a terminal whose plan has a new domain set, too: its holders are called like the others.
 
-use super::reshare::{arguments, near};
+use super::reshare::{arguments, relative_path};
 use super::*;
-use crate::reshares::reshare_room::Reshare;
+use crate::reshares::reshare_driver::ReshareDriver;
 
 #[test]
 fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_domain_set_too() {
     let dta = Dta::unlocked("called");
-    let plan = Reshare::new(&dta, 1, 1).with_domain(2, &["dave", "gina"]);
-    plan.write();
+    let plan = ReshareDriver::new(&dta, 1, 1).with_domain(2, &["dave", "gina"]);
+    plan.write_plan();
     let mut terminal = dta.on_terminal("vt100", &arguments(&dta));
     // Before consenting, each holder sees who joins and leaves each set.
     for number in [1, 2] {
         terminal.answer("Key file:", &dta.key_name(number));
         terminal.answer("Passphrase for", PASSPHRASE);
-        terminal.answer("Share file, or paper:", &near(&dta, &dta.share(number)));
-        terminal.hear(&dta);
+        terminal.answer(
+            "Share file, or paper:",
+            &relative_path(&dta, &dta.share(number)),
+        );
+        terminal.confirm_fingerprints(&dta);
         terminal.expect("unlock set: 1 of 1 instead of 2 of 3; joining: nobody; leaving:");
         terminal.expect("domain set: 2 of 2, newly created; joining: dave, gina;");
         terminal.answer("Continue? [y/N]", "y");
@@ -33,7 +36,7 @@ fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_domain_set_too() {
             terminal.answer("Press Enter", "");
         }
     }
-    let Ran { code, stdout, .. } = terminal.end();
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_no_secret(&stdout);
     assert_plain(&stdout);
@@ -51,33 +54,33 @@ fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_domain_set_too() {
 #[test]
 fn a_reshare_that_somebody_is_missing_from_is_never_left_open_behind_a_success() {
     let dta = Dta::unlocked("absent");
-    let mut plan = Reshare::new(&dta, 2, 2).with_domain(2, &["dave", "gina"]);
-    plan.write();
+    let mut plan = ReshareDriver::new(&dta, 2, 2).with_domain(2, &["dave", "gina"]);
+    plan.write_plan();
     // Domain holders cannot be waived. The tool reports who is missing before it opens anything.
     plan.domain = vec!["dave"];
     for more in [&[][..], &["--waive", "gina"]] {
         let mut arguments = plan.arguments();
         arguments.extend(more.iter().map(|word| (*word).to_owned()));
-        let said = dta.dta(&arguments).failed(2);
+        let printed = dta.dta(&arguments).failed(2);
         assert!(
-            said.contains("you did not pass the key of new domain holder gina"),
-            "{said}"
+            printed.contains("you did not pass the key of new domain holder gina"),
+            "{printed}"
         );
     }
     // A waived holder does not count towards the M confirmations. This is detected at the end.
     plan.domain = vec!["dave", "gina"];
     plan.waived = vec![2];
-    let said = dta.dta(&plan.arguments()).failed(6);
+    let printed = dta.dta(&plan.arguments()).failed(6);
     assert!(
-        said.contains("error: the reshare is not complete; "),
-        "{said}"
+        printed.contains("error: the reshare is not complete; "),
+        "{printed}"
     );
     assert!(
-        said.contains("The reshare was aborted; the old set is still current."),
-        "{said}"
+        printed.contains("The reshare was aborted; the old set is still current."),
+        "{printed}"
     );
-    let said = dta.operator("ceremony reshare --show").failed(4);
-    assert!(said.contains("no reshare is open"), "{said}");
+    let printed = dta.operator("ceremony reshare --show").failed(4);
+    assert!(printed.contains("no reshare is open"), "{printed}");
     assert_eq!(dta.status()["set"]["epoch"], 1);
     plan.waived.clear();
     dta.dta(&plan.arguments()).ok();

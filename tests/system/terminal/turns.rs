@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use hsm::harness::SoftHsm;
 
 use super::*;
-use crate::common::customer::Customer;
+use crate::common::customer::TestCustomer;
+use crate::common::fingerprints::FINGERPRINT_PROMPT;
 use crate::common::golden::masked;
-use crate::common::words::SIX_WORDS;
 use crate::reshares::reshare_two_hsms::started_hsm;
 
 /// The commands that take a holder's key for no ceremony of their own.
@@ -33,7 +33,7 @@ const QUESTION: &str = "[y/N] ";
 const PRACTISED_SHARE: &str = "[your first copy]: ";
 /// Every prompt, by its beginning or its end.
 const PROMPTS: [&str; 10] = [
-    SIX_WORDS,
+    FINGERPRINT_PROMPT,
     LEAVE,
     PASSPHRASE_FOR,
     QUESTION,
@@ -46,11 +46,11 @@ const PROMPTS: [&str; 10] = [
 ];
 
 /// One ceremony.
-struct Case<'a> {
+struct CeremonyCase<'a> {
     /// The arguments of `dta`. `{alice}` stands for her share in `out`.
     line: &'a str,
-    /// The types that implement `Matter` for it.
-    matters: &'a [&'a str],
+    /// The types that implement `Signable` for it.
+    signables: &'a [&'a str],
     /// Who attends, in the order in which they are called.
     people: &'a [&'a str],
     /// What each of them must have seen before the question.
@@ -59,33 +59,33 @@ struct Case<'a> {
 
 /// A D-TA with the unlock holders alice and bob, the admin holders ann and bea, the domain holders bea and fred, and the
 /// approvers xena and yves. Dave joins in a reshare.
-struct Room {
+struct TurnsFixture {
     dta: Dta,
     /// The token on which the D-TA is recovered.
     spare: SoftHsm,
     commands: BTreeSet<String>,
-    matters: BTreeSet<String>,
+    signables: BTreeSet<String>,
 }
 
 /// How far the people of one ceremony are.
 #[derive(Default)]
-struct Turns<'a> {
+struct TurnProgress<'a> {
     has_declined: bool,
     agreed: Vec<&'a str>,
 }
 
 #[test]
 fn in_every_ceremony_each_holder_sees_agrees_and_signs_in_one_turn_and_a_no_signs_nothing() {
-    let mut room = Room::planned();
-    room.found();
-    room.unlock_and_drill();
-    room.split_and_order();
-    room.change_hsms();
-    room.reshare();
-    room.use_the_so_pin();
-    room.recover();
+    let mut fixture = TurnsFixture::planned();
+    fixture.found();
+    fixture.unlock_and_drill();
+    fixture.split_and_order();
+    fixture.change_hsms();
+    fixture.reshare();
+    fixture.use_the_so_pin();
+    fixture.recover();
 
-    let known = room
+    let known = fixture
         .commands
         .iter()
         .map(String::as_str)
@@ -93,7 +93,7 @@ fn in_every_ceremony_each_holder_sees_agrees_and_signs_in_one_turn_and_a_no_sign
     let known: BTreeSet<_> = known
         .map(|command| format!("dta-{}", command.replace(' ', "-")))
         .collect();
-    let unknown: Vec<_> = room
+    let unknown: Vec<_> = fixture
         .commands_with_keys()
         .difference(&known)
         .cloned()
@@ -104,12 +104,12 @@ fn in_every_ceremony_each_holder_sees_agrees_and_signs_in_one_turn_and_a_no_sign
     );
     assert_eq!(
         matters_in_the_source(),
-        room.matters,
+        fixture.signables,
         "give each matter a case"
     );
 }
 
-impl Room {
+impl TurnsFixture {
     fn planned() -> Self {
         let dta = Dta::before_the_ceremony("east", 1, 1);
         dta.sh(r#"
@@ -121,7 +121,7 @@ impl Room {
         .ok();
         // The command writes no plan in which somebody holds two shares, so Bea takes Dave's place by hand.
         let public = |name: &str| {
-            operator_protocol::holder::HolderPublic::parse(
+            operator_protocol::holder::HolderPublicKeys::parse(
                 &std::fs::read(dta.path(&format!("{name}.holder.pub"))).unwrap(),
             )
             .unwrap()
@@ -143,14 +143,14 @@ impl Room {
             dta,
             spare: SoftHsm::new().unwrap(),
             commands: BTreeSet::new(),
-            matters: BTreeSet::new(),
+            signables: BTreeSet::new(),
         }
     }
 
     fn found(&mut self) {
-        self.attend(Case {
+        self.attend(CeremonyCase {
             line: "ceremony approve plan.toml --holder-key xena.holder --json",
-            matters: &["Approving"],
+            signables: &["ApprovalSubject"],
             people: &["xena"],
             sees: &[
                 "east: 2 of 2 holders unlock",
@@ -172,9 +172,9 @@ impl Room {
             "ceremony run plan.toml --approval . --state-dir state --hsm-config {hsm} --out out --so-pin-file {so_pin}"
         );
         for line in ["ceremony rehearse plan.toml", &run] {
-            self.attend(Case {
+            self.attend(CeremonyCase {
                 line,
-                matters: &["Offer"],
+                signables: &["ManifestOffer"],
                 people: &["alice", "bob", "ann", "bea", "fred"],
                 sees: &[
                     "east is founded with this manifest",
@@ -187,16 +187,16 @@ impl Room {
     }
 
     fn unlock_and_drill(&mut self) {
-        self.attend(Case {
+        self.attend(CeremonyCase {
             line: "unlock --share {alice} --holder-key alice.holder --no-wait",
-            matters: &["Answerable"],
+            signables: &["AnswerableSession"],
             people: &["alice"],
             sees: &["east asks for: unlock"],
         });
         self.dta.sh("dta session request --out unlock.txt").ok();
-        self.attend(Case {
+        self.attend(CeremonyCase {
             line: "answer unlock.txt --purpose unlock --share {bob} --holder-key bob.holder --out bob.txt",
-            matters: &["Answerable"],
+            signables: &["AnswerableSession"],
             people: &["bob"],
             sees: &["east asks for: unlock"],
         });
@@ -205,15 +205,15 @@ impl Room {
             .ok();
         // Without the transcript, the shares pass for the holders' own copies.
         self.dta.sh("mv out/transcript.json .").ok();
-        self.attend(Case {
+        self.attend(CeremonyCase {
             line: "ceremony drill --backup one.backup --share {bob} --share {alice} --holder-key alice.holder --holder-key bob.holder",
-            matters: &["Answerable"],
+            signables: &["AnswerableSession"],
             people: &["alice", "bob"],
             sees: &["east asks for: drill"],
         });
-        self.attend(Case {
+        self.attend(CeremonyCase {
             line: "ceremony drill --domain --backup one.backup --out report.json",
-            matters: &["Claim"],
+            signables: &["DraftDrillReport"],
             people: &["bea", "fred"],
             sees: &["A drill of the domain set of east", "sign a report"],
         });
@@ -224,15 +224,15 @@ impl Room {
 
     fn split_and_order(&mut self) {
         self.dta.wait_for_the_proxy();
-        let mut west = Dta::found("west", 1, 1);
+        let mut west = Dta::initialise("west", 1, 1);
         west.start();
         west.unlock(&[1]);
-        let acme = Customer::of(&[&self.dta, &west], "acme");
-        let words = acme.order_split("--new");
+        let acme = TestCustomer::register(&[&self.dta, &west], "acme");
+        let words = acme.propose_split("--new");
         acme.join(&self.dta, &[&self.dta, &west], &words, &[]).ok();
         self.stop_the_split_twice();
         self.dta.sh("dta customer join acme --abort").ok();
-        acme.order_split("");
+        acme.propose_split("");
         acme.join(&self.dta, &[&self.dta, &west], &words, &[]).ok();
         self.dta
             .sh("dta customer join acme --request --out split.txt")
@@ -244,25 +244,25 @@ impl Room {
             ),
             ("customer join acme", &["alice", "bob"]),
         ] {
-            self.attend(Case {
+            self.attend(CeremonyCase {
                 line,
-                matters: &["Dealing"],
+                signables: &["VerifiedSplitRequest"],
                 people,
                 sees: &["east asks for: split", "any 2 of these 2 parties", &words],
             });
         }
         self.dta.sh("dta customer join acme --abort").ok();
 
-        let next = Customer::of(&[], "next");
+        let next = TestCustomer::register(&[], "next");
         let order = acme.sign_key(&self.dta, &next.arg("customer.pub"), &[]);
         self.dta
             .sh(&format!(
                 "head -n 11 {order} > acme.key-order; mkdir orders"
             ))
             .ok();
-        self.attend(Case {
+        self.attend(CeremonyCase {
             line: "ceremony approve acme.key-order --of plan.toml --holder-key xena.holder --out orders",
-            matters: &["Approving"],
+            signables: &["ApprovalSubject"],
             people: &["xena"],
             sees: &["customer acme", &next.key.verifying_key().keyid()],
         });
@@ -285,7 +285,7 @@ impl Room {
             terminal.answer(PASSPHRASE_FOR, PASSPHRASE);
             terminal.answer(QUESTION, answer).answer(LEAVE, "");
         }
-        terminal.expect("Key file (").break_off();
+        terminal.expect("Key file (").abort_ceremony();
         // The split's 24 words are random, and "undo" can be one of them.
         let screen = masked(&terminal.screen());
         assert!(
@@ -313,9 +313,9 @@ impl Room {
                 "dta hsm plan --add --hsm-socket {socket} > add.toml"
             ))
             .ok();
-        self.attend(Case {
+        self.attend(CeremonyCase {
             line: &format!("hsm add add.toml --hsm-socket {socket} --out added"),
-            matters: &["HsmChange"],
+            signables: &["VerifiedHsmChange"],
             people: &["alice", "bob"],
             sees: &["east asks for: hsm-add", "comes: HSM"],
         });
@@ -341,9 +341,9 @@ impl Room {
                 &["alice", "bob"],
             ),
         ] {
-            self.attend(Case {
+            self.attend(CeremonyCase {
                 line,
-                matters: &["HsmChange"],
+                signables: &["VerifiedHsmChange"],
                 people,
                 sees: &["goes: HSM", "are then destroyed"],
             });
@@ -368,9 +368,9 @@ impl Room {
                 &["alice", "bob", "dave"],
             ),
         ] {
-            self.attend(Case {
+            self.attend(CeremonyCase {
                 line,
-                matters: &["Part"],
+                signables: &["ReshareRole"],
                 people,
                 sees: &["east asks for: reshare", "joining: dave; leaving: bob"],
             });
@@ -390,9 +390,9 @@ impl Room {
                --admin-pub ann.holder.pub --admin-pub bob.holder.pub \
                --follows $(dta ceremony admin status {machine} | awk -F '[ ,]' 'NR == 1 {{ print $3 }}') > renew.toml"
         )).ok();
-        self.attend(Case {
+        self.attend(CeremonyCase {
             line: &format!("ceremony admin renew {machine} --plan renew.toml --out admin-2"),
-            matters: &["Authorising", "Renewal"],
+            signables: &["RenewalAuthorisation", "AdminRenewal"],
             people: &["ann", "bea", "bob"],
             sees: &[
                 "east uses its SO PIN for: a new admin set",
@@ -400,12 +400,12 @@ impl Room {
             ],
         });
         let [ann, bob] = ["ann", "bob"].map(|name| self.share("admin-2", &format!("admin-{name}")));
-        self.attend(Case {
+        self.attend(CeremonyCase {
             line: &format!(
                 "ceremony admin reset-pin {machine} --user-pin-out new-pin --out admin-3 --share {ann} --share {bob} \
                  --holder-key ann.holder --holder-key bob.holder"
             ),
-            matters: &["Authorising"],
+            signables: &["RenewalAuthorisation"],
             people: &["ann", "bob"],
             sees: &["a new user PIN on HSM", "sign this record"],
         });
@@ -425,50 +425,54 @@ impl Room {
             value.display()
         )).ok();
         let machine = format!("--state-dir recovered --hsm-config {hsm}");
-        self.attend(Case {
+        self.attend(CeremonyCase {
             line: &format!("ceremony recover recover.toml --backup one.backup --without-pins {machine} --out recovery"),
-            matters: &["Authorisation", "Offer"],
+            signables: &["RecoveryAuthorisation", "ManifestOffer"],
             people: &["bea", "fred", "dave"],
             sees: &["east is recovered with this manifest", "joining: dave; leaving: alice, bob"],
         });
-        self.attend(Case {
+        self.attend(CeremonyCase {
             line: &format!("ceremony admin finish {machine} --so-pin-file {so_pin}"),
-            matters: &["Finishing"],
+            signables: &["FinishAuthorisation"],
             people: &["ann", "bea"],
             sees: &["to finish a change of the admin set"],
         });
     }
 
     /// Takes the people through a ceremony. If the first "no" ends the command, they begin again.
-    fn attend(&mut self, case: Case<'_>) {
-        let mut turns = Turns::default();
-        let mut ran = self.run(&case, &mut turns);
-        if ran.code == 4 && turns.has_declined && turns.agreed.is_empty() {
-            assert!(ran.stdout.contains("you did not agree"), "{}", ran.stdout);
-            ran = self.run(&case, &mut turns);
+    fn attend(&mut self, case: CeremonyCase<'_>) {
+        let mut turns = TurnProgress::default();
+        let mut output = self.run(&case, &mut turns);
+        if output.code == 4 && turns.has_declined && turns.agreed.is_empty() {
+            assert!(
+                output.stdout.contains("you did not agree"),
+                "{}",
+                output.stdout
+            );
+            output = self.run(&case, &mut turns);
         }
-        assert_eq!(ran.code, 0, "{}: {}", case.line, ran.stdout);
+        assert_eq!(output.code, 0, "{}: {}", case.line, output.stdout);
         turns.agreed.sort_unstable();
         let everybody = Vec::from_iter(BTreeSet::from_iter(case.people.iter().copied()));
-        assert_eq!(turns.agreed, everybody, "{}: {}", case.line, ran.stdout);
+        assert_eq!(turns.agreed, everybody, "{}: {}", case.line, output.stdout);
 
         let words = case
             .line
             .split(' ')
             .take_while(|word| !word.contains('.') && !word.starts_with('-') && *word != "acme");
         self.commands.insert(Vec::from_iter(words).join(" "));
-        self.matters
-            .extend(case.matters.iter().map(|matter| (*matter).to_owned()));
+        self.signables
+            .extend(case.signables.iter().map(|matter| (*matter).to_owned()));
     }
 
     /// Runs the command once. Everybody does as the screen says, and so leaves when told to.
-    fn run<'a>(&self, case: &Case<'a>, turns: &mut Turns<'a>) -> Ran {
+    fn run<'a>(&self, case: &CeremonyCase<'a>, turns: &mut TurnProgress<'a>) -> CommandOutput {
         let mut terminal = self.start(case.line);
         let is_rehearsal = case.line.contains("rehearse");
         // Who has typed a passphrase and has not been asked yet, and the traces from before that passphrase.
-        let mut unasked: Option<(&str, Traces)> = None;
+        let mut unasked: Option<(&str, SignatureTraces)> = None;
         // Who has said no since the last prompt.
-        let mut declined: Option<(&str, Traces)> = None;
+        let mut declined: Option<(&str, SignatureTraces)> = None;
         // Whether somebody has answered the question, and has not left yet.
         let mut is_taken = false;
         loop {
@@ -515,7 +519,7 @@ impl Room {
                     let named = case.line.split(' ').find(|word| word.contains(&label));
                     named.map_or_else(|| self.share("out", &label), str::to_owned)
                 }
-                SIX_WORDS => self.dta.words_of("dave"),
+                FINGERPRINT_PROMPT => self.dta.fingerprint_of("dave"),
                 PASSPHRASE_FOR => {
                     assert!(
                         unasked.is_none() && !is_taken,
@@ -587,7 +591,7 @@ impl Room {
         ];
         self.dta.on_terminal_with(
             "vt100",
-            &crate::ceremonies::admin::words(&arguments),
+            &crate::ceremonies::admin::as_strs(&arguments),
             &environment,
         )
     }
@@ -604,7 +608,7 @@ impl Room {
         )
     }
 
-    fn traces(&self, holder: &str) -> Traces {
+    fn traces(&self, holder: &str) -> SignatureTraces {
         let mut files = files_in(&self.dta.path(""));
         files.retain(|file| {
             !file.starts_with(self.dta.path("state")) && !file.starts_with(self.dta.path("anchor"))
@@ -615,14 +619,14 @@ impl Room {
         };
         let names =
             |entry: &&serde_json::Value| entry.to_string().contains(&format!("\"{holder}\""));
-        Traces {
+        SignatureTraces {
             files,
             entries: entries.iter().filter(names).count(),
         }
     }
 
     #[track_caller]
-    fn assert_no_new_traces(&self, holder: &str, before: &Traces, context: &str) {
+    fn assert_no_new_traces(&self, holder: &str, before: &SignatureTraces, context: &str) {
         let now = self.traces(holder);
         let new: Vec<_> = now.files.difference(&before.files).collect();
         assert!(new.is_empty(), "{new:?} without a yes; {context}");
@@ -645,17 +649,17 @@ impl Room {
 }
 
 /// What a holder's signature would leave behind: a file, or an entry of the running authority that names the holder.
-struct Traces {
+struct SignatureTraces {
     files: BTreeSet<PathBuf>,
     entries: usize,
 }
 
 /// Asserts that these lines, between a person's passphrase and the question, say what is asked, and of whom.
 #[track_caller]
-fn assert_seen(case: &Case<'_>, name: &str, shown: &str) {
+fn assert_seen(case: &CeremonyCase<'_>, name: &str, shown: &str) {
     let flat = Vec::from_iter(shown.split_whitespace()).join(" ");
     let you = format!("{name} <- you");
-    let is_holder = !case.matters.contains(&"Approving");
+    let is_holder = !case.signables.contains(&"ApprovalSubject");
     for part in case.sees.iter().copied().chain(is_holder.then_some(&*you)) {
         assert!(
             flat.contains(part),
@@ -668,15 +672,19 @@ fn assert_seen(case: &Case<'_>, name: &str, shown: &str) {
 /// Asserts that the command ends with this exit code, and has shown each of these texts.
 #[track_caller]
 fn assert_ends(terminal: Pty, code: i32, texts: &[&str]) {
-    let ran = terminal.end();
-    assert_eq!(ran.code, code, "{}", ran.stdout);
-    let flat = Vec::from_iter(ran.stdout.split_whitespace()).join(" ");
+    let output = terminal.end();
+    assert_eq!(output.code, code, "{}", output.stdout);
+    let flat = Vec::from_iter(output.stdout.split_whitespace()).join(" ");
     for text in texts {
-        assert!(flat.contains(text), "{text:?} is not in:\n{}", ran.stdout);
+        assert!(
+            flat.contains(text),
+            "{text:?} is not in:\n{}",
+            output.stdout
+        );
     }
 }
 
-/// The types that implement `Matter`. A holder's key signs only for one of them.
+/// The types that implement `Signable`. A holder's key signs only for one of them.
 fn matters_in_the_source() -> BTreeSet<String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let files = ["ceremony/src", "crates/holder/src", "src"]
@@ -685,7 +693,7 @@ fn matters_in_the_source() -> BTreeSet<String> {
     let texts = Vec::from_iter(files.filter_map(|file| std::fs::read_to_string(file).ok()));
     let named = texts
         .iter()
-        .flat_map(|text| text.split("Matter for ").skip(1));
+        .flat_map(|text| text.split("Signable for ").skip(1));
     named
         .map(|rest| {
             rest.chars()

@@ -13,9 +13,9 @@ pub(super) fn unlock_arguments(dta: &Dta, number: u8) -> Vec<String> {
 
 #[test]
 fn an_unlock_at_the_terminal_shows_the_golden_screens() {
-    let mut dta = Dta::found("golden", 2, 3);
+    let mut dta = Dta::initialise("golden", 2, 3);
     dta.start();
-    let mut said = String::new();
+    let mut printed = String::new();
     let mut hold = |number: u8, end: &str| {
         let arguments = unlock_arguments(&dta, number);
         let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
@@ -29,7 +29,7 @@ fn an_unlock_at_the_terminal_shows_the_golden_screens() {
         assert_plain(&screen);
         assert_no_secret(&screen);
         let file = dta.share(number).file_name().unwrap().to_owned();
-        said.push_str(&format!(
+        printed.push_str(&format!(
             "$ dta unlock --share {} --holder-key {}.holder\n{screen}\n",
             file.to_string_lossy(),
             dta.holder(number)
@@ -37,26 +37,29 @@ fn an_unlock_at_the_terminal_shows_the_golden_screens() {
     };
     hold(1, "waiting for: golden-holder-2, golden-holder-3");
     hold(3, "unlocked");
-    said.push_str(&format!("$ dta status\n{}", dta.operator("status").ok()));
-    golden("unlock.txt", &shortened(&dta, &said));
+    printed.push_str(&format!("$ dta status\n{}", dta.operator("status").ok()));
+    assert_golden("unlock.txt", &shortened(&dta, &printed));
 }
 
 #[test]
 fn an_unlock_by_holders_elsewhere_shows_the_golden_screens() {
-    let mut dta = Dta::found("golden", 2, 3);
+    let mut dta = Dta::initialise("golden", 2, 3);
     dta.start();
     let socket = dta.arg("operator.sock");
-    let mut said = String::new();
-    let operate = |said: &mut String, words: &[&str]| {
+    let mut printed = String::new();
+    let operate = |printed: &mut String, words: &[&str]| {
         let shown = dta
             .on_terminal("vt100", &[words, &["--socket", &socket]].concat())
             .end();
         assert_eq!(shown.code, 0, "{}", shown.stdout);
         assert_plain(&shown.stdout);
-        said.push_str(&format!("$ dta {}\n{}\n", words.join(" "), shown.stdout));
+        printed.push_str(&format!("$ dta {}\n{}\n", words.join(" "), shown.stdout));
     };
-    operate(&mut said, &["session", "open", "--minutes", "120"]);
-    operate(&mut said, &["session", "request", "--out", "request.txt"]);
+    operate(&mut printed, &["session", "open", "--minutes", "120"]);
+    operate(
+        &mut printed,
+        &["session", "request", "--out", "request.txt"],
+    );
     for number in [1, 3] {
         let share = dta.share(number);
         let key = dta.holder_key(number);
@@ -71,22 +74,22 @@ fn an_unlock_by_holders_elsewhere_shows_the_golden_screens() {
         assert_eq!(shown.code, 0, "{}", shown.stdout);
         assert_plain(&shown.stdout);
         assert_no_secret(&shown.stdout);
-        said.push_str(&format!(
+        printed.push_str(&format!(
             "$ dta unlock --remote request.txt --out {answer} --share {} --holder-key {}.holder\n{}\n",
             share.file_name().unwrap().to_string_lossy(),
             dta.holder(number),
             shown.stdout
         ));
     }
-    operate(&mut said, &["session", "submit", "answer-1.txt"]);
-    operate(&mut said, &["session", "show", "--no-wait"]);
-    operate(&mut said, &["session", "submit", "answer-3.txt"]);
-    golden("unlock-remote.txt", &shortened(&dta, &said));
+    operate(&mut printed, &["session", "submit", "answer-1.txt"]);
+    operate(&mut printed, &["session", "show", "--no-wait"]);
+    operate(&mut printed, &["session", "submit", "answer-3.txt"]);
+    assert_golden("unlock-remote.txt", &shortened(&dta, &printed));
 }
 
 #[test]
 fn who_says_no_at_the_terminal_gives_nothing() {
-    let mut dta = Dta::found("nay", 1, 1);
+    let mut dta = Dta::initialise("nay", 1, 1);
     dta.start();
     dta.operator("session open").ok();
     let out = dta.arg("request.txt");
@@ -99,7 +102,7 @@ fn who_says_no_at_the_terminal_gives_nothing() {
     let mut terminal = dta.on_terminal("vt100", &arguments);
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("Give your share? [y/N]", "");
-    let Ran { code, stdout, .. } = terminal.end();
+    let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 4, "{stdout}");
     assert!(
         stdout.contains("error: you did not agree; your key signed nothing, and you gave no share"),
@@ -120,14 +123,14 @@ fn who_says_no_at_the_terminal_gives_nothing() {
 
 #[test]
 fn nobody_types_a_passphrase_for_an_unlock_that_cannot_succeed() {
-    let mut dta = Dta::found("in-vain", 1, 1);
+    let mut dta = Dta::initialise("in-vain", 1, 1);
     dta.start();
     dta.sh("dta session open; dta session request --out request.txt; cp $SHARE1 my.share")
         .ok();
     let refuses = |line: &str, why: &str| {
         let line = line.replace("KEY", &format!("--holder-key {}", dta.key_name(1)));
         let words: Vec<_> = line.split(' ').collect();
-        let Ran { code, stdout, .. } = dta.on_terminal("vt100", &words).end();
+        let CommandOutput { code, stdout, .. } = dta.on_terminal("vt100", &words).end();
         assert!(
             code != 0 && stdout.contains(why) && !stdout.contains("Passphrase"),
             "{line}: {stdout}"

@@ -105,7 +105,7 @@ fn every_screen_fits_eighty_columns() {
 
 #[test]
 fn every_screen_of_the_admin_set_fits_eighty_columns() {
-    let dta = admin::founded("blue");
+    let dta = admin::initialised_dta("blue");
     let hsm = dta.hsm.config_path().display().to_string();
     let machine = format!("--state-dir state --hsm-config {hsm:?}");
     let people = ["ann", "bea"].map(|holder| {
@@ -121,7 +121,7 @@ fn every_screen_of_the_admin_set_fits_eighty_columns() {
     // The second time, the shares belong to the previous set, and each is refused.
     let renew = format!("ceremony admin renew --out admin-3 {machine} {people}");
     for (words, code) in [(&status, 0), (&reset, 0), (&renew, 4), (&finish, 0)] {
-        let Ran {
+        let CommandOutput {
             code: got, stdout, ..
         } = dta.on_terminal("vt100", words).end();
         assert_eq!(got, code, "{words:?}: {stdout}");

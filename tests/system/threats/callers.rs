@@ -6,17 +6,17 @@ use std::net::TcpStream;
 
 use serde_json::{Value, json};
 
-use crate::api::requests::{day, refused};
+use crate::api::bad_requests::{assert_problem, day};
 use crate::common::Dta;
-use crate::common::customer::{Customer, Draft, new_identity};
-use crate::common::typed::says;
-use crate::common::watched::{Watched, get};
+use crate::common::customer::{RequestDraft, TestCustomer, new_identity};
+use crate::common::monitored_dta::{MonitoredDta, get};
+use crate::common::shell_commands::assert_contains;
 
 #[test]
 fn a_request_signed_by_a_ticket_key_reads_the_log_but_gets_no_share_and_changes_nothing() {
     let dta = Dta::unlocked("east");
-    let acme = Customer::of(&[&dta], "acme");
-    let thief = Customer::of(&[], "acme");
+    let acme = TestCustomer::register(&[&dta], "acme");
+    let thief = TestCustomer::register(&[], "acme");
     acme.add_key(&dta, &thief.arg("customer.pub"), &["--role", "ticket"])
         .ok();
 
@@ -39,25 +39,25 @@ fn a_request_signed_by_a_ticket_key_reads_the_log_but_gets_no_share_and_changes_
         (revocations(&dta), "revoke or lift"),
     ] {
         let answer = thief.send(&dta, &draft);
-        refused(&answer, 403, "not-permitted");
+        assert_problem(&answer, 403, "not-permitted");
         assert_eq!(
             answer.json()["detail"],
             format!("this signing key does not have the role {role}")
         );
     }
 
-    let page = thief.send(&dta, &Draft::get(&dta, "/v1/log/entries", "from=0"));
+    let page = thief.send(&dta, &RequestDraft::get(&dta, "/v1/log/entries", "from=0"));
     assert_eq!(page.json()["entries"][0]["customer"], "acme");
 }
 
 #[test]
 fn a_signing_key_reaches_no_master_key_or_revocation_of_another_customer() {
     let dta = Dta::unlocked("east");
-    let acme = Customer::of(&[&dta], "acme");
-    let rival = Customer::of(&[&dta], "rival");
+    let acme = TestCustomer::register(&[&dta], "acme");
+    let rival = TestCustomer::register(&[&dta], "rival");
     dta.operator("customer rotate acme").ok();
     let post =
-        |who: &Customer, path: &str, body: &Value| who.send(&dta, &who.draft(&dta, path, body));
+        |who: &TestCustomer, path: &str, body: &Value| who.send(&dta, &who.draft(&dta, path, body));
     let identity = new_identity();
 
     // The signing key alone chooses the customer. Only acme has a key k2.
@@ -92,7 +92,7 @@ fn a_signing_key_reaches_no_master_key_or_revocation_of_another_customer() {
     );
     assert_eq!(post(&acme, "/v1/time-permits", &permits).status, 200);
 
-    let list = |who: &Customer| who.send(&dta, &revocations(&dta)).json()["revocations"].take();
+    let list = |who: &TestCustomer| who.send(&dta, &revocations(&dta)).json()["revocations"].take();
     assert_eq!(list(&rival)[0]["identity"], identity);
     assert_eq!(list(&acme), json!([]));
 }
@@ -100,7 +100,7 @@ fn a_signing_key_reaches_no_master_key_or_revocation_of_another_customer() {
 #[test]
 fn a_ticket_gets_no_permit_for_a_revoked_identity() {
     let dta = Dta::unlocked("east");
-    let acme = Customer::of(&[], "acme");
+    let acme = TestCustomer::register(&[], "acme");
     let key = acme.arg("customer.pub");
     dta.sh(&format!(
         "dta customer add acme --key {key} --role ticket --role revoke"
@@ -124,13 +124,13 @@ fn a_ticket_gets_no_permit_for_a_revoked_identity() {
     acme.request(&format!("revoke --identity {lost:?}")).ok();
 
     permit(&new_identity()).ok();
-    says(permit(&lost).failed(4), "revoked");
+    assert_contains(permit(&lost).failed(4), "revoked");
 }
 
 #[test]
 fn after_a_restart_only_a_request_that_left_no_entry_can_be_repeated() {
     let mut dta = Dta::unlocked("east");
-    let acme = Customer::of(&[&dta], "acme");
+    let acme = TestCustomer::register(&[&dta], "acme");
     let one_share = "[rates.client-share]\nper_minute = 1\nburst = 1\n";
     fs::write(dta.path("policy.toml"), one_share).unwrap();
     dta.sh("dta customer policy set acme --file policy.toml")
@@ -144,7 +144,7 @@ fn after_a_restart_only_a_request_that_left_no_entry_can_be_repeated() {
         ("beyond the rate", share(&new_identity()), 429, 200),
         ("only reading", revocations(&dta), 200, 200),
     ];
-    let send = |dta: &Dta, draft: &Draft| acme.send(dta, draft).status;
+    let send = |dta: &Dta, draft: &RequestDraft| acme.send(dta, draft).status;
     for (what, draft, at_first, _) in &requests {
         assert_eq!(send(&dta, draft), *at_first, "{what}");
     }
@@ -161,19 +161,20 @@ fn after_a_restart_only_a_request_that_left_no_entry_can_be_repeated() {
 
 #[test]
 fn the_monitoring_ports_name_nobody_and_take_no_operation() {
-    let site = Watched::new("east");
+    let instance = MonitoredDta::new("east");
     let identity = new_identity();
     for call in ["client-share", "time-permit", "revoke"] {
-        site.customer
+        instance
+            .customer
             .request(&format!("{call:?} --identity {identity:?}"))
             .ok();
     }
 
-    for port in site.ports {
+    for port in instance.ports {
         for page in ["/health", "/metrics"] {
             let (_, text) = get(port, page).unwrap();
-            says(&text, "issuing");
-            for name in ["acme", &site.dta.holder(1), &identity] {
+            assert_contains(&text, "issuing");
+            for name in ["acme", &instance.dta.holder(1), &identity] {
                 assert!(!text.contains(name), "{page} has {name}");
             }
         }
@@ -190,16 +191,16 @@ fn the_monitoring_ports_name_nobody_and_take_no_operation() {
                 .unwrap();
             let mut status_line = [0; 13];
             stream.read_exact(&mut status_line).unwrap();
-            says(String::from_utf8_lossy(&status_line), status);
+            assert_contains(String::from_utf8_lossy(&status_line), status);
         }
     }
-    assert_eq!(site.ask(), 200);
+    assert_eq!(instance.request_share(), 200);
 }
 
 /// A request for the list of revocations.
-fn revocations(dta: &Dta) -> Draft {
-    Draft {
+fn revocations(dta: &Dta) -> RequestDraft {
+    RequestDraft {
         query: None,
-        ..Draft::get(dta, "/v1/revocations", "")
+        ..RequestDraft::get(dta, "/v1/revocations", "")
     }
 }

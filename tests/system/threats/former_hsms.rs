@@ -5,29 +5,29 @@ use std::path::Path;
 
 use ceremony::keys::passphrase::Passphrase;
 use ceremony::keys::{HolderSecrets, sharefile};
-use holder::session::{Question, Seen, examine};
+use holder::session::{HolderCheckpointFile, IncomingSessionWithShare, verify_with_share};
 use hsm::HsmClient;
-use operator_protocol::armour::Armoured;
-use operator_protocol::change::ChangeRequest;
+use operator_protocol::armour::ArmourKind;
+use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::session::{SessionPurpose, SessionRequest, SignedSession};
 use quorum::{HolderSignature, Manifest, ManifestChain, Name, NodeSignature, SignedManifest};
 
-use crate::ceremonies::dismissed::commit;
-use crate::common::search::Search;
-use crate::common::typed::says;
+use crate::ceremonies::dismissed_holders::commit_signature;
+use crate::common::secret_search::SecretSearch;
+use crate::common::shell_commands::assert_contains;
 use crate::common::{Dta, process};
-use crate::reshares::reshare_room::Reshare;
+use crate::reshares::reshare_driver::ReshareDriver;
 use crate::reshares::reshare_two_hsms::started_hsm;
 
-/// Has a token with its PIN, and has seen one true session.
-struct Thief<'a> {
+/// An attacker who has a token with its PIN, and has seen one true session.
+struct TokenAttacker<'a> {
     dta: &'a Dta,
     token: HsmClient,
     node: Name,
     session: SignedSession,
 }
 
-impl Thief<'_> {
+impl TokenAttacker<'_> {
     /// Signs an unlock session under `chain`. Returns the verdict of a holder who has no history.
     fn ask(&self, chain: &ManifestChain, key: &Path, share: &Path) -> Result<(), String> {
         let mut signed = self.session.clone();
@@ -42,16 +42,16 @@ impl Thief<'_> {
 
         let holder = self.open(key);
         let share = sharefile::open(share, &holder).unwrap();
-        let question = Question {
+        let question = IncomingSessionWithShare {
             session: &signed,
             chain,
             purpose: SessionPurpose::Unlock,
             now: signed.session.created,
-            seen: &Seen::default(),
+            checkpoint_file: &HolderCheckpointFile::default(),
             holder: &holder,
             share: &share,
         };
-        examine(question)
+        verify_with_share(question)
             .map(drop)
             .map_err(|error| error.to_string())
     }
@@ -93,7 +93,7 @@ fn a_removed_hsm_gets_no_share_of_a_later_reshare_even_with_the_dismissed_holder
     dta.add_hsm(&removed.socket(), "added", &[1, 2]).ok();
     removed.kill();
     dta.remove_hsm((&serial, None), "removed", &[1, 2]).ok();
-    Reshare::new(&dta, 2, 2).run().ok();
+    ReshareDriver::new(&dta, 2, 2).run().ok();
 
     let request = dta
         .sh("dta lock >&2; dta session open >&2; dta session request")
@@ -103,7 +103,7 @@ fn a_removed_hsm_gets_no_share_of_a_later_reshare_even_with_the_dismissed_holder
     removed.start_with(process::dta()).unwrap();
 
     let earlier = ManifestChain::verify(today.chain.manifests()[..2].to_vec()).unwrap();
-    let thief = Thief {
+    let attacker = TokenAttacker {
         dta: &dta,
         token: removed.client(),
         node: earlier.current().node_keys[1].node.clone(),
@@ -111,7 +111,7 @@ fn a_removed_hsm_gets_no_share_of_a_later_reshare_even_with_the_dismissed_holder
     };
 
     // The threat model concedes an old share.
-    thief
+    attacker
         .ask(&earlier, &dta.holder_key(1), &dta.share(1))
         .unwrap();
 
@@ -119,17 +119,19 @@ fn a_removed_hsm_gets_no_share_of_a_later_reshare_even_with_the_dismissed_holder
     let mut manifest = today.chain.current().clone();
     manifest.predecessor = Some(earlier.current().hash());
     manifest.node_keys = earlier.current().node_keys.clone();
-    let committed = commit(&manifest, &thief.token, &thief.node);
-    let forked = thief.extend(&earlier, &manifest, Some(committed)).unwrap();
+    let committed = commit_signature(&manifest, &attacker.token, &attacker.node);
+    let forked = attacker
+        .extend(&earlier, &manifest, Some(committed))
+        .unwrap();
 
-    let new_share = Reshare::again(&dta, 2, 2).share(1);
+    let new_share = ReshareDriver::with_existing_holders(&dta, 2, 2).share(1);
     for (chain, reason) in [
         (&earlier, &*manifest.unlock.set_id().to_string()),
         (&today.chain, "not signed by a node of this authority"),
         (&forked, "the manifest that begins epoch 2 is not the one"),
     ] {
-        says(
-            thief
+        assert_contains(
+            attacker
                 .ask(chain, &dta.holder_key(1), &new_share)
                 .unwrap_err(),
             reason,
@@ -157,39 +159,47 @@ fn the_token_of_an_aborted_addition_gets_no_share_although_m_holders_have_signed
     token.start_with(process::dta()).unwrap();
 
     let text = fs::read(dta.path("last.txt")).unwrap();
-    let request = ChangeRequest::read(Armoured::HsmRequest, &text).unwrap();
+    let request = ManifestChangeRequest::from_armour(ArmourKind::HsmRequest, &text).unwrap();
     let manifest = &request.proposal.proposal.manifest;
     let true_node = &request.session.session.node;
-    let thief = Thief {
+    let attacker = TokenAttacker {
         dta: &dta,
         token: token.client(),
         node: manifest.node_keys[1].node.clone(),
         session: request.session.clone(),
     };
     let ask = |node_signature| {
-        let chain = thief.extend(&request.chain, manifest, node_signature)?;
-        thief.ask(&chain, &dta.holder_key(1), &dta.share(1))
+        let chain = attacker.extend(&request.chain, manifest, node_signature)?;
+        attacker.ask(&chain, &dta.holder_key(1), &dta.share(1))
     };
 
     let of_the_proposal = NodeSignature {
         node: true_node.clone(),
         signature: HolderSignature::from_bytes(request.proposal.signature.0),
     };
-    let of_the_token = commit(manifest, &thief.token, &thief.node);
-    says(ask(None).unwrap_err(), "has never committed");
-    says(ask(Some(of_the_token)).unwrap_err(), "has never committed");
-    says(ask(Some(of_the_proposal)).unwrap_err(), "does not verify");
+    let of_the_token = commit_signature(manifest, &attacker.token, &attacker.node);
+    assert_contains(ask(None).unwrap_err(), "has never committed");
+    assert_contains(ask(Some(of_the_token)).unwrap_err(), "has never committed");
+    assert_contains(ask(Some(of_the_proposal)).unwrap_err(), "does not verify");
 
     // The signature of a commit would do. Ed25519 always gives the same one, and the request does not have it.
-    ask(Some(commit(manifest, &dta.hsm.client(), true_node))).unwrap();
+    ask(Some(commit_signature(
+        manifest,
+        &dta.hsm.client(),
+        true_node,
+    )))
+    .unwrap();
     let withheld = dta
         .hsm
         .client()
         .sign(true_node.as_str(), &manifest.signed_bytes());
-    let document = Armoured::HsmRequest.read(&text).unwrap();
-    assert_eq!(Search::new(&[withheld.unwrap()]).find(&document), None);
+    let document = ArmourKind::HsmRequest.read(&text).unwrap();
+    assert_eq!(
+        SecretSearch::new(&[withheld.unwrap()]).find(&document),
+        None
+    );
     assert!(
-        Search::new(&[request.proposal.signature.0])
+        SecretSearch::new(&[request.proposal.signature.0])
             .find(&document)
             .is_some()
     );

@@ -9,9 +9,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::common::Dta;
-use crate::common::customer::{Customer, new_identity};
-use crate::common::typed::says;
-use crate::reshares::reshare_room::Reshare;
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::shell_commands::assert_contains;
+use crate::reshares::reshare_driver::ReshareDriver;
 
 #[test]
 fn a_witness_key_signs_no_checkpoint_in_the_name_of_the_log() {
@@ -52,7 +52,7 @@ fn a_witness_key_signs_no_checkpoint_in_the_name_of_the_log() {
             "it is not signed by the key of dta/",
         ),
     ] {
-        says(
+        assert_contains(
             Checkpoint::open(&note, &log_key).unwrap_err().to_string(),
             reason,
         );
@@ -62,13 +62,13 @@ fn a_witness_key_signs_no_checkpoint_in_the_name_of_the_log() {
 #[test]
 fn each_change_by_an_operator_is_logged_before_its_answer_and_none_takes_over_a_customer() {
     let dta = Dta::unlocked("east");
-    let acme = Customer::of(&[&dta], "acme");
-    let operator = Customer::of(&[], "own");
+    let acme = TestCustomer::register(&[&dta], "acme");
+    let operator = TestCustomer::register(&[], "own");
     let own_key = operator.arg("customer.pub");
     fs::write(dta.path("policy.toml"), "max_batch = 7").unwrap();
 
     let again = dta.sh(&format!("dta customer add acme --key {own_key}"));
-    says(again.failed(6), "already");
+    assert_contains(again.failed(6), "already");
     assert_eq!(
         operator.client_share(&dta, &new_identity()).problem(),
         "unknown-key"
@@ -115,7 +115,7 @@ fn the_log_alone_and_the_hsm_alone_each_refuse_the_disk_from_before_a_reshare() 
     let mut dta = Dta::unlocked("older");
     dta.snapshot();
     dta.unlock(&[1, 2]);
-    Reshare::new(&dta, 1, 1).run().ok();
+    ReshareDriver::new(&dta, 1, 1).run().ok();
     dta.authority.take().unwrap().terminate();
     dta.sh("mv state/audit new-audit").ok();
 
@@ -133,11 +133,11 @@ fn the_log_alone_and_the_hsm_alone_each_refuse_the_disk_from_before_a_reshare() 
     };
 
     put_back(&dta, "old-state/audit");
-    says(refusal(&dta), "an older copy was put back");
+    assert_contains(refusal(&dta), "an older copy was put back");
 
     dta.hsm.kill();
     put_back(&dta, "new-audit");
-    says(refusal(&dta), "audit log");
+    assert_contains(refusal(&dta), "audit log");
 
     // The threat model concedes this start, at which nothing knows of the reshare.
     put_back(&dta, "old-state/audit");

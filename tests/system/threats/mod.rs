@@ -4,4 +4,4 @@
 mod callers;
 mod former_hsms;
 mod log;
-mod loot;
+mod stolen_files;

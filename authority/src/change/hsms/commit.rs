@@ -3,17 +3,17 @@
 
 use std::path::Path;
 
-use operator_protocol::change::hsms::{HsmRecord, HsmTranscript, change_between, steps};
-use operator_protocol::logbook::verifier_of_all;
-use operator_protocol::operator::{HsmDone, HsmFinished, HsmPapersReply};
-use operator_protocol::steps::Steps;
+use operator_protocol::change::hsms::{HsmTranscript, HsmTranscriptInput, change_between, steps};
+use operator_protocol::log_names::verifier_for_all_nodes;
+use operator_protocol::operator::{HsmCommitReply, HsmDocumentsReply, HsmFinishReply};
+use operator_protocol::steps::CompletedSteps;
 use operator_protocol::transcript::TOOL;
-use state::{SealContext, Wrap, open_k_hsm};
+use state::{SealContext, WrappedHsmSecret, unwrap_k_hsm};
 use wire::{Problem, ProblemType};
 
-use super::{Changing, hsm, open};
-use crate::change::commit::{Committed, Ready};
-use crate::change::retire::Retired;
+use super::{OpenHsmChange, current_hsm_change, hsm_problem};
+use crate::change::commit::{CommittedChange, SignedChange};
+use crate::change::retire_seal_keys::KeyRetirementOutcome;
 use crate::change::{OpenChange, conflict, internal};
 use crate::controller::{Controller, ControllerState, now};
 use crate::hsm::token::k_hsm_problem;
@@ -21,62 +21,69 @@ use crate::hsm::token::k_hsm_problem;
 impl Controller {
     /// Switches to the manifest that M holders signed. A failure before the transaction changes nothing, and the change
     /// stays open.
-    pub(super) fn commit_hsms(&self, controller: &mut ControllerState) -> Result<HsmDone, Problem> {
-        self.settle(controller)?;
-        if let Some(missing) = open(controller)?.progress().missing_in_words() {
+    pub(super) fn commit_hsms(
+        &self,
+        controller: &mut ControllerState,
+    ) -> Result<HsmCommitReply, Problem> {
+        self.finish_unlogged_change(controller)?;
+        if let Some(missing) = current_hsm_change(controller)?
+            .progress()
+            .describe_missing()
+        {
             return Err(Problem::new(ProblemType::Conflict, missing));
         }
-        let Some(OpenChange::Hsms(changing)) = &controller.change else {
+        let Some(OpenChange::Hsms(hsm_change)) = &controller.change else {
             unreachable!("it was open a line before");
         };
 
-        let comes = changing.comes();
-        let is_rescue = controller.dead_spares.contains(&changing.hsm);
-        let socket = changing
-            .reached
+        let is_addition = hsm_change.is_addition();
+        let is_rescue = controller.dead_spares.contains(&hsm_change.hsm);
+        let socket = hsm_change
+            .endpoint
             .as_ref()
-            .map(|reached| reached.socket.clone());
+            .map(|endpoint| endpoint.socket.clone());
 
-        let mut taken = changing.order.steps.clone();
-        let ready = Ready::<Changing> {
-            manifest: changing.signed(),
-            wraps: self.wraps_after(controller, changing, &mut taken)?,
+        let mut steps_taken = hsm_change.approved_change.steps.clone();
+        let signed_change = SignedChange::<OpenHsmChange> {
+            manifest: hsm_change.signed_manifest(),
+            wraps: self.build_next_wraps(controller, hsm_change, &mut steps_taken)?,
             next_key: None,
-            transcript: self.hsm_transcript(controller, changing, &taken)?,
-            claimed_login_uid: changing.operator.claimed_login_uid,
+            transcript: self.hsm_transcript(controller, hsm_change, &steps_taken)?,
+            claimed_login_uid: hsm_change.operator.claimed_login_uid,
         };
-        let Committed { papers, logged } = self.commit_change(controller, ready)?;
+        let CommittedChange { documents, logged } =
+            self.commit_change(controller, signed_change)?;
 
         let chain = controller.state.chain();
         let anchored = logged.and_then(|()| {
             self.shared
                 .owner
-                .in_use(chain)?
+                .verify_in_use(chain)?
                 .advance_anchor(&controller.state)?;
-            self.shared.checkpointer.cover()
+            self.shared.checkpointer.ensure_log_signed()
         });
 
-        let mut retired = Retired::default();
+        let mut retired = KeyRetirementOutcome::default();
         let unfinished = match anchored {
             Err(problem) if is_rescue => Some(format!(
                 "{}. Reshare now, and keep even the earlier backups until then",
                 problem.detail()
             )),
             Err(problem) => Some(problem.detail().to_owned()),
-            Ok(()) if comes => None,
+            Ok(()) if is_addition => None,
             Ok(()) => {
-                let hsms = self.shared.other_hsms.with(socket.as_deref());
+                let hsms = self.shared.other_hsms.with_socket(socket.as_deref());
                 self.retire_removed(&hsms, &controller.state, &mut retired);
-                let left = still_owed(&retired)
+                let left = pending_destruction_warning(&retired)
                     .into_iter()
-                    .chain(retired.node_keys_left);
+                    .chain(retired.node_key_failures);
                 left.reduce(|one, other| format!("{one}; {other}"))
             }
         };
 
         tracing::info!("hsm: done");
-        Ok(HsmDone {
-            papers: self.with_verifier_key(controller, papers),
+        Ok(HsmCommitReply {
+            papers: self.with_verifier_key(controller, documents),
             destroyed: retired.destroyed,
             unfinished,
         })
@@ -86,78 +93,88 @@ impl Controller {
     pub(super) fn with_verifier_key(
         &self,
         controller: &ControllerState,
-        papers: HsmPapersReply,
-    ) -> HsmPapersReply {
-        let keys = verifier_of_all(controller.state.chain(), &self.shared.node);
-        HsmPapersReply {
+        documents: HsmDocumentsReply,
+    ) -> HsmDocumentsReply {
+        let keys = verifier_for_all_nodes(controller.state.chain(), &self.shared.node);
+        HsmDocumentsReply {
             verifier_key: Some(keys.to_file()),
-            ..papers
+            ..documents
         }
     }
 
     /// The wraps for the manifest that M holders signed.
-    fn wraps_after(
+    fn build_next_wraps(
         &self,
         controller: &ControllerState,
-        changing: &Changing,
-        taken: &mut Steps,
-    ) -> Result<Vec<Wrap>, Problem> {
+        hsm_change: &OpenHsmChange,
+        steps_taken: &mut CompletedSteps,
+    ) -> Result<Vec<WrappedHsmSecret>, Problem> {
         let chain = controller.state.chain();
-        let socket = changing.reached.as_ref().map(|reached| &*reached.socket);
-        let in_use = self.own_all(chain, socket)?;
+        let socket = hsm_change
+            .endpoint
+            .as_ref()
+            .map(|endpoint| &*endpoint.socket);
+        let in_use = self.ensure_owns_all_hsms(chain, socket)?;
 
         let wraps = controller.state.wraps().iter();
-        let reached = changing.reached.as_ref().filter(|_| changing.comes());
-        let Some(reached) = reached else {
-            self.check_removable(controller, &in_use, changing.hsm.hsm.as_str(), socket)?;
+        let endpoint = hsm_change
+            .endpoint
+            .as_ref()
+            .filter(|_| hsm_change.is_addition());
+        let Some(endpoint) = endpoint else {
+            self.check_removable(controller, &in_use, hsm_change.hsm.hsm.as_str(), socket)?;
             return Ok(wraps
-                .filter(|wrap| wrap.key != changing.hsm)
+                .filter(|wrap| wrap.key != hsm_change.hsm)
                 .cloned()
                 .collect());
         };
 
-        let k_hsm = in_use.open_wrap(&controller.state)?;
-        let token = self.prove_newcomer(changing, reached, chain)?;
-        taken.note(steps::proof(&changing.node.node), now()?);
+        let k_hsm = in_use.decrypt_stored_wrap(&controller.state)?;
+        let token = self.verify_new_hsm(hsm_change, endpoint, chain)?;
+        steps_taken.record_step(steps::proof(&hsm_change.node.node), now()?);
 
-        let context = SealContext::of(chain);
-        let another = token.wrap(&changing.hsm, &context, &k_hsm).map_err(hsm)?;
+        let context = SealContext::from_chain(chain);
+        let new_wrap = token
+            .wrap(&hsm_change.hsm, &context, &k_hsm)
+            .map_err(hsm_problem)?;
         tracing::info!("hsm: the half of the lock is wrapped");
 
         // Test the wrap by opening it, as every unlock through the new HSM will.
-        open_k_hsm(
+        unwrap_k_hsm(
             token.client(),
-            &another,
+            &new_wrap,
             &context,
             &chain.current().check_value,
         )
         .map_err(|error| k_hsm_problem(&error))?;
-        taken.note(steps::k_hsm(), now()?);
+        steps_taken.record_step(steps::k_hsm(), now()?);
 
-        Ok(wraps.cloned().chain([another]).collect())
+        Ok(wraps.cloned().chain([new_wrap]).collect())
     }
 
     fn hsm_transcript(
         &self,
         controller: &ControllerState,
-        changing: &Changing,
-        steps: &Steps,
+        hsm_change: &OpenHsmChange,
+        steps: &CompletedSteps,
     ) -> Result<HsmTranscript, Problem> {
         let before = controller.state.chain();
-        let change = change_between(changing.manifest(), before.current());
+        let change = change_between(hsm_change.manifest(), before.current());
         let change = change.map_err(|error| conflict(&error, error.remedy()))?;
         let mut chain = before.clone();
-        chain.append(changing.signed()).map_err(internal)?;
+        chain
+            .append(hsm_change.signed_manifest())
+            .map_err(internal)?;
 
-        Ok(HsmTranscript::write(HsmRecord {
-            plan: &changing.order.plan,
-            approved: &changing.order.approved,
+        Ok(HsmTranscript::new(HsmTranscriptInput {
+            plan: &hsm_change.approved_change.plan,
+            approved: &hsm_change.approved_change.approved,
             chain: &chain,
             change,
-            token: changing.reached.as_ref().map(|reached| &reached.token),
-            session: changing.signatures.document().session.session,
+            token: hsm_change.endpoint.as_ref().map(|endpoint| &endpoint.token),
+            session: hsm_change.signatures.document().session.session,
             steps,
-            operator: changing.operator.uid,
+            operator: hsm_change.operator.uid,
             tool: TOOL,
             node: &self.shared.node.node,
         }))
@@ -169,29 +186,29 @@ impl Controller {
         &self,
         controller: &mut ControllerState,
         socket: Option<&Path>,
-    ) -> Result<HsmFinished, Problem> {
+    ) -> Result<HsmFinishReply, Problem> {
         // An HSM that is being added back has new keys with the same labels as those pending destruction.
-        controller.refuse_open_change()?;
-        controller.settle_manifest()?;
+        controller.ensure_no_open_change()?;
+        controller.ensure_manifest_settled()?;
         let chain = controller.state.chain();
-        self.shared.owner.in_use(chain)?;
+        self.shared.owner.verify_in_use(chain)?;
 
-        let mut retired = Retired::default();
-        let hsms = self.shared.other_hsms.with(socket);
+        let mut retired = KeyRetirementOutcome::default();
+        let hsms = self.shared.other_hsms.with_socket(socket);
         self.retire_removed(&hsms, &controller.state, &mut retired);
 
-        let left = retired.left_on_removed.iter();
+        let left = retired.failures_on_removed.iter();
         let left = left.map(|problem| problem.detail().to_owned());
-        Ok(HsmFinished {
-            left: left.chain(retired.node_keys_left).collect(),
+        Ok(HsmFinishReply {
+            left: left.chain(retired.node_key_failures).collect(),
             destroyed: retired.destroyed,
         })
     }
 }
 
 /// Explains why a removed HSM's key is still pending destruction, and what it can open.
-fn still_owed(retired: &Retired) -> Option<String> {
-    let left = retired.left_on_removed.iter().map(Problem::detail);
+fn pending_destruction_warning(retired: &KeyRetirementOutcome) -> Option<String> {
+    let left = retired.failures_on_removed.iter().map(Problem::detail);
     let left = left.collect::<Vec<_>>();
     let why = "that HSM, M shares and the disk can still open this epoch";
     (!left.is_empty()).then(|| format!("{}; {why}", left.join("; ")))

@@ -20,22 +20,23 @@
 //! what it did before, so a reshare should follow if anybody has that HSM.
 
 mod commit;
-mod gone;
+mod declare_gone;
 mod prepare;
 
 use std::path::{Path, PathBuf};
 
-use audit::{Event, HsmEvent, Operator, Participant, Roots};
+use audit::{AuditEvent, HsmEvent, LoggedHolder, OperatorIdentity, RegistryRoots};
 use base::Hex;
-use hsm_client::{HsmError, Pinned, Timeouts};
-use operator_protocol::apart::{ApartError, keep_from_approvers};
+use hsm_client::{HsmError, HsmTimeouts, PinnedHsmConnection};
 use operator_protocol::change::SignedProposal;
-use operator_protocol::change::hsms::{HsmTranscript, SignedHsmTranscript, node_on, steps};
+use operator_protocol::change::hsms::{HsmTranscript, SignedHsmTranscript, node_on_hsm, steps};
 use operator_protocol::operator::{
-    Aborted, Answer, HsmChangeReply, HsmListReply, HsmProgress, HsmReport, Op,
+    ChangeAbortReply, HsmChangeProgress, HsmChangeReply, HsmListReply, HsmReport, OperatorOp,
+    OperatorReplyBody,
 };
-use operator_protocol::plan::{HsmPlan, PlannedChange};
-use operator_protocol::transcript::{CeremonyKind, TranscriptToken};
+use operator_protocol::plan::{HsmChangeKind, HsmChangePlan};
+use operator_protocol::role_separation::{RoleSeparationError, ensure_no_admin_approves};
+use operator_protocol::transcript::{CeremonyKind, TranscriptHsmToken};
 use quorum::{
     HsmKey, Manifest, ManifestChain, ManifestSignature, Name, NodeKey, NodeSignature,
     SignedManifest,
@@ -43,49 +44,49 @@ use quorum::{
 use state::StateDir;
 use wire::{Problem, ProblemType};
 
-use super::order::Order;
-use super::signatures::Signatures;
-use super::{Kind, OpenChange, conflict};
+use super::approval::ApprovedChange;
+use super::signatures::HolderSigningSession;
+use super::{ChangeKind, OpenChange, conflict};
 use crate::controller::{Controller, ControllerState};
-use crate::hsm::other_hsms::Member;
-use crate::hsm::proven::{Identified, Proven};
-use crate::hsm::token::{TokenError, with_remedy};
+use crate::hsm::other_hsms::ManifestHsm;
+use crate::hsm::token::{HsmTokenError, with_remedy};
+use crate::hsm::verified_token::{IdentifiedToken, VerifiedToken};
 
 /// A change of HSMs that is waiting for its holders.
-pub(crate) struct Changing {
-    order: Order<HsmPlan>,
+pub(crate) struct OpenHsmChange {
+    approved_change: ApprovedChange<HsmChangePlan>,
     proposal: SignedProposal,
     node_signature: NodeSignature,
-    signatures: Signatures,
+    signatures: HolderSigningSession,
     /// The HSM being added or removed, and its node.
     hsm: HsmKey,
     node: NodeKey,
     /// What was found behind the socket, if the operator has named one.
-    reached: Option<Reached>,
-    operator: Operator,
+    endpoint: Option<HsmEndpoint>,
+    operator: OperatorIdentity,
 }
 
 /// The HSM behind the operator's socket, when the change was opened.
-struct Reached {
+struct HsmEndpoint {
     socket: PathBuf,
-    token: TranscriptToken,
+    token: TranscriptHsmToken,
     /// The user id of the process that serves the socket.
     user: u32,
 }
 
-impl Changing {
+impl OpenHsmChange {
     /// Whether the change has expired.
     pub(super) fn expire(&mut self) -> bool {
         self.signatures.expire()
     }
 
     /// The event to log before any holder is asked.
-    fn opened(&self) -> Event {
-        Event::HsmChangeOpened {
+    fn opened_event(&self) -> AuditEvent {
+        AuditEvent::HsmChangeOpened {
             session: self.id(),
-            change: self.order.plan.change.to_string(),
+            change: self.approved_change.plan.change.to_string(),
             hsm: self.hsm.hsm.to_string(),
-            plan: Hex(*self.order.plan.hash.as_bytes()),
+            plan: Hex(*self.approved_change.plan.hash.as_bytes()),
             manifest: Hex(*self.manifest().hash().as_bytes()),
             operator: self.operator,
         }
@@ -99,11 +100,11 @@ impl Changing {
         &self.proposal.proposal.manifest
     }
 
-    fn comes(&self) -> bool {
-        self.order.plan.change == PlannedChange::Add
+    fn is_addition(&self) -> bool {
+        self.approved_change.plan.change == HsmChangeKind::Add
     }
 
-    fn signed(&self) -> SignedManifest {
+    fn signed_manifest(&self) -> SignedManifest {
         SignedManifest {
             manifest: self.manifest().clone(),
             signatures: self.signatures.all().cloned().collect(),
@@ -111,20 +112,21 @@ impl Changing {
         }
     }
 
-    fn progress(&self) -> HsmProgress {
+    fn progress(&self) -> HsmChangeProgress {
         self.signatures.progress()
     }
 
     fn describe(&self) -> HsmChangeReply {
-        self.order
+        self.approved_change
             .reply(self.signatures.session(), &self.proposal, self.progress())
     }
 
     /// Accepts a signature that has been verified and logged.
-    fn take(&mut self, signature: ManifestSignature) -> Result<(), Problem> {
-        self.order.note(steps::signature(&signature.name))?;
+    fn add_signature(&mut self, signature: ManifestSignature) -> Result<(), Problem> {
+        self.approved_change
+            .record_step(steps::signature(&signature.name))?;
         tracing::info!(holder = %signature.name, "hsm: a holder has signed");
-        self.signatures.take(signature);
+        self.signatures.add(signature);
         Ok(())
     }
 }
@@ -134,84 +136,97 @@ impl Controller {
     pub(crate) fn manage_hsms(
         &self,
         controller: &mut ControllerState,
-        op: Op,
-        operator: Operator,
-    ) -> Result<Answer, Problem> {
+        op: OperatorOp,
+        operator: OperatorIdentity,
+    ) -> Result<OperatorReplyBody, Problem> {
         match op {
-            Op::HsmList {} => return self.list_hsms(controller).map(Answer::from),
-            Op::HsmPapers {} => {
-                let papers = controller.last_papers::<Changing>()?;
-                return Ok(self.with_verifier_key(controller, papers).into());
+            OperatorOp::HsmList {} => {
+                return self.list_hsms(controller).map(OperatorReplyBody::from);
             }
-            Op::HsmFinish { socket } => {
+            OperatorOp::HsmPapers {} => {
+                let documents = controller.last_documents::<OpenHsmChange>()?;
+                return Ok(self.with_verifier_key(controller, documents).into());
+            }
+            OperatorOp::HsmFinish { socket } => {
                 let finished = self.finish_removal(controller, socket.as_deref().map(Path::new));
-                return finished.map(Answer::from);
+                return finished.map(OperatorReplyBody::from);
             }
-            Op::HsmGone { serial, socket } => {
+            OperatorOp::HsmGone { serial, socket } => {
                 let sought = (serial.as_str(), socket.as_deref().map(Path::new));
-                let reply = self.give_up_hsm(controller, sought, operator);
-                return reply.map(Answer::from);
+                let reply = self.declare_hsm_gone(controller, sought, operator);
+                return reply.map(OperatorReplyBody::from);
             }
             _ => {}
         }
 
         // The remaining operations need an unlocked authority.
-        controller.phase.unlocked()?;
+        controller.phase.ensure_unlocked()?;
         match op {
-            Op::HsmOpen {
+            OperatorOp::HsmOpen {
                 plan,
                 approvals,
                 socket,
                 minutes,
             } => {
-                let order = self.check_order::<Changing>(controller, plan, &approvals, minutes)?;
-                let changing =
-                    self.prepare_change(controller, order, socket.map(PathBuf::from), operator)?;
-                let reply = changing.describe();
-                if let Err(problem) = self.log(changing.opened()) {
-                    self.take_back(controller, &changing);
+                let approved_change = self
+                    .check_change_request::<OpenHsmChange>(controller, plan, &approvals, minutes)?;
+                let hsm_change = self.prepare_change(
+                    controller,
+                    approved_change,
+                    socket.map(PathBuf::from),
+                    operator,
+                )?;
+                let reply = hsm_change.describe();
+                if let Err(problem) = self.log(hsm_change.opened_event()) {
+                    self.destroy_unadded_keys(controller, &hsm_change);
                     return Err(problem);
                 }
 
-                controller.change = Some(OpenChange::Hsms(Box::new(changing)));
+                controller.change = Some(OpenChange::Hsms(Box::new(hsm_change)));
                 tracing::info!("hsm: opened");
                 Ok(reply.into())
             }
-            Op::HsmGet {} => open(controller).map(|changing| changing.describe().into()),
-            Op::HsmSign { session, signature } => {
-                let changing = open(controller)?;
+            OperatorOp::HsmGet {} => {
+                current_hsm_change(controller).map(|hsm_change| hsm_change.describe().into())
+            }
+            OperatorOp::HsmSign { session, signature } => {
+                let hsm_change = current_hsm_change(controller)?;
                 // Submitting a signature twice changes nothing.
-                if changing.signatures.examine(&session, &signature)? {
-                    self.log(Event::HsmChangeSigned {
-                        session: changing.id(),
+                if hsm_change.signatures.verify(&session, &signature)? {
+                    self.log(AuditEvent::HsmChangeSigned {
+                        session: hsm_change.id(),
                         slot: signature.index.get(),
                         holder: signature.name.to_string(),
                     })?;
-                    changing.take(signature)?;
+                    hsm_change.add_signature(signature)?;
                 }
-                Ok(changing.progress().into())
+                Ok(hsm_change.progress().into())
             }
-            Op::HsmCommit {} => self.commit_hsms(controller).map(Answer::from),
+            OperatorOp::HsmCommit {} => self.commit_hsms(controller).map(OperatorReplyBody::from),
             _ => {
-                open(controller)?;
+                current_hsm_change(controller)?;
                 let keys_left = self.abort_change(controller, "operator");
                 let status = self.shared.status.report();
-                Ok(Aborted { status, keys_left }.into())
+                Ok(ChangeAbortReply { status, keys_left }.into())
             }
         }
     }
 
     /// The HSM in use, if this machine owns it and every other one that answers. Another machine may serve from one of those,
     /// and a change here would lock it out. `socket` is one more place to look.
-    fn own_all(&self, chain: &ManifestChain, socket: Option<&Path>) -> Result<Proven<'_>, Problem> {
+    fn ensure_owns_all_hsms(
+        &self,
+        chain: &ManifestChain,
+        socket: Option<&Path>,
+    ) -> Result<VerifiedToken<'_>, Problem> {
         let owner = &self.shared.owner;
-        let in_use = owner.in_use(chain)?;
-        let others = self.shared.other_hsms.with(socket);
+        let in_use = owner.verify_in_use(chain)?;
+        let others = self.shared.other_hsms.with_socket(socket);
 
-        for member in Member::all(chain) {
+        for member in ManifestHsm::all(chain) {
             if member.key.hsm != *in_use.serial()
                 && let Ok(found) = others.find(&member)
-                && let Err(taken @ TokenError::Taken(_)) = found.owned_by(owner, chain)
+                && let Err(taken @ HsmTokenError::Taken(_)) = found.verify_ownership(owner, chain)
             {
                 return Err(taken.into());
             }
@@ -221,13 +236,13 @@ impl Controller {
 
     /// Connects again to the HSM that is being added. It must sign with the node key that was made on it, and its process
     /// must run as the same user, because another user's process could relay the challenge.
-    fn prove_newcomer(
+    fn verify_new_hsm(
         &self,
-        changing: &Changing,
-        reached: &Reached,
+        hsm_change: &OpenHsmChange,
+        endpoint: &HsmEndpoint,
         chain: &ManifestChain,
-    ) -> Result<Proven<'_>, Problem> {
-        let another = || {
+    ) -> Result<VerifiedToken<'_>, Problem> {
+        let wrong_hsm = || {
             let detail = "the HSM on that socket is not the one that the holders signed for";
             conflict(
                 detail,
@@ -235,37 +250,45 @@ impl Controller {
             )
         };
 
-        let connection = Pinned::connect(&reached.socket, Timeouts::default()).map_err(hsm)?;
-        let serial = connection.client().token_info().map_err(hsm)?.serial;
-        if connection.peer() != reached.user || serial != changing.hsm.hsm.as_str() {
-            return Err(another());
+        let connection = PinnedHsmConnection::connect(&endpoint.socket, HsmTimeouts::default())
+            .map_err(hsm_problem)?;
+        let serial = connection
+            .client()
+            .token_info()
+            .map_err(hsm_problem)?
+            .serial;
+        if connection.peer_uid() != endpoint.user || serial != hsm_change.hsm.hsm.as_str() {
+            return Err(wrong_hsm());
         }
 
-        let member = Member {
-            key: changing.hsm.clone(),
-            node: changing.node.clone(),
+        let member = ManifestHsm {
+            key: hsm_change.hsm.clone(),
+            node: hsm_change.node.clone(),
         };
-        match Identified::prove(connection, &member) {
-            Err(TokenError::OtherNodeKey(_)) => Err(another()),
-            identified => Ok(identified?.owned_by(&self.shared.owner, chain)?),
+        match IdentifiedToken::prove(connection, &member) {
+            Err(HsmTokenError::OtherNodeKey(_)) => Err(wrong_hsm()),
+            identified => Ok(identified?.verify_ownership(&self.shared.owner, chain)?),
         }
     }
 
     /// Destroys the keys made on an HSM that is not added after all. Returns a warning if the keys stay.
     /// The next attempt to add that HSM destroys them.
-    pub(super) fn take_back(
+    pub(super) fn destroy_unadded_keys(
         &self,
         controller: &mut ControllerState,
-        changing: &Changing,
+        hsm_change: &OpenHsmChange,
     ) -> Option<String> {
-        let reached = changing.reached.as_ref().filter(|_| changing.comes())?;
-        let seal_key = &changing.hsm.key_label;
-        let node_key = &changing.node.node;
+        let endpoint = hsm_change
+            .endpoint
+            .as_ref()
+            .filter(|_| hsm_change.is_addition())?;
+        let seal_key = &hsm_change.hsm.key_label;
+        let node_key = &hsm_change.node.node;
 
         // Never destroy a key that the next start may find in the manifest.
-        let destroyed = controller.settle_manifest().and_then(|()| {
+        let destroyed = controller.ensure_manifest_settled().and_then(|()| {
             let state = &controller.state;
-            let token = self.prove_newcomer(changing, reached, state.chain())?;
+            let token = self.verify_new_hsm(hsm_change, endpoint, state.chain())?;
             token.destroy(seal_key, state)?;
             Ok(token.destroy(node_key, state)?)
         });
@@ -273,7 +296,7 @@ impl Controller {
         let problem = destroyed.err()?;
         let left = format!(
             "the keys {seal_key} and {node_key} may still be on HSM {}: {}",
-            changing.hsm.hsm,
+            hsm_change.hsm.hsm,
             problem.detail()
         );
         tracing::warn!("{left}");
@@ -284,7 +307,7 @@ impl Controller {
         let manifest = controller.state.chain().current();
         let own = &self.shared.node.node;
         let report = |key: &HsmKey| {
-            let node = node_on(manifest, &key.hsm).map(|node| &node.node);
+            let node = node_on_hsm(manifest, &key.hsm).map(|node| &node.node);
             HsmReport {
                 serial: key.hsm.to_string(),
                 label: key.token_label.to_string(),
@@ -300,9 +323,9 @@ impl Controller {
     }
 }
 
-fn open(controller: &mut ControllerState) -> Result<&mut Changing, Problem> {
-    if let Some(OpenChange::Hsms(changing)) = &mut controller.change {
-        return Ok(changing);
+fn current_hsm_change(controller: &mut ControllerState) -> Result<&mut OpenHsmChange, Problem> {
+    if let Some(OpenChange::Hsms(hsm_change)) = &mut controller.change {
+        return Ok(hsm_change);
     }
 
     let problem = Problem::new(ProblemType::NotFound, "no change of HSMs is open");
@@ -312,25 +335,28 @@ fn open(controller: &mut ControllerState) -> Result<&mut Changing, Problem> {
     ))
 }
 
-fn hsm(error: HsmError) -> Problem {
-    TokenError::Hsm(error).problem()
+fn hsm_problem(error: HsmError) -> Problem {
+    HsmTokenError::Hsm(error).problem()
 }
 
-impl Kind for Changing {
-    type Plan = HsmPlan;
+impl ChangeKind for OpenHsmChange {
+    type Plan = HsmChangePlan;
     type Transcript = HsmTranscript;
 
     const NAME: &str = "hsm";
     const CEREMONIES: &[CeremonyKind] = &[CeremonyKind::HsmAdd, CeremonyKind::HsmRemove];
-    const UNCHANGED: &str = "the HSMs are unchanged";
-    const NEVER: &str = "this D-TA's HSMs have never been changed";
-    const TWO_ROLES: ProblemType = ProblemType::NotPermitted;
+    const UNCHANGED_MESSAGE: &str = "the HSMs are unchanged";
+    const NO_RECORDS_MESSAGE: &str = "this D-TA's HSMs have never been changed";
+    const ROLE_CONFLICT_PROBLEM: ProblemType = ProblemType::NotPermitted;
 
-    fn keep_apart(plan: &HsmPlan, state: &StateDir) -> Result<(), ApartError> {
-        keep_from_approvers(plan.approval.as_ref(), state)
+    fn check_role_separation(
+        plan: &HsmChangePlan,
+        state: &StateDir,
+    ) -> Result<(), RoleSeparationError> {
+        ensure_no_admin_approves(plan.approval.as_ref(), state)
     }
 
-    fn leads(before: &Manifest, after: &Manifest) -> bool {
+    fn is_transition(before: &Manifest, after: &Manifest) -> bool {
         before.unlock == after.unlock
     }
 
@@ -338,24 +364,24 @@ impl Kind for Changing {
         signed: &SignedHsmTranscript,
         manifest: &Manifest,
         generation: u64,
-        roots: Roots,
-    ) -> Event {
-        let told = &signed.transcript;
+        roots: RegistryRoots,
+    ) -> AuditEvent {
+        let transcript = &signed.transcript;
         let event = HsmEvent {
-            hsm: told.hsm.hsm.to_string(),
-            key: told.hsm.key_label.to_string(),
-            node: told.hsm_node.node.to_string(),
+            hsm: transcript.hsm.hsm.to_string(),
+            key: transcript.hsm.key_label.to_string(),
+            node: transcript.hsm_node.node.to_string(),
             manifest: Hex(*manifest.hash().as_bytes()),
-            signed: told.signed.iter().map(Participant::from).collect(),
+            signed: transcript.signed.iter().map(LoggedHolder::from).collect(),
             transcript: Some(signed.hash()),
             generation,
             roots,
-            operator: told.operator.into(),
+            operator: transcript.operator.into(),
         };
 
-        match told.ceremony {
-            CeremonyKind::HsmRemove => Event::HsmRemoved(event),
-            _ => Event::HsmAdded(event),
+        match transcript.ceremony {
+            CeremonyKind::HsmRemove => AuditEvent::HsmRemoved(event),
+            _ => AuditEvent::HsmAdded(event),
         }
     }
 }

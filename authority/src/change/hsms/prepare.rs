@@ -3,32 +3,32 @@
 
 use std::path::PathBuf;
 
-use audit::Operator;
+use audit::OperatorIdentity;
 use base::Hex;
-use hsm_client::fitness::Fitness;
-use hsm_client::{HsmClient, NodeKeyAlg, Pinned, SealKey, Timeouts};
-use operator_protocol::change::hsms::{node_name, node_on, steps};
+use hsm_client::capability_check::HsmCapabilityReport;
+use hsm_client::{HsmClient, HsmNodeKeyAlgorithm, HsmTimeouts, PinnedHsmConnection, SealKey};
+use operator_protocol::change::hsms::{node_name, node_on_hsm, steps};
 use operator_protocol::change::{self, SignedProposal};
-use operator_protocol::plan::{HsmPlan, PlannedChange};
-use operator_protocol::transcript::TranscriptToken;
-use quorum::{HsmKey, Manifest, Name, NodeAlgorithm, NodeKey, Purpose};
+use operator_protocol::plan::{HsmChangeKind, HsmChangePlan};
+use operator_protocol::transcript::TranscriptHsmToken;
+use quorum::{HsmKey, Manifest, Name, NodeKey, NodeKeyAlgorithm, SignaturePurpose};
 use state::{SealContext, seal_key_label};
 use wire::{Problem, ProblemType};
 
-use super::{Changing, Reached, hsm};
+use super::{HsmEndpoint, OpenHsmChange, hsm_problem};
+use crate::change::approval::{ApprovedChange, describe_token};
 use crate::change::conflict;
-use crate::change::order::{Order, describe};
-use crate::change::retire::Retired;
-use crate::change::signatures::{Signatures, Subject};
+use crate::change::retire_seal_keys::KeyRetirementOutcome;
+use crate::change::signatures::{HolderSigningSession, SigningSubject};
 use crate::controller::{Controller, ControllerState, is_root, now};
-use crate::hsm::proven::Proven;
-use crate::hsm::token::{TokenError, with_remedy};
+use crate::hsm::token::{HsmTokenError, with_remedy};
+use crate::hsm::verified_token::VerifiedToken;
 
 /// An approved change, and the HSM that it is about.
-struct Checked {
-    order: Order<HsmPlan>,
-    reached: Option<Reached>,
-    operator: Operator,
+struct HsmChangeInput {
+    approved_change: ApprovedChange<HsmChangePlan>,
+    endpoint: Option<HsmEndpoint>,
+    operator: OperatorIdentity,
 }
 
 impl Controller {
@@ -36,64 +36,65 @@ impl Controller {
     pub(super) fn prepare_change(
         &self,
         controller: &mut ControllerState,
-        mut order: Order<HsmPlan>,
+        mut approved_change: ApprovedChange<HsmChangePlan>,
         socket: Option<PathBuf>,
-        operator: Operator,
-    ) -> Result<Changing, Problem> {
+        operator: OperatorIdentity,
+    ) -> Result<OpenHsmChange, Problem> {
         // Otherwise a live key might be mistaken for a leftover.
-        controller.settle_manifest()?;
-        let in_use = self.own_all(controller.state.chain(), socket.as_deref())?;
-        match order.plan.change {
-            PlannedChange::Add => drop(in_use.open_wrap(&controller.state)?),
-            PlannedChange::Remove => self.check_removable(
+        controller.ensure_manifest_settled()?;
+        let in_use = self.ensure_owns_all_hsms(controller.state.chain(), socket.as_deref())?;
+        match approved_change.plan.change {
+            HsmChangeKind::Add => drop(in_use.decrypt_stored_wrap(&controller.state)?),
+            HsmChangeKind::Remove => self.check_removable(
                 controller,
                 &in_use,
-                &order.plan.token.serial,
+                &approved_change.plan.token.serial,
                 socket.as_deref(),
             )?,
         }
 
-        let reached = socket.map(|socket| reach(socket, &mut order));
-        let (connection, reached) = reached.transpose()?.unzip();
-        let checked = Checked {
-            order,
-            reached,
+        let endpoint = socket.map(|socket| connect_planned_hsm(socket, &mut approved_change));
+        let (connection, endpoint) = endpoint.transpose()?.unzip();
+        let input = HsmChangeInput {
+            approved_change,
+            endpoint,
             operator,
         };
 
-        match checked.order.plan.change {
-            PlannedChange::Add => self.prepare_another(controller, checked, connection, &in_use),
-            PlannedChange::Remove => self.prepare_less(controller, checked, &in_use),
+        match input.approved_change.plan.change {
+            HsmChangeKind::Add => self.prepare_addition(controller, input, connection, &in_use),
+            HsmChangeKind::Remove => self.prepare_removal(controller, input, &in_use),
         }
     }
 
     /// Makes the keys on the new token and proposes a manifest that lists them.
-    fn prepare_another(
+    fn prepare_addition(
         &self,
         controller: &ControllerState,
-        mut checked: Checked,
-        connection: Option<Pinned>,
-        in_use: &Proven<'_>,
-    ) -> Result<Changing, Problem> {
+        mut input: HsmChangeInput,
+        connection: Option<PinnedHsmConnection>,
+        in_use: &VerifiedToken<'_>,
+    ) -> Result<OpenHsmChange, Problem> {
         let state = &controller.state;
         let chain = state.chain();
         let current = chain.current();
 
-        let Some((connection, reached)) = connection.zip(checked.reached.as_ref()) else {
+        let Some((connection, endpoint)) = connection.zip(input.endpoint.as_ref()) else {
             let problem = Problem::new(
                 ProblemType::Malformed,
                 "no socket was specified for the new HSM",
             );
             return Err(with_remedy(problem, Some("pass --hsm-socket")));
         };
-        if !is_root(checked.operator) && ![0, in_use.user()].contains(&reached.user) {
-            return Err(not_from_root(reached));
+        if !is_root(input.operator) && ![0, in_use.user()].contains(&endpoint.user) {
+            return Err(untrusted_user_problem(endpoint));
         }
 
-        let found = &reached.token;
-        let serial: Name = name(&found.serial)?;
-        let token = Proven::newcomer(connection, serial.clone(), &self.shared.owner, chain)
-            .map_err(|error| not_new(error, found))?;
+        let found = &endpoint.token;
+        let serial: Name = parse_name(&found.serial)?;
+        let token =
+            VerifiedToken::for_new_hsm(connection, serial.clone(), &self.shared.owner, chain)
+                .map_err(|error| token_in_use_problem(error, found))?;
         let client = token.client();
         if current.hsm_keys.iter().any(|key| key.hsm == serial) {
             let detail = format!(
@@ -104,53 +105,55 @@ impl Controller {
             return Err(conflict(detail, Some(remedy)));
         }
 
-        let context = SealContext::of(chain);
+        let context = SealContext::from_chain(chain);
         let node = node_name(&chain.authority_id(), &serial).ok_or_else(|| {
             let detail = format!("the serial number {serial} is too long for a node's name");
             Problem::new(ProblemType::Conflict, detail)
         })?;
-        let token_label = name(&found.label)?;
+        let token_label = parse_name(&found.label)?;
         let key_label = seal_key_label(context.set_id, context.epoch);
 
-        let info = client.token_info().map_err(hsm)?;
-        let way = Fitness::of(client, &info, Some(checked.order.plan.token.seal))
-            .verdict()
-            .map_err(hsm)?;
+        let info = client.token_info().map_err(hsm_problem)?;
+        let mechanism =
+            HsmCapabilityReport::check(client, &info, Some(input.approved_change.plan.token.seal))
+                .verdict()
+                .map_err(hsm_problem)?;
 
         // First destroy and log the HSM's keys that are pending destruction: it proves its identity with the node key
         // that is destroyed below.
-        let hsms = self.shared.other_hsms.with(Some(&reached.socket));
-        let mut retired = Retired::default();
+        let hsms = self.shared.other_hsms.with_socket(Some(&endpoint.socket));
+        let mut retired = KeyRetirementOutcome::default();
         self.retire_removed(&hsms, state, &mut retired);
-        self.refuse_unpaid(&serial, client, &retired)?;
+        self.ensure_old_keys_destroyed(&serial, client, &retired)?;
 
         // Keys labelled for this D-TA and epoch, but in no manifest, are left over from an earlier attempt.
         for label in [&key_label, &node] {
             token.destroy(label, state)?;
         }
 
-        let made = || -> Result<Changing, Problem> {
+        let generate_keys = || -> Result<OpenHsmChange, Problem> {
             tracing::info!("hsm: making the new keys");
             let key = HsmKey {
                 hsm: serial,
                 token_label,
                 key_label: key_label.clone(),
-                seal: SealKey::make(client, key_label.as_str(), way).map_err(hsm)?,
+                seal: SealKey::generate(client, key_label.as_str(), mechanism)
+                    .map_err(hsm_problem)?,
             };
-            let public = client.create_node_key(node.as_str()).map_err(hsm)?;
-            let node_key = manifest_key(&node, &public)?;
-            token.write_anchor(chain).map_err(hsm)?;
+            let public = client.create_node_key(node.as_str()).map_err(hsm_problem)?;
+            let node_key = manifest_node_key(&node, &public)?;
+            token.write_anchor(chain).map_err(hsm_problem)?;
             tracing::info!("hsm: the new keys are made");
 
-            let step = steps::keys(&checked.order.plan, &key.key_label, &node);
-            checked.order.note(step)?;
-            let mut manifest = succeeding(current)?;
+            let step = steps::keys(&input.approved_change.plan, &key.key_label, &node);
+            input.approved_change.record_step(step)?;
+            let mut manifest = successor_manifest(current)?;
             manifest.hsm_keys.push(key.clone());
             manifest.node_keys.push(node_key.clone());
-            self.propose(controller, checked, (manifest, key.clone(), node_key))
+            self.propose(controller, input, (manifest, key.clone(), node_key))
         };
 
-        made().inspect_err(|_| {
+        generate_keys().inspect_err(|_| {
             for label in [&key_label, &node] {
                 if let Err(error) = token.destroy(label, state) {
                     tracing::warn!(%error, key = %label, "could not destroy a key on an HSM that was not added");
@@ -161,24 +164,26 @@ impl Controller {
 
     /// Refuses an HSM that still has keys pending destruction. Adding it replaces its node key, after which it could no
     /// longer be recognised.
-    fn refuse_unpaid(
+    fn ensure_old_keys_destroyed(
         &self,
         serial: &Name,
         client: &HsmClient,
-        retired: &Retired,
+        retired: &KeyRetirementOutcome,
     ) -> Result<(), Problem> {
         let status = &self.shared.status;
-        let left = status.left_keys().into_iter();
+        let left = status.undestroyed_keys().into_iter();
         for member in left.filter(|member| member.key.hsm == *serial) {
             let label = &member.key.key_label;
             // The HSM was declared gone, and has come back without that key.
-            if status.is_given_up(&member)
-                && !client.seal_key_exists(label.as_str()).map_err(hsm)?
+            if status.is_declared_gone(&member)
+                && !client
+                    .seal_key_exists(label.as_str())
+                    .map_err(hsm_problem)?
             {
                 continue;
             }
 
-            let why = retired.left_on_removed.iter().map(Problem::detail);
+            let why = retired.failures_on_removed.iter().map(Problem::detail);
             let why = why.collect::<Vec<_>>().join("; ");
             let detail =
                 format!("seal key {label} on HSM {serial} has not been destroyed yet: {why}");
@@ -188,15 +193,15 @@ impl Controller {
         Ok(())
     }
 
-    fn prepare_less(
+    fn prepare_removal(
         &self,
         controller: &ControllerState,
-        checked: Checked,
-        in_use: &Proven<'_>,
-    ) -> Result<Changing, Problem> {
+        input: HsmChangeInput,
+        in_use: &VerifiedToken<'_>,
+    ) -> Result<OpenHsmChange, Problem> {
         let chain = controller.state.chain();
         let current = chain.current();
-        let serial = &checked.order.plan.token.serial;
+        let serial = &input.approved_change.plan.token.serial;
         let mut keys = current.hsm_keys.iter();
         let key = keys.find(|key| key.hsm.as_str() == serial).ok_or_else(|| {
             let problem = Problem::new(ProblemType::NotFound, format!("there is no HSM {serial}"));
@@ -209,28 +214,28 @@ impl Controller {
             return Err(conflict(detail, Some(remedy)));
         }
 
-        let node = node_on(current, &key.hsm)
+        let node = node_on_hsm(current, &key.hsm)
             .ok_or_else(|| Problem::new(ProblemType::Internal, "no node belongs to this HSM"))?;
-        let mut manifest = succeeding(current)?;
+        let mut manifest = successor_manifest(current)?;
         manifest.hsm_keys.retain(|other| other != key);
         manifest.node_keys.retain(|other| other != node);
-        self.propose(controller, checked, (manifest, key.clone(), node.clone()))
+        self.propose(controller, input, (manifest, key.clone(), node.clone()))
     }
 
     /// Builds the request to the holders, signed by the node key.
     fn propose(
         &self,
         controller: &ControllerState,
-        mut checked: Checked,
+        mut input: HsmChangeInput,
         (manifest, hsm, node): (Manifest, HsmKey, NodeKey),
-    ) -> Result<Changing, Problem> {
-        let order = &mut checked.order;
-        let session = self.session_for(controller, order)?;
+    ) -> Result<OpenHsmChange, Problem> {
+        let approved_change = &mut input.approved_change;
+        let session = self.open_change_session(controller, approved_change)?;
         let current = controller.state.chain().current().hash();
-        order.note(change::steps::manifest(manifest.hash(), current))?;
+        approved_change.record_step(change::steps::manifest(manifest.hash(), current))?;
 
-        let subject = Subject {
-            purpose: Purpose::MANIFEST,
+        let subject = SigningSubject {
+            purpose: SignaturePurpose::MANIFEST,
             hash: Hex(*manifest.hash().as_bytes()),
             occasion: "change of HSMs",
             document: "proposed manifest",
@@ -240,25 +245,29 @@ impl Controller {
 
         let sign = |bytes: &[u8]| self.sign_as_node(bytes);
         let (proposal, node_signature) =
-            SignedProposal::sign(manifest, order.plan.hash, &session, sign)?;
-        Ok(Changing {
-            order: checked.order,
+            SignedProposal::sign(manifest, approved_change.plan.hash, &session, sign)?;
+        Ok(OpenHsmChange {
+            approved_change: input.approved_change,
             proposal,
             node_signature,
-            signatures: Signatures::new(session, set, subject),
+            signatures: HolderSigningSession::new(session, set, subject),
             hsm,
             node,
-            reached: checked.reached,
-            operator: checked.operator,
+            endpoint: input.endpoint,
+            operator: input.operator,
         })
     }
 }
 
 /// Connects to the HSM behind `socket`, which must be the one that the plan names.
-fn reach(socket: PathBuf, order: &mut Order<HsmPlan>) -> Result<(Pinned, Reached), Problem> {
-    let connection = Pinned::connect(&socket, Timeouts::default()).map_err(hsm)?;
-    let found = describe(connection.client())?;
-    let planned = &order.plan.token;
+fn connect_planned_hsm(
+    socket: PathBuf,
+    approved_change: &mut ApprovedChange<HsmChangePlan>,
+) -> Result<(PinnedHsmConnection, HsmEndpoint), Problem> {
+    let connection =
+        PinnedHsmConnection::connect(&socket, HsmTimeouts::default()).map_err(hsm_problem)?;
+    let found = describe_token(connection.client())?;
+    let planned = &approved_change.plan.token;
     if found.serial != planned.serial || found.label != planned.label {
         let detail = format!(
             "that socket leads to HSM {}, token {}, but the plan names {}, token {}",
@@ -268,22 +277,22 @@ fn reach(socket: PathBuf, order: &mut Order<HsmPlan>) -> Result<(Pinned, Reached
         return Err(conflict(detail, Some(remedy)));
     }
 
-    order.note(change::steps::token(&found))?;
+    approved_change.record_step(change::steps::token(&found))?;
 
-    let reached = Reached {
+    let endpoint = HsmEndpoint {
         socket,
         token: found,
-        user: connection.peer(),
+        user: connection.peer_uid(),
     };
-    Ok((connection, reached))
+    Ok((connection, endpoint))
 }
 
 /// Anybody can give a software token the label and the serial number that a plan names.
-fn not_from_root(reached: &Reached) -> Problem {
+fn untrusted_user_problem(endpoint: &HsmEndpoint) -> Problem {
     let detail = format!(
         "the process on {} runs as user {}, who is neither root nor the user of the HSM in use",
-        reached.socket.display(),
-        reached.user
+        endpoint.socket.display(),
+        endpoint.user
     );
     let remedy = "have root start that HSM as a `dta-hsm@` unit, or open this change";
     with_remedy(
@@ -293,10 +302,10 @@ fn not_from_root(reached: &Reached) -> Problem {
 }
 
 /// Another machine's anchor or checkpoint on a new token means that this disk is stale, or that the token is that machine's.
-fn not_new(error: TokenError, token: &TranscriptToken) -> Problem {
+fn token_in_use_problem(error: HsmTokenError, token: &TranscriptHsmToken) -> Problem {
     let what = match error {
-        TokenError::Anchor(_) => "anchor",
-        TokenError::Log(_) => "checkpoint",
+        HsmTokenError::Anchor(_) => "anchor",
+        HsmTokenError::Log(_) => "checkpoint",
         _ => return error.into(),
     };
 
@@ -313,7 +322,7 @@ fn not_new(error: TokenError, token: &TranscriptToken) -> Problem {
     )
 }
 
-fn succeeding(current: &Manifest) -> Result<Manifest, Problem> {
+fn successor_manifest(current: &Manifest) -> Result<Manifest, Problem> {
     Ok(Manifest {
         predecessor: Some(current.hash()),
         authorised_by: None,
@@ -322,16 +331,16 @@ fn succeeding(current: &Manifest) -> Result<Manifest, Problem> {
     })
 }
 
-fn manifest_key(node: &Name, public: &hsm_client::NodeKey) -> Result<NodeKey, Problem> {
+fn manifest_node_key(node: &Name, public: &hsm_client::HsmNodeKey) -> Result<NodeKey, Problem> {
     let algorithm = match public.alg {
-        NodeKeyAlg::Ed25519 => NodeAlgorithm::Ed25519,
-        NodeKeyAlg::EcdsaP256 => NodeAlgorithm::EcdsaP256,
+        HsmNodeKeyAlgorithm::Ed25519 => NodeKeyAlgorithm::Ed25519,
+        HsmNodeKeyAlgorithm::EcdsaP256 => NodeKeyAlgorithm::EcdsaP256,
     };
     NodeKey::new(node.clone(), algorithm, public.public_key.clone())
         .map_err(|error| Problem::new(ProblemType::HsmUnavailable, error.to_string()))
 }
 
-fn name(text: &str) -> Result<Name, Problem> {
+fn parse_name(text: &str) -> Result<Name, Problem> {
     text.parse().map_err(|error: quorum::NameError| {
         Problem::new(ProblemType::HsmUnavailable, error.to_string())
     })

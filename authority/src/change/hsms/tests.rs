@@ -2,56 +2,56 @@
 
 #![allow(clippy::unwrap_used)]
 
-use operator_protocol::plan::PlannedChange::{Add, Remove};
-use operator_protocol::plan::TokenChoice;
+use operator_protocol::plan::HsmChangeKind::{Add, Remove};
+use operator_protocol::plan::PlannedHsmToken;
 use operator_protocol::session::SessionPurpose;
-use quorum::{Purpose, ShareIndex};
+use quorum::{ShareIndex, SignaturePurpose};
 
 use super::*;
-use crate::change::signatures::Subject;
-use crate::testing::Flaw::{self, *};
-use crate::testing::{Rig, assert_refused, next_week};
+use crate::change::signatures::SigningSubject;
+use crate::testing::TokenFlaw::{self, *};
+use crate::testing::{AuthorityRig, assert_refused, next_week};
 
-fn commit(rig: &Rig) -> Result<Answer, Problem> {
-    rig.perform(Op::HsmCommit {})
+fn commit(rig: &AuthorityRig) -> Result<OperatorReplyBody, Problem> {
+    rig.perform(OperatorOp::HsmCommit {})
 }
 
-fn declare_gone(rig: &Rig, serial: &str) -> Result<Answer, Problem> {
-    rig.perform(Op::HsmGone {
+fn declare_gone(rig: &AuthorityRig, serial: &str) -> Result<OperatorReplyBody, Problem> {
+    rig.perform(OperatorOp::HsmGone {
         serial: serial.to_owned(),
         socket: None,
     })
 }
 
 /// A D-TA whose spare was removed while it was unplugged, and so still has its keys.
-fn owed_a_key() -> Rig {
-    let rig = Rig::with_spare();
+fn owed_a_key() -> AuthorityRig {
+    let rig = AuthorityRig::with_spare();
     rig.with_flaw(&rig.spare, Unplugged, || rig.change_hsms(Remove));
     rig
 }
 
 #[test]
 fn an_addition_opens_only_for_the_planned_token_while_the_hsm_in_use_is_sound() {
-    let rig = Rig::unlocked();
-    let add = |token: TokenChoice| rig.perform(rig.hsm_order(Add, &token));
-    let spare = || rig.spare.choice();
+    let rig = AuthorityRig::unlocked();
+    let add = |token: PlannedHsmToken| rig.perform(rig.open_hsm_change_op(Add, &token));
+    let spare = || rig.spare.token_choice();
 
     let other = || "other".to_owned();
     for token in [
-        TokenChoice {
+        PlannedHsmToken {
             serial: other(),
             ..spare()
         },
-        TokenChoice {
+        PlannedHsmToken {
             label: other(),
             ..spare()
         },
     ] {
         assert_refused(add(token), "but the plan names");
     }
-    let seal = base::seal::SealWay::RsaOaepSha256;
+    let seal = base::hsm_seal::SealMechanism::RsaOaepSha256;
     assert_refused(
-        add(TokenChoice { seal, ..spare() }),
+        add(PlannedHsmToken { seal, ..spare() }),
         "this HSM is not suitable",
     );
 
@@ -60,7 +60,7 @@ fn an_addition_opens_only_for_the_planned_token_while_the_hsm_in_use_is_sound() 
         .client()
         .create_seal_key("dta-check-left")
         .unwrap();
-    rig.assert_refuses(&rig.hsm, &Flaw::NOT_OURS, || add(spare()));
+    rig.assert_refuses(&rig.hsm, &TokenFlaw::NOT_OURS, || add(spare()));
     rig.assert_refuses(&rig.hsm, &[OtherSealKey], || add(spare()));
     rig.assert_refuses(&rig.spare, &[NewerAnchor, ForkedLog], || add(spare()));
     assert_eq!(rig.spare.token().seal_keys.len(), 1);
@@ -73,12 +73,13 @@ fn an_addition_opens_only_for_the_planned_token_while_the_hsm_in_use_is_sound() 
 
 #[test]
 fn a_change_of_hsms_needs_each_holders_own_signature_over_its_manifest() {
-    let rig = Rig::unlocked();
-    let open: HsmChangeReply = rig.ask(rig.hsm_order(Add, &rig.spare.choice()));
+    let rig = AuthorityRig::unlocked();
+    let open: HsmChangeReply =
+        rig.perform_ok(rig.open_hsm_change_op(Add, &rig.spare.token_choice()));
     let manifest = &open.proposal.proposal.manifest;
     let id = &open.progress.session.id;
     let sign = |session: &str, signature| {
-        rig.perform(Op::HsmSign {
+        rig.perform(OperatorOp::HsmSign {
             session: session.to_owned(),
             signature,
         })
@@ -87,7 +88,7 @@ fn a_change_of_hsms_needs_each_holders_own_signature_over_its_manifest() {
     let bob = || rig.signature(manifest, 1);
 
     let as_a_consent = rig.holders[0].signing_key().sign(
-        operator_protocol::consent::CONSENT,
+        operator_protocol::split_consent::SPLIT_CONSENT_PURPOSE,
         manifest.hash().as_bytes(),
     );
     for wrong in [
@@ -121,7 +122,7 @@ fn a_change_of_hsms_needs_each_holders_own_signature_over_its_manifest() {
 
     sign(id, alice()).unwrap();
     sign(id, alice()).unwrap();
-    assert_eq!(rig.logged("hsm-change-signed"), 1);
+    assert_eq!(rig.count_logged("hsm-change-signed"), 1);
     assert_refused(commit(&rig), "one more current holder must sign");
 
     sign(id, bob()).unwrap();
@@ -131,7 +132,7 @@ fn a_change_of_hsms_needs_each_holders_own_signature_over_its_manifest() {
 #[test]
 fn an_addition_commits_only_with_the_hsm_that_the_holders_signed_for() {
     const ANOTHER: &str = "is not the one that the holders signed for";
-    let rig = Rig::unlocked();
+    let rig = AuthorityRig::unlocked();
     rig.sign_hsm_change(Add);
 
     for flaw in [OtherSerial, OtherNodeKey] {
@@ -140,13 +141,13 @@ fn an_addition_commits_only_with_the_hsm_that_the_holders_signed_for() {
     rig.assert_refuses(&rig.spare, &[NewerAnchor, ForkedLog, Misseals], || {
         commit(&rig)
     });
-    rig.assert_refuses(&rig.hsm, &Flaw::NOT_OURS, || commit(&rig));
+    rig.assert_refuses(&rig.hsm, &TokenFlaw::NOT_OURS, || commit(&rig));
     rig.assert_refuses(&rig.hsm, &[OtherSealKey], || commit(&rig));
 
     let switch_user = || {
-        open(&mut rig.controller().occupy())
+        current_hsm_change(&mut rig.controller().acquire())
             .unwrap()
-            .reached
+            .endpoint
             .as_mut()
             .unwrap()
             .user ^= 1
@@ -159,12 +160,15 @@ fn an_addition_commits_only_with_the_hsm_that_the_holders_signed_for() {
 
 #[test]
 fn an_aborted_addition_destroys_only_the_keys_that_it_made() {
-    let rig = Rig::unlocked();
-    let abort = || rig.ask::<Aborted>(Op::HsmAbort {}).keys_left;
+    let rig = AuthorityRig::unlocked();
+    let abort = || {
+        rig.perform_ok::<ChangeAbortReply>(OperatorOp::HsmAbort {})
+            .keys_left
+    };
 
     rig.sign_hsm_change(Add);
     assert!(
-        rig.without_a_write(&rig.spare, OtherNodeKey, abort)
+        rig.assert_no_write(&rig.spare, OtherNodeKey, abort)
             .is_some()
     );
 
@@ -175,34 +179,36 @@ fn an_aborted_addition_destroys_only_the_keys_that_it_made() {
 
 #[test]
 fn a_change_of_hsms_ends_with_its_session() {
-    let rig = Rig::unlocked();
+    let rig = AuthorityRig::unlocked();
     rig.sign_hsm_change(Add);
 
-    let mut session = rig.loose_session(SessionPurpose::HsmAdd);
+    let mut session = rig.untracked_session(SessionPurpose::HsmAdd);
     session.expire(next_week());
-    let subject = Subject {
-        purpose: Purpose::MANIFEST,
+    let subject = SigningSubject {
+        purpose: SignaturePurpose::MANIFEST,
         hash: Hex([7; 32]),
         occasion: "change",
         document: "manifest",
     };
-    let expired = Signatures::new(session, rig.genesis.current().unlock.clone(), subject);
-    open(&mut rig.controller().occupy()).unwrap().signatures = expired;
+    let expired = HolderSigningSession::new(session, rig.genesis.current().unlock.clone(), subject);
+    current_hsm_change(&mut rig.controller().acquire())
+        .unwrap()
+        .signatures = expired;
 
     assert_refused(commit(&rig), "no change of HSMs is open");
 }
 
 #[test]
 fn a_spare_is_removed_only_if_no_machine_needs_it() {
-    let rig = Rig::with_spare();
-    let remove = |token: TokenChoice| rig.perform(rig.hsm_order(Remove, &token));
-    let assert_guarded = |step: &dyn Fn() -> Result<Answer, Problem>| {
+    let rig = AuthorityRig::with_spare();
+    let remove = |token: PlannedHsmToken| rig.perform(rig.open_hsm_change_op(Remove, &token));
+    let assert_guarded = |step: &dyn Fn() -> Result<OperatorReplyBody, Problem>| {
         rig.assert_refuses(&rig.hsm, &[NewerAnchor, OtherSealKey, NoSealKey], step);
         rig.assert_refuses(&rig.spare, &[NewerAnchor, ForkedLog], step);
     };
 
-    assert_refused(remove(rig.hsm.choice()), "is the one in use");
-    assert_guarded(&|| remove(rig.spare.choice()));
+    assert_refused(remove(rig.hsm.token_choice()), "is the one in use");
+    assert_guarded(&|| remove(rig.spare.token_choice()));
     rig.sign_hsm_change(Remove);
     assert_guarded(&|| commit(&rig));
 
@@ -212,14 +218,14 @@ fn a_spare_is_removed_only_if_no_machine_needs_it() {
 
 #[test]
 fn a_removed_hsm_keeps_its_keys_until_the_log_is_signed() {
-    let rig = Rig::with_spare();
+    let rig = AuthorityRig::with_spare();
     rig.sign_hsm_change(Remove);
 
     rig.with_flaw(&rig.hsm, MissignsCheckpoints, || {
         commit(&rig).unwrap();
         assert_eq!(rig.spare.token().seal_keys.len(), 1);
 
-        rig.perform(Op::HsmFinish { socket: None }).unwrap();
+        rig.perform(OperatorOp::HsmFinish { socket: None }).unwrap();
         assert!(rig.spare.token().seal_keys.is_empty());
         assert_eq!(
             rig.spare.token().node_keys.len(),
@@ -232,20 +238,22 @@ fn a_removed_hsm_keeps_its_keys_until_the_log_is_signed() {
 #[test]
 fn an_owed_key_is_destroyed_or_given_up_only_by_the_owner_and_between_changes() {
     let rig = owed_a_key();
-    let finish = || rig.perform(Op::HsmFinish { socket: None });
+    let finish = || rig.perform(OperatorOp::HsmFinish { socket: None });
     let give_up = || rig.with_flaw(&rig.spare, Unplugged, || declare_gone(&rig, "spare"));
 
-    rig.assert_refuses(&rig.hsm, &Flaw::NOT_OURS, finish);
-    rig.assert_refuses(&rig.hsm, &Flaw::NOT_OURS, give_up);
-    for flaw in Flaw::NOT_OURS {
-        rig.without_a_write(&rig.spare, flaw, finish).unwrap();
+    rig.assert_refuses(&rig.hsm, &TokenFlaw::NOT_OURS, finish);
+    rig.assert_refuses(&rig.hsm, &TokenFlaw::NOT_OURS, give_up);
+    for flaw in TokenFlaw::NOT_OURS {
+        rig.assert_no_write(&rig.spare, flaw, finish).unwrap();
     }
 
     rig.with_flaw(&rig.spare, Unplugged, || rig.sign_reshare());
     assert_refused(finish(), "a reshare is already open");
     assert_refused(give_up(), "a reshare is already open");
-    rig.with_flaw(&rig.spare, Unplugged, || rig.perform(Op::ReshareAbort {}))
-        .unwrap();
+    rig.with_flaw(&rig.spare, Unplugged, || {
+        rig.perform(OperatorOp::ReshareAbort {})
+    })
+    .unwrap();
 
     rig.assert_refuses(&rig.hsm, &[MissignsCheckpoints], give_up);
     finish().unwrap();
@@ -256,7 +264,7 @@ fn an_owed_key_is_destroyed_or_given_up_only_by_the_owner_and_between_changes() 
 fn an_hsm_that_may_still_have_an_owed_key_is_neither_given_up_nor_added_again() {
     let rig = owed_a_key();
     let give_up = || declare_gone(&rig, "spare");
-    let add = || rig.perform(rig.hsm_order(Add, &rig.spare.choice()));
+    let add = || rig.perform(rig.open_hsm_change_op(Add, &rig.spare.token_choice()));
 
     assert_refused(
         declare_gone(&rig, "other"),
@@ -283,9 +291,9 @@ fn an_hsm_that_may_still_have_an_owed_key_is_neither_given_up_nor_added_again() 
 
 #[test]
 fn a_current_spare_is_given_up_only_if_it_is_dead_and_holds_up_a_rescue() {
-    let rig = Rig::with_spare();
+    let rig = AuthorityRig::with_spare();
     let give_up = || declare_gone(&rig, "spare");
-    let remove = || rig.perform(rig.hsm_order(Remove, &rig.spare.choice()));
+    let remove = || rig.perform(rig.open_hsm_change_op(Remove, &rig.spare.token_choice()));
     assert_refused(
         rig.with_flaw(&rig.spare, Unplugged, give_up),
         "belongs to this D-TA",
@@ -304,7 +312,7 @@ fn a_current_spare_is_given_up_only_if_it_is_dead_and_holds_up_a_rescue() {
     rig.with_flaw(&rig.spare, Unplugged, remove).unwrap();
 
     // No reshare can rescue a sealed authority.
-    rig.perform(Op::Lock {}).unwrap();
+    rig.perform(OperatorOp::Lock {}).unwrap();
     assert_refused(
         rig.with_flaw(&rig.spare, Unplugged, give_up),
         "belongs to this D-TA",

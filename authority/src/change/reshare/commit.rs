@@ -2,65 +2,68 @@
 
 use std::time::Instant;
 
-use operator_protocol::change::reshare::{ReshareRecord, ReshareTranscript, Successor, steps};
-use operator_protocol::operator::ReshareDone;
+use operator_protocol::change::reshare::{
+    CompletedReshare, ReshareTranscript, ReshareTranscriptInput, steps,
+};
+use operator_protocol::operator::ReshareCommitReply;
 use operator_protocol::transcript::TOOL;
 use quorum::HsmKey;
-use state::{SealContext, SealingKey, Wrap, open_k_hsm};
+use state::{SealContext, SealingKey, WrappedHsmSecret, unwrap_k_hsm};
 use wire::{Problem, ProblemType};
 
-use super::{Resharing, open, refusal};
-use crate::change::commit::{Committed, Ready};
-use crate::change::retire::Retired;
-use crate::controller::{Controller, ControllerState, RETIRE_PAUSE, now};
-use crate::hsm::proven::Proven;
+use super::{OpenReshare, current_reshare, refusal};
+use crate::change::commit::{CommittedChange, SignedChange};
+use crate::change::retire_seal_keys::KeyRetirementOutcome;
+use crate::controller::{Controller, ControllerState, RETIRE_RETRY_INTERVAL, now};
 use crate::hsm::token::{k_hsm_problem, with_remedy};
+use crate::hsm::verified_token::VerifiedToken;
 
 impl Controller {
     /// Switches to the new set. A failure before the transaction changes nothing, and the reshare stays open.
     pub(super) fn commit_reshare(
         &self,
         controller: &mut ControllerState,
-    ) -> Result<ReshareDone, Problem> {
-        self.settle(controller)?;
+    ) -> Result<ReshareCommitReply, Problem> {
+        self.finish_unlogged_change(controller)?;
 
         // Every HSM must be reachable, so that none misses the destruction of its old key.
-        let hsms = self.every_hsm(controller.state.chain())?;
-        let resharing = open(controller)?;
-        self.log_all(&mut resharing.unlogged)?;
+        let hsms = self.verify_all_hsms(controller.state.chain())?;
+        let open_reshare = current_reshare(controller)?;
+        self.log_all(&mut open_reshare.unlogged)?;
 
-        let finished = resharing.reshare.finish(Instant::now());
+        let finished = open_reshare.protocol.finish(Instant::now());
         let successor = finished.map_err(|error| refusal(&error))?;
         let manifest = successor.chain.manifests().last();
-        let ready = Ready::<Resharing> {
+        let signed_change = SignedChange::<OpenReshare> {
             manifest: manifest.expect("a chain has manifests").clone(),
-            wraps: resharing.wraps.clone(),
-            next_key: Some(self.new_key(&successor, &resharing.wraps, &hsms)?),
-            transcript: self.reshare_transcript(resharing, &successor)?,
+            wraps: open_reshare.wraps.clone(),
+            next_key: Some(self.derive_next_key(&successor, &open_reshare.wraps, &hsms)?),
+            transcript: self.reshare_transcript(open_reshare, &successor)?,
             claimed_login_uid: None,
         };
 
-        let Committed { papers, logged } = self.commit_change(controller, ready)?;
+        let CommittedChange { documents, logged } =
+            self.commit_change(controller, signed_change)?;
         let retired = match logged {
-            Ok(()) => self.leave_the_old_epoch(controller),
+            Ok(()) => self.retire_old_epoch(controller),
             Err(problem) => {
-                controller.retire_again = Some(Instant::now() + RETIRE_PAUSE);
-                Retired {
-                    left: vec![problem],
-                    ..Retired::default()
+                controller.next_retirement = Some(Instant::now() + RETIRE_RETRY_INTERVAL);
+                KeyRetirementOutcome {
+                    failures: vec![problem],
+                    ..KeyRetirementOutcome::default()
                 }
             }
         };
 
-        let why = retired.left.iter().chain(&retired.left_on_removed);
+        let why = retired.failures.iter().chain(&retired.failures_on_removed);
         let why: Vec<_> = why.map(Problem::detail).collect();
         let unfinished = (!why.is_empty()).then(|| why.join("; "));
         if let Some(why) = &unfinished {
             tracing::warn!(why, "reshared, but an old seal key is not destroyed yet");
         }
 
-        Ok(ReshareDone {
-            papers,
+        Ok(ReshareCommitReply {
+            papers: documents,
             destroyed: retired.destroyed,
             unfinished,
         })
@@ -68,43 +71,44 @@ impl Controller {
 
     fn reshare_transcript(
         &self,
-        resharing: &Resharing,
-        successor: &Successor,
+        open_reshare: &OpenReshare,
+        successor: &CompletedReshare,
     ) -> Result<ReshareTranscript, Problem> {
-        let order = &resharing.order;
-        let mut taken = order.steps.clone();
-        taken.note(steps::open_set(&order.plan), now()?);
+        let approved_change = &open_reshare.approved_change;
+        let mut steps_taken = approved_change.steps.clone();
+        steps_taken.record_step(steps::open_set(&approved_change.plan), now()?);
 
-        Ok(ReshareTranscript::write(ReshareRecord {
-            plan: &order.plan,
-            approved: &order.approved,
+        Ok(ReshareTranscript::new(ReshareTranscriptInput {
+            plan: &approved_change.plan,
+            approved: &approved_change.approved,
             successor,
-            session: resharing.session(),
-            tokens: &resharing.tokens,
-            steps: &taken,
+            session: open_reshare.session(),
+            tokens: &open_reshare.tokens,
+            steps: &steps_taken,
             tool: TOOL,
             node: &self.shared.node.node,
         }))
     }
 
     /// Derives the new epoch's K as every unlock will: opens the wrap inside each HSM, and combines the shares.
-    fn new_key(
+    fn derive_next_key(
         &self,
-        successor: &Successor,
-        wraps: &[Wrap],
-        hsms: &[(HsmKey, Proven<'_>)],
+        successor: &CompletedReshare,
+        wraps: &[WrappedHsmSecret],
+        hsms: &[(HsmKey, VerifiedToken<'_>)],
     ) -> Result<SealingKey, Problem> {
-        let context = SealContext::of(&successor.chain);
+        let context = SealContext::from_chain(&successor.chain);
         let check = &successor.chain.current().check_value;
 
-        let open = |wrap: &Wrap| {
+        let open = |wrap: &WrappedHsmSecret| {
             let mut hsms = hsms.iter();
             let behind = hsms.find(|(key, _)| key.hsm == wrap.key.hsm);
             let (_, token) = behind.ok_or_else(|| {
                 let detail = format!("HSM {} was not found", wrap.key.hsm);
                 Problem::new(ProblemType::HsmUnavailable, detail)
             })?;
-            open_k_hsm(token.client(), wrap, &context, check).map_err(|error| k_hsm_problem(&error))
+            unwrap_k_hsm(token.client(), wrap, &context, check)
+                .map_err(|error| k_hsm_problem(&error))
         };
         let opened: Vec<_> = wraps.iter().map(open).collect::<Result<_, _>>()?;
 
@@ -117,8 +121,8 @@ impl Controller {
         })
     }
 
-    fn leave_the_old_epoch(&self, controller: &mut ControllerState) -> Retired {
-        let in_use = self.shared.owner.in_use(controller.state.chain());
+    fn retire_old_epoch(&self, controller: &mut ControllerState) -> KeyRetirementOutcome {
+        let in_use = self.shared.owner.verify_in_use(controller.state.chain());
         if in_use
             .and_then(|token| token.advance_anchor(&controller.state))
             .is_ok()
@@ -129,12 +133,12 @@ impl Controller {
         // Each other HSM is compared and brought up to date before anything on it is destroyed. An unreachable HSM does
         // not hold up the rest.
         let mut retired = self.retire_keys(controller);
-        let covered = self.shared.checkpointer.cover();
-        if retired.left.is_empty() {
-            retired.left.extend(covered.err());
+        let covered = self.shared.checkpointer.ensure_log_signed();
+        if retired.failures.is_empty() {
+            retired.failures.extend(covered.err());
         }
 
-        if retired.left.is_empty() {
+        if retired.failures.is_empty() {
             tracing::info!("reshare: done");
         }
         retired

@@ -17,47 +17,48 @@ mod open;
 
 use std::time::Instant;
 
-use audit::{Event, Operator, Participant, Roots};
+use audit::{AuditEvent, LoggedHolder, OperatorIdentity, RegistryRoots};
 use base::Hex;
-use operator_protocol::apart::{ApartError, keep_people_apart};
 use operator_protocol::change::reshare::{
-    Confirmation, Missing, Reshare, ReshareError, ReshareTranscript, SignedOneTimeKey,
-    SignedReshareTranscript, Taken, Waiver, awaits_key, steps,
+    AcceptedHolderMessage, ConfirmationWaiver, MissingReshareAnswers, NewShareConfirmation,
+    ReshareError, ReshareStateMachine, ReshareTranscript, SignedOneTimeKey,
+    SignedReshareTranscript, awaits_key, steps,
 };
-use operator_protocol::confirmation::SetConfirmation;
-use operator_protocol::logbook::{audit_set, participant};
+use operator_protocol::log_names::{audit_set, participant};
 use operator_protocol::operator::{
-    AcceptedShare, Answer, Op, ReshareProgress, ReshareReply, WaiverReport,
+    AcceptedShare, OperatorOp, OperatorReplyBody, ReshareProgress, ReshareReply, WaiverReport,
 };
-use operator_protocol::plan::Plan;
-use operator_protocol::session::{Envelope, SessionId};
-use operator_protocol::steps::Step;
-use operator_protocol::transcript::{CeremonyKind, TranscriptToken};
+use operator_protocol::plan::CeremonyPlan;
+use operator_protocol::role_separation::{RoleSeparationError, check_reshare_plan};
+use operator_protocol::session::{SessionId, ShareEnvelope};
+use operator_protocol::share_confirmation::SetConfirmation;
+use operator_protocol::steps::CeremonyStep;
+use operator_protocol::transcript::{CeremonyKind, TranscriptHsmToken};
 use quorum::{Holder, Manifest, ManifestSignature, SetKind};
-use state::{StateDir, Wrap};
+use state::{StateDir, WrappedHsmSecret};
 use wire::{Problem, ProblemType};
 
-use super::order::Order;
-use super::{Kind, OpenChange, session_report};
+use super::approval::ApprovedChange;
+use super::{ChangeKind, OpenChange, session_report};
 use crate::controller::{Controller, ControllerState};
 use crate::hsm::token::with_remedy;
-use crate::registry::backlog::Backlog;
+use crate::registry::unlogged_events::UnloggedEvents;
 
 /// An open reshare: the holders' answers so far, and the new `k_hsm` under the new seal key.
-pub(crate) struct Resharing {
-    order: Order<Plan>,
-    reshare: Reshare,
+pub(crate) struct OpenReshare {
+    approved_change: ApprovedChange<CeremonyPlan>,
+    protocol: ReshareStateMachine,
     /// The new shares, encrypted to their holders.
     shares: Vec<String>,
-    tokens: Vec<TranscriptToken>,
+    tokens: Vec<TranscriptHsmToken>,
     /// Accepted answers that are not logged yet.
-    unlogged: Backlog,
-    wraps: Vec<Wrap>,
+    unlogged: UnloggedEvents,
+    wraps: Vec<WrappedHsmSecret>,
 }
 
-impl Resharing {
+impl OpenReshare {
     fn session(&self) -> SessionId {
-        self.reshare.session().document().session.session
+        self.protocol.session().document().session.session
     }
 
     pub(super) fn id(&self) -> String {
@@ -66,39 +67,45 @@ impl Resharing {
 
     /// The request to the holders, and its progress.
     fn describe(&self) -> ReshareReply {
-        let session = self.reshare.session();
-        let proposal = self.reshare.proposal();
+        let session = self.protocol.session();
+        let proposal = self.protocol.proposal();
         ReshareReply {
             shares: self.shares.clone(),
-            ..self.order.reply(session, proposal, self.progress())
+            ..self
+                .approved_change
+                .reply(session, proposal, self.progress())
         }
     }
 
     fn progress(&self) -> ReshareProgress {
         let reported = |holder: &Holder| AcceptedShare::new(holder.index, &holder.name);
-        let waiver = |waiver: &Waiver| WaiverReport {
+        let waiver = |waiver: &ConfirmationWaiver| WaiverReport {
             index: waiver.index.get(),
             holder: waiver.holder.to_string(),
             signer: waiver.signer.get(),
         };
-        let with_key = self.order.plan.holders();
+        let with_key = self.approved_change.plan.holders();
         let with_key =
-            with_key.filter(|holder| self.reshare.one_time_key(&holder.sign_key).is_some());
+            with_key.filter(|holder| self.protocol.one_time_key(&holder.sign_key).is_some());
 
         ReshareProgress {
-            missing: self.reshare.missing().as_ref().map(Missing::to_string),
-            consented: self.reshare.consented().map(reported).collect(),
+            missing: self
+                .protocol
+                .missing()
+                .as_ref()
+                .map(MissingReshareAnswers::to_string),
+            consented: self.protocol.consented().map(reported).collect(),
             one_time_keys: with_key.map(|holder| holder.name.to_string()).collect(),
-            confirmed: self.reshare.confirmed().map(reported).collect(),
-            domain_confirmed: self.reshare.domain_confirmed().map(reported).collect(),
-            waivers: self.reshare.waivers().map(waiver).collect(),
-            session: session_report(self.reshare.session()),
+            confirmed: self.protocol.confirmed().map(reported).collect(),
+            domain_confirmed: self.protocol.domain_confirmed().map(reported).collect(),
+            waivers: self.protocol.waivers().map(waiver).collect(),
+            session: session_report(self.protocol.session()),
         }
     }
 
     /// Whether the reshare has expired.
     pub(super) fn expire(&mut self) -> bool {
-        self.reshare.expire(Instant::now())
+        self.protocol.expire(Instant::now())
     }
 }
 
@@ -107,48 +114,61 @@ impl Controller {
     pub(crate) fn reshare(
         &self,
         controller: &mut ControllerState,
-        op: Op,
-        operator: Operator,
-    ) -> Result<Answer, Problem> {
+        op: OperatorOp,
+        operator: OperatorIdentity,
+    ) -> Result<OperatorReplyBody, Problem> {
         match op {
-            Op::ReshareCheck { plan } => {
-                controller.check_plan::<Resharing>(&plan)?;
+            OperatorOp::ReshareCheck { plan } => {
+                controller.check_plan::<OpenReshare>(&plan)?;
                 return Ok(self.shared.status.report().into());
             }
-            Op::ResharePapers {} => return controller.last_papers::<Resharing>().map(Answer::from),
+            OperatorOp::ResharePapers {} => {
+                return controller
+                    .last_documents::<OpenReshare>()
+                    .map(OperatorReplyBody::from);
+            }
             _ => {}
         }
 
         // The remaining operations need an unlocked authority.
-        controller.phase.unlocked()?;
+        controller.phase.ensure_unlocked()?;
         match op {
-            Op::ReshareOpen {
+            OperatorOp::ReshareOpen {
                 plan,
                 approvals,
                 minutes,
             } => {
-                let order = self.check_order::<Resharing>(controller, plan, &approvals, minutes)?;
-                self.open_reshare(controller, order, operator)
-                    .map(Answer::from)
+                let approved_change = self
+                    .check_change_request::<OpenReshare>(controller, plan, &approvals, minutes)?;
+                self.open_reshare(controller, approved_change, operator)
+                    .map(OperatorReplyBody::from)
             }
-            Op::ReshareGet {} => open(controller).map(|resharing| resharing.describe().into()),
-            Op::ReshareConsent {
+            OperatorOp::ReshareGet {} => {
+                current_reshare(controller).map(|open_reshare| open_reshare.describe().into())
+            }
+            OperatorOp::ReshareConsent {
                 envelope,
                 signature,
             } => self
                 .consent(controller, &envelope, &signature)
-                .map(Answer::from),
-            Op::ReshareKey { key } => self.take_key(controller, &key).map(Answer::from),
-            Op::ReshareConfirm { confirmation } => {
-                self.confirm(controller, &confirmation).map(Answer::from)
-            }
-            Op::ReshareConfirmDomain { confirmation } => self
+                .map(OperatorReplyBody::from),
+            OperatorOp::ReshareKey { key } => self
+                .accept_one_time_key(controller, &key)
+                .map(OperatorReplyBody::from),
+            OperatorOp::ReshareConfirm { confirmation } => self
+                .confirm(controller, &confirmation)
+                .map(OperatorReplyBody::from),
+            OperatorOp::ReshareConfirmDomain { confirmation } => self
                 .confirm_domain(controller, &confirmation)
-                .map(Answer::from),
-            Op::ReshareWaive { waiver } => self.waive(controller, &waiver).map(Answer::from),
-            Op::ReshareCommit {} => self.commit_reshare(controller).map(Answer::from),
+                .map(OperatorReplyBody::from),
+            OperatorOp::ReshareWaive { waiver } => {
+                self.waive(controller, &waiver).map(OperatorReplyBody::from)
+            }
+            OperatorOp::ReshareCommit {} => {
+                self.commit_reshare(controller).map(OperatorReplyBody::from)
+            }
             _ => {
-                open(controller)?;
+                current_reshare(controller)?;
                 self.abort_change(controller, "operator");
                 Ok(self.shared.status.report().into())
             }
@@ -158,142 +178,157 @@ impl Controller {
     fn consent(
         &self,
         controller: &mut ControllerState,
-        envelope: &Envelope,
+        envelope: &ShareEnvelope,
         signature: &ManifestSignature,
     ) -> Result<ReshareProgress, Problem> {
-        let resharing = open(controller)?;
-        let consented = resharing
-            .reshare
+        let open_reshare = current_reshare(controller)?;
+        let consented = open_reshare
+            .protocol
             .consent(envelope, signature, Instant::now());
-        let taken = consented.map_err(|error| refusal(&error))?;
+        let accepted = consented.map_err(|error| refusal(&error))?;
 
-        let event = Event::ReshareConsent {
-            session: resharing.id(),
-            slot: taken.holder.index.get(),
-            holder: taken.holder.name.to_string(),
+        let event = AuditEvent::ReshareConsent {
+            session: open_reshare.id(),
+            slot: accepted.holder.index.get(),
+            holder: accepted.holder.name.to_string(),
         };
-        self.taken(resharing, &taken, event, steps::consent(&taken.holder.name))
+        self.record_answer(
+            open_reshare,
+            &accepted,
+            event,
+            steps::consent(&accepted.holder.name),
+        )
     }
 
     /// Encrypts a holder's shares to their one-time key. No share leaves before the log names the key.
-    fn take_key(
+    fn accept_one_time_key(
         &self,
         controller: &mut ControllerState,
         signed: &SignedOneTimeKey,
     ) -> Result<ReshareProgress, Problem> {
-        let resharing = open(controller)?;
+        let open_reshare = current_reshare(controller)?;
         let refused = |error| refusal(&error);
-        let taken = resharing.reshare.check_key(signed).map_err(refused)?;
+        let accepted = open_reshare
+            .protocol
+            .check_one_time_key(signed)
+            .map_err(refused)?;
 
-        self.log_all(&mut resharing.unlogged)?;
-        if taken.first {
-            let event = Event::ReshareKey {
-                session: resharing.id(),
-                holder: taken.holder.name.to_string(),
+        self.log_all(&mut open_reshare.unlogged)?;
+        if accepted.is_new {
+            let event = AuditEvent::ReshareKey {
+                session: open_reshare.id(),
+                holder: accepted.holder.name.to_string(),
                 recipient: signed.key.recipient.to_string(),
             };
             tracing::info!(event = event.name(), "reshare: a step");
             self.log(event)?;
         }
 
-        resharing.reshare.take_key(signed).map_err(refused)?;
-        let sealed = resharing.reshare.sealed_shares().map_err(refused)?;
+        open_reshare
+            .protocol
+            .accept_one_time_key(signed)
+            .map_err(refused)?;
+        let encrypted = open_reshare.protocol.encrypted_shares().map_err(refused)?;
         // The other entries stay as they are: a waived holder's file is compared with its entry.
-        for (entry, sealed) in resharing.shares.iter_mut().zip(sealed) {
+        for (entry, encrypted) in open_reshare.shares.iter_mut().zip(encrypted) {
             if awaits_key(entry) {
-                *entry = sealed;
+                *entry = encrypted;
             }
         }
 
-        Ok(resharing.progress())
+        Ok(open_reshare.progress())
     }
 
     fn confirm(
         &self,
         controller: &mut ControllerState,
-        confirmation: &Confirmation,
+        confirmation: &NewShareConfirmation,
     ) -> Result<ReshareProgress, Problem> {
-        let resharing = open(controller)?;
-        let confirmed = resharing.reshare.confirm(confirmation);
-        let taken = confirmed.map_err(|error| refusal(&error))?;
+        let open_reshare = current_reshare(controller)?;
+        let confirmed = open_reshare.protocol.confirm(confirmation);
+        let accepted = confirmed.map_err(|error| refusal(&error))?;
 
-        let event = Event::ReshareConfirmed {
-            session: resharing.id(),
-            slot: taken.holder.index.get(),
-            holder: taken.holder.name.to_string(),
+        let event = AuditEvent::ReshareConfirmed {
+            session: open_reshare.id(),
+            slot: accepted.holder.index.get(),
+            holder: accepted.holder.name.to_string(),
             kind: None,
         };
-        let key = resharing.reshare.one_time_key(&taken.holder.sign_key);
+        let key = open_reshare
+            .protocol
+            .one_time_key(&accepted.holder.sign_key);
         let step = steps::share(
-            &resharing.order.plan,
+            &open_reshare.approved_change.plan,
             confirmation.index,
             &confirmation.holder,
             key,
         );
-        self.taken(resharing, &taken, event, step)
+        self.record_answer(open_reshare, &accepted, event, step)
     }
 
     fn confirm_domain(
         &self,
         controller: &mut ControllerState,
-        word: &SetConfirmation,
+        confirmation: &SetConfirmation,
     ) -> Result<ReshareProgress, Problem> {
-        let resharing = open(controller)?;
-        let confirmed = resharing.reshare.confirm_domain(word);
-        let taken = confirmed.map_err(|error| refusal(&error))?;
+        let open_reshare = current_reshare(controller)?;
+        let confirmed = open_reshare.protocol.confirm_domain(confirmation);
+        let accepted = confirmed.map_err(|error| refusal(&error))?;
 
-        let event = Event::ReshareConfirmed {
-            session: resharing.id(),
-            slot: taken.holder.index.get(),
-            holder: taken.holder.name.to_string(),
+        let event = AuditEvent::ReshareConfirmed {
+            session: open_reshare.id(),
+            slot: accepted.holder.index.get(),
+            holder: accepted.holder.name.to_string(),
             kind: Some(SetKind::Domain.as_str().to_owned()),
         };
-        let key = resharing.reshare.one_time_key(&taken.holder.sign_key);
-        let step = steps::domain_share(word.index, &word.name, key);
-        self.taken(resharing, &taken, event, step)
+        let key = open_reshare
+            .protocol
+            .one_time_key(&accepted.holder.sign_key);
+        let step = steps::domain_share(confirmation.index, &confirmation.name, key);
+        self.record_answer(open_reshare, &accepted, event, step)
     }
 
     fn waive(
         &self,
         controller: &mut ControllerState,
-        waiver: &Waiver,
+        waiver: &ConfirmationWaiver,
     ) -> Result<ReshareProgress, Problem> {
-        let resharing = open(controller)?;
-        let waived = resharing.reshare.waive(waiver);
-        let taken = waived.map_err(|error| refusal(&error))?;
+        let open_reshare = current_reshare(controller)?;
+        let waived = open_reshare.protocol.waive(waiver);
+        let accepted = waived.map_err(|error| refusal(&error))?;
 
-        let event = Event::ReshareWaiver {
-            session: resharing.id(),
+        let event = AuditEvent::ReshareWaiver {
+            session: open_reshare.id(),
             slot: waiver.index.get(),
             holder: waiver.holder.to_string(),
-            signer: participant(&taken.holder),
+            signer: participant(&accepted.holder),
         };
-        let step = steps::waiver(&taken.holder.name, &waiver.holder);
-        self.taken(resharing, &taken, event, step)
+        let step = steps::waiver(&accepted.holder.name, &waiver.holder);
+        self.record_answer(open_reshare, &accepted, event, step)
     }
 
     /// Logs newly accepted answers. Failed entries are retried before the next step.
-    fn taken(
+    fn record_answer(
         &self,
-        resharing: &mut Resharing,
-        taken: &Taken,
-        event: Event,
-        step: Step,
+        open_reshare: &mut OpenReshare,
+        accepted: &AcceptedHolderMessage,
+        event: AuditEvent,
+        step: CeremonyStep,
     ) -> Result<ReshareProgress, Problem> {
-        if taken.first {
+        if accepted.is_new {
             tracing::info!(event = event.name(), "reshare: a step");
-            resharing.order.note(step)?;
-            resharing.unlogged.push(event);
+            open_reshare.approved_change.record_step(step)?;
+            open_reshare.unlogged.push(event);
         }
 
-        self.log_all(&mut resharing.unlogged)?;
-        Ok(resharing.progress())
+        self.log_all(&mut open_reshare.unlogged)?;
+        Ok(open_reshare.progress())
     }
 }
 
-fn open(controller: &mut ControllerState) -> Result<&mut Resharing, Problem> {
-    if let Some(OpenChange::Reshare(resharing)) = &mut controller.change {
-        return Ok(resharing);
+fn current_reshare(controller: &mut ControllerState) -> Result<&mut OpenReshare, Problem> {
+    if let Some(OpenChange::Reshare(open_reshare)) = &mut controller.change {
+        return Ok(open_reshare);
     }
 
     let problem = Problem::new(ProblemType::NotFound, "no reshare is open");
@@ -320,10 +355,10 @@ fn refusal(error: &ReshareError) -> Problem {
     }
 }
 
-fn opened_event(resharing: &Resharing, operator: Operator) -> Event {
-    let proposal = &resharing.reshare.proposal().proposal;
-    Event::ReshareOpened {
-        session: resharing.id(),
+fn opened_event(open_reshare: &OpenReshare, operator: OperatorIdentity) -> AuditEvent {
+    let proposal = &open_reshare.protocol.proposal().proposal;
+    AuditEvent::ReshareOpened {
+        session: open_reshare.id(),
         plan: Hex(proposal.plan.0),
         manifest: Hex(*proposal.manifest.hash().as_bytes()),
         set: audit_set(&proposal.manifest.unlock),
@@ -331,21 +366,24 @@ fn opened_event(resharing: &Resharing, operator: Operator) -> Event {
     }
 }
 
-impl Kind for Resharing {
-    type Plan = Plan;
+impl ChangeKind for OpenReshare {
+    type Plan = CeremonyPlan;
     type Transcript = ReshareTranscript;
 
     const NAME: &str = "reshare";
     const CEREMONIES: &[CeremonyKind] = &[CeremonyKind::Reshare];
-    const UNCHANGED: &str = "the old set is still in force";
-    const NEVER: &str = "this D-TA has never been reshared";
-    const TWO_ROLES: ProblemType = ProblemType::Conflict;
+    const UNCHANGED_MESSAGE: &str = "the old set is still in force";
+    const NO_RECORDS_MESSAGE: &str = "this D-TA has never been reshared";
+    const ROLE_CONFLICT_PROBLEM: ProblemType = ProblemType::Conflict;
 
-    fn keep_apart(plan: &Plan, state: &StateDir) -> Result<(), ApartError> {
-        keep_people_apart(plan, state)
+    fn check_role_separation(
+        plan: &CeremonyPlan,
+        state: &StateDir,
+    ) -> Result<(), RoleSeparationError> {
+        check_reshare_plan(plan, state)
     }
 
-    fn leads(before: &Manifest, after: &Manifest) -> bool {
+    fn is_transition(before: &Manifest, after: &Manifest) -> bool {
         // A recovery also starts a new epoch.
         before.unlock != after.unlock && after.authorised_by.is_none()
     }
@@ -354,20 +392,24 @@ impl Kind for Resharing {
         signed: &SignedReshareTranscript,
         manifest: &Manifest,
         generation: u64,
-        roots: Roots,
-    ) -> Event {
-        let told = &signed.transcript;
+        roots: RegistryRoots,
+    ) -> AuditEvent {
+        let transcript = &signed.transcript;
         let is_waived = |holder: &&Holder| {
-            let mut words = told.confirmations.iter();
-            words.all(|word| word.index != holder.index)
+            let mut confirmations = transcript.confirmations.iter();
+            confirmations.all(|confirmation| confirmation.index != holder.index)
         };
         let holders = manifest.unlock.roster().iter();
 
-        Event::Reshared {
-            session: told.session.to_string(),
+        AuditEvent::Reshared {
+            session: transcript.session.to_string(),
             manifest: Hex(*manifest.hash().as_bytes()),
             set: audit_set(&manifest.unlock),
-            consented: told.consented.iter().map(Participant::from).collect(),
+            consented: transcript
+                .consented
+                .iter()
+                .map(LoggedHolder::from)
+                .collect(),
             waived: holders.filter(is_waived).map(participant).collect(),
             transcript: Some(signed.hash()),
             generation,

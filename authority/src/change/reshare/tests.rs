@@ -2,31 +2,31 @@
 
 #![allow(clippy::unwrap_used)]
 
-use state::PendingObject;
+use state::PendingSealKeyObject;
 
 use super::*;
-use crate::testing::Flaw::{self, *};
-use crate::testing::{Rig, assert_refused, next_week};
+use crate::testing::TokenFlaw::{self, *};
+use crate::testing::{AuthorityRig, assert_refused, next_week};
 
 #[test]
 fn a_reshare_opens_and_commits_only_while_this_machine_owns_every_hsm() {
-    let rig = Rig::with_spare();
-    let assert_guarded = |op: Op| {
+    let rig = AuthorityRig::with_spare();
+    let assert_guarded = |op: OperatorOp| {
         let step = || rig.perform(op.clone());
-        rig.assert_refuses(&rig.hsm, &Flaw::NOT_OURS, step);
+        rig.assert_refuses(&rig.hsm, &TokenFlaw::NOT_OURS, step);
         rig.assert_refuses(&rig.spare, &[Unplugged, NewerAnchor, ForkedLog], step);
     };
-    let commit = || rig.perform(Op::ReshareCommit {});
+    let commit = || rig.perform(OperatorOp::ReshareCommit {});
 
-    let stranger = rig.with_flaw(&rig.hsm, OtherSerial, || rig.hsm.choice());
+    let stranger = rig.with_flaw(&rig.hsm, OtherSerial, || rig.hsm.token_choice());
     assert_refused(
-        rig.perform(rig.reshare_order(&stranger)),
+        rig.perform(rig.open_reshare_op(&stranger)),
         "does not belong to this D-TA",
     );
-    assert_guarded(rig.reshare_order(&rig.hsm.choice()));
+    assert_guarded(rig.open_reshare_op(&rig.hsm.token_choice()));
 
     rig.sign_reshare();
-    assert_guarded(Op::ReshareCommit {});
+    assert_guarded(OperatorOp::ReshareCommit {});
     for hsm in [&rig.hsm, &rig.spare] {
         rig.assert_refuses(hsm, &[OtherSealKey], commit);
     }
@@ -35,19 +35,22 @@ fn a_reshare_opens_and_commits_only_while_this_machine_owns_every_hsm() {
 
 #[test]
 fn an_open_reshare_keeps_its_seal_key_until_it_expires_or_is_locked() {
-    let rig = Rig::unlocked();
+    let rig = AuthorityRig::unlocked();
     let expire = || {
-        open(&mut rig.controller().occupy())
+        current_reshare(&mut rig.controller().acquire())
             .unwrap()
-            .reshare
+            .protocol
             .expire(next_week());
-        assert_refused(rig.perform(Op::ReshareCommit {}), "no reshare is open");
+        assert_refused(
+            rig.perform(OperatorOp::ReshareCommit {}),
+            "no reshare is open",
+        );
     };
-    let lock = || drop(rig.perform(Op::Lock {}));
+    let lock = || drop(rig.perform(OperatorOp::Lock {}));
 
     for end in [&expire as &dyn Fn(), &lock] {
         rig.sign_reshare();
-        rig.controller().occupy().retire_again = Some(Instant::now());
+        rig.controller().acquire().next_retirement = Some(Instant::now());
         rig.controller().tick();
         assert_eq!(rig.hsm.token().seal_keys.len(), 2);
 
@@ -58,16 +61,16 @@ fn an_open_reshare_keeps_its_seal_key_until_it_expires_or_is_locked() {
 
 #[test]
 fn a_tokens_note_of_a_pending_key_destroys_only_an_unused_seal_key() {
-    let rig = Rig::unlocked();
+    let rig = AuthorityRig::unlocked();
     let authority = rig.genesis.authority_id();
     let begin_with_note = |key: &str| {
-        let note = PendingObject::new(authority, Some(key.parse().unwrap()));
+        let note = PendingSealKeyObject::new(authority, Some(key.parse().unwrap()));
         rig.hsm
             .token()
             .data
-            .insert(PendingObject::label(&authority), note.encode());
-        rig.perform(rig.reshare_order(&rig.hsm.choice()))?;
-        rig.perform(Op::ReshareAbort {})
+            .insert(PendingSealKeyObject::label(&authority), note.encode());
+        rig.perform(rig.open_reshare_op(&rig.hsm.token_choice()))?;
+        rig.perform(OperatorOp::ReshareAbort {})
     };
     let in_force = rig.genesis.current().hsm_keys[0].key_label.as_str();
     for label in ["payroll", "dta-seal-unused"] {
@@ -86,8 +89,11 @@ fn a_tokens_note_of_a_pending_key_destroys_only_an_unused_seal_key() {
 
 #[test]
 fn an_old_seal_key_stays_while_a_new_one_is_lost() {
-    let rig = Rig::with_spare();
-    let retire = || rig.controller().retire_keys(&mut rig.controller().occupy());
+    let rig = AuthorityRig::with_spare();
+    let retire = || {
+        rig.controller()
+            .retire_keys(&mut rig.controller().acquire())
+    };
     rig.spare.token().keeps_keys = true;
     assert!(rig.reshare().unfinished.is_some());
     rig.spare.token().keeps_keys = false;
@@ -95,17 +101,17 @@ fn an_old_seal_key_stays_while_a_new_one_is_lost() {
     for hsm in [&rig.hsm, &rig.spare] {
         let retired = rig.with_flaw(hsm, OtherSealKey, retire);
         assert!(retired.destroyed.is_empty());
-        assert!(retired.left.is_empty(), "another reshare can begin");
+        assert!(retired.failures.is_empty(), "another reshare can begin");
     }
     assert_eq!(retire().destroyed.len(), 1);
 }
 
 #[test]
 fn an_old_seal_key_stays_until_the_reshare_is_logged() {
-    let rig = Rig::unlocked();
+    let rig = AuthorityRig::unlocked();
     rig.sign_reshare();
     rig.close_log();
 
-    rig.perform(Op::ReshareCommit {}).unwrap();
+    rig.perform(OperatorOp::ReshareCommit {}).unwrap();
     assert_eq!(rig.hsm.token().seal_keys.len(), 2);
 }

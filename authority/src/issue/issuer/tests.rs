@@ -10,41 +10,45 @@ use serde_json::Value;
 use wire::api::PermitDate;
 
 use super::*;
-use crate::testing::{Office, World, signed};
+use crate::testing::{StateFixture, UnlockedTestAuthority, signed_request};
 
 #[tokio::test]
 async fn what_was_issued_before_a_lock_stands_before_it_in_the_log() {
-    let office = World::new().into_office();
+    let authority = StateFixture::new().into_authority();
     let body = format!(r#"{{"identity":"{}"}}"#, "ab".repeat(32));
-    let head = signed(
-        &office.names,
-        &office.customer_key,
-        Call::ClientShare,
+    let head = signed_request(
+        &authority.names,
+        &authority.customer_key,
+        ApiCall::ClientShare,
         body.as_bytes(),
         unix_seconds(),
     );
-    let arrived = arrived(Call::ClientShare, &head, body.as_bytes());
-    let party = Party::Stranger;
-    let place = office.issuer.requests.enter(party.clone(), 1).unwrap();
-    let rest = office
+    let incoming = incoming_request(ApiCall::ClientShare, &head, body.as_bytes());
+    let party = RequestParty::Unauthenticated;
+    let reservation = authority
         .issuer
-        .begin(
-            &arrived,
-            Places {
+        .requests
+        .try_reserve(party.clone(), 1)
+        .unwrap();
+    let rest = authority
+        .issuer
+        .decide_and_dispatch(
+            &incoming,
+            QueueReservations {
                 party,
-                place,
+                reservation,
                 further: None,
             },
         )
         .unwrap();
-    office.vault.seal();
-    let locked = Event::Locked {
+    authority.vault.seal();
+    let locked = AuditEvent::Locked {
         reason: "operator".to_owned(),
         operator: None,
     };
-    office.log.append(locked).await.unwrap();
+    authority.log.append(locked).await.unwrap();
     assert_eq!(rest.await.unwrap().status(), 200);
-    assert_eq!(office.logged(), ["client-share", "locked"]);
+    assert_eq!(authority.logged_events(), ["client-share", "locked"]);
 }
 
 /// A body that never yields data.
@@ -61,19 +65,19 @@ fn unsigned() -> Parts {
 
 #[tokio::test]
 async fn bodies_that_never_end_take_no_more_memory_than_there_are_places() {
-    let office = World::new().into_office();
+    let authority = StateFixture::new().into_authority();
     let mut waiting = futures_util::stream::FuturesUnordered::new();
     for _ in 0..MAX_REQUESTS / 2 {
         waiting.push(
-            office
+            authority
                 .issuer
-                .answer(Call::TimePermits, unsigned(), endless()),
+                .answer(ApiCall::TimePermits, unsigned(), endless()),
         );
     }
     assert!(waiting.next().now_or_never().is_none());
-    let one_more = office
+    let one_more = authority
         .issuer
-        .answer(Call::TimePermits, unsigned(), endless());
+        .answer(ApiCall::TimePermits, unsigned(), endless());
     let refused = one_more.await;
     assert_eq!(refused.status(), 503);
     assert_eq!(refused.headers()["retry-after"], "1");
@@ -81,28 +85,31 @@ async fn bodies_that_never_end_take_no_more_memory_than_there_are_places() {
 
 #[tokio::test]
 async fn strangers_that_fill_their_places_keep_no_customer_out() {
-    let office = World::new().into_office();
+    let authority = StateFixture::new().into_authority();
     let mut waiting = futures_util::stream::FuturesUnordered::new();
     for _ in 0..MAX_REQUESTS {
         waiting.push(
-            office
+            authority
                 .issuer
-                .answer(Call::TimePermits, unsigned(), endless()),
+                .answer(ApiCall::TimePermits, unsigned(), endless()),
         );
     }
     while waiting.next().now_or_never().is_some() {}
     let body = format!(r#"{{"identity":"{}"}}"#, "ab".repeat(32));
-    let names = &office.names;
-    let key = &office.customer_key;
-    let head = signed(
+    let names = &authority.names;
+    let key = &authority.customer_key;
+    let head = signed_request(
         names,
         key,
-        Call::ClientShare,
+        ApiCall::ClientShare,
         body.as_bytes(),
         unix_seconds(),
     );
     let body = http_body_util::Full::new(Bytes::from(body));
-    let reply = office.issuer.answer(Call::ClientShare, head, body).await;
+    let reply = authority
+        .issuer
+        .answer(ApiCall::ClientShare, head, body)
+        .await;
     assert_eq!(reply.status(), 200);
 }
 
@@ -112,11 +119,11 @@ fn past_turns<F: Future + Unpin>(request: &mut F, turns: usize) -> Option<F::Out
 }
 
 /// Sends a signed request as the customer, and returns the reply's status and body.
-async fn ask(office: &Office, call: Call, body: &Value) -> (u16, Value) {
+async fn ask(authority: &UnlockedTestAuthority, call: ApiCall, body: &Value) -> (u16, Value) {
     let body = body.to_string().into_bytes();
-    let key = &office.customer_key;
-    let head = signed(&office.names, key, call, &body, unix_seconds());
-    let reply = office.issuer.answer(call, head, Full::from(body)).await;
+    let key = &authority.customer_key;
+    let head = signed_request(&authority.names, key, call, &body, unix_seconds());
+    let reply = authority.issuer.answer(call, head, Full::from(body)).await;
     let status = reply.status().as_u16();
     let body = reply.into_body().collect().await.unwrap().to_bytes();
     (status, serde_json::from_slice(&body).unwrap())
@@ -129,14 +136,14 @@ fn day(offset: u32) -> String {
 
 #[tokio::test]
 async fn a_revocation_counts_from_the_day_after_a_permit_that_is_still_on_its_way() {
-    let office = World::new().into_office();
+    let authority = StateFixture::new().into_authority();
     let identity = "ab".repeat(32);
     let permits = serde_json::json!({ "identities": [identity], "from": day(0), "days": 2 });
-    let mut permits = Box::pin(ask(&office, Call::TimePermits, &permits));
+    let mut permits = Box::pin(ask(&authority, ApiCall::TimePermits, &permits));
     // Computed and handed to the log, and most likely not answered yet.
     let early = past_turns(&mut permits, 2);
     let revoke = serde_json::json!({ "identity": identity });
-    let (status, answer) = ask(&office, Call::Revoke, &revoke).await;
+    let (status, answer) = ask(&authority, ApiCall::Revoke, &revoke).await;
     assert_eq!(status, 200, "{answer}");
     assert_eq!(answer["effective_from"], day(2));
     let (status, _) = match early {
@@ -144,56 +151,63 @@ async fn a_revocation_counts_from_the_day_after_a_permit_that_is_still_on_its_wa
         None => permits.await,
     };
     assert_eq!(status, 200);
-    assert_eq!(office.logged(), ["time-permits", "identity-revoked"]);
+    assert_eq!(
+        authority.logged_events(),
+        ["time-permits", "identity-revoked"]
+    );
 }
 
 // The held lock blocks only the log's writer thread, not a task.
 #[allow(clippy::await_holding_lock)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revocation_takes_effect_before_the_log_has_it_and_a_lifted_one_after() {
-    let office = World::new().into_impatient_office();
+    let authority = StateFixture::new().into_authority_with_short_timeout();
     let identity = "ab".repeat(32);
     let named = serde_json::json!({ "identity": identity });
     let permits = serde_json::json!({ "identities": [identity], "from": day(0), "days": 1 });
     let revoked = || {
         let acme = "acme".parse().unwrap();
-        let held = |keyring: &Keyring| keyring.revocations.count_of(&acme) == 1;
-        office.vault.with(held).unwrap()
+        let held = |keyring: &UnlockedKeyring| keyring.revocations.count_of(&acme) == 1;
+        authority.vault.with(held).unwrap()
     };
-    let held = office.clock.hold();
-    let (status, answer) = ask(&office, Call::Revoke, &named).await;
+    let held = authority.clock.hold();
+    let (status, answer) = ask(&authority, ApiCall::Revoke, &named).await;
     assert_eq!(
         (status, &answer["type"]),
         (503, &"/problems/audit-unavailable".into())
     );
     assert!(revoked());
     drop(held);
-    let (status, answer) = ask(&office, Call::TimePermits, &permits).await;
+    let (status, answer) = ask(&authority, ApiCall::TimePermits, &permits).await;
     assert_eq!(
         (status, &answer["type"]),
         (403, &"/problems/revoked".into())
     );
 
     // A second request finds the identity already revoked, and the pending entry is now in the log.
-    assert_eq!(ask(&office, Call::Revoke, &named).await.0, 200);
-    let held = office.clock.hold();
-    assert_eq!(ask(&office, Call::Lift, &named).await.0, 503);
+    assert_eq!(ask(&authority, ApiCall::Revoke, &named).await.0, 200);
+    let held = authority.clock.hold();
+    assert_eq!(ask(&authority, ApiCall::Lift, &named).await.0, 503);
     assert!(revoked(), "not lifted before it is logged");
     drop(held);
-    let (status, answer) = ask(&office, Call::Revoke, &named).await;
+    let (status, answer) = ask(&authority, ApiCall::Revoke, &named).await;
     assert_eq!(
         status, 200,
         "the next change goes on from what is on the disk: {answer}"
     );
-    assert_eq!(ask(&office, Call::Lift, &named).await.0, 200);
+    assert_eq!(ask(&authority, ApiCall::Lift, &named).await.0, 200);
     assert!(!revoked());
-    assert_eq!(ask(&office, Call::TimePermits, &permits).await.0, 200);
-    assert!(office.logged().contains(&"revocation-lifted".to_owned()));
+    assert_eq!(ask(&authority, ApiCall::TimePermits, &permits).await.0, 200);
+    assert!(
+        authority
+            .logged_events()
+            .contains(&"revocation-lifted".to_owned())
+    );
 }
 
 /// How many places a party can take in this queue.
-fn places(fair: &Arc<Fair<Party>>, party: &Party) -> usize {
-    let held: Vec<_> = std::iter::from_fn(|| fair.enter(party.clone(), 1).ok()).collect();
+fn places(fair: &Arc<FairQueue<RequestParty>>, party: &RequestParty) -> usize {
+    let held: Vec<_> = std::iter::from_fn(|| fair.try_reserve(party.clone(), 1).ok()).collect();
     held.len()
 }
 
@@ -201,14 +215,14 @@ fn places(fair: &Arc<Fair<Party>>, party: &Party) -> usize {
 #[allow(clippy::await_holding_lock)]
 #[tokio::test]
 async fn an_identity_gets_no_permits_while_its_revocation_waits_for_the_controller() {
-    let office = World::new().into_office();
+    let authority = StateFixture::new().into_authority();
     let identity = "ab".repeat(32);
     let named = serde_json::json!({ "identity": identity });
     let permits = serde_json::json!({ "identities": [identity], "from": day(0), "days": 1 });
-    let busy = office.controller.occupy();
-    let mut revoke = Box::pin(ask(&office, Call::Revoke, &named));
+    let busy = authority.controller.acquire();
+    let mut revoke = Box::pin(ask(&authority, ApiCall::Revoke, &named));
     assert!(past_turns(&mut revoke, 1).is_none());
-    let (status, answer) = ask(&office, Call::TimePermits, &permits).await;
+    let (status, answer) = ask(&authority, ApiCall::TimePermits, &permits).await;
     assert_eq!(
         (status, &answer["type"]),
         (403, &"/problems/revoked".into())
@@ -216,18 +230,18 @@ async fn an_identity_gets_no_permits_while_its_revocation_waits_for_the_controll
     drop(busy);
     let (status, answer) = revoke.await;
     assert_eq!((status, &answer["effective_from"]), (200, &day(0).into()));
-    assert_eq!(office.logged(), ["refused", "identity-revoked"]);
+    assert_eq!(authority.logged_events(), ["refused", "identity-revoked"]);
 }
 
 #[allow(clippy::await_holding_lock)]
 #[tokio::test]
 async fn a_change_that_another_one_made_needless_is_refused_and_logged() {
-    let office = World::new().into_office();
+    let authority = StateFixture::new().into_authority();
     let named = serde_json::json!({ "identity": "ab".repeat(32) });
-    assert_eq!(ask(&office, Call::Revoke, &named).await.0, 200);
-    let busy = office.controller.occupy();
-    let mut first = Box::pin(ask(&office, Call::Lift, &named));
-    let mut second = Box::pin(ask(&office, Call::Lift, &named));
+    assert_eq!(ask(&authority, ApiCall::Revoke, &named).await.0, 200);
+    let busy = authority.controller.acquire();
+    let mut first = Box::pin(ask(&authority, ApiCall::Lift, &named));
+    let mut second = Box::pin(ask(&authority, ApiCall::Lift, &named));
     assert!(past_turns(&mut first, 1).is_none());
     assert!(past_turns(&mut second, 1).is_none());
     drop(busy);
@@ -239,22 +253,22 @@ async fn a_change_that_another_one_made_needless_is_refused_and_logged() {
     let not_found = "/problems/not-found".into();
     assert_eq!((status, &answer["type"]), (404, &not_found));
     let expected = ["identity-revoked", "revocation-lifted", "refused"];
-    assert_eq!(office.logged(), expected);
+    assert_eq!(authority.logged_events(), expected);
 }
 
 #[allow(clippy::await_holding_lock)]
 #[tokio::test]
 async fn a_change_that_nobody_waits_for_any_more_keeps_its_turn_and_its_place() {
-    let office = World::new().into_office();
+    let authority = StateFixture::new().into_authority();
     let named = serde_json::json!({ "identity": "ab".repeat(32) });
-    let busy = office.controller.occupy();
-    let mut gone = Box::pin(ask(&office, Call::Revoke, &named));
+    let busy = authority.controller.acquire();
+    let mut gone = Box::pin(ask(&authority, ApiCall::Revoke, &named));
     assert!(past_turns(&mut gone, 1).is_none());
     drop(gone);
-    let changes = &office.issuer.changes;
-    let acme = Party::Customer("acme".parse().unwrap());
+    let changes = &authority.issuer.changes;
+    let acme = RequestParty::Customer("acme".parse().unwrap());
     assert_eq!(places(changes, &acme), MAX_CHANGES as usize / 2 - 1);
-    let next = changes.enter(acme.clone(), 1).unwrap();
+    let next = changes.try_reserve(acme.clone(), 1).unwrap();
     assert!(next.turn().now_or_never().is_none());
     drop(busy);
     drop(next.turn().await);
@@ -263,22 +277,27 @@ async fn a_change_that_nobody_waits_for_any_more_keeps_its_turn_and_its_place() 
     while places(changes, &acme) != MAX_CHANGES as usize / 2 {
         tokio::task::yield_now().await;
     }
-    assert_eq!(office.logged(), ["identity-revoked"]);
+    assert_eq!(authority.logged_events(), ["identity-revoked"]);
 }
 
 /// The order from a signed revocation request.
-fn order(office: &Office, identity: &str) -> Box<Order> {
+fn order(authority: &UnlockedTestAuthority, identity: &str) -> Box<RevocationRequest> {
     let body = serde_json::json!({ "identity": identity }).to_string();
-    let key = &office.customer_key;
-    let call = Call::Revoke;
+    let key = &authority.customer_key;
+    let call = ApiCall::Revoke;
     let now = unix_seconds();
-    let head = signed(&office.names, key, call, body.as_bytes(), now);
-    let arrived = arrived(call, &head, body.as_bytes());
-    let decided = office
-        .vault
-        .with(|keyring| decide(&arrived, &office.names, keyring, &office.issuer.memory));
+    let head = signed_request(&authority.names, key, call, body.as_bytes(), now);
+    let incoming = incoming_request(call, &head, body.as_bytes());
+    let decided = authority.vault.with(|keyring| {
+        decide(
+            &incoming,
+            &authority.names,
+            keyring,
+            &authority.issuer.decision_state,
+        )
+    });
     match decided.unwrap().decision {
-        Decision::Change(order) => order,
+        RequestDecision::ChangeRevocations(order) => order,
         _ => panic!("no order"),
     }
 }
@@ -290,28 +309,37 @@ fn soon() -> Instant {
 
 #[tokio::test]
 async fn an_order_for_which_the_controller_is_not_free_in_time_comes_to_nothing_and_says_so() {
-    let office = World::new().into_office();
-    let order = order(&office, &"ab".repeat(32));
-    let held = office.controller.hold_back(&order).unwrap();
-    let busy = office.controller.occupy();
-    let problem = office.controller.carry_out(&order, soon()).unwrap_err();
+    let authority = StateFixture::new().into_authority();
+    let order = order(&authority, &"ab".repeat(32));
+    let held = authority.controller.block_permits(&order).unwrap();
+    let busy = authority.controller.acquire();
+    let problem = authority
+        .controller
+        .apply_revocation_request(&order, soon())
+        .unwrap_err();
     drop((busy, held));
     assert_eq!(problem.kind(), ProblemType::Overloaded);
     assert_eq!(problem.retry_after(), Some(2));
     assert!(problem.detail().contains("nothing was changed"));
-    assert!(office.logged().is_empty());
-    let nothing = |keyring: &Keyring| keyring.revocations.is_empty();
-    assert!(office.vault.with(nothing).unwrap());
-    office.controller.carry_out(&order, soon()).unwrap();
-    assert_eq!(office.logged(), ["identity-revoked"]);
+    assert!(authority.logged_events().is_empty());
+    let nothing = |keyring: &UnlockedKeyring| keyring.revocations.is_empty();
+    assert!(authority.vault.with(nothing).unwrap());
+    authority
+        .controller
+        .apply_revocation_request(&order, soon())
+        .unwrap();
+    assert_eq!(authority.logged_events(), ["identity-revoked"]);
 }
 
 #[tokio::test]
 async fn an_order_whose_time_is_over_when_the_controller_is_free_is_refused() {
-    let office = World::new().into_office();
-    let mut order = order(&office, &"ab".repeat(32));
-    order.request.expires = unix_seconds() - SKEW_SECONDS - 1;
-    let problem = office.controller.carry_out(&order, soon()).unwrap_err();
+    let authority = StateFixture::new().into_authority();
+    let mut order = order(&authority, &"ab".repeat(32));
+    order.signed.expires = unix_seconds() - SKEW_SECONDS - 1;
+    let problem = authority
+        .controller
+        .apply_revocation_request(&order, soon())
+        .unwrap_err();
     assert_eq!(problem.kind(), ProblemType::Expired);
     assert!(
         problem
@@ -319,36 +347,40 @@ async fn an_order_whose_time_is_over_when_the_controller_is_free_is_refused() {
             .contains("the request's turn did not come until"),
         "{problem}"
     );
-    order.request.expires = unix_seconds();
-    office.controller.carry_out(&order, soon()).unwrap();
-    assert_eq!(office.logged(), ["identity-revoked"]);
+    order.signed.expires = unix_seconds();
+    authority
+        .controller
+        .apply_revocation_request(&order, soon())
+        .unwrap();
+    assert_eq!(authority.logged_events(), ["identity-revoked"]);
 }
 
 #[tokio::test]
 async fn devices_with_tickets_keep_neither_the_servers_of_their_customer_nor_others_out() {
-    use state::Role;
+    use state::SigningKeyRole;
     use wire::api::RecipientHex;
     use wire::signature::Nonce;
-    use wire::ticket::{Confirmation, Grant, SCHEME, Thumbprint, Ticket};
+    use wire::ticket::{ConfirmationClaim, SCHEME, Thumbprint, Ticket, TicketGrant};
 
     use crate::testing::{registration, timestamp};
 
-    let mut world = World::new();
+    let mut fixture = StateFixture::new();
     let acme: CustomerId = "acme".parse().unwrap();
-    let key = wire::keys::SigningKey::generate(wire::keys::Algorithm::Ed25519).unwrap();
-    let new = registration(&key, [Role::Ticket]);
+    let key = wire::keys::SigningKey::generate(wire::keys::SignatureAlgorithm::Ed25519).unwrap();
+    let new = registration(&key, [SigningKeyRole::Ticket]);
     let at = timestamp(crate::testing::NOW);
-    world.change(|state, sealing| state.add_signing_key(sealing, &acme, new, at).unwrap());
-    let office = world.into_office();
+    fixture
+        .change_registry(|state, sealing| state.add_signing_key(sealing, &acme, new, at).unwrap());
+    let authority = fixture.into_authority();
     let ticket = Ticket {
-        audience: office.names.authority_id,
-        confirmation: Confirmation {
+        audience: authority.names.authority_id,
+        confirmation: ConfirmationClaim {
             jkt: Thumbprint::of(&RecipientHex::from_bytes([9; 32])),
         },
         expires: unix_seconds() + 60,
         issuer: "acme".to_owned(),
         id: Nonce::from_random([7; 16]),
-        grant: Grant::ClientShare,
+        grant: TicketGrant::ClientShare,
         subject: "ab".repeat(32).parse().unwrap(),
     };
     let ticket = ticket.sign(&key).unwrap();
@@ -358,78 +390,83 @@ async fn devices_with_tickets_keep_neither_the_servers_of_their_customer_nor_oth
         request.body(()).unwrap().into_parts().0
     };
     assert_eq!(
-        office.issuer.party(Call::ClientShare, &device()),
-        Party::Tickets(acme)
+        authority.issuer.party(ApiCall::ClientShare, &device()),
+        RequestParty::Tickets(acme)
     );
 
     let mut waiting = futures_util::stream::FuturesUnordered::new();
     for _ in 0..MAX_REQUESTS {
-        let answer = office.issuer.answer(Call::ClientShare, device(), endless());
+        let answer = authority
+            .issuer
+            .answer(ApiCall::ClientShare, device(), endless());
         waiting.push(answer);
     }
     while waiting.next().now_or_never().is_some() {}
     let body = serde_json::json!({ "identity": "ab".repeat(32) });
-    assert_eq!(ask(&office, Call::ClientShare, &body).await.0, 200);
+    assert_eq!(ask(&authority, ApiCall::ClientShare, &body).await.0, 200);
     // A request with a bogus ticket goes into the strangers' queue.
     let request = hyper::Request::post("/v1/client-shares").header("authorization", "DTA-Ticket x");
     let stranger = request.body(()).unwrap().into_parts().0;
     assert_eq!(
-        office.issuer.party(Call::ClientShare, &stranger),
-        Party::Stranger
+        authority.issuer.party(ApiCall::ClientShare, &stranger),
+        RequestParty::Unauthenticated
     );
 }
 
 #[test]
 fn an_order_is_refused_if_its_sender_lost_the_right_while_it_waited() {
-    use operator_protocol::operator::Op;
+    use operator_protocol::operator::OperatorOp;
 
-    let office = World::new().into_office();
-    let order = order(&office, &"ab".repeat(32));
+    let authority = StateFixture::new().into_authority();
+    let order = order(&authority, &"ab".repeat(32));
     let name = || "acme".to_owned();
-    let keyid = office.customer_key.verifying_key().keyid();
+    let keyid = authority.customer_key.verifying_key().keyid();
 
     for (op, expected) in [
         (
-            Op::CustomerSuspend { name: name() },
+            OperatorOp::CustomerSuspend { name: name() },
             Some(ProblemType::Suspended),
         ),
-        (Op::CustomerResume { name: name() }, None),
+        (OperatorOp::CustomerResume { name: name() }, None),
         (
-            Op::KeyRevoke {
+            OperatorOp::KeyRevoke {
                 name: name(),
                 keyid,
             },
             Some(ProblemType::UnknownKey),
         ),
-        (Op::Lock {}, Some(ProblemType::Sealed)),
+        (OperatorOp::Lock {}, Some(ProblemType::Sealed)),
     ] {
-        office.controller.perform(op, 0.into()).unwrap();
-        let refusal = office.controller.carry_out(&order, soon()).err();
+        authority.controller.perform(op, 0.into()).unwrap();
+        let refusal = authority
+            .controller
+            .apply_revocation_request(&order, soon())
+            .err();
         assert_eq!(refusal.map(|problem| problem.kind()), expected);
     }
 }
 
 #[tokio::test]
 async fn nothing_is_issued_under_a_hindrance_or_without_a_durable_entry() {
-    let office = World::new().into_office();
+    let authority = StateFixture::new().into_authority();
     let identity = "ab".repeat(32);
     let share = serde_json::json!({ "identity": identity });
     let permits = serde_json::json!({ "identities": [identity], "from": day(0), "days": 1 });
     let statuses = async || {
         [
-            ask(&office, Call::ClientShare, &share).await.0,
-            ask(&office, Call::TimePermits, &permits).await.0,
+            ask(&authority, ApiCall::ClientShare, &share).await.0,
+            ask(&authority, ApiCall::TimePermits, &permits).await.0,
         ]
     };
 
-    office.issuer.status().note_state_displaced(true);
+    authority.issuer.status().record_state_displaced(true);
     assert_eq!(statuses().await, [503; 2]);
-    office.issuer.status().note_state_displaced(false);
+    authority.issuer.status().record_state_displaced(false);
     assert_eq!(statuses().await, [200; 2]);
 
-    let log = Arc::clone(&office.log);
+    let log = Arc::clone(&authority.log);
     let reason = "test".to_owned();
-    tokio::task::spawn_blocking(move || log.append_last(&Event::Stop { reason }))
+    tokio::task::spawn_blocking(move || log.append_last(&AuditEvent::Stop { reason }))
         .await
         .unwrap()
         .unwrap();

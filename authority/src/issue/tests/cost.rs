@@ -4,41 +4,41 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use audit::{Clock, Log, Options, Origin, Reading, Timestamp, VerifierKey};
+use audit::{AuditLog, Clock, ClockReading, LogOptions, LogOrigin, Timestamp, VerifierKey};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use mpin::ProofVersion::{self, V1, V2};
 use serde_json::json;
+use server_support::fast_path::{FastPathMessage, FastPathReader};
 use server_support::http::request_parts;
-use server_support::lane::{Message, Reader};
-use server_support::routes::Call;
+use server_support::routes::ApiCall;
 use test_support::instructions;
 use wire::api::{PREFER_PROOF_V2, PermitDate};
-use wire::keys::{Algorithm, SigningKey};
+use wire::keys::{SignatureAlgorithm, SigningKey};
 use wire::sealed::RecipientKey;
-use wire::signature::{Content, Expected, verify_head};
+use wire::signature::{BodyPresence, VerificationContext, verify_head};
 
-use crate::issue::decide::{Arrived, Decision, Memory, decide};
-use crate::issue::reply::Draft;
-use crate::testing::{NOW, World, signed};
+use crate::issue::decide::{DecisionState, IncomingRequest, RequestDecision, decide};
+use crate::issue::reply::UnsignedReply;
+use crate::testing::{NOW, StateFixture, signed_request};
 
-/// Name, call, identities, and the proof's version. Those with a proof are sealed, too.
-const REQUESTS: [(&str, Call, u8, Option<ProofVersion>); 7] = [
-    ("client-share-proven", Call::ClientShare, 1, Some(V2)),
-    ("client-share-proven-v1", Call::ClientShare, 1, Some(V1)),
-    ("one-permit-proven", Call::TimePermits, 1, Some(V2)),
-    ("ten-permits-proven", Call::TimePermits, 10, Some(V2)),
-    ("client-share", Call::ClientShare, 1, None),
-    ("one-permit", Call::TimePermits, 1, None),
-    ("ten-permits", Call::TimePermits, 10, None),
+/// Name, call, identities, and the proof's version. Replies with a proof are encrypted, too.
+const REQUESTS: [(&str, ApiCall, u8, Option<ProofVersion>); 7] = [
+    ("client-share-proven", ApiCall::ClientShare, 1, Some(V2)),
+    ("client-share-proven-v1", ApiCall::ClientShare, 1, Some(V1)),
+    ("one-permit-proven", ApiCall::TimePermits, 1, Some(V2)),
+    ("ten-permits-proven", ApiCall::TimePermits, 10, Some(V2)),
+    ("client-share", ApiCall::ClientShare, 1, None),
+    ("one-permit", ApiCall::TimePermits, 1, None),
+    ("ten-permits", ApiCall::TimePermits, 10, None),
 ];
 
-/// The proxy's signature check, the lane's encoding, the authority's decision, the signed reply and the log entry.
+/// The proxy's signature check, the fast path's encoding, the authority's decision, the signed reply and the log entry.
 #[test]
 #[ignore = "the guard runs it under valgrind"]
 fn the_requests_that_are_counted() {
-    let (keyring, names, key, directory) = World::new().into_keyring();
-    let memory = Memory::default();
+    let (keyring, names, key, directory) = StateFixture::new().into_keyring();
+    let memory = DecisionState::default();
     let now = NOW;
     let log = new_log(&directory.path().join("audit"));
     let rounds = REQUESTS
@@ -48,7 +48,7 @@ fn the_requests_that_are_counted() {
         let identities = Vec::from_iter((0..count).map(|byte| hex::encode([byte; 32])));
         let today = PermitDate::from_unix_seconds(now).unwrap();
         let mut body = match call {
-            Call::ClientShare => json!({ "identity": identities[0] }),
+            ApiCall::ClientShare => json!({ "identity": identities[0] }),
             _ => json!({ "identities": identities, "from": today, "days": 1 }),
         };
         if proof.is_some() {
@@ -56,43 +56,52 @@ fn the_requests_that_are_counted() {
             body["recipient"] = json!(RecipientKey::derive(&[7; 32]).public());
         }
         let body = Bytes::from(body.to_string());
-        let mut head = signed(&names, &key, call, &body, now);
+        let mut head = signed_request(&names, &key, call, &body, now);
         if proof == Some(V2) {
             let (name, preference) = PREFER_PROOF_V2;
             head.headers.insert(name, preference.parse().unwrap());
         }
-        let expected = Expected {
+        let expected = VerificationContext {
             public_authority: &names.public_authority,
             authority_id_hex: &names.authority_id_hex,
             now_unix: now,
         };
-        let arrived = Arrived {
+        let incoming = IncomingRequest {
             call,
             head: &head,
             body: &body,
             now,
-            moment: Instant::now(),
+            received_at: Instant::now(),
         };
         let known = |_: &str| Some(key.verifying_key().clone());
-        let message = Message {
+        let message = FastPathMessage {
             id: 1,
-            start: call.path().into(),
+            start_line: call.path().into(),
             fields: head.headers.clone(),
             body: body.clone(),
         };
         let (reply, received) = instructions::counted(|| {
-            let verified = verify_head(&request_parts(&head), Content::Present, &expected, known);
+            let verified = verify_head(
+                &request_parts(&head),
+                BodyPresence::Present,
+                &expected,
+                known,
+            );
             verified.unwrap().check_body(&body).unwrap();
             let mut sent = Vec::new();
             message.write(&mut sent);
-            let received = Reader::new(&sent[..]).next().now_or_never().flatten();
-            let issued = match decide(&arrived, &names, &keyring, &memory).decision {
-                Decision::Issue(issued) => issued,
-                Decision::Permits(order) => order.chunk(0, &keyring, now).unwrap(),
+            let received = FastPathReader::new(&sent[..])
+                .next()
+                .now_or_never()
+                .flatten();
+            let issued = match decide(&incoming, &names, &keyring, &memory).decision {
+                RequestDecision::Issue(issued) => issued,
+                RequestDecision::Permits(order) => order.compute_chunk(0, &keyring, now).unwrap(),
                 _ => panic!("nothing was issued"),
             };
             let checkpoint = log.last_checkpoint();
-            let signed = Draft::share(issued).sign(&arrived, &checkpoint, &keyring.response.key);
+            let signed =
+                UnsignedReply::share(issued).sign(&incoming, &checkpoint, &keyring.response.key);
             let (reply, event) = signed.unwrap();
             log.append_blocking(event.unwrap()).unwrap();
             (reply, received)
@@ -101,27 +110,27 @@ fn the_requests_that_are_counted() {
     }
 }
 
-fn new_log(directory: &std::path::Path) -> Log {
-    let key = SigningKey::generate(Algorithm::Ed25519).unwrap();
+fn new_log(directory: &std::path::Path) -> AuditLog {
+    let key = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
     let public = key.verifying_key().as_bytes().try_into().unwrap();
-    let verifier = VerifierKey::ed25519(Origin::of_authority(&[7; 32]), public);
-    let options = Options {
-        clock: Arc::new(Stopped),
+    let verifier = VerifierKey::ed25519(LogOrigin::of_authority(&[7; 32]), public);
+    let options = LogOptions {
+        clock: Arc::new(FrozenClock),
         max_wait: Duration::from_secs(600),
-        ..Options::default()
+        ..LogOptions::default()
     };
-    Log::create(directory, &verifier, options, |text| {
+    AuditLog::create(directory, &verifier, options, |text| {
         key.sign(text).map(Vec::from)
     })
     .unwrap()
 }
 
 /// The log's usual clock reads a page that Valgrind unmaps.
-struct Stopped;
+struct FrozenClock;
 
-impl Clock for Stopped {
-    fn now(&self) -> Reading {
-        Reading {
+impl Clock for FrozenClock {
+    fn now(&self) -> ClockReading {
+        ClockReading {
             wall: Timestamp::from_unix_millis(NOW * 1_000),
             monotonic_millis: 0,
         }
@@ -133,8 +142,10 @@ mod slow {
 
     #[test]
     fn no_request_takes_three_percent_more_instructions_than_recorded() {
-        let counts =
-            instructions::guard("the_requests_that_are_counted", &REQUESTS.map(|one| one.0));
+        let counts = instructions::assert_recorded_counts(
+            "the_requests_that_are_counted",
+            &REQUESTS.map(|one| one.0),
+        );
         // On any processor: a permit hashes once more than a share, not three times more, and proof and seal do not double
         // a share.
         let share = counts["client-share"];

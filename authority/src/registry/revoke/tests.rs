@@ -2,33 +2,36 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
-use crate::testing::{Office, World};
+use crate::testing::{StateFixture, UnlockedTestAuthority};
 
 const IDENTITY: [u8; 32] = [0xab; 32];
 
-fn office() -> (Office, CustomerId) {
-    (World::new().into_office(), "acme".parse().unwrap())
+fn office() -> (UnlockedTestAuthority, CustomerId) {
+    (
+        StateFixture::new().into_authority(),
+        "acme".parse().unwrap(),
+    )
 }
 
 /// A revocation step that is already applied in memory.
-fn applied(office: &Office, acme: &CustomerId) -> RevocationStep {
-    let new = Revocation {
+fn applied(authority: &UnlockedTestAuthority, acme: &CustomerId) -> RevocationStep {
+    let new = RevocationRecord {
         requested: None,
         from: 20_777,
         at: 1,
         points: [[1; 16], [2; 16], [3; 16]],
     };
-    let apply = |keyring: &mut Keyring| {
+    let apply = |keyring: &mut UnlockedKeyring| {
         let step = keyring.revocations.step(acme, IDENTITY, Some(new));
         keyring.revocations.apply(&step);
         step
     };
-    office.vault.change(apply).unwrap()
+    authority.vault.with_mut(apply).unwrap()
 }
 
-fn revoked(office: &Office, acme: &CustomerId) -> bool {
-    let held = |keyring: &Keyring| keyring.revocations.get(acme, &IDENTITY).is_some();
-    office.vault.with(held).unwrap()
+fn revoked(authority: &UnlockedTestAuthority, acme: &CustomerId) -> bool {
+    let held = |keyring: &UnlockedKeyring| keyring.revocations.get(acme, &IDENTITY).is_some();
+    authority.vault.with(held).unwrap()
 }
 
 fn full() -> StateError {
@@ -39,44 +42,50 @@ fn full() -> StateError {
 
 #[test]
 fn a_change_that_the_disk_did_not_take_is_not_served() {
-    let (office, acme) = office();
-    let step = applied(&office, &acme);
-    let mut held = office.controller.occupy();
-    let problem = office.controller.look_again(&mut held, &step, full());
+    let (authority, acme) = office();
+    let step = applied(&authority, &acme);
+    let mut held = authority.controller.acquire();
+    let problem = authority
+        .controller
+        .reread_after_failed_write(&mut held, &step, full());
     assert!(problem.unwrap_err().detail().contains("the disk is full"));
-    assert!(!revoked(&office, &acme));
-    assert!(!held.unread);
+    assert!(!revoked(&authority, &acme));
+    assert!(!held.revocations_stale);
 }
 
 #[test]
 fn a_change_that_the_disk_took_although_it_said_no_is_made_and_the_next_one_can_be() {
-    let (office, acme) = office();
-    let step = applied(&office, &acme);
-    let controller = &office.controller;
-    let mut held = controller.occupy();
+    let (authority, acme) = office();
+    let step = applied(&authority, &acme);
+    let controller = &authority.controller;
+    let mut held = controller.acquire();
     let on_the_disk = |held: &mut ControllerState, step: &RevocationStep| {
-        let key = &held.phase.unlocked().unwrap().key;
+        let key = &held.phase.ensure_unlocked().unwrap().key;
         let made = held.state.change_revocation(key, step);
         made.unwrap().generation
     };
     let generation = on_the_disk(&mut held, &step);
-    let said = controller.look_again(&mut held, &step, full()).unwrap();
-    assert_eq!(said.generation, generation);
-    assert!(revoked(&office, &acme));
+    let message = controller
+        .reread_after_failed_write(&mut held, &step, full())
+        .unwrap();
+    assert_eq!(message.generation, generation);
+    assert!(revoked(&authority, &acme));
 
     // Lifting works the same way: it reaches the disk, and takes effect once it is logged.
-    let lift = |keyring: &Keyring| keyring.revocations.step(&acme, IDENTITY, None);
-    let step = office.vault.with(lift).unwrap();
+    let lift = |keyring: &UnlockedKeyring| keyring.revocations.step(&acme, IDENTITY, None);
+    let step = authority.vault.with(lift).unwrap();
     on_the_disk(&mut held, &step);
-    let said = controller.look_again(&mut held, &step, full()).unwrap();
-    assert_eq!(said.generation, generation + 1);
-    assert!(revoked(&office, &acme));
-    let apply = |keyring: &mut Keyring| keyring.revocations.apply(&step);
-    office.vault.change(apply).unwrap();
-    assert!(!revoked(&office, &acme));
+    let message = controller
+        .reread_after_failed_write(&mut held, &step, full())
+        .unwrap();
+    assert_eq!(message.generation, generation + 1);
+    assert!(revoked(&authority, &acme));
+    let apply = |keyring: &mut UnlockedKeyring| keyring.revocations.apply(&step);
+    authority.vault.with_mut(apply).unwrap();
+    assert!(!revoked(&authority, &acme));
 
     // Memory and disk agree again.
-    let step = applied(&office, &acme);
-    let said = controller.make_durable(&mut held, &step).unwrap();
-    assert_eq!(said.generation, generation + 2);
+    let step = applied(&authority, &acme);
+    let message = controller.persist_revocation(&mut held, &step).unwrap();
+    assert_eq!(message.generation, generation + 2);
 }

@@ -2,18 +2,18 @@
 
 #![allow(clippy::unwrap_used)]
 
-use operator_protocol::plan::PlannedChange;
+use operator_protocol::plan::HsmChangeKind;
 use wire::api::Suite;
-use wire::keys::{Algorithm, SigningKey};
+use wire::keys::{SignatureAlgorithm, SigningKey};
 
 use super::*;
-use crate::testing::{Rig, World, assert_refused, next_week};
+use crate::testing::{AuthorityRig, StateFixture, assert_refused, next_week};
 
 const SPLIT: Hash = Hex([1; 32]);
 const ASKED: Hash = Hex([2; 32]);
 
-fn with_customers() -> Rig {
-    let rig = Rig::unlocked();
+fn with_customers() -> AuthorityRig {
+    let rig = AuthorityRig::unlocked();
     for name in ["acme", "beta"] {
         rig.add_customer(name, Suite::Ro).unwrap();
     }
@@ -21,33 +21,34 @@ fn with_customers() -> Rig {
 }
 
 /// Asks the holders for a split of `acme`, and returns the session's id.
-fn ask(rig: &Rig, session: QuorumSession) -> String {
-    let subject = Subject {
-        purpose: CONSENT,
+fn ask(rig: &AuthorityRig, session: QuorumSession) -> String {
+    let subject = SigningSubject {
+        purpose: SPLIT_CONSENT_PURPOSE,
         hash: ASKED,
         occasion: "session",
         document: "joined split",
     };
-    let signatures = Signatures::new(session, rig.genesis.current().unlock.clone(), subject);
+    let signatures =
+        HolderSigningSession::new(session, rig.genesis.current().unlock.clone(), subject);
     let id = signatures.id();
 
-    let consenting = Consenting {
+    let split_consent = SplitConsentSession {
         customer: "acme".parse().unwrap(),
         split: SPLIT,
         signatures,
     };
-    rig.controller().occupy().change = Some(OpenChange::Split(Box::new(consenting)));
+    rig.controller().acquire().change = Some(OpenChange::Split(Box::new(split_consent)));
     id
 }
 
 fn seen<T>(
     controller: &Controller,
     customer: &str,
-    read: impl FnOnce(&split::ThisMember<'_>) -> T,
+    read: impl FnOnce(&split::LocalMemberState<'_>) -> T,
 ) -> T {
     controller
-        .as_member(
-            &mut controller.occupy(),
+        .decide_as_member(
+            &mut controller.acquire(),
             &customer.parse().unwrap(),
             |_, this| Ok(read(this)),
         )
@@ -57,12 +58,14 @@ fn seen<T>(
 #[test]
 fn consent_to_a_split_needs_m_holders_and_is_for_one_customer() {
     let rig = with_customers();
-    let session = ask(&rig, rig.loose_session(SessionPurpose::Split));
+    let session = ask(&rig, rig.untracked_session(SessionPurpose::Split));
     let consent = |customer| seen(rig.controller(), customer, |this| this.consent);
     let sign = |name: &str, holder: usize, hash: Hash| {
         let mut signature = rig.signature(rig.genesis.current(), holder);
-        signature.signature = rig.holders[holder].signing_key().sign(CONSENT, &hash.0);
-        rig.perform(Op::SplitSign {
+        signature.signature = rig.holders[holder]
+            .signing_key()
+            .sign(SPLIT_CONSENT_PURPOSE, &hash.0);
+        rig.perform(OperatorOp::SplitSign {
             name: name.to_owned(),
             session: session.clone(),
             signature,
@@ -84,7 +87,7 @@ fn consent_to_a_split_needs_m_holders_and_is_for_one_customer() {
     sign("acme", 1, ASKED).unwrap();
     assert_eq!([consent("acme"), consent("beta")], [Some(SPLIT), None]);
 
-    rig.perform(Op::SplitAbort {
+    rig.perform(OperatorOp::SplitAbort {
         name: "acme".to_owned(),
     })
     .unwrap();
@@ -93,31 +96,31 @@ fn consent_to_a_split_needs_m_holders_and_is_for_one_customer() {
 
 #[test]
 fn the_holders_stay_the_same_until_the_session_of_a_split_expires() {
-    let rig = Rig::unlocked();
+    let rig = AuthorityRig::unlocked();
     let key = rig.add_customer("acme", Suite::Ro).unwrap();
-    ask(&rig, rig.loose_session(SessionPurpose::Split));
+    ask(&rig, rig.untracked_session(SessionPurpose::Split));
     assert_refused(
-        rig.perform(rig.reshare_order(&rig.hsm.choice())),
+        rig.perform(rig.open_reshare_op(&rig.hsm.token_choice())),
         "being asked for a split",
     );
 
-    let mut session = rig.loose_session(SessionPurpose::Split);
+    let mut session = rig.untracked_session(SessionPurpose::Split);
     session.expire(next_week());
     ask(&rig, session);
 
     // Any call of the customer ends the expired session before it is decided.
     let call = crate::splits::SplitCall {
         customer: "acme".parse().unwrap(),
-        signed: audit::SignedRequest {
+        signed: audit::SignedRequestFields {
             customer: "acme".to_owned(),
             keyid: key.verifying_key().keyid(),
             nonce: "nonce".to_owned(),
             expires: u64::MAX,
         },
-        wanted: crate::splits::Wanted::Recall(wire::api::KeyVersion::FIRST),
+        kind: crate::splits::SplitCallKind::Recall(wire::api::KeyVersion::FIRST),
     };
-    let _ = rig.controller().take_split_call(&call, next_week());
-    assert!(rig.controller().occupy().change.is_none());
+    let _ = rig.controller().handle_split_call(&call, next_week());
+    assert!(rig.controller().acquire().change.is_none());
 }
 
 #[test]
@@ -128,19 +131,30 @@ fn a_part_needs_a_suite_that_both_the_manifest_and_the_policy_allow() {
     assert_eq!(suites(with_customers().controller()), [Suite::Ro]);
 
     // This policy allows NU, but the manifest does not.
-    assert!(suites(&World::of_suite(mpin::Suite::Nu).into_office().controller).is_empty());
+    assert!(
+        suites(
+            &StateFixture::with_suite(mpin::Suite::Nu)
+                .into_authority()
+                .controller
+        )
+        .is_empty()
+    );
 }
 
 #[test]
 fn a_backup_no_longer_counts_for_a_split_once_a_seal_key_is_destroyed() {
     let rig = with_customers();
-    rig.change_hsms(PlannedChange::Add);
-    let is_backed_up = || seen(rig.controller(), "acme", |this| this.backed_up.is_some());
-    let remove = || rig.change_hsms(PlannedChange::Remove);
+    rig.change_hsms(HsmChangeKind::Add);
+    let is_backed_up = || {
+        seen(rig.controller(), "acme", |this| {
+            this.backup_generation.is_some()
+        })
+    };
+    let remove = || rig.change_hsms(HsmChangeKind::Remove);
     let reshare = || drop(rig.reshare());
 
     for change in [&remove as &dyn Fn(), &reshare] {
-        rig.perform(Op::Backup {}).unwrap();
+        rig.perform(OperatorOp::Backup {}).unwrap();
         assert!(is_backed_up());
         change();
         assert!(!is_backed_up());
@@ -148,24 +162,24 @@ fn a_backup_no_longer_counts_for_a_split_once_a_seal_key_is_destroyed() {
 }
 
 /// An order that has this D-TA deal the key of `acme` to itself and two others.
-fn order_for(this: &split::ThisMember<'_>) -> Order {
+fn order_for(this: &split::LocalMemberState<'_>) -> SplitOrder {
     let member = |number: u8| {
-        let key = SigningKey::generate(Algorithm::Ed25519).unwrap();
-        split::Member {
+        let key = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
+        split::SplitMember {
             authority: AuthorityIdHex::from_bytes([number; 32]),
             customer: "acme".to_owned(),
-            node_keys: vec![split::NodeKey(key.verifying_key().clone())],
+            node_keys: vec![split::MemberNodeKey(key.verifying_key().clone())],
             number,
         }
     };
-    let own = split::Member {
+    let own = split::SplitMember {
         authority: this.authority,
-        node_keys: vec![split::NodeKey(this.node_keys[0].clone())],
+        node_keys: vec![split::MemberNodeKey(this.node_keys[0].clone())],
         ..member(1)
     };
     let key = &this.keys[0];
 
-    Order {
+    SplitOrder {
         id: Hex([7; 16]),
         created: this.now,
         expires: this.now + 3_600,
@@ -173,7 +187,7 @@ fn order_for(this: &split::ThisMember<'_>) -> Order {
         threshold: 2,
         commitment: key.commitment,
         members: vec![own, member(2), member(3)],
-        dealers: vec![split::Dealer {
+        dealers: vec![split::SplitDealer {
             authority: this.authority,
             key: key.version,
             commitment: key.commitment,
@@ -187,23 +201,23 @@ fn the_holders_are_asked_anew_for_another_order_or_other_names() {
     let rig = with_customers();
     let controller = rig.controller();
     let acme = "acme".parse().unwrap();
-    let join = |order: &Order, called: &str| {
+    let join = |order: &SplitOrder, called: &str| {
         let offer = serde_json::from_value(serde_json::json!({ "order": order })).unwrap();
         controller
-            .as_member(&mut controller.occupy(), &acme, |pending, this| {
+            .decide_as_member(&mut controller.acquire(), &acme, |pending, this| {
                 pending.answer(this, &offer)
             })
             .unwrap();
 
-        let party = |member: &split::Member| {
-            vec![Vouched {
+        let party = |member: &split::SplitMember| {
+            vec![AttestedMember {
                 name: format!("{called}-{}", member.number),
                 authority: member.authority,
                 node_keys: member.node_keys.clone(),
             }]
         };
         let parties = order.members.iter().map(party).collect();
-        let joined = rig.perform(Op::SplitJoin {
+        let joined = rig.perform(OperatorOp::SplitJoin {
             name: "acme".to_owned(),
             split: order.hash(),
             parties,
@@ -211,8 +225,8 @@ fn the_holders_are_asked_anew_for_another_order_or_other_names() {
         });
         joined.map(|_| {
             controller
-                .occupy()
-                .consenting(&acme)
+                .acquire()
+                .consent_session(&acme)
                 .unwrap()
                 .signatures
                 .id()
@@ -222,7 +236,7 @@ fn the_holders_are_asked_anew_for_another_order_or_other_names() {
 
     rig.sign_reshare();
     assert_refused(join(&order, "east"), "a reshare is already open");
-    rig.perform(Op::ReshareAbort {}).unwrap();
+    rig.perform(OperatorOp::ReshareAbort {}).unwrap();
 
     let session = join(&order, "east").unwrap();
     assert_eq!(join(&order, "east").unwrap(), session);
@@ -233,6 +247,6 @@ fn the_holders_are_asked_anew_for_another_order_or_other_names() {
         renamed
     );
 
-    rig.perform(Op::Lock {}).unwrap();
-    assert!(controller.occupy().splits.is_empty());
+    rig.perform(OperatorOp::Lock {}).unwrap();
+    assert!(controller.acquire().splits.is_empty());
 }

@@ -5,22 +5,22 @@
 use base::Hex;
 
 use super::*;
-use crate::testing::{Flaw, Rig, assert_refused};
+use crate::testing::{AuthorityRig, TokenFlaw, assert_refused};
 
 #[test]
 fn a_round_is_answered_only_once_a_checkpoint_covers_the_log() {
-    let rig = Rig::sealed();
+    let rig = AuthorityRig::sealed();
     let answer = || {
-        let says = Says::Opening(split::Opening { key: Hex([9; 32]) });
-        rig.controller().sign_split_answer(Unsigned {
+        let says = UnsignedMemberAnswer::Opening(split::OpeningMessage { key: Hex([9; 32]) });
+        rig.controller().sign_split_answer(UnsignedSplitAnswer {
             split: Hex([7; 32]),
-            says,
+            content: says,
             recalled: None,
         })
     };
 
     assert_refused(
-        rig.with_flaw(&rig.hsm, Flaw::MissignsCheckpoints, answer),
+        rig.with_flaw(&rig.hsm, TokenFlaw::MissignsCheckpoints, answer),
         "cannot be signed at the moment",
     );
     answer().unwrap();

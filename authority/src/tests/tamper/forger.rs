@@ -7,10 +7,10 @@ use base::time::unix_seconds;
 use rusqlite::Connection;
 use serde_json::{Value, json};
 
-use super::site::{Site, replace, today};
+use super::instance::{InstanceWithHistory, replace, today};
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Deed {
+pub(super) enum Tampering {
     PutBack,
     Cut,
     Doubled,
@@ -18,16 +18,16 @@ pub(super) enum Deed {
     MadeUp,
 }
 
-pub(super) const DEEDS: [Deed; 5] = [
-    Deed::PutBack,
-    Deed::Cut,
-    Deed::Doubled,
-    Deed::Swapped,
-    Deed::MadeUp,
+pub(super) const TAMPERINGS: [Tampering; 5] = [
+    Tampering::PutBack,
+    Tampering::Cut,
+    Tampering::Doubled,
+    Tampering::Swapped,
+    Tampering::MadeUp,
 ];
 
 /// Files and directories, relative to the disk. The empty path means state and anchor together.
-pub(super) const PLACES: [&str; 19] = [
+pub(super) const TARGET_PATHS: [&str; 19] = [
     "",
     "anchor",
     "state",
@@ -50,24 +50,24 @@ pub(super) const PLACES: [&str; 19] = [
 ];
 const JOURNAL: &str = "state/audit/journal";
 
-pub(super) struct Forger<'a> {
-    site: &'a Site,
+pub(super) struct DiskForger<'a> {
+    instance: &'a InstanceWithHistory,
     random: u64,
     /// The tampering so far, for the message of a failing test.
     pub(super) done: Vec<String>,
 }
 
-impl<'a> Forger<'a> {
-    pub(super) fn new(site: &'a Site, seed: u64) -> Self {
+impl<'a> DiskForger<'a> {
+    pub(super) fn new(instance: &'a InstanceWithHistory, seed: u64) -> Self {
         Self {
-            site,
+            instance,
             random: seed,
             done: Vec::new(),
         }
     }
 
     /// A number below `end`, from Knuth's 64-bit linear congruential generator.
-    pub(super) fn below(&mut self, end: usize) -> usize {
+    pub(super) fn random_below(&mut self, end: usize) -> usize {
         self.random = self
             .random
             .wrapping_mul(6_364_136_223_846_793_005)
@@ -76,39 +76,43 @@ impl<'a> Forger<'a> {
     }
 
     pub(super) fn pick<T: Clone>(&mut self, all: &[T]) -> T {
-        all[self.below(all.len())].clone()
+        all[self.random_below(all.len())].clone()
     }
 
     fn older(&mut self) -> PathBuf {
-        self.pick(self.site.copies.split_last().unwrap().1)
+        self.pick(self.instance.copies.split_last().unwrap().1)
     }
 
-    /// Applies `deed` to `place`, or to one file in it.
-    pub(super) fn file(&mut self, place: &str, deed: Deed) {
-        self.done.push(format!("{deed:?} {place:?}"));
-        let path = self.site.disk().join(place);
+    /// Applies `tampering` to `location`, or to one file in it.
+    pub(super) fn tamper_with_file(&mut self, location: &str, tampering: Tampering) {
+        self.done.push(format!("{tampering:?} {location:?}"));
+        let path = self.instance.disk().join(location);
         let file = self.pick(&files(&path));
         let mut bytes = fs::read(&file).unwrap_or_default();
-        let at = self.below(bytes.len());
-        match deed {
-            Deed::PutBack => return replace(&self.older().join(place), &path),
-            Deed::Cut if path.is_dir() => return drop(fs::remove_file(file)),
-            Deed::Cut => bytes.truncate(at),
-            Deed::Doubled => bytes.extend_from_within(at..),
-            Deed::Swapped => {
-                bytes = fs::read(self.pick(&files(&self.site.disk()))).unwrap_or_default()
+        let at = self.random_below(bytes.len());
+        match tampering {
+            Tampering::PutBack => return replace(&self.older().join(location), &path),
+            Tampering::Cut if path.is_dir() => return drop(fs::remove_file(file)),
+            Tampering::Cut => bytes.truncate(at),
+            Tampering::Doubled => bytes.extend_from_within(at..),
+            Tampering::Swapped => {
+                bytes = fs::read(self.pick(&files(&self.instance.disk()))).unwrap_or_default()
             }
-            Deed::MadeUp if bytes.is_empty() => bytes = b"made up".to_vec(),
-            Deed::MadeUp => bytes[at] ^= 1 << self.below(8),
+            Tampering::MadeUp if bytes.is_empty() => bytes = b"made up".to_vec(),
+            Tampering::MadeUp => bytes[at] ^= 1 << self.random_below(8),
         }
         // An earlier deed may have removed the file's directory.
         let _ = fs::write(file, bytes);
     }
 
-    /// Applies `deed` to a table's rows. Fails if an earlier deed destroyed the database.
-    pub(super) fn table(&mut self, table: &str, deed: Deed) -> rusqlite::Result<()> {
-        self.done.push(format!("{deed:?} table {table}"));
-        let db = Connection::open(self.site.disk().join("state/state.db"))?;
+    /// Applies `tampering` to a table's rows. Fails if an earlier deed destroyed the database.
+    pub(super) fn tamper_with_table(
+        &mut self,
+        table: &str,
+        tampering: Tampering,
+    ) -> rusqlite::Result<()> {
+        self.done.push(format!("{tampering:?} table {table}"));
+        let db = Connection::open(self.instance.disk().join("state/state.db"))?;
         let older = self.older().join("state/state.db");
         db.execute("ATTACH ?1 AS older", [older.to_str()])?;
         let columns = texts(
@@ -129,28 +133,28 @@ impl<'a> Forger<'a> {
         let made_up = made_up.collect::<Vec<_>>().join(", ");
         let first = format!("(SELECT min({key}) FROM {table})");
         let last = format!("(SELECT max({key}) FROM {table})");
-        let sql = match deed {
-            Deed::PutBack => {
+        let sql = match tampering {
+            Tampering::PutBack => {
                 format!("DELETE FROM {table}; INSERT INTO {table} SELECT * FROM older.{table}")
             }
-            Deed::Cut => format!("DELETE FROM {table} WHERE {key} = {last}"),
-            Deed::Doubled => {
+            Tampering::Cut => format!("DELETE FROM {table} WHERE {key} = {last}"),
+            Tampering::Doubled => {
                 format!("INSERT OR REPLACE INTO {table} SELECT {key} || '2', {rest} FROM {table}")
             }
-            Deed::Swapped if table == "revocation" => {
+            Tampering::Swapped if table == "revocation" => {
                 "UPDATE revocation SET key = replace(key, 'active', 'limited')".to_owned()
             }
-            Deed::Swapped => format!(
+            Tampering::Swapped => format!(
                 "UPDATE {table} SET ({rest}) = (SELECT {rest} FROM {table} WHERE {key} = {first}) WHERE {key} = {last}"
             ),
-            Deed::MadeUp => format!("INSERT OR REPLACE INTO {table} VALUES ({made_up})"),
+            Tampering::MadeUp => format!("INSERT OR REPLACE INTO {table} VALUES ({made_up})"),
         };
         db.execute_batch(&format!("PRAGMA ignore_check_constraints = ON; {sql}"))
     }
 
     /// Appends an entry with a valid checksum, index and time. It names the registry that is on the disk now.
     pub(super) fn append(&mut self, event: &Value) {
-        let path = self.site.disk().join(JOURNAL);
+        let path = self.instance.disk().join(JOURNAL);
         let mut journal = fs::read(&path).unwrap_or_default();
         let Some(last) = entries(&journal).pop() else {
             return;
@@ -175,7 +179,7 @@ impl<'a> Forger<'a> {
     }
 
     fn registry(&self) -> rusqlite::Result<(i64, String)> {
-        let db = Connection::open(self.site.disk().join("state/state.db"))?;
+        let db = Connection::open(self.instance.disk().join("state/state.db"))?;
         db.query_row(
             "SELECT generation, lower(hex(mac)) FROM registry",
             [],
@@ -184,14 +188,14 @@ impl<'a> Forger<'a> {
     }
 }
 
-pub(super) fn tables(site: &Site) -> Vec<String> {
-    let db = Connection::open(site.copies[0].join("state/state.db")).unwrap();
+pub(super) fn tables(instance: &InstanceWithHistory) -> Vec<String> {
+    let db = Connection::open(instance.copies[0].join("state/state.db")).unwrap();
     texts(&db, "SELECT name FROM sqlite_schema WHERE type = 'table'").unwrap()
 }
 
 /// An entry of every kind, taken from the D-TA's log or else from the pinned vectors, plus some crafted for this D-TA.
-pub(super) fn events(site: &Site) -> Vec<Value> {
-    let journals = files(site.copies.last().unwrap())
+pub(super) fn events(instance: &InstanceWithHistory) -> Vec<Value> {
+    let journals = files(instance.copies.last().unwrap())
         .into_iter()
         .filter(|path| path.ends_with("journal"));
     let mut events: Vec<_> = journals
@@ -211,14 +215,14 @@ pub(super) fn events(site: &Site) -> Vec<Value> {
     }
     events.sort_by_key(|event| event["event"].to_string());
     events.dedup_by_key(|event| event["event"].clone());
-    assert_eq!(events.len(), audit::Event::NAMES.len());
-    let permits = |from: &str| json!({ "customer": "active", "identities": [site.known["tag"]], "from": from });
+    assert_eq!(events.len(), audit::AuditEvent::NAMES.len());
+    let permits = |from: &str| json!({ "customer": "active", "identities": [instance.known["tag"]], "from": from });
     for (name, fields) in [
         ("time-permits", permits("2099-12-31")),
         ("time-permits", permits(&today().to_string())),
         (
             "drill",
-            json!({ "set": site.known["set"], "outcome": "good", "held": unix_seconds() }),
+            json!({ "set": instance.known["set"], "outcome": "good", "held": unix_seconds() }),
         ),
         ("identity-revoked", json!({ "event": "revocation-lifted" })),
         ("start", json!({ "unsigned": 0 })),

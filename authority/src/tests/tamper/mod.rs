@@ -2,20 +2,20 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::disallowed_methods)]
 
 mod forger;
-mod site;
+mod instance;
 
-use self::forger::{DEEDS, Deed, Forger, PLACES, events, tables};
-use self::site::{Grants, Site};
+use self::forger::{DiskForger, TAMPERINGS, TARGET_PATHS, Tampering, events, tables};
+use self::instance::{Grants, InstanceWithHistory};
 
-struct Trial {
-    site: Site,
+struct TamperTrial {
+    instance: InstanceWithHistory,
     granted: Grants,
 }
 
-impl Trial {
+impl TamperTrial {
     fn new(killed: bool) -> Self {
-        let site = Site::with_history(killed);
-        let granted = site.grants().unwrap();
+        let instance = InstanceWithHistory::with_history(killed);
+        let granted = instance.grants().unwrap();
         let expected = [
             "active gets the share \"",
             "limited gets a permit",
@@ -29,16 +29,16 @@ impl Trial {
                 .all(|(grant, begin)| grant.starts_with(begin)),
             "{granted:#?}"
         );
-        Self { site, granted }
+        Self { instance, granted }
     }
 
     /// Panics if the D-TA grants more after `forge`. Returns its refusal, if it refuses.
-    fn after(&self, seed: u64, forge: impl FnOnce(&mut Forger<'_>)) -> Option<String> {
-        self.site.reset();
-        let mut forger = Forger::new(&self.site, seed);
+    fn after(&self, seed: u64, forge: impl FnOnce(&mut DiskForger<'_>)) -> Option<String> {
+        self.instance.reset();
+        let mut forger = DiskForger::new(&self.instance, seed);
         forge(&mut forger);
         println!("seed {seed}: {:?}", forger.done);
-        let outcome = self.site.grants();
+        let outcome = self.instance.grants();
         if let Ok(grants) = &outcome {
             let more: Vec<_> = grants.difference(&self.granted).collect();
             assert!(more.is_empty(), "{more:#?} after {:#?}", forger.done);
@@ -49,7 +49,12 @@ impl Trial {
 
 #[test]
 fn a_new_domain_set_owes_a_drill_at_once() {
-    let status = Site::found().unlocked().unwrap().issuer.status().report();
+    let status = InstanceWithHistory::initialise()
+        .unlocked()
+        .unwrap()
+        .issuer
+        .status()
+        .report();
     let drills = status
         .drills
         .iter()
@@ -65,33 +70,37 @@ mod slow {
 
     #[test]
     fn no_file_gives_anything_when_put_back_cut_doubled_swapped_or_made_up() {
-        let trial = Trial::new(false);
-        for (seed, place) in (0..).zip(PLACES) {
-            for deed in DEEDS {
-                trial.after(seed, |forger| forger.file(place, deed));
+        let trial = TamperTrial::new(false);
+        for (seed, reservation) in (0..).zip(TARGET_PATHS) {
+            for tampering in TAMPERINGS {
+                trial.after(seed, |forger| {
+                    forger.tamper_with_file(reservation, tampering)
+                });
             }
         }
     }
 
     #[test]
     fn no_table_gives_anything_when_put_back_cut_doubled_swapped_or_made_up() {
-        let trial = Trial::new(false);
-        for (seed, table) in (0..).zip(tables(&trial.site)) {
-            for deed in DEEDS {
-                trial.after(seed, |forger| forger.table(&table, deed).unwrap());
+        let trial = TamperTrial::new(false);
+        for (seed, table) in (0..).zip(tables(&trial.instance)) {
+            for tampering in TAMPERINGS {
+                trial.after(seed, |forger| {
+                    forger.tamper_with_table(&table, tampering).unwrap()
+                });
             }
         }
     }
 
     #[test]
     fn no_unsigned_entry_gives_anything_or_lets_an_older_registry_in() {
-        let trial = Trial::new(true);
-        for event in events(&trial.site) {
+        let trial = TamperTrial::new(true);
+        for event in events(&trial.instance) {
             let refusal = trial.after(0, |forger| forger.append(&event));
             let is_out_of_place = event["event"] == "shard-opened" || event["event"] == "restored";
             assert_eq!(refusal.is_some(), is_out_of_place, "{event}: {refusal:?}");
             let refusal = trial.after(0, |forger| {
-                forger.file("state/state.db", Deed::PutBack);
+                forger.tamper_with_file("state/state.db", Tampering::PutBack);
                 forger.append(&event);
             });
             assert!(refusal.is_some(), "{event}");
@@ -107,23 +116,23 @@ mod slow {
         };
         let mut refused = 0;
         for killed in [false, true] {
-            let trial = Trial::new(killed);
-            let tables = tables(&trial.site);
-            let events = events(&trial.site);
+            let trial = TamperTrial::new(killed);
+            let tables = tables(&trial.instance);
+            let events = events(&trial.instance);
             let start = events
                 .iter()
                 .find(|event| event["event"] == "start")
                 .unwrap();
-            let forge = |forger: &mut Forger<'_>| {
-                for _ in 0..=forger.below(4) {
-                    let deed = forger.pick(&DEEDS);
-                    let place = forger.pick(&PLACES);
+            let forge = |forger: &mut DiskForger<'_>| {
+                for _ in 0..=forger.random_below(4) {
+                    let tampering = forger.pick(&TAMPERINGS);
+                    let reservation = forger.pick(&TARGET_PATHS);
                     let table = forger.pick(&tables);
                     let event = forger.pick(&events);
-                    match forger.below(5) {
-                        0 => forger.file(place, deed),
-                        1 => forger.file(place, Deed::PutBack),
-                        2 => drop(forger.table(&table, deed)),
+                    match forger.random_below(5) {
+                        0 => forger.tamper_with_file(reservation, tampering),
+                        1 => forger.tamper_with_file(reservation, Tampering::PutBack),
+                        2 => drop(forger.tamper_with_table(&table, tampering)),
                         3 => forger.append(&event),
                         _ => {
                             forger.append(start);

@@ -3,56 +3,58 @@
 use operator_protocol::plan::PlannedHolder;
 use operator_protocol::transcript::StepRecord;
 use quorum::Timestamp;
-use test_ceremony::refusal::{assert_refused, other, other_hash, stranger};
+use test_ceremony::refusal::{assert_refused, other_hash, other_name, unknown_holder};
 
 use super::*;
-use crate::terminal::{Echo, Turn};
-use crate::testing::{Dealt, hardware_recipient};
+use crate::terminal::{EchoTarget, HolderTurn};
+use crate::testing::{DtaWithHolders, hardware_recipient};
 
 /// A prompter that takes every copy as a file, and knows which copies were ordered otherwise.
 #[derive(Default)]
-struct Script {
-    pins: Vec<CopyName>,
-    papers: Vec<CopyName>,
+struct FileCopyPrompter {
+    pins: Vec<ShareCopyId>,
+    papers: Vec<ShareCopyId>,
 }
 
-impl Prompter for Script {
+impl CeremonyPrompter for FileCopyPrompter {
     fn now(&self) -> Timestamp {
         "2026-11-20T18:48:00Z".parse().unwrap()
     }
 
     fn report(&mut self, _: &StepRecord, _: u32) {}
 
-    fn call(&mut self, _: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
-        Err(PrompterError::Later)
+    fn call_holder(&mut self, _: HolderSlot<'_>) -> Result<HolderSecrets, PrompterError> {
+        Err(PrompterError::Postponed)
     }
 
-    fn turn(&mut self) -> Turn {
-        Turn::Scripted(Echo::Nowhere)
+    fn turn(&mut self) -> HolderTurn {
+        HolderTurn::Scripted(EchoTarget::Nowhere)
     }
 
-    fn thank(&mut self, _: Seat<'_>, _: &[PathBuf]) {}
+    fn finish_turn(&mut self, _: HolderSlot<'_>, _: &[PathBuf]) {}
 
-    fn pins_given(&self) -> Vec<CopyName> {
+    fn copies_with_pins(&self) -> Vec<ShareCopyId> {
         self.pins.clone()
     }
 
-    fn papers_ordered(&self) -> &[CopyName] {
+    fn paper_copies(&self) -> &[ShareCopyId] {
         &self.papers
     }
 }
 
-fn plan_of(dealt: &Dealt) -> SetPlan {
+fn plan_of(dealt: &DtaWithHolders) -> HolderSetPlan {
     let holders = dealt.holders.iter();
-    SetPlan {
+    HolderSetPlan {
         threshold: dealt.chain.current().unlock.threshold(),
-        holders: holders.map(|key| PlannedHolder::of(key.public())).collect(),
+        holders: holders
+            .map(|key| PlannedHolder::from_public(key.public()))
+            .collect(),
         copies: 1,
     }
 }
 
-fn first_seat(plan: &SetPlan) -> Seat<'_> {
-    Seat {
+fn first_seat(plan: &HolderSetPlan) -> HolderSlot<'_> {
+    HolderSlot {
         set: SetKind::Admin,
         index: ShareIndex::new(1).unwrap(),
         threshold: plan.threshold,
@@ -61,20 +63,24 @@ fn first_seat(plan: &SetPlan) -> Seat<'_> {
 }
 
 /// Deals `share` as the first of the set in `dealt`, to whoever has `key`. Also returns the number of confirmations.
-fn hand_over_first(dealt: &Dealt, share: Share, key: &HolderSecrets) -> (Result, usize) {
+fn hand_over_first(
+    dealt: &DtaWithHolders,
+    share: HolderShare,
+    key: &HolderSecrets,
+) -> (Result, usize) {
     let directory = tempfile::tempdir().unwrap();
     let plan = plan_of(dealt);
-    let name: Name = other();
+    let name: Name = other_name();
     let authority = dealt.chain.authority_id();
     let set = &dealt.chain.current().unlock;
-    let mut prompter = Script::default();
+    let mut prompter = FileCopyPrompter::default();
 
-    let renewal = Renewal {
+    let renewal = AdminRenewal {
         authority: &name,
         resets_user_pin: false,
         current: set,
         record: AdminRecord {
-            v: Version1,
+            v: FormatVersion1,
             authority,
             predecessor: other_hash(),
             set: set.clone(),
@@ -85,26 +91,26 @@ fn hand_over_first(dealt: &Dealt, share: Share, key: &HolderSecrets) -> (Result,
         left_behind: &[],
         plan: None,
     };
-    let mut deal = Deal {
+    let mut deal = AdminSetDeal {
         authority: &name,
         plan: &plan,
         out_dir: directory.path(),
-        seats: vec![(first_seat(&plan), share)],
-        collector: Collector::for_set(authority, (SetKind::Admin, set), []),
+        slots: vec![(first_seat(&plan), share)],
+        collector: ShareCollector::for_set(authority, (SetKind::Admin, set), []),
         signatures: Vec::new(),
         confirmations: BTreeMap::new(),
     };
 
-    let agreed = Agreed::assumed(key, &renewal);
+    let agreed = HolderAgreement::assumed(key, &renewal);
     let outcome = deal.hand_over(&mut prompter, &agreed, &mut Vec::new());
     (outcome, deal.confirmations.len())
 }
 
 #[test]
 fn a_holder_confirms_only_an_own_share_that_verifies_when_it_is_read_back() {
-    let dealt = Dealt::new(2, 2);
+    let dealt = DtaWithHolders::new(2, 2);
     let key = &dealt.holders[0];
-    let genuine = || Share::decode(&dealt.shares[0].encode()).unwrap();
+    let genuine = || HolderShare::decode(&dealt.shares[0].encode()).unwrap();
 
     let (outcome, confirmations) = hand_over_first(&dealt, genuine(), key);
     outcome.unwrap();
@@ -112,38 +118,38 @@ fn a_holder_confirms_only_an_own_share_that_verifies_when_it_is_read_back() {
 
     // This share reads back as it was written, so only the set's commitments show that its value is wrong.
     let mut wrong = genuine();
-    wrong.value = Dealt::new(2, 2).shares.remove(0).value;
+    wrong.value = DtaWithHolders::new(2, 2).shares.remove(0).value;
     let (outcome, confirmations) = hand_over_first(&dealt, wrong, key);
     assert_refused(outcome, "share 1 was read back and differs");
     assert_eq!(confirmations, 0);
 
-    let (outcome, _) = hand_over_first(&dealt, genuine(), &stranger());
+    let (outcome, _) = hand_over_first(&dealt, genuine(), &unknown_holder());
     assert_refused(outcome, "cannot sign the record");
 }
 
 #[test]
 fn a_pin_or_a_page_is_refused_for_a_copy_that_cannot_have_it() {
-    let mut plan = plan_of(&Dealt::new(2, 2));
+    let mut plan = plan_of(&DtaWithHolders::new(2, 2));
     let planned = first_seat(&plan).copy(1);
-    let with_pin = |copy: &CopyName| Script {
+    let with_pin = |copy: &ShareCopyId| FileCopyPrompter {
         pins: vec![copy.clone()],
-        ..Script::default()
+        ..FileCopyPrompter::default()
     };
-    let on_paper = |copy: &CopyName| Script {
+    let on_paper = |copy: &ShareCopyId| FileCopyPrompter {
         papers: vec![copy.clone()],
-        ..Script::default()
+        ..FileCopyPrompter::default()
     };
-    refuse_stray_copies(&with_pin(&planned), &plan).unwrap();
-    refuse_stray_copies(&on_paper(&planned), &plan).unwrap();
+    ensure_copies_planned(&with_pin(&planned), &plan).unwrap();
+    ensure_copies_planned(&on_paper(&planned), &plan).unwrap();
 
-    let of_a_stranger = CopyName {
-        holder: other(),
+    let of_a_stranger = ShareCopyId {
+        holder: other_name(),
         ..planned.clone()
     };
     for stray in [first_seat(&plan).copy(2), of_a_stranger] {
-        let outcome = refuse_stray_copies(&with_pin(&stray), &plan);
+        let outcome = ensure_copies_planned(&with_pin(&stray), &plan);
         assert_refused(outcome, "a PIN was given*has no such copy");
-        let outcome = refuse_stray_copies(&on_paper(&stray), &plan);
+        let outcome = ensure_copies_planned(&on_paper(&stray), &plan);
         assert_refused(outcome, "*on paper, but the new set has no such copy");
     }
 
@@ -151,5 +157,8 @@ fn a_pin_or_a_page_is_refused_for_a_copy_that_cannot_have_it() {
     check_hardware_keys(&on_paper(&planned), &plan).unwrap();
     plan.holders[0].recipient = hardware_recipient();
     let error = check_hardware_keys(&on_paper(&planned), &plan).unwrap_err();
-    assert_eq!(error.to_string(), PaperError::PluginRecipient.to_string());
+    assert_eq!(
+        error.to_string(),
+        PaperShareError::PluginRecipient.to_string()
+    );
 }

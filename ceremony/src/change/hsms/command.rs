@@ -3,61 +3,61 @@
 
 use std::path::{Path, PathBuf};
 
-use base::{Error, Exit, Result};
-use cli_support::console::print_wrapped;
+use base::{Error, ExitKind, Result};
+use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
-use cli_support::socket::SocketArgs;
-use operator_protocol::armour::Armoured;
-use operator_protocol::change::ChangeRequest;
-use operator_protocol::change::hsms::{HsmAnswer, HsmTranscript, SignedHsmTranscript};
-use operator_protocol::operator::{HsmListReply, HsmProgress, Op};
-use operator_protocol::plan::{HsmPlan, PlannedChange};
+use cli_support::terminal_io::print_wrapped;
+use operator_protocol::armour::ArmourKind;
+use operator_protocol::change::ManifestChangeRequest;
+use operator_protocol::change::hsms::{HsmChangeAnswer, HsmTranscript, SignedHsmTranscript};
+use operator_protocol::operator::{HsmChangeProgress, HsmListReply, OperatorOp};
+use operator_protocol::plan::{HsmChangeKind, HsmChangePlan};
 use quorum::{Holder, ManifestChain};
 
 use super::outputs::{commit, finish};
-use super::{HsmPapers, verify_hsms};
-use crate::change::board::{header, roster, spoke};
-use crate::change::driver::{self, Change, ModeArgs, Open, Operations};
-use crate::change::outputs::PaperKind;
-use crate::cli::copy_args::ForCopies;
+use super::{HsmChangeDocuments, verify_hsm_change};
+use crate::change::driver::{self, ChangeCeremony, ChangeInProgress, ChangeOperations, ModeArgs};
+use crate::change::outputs::ChangeDocumentSet;
+use crate::change::progress_display::{has_answered, header, roster};
 use crate::cli::hsm_check;
 use crate::cli::plan_file::{PlanFile, read_approvals};
-use crate::cli::share_args::Given;
-use crate::unlock::answering::{Answering, Outbox};
+use crate::cli::share_args::HolderFiles;
+use crate::cli::share_copy_args::ShareCopyFlags;
+use crate::unlock::holder_answer::{AnswerOutput, HolderAnswerOptions};
 
 /// `dta hsm ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum HsmCommand {
-    Check(hsm_check::CheckArgs),
+    Check(hsm_check::HsmCheckArgs),
     /// List the D-TA's HSMs, and show which one is in use.
-    List(ListArgs),
+    List(HsmListArgs),
     /// Print a plan for adding or removing an HSM.
-    Plan(super::plan::PlanArgs),
+    Plan(super::plan::HsmPlanArgs),
     /// Add another HSM that can unlock the D-TA.
-    Add(AddArgs),
+    Add(HsmAddArgs),
     /// Remove an HSM from the D-TA, and destroy its keys if it is reachable.
-    Remove(RemoveArgs),
+    Remove(HsmRemoveArgs),
     /// Declare that a removed HSM is gone for good, and stop waiting to destroy its keys.
-    Gone(super::gone::GoneArgs),
+    Gone(super::declare_gone::DeclareHsmGoneArgs),
     /// Abort a change that is waiting for its holders.
     #[command(hide = true)]
-    Abort(AbortArgs),
+    Abort(HsmAbortArgs),
 }
 
 /// List the D-TA's HSMs, and show which one is in use.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta hsm list")]
-pub struct ListArgs {
+pub struct HsmListArgs {
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
 /// Abort a change that is waiting for its holders.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta hsm abort")]
-pub struct AbortArgs {
+pub struct HsmAbortArgs {
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
 /// Add another HSM that can unlock the D-TA.
@@ -79,9 +79,9 @@ pub struct AbortArgs {
  \n\
  `dta hsm plan --add --hsm-socket /run/dta/hsm2.sock` writes the plan."
 )]
-pub struct AddArgs {
+pub struct HsmAddArgs {
     #[command(flatten)]
-    change: ChangeArgs,
+    change: HsmChangeArgs,
 }
 
 /// Remove an HSM from the D-TA, and destroy its keys if it is reachable.
@@ -99,16 +99,16 @@ pub struct AddArgs {
  \n\
  `dta hsm plan --remove SERIAL` writes the plan."
 )]
-pub struct RemoveArgs {
+pub struct HsmRemoveArgs {
     #[command(flatten)]
-    change: ChangeArgs,
+    change: HsmChangeArgs,
     /// Destroy the keys left on HSMs that were unreachable when they were removed, on each one that is reachable now.
     #[arg(long, conflicts_with_all = ["ModeArgs", "plan"])]
     finish: bool,
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct ChangeArgs {
+pub(crate) struct HsmChangeArgs {
     /// The plan.
     plan: Option<PathBuf>,
     #[command(flatten)]
@@ -136,7 +136,7 @@ pub(crate) struct ChangeArgs {
     #[arg(long = "passphrase-file", value_name = "FILE")]
     pub(crate) passphrase_files: Vec<PathBuf>,
     #[command(flatten)]
-    pub(crate) socket: SocketArgs,
+    pub(crate) socket: OperatorSocketArgs,
 }
 
 /// Runs `dta hsm ...`
@@ -145,61 +145,66 @@ pub fn run_hsm(command: HsmCommand) -> Result {
         HsmCommand::Check(args) => hsm_check::run(&args),
         HsmCommand::List(args) => list(&args),
         HsmCommand::Plan(args) => super::plan::run(&args),
-        HsmCommand::Add(args) => change(&args.change, PlannedChange::Add),
+        HsmCommand::Add(args) => run_change(&args.change, HsmChangeKind::Add),
         HsmCommand::Remove(args) if args.finish => finish(&args.change),
-        HsmCommand::Remove(args) => change(&args.change, PlannedChange::Remove),
-        HsmCommand::Gone(args) => super::gone::run(&args),
-        HsmCommand::Abort(args) => driver::abort::<HsmChange<'_>>(&args.socket),
+        HsmCommand::Remove(args) => run_change(&args.change, HsmChangeKind::Remove),
+        HsmCommand::Gone(args) => super::declare_gone::run(&args),
+        HsmCommand::Abort(args) => driver::abort::<HsmChangeCeremony<'_>>(&args.socket),
     }
 }
 
-fn change(args: &ChangeArgs, change: PlannedChange) -> Result {
-    driver::run(&HsmChange { args, change }, &args.mode)
+fn run_change(args: &HsmChangeArgs, change: HsmChangeKind) -> Result {
+    driver::run(&HsmChangeCeremony { args, change }, &args.mode)
 }
 
 /// The reviewed plan of this change, and its text.
-pub(crate) fn read_plan_of(
-    wanted: PlannedChange,
+pub(crate) fn read_hsm_plan(
+    wanted: HsmChangeKind,
     file: PlanFile<'_>,
     json: bool,
-) -> Result<(HsmPlan, String)> {
+) -> Result<(HsmChangePlan, String)> {
     let plan = file.hsm_plan(json)?;
     if plan.change != wanted {
         let message = format!("the plan says `{}`, not `{wanted}`", plan.change);
         let remedy = Some("use the command that the plan is for");
-        return Err(Error::new(Exit::Usage, message).with_remedy(remedy));
+        return Err(Error::new(ExitKind::Usage, message).with_remedy(remedy));
     }
     Ok((plan, file.text))
 }
 
-impl ChangeArgs {
+impl HsmChangeArgs {
     pub(crate) fn plan_file(&self) -> Result<&Path> {
         self.plan.as_deref().ok_or_else(|| {
-            Error::new(Exit::Usage, "a plan is needed").remedy_is(
+            Error::new(ExitKind::Usage, "a plan is needed").remedy_is(
                 "write one with `dta hsm plan`, have it reviewed, and pass it to this command",
             )
         })
     }
 
     /// The key files of the holders who are present.
-    pub(super) fn given(&self) -> Given<'_> {
-        Given {
+    pub(super) fn holder_files(&self) -> HolderFiles<'_> {
+        HolderFiles {
             holder_keys: &self.holder_keys,
             passphrase_files: &self.passphrase_files,
-            ..Given::default()
+            ..HolderFiles::default()
         }
     }
 
     /// The operation that opens the change for this plan, with its valid approvals.
-    pub(crate) fn opening(&self, plan: &HsmPlan, text: &str, minutes: Option<u16>) -> Result<Op> {
+    pub(crate) fn build_open_op(
+        &self,
+        plan: &HsmChangePlan,
+        text: &str,
+        minutes: Option<u16>,
+    ) -> Result<OperatorOp> {
         let approved = read_approvals(&self.approvals, plan)?;
-        if plan.change == PlannedChange::Add && self.hsm_socket.is_none() {
-            return Err(Error::new(Exit::Usage, "--hsm-socket is needed")
+        if plan.change == HsmChangeKind::Add && self.hsm_socket.is_none() {
+            return Err(Error::new(ExitKind::Usage, "--hsm-socket is needed")
                 .remedy_is("name the socket of the `dta hsm` that serves the new token"));
         }
 
         let approvals = approved.approvals().to_vec();
-        Ok(Op::HsmOpen {
+        Ok(OperatorOp::HsmOpen {
             plan: text.to_owned(),
             approvals,
             socket: self.hsm_socket.as_ref().map(|s| s.display().to_string()),
@@ -208,8 +213,8 @@ impl ChangeArgs {
     }
 }
 
-fn list(args: &ListArgs) -> Result {
-    let reply: HsmListReply = args.socket.call(Op::HsmList {})?;
+fn list(args: &HsmListArgs) -> Result {
+    let reply: HsmListReply = args.socket.call(OperatorOp::HsmList {})?;
     if is_json() {
         return print_json(&reply);
     }
@@ -225,74 +230,74 @@ fn list(args: &ListArgs) -> Result {
 
 /// `dta hsm add` or `dta hsm remove`.
 #[derive(Clone, Copy)]
-pub(super) struct HsmChange<'a> {
-    pub(super) args: &'a ChangeArgs,
-    pub(super) change: PlannedChange,
+pub(super) struct HsmChangeCeremony<'a> {
+    pub(super) args: &'a HsmChangeArgs,
+    pub(super) change: HsmChangeKind,
 }
 
-impl HsmChange<'_> {
+impl HsmChangeCeremony<'_> {
     /// The approved plan, and its text.
-    pub(super) fn plan(&self) -> Result<(HsmPlan, String)> {
-        let file = PlanFile::approved(self.args.plan_file()?, &self.args.approvals)?;
-        read_plan_of(self.change, file, is_json())
+    pub(super) fn plan(&self) -> Result<(HsmChangePlan, String)> {
+        let file = PlanFile::read_approved(self.args.plan_file()?, &self.args.approvals)?;
+        read_hsm_plan(self.change, file, is_json())
     }
 }
 
-impl Change for HsmChange<'_> {
-    type Plan = HsmPlan;
-    type Progress = HsmProgress;
+impl ChangeCeremony for HsmChangeCeremony<'_> {
+    type Plan = HsmChangePlan;
+    type Progress = HsmChangeProgress;
     type Transcript = HsmTranscript;
 
     const NAME: &'static str = "change of HSMs";
     const ABORTED: &'static str = "The change was aborted; the HSMs are unchanged.";
     const DONE: &'static str = "The change is done";
-    const REQUEST: Armoured = Armoured::HsmRequest;
-    const PAPERS: PaperKind = PaperKind::Hsms;
-    const OPERATIONS: Operations = Operations {
-        get: Op::HsmGet {},
-        commit: Op::HsmCommit {},
-        papers: Op::HsmPapers {},
-        abort: Op::HsmAbort {},
+    const REQUEST: ArmourKind = ArmourKind::HsmRequest;
+    const DOCUMENTS: ChangeDocumentSet = ChangeDocumentSet::Hsms;
+    const OPERATIONS: ChangeOperations = ChangeOperations {
+        get: OperatorOp::HsmGet {},
+        commit: OperatorOp::HsmCommit {},
+        documents: OperatorOp::HsmPapers {},
+        abort: OperatorOp::HsmAbort {},
     };
 
     fn command(&self) -> String {
         format!("dta hsm {}", self.change)
     }
 
-    fn socket(&self) -> &SocketArgs {
+    fn socket(&self) -> &OperatorSocketArgs {
         &self.args.socket
     }
 
     fn out(&self) -> Result<&Path> {
         self.args.out.as_deref().ok_or_else(|| {
-            Error::new(Exit::Usage, "--out is needed")
+            Error::new(ExitKind::Usage, "--out is needed")
                 .remedy_is("name the directory for the papers")
         })
     }
 
-    fn opening(&self) -> Result<(Op, Vec<String>)> {
+    fn build_open_op(&self) -> Result<(OperatorOp, Vec<String>)> {
         let (plan, text) = self.plan()?;
         Ok((
-            self.args.opening(&plan, &text, self.args.minutes)?,
+            self.args.build_open_op(&plan, &text, self.args.minutes)?,
             plan.notices(),
         ))
     }
 
-    fn in_person(&self) -> Result {
+    fn run_in_person(&self) -> Result {
         super::in_person::run(self)
     }
 
-    fn answer(&self, request: ChangeRequest) -> Result {
+    fn answer(&self, request: ManifestChangeRequest) -> Result {
         let args = self.args;
-        let holder = Answering {
-            seen: None,
+        let holder = HolderAnswerOptions {
+            checkpoint_file: None,
             plan: args.plan_file()?,
-            given: args.given(),
-            copies: ForCopies::default(),
+            files: args.holder_files(),
+            copies: ShareCopyFlags::default(),
             waived: &[],
-            heard: &[],
+            fingerprints: &[],
             directory: Path::new("."),
-            outbox: Outbox {
+            output: AnswerOutput {
                 file: args.answer.as_deref(),
                 json: is_json(),
             },
@@ -300,19 +305,19 @@ impl Change for HsmChange<'_> {
         super::answer::run(&holder, self.change, &request)
     }
 
-    fn submit(&self, answer: &[u8]) -> Result<HsmProgress> {
-        give(self.socket(), &HsmAnswer::from_armour(answer)?)
+    fn submit(&self, answer: &[u8]) -> Result<HsmChangeProgress> {
+        submit_signature(self.socket(), &HsmChangeAnswer::from_armour(answer)?)
     }
 
-    fn show(request: &ChangeRequest, progress: &HsmProgress) {
-        say_progress(request, progress);
+    fn show(request: &ManifestChangeRequest, progress: &HsmChangeProgress) {
+        print_progress(request, progress);
     }
 
-    fn commit(&self, open: &Open<HsmProgress>) -> Result {
+    fn commit(&self, open: &ChangeInProgress<HsmChangeProgress>) -> Result {
         commit(self, &open.request, &[])
     }
 
-    fn if_unsure(&self, _: &ChangeRequest, plan: &HsmPlan) -> String {
+    fn lost_reply_remedy(&self, _: &ManifestChangeRequest, plan: &HsmChangePlan) -> String {
         format!(
             "start the authority and run `dta hsm list`: if it shows the HSMs that the plan asks for, the change is \
              done, and `dta hsm {} --papers --out DIR` writes its papers; if not, nothing was changed",
@@ -320,8 +325,12 @@ impl Change for HsmChange<'_> {
         )
     }
 
-    fn verify(transcript: &SignedHsmTranscript, chain: &ManifestChain, plan: &HsmPlan) -> Result {
-        verify_hsms(HsmPapers {
+    fn verify(
+        transcript: &SignedHsmTranscript,
+        chain: &ManifestChain,
+        plan: &HsmChangePlan,
+    ) -> Result {
+        verify_hsm_change(HsmChangeDocuments {
             transcript,
             chain,
             plan,
@@ -332,30 +341,33 @@ impl Change for HsmChange<'_> {
 }
 
 /// Hands a holder's signature to the authority.
-pub(crate) fn give(socket: &SocketArgs, answer: &HsmAnswer) -> Result<HsmProgress> {
-    socket.call(Op::HsmSign {
+pub(crate) fn submit_signature(
+    socket: &OperatorSocketArgs,
+    answer: &HsmChangeAnswer,
+) -> Result<HsmChangeProgress> {
+    socket.call(OperatorOp::HsmSign {
         session: answer.session.to_string(),
         signature: answer.signature.clone(),
     })
 }
 
 /// Shows the open change, who has signed, and how many signatures are missing.
-pub(crate) fn say_progress(request: &ChangeRequest, progress: &HsmProgress) {
+pub(crate) fn print_progress(request: &ManifestChangeRequest, progress: &HsmChangeProgress) {
     for line in header(request, progress.session.left) {
         println!("{line}");
     }
 
     let set = &request.chain.current().unlock;
     println!("of the {} current holders:", set.threshold());
-    let word = |holder: &Holder| match spoke(&progress.signed, holder) {
+    let status = |holder: &Holder| match has_answered(&progress.signed, holder) {
         true => "signed".to_owned(),
         false => "-".to_owned(),
     };
-    for line in roster(set, word) {
+    for line in roster(set, status) {
         println!("{line}");
     }
 
-    match progress.missing_in_words() {
+    match progress.describe_missing() {
         Some(missing) => print_wrapped("", &missing),
         None => println!("nobody is missing: finish with the same command and --commit --out DIR"),
     }

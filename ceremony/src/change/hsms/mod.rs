@@ -2,7 +2,7 @@
 
 pub(crate) mod answer;
 pub(crate) mod command;
-mod gone;
+mod declare_gone;
 mod in_person;
 mod outputs;
 mod plan;
@@ -13,4 +13,4 @@ mod tests;
 mod verify;
 
 pub use command::{HsmCommand, run_hsm};
-pub use verify::{HsmPapers, verify_hsms};
+pub use verify::{HsmChangeDocuments, verify_hsm_change};

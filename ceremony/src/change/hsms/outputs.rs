@@ -2,32 +2,36 @@
 
 use std::path::Path;
 
-use base::{Error, Exit, Result};
-use cli_support::console::{print_complaint, print_wrapped};
+use base::{Error, ExitKind, Result};
 use cli_support::output::{is_json, print_json};
-use operator_protocol::change::ChangeRequest;
-use operator_protocol::operator::{DestroyedKey, HsmFinished, Op};
-use operator_protocol::plan::PlannedChange;
+use cli_support::terminal_io::{print_diagnostic, print_wrapped};
+use operator_protocol::change::ManifestChangeRequest;
+use operator_protocol::operator::{DestroyedKey, HsmFinishReply, OperatorOp};
+use operator_protocol::plan::HsmChangeKind;
 use serde_json::json;
 
-use super::command::{ChangeArgs, HsmChange};
-use crate::change::completion::Completion;
-use crate::change::outputs::remember;
-use crate::cli::backup::say_to_back_up;
+use super::command::{HsmChangeArgs, HsmChangeCeremony};
+use crate::change::completion::ChangeCommitter;
+use crate::change::outputs::update_holder_checkpoints;
+use crate::cli::backup::print_backup_reminder;
 use crate::terminal::screens;
 
 /// Checks that the documents can be written, has the authority commit, verifies its reply, and writes the documents.
 /// Records the new manifest for every holder key present, so that those holders refuse the previous one from now on.
-pub(super) fn commit(change: &HsmChange<'_>, request: &ChangeRequest, keys: &[&Path]) -> Result {
-    let completion = Completion::prepare(change, request)?;
-    let done = completion.commit()?;
-    remember(keys.iter().copied(), &done.chain)?;
-    let files = completion.write(&done)?;
+pub(super) fn commit(
+    change: &HsmChangeCeremony<'_>,
+    request: &ManifestChangeRequest,
+    keys: &[&Path],
+) -> Result {
+    let committer = ChangeCommitter::prepare(change, request)?;
+    let done = committer.commit()?;
+    update_holder_checkpoints(keys.iter().copied(), &done.chain)?;
+    let files = committer.write(&done)?;
 
     let hash = done.chain.current().hash();
     let done = done.reply;
-    if change.change == PlannedChange::Remove && done.unfinished.is_some() {
-        urge_a_reshare();
+    if change.change == HsmChangeKind::Remove && done.unfinished.is_some() {
+        warn_reshare_needed();
     }
 
     let transcript = &done.papers.transcript;
@@ -41,7 +45,7 @@ pub(super) fn commit(change: &HsmChange<'_>, request: &ChangeRequest, keys: &[&P
         }));
     }
 
-    say_destroyed(&done.destroyed);
+    print_destroyed(&done.destroyed);
     println!("Files:");
     for path in files {
         println!("  {}", path.display());
@@ -50,8 +54,8 @@ pub(super) fn commit(change: &HsmChange<'_>, request: &ChangeRequest, keys: &[&P
         print_wrapped("note: ", &format!("not everything is done: {why}."));
     }
 
-    say_to_back_up("restoring an earlier backup would undo this change.");
-    screens::read_out([
+    print_backup_reminder("restoring an earlier backup would undo this change.");
+    screens::print_fingerprints([
         ("manifest  ", hash.as_bytes()),
         ("transcript", transcript.hash().as_bytes()),
     ]);
@@ -59,8 +63,8 @@ pub(super) fn commit(change: &HsmChange<'_>, request: &ChangeRequest, keys: &[&P
 }
 
 /// Warns that a removed HSM has kept a key. The warning goes to standard error, so it also appears with `--json`.
-pub(super) fn urge_a_reshare() {
-    print_complaint(
+pub(super) fn warn_reshare_needed() {
+    print_diagnostic(
         "warning: ",
         "A removed HSM may still have its keys. Whoever has that HSM can ask the holders for their shares, under a \
          manifest from before the removal. Reshare now with `dta ceremony reshare`, unless you have done so since the \
@@ -68,7 +72,7 @@ pub(super) fn urge_a_reshare() {
     );
 }
 
-pub(super) fn say_destroyed(keys: &[DestroyedKey]) {
+pub(super) fn print_destroyed(keys: &[DestroyedKey]) {
     for DestroyedKey { hsm, key } in keys {
         print_wrapped(
             "",
@@ -78,16 +82,16 @@ pub(super) fn say_destroyed(keys: &[DestroyedKey]) {
 }
 
 /// `--finish`: destroys the keys left on removed HSMs.
-pub(super) fn finish(args: &ChangeArgs) -> Result {
+pub(super) fn finish(args: &HsmChangeArgs) -> Result {
     let socket = args.hsm_socket.as_ref();
-    let finished: HsmFinished = args.socket.call(Op::HsmFinish {
+    let finished: HsmFinishReply = args.socket.call(OperatorOp::HsmFinish {
         socket: socket.map(|socket| socket.display().to_string()),
     })?;
 
     if is_json() {
         print_json(&finished)?;
     } else {
-        say_destroyed(&finished.destroyed);
+        print_destroyed(&finished.destroyed);
         if finished.destroyed.is_empty() && finished.left.is_empty() {
             println!("no keys are left to destroy on removed HSMs");
         }
@@ -96,7 +100,7 @@ pub(super) fn finish(args: &ChangeArgs) -> Result {
         return Ok(());
     }
 
-    urge_a_reshare();
-    Err(Error::new(Exit::Hsm, finished.left.join("; "))
+    warn_reshare_needed();
+    Err(Error::new(ExitKind::Hsm, finished.left.join("; "))
         .remedy_is("bring the HSM up and pass --hsm-socket, or find it and destroy it. If it is destroyed or wiped, run `dta hsm gone SERIAL`"))
 }

@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use base::{Error, Exit, Result};
-use cli_support::socket::{SocketArgs, manifest_chain};
-use hsm::fitness::Fitness;
-use hsm::{HsmClient, Timeouts};
-use operator_protocol::plan::{HsmTemplate, PlannedChange, TokenChoice, hsm_template};
+use base::{Error, ExitKind, Result};
+use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
+use hsm::capability_check::HsmCapabilityReport;
+use hsm::{HsmClient, HsmTimeouts};
+use operator_protocol::plan::{HsmChangeKind, HsmTemplateInput, PlannedHsmToken, hsm_template};
 
 use crate::cli::hsm_check;
-use crate::cli::plan_file::read_people;
+use crate::cli::plan_file::read_public_files;
 
 /// Print a plan for adding or removing an HSM.
 ///
@@ -19,7 +19,7 @@ use crate::cli::plan_file::read_people;
     dta hsm plan --add --hsm-socket /run/dta/hsm2.sock > hsm2.toml\n  \
     dta hsm plan --remove 7f3a9b2c > less.toml")]
 #[group(id = "which", required = true, multiple = false, args = ["add", "remove"])]
-pub struct PlanArgs {
+pub struct HsmPlanArgs {
     /// Add the HSM behind --hsm-socket.
     #[arg(long, requires = "hsm_socket")]
     add: bool,
@@ -33,10 +33,10 @@ pub struct PlanArgs {
     #[arg(long = "approver-pub", value_name = "FILE")]
     approvers: Vec<PathBuf>,
     #[command(flatten)]
-    socket: SocketArgs,
+    socket: OperatorSocketArgs,
 }
 
-pub(super) fn run(args: &PlanArgs) -> Result {
+pub(super) fn run(args: &HsmPlanArgs) -> Result {
     let chain = manifest_chain(&args.socket)?;
     let current = chain.current();
 
@@ -45,36 +45,36 @@ pub(super) fn run(args: &PlanArgs) -> Result {
             let mut keys = current.hsm_keys.iter();
             let key = keys.find(|key| key.hsm.as_str() == serial);
             let key = key.ok_or_else(|| {
-                Error::new(Exit::Refused, format!("there is no HSM {serial}"))
+                Error::new(ExitKind::Refused, format!("there is no HSM {serial}"))
                     .remedy_is("see `dta hsm list`")
             })?;
-            let token = TokenChoice {
+            let token = PlannedHsmToken {
                 label: key.token_label.to_string(),
                 serial: serial.clone(),
-                seal: key.seal.way(),
+                seal: key.seal.mechanism(),
             };
-            (PlannedChange::Remove, token)
+            (HsmChangeKind::Remove, token)
         }
         (None, Some(socket)) => {
-            let client = HsmClient::new(socket, Timeouts::default());
-            let found = client.token_info()?;
-            let fitness = Fitness::of(&client, &found, None);
-            let token = hsm_check::choose(found, &fitness)?;
-            (PlannedChange::Add, token)
+            let client = HsmClient::new(socket, HsmTimeouts::default());
+            let token_info = client.token_info()?;
+            let capabilities = HsmCapabilityReport::check(&client, &token_info, None);
+            let token = hsm_check::choose_token(token_info, &capabilities)?;
+            (HsmChangeKind::Add, token)
         }
-        (None, None) => return Err(Error::new(Exit::Usage, "--hsm-socket is needed")),
+        (None, None) => return Err(Error::new(ExitKind::Usage, "--hsm-socket is needed")),
     };
 
-    let text = hsm_template(HsmTemplate {
+    let text = hsm_template(HsmTemplateInput {
         authority: &current.authority,
         succeeds: &current.hash(),
         change,
         token: &token,
-        approvers: &read_people(&args.approvers)?,
+        approvers: &read_public_files(&args.approvers)?,
     });
     let text = text.map_err(|error| {
         let remedy = error.remedy();
-        Error::new(Exit::Usage, error).with_remedy(remedy)
+        Error::new(ExitKind::Usage, error).with_remedy(remedy)
     })?;
 
     print!("{text}");

@@ -1,32 +1,35 @@
 //! The script for an HSM change with everybody at one terminal. Its lines come from [`mod@steps`], as the command's
 //! output does.
 
-use operator_protocol::change::{ChangePlan, ExamineError};
-use operator_protocol::plan::{HsmPlan, PlannedChange};
+use operator_protocol::change::{ChangePlan, ProposalError};
+use operator_protocol::plan::{HsmChangeKind, HsmChangePlan};
 use quorum::Manifest;
 
 use super::steps;
-use crate::script::page::{Section, to_do};
-use crate::script::parts::{
-    self, AGREES, DOES_NOT_AGREE, MANIFEST, TRANSCRIPT, approval_flags, approvers, numbered,
-    whoever_comes,
+use crate::script::common_sections::{
+    self, AGREES, DOES_NOT_AGREE, MANIFEST, TRANSCRIPT, approval_flags, approvers, current_holders,
+    numbered,
 };
-use crate::script::{PLAN, Script};
+use crate::script::render::{ScriptSection, task};
+use crate::script::{CeremonyScript, PLAN};
 
-impl Script {
+impl CeremonyScript {
     /// The script for the HSM change in `plan`. `in_force` is the D-TA's current manifest.
     ///
     /// # Errors
-    /// [`ExamineError`] when the plan is not for this D-TA in its current state.
-    pub fn of_hsm_change(plan: &HsmPlan, in_force: &Manifest) -> Result<Self, ExamineError> {
+    /// [`ProposalError`] when the plan is not for this D-TA in its current state.
+    pub fn for_hsm_change(
+        plan: &HsmChangePlan,
+        in_force: &Manifest,
+    ) -> Result<Self, ProposalError> {
         plan.check_against(in_force)?;
         let title = match plan.change {
-            PlannedChange::Add => "Script for adding an HSM",
-            PlannedChange::Remove => "Script for removing an HSM",
+            HsmChangeKind::Add => "Script for adding an HSM",
+            HsmChangeKind::Remove => "Script for removing an HSM",
         };
 
         let sections = sections(plan, in_force);
-        Ok(Self::about(
+        Ok(Self::with_hash(
             (title, &plan.authority),
             PLAN,
             plan.hash.as_bytes(),
@@ -35,7 +38,7 @@ impl Script {
     }
 }
 
-fn sections(plan: &HsmPlan, in_force: &Manifest) -> Vec<Section> {
+fn sections(plan: &HsmChangePlan, in_force: &Manifest) -> Vec<ScriptSection> {
     vec![
         roles(plan, in_force),
         materials(plan, in_force),
@@ -46,34 +49,34 @@ fn sections(plan: &HsmPlan, in_force: &Manifest) -> Vec<Section> {
     ]
 }
 
-fn roles(plan: &HsmPlan, in_force: &Manifest) -> Section {
+fn roles(plan: &HsmChangePlan, in_force: &Manifest) -> ScriptSection {
     let threshold = in_force.unlock.threshold();
-    let told = format!(
+    let attendance = format!(
         "Any {} of these {} holders must attend, with their keys; shares are not needed. They agree that the D-TA \
          has one HSM {}, and to nothing else.",
         threshold.m(),
         threshold.n(),
         match plan.change {
-            PlannedChange::Add => "more",
-            PlannedChange::Remove => "fewer",
+            HsmChangeKind::Add => "more",
+            HsmChangeKind::Remove => "fewer",
         }
     );
 
-    let mut around = whoever_comes("holder", &in_force.unlock);
+    let mut around = current_holders("holder", &in_force.unlock);
     around.extend(approvers(plan.approval.as_ref()));
-    parts::roles(told, around)
+    common_sections::roles(attendance, around)
 }
 
-fn materials(plan: &HsmPlan, in_force: &Manifest) -> Section {
+fn materials(plan: &HsmChangePlan, in_force: &Manifest) -> ScriptSection {
     let mut own = vec![
-        to_do(
+        task(
             "the authority's machine; dta status shows that the authority is running and unlocked",
         ),
-        to_do(format!(
+        task(format!(
             "the HSM that {}: token {}, serial {}, served by a dta hsm process",
             match plan.change {
-                PlannedChange::Add => "is added",
-                PlannedChange::Remove => "is removed",
+                HsmChangeKind::Add => "is added",
+                HsmChangeKind::Remove => "is removed",
             },
             plan.token.label,
             plan.token.serial
@@ -83,43 +86,46 @@ fn materials(plan: &HsmPlan, in_force: &Manifest) -> Section {
     let others = in_force.hsm_keys.iter();
     let others = others.filter(|key| key.hsm.as_str() != plan.token.serial);
     own.extend(others.map(|key| {
-        to_do(format!(
+        task(format!(
             "existing HSM: token {}, serial {}",
             key.token_label, key.hsm
         ))
     }));
 
     own.extend([
-        to_do("each holder: your own key file, your passphrase"),
-        to_do("the plan file, whose hash is on the first page; pens, and a copy of this script for each witness"),
+        task("each holder: your own key file, your passphrase"),
+        task("the plan file, whose hash is on the first page; pens, and a copy of this script for each witness"),
     ]);
-    parts::materials(own, plan.approval.as_ref())
+    common_sections::materials(own, plan.approval.as_ref())
 }
 
-fn before(plan: &HsmPlan) -> Section {
+fn before(plan: &HsmChangePlan) -> ScriptSection {
     let mut entries = vec![
-        to_do(
+        task(
             "the vendor's tool shows that the HSM itself has the label and serial number in the plan",
         ),
-        to_do(format!(
+        task(format!(
             "command: dta hsm list - the HSM is {}",
             match plan.change {
-                PlannedChange::Add => "not listed",
-                PlannedChange::Remove => "listed, and is not the one in use",
+                HsmChangeKind::Add => "not listed",
+                HsmChangeKind::Remove => "listed, and is not the one in use",
             }
         )),
     ];
-    entries.extend(parts::before(plan.approval.as_ref(), plan.notices()));
+    entries.extend(common_sections::plan_checks(
+        plan.approval.as_ref(),
+        plan.notices(),
+    ));
 
-    Section {
+    ScriptSection {
         title: "Before the change",
         entries,
     }
 }
 
-fn steps(plan: &HsmPlan, in_force: &Manifest) -> Section {
+fn steps(plan: &HsmChangePlan, in_force: &Manifest) -> ScriptSection {
     let m = usize::from(in_force.unlock.threshold().m());
-    let mut entries = vec![to_do(format!(
+    let mut entries = vec![task(format!(
         "command: dta hsm {} plan.toml --hsm-socket SOCKET --out DIR{}",
         plan.change,
         approval_flags(plan.approval.as_ref())
@@ -128,7 +134,7 @@ fn steps(plan: &HsmPlan, in_force: &Manifest) -> Section {
     // The holders' steps follow the first one.
     let turn = |number: usize| {
         (1..=m).contains(&number).then(|| {
-            to_do(format!(
+            task(format!(
                 "holder {number} of {m} comes to the keyboard alone and enters their key file and passphrase; {AGREES}; \
                  name ...................."
             ))
@@ -137,47 +143,47 @@ fn steps(plan: &HsmPlan, in_force: &Manifest) -> Section {
 
     let sequence = steps::sequence(plan, m).into_iter().enumerate();
     entries.extend(numbered(sequence.map(|(at, step)| (turn(at), step.line))));
-    Section {
+    ScriptSection {
         title: "The change: each line as the screen shows it",
         entries,
     }
 }
 
-fn after(plan: &HsmPlan) -> Section {
+fn after(plan: &HsmChangePlan) -> ScriptSection {
     let mut entries = Vec::from(MANIFEST);
     entries.extend(TRANSCRIPT);
-    entries.push(to_do(
+    entries.push(task(
         "command: dta ceremony verify --transcript transcript-NUMBER.json --manifest FILE ... --plan plan.toml \
          --vkey authority.vkey, with every manifest from the first onwards",
     ));
 
     entries.extend(match plan.change {
-        PlannedChange::Add => [
-            to_do("before the new HSM is used, every customer has the more_node_keys line from dta customer show"),
-            to_do("if there is an admin set, it takes over the new HSM: dta ceremony admin finish --so-pin-file FILE"),
+        HsmChangeKind::Add => [
+            task("before the new HSM is used, every customer has the more_node_keys line from dta customer show"),
+            task("if there is an admin set, it takes over the new HSM: dta ceremony admin finish --so-pin-file FILE"),
         ],
-        PlannedChange::Remove => [
-            to_do("command: dta status - it shows no owed line, so the keys on the removed HSM are destroyed"),
-            to_do("the removed HSM's socket is no longer in any authority.toml"),
+        HsmChangeKind::Remove => [
+            task("command: dta status - it shows no owed line, so the keys on the removed HSM are destroyed"),
+            task("the removed HSM's socket is no longer in any authority.toml"),
         ],
     });
-    entries.push(to_do(
+    entries.push(task(
         "every witness has a copy of the new manifest, authority.vkey and the transcript",
     ));
 
-    Section {
+    ScriptSection {
         title: "Afterwards",
         entries,
     }
 }
 
-fn exceptions(plan: &HsmPlan) -> Section {
+fn exceptions(plan: &HsmChangePlan) -> ScriptSection {
     let own = match plan.change {
-        PlannedChange::Add => (
+        HsmChangeKind::Add => (
             "The token is refused: it has an anchor from another D-TA or from a later manifest",
             "Stop. Nothing on the token was changed. Either it is not a fresh token, or this disk is an old copy: find out which.".to_owned(),
         ),
-        PlannedChange::Remove => (
+        HsmChangeKind::Remove => (
             "The HSM cannot be reached",
             "Omit --hsm-socket to remove it anyway. Its keys are then not destroyed, and dta status shows owed. Find \
              the HSM and destroy it. If it was stolen, treat it like a stolen backup of the HSM."
@@ -185,9 +191,9 @@ fn exceptions(plan: &HsmPlan) -> Section {
         ),
     };
 
-    parts::exceptions([
+    common_sections::exceptions([
         own,
-        parts::holder_elsewhere(
+        common_sections::remote_holder_sheet(
             "Open the change with --open, write its request with --request, and enter each answer with --submit",
         ),
         ("A holder does not agree", DOES_NOT_AGREE.to_owned()),

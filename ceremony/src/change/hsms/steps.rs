@@ -1,30 +1,30 @@
 //! The on-screen steps of a change of HSMs with everybody at one terminal. The command and the printed script share
 //! them. The transcript has the authority's own steps instead.
 
-use cli_support::words::BLANK;
-use operator_protocol::plan::HsmPlan;
-use operator_protocol::steps::Step;
+use cli_support::fingerprint::BLANK;
+use operator_protocol::plan::HsmChangePlan;
+use operator_protocol::steps::CeremonyStep;
 
 pub(super) use operator_protocol::change::hsms::steps::signature;
 
 /// All steps for this many holders, in order, with blanks for values known only during the ceremony.
-pub(super) fn sequence(plan: &HsmPlan, holders: usize) -> Vec<Step> {
+pub(super) fn sequence(plan: &HsmChangePlan, holders: usize) -> Vec<CeremonyStep> {
     let mut steps = vec![opened(plan)];
     steps.resize(1 + holders, signature(BLANK));
     steps.push(commit());
     steps
 }
 
-pub(super) fn opened(plan: &HsmPlan) -> Step {
+pub(super) fn opened(plan: &HsmChangePlan) -> CeremonyStep {
     let serial = &plan.token.serial;
     let label = &plan.token.label;
     let line = format!(
         "{} HSM {serial}, token {label}, plan {}",
         plan.change, plan.hash
     );
-    Step::new("plan", line)
+    CeremonyStep::new("plan", line)
 }
 
-pub(super) fn commit() -> Step {
-    Step::new("commit", "enough holders have signed")
+pub(super) fn commit() -> CeremonyStep {
+    CeremonyStep::new("commit", "enough holders have signed")
 }

@@ -3,32 +3,34 @@
 use std::time::Instant;
 
 use base::Hex;
-use operator_protocol::approval::{Approved, SignedApproval};
-use operator_protocol::armour::Armoured;
+use operator_protocol::approval::{SignedApproval, VerifiedApprovals};
+use operator_protocol::armour::ArmourKind;
 use operator_protocol::change::hsms::*;
 use operator_protocol::change::{
-    self, Candidate, ChangePlan, ChangeRequest, ExamineError, Proposal, SignedProposal, examine,
+    self, ChangePlan, ManifestChangeRequest, ManifestProposal, ProposalError, SignedProposal,
+    UnverifiedProposal, verify_proposal,
 };
-use operator_protocol::holder::HolderPublic;
-use operator_protocol::logbook::verifier_key;
+use operator_protocol::holder::HolderPublicKeys;
+use operator_protocol::log_names::verifier_key;
 use operator_protocol::plan::{
-    HsmPlan, HsmTemplate, PlannedChange, TokenChoice, check_hsm, hsm_template,
+    HsmChangeKind, HsmChangePlan, HsmTemplateInput, PlannedHsmToken, hsm_template, parse_hsm_plan,
 };
 use operator_protocol::session::SignedSession;
-use operator_protocol::steps::Steps;
-use operator_protocol::transcript::{Account, TranscriptToken};
+use operator_protocol::steps::CompletedSteps;
+use operator_protocol::transcript::{SignableTranscript, TranscriptHsmToken};
 use quorum::{
-    CheckValue, HolderSignature, HsmKey, Manifest, ManifestChain, Name, NodeAlgorithm, NodeKey,
-    NodeSignature, SignedManifest, Version1,
+    CheckValue, FormatVersion1, HolderSignature, HsmKey, Manifest, ManifestChain, Name, NodeKey,
+    NodeKeyAlgorithm, NodeSignature, SignedManifest,
 };
 use test_ceremony::refusal::{
-    Row, approval_by, assert_each_refused, assert_refused, other, other_hash, stranger,
+    RefusalCase, approval_by, assert_each_refused, assert_refused, other_hash, other_name,
+    unknown_holder,
 };
 
-use super::{HsmPapers, verify_hsms};
-use crate::change::reshare::testroom::{now, open_session_for};
+use super::{HsmChangeDocuments, verify_hsm_change};
+use crate::change::reshare::testing::{now, open_session_for};
 use crate::keys::HolderSecrets;
-use crate::testing::{Dealt, node_key, node_sign};
+use crate::testing::{DtaWithHolders, node_key, node_sign};
 
 fn with_hsm(current: &Manifest) -> Manifest {
     let mut next = current.clone();
@@ -42,17 +44,17 @@ fn with_hsm(current: &Manifest) -> Manifest {
     });
     let public = vec![9; 32];
     next.node_keys
-        .push(NodeKey::new(node, NodeAlgorithm::Ed25519, public).unwrap());
+        .push(NodeKey::new(node, NodeKeyAlgorithm::Ed25519, public).unwrap());
     next
 }
 
-fn plan_text(dealt: &Dealt, approvers: &[HolderPublic]) -> String {
+fn plan_text(dealt: &DtaWithHolders, approvers: &[HolderPublicKeys]) -> String {
     let current = dealt.chain.current();
-    let input = HsmTemplate {
+    let input = HsmTemplateInput {
         authority: &current.authority,
         succeeds: &current.hash(),
-        change: PlannedChange::Add,
-        token: &TokenChoice {
+        change: HsmChangeKind::Add,
+        token: &PlannedHsmToken {
             label: current.hsm_keys[0].token_label.to_string(),
             serial: "8a4b".to_owned(),
             seal: Default::default(),
@@ -63,20 +65,20 @@ fn plan_text(dealt: &Dealt, approvers: &[HolderPublic]) -> String {
 }
 
 /// A D-TA that asks its holders to add an HSM.
-struct Room {
-    dealt: Dealt,
+struct HsmChangeFixture {
+    dealt: DtaWithHolders,
     text: String,
-    plan: HsmPlan,
+    plan: HsmChangePlan,
     session: SignedSession,
     proposal: SignedProposal,
     approvals: Vec<SignedApproval>,
 }
 
-impl Room {
-    fn new(approvers: &[HolderPublic]) -> Self {
-        let dealt = Dealt::new(2, 3);
+impl HsmChangeFixture {
+    fn new(approvers: &[HolderPublicKeys]) -> Self {
+        let dealt = DtaWithHolders::new(2, 3);
         let text = plan_text(&dealt, approvers);
-        let plan = check_hsm(&text).unwrap();
+        let plan = parse_hsm_plan(&text).unwrap();
         let session = open_session_for(&dealt, Instant::now(), plan.change.purpose());
         let session = session.document().clone();
         let next = with_hsm(dealt.chain.current());
@@ -90,8 +92,8 @@ impl Room {
         }
     }
 
-    fn candidate(&self) -> Candidate<'_, HsmPlan> {
-        Candidate {
+    fn candidate(&self) -> UnverifiedProposal<'_, HsmChangePlan> {
+        UnverifiedProposal {
             proposal: &self.proposal,
             session: &self.session,
             chain: &self.dealt.chain,
@@ -100,15 +102,15 @@ impl Room {
         }
     }
 
-    fn refusal(&self) -> ExamineError {
-        let error = examine(self.candidate()).unwrap_err();
+    fn refusal(&self) -> ProposalError {
+        let error = verify_proposal(self.candidate()).unwrap_err();
         assert!(error.remedy().is_some());
         error
     }
 
     /// The chain and the transcript after M holders have signed.
     fn papers(&self) -> (ManifestChain, SignedHsmTranscript) {
-        let reviewed = examine(self.candidate()).unwrap();
+        let reviewed = verify_proposal(self.candidate()).unwrap();
         let signers = &self.dealt.holders[..2];
         let signatures = signers
             .iter()
@@ -125,7 +127,7 @@ impl Room {
             manifest,
         };
         chain.append(signed).unwrap();
-        let token = TranscriptToken {
+        let token = TranscriptHsmToken {
             label: self.plan.token.label.clone(),
             serial: "8a4b".to_owned(),
             manufacturer: "m".to_owned(),
@@ -134,20 +136,20 @@ impl Room {
         };
         let word = &"...";
         let mut all = vec![
-            self.plan.checked(),
+            self.plan.plan_checked_step(),
             change::steps::token(&token),
             steps::keys(&self.plan, word, word),
             change::steps::manifest(word, word),
         ];
         all.extend(signers.iter().map(|holder| steps::signature(holder.name())));
         all.extend([steps::proof(word), steps::k_hsm()]);
-        let mut taken = Steps::default();
+        let mut taken = CompletedSteps::default();
         for step in all {
-            taken.note(step, now());
+            taken.record_step(step, now());
         }
-        let transcript = HsmTranscript::write(HsmRecord {
+        let transcript = HsmTranscript::new(HsmTranscriptInput {
             plan: &self.plan,
-            approved: &Approved::by_nobody(),
+            approved: &VerifiedApprovals::none(),
             chain: &chain,
             change: reviewed.change(),
             token: Some(&token),
@@ -161,9 +163,9 @@ impl Room {
     }
 }
 
-fn propose(session: &SignedSession, plan: &HsmPlan, manifest: Manifest) -> SignedProposal {
-    let proposal = Proposal {
-        v: Version1,
+fn propose(session: &SignedSession, plan: &HsmChangePlan, manifest: Manifest) -> SignedProposal {
+    let proposal = ManifestProposal {
+        v: FormatVersion1,
         session: Hex(*session.session.hash().as_bytes()),
         plan: plan.hash.0,
         manifest,
@@ -185,21 +187,21 @@ fn account(transcript: HsmTranscript) -> SignedHsmTranscript {
 
 #[test]
 fn one_hsm_more_or_less_is_signed_and_named() {
-    let room = Room::new(&[]);
-    let next = &room.proposal.proposal.manifest;
-    let reviewed = examine(room.candidate()).unwrap();
+    let fixture = HsmChangeFixture::new(&[]);
+    let next = &fixture.proposal.proposal.manifest;
+    let reviewed = verify_proposal(fixture.candidate()).unwrap();
     assert_eq!(
         reviewed.change(),
         HsmChange::Added(&next.hsm_keys[1], &next.node_keys[1])
     );
-    let (chain, _) = room.papers();
+    let (chain, _) = fixture.papers();
     // Either HSM can be removed again, with its own node.
     for (at, node) in [(0, "node-1"), (1, "dta-node-8a4b")] {
         let current = chain.current();
         let mut less = current.clone();
         less.predecessor = Some(current.hash());
         let hsm = less.hsm_keys.remove(at);
-        assert_eq!(node_on(current, &hsm.hsm).unwrap().node.as_str(), node);
+        assert_eq!(node_on_hsm(current, &hsm.hsm).unwrap().node.as_str(), node);
         less.node_keys.retain(|key| key.node.as_str() != node);
         let change = change_between(&less, current).unwrap();
         assert!(matches!(change, HsmChange::Removed(key, _) if *key == hsm));
@@ -207,22 +209,22 @@ fn one_hsm_more_or_less_is_signed_and_named() {
     let stranger = HolderSecrets::generate(&"eve".parse().unwrap()).unwrap();
     assert!(matches!(
         reviewed.sign(stranger.signing_key()),
-        Err(ExamineError::NotAHolder(_))
+        Err(ProposalError::NotAHolder(_))
     ));
 }
 
 #[test]
 fn a_manifest_that_changes_anything_else_is_not_signed() {
-    let room = Room::new(&[]);
+    let fixture = HsmChangeFixture::new(&[]);
     let refused = |change: fn(&mut Manifest)| {
-        let mut next = with_hsm(room.dealt.chain.current());
+        let mut next = with_hsm(fixture.dealt.chain.current());
         change(&mut next);
-        let proposal = propose(&room.session, &room.plan, next);
-        let candidate = Candidate {
+        let proposal = propose(&fixture.session, &fixture.plan, next);
+        let candidate = UnverifiedProposal {
             proposal: &proposal,
-            ..room.candidate()
+            ..fixture.candidate()
         };
-        let error = examine(candidate).unwrap_err();
+        let error = verify_proposal(candidate).unwrap_err();
         assert!(error.remedy().unwrap().contains("do not sign"));
         error.to_string()
     };
@@ -231,7 +233,7 @@ fn a_manifest_that_changes_anything_else_is_not_signed() {
             .contains("check value differs")
     );
     assert!(
-        refused(|next| next.unlock = Dealt::new(1, 2).chain.current().unlock.clone())
+        refused(|next| next.unlock = DtaWithHolders::new(1, 2).chain.current().unlock.clone())
             .contains("unlock set differs")
     );
     assert!(refused(|next| next.node_keys.truncate(1)).contains("list of HSMs differs"));
@@ -252,37 +254,41 @@ fn a_manifest_that_changes_anything_else_is_not_signed() {
     let other: fn(&mut Manifest) = |next| {
         next.hsm_keys[1].hsm = "9999".parse().unwrap();
         let node = "dta-node-9999".parse().unwrap();
-        next.node_keys[1] = NodeKey::new(node, NodeAlgorithm::Ed25519, vec![9; 32]).unwrap();
+        next.node_keys[1] = NodeKey::new(node, NodeKeyAlgorithm::Ed25519, vec![9; 32]).unwrap();
     };
     assert!(refused(other).contains("does not match the plan: token serial differs"));
 }
 
 #[test]
 fn a_proposal_of_somebody_else_or_for_something_else_is_not_signed() {
-    let mut room = Room::new(&[]);
-    room.proposal.signature = Hex([1; 64]);
-    assert_eq!(room.refusal(), ExamineError::NotSigned);
+    let mut fixture = HsmChangeFixture::new(&[]);
+    fixture.proposal.signature = Hex([1; 64]);
+    assert_eq!(fixture.refusal(), ProposalError::NotSigned);
 
-    let mut room = Room::new(&[]);
-    let again = open_session_for(&room.dealt, Instant::now(), room.plan.change.purpose());
-    room.session = again.document().clone();
-    assert_eq!(room.refusal(), ExamineError::OtherSession);
+    let mut fixture = HsmChangeFixture::new(&[]);
+    let again = open_session_for(
+        &fixture.dealt,
+        Instant::now(),
+        fixture.plan.change.purpose(),
+    );
+    fixture.session = again.document().clone();
+    assert_eq!(fixture.refusal(), ProposalError::OtherSession);
 
-    let mut room = Room::new(&[]);
-    let removal = room.text.replace("\"add\"", "\"remove\"");
-    let reviewed = std::mem::replace(&mut room.plan, check_hsm(&removal).unwrap());
-    assert_eq!(room.refusal(), ExamineError::NotThePlan("purpose"));
-    room.plan = check_hsm(&format!("{}\n", room.text)).unwrap();
-    assert_eq!(room.refusal(), ExamineError::NotThePlan("plan"));
-    room.plan = reviewed;
-    examine(room.candidate()).unwrap();
+    let mut fixture = HsmChangeFixture::new(&[]);
+    let removal = fixture.text.replace("\"add\"", "\"remove\"");
+    let reviewed = std::mem::replace(&mut fixture.plan, parse_hsm_plan(&removal).unwrap());
+    assert_eq!(fixture.refusal(), ProposalError::PlanMismatch("purpose"));
+    fixture.plan = parse_hsm_plan(&format!("{}\n", fixture.text)).unwrap();
+    assert_eq!(fixture.refusal(), ProposalError::PlanMismatch("plan"));
+    fixture.plan = reviewed;
+    verify_proposal(fixture.candidate()).unwrap();
 
-    let current = room.dealt.chain.current().hash();
-    let (chain, _) = room.papers();
-    let error = room.plan.check_against(chain.current()).unwrap_err();
+    let current = fixture.dealt.chain.current().hash();
+    let (chain, _) = fixture.papers();
+    let error = fixture.plan.check_against(chain.current()).unwrap_err();
     assert_eq!(
         error,
-        ExamineError::OtherPredecessor(chain.current().hash())
+        ProposalError::OtherPredecessor(chain.current().hash())
     );
     assert_ne!(current, chain.current().hash());
 }
@@ -291,21 +297,27 @@ fn a_proposal_of_somebody_else_or_for_something_else_is_not_signed() {
 fn without_the_approvals_that_the_plan_asks_for_nobody_signs() {
     let person = |name: &str| HolderSecrets::generate(&name.parse().unwrap()).unwrap();
     let approvers = [person("xena"), person("yara")];
-    let mut room = Room::new(&[approvers[0].public().clone(), approvers[1].public().clone()]);
-    assert!(room.refusal().to_string().contains("needs 2 approvals"));
+    let mut fixture =
+        HsmChangeFixture::new(&[approvers[0].public().clone(), approvers[1].public().clone()]);
+    assert!(fixture.refusal().to_string().contains("needs 2 approvals"));
     let approve = |key: &HolderSecrets| {
-        SignedApproval::sign(&room.plan, key.name(), key.signing_key(), now()).unwrap()
+        SignedApproval::sign(&fixture.plan, key.name(), key.signing_key(), now()).unwrap()
     };
     let approvals: Vec<_> = approvers.iter().map(approve).collect();
-    room.approvals = vec![approvals[0].clone(), approvals[0].clone()];
-    assert!(room.refusal().to_string().contains("has already approved"));
-    room.approvals = approvals;
-    examine(room.candidate()).unwrap();
+    fixture.approvals = vec![approvals[0].clone(), approvals[0].clone()];
+    assert!(
+        fixture
+            .refusal()
+            .to_string()
+            .contains("has already approved")
+    );
+    fixture.approvals = approvals;
+    verify_proposal(fixture.candidate()).unwrap();
     // A holder may approve only if the plan says so.
-    let dealt = &room.dealt;
+    let dealt = &fixture.dealt;
     let people = [&dealt.holders[0], &approvers[0]].map(|key| key.public().clone());
     let text = plan_text(dealt, &people);
-    let error = check_hsm(&text)
+    let error = parse_hsm_plan(&text)
         .unwrap()
         .check_against(dealt.chain.current())
         .unwrap_err();
@@ -315,12 +327,12 @@ fn without_the_approvals_that_the_plan_asks_for_nobody_signs() {
             .contains("is both an approver of this plan and a current holder"),
         "{error}"
     );
-    let said = format!(
+    let message = format!(
         "[approval]\nholders_approve = {:?}",
-        operator_protocol::plan::HOLDERS_APPROVE
+        operator_protocol::plan::HOLDERS_APPROVE_PHRASE
     );
-    let text = text.replace("[approval]", &said);
-    check_hsm(&text)
+    let text = text.replace("[approval]", &message);
+    parse_hsm_plan(&text)
         .unwrap()
         .check_against(dealt.chain.current())
         .unwrap();
@@ -328,26 +340,27 @@ fn without_the_approvals_that_the_plan_asks_for_nobody_signs() {
 
 #[test]
 fn a_request_and_an_answer_survive_the_mail_and_nothing_else_is_taken_for_them() {
-    let room = Room::new(&[]);
-    let request = ChangeRequest {
-        session: room.session.clone(),
-        proposal: room.proposal.clone(),
-        chain: room.dealt.chain.clone(),
-        plan: room.text.clone(),
+    let fixture = HsmChangeFixture::new(&[]);
+    let request = ManifestChangeRequest {
+        session: fixture.session.clone(),
+        proposal: fixture.proposal.clone(),
+        chain: fixture.dealt.chain.clone(),
+        plan: fixture.text.clone(),
         approvals: Vec::new(),
         shares: Vec::new(),
     };
-    let text = request.write(Armoured::HsmRequest);
-    let read = ChangeRequest::read(Armoured::HsmRequest, text.as_bytes()).unwrap();
-    assert_eq!(read.proposal, room.proposal);
-    read.compare_plan(&room.text).unwrap();
-    let error = ChangeRequest::read(Armoured::ChangeRequest, text.as_bytes()).unwrap_err();
+    let text = request.to_armour(ArmourKind::HsmRequest);
+    let read = ManifestChangeRequest::from_armour(ArmourKind::HsmRequest, text.as_bytes()).unwrap();
+    assert_eq!(read.proposal, fixture.proposal);
+    read.compare_plan(&fixture.text).unwrap();
+    let error = ManifestChangeRequest::from_armour(ArmourKind::ReshareRequest, text.as_bytes())
+        .unwrap_err();
     assert!(error.remedy().is_some());
     let mut greedy = request.clone();
     greedy.shares.push("a share".to_owned());
-    let error = ChangeRequest::read(
-        Armoured::HsmRequest,
-        greedy.write(Armoured::HsmRequest).as_bytes(),
+    let error = ManifestChangeRequest::from_armour(
+        ArmourKind::HsmRequest,
+        greedy.to_armour(ArmourKind::HsmRequest).as_bytes(),
     )
     .unwrap_err();
     assert_eq!(
@@ -355,27 +368,32 @@ fn a_request_and_an_answer_survive_the_mail_and_nothing_else_is_taken_for_them()
         "the request has 1 share for 0 new holders"
     );
 
-    let reviewed = examine(room.candidate()).unwrap();
-    let answer = HsmAnswer {
-        v: Version1,
-        session: room.session.session.session,
-        signature: reviewed.sign(room.dealt.holders[0].signing_key()).unwrap(),
+    let reviewed = verify_proposal(fixture.candidate()).unwrap();
+    let answer = HsmChangeAnswer {
+        v: FormatVersion1,
+        session: fixture.session.session.session,
+        signature: reviewed
+            .sign(fixture.dealt.holders[0].signing_key())
+            .unwrap(),
     };
     let text = answer.to_armour();
-    assert_eq!(HsmAnswer::from_armour(text.as_bytes()).unwrap(), answer);
-    let error = HsmAnswer::from_armour(text.replacen('A', "B", 1).as_bytes()).unwrap_err();
+    assert_eq!(
+        HsmChangeAnswer::from_armour(text.as_bytes()).unwrap(),
+        answer
+    );
+    let error = HsmChangeAnswer::from_armour(text.replacen('A', "B", 1).as_bytes()).unwrap_err();
     assert!(error.remedy().is_some());
-    let other = operator_protocol::armour::Armoured::HsmAnswer.write(b"{}");
-    let error = HsmAnswer::from_armour(other.as_bytes()).unwrap_err();
+    let other = operator_protocol::armour::ArmourKind::HsmAnswer.write(b"{}");
+    let error = HsmChangeAnswer::from_armour(other.as_bytes()).unwrap_err();
     assert_eq!(error.to_string(), "not an answer to an HSM change");
 }
 
 #[test]
 fn the_papers_of_a_change_are_verified_and_whatever_was_changed_in_them_is_named() {
-    let room = Room::new(&[]);
-    let (chain, transcript) = room.papers();
-    let verify = |transcript: &SignedHsmTranscript, plan: &HsmPlan| {
-        verify_hsms(HsmPapers {
+    let fixture = HsmChangeFixture::new(&[]);
+    let (chain, transcript) = fixture.papers();
+    let verify = |transcript: &SignedHsmTranscript, plan: &HsmChangePlan| {
+        verify_hsm_change(HsmChangeDocuments {
             transcript,
             chain: &chain,
             plan,
@@ -384,7 +402,7 @@ fn the_papers_of_a_change_are_verified_and_whatever_was_changed_in_them_is_named
     };
     let read = SignedHsmTranscript::parse(&transcript.to_bytes()).unwrap();
     assert_eq!(read, transcript);
-    let proven = verify(&transcript, &room.plan).unwrap().0.join("\n");
+    let proven = verify(&transcript, &fixture.plan).unwrap().0.join("\n");
     for expected in [
         "2 manifests of",
         "HSM 8a4b, token",
@@ -397,7 +415,7 @@ fn the_papers_of_a_change_are_verified_and_whatever_was_changed_in_them_is_named
     }
     let mut unsigned = transcript.clone();
     unsigned.transcript.operator = 8;
-    let error = verify(&unsigned, &room.plan).unwrap_err().to_string();
+    let error = verify(&unsigned, &fixture.plan).unwrap_err().to_string();
     assert!(
         error.contains("the transcript was changed after signing"),
         "{error}"
@@ -405,7 +423,9 @@ fn the_papers_of_a_change_are_verified_and_whatever_was_changed_in_them_is_named
     let changed = |change: fn(&mut HsmTranscript)| {
         let mut told = transcript.transcript.clone();
         change(&mut told);
-        verify(&account(told), &room.plan).unwrap_err().to_string()
+        verify(&account(told), &fixture.plan)
+            .unwrap_err()
+            .to_string()
     };
     let serial = changed(|told| told.hsm.hsm = "9999".parse().unwrap());
     assert!(
@@ -432,25 +452,25 @@ fn the_papers_of_a_change_are_verified_and_whatever_was_changed_in_them_is_named
     let kind =
         changed(|told| told.ceremony = operator_protocol::transcript::CeremonyKind::HsmRemove);
     assert!(kind.contains("a ceremony after the founding"), "{kind}");
-    let other = check_hsm(&format!("{}# another\n", room.text)).unwrap();
+    let other = parse_hsm_plan(&format!("{}# another\n", fixture.text)).unwrap();
     let error = verify(&transcript, &other).unwrap_err().to_string();
     assert!(error.starts_with("plan: the transcript says"), "{error}");
 }
 
 #[test]
 fn the_node_of_an_added_hsm_is_named_for_its_d_ta_too_and_found_by_either_name() {
-    let dealt = Dealt::new(2, 3);
+    let dealt = DtaWithHolders::new(2, 3);
     let serial: Name = "8a4b".parse().unwrap();
     let name = node_name(&dealt.chain.authority_id(), &serial).unwrap();
     let digits = dealt.chain.authority_id().to_string()[..16].to_owned();
     assert_eq!(name.as_str(), format!("dta-node-{digits}-8a4b"));
     let mut next = with_hsm(dealt.chain.current());
     let found = |next: &Manifest, serial: &str| {
-        let node = node_on(next, &serial.parse().unwrap()).unwrap();
+        let node = node_on_hsm(next, &serial.parse().unwrap()).unwrap();
         node.node.to_string()
     };
     assert_eq!(found(&next, "8a4b"), "dta-node-8a4b");
-    next.node_keys[1] = NodeKey::new(name.clone(), NodeAlgorithm::Ed25519, vec![9; 32]).unwrap();
+    next.node_keys[1] = NodeKey::new(name.clone(), NodeKeyAlgorithm::Ed25519, vec![9; 32]).unwrap();
     assert_eq!(found(&next, "8a4b"), name.as_str());
     // The first HSM gets the node that no other HSM claims. A suffix of a serial number does not match.
     let first = next.hsm_keys[0].hsm.to_string();
@@ -460,64 +480,69 @@ fn the_node_of_an_added_hsm_is_named_for_its_d_ta_too_and_found_by_either_name()
 }
 
 #[derive(Clone)]
-struct Papers {
-    told: HsmTranscript,
+struct HsmChangeEvidence {
+    transcript: HsmTranscript,
     manifest: Manifest,
-    plan: HsmPlan,
+    plan: HsmChangePlan,
     verifier: Option<audit::VerifierKey>,
 }
 
-const FALSE_STATEMENTS: &[Row<Papers>] = &[
+const FALSE_STATEMENTS: &[RefusalCase<HsmChangeEvidence>] = &[
     ("*suites differs", |it| {
         it.manifest.suites = None;
-        it.told.manifest_hash = it.manifest.hash();
+        it.transcript.manifest_hash = it.manifest.hash();
     }),
     ("*not listed in the manifest", |it| {
-        it.told.node = it.told.hsm_node.node.clone()
+        it.transcript.node = it.transcript.hsm_node.node.clone()
     }),
-    ("authority_id:", |it| it.told.authority_id = other_hash()),
+    ("authority_id:", |it| {
+        it.transcript.authority_id = other_hash()
+    }),
     ("authority: * manifest", |it| {
-        it.told.authority = other();
-        it.plan.authority = other();
+        it.transcript.authority = other_name();
+        it.plan.authority = other_name();
     }),
     ("predecessor: * manifest", |it| {
-        it.told.predecessor = other_hash();
+        it.transcript.predecessor = other_hash();
         it.plan.succeeds = other_hash();
     }),
-    ("hsm:", |it| it.told.hsm.key_label = other()),
-    ("hsm_node:", |it| it.told.hsm_node.node = other()),
+    ("hsm:", |it| it.transcript.hsm.key_label = other_name()),
+    ("hsm_node:", |it| it.transcript.hsm_node.node = other_name()),
     ("token:", |it| {
-        it.told.token.as_mut().unwrap().label = other()
+        it.transcript.token.as_mut().unwrap().label = other_name()
     }),
-    ("authority: * plan", |it| it.plan.authority = other()),
+    ("authority: * plan", |it| it.plan.authority = other_name()),
     ("predecessor: * plan", |it| it.plan.succeeds = other_hash()),
-    ("token serial:", |it| it.plan.token.serial = other()),
+    ("token serial:", |it| it.plan.token.serial = other_name()),
     ("*too few valid approvals", |it| {
-        it.plan.approval = approval_by(&stranger())
+        it.plan.approval = approval_by(&unknown_holder())
     }),
     ("signed:", |it| {
-        it.told.signed[0].sign_key = stranger().public().sign_key
+        it.transcript.signed[0].sign_key = unknown_holder().public().sign_key
     }),
     ("authority.vkey does not match", |it| {
-        it.verifier = Some(verifier_key(it.told.authority_id, &it.told.hsm_node))
+        it.verifier = Some(verifier_key(
+            it.transcript.authority_id,
+            &it.transcript.hsm_node,
+        ))
     }),
 ];
 
 #[test]
 fn each_false_statement_about_a_change_of_hsms_is_named() {
-    let room = Room::new(&[]);
-    let (chain, signed) = room.papers();
-    let valid = Papers {
-        told: signed.transcript,
+    let fixture = HsmChangeFixture::new(&[]);
+    let (chain, signed) = fixture.papers();
+    let valid = HsmChangeEvidence {
+        transcript: signed.transcript,
         manifest: chain.current().clone(),
-        plan: room.plan.clone(),
+        plan: fixture.plan.clone(),
         verifier: None,
     };
 
-    let verify = |it: &Papers| {
-        verify_hsms(HsmPapers {
-            transcript: &account(it.told.clone()),
-            chain: &room.dealt.followed_by(&it.manifest, &[1, 2]),
+    let verify = |it: &HsmChangeEvidence| {
+        verify_hsm_change(HsmChangeDocuments {
+            transcript: &account(it.transcript.clone()),
+            chain: &fixture.dealt.followed_by(&it.manifest, &[1, 2]),
             plan: &it.plan,
             verifier: it.verifier.as_ref(),
         })
@@ -527,13 +552,13 @@ fn each_false_statement_about_a_change_of_hsms_is_named() {
 
 #[test]
 fn the_operators_tool_verifies_the_papers_of_a_change_of_hsms() {
-    use crate::change::driver::Change;
+    use crate::change::driver::ChangeCeremony;
 
-    let room = Room::new(&[]);
-    let (chain, mut signed) = room.papers();
-    super::command::HsmChange::verify(&signed, &chain, &room.plan).unwrap();
+    let fixture = HsmChangeFixture::new(&[]);
+    let (chain, mut signed) = fixture.papers();
+    super::command::HsmChangeCeremony::verify(&signed, &chain, &fixture.plan).unwrap();
 
     signed.transcript.operator = 8;
-    let verified = super::command::HsmChange::verify(&signed, &chain, &room.plan);
+    let verified = super::command::HsmChangeCeremony::verify(&signed, &chain, &fixture.plan);
     assert_refused(verified, "*changed after signing");
 }

@@ -7,22 +7,22 @@ use audit::VerifierKey;
 use operator_protocol::change::hsms::{
     HsmChange, HsmTranscript, SignedHsmTranscript, change_between, steps,
 };
-use operator_protocol::plan::{HsmPlan, PlannedChange};
+use operator_protocol::plan::{HsmChangeKind, HsmChangePlan};
 use operator_protocol::transcript::clock_note;
 use quorum::{Holder, Manifest, ManifestChain, NodeKey};
 
 use crate::verify::checks::{
-    check_approvals, check_steps, check_verifier, find_change, same, signed_by_node,
+    check_approvals, check_steps, check_verifier, ensure_same, find_change, verify_node_signature,
 };
-use crate::verify::{Misfit, Proven};
+use crate::verify::{ProvenFacts, TranscriptMismatch};
 
 /// The documents to compare.
 #[derive(Clone, Copy, Debug)]
-pub struct HsmPapers<'a> {
+pub struct HsmChangeDocuments<'a> {
     pub transcript: &'a SignedHsmTranscript,
     /// The manifests from genesis up to at least the resulting one.
     pub chain: &'a ManifestChain,
-    pub plan: &'a HsmPlan,
+    pub plan: &'a HsmChangePlan,
     /// `authority.vkey`, if supplied.
     pub verifier: Option<&'a VerifierKey>,
 }
@@ -30,19 +30,21 @@ pub struct HsmPapers<'a> {
 /// Verifies the documents of an HSM change.
 ///
 /// # Errors
-/// [`Misfit`]: the first mismatch.
-pub fn verify_hsms(papers: HsmPapers<'_>) -> Result<Proven, Misfit> {
-    let transcript = &papers.transcript.transcript;
-    let plan = papers.plan;
+/// [`TranscriptMismatch`]: the first mismatch.
+pub fn verify_hsm_change(
+    documents: HsmChangeDocuments<'_>,
+) -> Result<ProvenFacts, TranscriptMismatch> {
+    let transcript = &documents.transcript.transcript;
+    let plan = documents.plan;
     if transcript.ceremony != plan.change.into() {
-        return Err(Misfit::OtherCeremony);
+        return Err(TranscriptMismatch::OtherCeremony);
     }
 
-    let change = find_change(&transcript.manifest_hash, papers.chain)?;
-    let node = signed_by_node(papers.transcript, change.before)?;
+    let change = find_change(&transcript.manifest_hash, documents.chain)?;
+    let node = verify_node_signature(documents.transcript, change.before)?;
     let hsm = change_between(change.after, change.before)?;
 
-    check_manifests(transcript, papers.chain, change.before, hsm)?;
+    check_manifests(transcript, documents.chain, change.before, hsm)?;
     check_plan(transcript, plan, hsm)?;
     let approvals = check_approvals(&transcript.approvals, plan)?;
 
@@ -50,11 +52,11 @@ pub fn verify_hsms(papers: HsmPapers<'_>) -> Result<Proven, Misfit> {
     let signers = change.signatures.iter();
     let signers = signers.filter_map(|signature| old.holder(signature.index));
     let named = |holder: &Holder| format!("{} {} {}", holder.index, holder.name, holder.sign_key);
-    let told = transcript.signed.iter();
-    let told = told.map(|old| format!("{} {} {}", old.index, old.name, old.sign_key));
-    same(
+    let recorded = transcript.signed.iter();
+    let recorded = recorded.map(|old| format!("{} {} {}", old.index, old.name, old.sign_key));
+    ensure_same(
         "signed",
-        &told.collect::<Vec<_>>().join(", "),
+        &recorded.collect::<Vec<_>>().join(", "),
         "the manifest",
         &signers.map(named).collect::<Vec<_>>().join(", "),
     )?;
@@ -62,9 +64,9 @@ pub fn verify_hsms(papers: HsmPapers<'_>) -> Result<Proven, Misfit> {
     let reached = transcript.token.is_some();
     let expected = steps::names(plan, reached, transcript.signed.len());
     check_steps(&transcript.steps, &expected)?;
-    check_verifier(papers.verifier, papers.chain.authority_id(), node)?;
+    check_verifier(documents.verifier, documents.chain.authority_id(), node)?;
 
-    Ok(Proven(proven(&papers, node, hsm, approvals)))
+    Ok(ProvenFacts(proven_facts(&documents, node, hsm, approvals)))
 }
 
 fn check_manifests(
@@ -72,27 +74,37 @@ fn check_manifests(
     chain: &ManifestChain,
     before: &Manifest,
     change: HsmChange<'_>,
-) -> Result<(), Misfit> {
-    let the = "the manifest";
+) -> Result<(), TranscriptMismatch> {
+    let document = "the manifest";
     let id = chain.authority_id();
-    same("authority_id", &transcript.authority_id, the, &id)?;
-    same("authority", &transcript.authority, the, &before.authority)?;
-    same("predecessor", &transcript.predecessor, the, &before.hash())?;
+    ensure_same("authority_id", &transcript.authority_id, document, &id)?;
+    ensure_same(
+        "authority",
+        &transcript.authority,
+        document,
+        &before.authority,
+    )?;
+    ensure_same(
+        "predecessor",
+        &transcript.predecessor,
+        document,
+        &before.hash(),
+    )?;
 
     let described =
         |key: &quorum::HsmKey| format!("{} {} {}", key.hsm, key.token_label, key.key_label);
-    same(
+    ensure_same(
         "hsm",
         &described(&transcript.hsm),
-        the,
+        document,
         &described(change.key()),
     )?;
 
     let described = |node: &NodeKey| format!("{} {}", node.node, hex::encode(node.public_key()));
-    same(
+    ensure_same(
         "hsm_node",
         &described(&transcript.hsm_node),
-        the,
+        document,
         &described(change.node()),
     )?;
 
@@ -102,48 +114,58 @@ fn check_manifests(
     let described = format!("{} {}", token.serial, token.label);
     let key = change.key();
     let wanted = format!("{} {}", key.hsm, key.token_label);
-    same("token", &described, the, &wanted)
+    ensure_same("token", &described, document, &wanted)
 }
 
 fn check_plan(
     transcript: &HsmTranscript,
-    plan: &HsmPlan,
+    plan: &HsmChangePlan,
     change: HsmChange<'_>,
-) -> Result<(), Misfit> {
-    let the = "the plan";
-    same("plan", &transcript.plan, the, &plan.hash.0)?;
-    same("authority", &transcript.authority, the, &plan.authority)?;
-    same("predecessor", &transcript.predecessor, the, &plan.succeeds)?;
+) -> Result<(), TranscriptMismatch> {
+    let document = "the plan";
+    ensure_same("plan", &transcript.plan, document, &plan.hash.0)?;
+    ensure_same(
+        "authority",
+        &transcript.authority,
+        document,
+        &plan.authority,
+    )?;
+    ensure_same(
+        "predecessor",
+        &transcript.predecessor,
+        document,
+        &plan.succeeds,
+    )?;
 
-    match change.differs_from(plan) {
+    match change.plan_mismatch(plan) {
         None => Ok(()),
-        Some(field) => Err(Misfit::Field {
+        Some(field) => Err(TranscriptMismatch::Field {
             field,
             transcript: format!("the one in manifest {}", transcript.manifest_hash),
-            paper: the,
+            paper: document,
             other: "a different one".to_owned(),
         }),
     }
 }
 
-fn proven(
-    papers: &HsmPapers<'_>,
+fn proven_facts(
+    documents: &HsmChangeDocuments<'_>,
     node: &NodeKey,
     change: HsmChange<'_>,
     approvals: String,
 ) -> Vec<String> {
-    let transcript = &papers.transcript.transcript;
+    let transcript = &documents.transcript.transcript;
     let names = transcript.signed.iter().map(|holder| holder.name.as_str());
-    let verb = match change.planned() {
-        PlannedChange::Add => "was added",
-        PlannedChange::Remove => "was removed",
+    let verb = match change.kind() {
+        HsmChangeKind::Add => "was added",
+        HsmChangeKind::Remove => "was removed",
     };
     let key = change.key();
 
     let mut proven = vec![
         format!(
             "{} manifests of {} form a chain from genesis, and this one is signed by {}",
-            papers.chain.manifests().len(),
+            documents.chain.manifests().len(),
             transcript.authority,
             names.collect::<Vec<_>>().join(", ")
         ),
@@ -172,7 +194,7 @@ fn proven(
         ),
         None => "the HSM was unreachable".to_owned(),
     });
-    if change.planned() == PlannedChange::Remove {
+    if change.kind() == HsmChangeKind::Remove {
         proven.push(format!(
             "seal key {} is due to be destroyed; the audit log records `seal-key-destroyed` when it is gone",
             key.key_label
@@ -184,7 +206,7 @@ fn proven(
         transcript.steps.len(),
         transcript.tool
     ));
-    if papers.verifier.is_some() {
+    if documents.verifier.is_some() {
         proven.push("authority.vkey contains the manifest's node key".to_owned());
     }
     proven.extend(clock_note(&transcript.steps));

@@ -6,113 +6,123 @@
 
 use std::path::PathBuf;
 
-use base::{Error, Exit, Result, files};
-use cli_support::console::{self, Quiet};
-use holder::reshare::{Proposed, vet};
-use operator_protocol::change::ChangeRequest;
+use base::{Error, ExitKind, Result, files};
+use cli_support::terminal_io::{self, EchoOffGuard};
+use holder::reshare::{ProposedReshare, verify_reshare_session};
+use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::reshare::ReshareAnswer;
-use operator_protocol::plan::Plan;
+use operator_protocol::plan::CeremonyPlan;
 use serde_json::{Value, json};
 
-use super::hearing::hear;
-use super::new_share::{choose_pins, keep_it, take_shares};
-use super::{Reviewed, examine};
-use crate::cli::copy_args::NewCopies;
+use super::fingerprint_check::confirm_fingerprints;
+use super::new_share::{choose_pins, keep_share_message, take_shares};
+use super::{ReviewedReshare, review_proposal};
 use crate::cli::plan_file::PlanFile;
-use crate::cli::share_args::Gathered;
+use crate::cli::share_args::HolderCredentials;
+use crate::cli::share_copy_args::ShareCopySettings;
 use crate::keys::HolderSecrets;
-use crate::keys::sharefile::OpenedShare;
+use crate::keys::sharefile::DecryptedShare;
 use crate::terminal::screens;
-use crate::unlock::SeenFile;
-use crate::unlock::answering::{self, Answering, Outbox};
+use crate::unlock::HolderCheckpointStore;
+use crate::unlock::holder_answer::{self, AnswerOutput, HolderAnswerOptions};
 
-pub(crate) fn run(args: &Answering<'_>, request: &ChangeRequest) -> Result {
-    let _quiet = args.asks().then(Quiet::begin);
-    let checked = Checked::of(args, request)?;
+pub(crate) fn run(args: &HolderAnswerOptions<'_>, request: &ManifestChangeRequest) -> Result {
+    let _quiet = args.is_interactive().then(EchoOffGuard::begin);
+    let responder = ReshareResponder::new(args, request)?;
     args.key_file()?;
 
-    let present = Gathered::gather(&args.given)?;
+    let present = HolderCredentials::gather(&args.files)?;
     let share = match &present.shares[..] {
         [] => None,
         [(_, share)] => Some(share),
         _ => {
             let message = "one holder has one share: at most one --share or --paper is needed";
-            return Err(Error::new(Exit::Usage, message));
+            return Err(Error::new(ExitKind::Usage, message));
         }
     };
 
-    checked
+    responder
         .answer(args, request, &present.keys[0].1, share)
         .map(drop)
 }
 
 /// Answers a reshare request. It holds the plan that the request and the holder agree on, and the options for the new
 /// copies.
-pub(crate) struct Checked {
-    plan: Plan,
-    copies: NewCopies,
+pub(crate) struct ReshareResponder {
+    plan: CeremonyPlan,
+    copies: ShareCopySettings,
 }
 
-impl Checked {
+impl ReshareResponder {
     /// Compares the plans, so that a mismatch shows before the passphrase prompt.
-    pub(crate) fn of(args: &Answering<'_>, request: &ChangeRequest) -> Result<Self> {
-        let file = PlanFile::read(args.plan)?.like_request(&request.plan);
-        let plan = file.plan(args.outbox.json)?;
+    pub(crate) fn new(
+        args: &HolderAnswerOptions<'_>,
+        request: &ManifestChangeRequest,
+    ) -> Result<Self> {
+        let file = PlanFile::read(args.plan)?.matching_request(&request.plan);
+        let plan = file.plan(args.output.json)?;
         request.compare_plan(&file.text)?;
-        args.outbox.file.map(files::refuse_existing).transpose()?;
+        args.output.file.map(files::ensure_absent).transpose()?;
 
         // If the answer goes to standard output, nothing else may.
-        if args.outbox.file.is_none() {
-            console::stand_aside();
+        if args.output.file.is_none() {
+            terminal_io::redirect_to_stderr();
         }
-        let copies = NewCopies::read(args.copies, &plan, args.asks())?;
+        let copies = ShareCopySettings::read(args.copies, &plan, args.is_interactive())?;
         Ok(Self { plan, copies })
     }
 
     /// Checks the approvals, and that the proposal matches the plan.
-    pub(crate) fn review<'a>(&'a self, request: &'a ChangeRequest) -> Result<Reviewed<'a>> {
-        Ok(examine(request.candidate(&self.plan))?)
+    pub(crate) fn review<'a>(
+        &'a self,
+        request: &'a ManifestChangeRequest,
+    ) -> Result<ReviewedReshare<'a>> {
+        Ok(review_proposal(request.unverified_proposal(&self.plan))?)
     }
 
     /// `share` is the holder's old share, with which they consent.
     pub(crate) fn answer(
         self,
-        args: &Answering<'_>,
-        request: &ChangeRequest,
+        args: &HolderAnswerOptions<'_>,
+        request: &ManifestChangeRequest,
         holder: &HolderSecrets,
-        share: Option<&OpenedShare>,
+        share: Option<&DecryptedShare>,
     ) -> Result<Value> {
         let Self { plan, mut copies } = self;
-        let memory = SeenFile::of(args.key_file()?, args.seen);
-        let seen = memory.load()?;
-        let vetted = vet(request, holder, share, &seen, screens::wall_clock())?;
+        let checkpoint_file =
+            HolderCheckpointStore::for_key(args.key_file()?, args.checkpoint_file);
+        let seen = checkpoint_file.load()?;
+        let vetted = verify_reshare_session(request, holder, share, &seen, screens::wall_clock())?;
 
-        let proposed = Proposed {
+        let proposed = ProposedReshare {
             request,
             plan: &plan,
-            reviewed: &examine(request.candidate(&plan))?,
+            reviewed: &review_proposal(request.unverified_proposal(&plan))?,
         };
 
-        let unheard = proposed.part_of(vetted, args.waived)?;
-        let mut part = hear(unheard, args.turn(), args.heard)?;
-        if part.brings_key {
-            part.new.clear();
+        let unconfirmed = proposed.role_of(vetted, args.waived)?;
+        let mut part = confirm_fingerprints(unconfirmed, args.turn(), args.fingerprints)?;
+        if part.supplies_one_time_key {
+            part.new_slots.clear();
         }
         if part.is_empty() {
-            return Err(has_no_part(holder));
+            return Err(no_role_error(holder));
         }
 
         let agreed = args.turn().take(holder, &part)?;
-        if args.asks() {
+        if args.is_interactive() {
             choose_pins(&agreed, &mut copies)?;
         }
-        let one_time_key = part.brings_key.then(|| agreed.one_time_key()).transpose()?;
+        let one_time_key = part
+            .supplies_one_time_key
+            .then(|| agreed.one_time_key())
+            .transpose()?;
 
         let mut files = Vec::new();
         let read_back = take_shares(
             &agreed,
             request,
-            &memory,
+            &checkpoint_file,
             args.directory,
             &copies,
             &mut files,
@@ -122,28 +132,28 @@ impl Checked {
         answer.one_time_key = one_time_key;
 
         let in_force = &request.chain.current().unlock;
-        let holds_one = in_force.holder_by_key(&holder.public().sign_key).is_some();
-        let asked = answering::asked(&part.recognised);
-        deliver(args.outbox, (&answer, &files), &asked, holds_one)
+        let holds_current_share = in_force.holder_by_key(&holder.public().sign_key).is_some();
+        let asked = holder_answer::request_report(&part.verified);
+        deliver(args.output, (&answer, &files), &asked, holds_current_share)
     }
 }
 
-fn has_no_part(holder: &HolderSecrets) -> Error {
+fn no_role_error(holder: &HolderSecrets) -> Error {
     let message = format!(
         "{} is not a new holder, and cannot consent without the old share",
         holder.name()
     );
-    Error::new(Exit::Refused, message).remedy_is(
+    Error::new(ExitKind::Refused, message).remedy_is(
         "pass --share with your share of the current set, or use the key that the plan names",
     )
 }
 
 /// Delivers the answer of a holder who has taken these files, and who may hold a share of the current set.
 fn deliver(
-    outbox: Outbox<'_>,
+    output: AnswerOutput<'_>,
     (answer, files): (&ReshareAnswer, &[PathBuf]),
     asked: &Value,
-    holds_one: bool,
+    holds_current_share: bool,
 ) -> Result<Value> {
     let mut report = json!({ "files": files, "asked": asked });
     let again = answer.one_time_key.is_some();
@@ -151,13 +161,13 @@ fn deliver(
         report["answer_again"] = json!(true);
     }
 
-    outbox.deliver(&answer.to_armour(), report, |answer| {
-        let mut lines: Vec<_> = files.iter().map(|file| keep_it(file)).collect();
+    output.deliver(&answer.to_armour(), report, |answer| {
+        let mut lines: Vec<_> = files.iter().map(|file| keep_share_message(file)).collect();
         lines.push(format!("Wrote {answer}; send it to the operator over any channel."));
         if again {
             lines.push("You have no new share yet. The operator sends you the request again; answer that too.".to_owned());
         }
-        if holds_one {
+        if holds_current_share {
             lines.push("Keep your old share until a drill of the new shares has passed.".to_owned());
         }
         lines

@@ -2,27 +2,27 @@
 
 use std::path::{Path, PathBuf};
 
-use base::{Error, Exit, Result};
+use base::{Error, ExitKind, Result};
+use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::is_json;
-use cli_support::socket::SocketArgs;
-use operator_protocol::armour::Armoured;
-use operator_protocol::change::ChangeRequest;
+use operator_protocol::armour::ArmourKind;
+use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::reshare::{
     ReshareAnswer, ReshareTranscript, SignedReshareTranscript,
 };
-use operator_protocol::operator::{Op, ReshareProgress};
-use operator_protocol::plan::Plan;
+use operator_protocol::operator::{OperatorOp, ReshareProgress};
+use operator_protocol::plan::CeremonyPlan;
 use quorum::ManifestChain;
 
-use super::progress::say_progress;
-use super::{ResharePapers, off_site, submit, verify_reshare};
-use crate::change::completion::Completion;
-use crate::change::driver::{self, Change, ModeArgs, Open, Operations};
-use crate::change::outputs::PaperKind;
-use crate::cli::copy_args::{ForCopy, Medium};
-use crate::cli::name_and_words;
+use super::progress::print_progress;
+use super::{ReshareDocuments, backup_warning, submit, verify_reshare};
+use crate::change::completion::ChangeCommitter;
+use crate::change::driver::{self, ChangeCeremony, ChangeInProgress, ChangeOperations, ModeArgs};
+use crate::change::outputs::ChangeDocumentSet;
+use crate::cli::parse_name_and_fingerprint;
 use crate::cli::plan_file::{PlanFile, read_approvals};
-use crate::unlock::answering::{Answering, Outbox};
+use crate::cli::share_copy_args::{ShareCopyArg, ShareMediumArg};
+use crate::unlock::holder_answer::{AnswerOutput, HolderAnswerOptions};
 
 /// Change the holders, M or N of a running, unlocked authority.
 ///
@@ -71,14 +71,14 @@ pub struct ReshareArgs {
     #[arg(long = "approval", value_name = "FILE|DIR")]
     pub(crate) approvals: Vec<PathBuf>,
     #[command(flatten)]
-    pub(crate) people: PeopleArgs,
+    pub(crate) people: ReshareHolderArgs,
     #[command(flatten)]
-    pub(crate) socket: SocketArgs,
+    pub(crate) socket: OperatorSocketArgs,
 }
 
 /// The holders who are present, and their files.
 #[derive(Debug, clap::Args)]
-pub(crate) struct PeopleArgs {
+pub(crate) struct ReshareHolderArgs {
     /// A share of the current set; repeat for each old holder who consents.
     #[arg(long = "share", value_name = "FILE")]
     pub(crate) shares: Vec<PathBuf>,
@@ -98,10 +98,10 @@ pub(crate) struct PeopleArgs {
     pub(crate) passphrase_files: Vec<PathBuf>,
     /// The PIN file for one copy of one new share, such as dave:2=FILE; repeat for each.
     #[arg(long = "new-pin-file", value_name = "HOLDER:COPY=FILE")]
-    pub(crate) new_pin_files: Vec<ForCopy<PathBuf>>,
+    pub(crate) new_pin_files: Vec<ShareCopyArg<PathBuf>>,
     /// Make one copy of one new share on paper instead of as a file, such as dave:2=paper; repeat for each.
     #[arg(long = "onto", value_name = "HOLDER:[SET:]COPY=MEDIUM")]
-    pub(crate) onto: Vec<ForCopy<Medium>>,
+    pub(crate) onto: Vec<ShareCopyArg<ShareMediumArg>>,
     /// The file that will hold the scan of an --onto page, such as dave:2=scan.txt; repeat for each page. After writing
     /// the page, the tool waits up to 10 minutes for it. By default the holder types the words, if there is a terminal.
     #[arg(
@@ -109,13 +109,13 @@ pub(crate) struct PeopleArgs {
         value_name = "HOLDER:[SET:]COPY=FILE",
         requires = "onto"
     )]
-    pub(crate) paper_readbacks: Vec<ForCopy<PathBuf>>,
+    pub(crate) paper_readbacks: Vec<ShareCopyArg<PathBuf>>,
     /// A new holder who need not confirm. The old holders who are present sign the waiver.
     #[arg(long = "waive", value_name = "NAME")]
     pub(crate) waived: Vec<String>,
     /// For a script that consents: the six words that a new holder or an approver has read out; repeat for each. Without
     /// this flag, a script does not check their keys. At a terminal, the tool prompts for the words.
-    #[arg(long, value_name = "NAME=WORDS", value_parser = name_and_words, requires = "passphrase_files")]
+    #[arg(long, value_name = "NAME=WORDS", value_parser = parse_name_and_fingerprint, requires = "passphrase_files")]
     pub(crate) heard: Vec<(String, String)>,
 }
 
@@ -126,14 +126,19 @@ pub(crate) fn run(args: ReshareArgs) -> Result {
 impl ReshareArgs {
     pub(crate) fn plan(&self) -> Result<&Path> {
         self.plan.as_deref().ok_or_else(|| {
-            Error::new(Exit::Usage, "a plan is needed")
+            Error::new(ExitKind::Usage, "a plan is needed")
                 .remedy_is("name the reviewed plan, such as plan.toml")
         })
     }
 
     /// The operation that opens a reshare for this plan, with its valid approvals.
-    pub(super) fn operation(&self, plan: &Plan, text: &str, minutes: Option<u16>) -> Result<Op> {
-        Ok(Op::ReshareOpen {
+    pub(super) fn open_op(
+        &self,
+        plan: &CeremonyPlan,
+        text: &str,
+        minutes: Option<u16>,
+    ) -> Result<OperatorOp> {
+        Ok(OperatorOp::ReshareOpen {
             plan: text.to_owned(),
             approvals: read_approvals(&self.approvals, plan)?.approvals().to_vec(),
             minutes,
@@ -141,62 +146,62 @@ impl ReshareArgs {
     }
 }
 
-impl Change for ReshareArgs {
-    type Plan = Plan;
+impl ChangeCeremony for ReshareArgs {
+    type Plan = CeremonyPlan;
     type Progress = ReshareProgress;
     type Transcript = ReshareTranscript;
 
     const NAME: &str = "reshare";
     const ABORTED: &str = "The reshare was aborted; the old set is still current.";
     const DONE: &str = "The new set is current";
-    const REQUEST: Armoured = Armoured::ChangeRequest;
-    const PAPERS: PaperKind = PaperKind::Reshare;
-    const OPERATIONS: Operations = Operations {
-        get: Op::ReshareGet {},
-        commit: Op::ReshareCommit {},
-        papers: Op::ResharePapers {},
-        abort: Op::ReshareAbort {},
+    const REQUEST: ArmourKind = ArmourKind::ReshareRequest;
+    const DOCUMENTS: ChangeDocumentSet = ChangeDocumentSet::Reshare;
+    const OPERATIONS: ChangeOperations = ChangeOperations {
+        get: OperatorOp::ReshareGet {},
+        commit: OperatorOp::ReshareCommit {},
+        documents: OperatorOp::ResharePapers {},
+        abort: OperatorOp::ReshareAbort {},
     };
 
     fn command(&self) -> String {
         "dta ceremony reshare".to_owned()
     }
 
-    fn socket(&self) -> &SocketArgs {
+    fn socket(&self) -> &OperatorSocketArgs {
         &self.socket
     }
 
     fn out(&self) -> Result<&Path> {
         self.out.as_deref().ok_or_else(|| {
-            Error::new(Exit::Usage, "--out is needed")
+            Error::new(ExitKind::Usage, "--out is needed")
                 .remedy_is("name the directory for the new shares and the papers")
         })
     }
 
-    fn opening(&self) -> Result<(Op, Vec<String>)> {
-        let file = PlanFile::approved(self.plan()?, &self.approvals)?;
+    fn build_open_op(&self) -> Result<(OperatorOp, Vec<String>)> {
+        let file = PlanFile::read_approved(self.plan()?, &self.approvals)?;
         let plan = file.plan(is_json())?;
-        off_site::confirm_while_failing(&self.socket, is_json())?;
+        backup_warning::confirm_if_backup_failing(&self.socket, is_json())?;
         Ok((
-            self.operation(&plan, &file.text, self.minutes)?,
+            self.open_op(&plan, &file.text, self.minutes)?,
             plan.notices(),
         ))
     }
 
-    fn in_person(&self) -> Result {
+    fn run_in_person(&self) -> Result {
         super::in_person::run(self)
     }
 
-    fn answer(&self, request: ChangeRequest) -> Result {
-        let holder = Answering {
-            seen: None,
+    fn answer(&self, request: ManifestChangeRequest) -> Result {
+        let holder = HolderAnswerOptions {
+            checkpoint_file: None,
             plan: self.plan()?,
-            given: self.people.given(),
-            copies: self.people.for_copies(),
+            files: self.people.holder_files(),
+            copies: self.people.copy_options(),
             waived: &self.people.waived,
-            heard: &self.people.heard,
+            fingerprints: &self.people.heard,
             directory: self.out.as_deref().unwrap_or(Path::new(".")),
-            outbox: Outbox {
+            output: AnswerOutput {
                 file: self.answer.as_deref(),
                 json: is_json(),
             },
@@ -206,34 +211,34 @@ impl Change for ReshareArgs {
 
     fn submit(&self, answer: &[u8]) -> Result<ReshareProgress> {
         let answer = ReshareAnswer::from_armour(answer)?;
-        let open = driver::join(self)?;
+        let open = driver::require_open(self)?;
         if answer.session != open.request.session.session.session {
             let message = "this answer is not for the reshare that is open";
-            return Err(Error::new(Exit::Refused, message)
+            return Err(Error::new(ExitKind::Refused, message)
                 .remedy_is("send the holder the request for the open reshare"));
         }
 
         Ok(submit::submit(&self.socket, &answer)?.unwrap_or(open.progress))
     }
 
-    fn show(request: &ChangeRequest, progress: &ReshareProgress) {
-        say_progress(request, progress);
+    fn show(request: &ManifestChangeRequest, progress: &ReshareProgress) {
+        print_progress(request, progress);
     }
 
-    fn commit(&self, open: &Open<ReshareProgress>) -> Result {
-        let completion = Completion::prepare(self, &open.request)?;
+    fn commit(&self, open: &ChangeInProgress<ReshareProgress>) -> Result {
+        let committer = ChangeCommitter::prepare(self, &open.request)?;
         // The authority refuses an incomplete reshare, and reports who is missing.
         let mut files = match &open.progress.missing {
             Some(_) => Vec::new(),
-            None => submit::keep_waived(self.out()?, &open.request, &open.progress)?,
+            None => submit::write_waived_shares(self.out()?, &open.request, &open.progress)?,
         };
 
-        let done = completion.commit()?;
-        files.extend(completion.write(&done)?);
-        submit::announce(&open.request, &done, &files)
+        let done = committer.commit()?;
+        files.extend(committer.write(&done)?);
+        submit::print_result(&open.request, &done, &files)
     }
 
-    fn if_unsure(&self, request: &ChangeRequest, _: &Plan) -> String {
+    fn lost_reply_remedy(&self, request: &ManifestChangeRequest, _: &CeremonyPlan) -> String {
         let epoch = request.proposal.proposal.manifest.unlock.epoch();
         format!(
             "keep both the old and the new shares, and start the authority: if `dta status` shows epoch {epoch}, the \
@@ -242,8 +247,12 @@ impl Change for ReshareArgs {
         )
     }
 
-    fn verify(transcript: &SignedReshareTranscript, chain: &ManifestChain, plan: &Plan) -> Result {
-        verify_reshare(ResharePapers {
+    fn verify(
+        transcript: &SignedReshareTranscript,
+        chain: &ManifestChain,
+        plan: &CeremonyPlan,
+    ) -> Result {
+        verify_reshare(ReshareDocuments {
             transcript,
             chain,
             plan,

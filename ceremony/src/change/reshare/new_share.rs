@@ -3,22 +3,29 @@
 use std::path::{Path, PathBuf};
 
 use base::Result;
-use holder::reshare::Part;
-use operator_protocol::change::ChangeRequest;
+use holder::reshare::ReshareRole;
+use operator_protocol::change::ManifestChangeRequest;
 use quorum::SetKind;
 
-use crate::change::outputs::make_directory;
-use crate::cli::copy_args::{NewCopies, NewSlot, make_own};
-use crate::keys::hand_over::{Medium, NewCopy};
-use crate::keys::sharefile::{OpenedShare, ShareLabel};
-use crate::terminal::{Agreed, CopyName};
-use crate::unlock::SeenFile;
-use crate::unlock::answering::signed_note;
+use crate::change::outputs::create_directory;
+use crate::cli::share_copy_args::{PlannedHolderSlot, ShareCopySettings, create_own_copy};
+use crate::keys::share_copy::{NewShareCopy, ShareMedium};
+use crate::keys::sharefile::{DecryptedShare, ShareFileLabel};
+use crate::terminal::{HolderAgreement, ShareCopyId};
+use crate::unlock::HolderCheckpointStore;
+use crate::unlock::holder_answer::signed_note;
 
 /// Asks the holder at the terminal for the PINs of the new shares.
-pub(super) fn choose_pins(agreed: &Agreed<'_, Part<'_>>, copies: &mut NewCopies) -> Result {
-    let Part { proposed, new, .. } = agreed.matter();
-    let slots = NewSlot::of(proposed.plan, &agreed.key().public().sign_key);
+pub(super) fn choose_pins(
+    agreed: &HolderAgreement<'_, ReshareRole<'_>>,
+    copies: &mut ShareCopySettings,
+) -> Result {
+    let ReshareRole {
+        proposed,
+        new_slots: new,
+        ..
+    } = agreed.signable();
+    let slots = PlannedHolderSlot::all_for(proposed.plan, &agreed.key().public().sign_key);
     let mut taken = slots
         .iter()
         .filter(|slot| new.iter().any(|(kind, _)| *kind == slot.set));
@@ -30,35 +37,35 @@ pub(super) fn choose_pins(agreed: &Agreed<'_, Part<'_>>, copies: &mut NewCopies)
 ///
 /// Saves the holder's checkpoint file once the shares have passed their checks, also for a holder who gets none.
 pub(super) fn take_shares(
-    agreed: &Agreed<'_, Part<'_>>,
-    request: &ChangeRequest,
-    memory: &SeenFile,
+    agreed: &HolderAgreement<'_, ReshareRole<'_>>,
+    request: &ManifestChangeRequest,
+    checkpoint_file: &HolderCheckpointStore,
     out: &Path,
-    copies: &NewCopies,
+    copies: &ShareCopySettings,
     files: &mut Vec<PathBuf>,
-) -> Result<Vec<(SetKind, OpenedShare)>> {
+) -> Result<Vec<(SetKind, DecryptedShare)>> {
     let key = agreed.key();
-    let part = agreed.matter();
+    let part = agreed.signable();
     let plan = part.proposed.plan;
     let papers = &copies.papers;
 
-    let shares = agreed.new_shares(request)?;
-    memory.save(&part.remember(&shares, signed_note(&part.recognised)))?;
+    let shares = agreed.decrypt_new_shares(request)?;
+    checkpoint_file.save(&part.updated_checkpoint_file(&shares, signed_note(&part.verified)))?;
 
     let mut read_back = Vec::new();
     for (kind, opened) in shares {
-        make_directory(out)?;
+        create_directory(out)?;
         for number in 1..=plan.set(kind).map_or(1, |set| set.copies) {
-            let copy = CopyName {
+            let copy = ShareCopyId {
                 holder: key.name().clone(),
                 set: kind,
                 number,
             };
             let medium = match papers.medium(&copy) {
-                Medium::File => Medium::FileOrExisting,
+                ShareMedium::File => ShareMedium::FileOrExisting,
                 paper => paper,
             };
-            let new = NewCopy {
+            let new = NewShareCopy {
                 share: opened.share(),
                 number,
                 medium,
@@ -66,10 +73,11 @@ pub(super) fn take_shares(
                 recipient: &key.public().recipient,
                 key,
                 directory: out,
-                label: &ShareLabel::new(&plan.authority, kind, &opened.share().holder),
+                label: &ShareFileLabel::new(&plan.authority, kind, &opened.share().holder),
             };
 
-            let made = make_own(&new, files, |printed| Ok(papers.read_back(&copy, printed)?))?;
+            let made =
+                create_own_copy(&new, files, |printed| Ok(papers.read_back(&copy, printed)?))?;
             read_back.push((kind, made));
         }
     }
@@ -77,7 +85,7 @@ pub(super) fn take_shares(
 }
 
 /// Tells a holder about one file of the new share.
-pub(super) fn keep_it(file: &Path) -> String {
+pub(super) fn keep_share_message(file: &Path) -> String {
     format!(
         "{} is your new share. It was read back and opens; keep it",
         file.display()

@@ -1,32 +1,32 @@
 //! The script for a reshare with everybody at one terminal. Its lines come from [`mod@steps`], as the command's output
 //! does.
 
-use operator_protocol::change::{ChangePlan, ExamineError};
-use operator_protocol::plan::{Plan, PlannedHolder};
+use operator_protocol::change::{ChangePlan, ProposalError};
+use operator_protocol::plan::{CeremonyPlan, PlannedHolder};
 use quorum::{Manifest, SetKind};
 
 use super::steps;
-use crate::cli::copy_args::NewSlot;
-use crate::script::Script;
-use crate::script::page::{Entry, Section, to_do};
-use crate::script::parts::{
-    self, AGREES, DOES_NOT_AGREE, MANIFEST, TRANSCRIPT, approval_flags, approvers, numbered,
-    people, taken, whoever_comes,
+use crate::cli::share_copy_args::PlannedHolderSlot;
+use crate::script::CeremonyScript;
+use crate::script::common_sections::{
+    self, AGREES, DOES_NOT_AGREE, MANIFEST, TRANSCRIPT, approval_flags, approvers, current_holders,
+    hand_over_checks, numbered, planned_holders,
 };
+use crate::script::render::{ScriptEntry, ScriptSection, task};
 
-impl Script {
+impl CeremonyScript {
     /// The script for the reshare in `plan`, with everybody at one terminal. `in_force` is the D-TA's current manifest.
     ///
     /// # Errors
-    /// [`ExamineError`] when the plan does not describe a successor of this manifest.
-    pub fn of_reshare(plan: &Plan, in_force: &Manifest) -> Result<Self, ExamineError> {
+    /// [`ProposalError`] when the plan does not describe a successor of this manifest.
+    pub fn for_reshare(plan: &CeremonyPlan, in_force: &Manifest) -> Result<Self, ProposalError> {
         plan.check_against(in_force)?;
         let sections = sections(plan, in_force);
         Ok(Self::new("Reshare script", plan, sections))
     }
 }
 
-fn sections(plan: &Plan, in_force: &Manifest) -> Vec<Section> {
+fn sections(plan: &CeremonyPlan, in_force: &Manifest) -> Vec<ScriptSection> {
     vec![
         roles(plan, in_force),
         materials(plan, in_force),
@@ -37,10 +37,10 @@ fn sections(plan: &Plan, in_force: &Manifest) -> Vec<Section> {
     ]
 }
 
-fn roles(plan: &Plan, in_force: &Manifest) -> Section {
+fn roles(plan: &CeremonyPlan, in_force: &Manifest) -> ScriptSection {
     let old = in_force.unlock.threshold();
     let new = plan.unlock.threshold;
-    let told = format!(
+    let attendance = format!(
         "Any {} of the {} current holders must attend, with share and key. All new holders must attend, with their \
          keys. Afterwards, any {} of the {} new holders can open this D-TA together, with the HSM.",
         old.m(),
@@ -49,65 +49,68 @@ fn roles(plan: &Plan, in_force: &Manifest) -> Section {
         new.n()
     );
 
-    let mut around = whoever_comes("old", &in_force.unlock);
+    let mut around = current_holders("old", &in_force.unlock);
     for (kind, set) in plan.sets() {
         let head = match kind {
             SetKind::Unlock => "new",
             kind => kind.as_str(),
         };
-        around.extend(people(head, set));
+        around.extend(planned_holders(head, set));
     }
     around.extend(approvers(plan.approval.as_ref()));
 
-    parts::roles(told, around)
+    common_sections::roles(attendance, around)
 }
 
-fn materials(plan: &Plan, in_force: &Manifest) -> Section {
+fn materials(plan: &CeremonyPlan, in_force: &Manifest) -> ScriptSection {
     let own = vec![
-        to_do(
+        task(
             "the authority's machine; dta status shows that the authority is running and unlocked",
         ),
-        to_do(format!(
+        task(format!(
             "HSMs that must be reachable: {}",
             in_force.hsm_keys.len()
         )),
-        to_do(
+        task(
             "each current holder: share file, key file, your passphrase, your card with the approvers' words",
         ),
-        to_do(
+        task(
             "each new holder: your own key file, your passphrase, your card, a medium for the share",
         ),
-        to_do(
+        task(
             "the plan file, whose hash is on the first page; pens, envelopes, and a copy of this script for each witness",
         ),
     ];
-    parts::materials(own, plan.approval.as_ref())
+    common_sections::materials(own, plan.approval.as_ref())
 }
 
-fn before(plan: &Plan) -> Section {
-    let mut entries = vec![to_do(
+fn before(plan: &CeremonyPlan) -> ScriptSection {
+    let mut entries = vec![task(
         "command: dta ceremony reshare --hash - it matches the value of succeeds in the plan",
     )];
-    entries.extend(parts::before(plan.approval.as_ref(), plan.notices()));
-    entries.push(to_do(
+    entries.extend(common_sections::plan_checks(
+        plan.approval.as_ref(),
+        plan.notices(),
+    ));
+    entries.push(task(
         "command: dta ceremony rehearse plan.toml --manifest FILE - the last line says: REHEARSAL passed",
     ));
 
-    Section {
+    ScriptSection {
         title: "Before the reshare",
         entries,
     }
 }
 
-fn steps(plan: &Plan, in_force: &Manifest) -> Section {
+fn steps(plan: &CeremonyPlan, in_force: &Manifest) -> ScriptSection {
     let approvals = approval_flags(plan.approval.as_ref());
-    let mut entries = vec![to_do(format!(
+    let mut entries = vec![task(format!(
         "command: dta ceremony reshare plan.toml --out DIR{approvals}"
     ))];
 
     let need = in_force.unlock.threshold().m();
     let old = (1..=need).map(|number| {
-        to_do(format!(
+        task(format!(
             "current holder {number} of {need} comes to the keyboard alone and enters their key file, passphrase and \
              share file; types the six words of each newcomer and approver, as heard from that person; {AGREES}; \
              chooses a PIN for their own new share, or none; name ...................."
@@ -118,58 +121,58 @@ fn steps(plan: &Plan, in_force: &Manifest) -> Section {
 
     entries.extend(numbered(steps::sequence(plan, in_force).into_iter().map(
         |step| {
-            let turn = steps::is_of_a_holder(&step).then(|| turns.next());
+            let turn = steps::is_holder_step(&step).then(|| turns.next());
             (turn.flatten(), step.line)
         },
     )));
 
-    Section {
+    ScriptSection {
         title: "The reshare: each line as the screen shows it",
         entries,
     }
 }
 
 /// A new holder's turn. Somebody who has had a turn for another share skips it.
-fn new_holder(holder: &PlannedHolder, plan: &Plan, in_force: &Manifest) -> Entry {
+fn new_holder(holder: &PlannedHolder, plan: &CeremonyPlan, in_force: &Manifest) -> ScriptEntry {
     let name = &holder.name;
-    let holds_two = NewSlot::of(plan, &holder.sign_key).len() > 1;
+    let holds_two = PlannedHolderSlot::all_for(plan, &holder.sign_key).len() > 1;
     let been_here = match holds_two || in_force.unlock.holder_by_key(&holder.sign_key).is_some() {
         true => ", unless they already have",
         false => "",
     };
 
-    to_do(format!(
+    task(format!(
         "{name} comes to the keyboard alone{been_here}, enters their key file and passphrase; {AGREES}; chooses a PIN for \
          each copy of the new share, or none"
     ))
 }
 
-fn after(plan: &Plan) -> Section {
+fn after(plan: &CeremonyPlan) -> ScriptSection {
     let mut entries = Vec::from(MANIFEST);
     entries.extend(TRANSCRIPT);
-    entries.push(to_do(
+    entries.push(task(
         "command: dta ceremony verify --transcript transcript-NUMBER.json --manifest FILE ... --plan plan.toml, with \
          every manifest from the first onwards",
     ));
 
     entries.extend([
-        to_do("command: dta backup - earlier backups now open only with the domain set"),
-        to_do("the HSM is backed up again, with its new seal key, and both new backups have left the machine"),
+        task("command: dta backup - earlier backups now open only with the domain set"),
+        task("the HSM is backed up again, with its new seal key, and both new backups have left the machine"),
     ]);
-    entries.extend(taken("new ", plan.sets()));
-    entries.push(to_do(
+    entries.extend(hand_over_checks("new ", plan.sets()));
+    entries.push(task(
         "only after that, the old shares and all earlier backups of the HSM are destroyed",
     ));
 
-    Section {
+    ScriptSection {
         title: "Afterwards",
         entries,
     }
 }
 
-fn exceptions() -> Section {
-    parts::exceptions([
-        parts::holder_elsewhere(
+fn exceptions() -> ScriptSection {
+    common_sections::exceptions([
+        common_sections::remote_holder_sheet(
             "Open the reshare with --open, write its request with --request, and enter each answer with --submit",
         ),
         (

@@ -3,23 +3,23 @@
 
 use std::fmt::Display;
 
-use base::words::counted;
-use cli_support::words::BLANK;
-use operator_protocol::change::reshare::SetChange;
-use operator_protocol::plan::Plan;
-use operator_protocol::steps::Step;
+use base::plural::pluralise;
+use cli_support::fingerprint::BLANK;
+use operator_protocol::change::reshare::HolderSetChange;
+use operator_protocol::plan::CeremonyPlan;
+use operator_protocol::steps::CeremonyStep;
 use quorum::{Manifest, Name, SetKind, ShareIndex};
 
-use super::people::of_set;
+use super::attendance::set_prefix;
 
 pub(super) use operator_protocol::change::reshare::steps::consent;
 
 const SHARE: &str = "share";
 
 /// Every step if all holders attend, in order, with blanks for values known only during the ceremony.
-pub(crate) fn sequence(plan: &Plan, in_force: &Manifest) -> Vec<Step> {
+pub(crate) fn sequence(plan: &CeremonyPlan, in_force: &Manifest) -> Vec<CeremonyStep> {
     let mut steps = vec![proposal(plan, BLANK, BLANK)];
-    steps.extend(SetChange::planned(plan, in_force).iter().map(change));
+    steps.extend(HolderSetChange::planned(plan, in_force).iter().map(change));
     steps.extend((0..in_force.unlock.threshold().m()).map(|_| consent(BLANK)));
 
     for (set, planned) in plan.sets() {
@@ -34,47 +34,56 @@ pub(crate) fn sequence(plan: &Plan, in_force: &Manifest) -> Vec<Step> {
 }
 
 /// Whether a holder comes to the keyboard for this step.
-pub(super) fn is_of_a_holder(step: &Step) -> bool {
+pub(super) fn is_holder_step(step: &CeremonyStep) -> bool {
     [consent(BLANK).name, SHARE].contains(&step.name)
 }
 
-pub(super) fn proposal(plan: &Plan, set_id: impl Display, epoch: impl Display) -> Step {
+pub(super) fn proposal(
+    plan: &CeremonyPlan,
+    set_id: impl Display,
+    epoch: impl Display,
+) -> CeremonyStep {
     let hash = plan.hash;
     let line = format!("the authority proposes set {set_id}, epoch {epoch}, following plan {hash}");
-    Step::new("proposal", line)
+    CeremonyStep::new("proposal", line)
 }
 
-pub(super) fn change(change: &SetChange) -> Step {
-    Step::new("change", change.to_string())
+pub(super) fn change(change: &HolderSetChange) -> CeremonyStep {
+    CeremonyStep::new("change", change.to_string())
 }
 
-pub(super) fn share(plan: &Plan, set: SetKind, index: ShareIndex, name: impl Display) -> Step {
-    let of = of_set(set);
+pub(super) fn share(
+    plan: &CeremonyPlan,
+    set: SetKind,
+    index: ShareIndex,
+    name: impl Display,
+) -> CeremonyStep {
+    let of = set_prefix(set);
     let n = plan.set(set).map_or(0, |set| set.threshold.n());
     let line =
         format!("{of}share {index} of {n} written, read back and opened; {name} confirmed it");
-    Step::new(SHARE, line)
+    CeremonyStep::new(SHARE, line)
 }
 
-pub(super) fn waiver(index: ShareIndex, name: &Name, signers: usize) -> Step {
+pub(super) fn waiver(index: ShareIndex, name: &Name, signers: usize) -> CeremonyStep {
     let line = format!(
         "share {index} written for {name}, who has not confirmed it; {} signed a waiver",
-        counted(signers, "old holder")
+        pluralise(signers, "old holder")
     );
-    Step::new("waiver", line)
+    CeremonyStep::new("waiver", line)
 }
 
-pub(super) fn commit() -> Step {
-    Step::new("commit", "everything is sealed under the new set")
+pub(super) fn commit() -> CeremonyStep {
+    CeremonyStep::new("commit", "everything is sealed under the new set")
 }
 
 /// An old seal key was destroyed. Its HSM is named only if the D-TA has several.
-pub(super) fn destroy(manifest: &Manifest, key: impl Display, hsm: impl Display) -> Step {
+pub(super) fn destroy(manifest: &Manifest, key: impl Display, hsm: impl Display) -> CeremonyStep {
     let place = match manifest.hsm_keys.len() {
         1 => "the HSM".to_owned(),
         _ => format!("HSM {hsm}"),
     };
-    Step::new(
+    CeremonyStep::new(
         "destroy",
         format!("seal key {key} destroyed on {place} and confirmed gone"),
     )

@@ -4,32 +4,32 @@
 use std::path::{Path, PathBuf};
 
 use base::Result;
-use base::files::{self, FileError, Privacy};
-use cli_support::console::print_wrapped;
+use base::files::{self, FileError, FileVisibility};
+use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
-use cli_support::socket::SocketArgs;
-use operator_protocol::change::ChangeRequest;
+use cli_support::terminal_io::print_wrapped;
+use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::reshare::{ReshareAnswer, ReshareTranscript};
-use operator_protocol::operator::{Op, ReshareProgress};
+use operator_protocol::operator::{OperatorOp, ReshareProgress};
 use quorum::{Holder, Manifest, ManifestChain, SetKind};
 use serde_json::json;
 
-use crate::change::completion::Done;
+use crate::change::completion::VerifiedCommit;
 use crate::change::outputs;
-use crate::cli::backup::{DRILL_NEXT, say_to_back_up};
-use crate::cli::dealt_shares::say_when_to_delete;
+use crate::cli::backup::{DRILL_NEXT, print_backup_reminder};
+use crate::cli::dealt_shares::print_deletion_advice;
 use crate::keys::paper;
 use crate::terminal::screens;
 
 /// Writes the new share of a holder who does not confirm it, as the authority encrypted it. An identical existing file
 /// is accepted.
-pub(super) fn keep_share(
+pub(super) fn write_waived_share(
     out: &Path,
     manifest: &Manifest,
     absent: &Holder,
-    sealed: &str,
+    encrypted: &str,
 ) -> Result<PathBuf> {
-    let path = out.join(outputs::first_copy(
+    let path = out.join(outputs::first_copy_name(
         &manifest.authority,
         SetKind::Unlock,
         &manifest.unlock,
@@ -37,10 +37,10 @@ pub(super) fn keep_share(
     ));
 
     let is_there = |path: &Path| {
-        let length = u64::try_from(sealed.len()).unwrap_or(u64::MAX);
-        files::read(path, length).is_ok_and(|kept| *kept == sealed.as_bytes())
+        let length = u64::try_from(encrypted.len()).unwrap_or(u64::MAX);
+        files::read(path, length).is_ok_and(|stored| *stored == encrypted.as_bytes())
     };
-    match files::create(&path, sealed.as_bytes(), Privacy::Secret) {
+    match files::create(&path, encrypted.as_bytes(), FileVisibility::Secret) {
         Err(FileError::Exists(path)) if is_there(&path) => {}
         made => made?,
     }
@@ -48,18 +48,18 @@ pub(super) fn keep_share(
 }
 
 /// Writes the new share of every waived holder, because the authority discards them after the commit.
-pub(super) fn keep_waived(
+pub(super) fn write_waived_shares(
     out: &Path,
-    request: &ChangeRequest,
+    request: &ManifestChangeRequest,
     progress: &ReshareProgress,
 ) -> Result<Vec<PathBuf>> {
     let manifest = &request.proposal.proposal.manifest;
     let mut paths = Vec::new();
-    for (kind, holder, sealed) in request.sealed() {
+    for (kind, holder, encrypted) in request.encrypted_shares() {
         let mut confirmed = progress.confirmed.iter();
-        let confirmed = confirmed.any(|word| word.index == holder.index.get());
+        let confirmed = confirmed.any(|confirmation| confirmation.index == holder.index.get());
         if kind == SetKind::Unlock && !confirmed {
-            paths.push(keep_share(out, manifest, holder, sealed)?);
+            paths.push(write_waived_share(out, manifest, holder, encrypted)?);
         }
     }
     Ok(paths)
@@ -67,48 +67,48 @@ pub(super) fn keep_waived(
 
 /// Submits every part of an answer to the authority, and returns the progress.
 pub(super) fn submit(
-    socket: &SocketArgs,
+    socket: &OperatorSocketArgs,
     answer: &ReshareAnswer,
 ) -> Result<Option<ReshareProgress>> {
     let mut progress = None;
     if let Some(consent) = &answer.consent {
-        progress = Some(socket.call(Op::ReshareConsent {
+        progress = Some(socket.call(OperatorOp::ReshareConsent {
             envelope: consent.envelope.clone(),
             signature: consent.signature.clone(),
         })?);
     }
 
     if let Some(confirmation) = &answer.confirmation {
-        progress = Some(socket.call(Op::ReshareConfirm {
+        progress = Some(socket.call(OperatorOp::ReshareConfirm {
             confirmation: confirmation.clone(),
         })?);
     }
     if let Some(confirmation) = &answer.domain_confirmation {
-        progress = Some(socket.call(Op::ReshareConfirmDomain {
+        progress = Some(socket.call(OperatorOp::ReshareConfirmDomain {
             confirmation: confirmation.clone(),
         })?);
     }
 
     for waiver in &answer.waivers {
-        progress = Some(socket.call(Op::ReshareWaive {
+        progress = Some(socket.call(OperatorOp::ReshareWaive {
             waiver: waiver.clone(),
         })?);
     }
 
     // Last, so that the rest of an answer counts even if its holder has brought a key before.
     if let Some(key) = &answer.one_time_key {
-        progress = Some(socket.call(Op::ReshareKey { key: key.clone() })?);
+        progress = Some(socket.call(OperatorOp::ReshareKey { key: key.clone() })?);
     }
     Ok(progress)
 }
 
 /// Announces the new set. `files` are its shares and documents.
-pub(super) fn announce(
-    request: &ChangeRequest,
-    done: &Done<ReshareTranscript>,
+pub(super) fn print_result(
+    request: &ManifestChangeRequest,
+    done: &VerifiedCommit<ReshareTranscript>,
     files: &[PathBuf],
 ) -> Result {
-    let Done { chain, reply } = done;
+    let VerifiedCommit { chain, reply } = done;
     let hash = chain.current().hash();
     let set = &chain.current().unlock;
     let transcript = reply.papers.transcript.hash();
@@ -129,20 +129,20 @@ pub(super) fn announce(
     }
 
     println!();
-    warn_of_the_only_copy(&request.chain, chain);
+    warn_no_backup_yet(&request.chain, chain);
     println!(
         "From now on {} holders unlock it; the old shares no longer work.",
         set.threshold()
     );
 
     println!("Files:");
-    let mut said = None;
+    let mut last_heading = None;
     for path in files {
-        let whose = whose(chain.current(), path);
-        let indent = if whose.is_some() { "    " } else { "  " };
-        if let Some(share) = whose.filter(|share| said.as_ref() != Some(share)) {
+        let heading = share_heading(chain.current(), path);
+        let indent = if heading.is_some() { "    " } else { "  " };
+        if let Some(share) = heading.filter(|share| last_heading.as_ref() != Some(share)) {
             print_wrapped("  ", &share);
-            said = Some(share);
+            last_heading = Some(share);
         }
         println!("{indent}{}", path.display());
     }
@@ -155,21 +155,21 @@ pub(super) fn announce(
         print_wrapped("note: ", &text);
     }
 
-    say_to_back_up(
+    print_backup_reminder(
         "earlier backups open only with an earlier backup of the HSM, and the old shares.",
     );
     print_wrapped(
         "Next: ",
         "the HSM has a new seal key, which its earlier backups lack. Back up the HSM again before you destroy those.",
     );
-    if files.iter().any(|file| paper::place_of(file).is_some()) {
-        say_when_to_delete();
+    if files.iter().any(|file| paper::parse_path(file).is_some()) {
+        print_deletion_advice();
     }
     if chain.current().domain != request.chain.current().domain {
         print_wrapped("Then: ", DRILL_NEXT);
     }
 
-    screens::read_out([
+    screens::print_fingerprints([
         ("manifest  ", hash.as_bytes()),
         ("transcript", transcript.as_bytes()),
     ]);
@@ -177,7 +177,7 @@ pub(super) fn announce(
 }
 
 /// The reshare has destroyed the old seal key, so no backup off this machine opens with today's HSM.
-fn warn_of_the_only_copy(before: &ManifestChain, after: &ManifestChain) {
+fn warn_no_backup_yet(before: &ManifestChain, after: &ManifestChain) {
     let loss = if before.current().domain.is_some() {
         "leaves only a recovery by the domain set, from an earlier backup"
     } else {
@@ -193,8 +193,8 @@ fn warn_of_the_only_copy(before: &ManifestChain, after: &ManifestChain) {
 }
 
 /// A label such as "unlock share 2 of bob", if the file is a copy of a dealt share.
-fn whose(manifest: &Manifest, file: &Path) -> Option<String> {
-    let name = paper::place_of(file)?;
+fn share_heading(manifest: &Manifest, file: &Path) -> Option<String> {
+    let name = paper::parse_path(file)?;
     let (kind, set) = manifest
         .sets()
         .find(|(_, set)| set.set_id() == name.set_id)?;

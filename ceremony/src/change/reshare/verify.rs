@@ -6,25 +6,27 @@
 
 use audit::VerifierKey;
 use operator_protocol::change::reshare::{
-    ReshareTranscript, SetChange, SignedReshareTranscript, check_waivable, dealt, steps,
+    HolderSetChange, ReshareTranscript, SignedReshareTranscript, check_waivable, newly_dealt_sets,
+    steps,
 };
-use operator_protocol::change::{ChangePlan, ExamineError};
-use operator_protocol::plan::Plan;
+use operator_protocol::change::{ChangePlan, ProposalError};
+use operator_protocol::plan::CeremonyPlan;
 use operator_protocol::transcript::{CeremonyKind, clock_note};
-use quorum::{Holder, ManifestChain, NodeKey, SetDescription, SetKind};
+use quorum::{Holder, HolderSet, ManifestChain, NodeKey, SetKind};
 
 use crate::verify::checks::{
-    Change, check_approvals, check_verifier, find_change, same, signed_by_node,
+    ManifestTransition, check_approvals, check_verifier, ensure_same, find_change,
+    verify_node_signature,
 };
-use crate::verify::{Misfit, Proven};
+use crate::verify::{ProvenFacts, TranscriptMismatch};
 
 /// The documents to compare.
 #[derive(Clone, Copy, Debug)]
-pub struct ResharePapers<'a> {
+pub struct ReshareDocuments<'a> {
     pub transcript: &'a SignedReshareTranscript,
     /// The manifests from genesis up to at least the resulting one.
     pub chain: &'a ManifestChain,
-    pub plan: &'a Plan,
+    pub plan: &'a CeremonyPlan,
     /// `authority.vkey`, if supplied.
     pub verifier: Option<&'a VerifierKey>,
 }
@@ -32,17 +34,17 @@ pub struct ResharePapers<'a> {
 /// Verifies the documents of a reshare.
 ///
 /// # Errors
-/// [`Misfit`]: the first mismatch.
-pub fn verify_reshare(papers: ResharePapers<'_>) -> Result<Proven, Misfit> {
-    let transcript = &papers.transcript.transcript;
-    let plan = papers.plan;
+/// [`TranscriptMismatch`]: the first mismatch.
+pub fn verify_reshare(documents: ReshareDocuments<'_>) -> Result<ProvenFacts, TranscriptMismatch> {
+    let transcript = &documents.transcript.transcript;
+    let plan = documents.plan;
     if transcript.ceremony != CeremonyKind::Reshare {
-        return Err(Misfit::OtherCeremony);
+        return Err(TranscriptMismatch::OtherCeremony);
     }
 
-    let change = find_change(&transcript.manifest_hash, papers.chain)?;
-    let node = signed_by_node(papers.transcript, change.before)?;
-    check_manifests(transcript, papers.chain, &change)?;
+    let change = find_change(&transcript.manifest_hash, documents.chain)?;
+    let node = verify_node_signature(documents.transcript, change.before)?;
+    check_manifests(transcript, documents.chain, &change)?;
     check_plan(transcript, plan, &change)?;
     let approvals = check_approvals(&transcript.approvals, plan)?;
 
@@ -52,22 +54,26 @@ pub fn verify_reshare(papers: ResharePapers<'_>) -> Result<Proven, Misfit> {
     check_domain(transcript, &change)?;
 
     check_steps(transcript, plan)?;
-    check_verifier(papers.verifier, papers.chain.authority_id(), node)?;
+    check_verifier(documents.verifier, documents.chain.authority_id(), node)?;
 
-    let mut proven = proven(&papers, node, approvals);
-    proven.extend(waivers(transcript, &waived, &change.before.unlock));
-    proven.extend(one_time_keys(plan));
-    proven.extend(circumstances(&papers));
-    Ok(Proven(proven))
+    let mut proven = proven_facts(&documents, node, approvals);
+    proven.extend(waiver_facts(transcript, &waived, &change.before.unlock));
+    proven.extend(one_time_key_facts(plan));
+    proven.extend(run_facts(&documents));
+    Ok(ProvenFacts(proven))
 }
 
-fn proven(papers: &ResharePapers<'_>, node: &NodeKey, approvals: String) -> Vec<String> {
-    let transcript = &papers.transcript.transcript;
+fn proven_facts(
+    documents: &ReshareDocuments<'_>,
+    node: &NodeKey,
+    approvals: String,
+) -> Vec<String> {
+    let transcript = &documents.transcript.transcript;
     let names = transcript.consented.iter().map(|old| old.name.as_str());
     let mut proven = vec![
         format!(
             "{} manifests of {} form a chain from genesis to epoch {}, signed by {}",
-            papers.chain.manifests().len(),
+            documents.chain.manifests().len(),
             transcript.authority,
             transcript.epoch,
             names.collect::<Vec<_>>().join(", ")
@@ -83,7 +89,7 @@ fn proven(papers: &ResharePapers<'_>, node: &NodeKey, approvals: String) -> Vec<
         approvals,
     ];
 
-    proven.extend(transcript.changes.iter().map(SetChange::to_string));
+    proven.extend(transcript.changes.iter().map(HolderSetChange::to_string));
     proven.push(format!(
         "{} of {} new holders have confirmed their shares",
         transcript.confirmations.len(),
@@ -99,10 +105,10 @@ fn proven(papers: &ResharePapers<'_>, node: &NodeKey, approvals: String) -> Vec<
 }
 
 /// Lists the new holders who have not confirmed, and the `old` holders who signed their waivers.
-fn waivers<'a>(
+fn waiver_facts<'a>(
     transcript: &'a ReshareTranscript,
     waived: &'a [&Holder],
-    old: &'a SetDescription,
+    old: &'a HolderSet,
 ) -> impl Iterator<Item = String> + 'a {
     waived.iter().map(move |absent| {
         let signers = transcript.waivers.iter();
@@ -117,7 +123,7 @@ fn waivers<'a>(
 }
 
 /// Lists the holders whose shares the authority could not encrypt to the recipients in the manifest.
-fn one_time_keys(plan: &Plan) -> impl Iterator<Item = String> {
+fn one_time_key_facts(plan: &CeremonyPlan) -> impl Iterator<Item = String> {
     plan.holders().filter_map(|holder| {
         let name = &holder.name;
         let plugin = holder.recipient.plugin()?;
@@ -129,8 +135,8 @@ fn one_time_keys(plan: &Plan) -> impl Iterator<Item = String> {
 }
 
 /// Lists the tokens that the reshare used, the keys it superseded, and its steps.
-fn circumstances(papers: &ResharePapers<'_>) -> Vec<String> {
-    let transcript = &papers.transcript.transcript;
+fn run_facts(documents: &ReshareDocuments<'_>) -> Vec<String> {
+    let transcript = &documents.transcript.transcript;
     let mut proven = Vec::new();
     for token in &transcript.tokens {
         proven.push(format!(
@@ -151,7 +157,7 @@ fn circumstances(papers: &ResharePapers<'_>) -> Vec<String> {
         transcript.steps.len(),
         transcript.tool
     ));
-    if papers.verifier.is_some() {
+    if documents.verifier.is_some() {
         proven.push("authority.vkey matches the manifest's node key".to_owned());
     }
     proven.extend(clock_note(&transcript.steps));
@@ -161,53 +167,59 @@ fn circumstances(papers: &ResharePapers<'_>) -> Vec<String> {
 fn check_manifests(
     transcript: &ReshareTranscript,
     chain: &ManifestChain,
-    change: &Change<'_>,
-) -> Result<(), Misfit> {
-    let the = "the manifest";
+    change: &ManifestTransition<'_>,
+) -> Result<(), TranscriptMismatch> {
+    let document = "the manifest";
     let after = change.after;
     let set = &after.unlock;
 
-    same(
+    ensure_same(
         "authority_id",
         &transcript.authority_id,
-        the,
+        document,
         &chain.authority_id(),
     )?;
-    same(
+    ensure_same(
         "predecessor",
         &transcript.predecessor,
-        the,
+        document,
         &change.before.hash(),
     )?;
-    same("authority", &transcript.authority, the, &after.authority)?;
-    same("set_id", &transcript.set_id, the, &set.set_id())?;
-    same("epoch", &transcript.epoch, the, &set.epoch())?;
-    same("m", &transcript.m, the, &set.threshold().m())?;
-    same("n", &transcript.n, the, &set.threshold().n())?;
+    ensure_same(
+        "authority",
+        &transcript.authority,
+        document,
+        &after.authority,
+    )?;
+    ensure_same("set_id", &transcript.set_id, document, &set.set_id())?;
+    ensure_same("epoch", &transcript.epoch, document, &set.epoch())?;
+    ensure_same("m", &transcript.m, document, &set.threshold().m())?;
+    ensure_same("n", &transcript.n, document, &set.threshold().n())?;
 
     let listed = |items: Vec<String>| items.join(", ");
-    let changes = SetChange::between(change.before, after);
+    let changes = HolderSetChange::between(change.before, after);
     if transcript.changes != changes {
-        let said =
-            |changes: &[SetChange]| listed(changes.iter().map(SetChange::to_string).collect());
-        return Err(Misfit::Field {
+        let describe = |changes: &[HolderSetChange]| {
+            listed(changes.iter().map(HolderSetChange::to_string).collect())
+        };
+        return Err(TranscriptMismatch::Field {
             field: "changes",
-            transcript: said(&transcript.changes),
-            paper: the,
-            other: said(&changes),
+            transcript: describe(&transcript.changes),
+            paper: document,
+            other: describe(&changes),
         });
     }
 
     let tokens = transcript.tokens.iter();
     let keys = after.hsm_keys.iter();
-    same(
+    ensure_same(
         "tokens",
         &listed(
             tokens
                 .map(|t| format!("{} {}", t.serial, t.label))
                 .collect(),
         ),
-        the,
+        document,
         &listed(
             keys.map(|key| format!("{} {}", key.hsm, key.token_label))
                 .collect(),
@@ -219,38 +231,43 @@ fn check_manifests(
         keys.map(|key| format!("{} on {}", key.key_label, key.hsm))
             .collect()
     };
-    same(
+    ensure_same(
         "left_behind",
         &listed(described(&transcript.left_behind)),
-        the,
+        document,
         &listed(described(&change.before.hsm_keys)),
     )
 }
 
 fn check_plan(
     transcript: &ReshareTranscript,
-    plan: &Plan,
-    change: &Change<'_>,
-) -> Result<(), Misfit> {
-    let the = "the plan";
-    same("plan", &transcript.plan, the, &plan.hash.0)?;
-    same("authority", &transcript.authority, the, &plan.authority)?;
+    plan: &CeremonyPlan,
+    change: &ManifestTransition<'_>,
+) -> Result<(), TranscriptMismatch> {
+    let document = "the plan";
+    ensure_same("plan", &transcript.plan, document, &plan.hash.0)?;
+    ensure_same(
+        "authority",
+        &transcript.authority,
+        document,
+        &plan.authority,
+    )?;
 
     let succeeds = plan
         .succeeds
         .map_or("nothing".to_owned(), |h| h.to_string());
-    same(
+    ensure_same(
         "predecessor",
         &transcript.predecessor.to_string(),
-        the,
+        document,
         &succeeds,
     )?;
 
     match plan.check_successor(change.after, change.before) {
-        Err(ExamineError::NotThePlan(what)) => Err(Misfit::Field {
+        Err(ProposalError::PlanMismatch(what)) => Err(TranscriptMismatch::Field {
             field: what,
             transcript: format!("the one in manifest {}", change.after.hash()),
-            paper: the,
+            paper: document,
             other: "a different one".to_owned(),
         }),
         outcome => Ok(outcome?),
@@ -259,17 +276,20 @@ fn check_plan(
 
 /// Checks that the transcript names exactly the holders who signed the manifest. The chain has verified their
 /// signatures.
-fn check_consents(transcript: &ReshareTranscript, change: &Change<'_>) -> Result<(), Misfit> {
+fn check_consents(
+    transcript: &ReshareTranscript,
+    change: &ManifestTransition<'_>,
+) -> Result<(), TranscriptMismatch> {
     let named = |holder: &Holder| format!("{} {} {}", holder.index, holder.name, holder.sign_key);
     let old = &change.before.unlock;
     let signers = change.signatures.iter();
     let signers = signers.filter_map(|signature| old.holder(signature.index));
-    let told = transcript.consented.iter();
-    let told = told.map(|old| format!("{} {} {}", old.index, old.name, old.sign_key));
+    let recorded = transcript.consented.iter();
+    let recorded = recorded.map(|old| format!("{} {} {}", old.index, old.name, old.sign_key));
 
-    same(
+    ensure_same(
         "consented",
-        &told.collect::<Vec<_>>().join(", "),
+        &recorded.collect::<Vec<_>>().join(", "),
         "the manifest",
         &signers.map(named).collect::<Vec<_>>().join(", "),
     )
@@ -278,37 +298,37 @@ fn check_consents(transcript: &ReshareTranscript, change: &Change<'_>) -> Result
 /// Checks that every confirmation and waiver is signed for this manifest. Returns the holders who did not confirm.
 fn check_confirmations<'c>(
     transcript: &ReshareTranscript,
-    change: &Change<'c>,
-) -> Result<Vec<&'c Holder>, Misfit> {
+    change: &ManifestTransition<'c>,
+) -> Result<Vec<&'c Holder>, TranscriptMismatch> {
     let old = &change.before.unlock;
     let new = &change.after.unlock;
     let hash = change.after.hash();
-    let named = |set: &'c SetDescription, index, name: &quorum::Name| {
+    let named = |set: &'c HolderSet, index, name: &quorum::Name| {
         set.holder(index).filter(|holder| holder.name == *name)
     };
 
     let mut confirmed = std::collections::BTreeSet::new();
-    for word in &transcript.confirmations {
-        named(new, word.index, &word.holder)
-            .filter(|holder| word.manifest == hash && word.is_signed_by(&holder.sign_key))
-            .ok_or_else(|| Misfit::Word {
+    for answer in &transcript.confirmations {
+        named(new, answer.index, &answer.holder)
+            .filter(|holder| answer.manifest == hash && answer.is_signed_by(&holder.sign_key))
+            .ok_or_else(|| TranscriptMismatch::HolderStatement {
                 what: "confirmation",
-                name: word.holder.to_string(),
+                name: answer.holder.to_string(),
             })?;
-        confirmed.insert(word.index);
+        confirmed.insert(answer.index);
     }
 
     let mut waived = std::collections::BTreeSet::new();
-    for word in &transcript.waivers {
-        let signer = old.holder(word.signer);
-        named(new, word.index, &word.holder)
+    for answer in &transcript.waivers {
+        let signer = old.holder(answer.signer);
+        named(new, answer.index, &answer.holder)
             .and(signer)
-            .filter(|signer| word.manifest == hash && word.is_signed_by(&signer.sign_key))
-            .ok_or_else(|| Misfit::Word {
+            .filter(|signer| answer.manifest == hash && answer.is_signed_by(&signer.sign_key))
+            .ok_or_else(|| TranscriptMismatch::HolderStatement {
                 what: "waiver",
-                name: word.holder.to_string(),
+                name: answer.holder.to_string(),
             })?;
-        waived.insert((word.index, word.signer));
+        waived.insert((answer.index, answer.signer));
     }
 
     // Each holder who has not confirmed needs a waiver from M old holders.
@@ -319,7 +339,7 @@ fn check_confirmations<'c>(
         let have = waived.iter().filter(|(index, _)| *index == holder.index);
         let have = have.count();
         if have < usize::from(need) {
-            return Err(Misfit::NotConfirmed {
+            return Err(TranscriptMismatch::NotConfirmed {
                 name: holder.name.to_string(),
                 have,
                 need,
@@ -330,41 +350,46 @@ fn check_confirmations<'c>(
     let have = confirmed.len();
     let need = new.threshold().m();
     if have < usize::from(need) {
-        return Err(Misfit::TooFewConfirmed { have, need });
+        return Err(TranscriptMismatch::TooFewConfirmed { have, need });
     }
     Ok(absent)
 }
 
 /// No waiver replaces the confirmation of a holder whose key needs a plugin: nobody would have that share.
-fn check_waived(waived: &[&Holder], plan: &Plan) -> Result<(), Misfit> {
+fn check_waived(waived: &[&Holder], plan: &CeremonyPlan) -> Result<(), TranscriptMismatch> {
     waived.iter().try_for_each(|holder| {
-        check_waivable(plan, holder.name.as_str()).map_err(|_| Misfit::Word {
-            what: "confirmation",
-            name: holder.name.to_string(),
+        check_waivable(plan, holder.name.as_str()).map_err(|_| {
+            TranscriptMismatch::HolderStatement {
+                what: "confirmation",
+                name: holder.name.to_string(),
+            }
         })
     })
 }
 
 /// Checks that every holder of a new domain set confirmed. An unchanged domain set must have no confirmations.
-fn check_domain(transcript: &ReshareTranscript, change: &Change<'_>) -> Result<(), Misfit> {
-    let mut new = dealt(change.after, change.before).into_iter();
+fn check_domain(
+    transcript: &ReshareTranscript,
+    change: &ManifestTransition<'_>,
+) -> Result<(), TranscriptMismatch> {
+    let mut new = newly_dealt_sets(change.after, change.before).into_iter();
     let new = new.find(|(kind, _)| *kind == SetKind::Domain);
-    let words = &transcript.domain_confirmations;
+    let answers = &transcript.domain_confirmations;
     let hash = change.after.hash();
 
-    for word in words {
-        new.and_then(|set| word.check(hash, set).ok())
-            .ok_or_else(|| Misfit::Word {
+    for answer in answers {
+        new.and_then(|set| answer.check(hash, set).ok())
+            .ok_or_else(|| TranscriptMismatch::HolderStatement {
                 what: "domain confirmation",
-                name: word.name.to_string(),
+                name: answer.name.to_string(),
             })?;
     }
 
     let Some((_, set)) = new else { return Ok(()) };
-    let absent = |holder: &&Holder| !words.iter().any(|word| word.index == holder.index);
+    let absent = |holder: &&Holder| !answers.iter().any(|answer| answer.index == holder.index);
     match set.roster().iter().find(absent) {
         None => Ok(()),
-        Some(holder) => Err(Misfit::Word {
+        Some(holder) => Err(TranscriptMismatch::HolderStatement {
             what: "domain confirmation",
             name: holder.name.to_string(),
         }),
@@ -372,20 +397,23 @@ fn check_domain(transcript: &ReshareTranscript, change: &Change<'_>) -> Result<(
 }
 
 /// Checks the order of the steps: the preparation, the holders' answers in any order, then opening the new set.
-fn check_steps(transcript: &ReshareTranscript, plan: &Plan) -> Result<(), Misfit> {
-    let prepared = steps::prepared(plan, transcript.tokens.len());
-    let mut words: Vec<&str> = Vec::new();
-    words.extend(transcript.consented.iter().map(|_| "consent"));
-    words.extend(transcript.confirmations.iter().map(|_| "share"));
-    words.extend(
+fn check_steps(
+    transcript: &ReshareTranscript,
+    plan: &CeremonyPlan,
+) -> Result<(), TranscriptMismatch> {
+    let prepared = steps::preparation_names(plan, transcript.tokens.len());
+    let mut answers: Vec<&str> = Vec::new();
+    answers.extend(transcript.consented.iter().map(|_| "consent"));
+    answers.extend(transcript.confirmations.iter().map(|_| "share"));
+    answers.extend(
         transcript
             .domain_confirmations
             .iter()
             .map(|_| "domain-share"),
     );
-    words.extend(transcript.waivers.iter().map(|_| "waiver"));
+    answers.extend(transcript.waivers.iter().map(|_| "waiver"));
 
-    let total = prepared.len() + words.len() + 1;
+    let total = prepared.len() + answers.len() + 1;
     for at in 0..total.max(transcript.steps.len()) {
         let found = transcript.steps.get(at);
         let name = found.map(|step| step.step.as_str());
@@ -396,12 +424,12 @@ fn check_steps(transcript: &ReshareTranscript, plan: &Plan) -> Result<(), Misfit
         } else if at + 1 == total {
             (name == Some("open-set")).then_some(()).ok_or("open-set")
         } else {
-            match words.iter().position(|word| name == Some(*word)) {
+            match answers.iter().position(|answer| name == Some(*answer)) {
                 Some(place) => {
-                    words.swap_remove(place);
+                    answers.swap_remove(place);
                     Ok(())
                 }
-                None => Err(words.first().copied().unwrap_or("nothing")),
+                None => Err(answers.first().copied().unwrap_or("nothing")),
             }
         };
 
@@ -410,7 +438,7 @@ fn check_steps(transcript: &ReshareTranscript, plan: &Plan) -> Result<(), Misfit
             Ok(()) => name.unwrap_or("nothing"),
             Err(expected) => expected,
         };
-        return Err(Misfit::Step {
+        return Err(TranscriptMismatch::Step {
             number: at + 1,
             found: found.map_or("nothing".to_owned(), |step| {
                 format!("{} {}", step.number, step.step)

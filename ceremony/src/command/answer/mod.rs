@@ -1,33 +1,33 @@
 //! `dta answer`: a holder answers any kind of request with this command.
 
-mod at_hand;
-mod visit;
+mod batch;
+mod discovery;
 
 use std::path::{Path, PathBuf};
 
 use base::error::usage;
-use base::{Error, Exit, Result, files};
-use cli_support::console::{self, Needed};
+use base::{Error, ExitKind, Result, files};
 use cli_support::output::is_json;
-use holder::Request;
+use cli_support::terminal_io::{self, RequiredInput};
+use holder::RequestToHolder;
 use operator_protocol::session::{SessionPurpose, SessionRequest};
 use quorum::ShareHeader;
 
 use crate::change::{hsms, reshare};
-use crate::cli::copy_args::{ForCopies, ForCopy, Medium};
-use crate::cli::name_and_words;
-use crate::cli::share_args::{Given, ShareArgs};
-use crate::join::answer::Signer;
+use crate::cli::parse_name_and_fingerprint;
+use crate::cli::share_args::{HolderFiles, HolderShareArgs};
+use crate::cli::share_copy_args::{ShareCopyArg, ShareCopyFlags, ShareMediumArg};
+use crate::join_split::answer::SplitConsentSigner;
 use crate::keys::HolderSecrets;
-use crate::terminal::{Echo, Turn, screens};
-use crate::unlock::answering::{Answering, Outbox};
-use crate::unlock::asking::{read_text, tell};
-use crate::unlock::command::{Asker, Giver};
-use crate::unlock::vouching;
+use crate::terminal::{EchoTarget, HolderTurn, screens};
+use crate::unlock::command::{SessionRequestSource, ShareResponder};
+use crate::unlock::fetch_request::{eprint_wrapped, read_text};
+use crate::unlock::holder_answer::{AnswerOutput, HolderAnswerOptions};
+use crate::unlock::share_lookup;
 
-const PURPOSE: Needed = Needed {
+const PURPOSE: RequiredInput = RequiredInput {
     what: "the purpose that you were told",
-    instead: "pass --purpose with unlock, drill, reshare, hsm-add, hsm-remove or split",
+    remedy: "pass --purpose with unlock, drill, reshare, hsm-add, hsm-remove or split",
 };
 
 /// Answer a request that an operator sent you.
@@ -84,20 +84,20 @@ pub struct AnswerArgs {
     dir: PathBuf,
     /// The PIN file for one copy of your new share, such as dave:2=FILE; repeat for each.
     #[arg(long, value_name = "HOLDER:COPY=FILE", help_heading = RESHARE)]
-    new_pin_file: Vec<ForCopy<PathBuf>>,
+    new_pin_file: Vec<ShareCopyArg<PathBuf>>,
     /// Make one copy on paper, such as dave:2=paper; repeat for each.
     #[arg(long, value_name = "HOLDER:[SET:]COPY=MEDIUM", help_heading = RESHARE)]
-    onto: Vec<ForCopy<Medium>>,
+    onto: Vec<ShareCopyArg<ShareMediumArg>>,
     /// The file that will hold the scan of such a page. The tool waits up to 10 minutes for it. By default you type the
     /// words.
     #[arg(long, value_name = "HOLDER:[SET:]COPY=FILE", requires = "onto", help_heading = RESHARE)]
-    paper_readback: Vec<ForCopy<PathBuf>>,
+    paper_readback: Vec<ShareCopyArg<PathBuf>>,
     /// Sign a waiver, so that this new holder need not confirm.
     #[arg(long, value_name = "NAME", help_heading = RESHARE)]
     waive: Vec<String>,
     /// For a script that consents: the six words that a new holder or an approver has read out; repeat for each. Without
     /// this flag, a script does not check their keys. At a terminal, the tool prompts for the words.
-    #[arg(long, value_name = "NAME=WORDS", value_parser = name_and_words, requires = "passphrase_file", help_heading = RESHARE)]
+    #[arg(long, value_name = "NAME=WORDS", value_parser = parse_name_and_fingerprint, requires = "passphrase_file", help_heading = RESHARE)]
     heard: Vec<(String, String)>,
 }
 
@@ -105,30 +105,30 @@ const RESHARE: &str = "In a reshare";
 
 pub fn run_answer(mut args: AnswerArgs) -> Result {
     if args.holder_key.is_none() {
-        at_hand::KEY_FILE.check()?;
+        discovery::KEY_FILE.ensure_can_ask()?;
     }
     args.check_counts()?;
 
-    let read = |file: &PathBuf| Request::parse(&read_text(file)?);
+    let read = |file: &PathBuf| RequestToHolder::parse(&read_text(file)?);
     let mut requests = Vec::from_iter(args.requests.iter().map(read));
     args.warn_of_ignored(&Vec::from_iter(requests.iter().flatten()));
     if requests.len() > 1 {
-        at_hand::offer(&mut args, &Vec::from_iter(requests.iter().flatten()))?;
-        return visit::run(&args, requests);
+        discovery::pick_missing_files(&mut args, &Vec::from_iter(requests.iter().flatten()))?;
+        return batch::run(&args, requests);
     }
 
     let request = requests.remove(0)?;
-    at_hand::offer(&mut args, &[&request])?;
-    args.answer_one(&request)
+    discovery::pick_missing_files(&mut args, &[&request])?;
+    args.answer_single(&request)
 }
 
 impl AnswerArgs {
     fn check_counts(&self) -> Result {
         if self.requests.len() > 1 {
-            return visit::check_counts(self);
+            return batch::check_counts(self);
         }
 
-        let shares = ShareArgs::each_of(&self.given());
+        let shares = HolderShareArgs::all_from(&self.holder_files());
         let counts = [
             shares.len(),
             self.pin_file.len(),
@@ -145,7 +145,7 @@ impl AnswerArgs {
     }
 
     /// Warns of the flags that none of the `requests` has a use for.
-    fn warn_of_ignored(&self, requests: &[&Request]) {
+    fn warn_of_ignored(&self, requests: &[&RequestToHolder]) {
         let Some(first) = requests.first() else {
             return;
         };
@@ -154,12 +154,18 @@ impl AnswerArgs {
             _ => "for these requests".to_owned(),
         };
 
-        let has_reshare = requests.iter().any(|it| matches!(it, Request::Reshare(_)));
+        let has_reshare = requests
+            .iter()
+            .any(|it| matches!(it, RequestToHolder::Reshare(_)));
         if has_reshare {
             return;
         }
-        let has_hsms = requests.iter().any(|it| matches!(it, Request::Hsms(..)));
-        let opens_a_share = requests.iter().any(|it| matches!(it, Request::Share(_)));
+        let has_hsms = requests
+            .iter()
+            .any(|it| matches!(it, RequestToHolder::Hsms(..)));
+        let opens_a_share = requests
+            .iter()
+            .any(|it| matches!(it, RequestToHolder::Share(_)));
 
         // A single request that has no plan is refused with one.
         let has_spare_plan = !self.plan.is_empty() && !has_hsms && self.requests.len() > 1;
@@ -173,52 +179,55 @@ impl AnswerArgs {
             ("--waive", !self.waive.is_empty()),
             ("--heard", !self.heard.is_empty()),
         ];
-        cli_support::ignored::warn_of_given(&arguments, &mode);
+        cli_support::ignored_args::warn_if_given(&arguments, &mode);
     }
 
-    fn answer_one(&self, request: &Request) -> Result {
-        self.out
-            .as_deref()
-            .map(files::refuse_existing)
-            .transpose()?;
+    fn answer_single(&self, request: &RequestToHolder) -> Result {
+        self.out.as_deref().map(files::ensure_absent).transpose()?;
 
-        let shares = ShareArgs::each_of(&self.given());
+        let shares = HolderShareArgs::all_from(&self.holder_files());
         let purpose = request.purpose();
-        if matches!(request, Request::Share(_) | Request::Split(_)) && !self.plan.is_empty() {
-            return Err(not_as_told(format!(
+        if matches!(
+            request,
+            RequestToHolder::Share(_) | RequestToHolder::Split(_)
+        ) && !self.plan.is_empty()
+        {
+            return Err(unexpected_request(format!(
                 "the request is for {purpose}, which has no plan"
             )));
         }
-        if matches!(request, Request::Share(_)) && shares.is_empty() {
+        if matches!(request, RequestToHolder::Share(_)) && shares.is_empty() {
             return Err(share_needed(purpose));
         }
 
-        confirm(request, self.purpose.first().copied())?;
+        confirm_purpose(request, self.purpose.first().copied())?;
         if purpose == SessionPurpose::Drill {
-            self.given().expect_own_copies()?;
+            self.holder_files().ensure_own_copies()?;
         }
 
-        let outbox = Outbox {
+        let output = AnswerOutput {
             file: self.out.as_deref(),
             json: is_json(),
         };
         let with_plan = || {
             self.plan
                 .first()
-                .map(|plan| self.answering(plan, outbox))
+                .map(|plan| self.answer_options(plan, output))
                 .ok_or_else(plan_needed)
         };
 
         match request {
-            Request::Share(request) => self
-                .giver(request, purpose, outbox)
+            RequestToHolder::Share(request) => self
+                .share_responder(request, purpose, output)
                 .write_answer(&shares[0]),
-            Request::Reshare(request) => reshare::answer::run(&with_plan()?, request),
-            Request::Hsms(change, request) => hsms::answer::run(&with_plan()?, *change, request),
-            Request::Split(request) => {
-                let (key, share) = vouching::open_key(&self.given(), &request.chain)?;
+            RequestToHolder::Reshare(request) => reshare::answer::run(&with_plan()?, request),
+            RequestToHolder::Hsms(change, request) => {
+                hsms::answer::run(&with_plan()?, *change, request)
+            }
+            RequestToHolder::Split(request) => {
+                let (key, share) = share_lookup::open_key(&self.holder_files(), &request.chain)?;
                 self.signer(&key, share.as_ref())
-                    .write_answer(request, outbox)
+                    .write_answer(request, output)
                     .map(drop)
             }
         }
@@ -238,55 +247,63 @@ impl AnswerArgs {
     }
 
     /// How the holder agrees. Standard output may carry the answer.
-    fn turn(&self) -> Turn {
-        self.given().turn(Echo::Stderr)
+    fn turn(&self) -> HolderTurn {
+        self.holder_files().turn(EchoTarget::Stderr)
     }
 
-    fn giver<'a>(
+    fn share_responder<'a>(
         &'a self,
         request: &'a SessionRequest,
         purpose: SessionPurpose,
-        outbox: Outbox<'a>,
-    ) -> Giver<'a> {
-        Giver {
-            seen: self.seen.as_deref(),
+        output: AnswerOutput<'a>,
+    ) -> ShareResponder<'a> {
+        ShareResponder {
+            checkpoint_file: self.seen.as_deref(),
             key_file: self.key_file(),
             passphrase_file: self.passphrase_file.as_deref(),
             purpose,
-            asker: Asker::Text(request),
-            outbox,
+            source: SessionRequestSource::Text(request),
+            output,
         }
     }
 
-    fn signer<'a>(&'a self, key: &'a HolderSecrets, share: Option<&'a ShareHeader>) -> Signer<'a> {
-        Signer {
+    fn signer<'a>(
+        &'a self,
+        key: &'a HolderSecrets,
+        share: Option<&'a ShareHeader>,
+    ) -> SplitConsentSigner<'a> {
+        SplitConsentSigner {
             key,
             share,
             key_file: self.key_file(),
-            seen: self.seen.as_deref(),
+            checkpoint_file: self.seen.as_deref(),
             turn: self.turn(),
         }
     }
 
-    fn answering<'a>(&'a self, plan: &'a Path, outbox: Outbox<'a>) -> Answering<'a> {
-        Answering {
+    fn answer_options<'a>(
+        &'a self,
+        plan: &'a Path,
+        output: AnswerOutput<'a>,
+    ) -> HolderAnswerOptions<'a> {
+        HolderAnswerOptions {
             plan,
-            given: self.given(),
-            seen: self.seen.as_deref(),
-            copies: ForCopies {
+            files: self.holder_files(),
+            checkpoint_file: self.seen.as_deref(),
+            copies: ShareCopyFlags {
                 pin_files: &self.new_pin_file,
                 onto: &self.onto,
                 scans: &self.paper_readback,
             },
             waived: &self.waive,
-            heard: &self.heard,
+            fingerprints: &self.heard,
             directory: &self.dir,
-            outbox,
+            output,
         }
     }
 
-    fn given(&self) -> Given<'_> {
-        Given {
+    fn holder_files(&self) -> HolderFiles<'_> {
+        HolderFiles {
             shares: &self.share,
             pages: &self.paper,
             pin_files: &self.pin_file,
@@ -307,35 +324,35 @@ fn plan_needed() -> Error {
     usage("this request needs a plan").remedy_is("pass --plan with the file that you reviewed")
 }
 
-fn not_as_told(message: String) -> Error {
-    Error::new(Exit::Refused, message)
+fn unexpected_request(message: String) -> Error {
+    Error::new(ExitKind::Refused, message)
         .remedy_is("nothing was opened; ask the operator what the request is for before you answer")
 }
 
 /// Asks the holder to name the purpose. The node key's signature on it is checked with the rest of the request.
-fn confirm(request: &Request, told: Option<SessionPurpose>) -> Result {
+fn confirm_purpose(request: &RequestToHolder, expected: Option<SessionPurpose>) -> Result {
     let purpose = request.purpose();
-    match told {
-        Some(told) if told == purpose => return Ok(()),
-        Some(told) => {
-            return Err(not_as_told(format!(
-                "the request is for {purpose}, but you were told {told}"
+    match expected {
+        Some(expected) if expected == purpose => return Ok(()),
+        Some(expected) => {
+            return Err(unexpected_request(format!(
+                "the request is for {purpose}, but you were told {expected}"
             )));
         }
         None => {}
     }
 
-    tell(&format!(
+    eprint_wrapped(&format!(
         "This request from {} is for: {purpose}. {}",
         request.chain().current().authority,
-        purpose.meaning()
+        purpose.effect()
     ))?;
 
     // Never repeat the input: the holder may have typed a passphrase out of habit.
-    let typed = console::ask("If that is what you were told, type the word: ", PURPOSE)?;
+    let typed = terminal_io::ask("If that is what you were told, type the word: ", PURPOSE)?;
     match typed.eq_ignore_ascii_case(purpose.as_str()) {
         true => Ok(()),
-        false => Err(not_as_told(format!(
+        false => Err(unexpected_request(format!(
             "the request is for {purpose}, but you typed something else"
         ))),
     }

@@ -1,41 +1,42 @@
 //! Commands refuse files that do not belong together, and replies of an authority that do not fit what was signed.
 #![allow(clippy::unwrap_used)]
 
-use base::files::{self, Privacy};
+use base::files::{self, FileVisibility};
 use base::time::unix_seconds;
 use clap::Subcommand;
-use operator_protocol::approval::Approved;
-use operator_protocol::armour::Armoured;
-use operator_protocol::change::ChangeRequest;
+use operator_protocol::approval::VerifiedApprovals;
+use operator_protocol::armour::ArmourKind;
+use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::reshare::SignedReshareTranscript;
-use operator_protocol::plan::{HsmTemplate, PlannedChange, hsm_template};
+use operator_protocol::plan::{HsmChangeKind, HsmTemplateInput, hsm_template};
 use operator_protocol::session::SessionPurpose;
 use quorum::SignedManifest;
 use serde_json::{Value, json};
 use test_ceremony::refusal::{
-    Row, assert_each_refused, assert_refused, mock_authority, other_hash, other_set, stranger,
+    RefusalCase, assert_each_refused, assert_refused, mock_authority, other_hash, other_set,
+    unknown_holder,
 };
-use wire::api::{AuthorityIdHex, Role};
-use wire::key_order::KeyOrder;
+use wire::api::{AuthorityIdHex, KeyRole};
+use wire::key_request::KeyRequest;
 use wire::keys::VerifyingKey;
 
 use crate::change::hsms::run_hsm;
-use crate::change::reshare::testroom::{Room, open_session_at, propose_in};
+use crate::change::reshare::testing::{ReshareFixture, open_session_at, propose_in};
 use crate::command::*;
 use crate::keys::{HolderSecrets, Passphrase};
 use crate::terminal::screens::wall_clock;
-use crate::testing::Dealt;
+use crate::testing::DtaWithHolders;
 
 const WITH_KEY: &str = "--holder-key @key --passphrase-file @passphrase";
 const OTHER_PLAN: &str = "the authority has a different plan";
 
 #[test]
 fn a_share_is_described_only_by_a_manifest_of_its_own_authority_and_set() {
-    let inspect = |change: fn(&mut quorum::Share)| {
-        let mut dealt = Dealt::new(2, 2);
+    let inspect = |change: fn(&mut quorum::HolderShare)| {
+        let mut dealt = DtaWithHolders::new(2, 2);
         change(&mut dealt.shares[0]);
 
-        let folder = Folder::with_key(&dealt.holders[0]);
+        let folder = CommandFolder::with_key(&dealt.holders[0]);
         folder.write(
             "share",
             std::fs::read(dealt.write_share(folder.0.path(), 1)).unwrap(),
@@ -57,8 +58,8 @@ fn a_share_is_described_only_by_a_manifest_of_its_own_authority_and_set() {
 
 #[test]
 fn no_copy_goes_on_paper_with_neither_a_key_nor_a_passphrase() {
-    let dealt = Dealt::new(2, 2);
-    let folder = Folder::with_key(&dealt.holders[0]);
+    let dealt = DtaWithHolders::new(2, 2);
+    let folder = CommandFolder::with_key(&dealt.holders[0]);
     folder.write(
         "share",
         std::fs::read(dealt.write_share(folder.0.path(), 1)).unwrap(),
@@ -74,27 +75,27 @@ fn no_copy_goes_on_paper_with_neither_a_key_nor_a_passphrase() {
 
 #[test]
 fn a_key_order_is_approved_only_in_its_time_and_under_a_plan_for_holders() {
-    let room = Room::new((2, 2), (2, 2));
-    let approver = stranger();
-    let folder = Folder::with_key(&approver);
-    let mut plan = format!("{}\n[approval]\nm = 2\n", room.text);
-    for (name, person) in [("other", &approver), ("yara", &stranger())] {
+    let fixture = ReshareFixture::new((2, 2), (2, 2));
+    let approver = unknown_holder();
+    let folder = CommandFolder::with_key(&approver);
+    let mut plan = format!("{}\n[approval]\nm = 2\n", fixture.text);
+    for (name, person) in [("other", &approver), ("yara", &unknown_holder())] {
         let key = person.public().sign_key;
         plan += &format!("[[approval.approvers]]\nname = \"{name}\"\nsign_key = \"{key}\"\n");
     }
 
     let approve = |created: u64, plan: &str| {
-        let order = KeyOrder {
+        let key_request = KeyRequest {
             authority: AuthorityIdHex::from_bytes([7; 32]),
             customer: "acme".to_owned(),
-            key: VerifyingKey::from_raw(stranger().public().sign_key.as_bytes()).unwrap(),
-            roles: [Role::Permit].into(),
+            key: VerifyingKey::from_raw(unknown_holder().public().sign_key.as_bytes()).unwrap(),
+            roles: [KeyRole::Permit].into(),
             not_before: None,
             not_after: None,
             created,
             expires: created + 3600,
         };
-        folder.write("order", order.to_text());
+        folder.write("order", key_request.to_text());
         folder.write("plan", plan);
         run_ceremony(folder.parse(&format!("approve @order --of @plan --out @ {WITH_KEY}")))
     };
@@ -103,7 +104,7 @@ fn a_key_order_is_approved_only_in_its_time_and_under_a_plan_for_holders() {
     assert_refused(approve(now - 86_400, &plan), "*has expired");
     assert_refused(approve(now + 86_400, &plan), "*dated in the future");
     assert_refused(
-        approve(now, &hsm_plan(&room)),
+        approve(now, &hsm_plan(&fixture)),
         "*names no approvers for keys",
     );
     approve(now, &plan).unwrap();
@@ -111,29 +112,29 @@ fn a_key_order_is_approved_only_in_its_time_and_under_a_plan_for_holders() {
 
 #[test]
 fn a_recovery_without_pins_must_be_asked_for() {
-    let folder = Folder::new();
+    let folder = CommandFolder::new();
     let line = "recover @plan --backup @backup --state-dir @state --hsm-config @hsm --out @out";
     assert_refused(run_ceremony(folder.parse(line)), "without --pins");
 }
 
 #[test]
 fn a_remote_holder_answers_only_the_plan_and_the_change_that_was_reviewed() {
-    let room = Room::new((2, 2), (2, 2));
-    let folder = Folder::new();
-    let mut request = room.request();
+    let fixture = ReshareFixture::new((2, 2), (2, 2));
+    let folder = CommandFolder::new();
+    let mut request = fixture.request();
 
-    folder.write("request", request.write(Armoured::ChangeRequest));
-    folder.write("plan", format!("{}# reviewed\n", room.text));
+    folder.write("request", request.to_armour(ArmourKind::ReshareRequest));
+    folder.write("plan", format!("{}# reviewed\n", fixture.text));
     let line = format!("@plan --remote @request {WITH_KEY}");
     assert_refused(
         run_ceremony(folder.parse(&format!("reshare {line}"))),
         OTHER_PLAN,
     );
 
-    request.plan = hsm_plan(&room);
+    request.plan = hsm_plan(&fixture);
     request.proposal.proposal.manifest = request.chain.current().clone();
     request.shares.clear();
-    folder.write("request", request.write(Armoured::HsmRequest));
+    folder.write("request", request.to_armour(ArmourKind::HsmRequest));
     folder.write("plan", format!("{}# reviewed\n", request.plan));
     assert_refused(run_hsm(folder.parse(&format!("add {line}"))), OTHER_PLAN);
 
@@ -146,9 +147,9 @@ fn a_remote_holder_answers_only_the_plan_and_the_change_that_was_reviewed() {
 
 #[test]
 fn holders_at_the_terminal_join_only_a_change_with_their_plan_and_its_manifest() {
-    let claims = Claims::honest();
+    let claims = AuthorityClaims::honest();
     let join = |plan: &str, in_force: &[SignedManifest]| {
-        let folder = Folder::new();
+        let folder = CommandFolder::new();
         folder.write("plan", plan);
         folder.serve(claims.open_and_then(json!({ "chain": in_force })));
         run_ceremony(folder.parse("reshare @plan --out @out --socket @socket"))
@@ -164,23 +165,23 @@ fn holders_at_the_terminal_join_only_a_change_with_their_plan_and_its_manifest()
 
 #[test]
 fn a_change_of_hsms_goes_on_only_if_the_authority_opened_it_with_the_plan() {
-    let room = Room::new((2, 2), (2, 2));
+    let fixture = ReshareFixture::new((2, 2), (2, 2));
     let add = |replies: Vec<Value>| {
-        let folder = Folder::with_key(&room.old.holders[0]);
-        folder.write("plan", hsm_plan(&room));
+        let folder = CommandFolder::with_key(&fixture.old.holders[0]);
+        folder.write("plan", hsm_plan(&fixture));
         folder.serve([vec![Value::Null], replies].concat());
         let line = "add @plan --out @out --socket @socket --hsm-socket @hsm";
         run_hsm(folder.parse(&format!("{line} {WITH_KEY} {WITH_KEY}")))
     };
 
-    let another = json!({ "chain": Dealt::new(2, 2).chain });
+    let another = json!({ "chain": DtaWithHolders::new(2, 2).chain });
     assert_refused(add(vec![another]), "the plan does not succeed");
 
-    let chain = json!({ "chain": room.old.chain });
+    let chain = json!({ "chain": fixture.old.chain });
     let opened = json!({
-        "session": room.reshare.session().document(),
-        "proposal": room.reshare.proposal(),
-        "plan": hsm_plan(&room) + "# another\n",
+        "session": fixture.reshare.session().document(),
+        "proposal": fixture.reshare.proposal(),
+        "plan": hsm_plan(&fixture) + "# another\n",
         "approvals": [],
         "progress": { "signed": [], "missing": 2, "session": { "id": "", "expires": 0 } },
     });
@@ -194,22 +195,27 @@ fn a_visit_opens_the_key_only_for_a_request_that_passes_the_checks_without_it() 
         Answer(AnswerArgs),
     }
 
-    let mut room = Room::new((2, 2), (2, 2));
+    let mut fixture = ReshareFixture::new((2, 2), (2, 2));
     let session = open_session_at(
-        &room.old,
-        room.opened,
+        &fixture.old,
+        fixture.opened,
         SessionPurpose::Reshare,
         wall_clock(),
     );
-    room.reshare = propose_in(session, &room.old, &room.plan, &Approved::by_nobody());
+    fixture.reshare = propose_in(
+        session,
+        &fixture.old,
+        &fixture.plan,
+        &VerifiedApprovals::none(),
+    );
 
     // The folder has no key file, so a request that passes leads to another error.
-    let visit = |purpose: &str, change: fn(&mut ChangeRequest)| {
-        let mut request = room.request();
+    let visit = |purpose: &str, change: fn(&mut ManifestChangeRequest)| {
+        let mut request = fixture.request();
         change(&mut request);
-        let folder = Folder::new();
-        folder.write("request", request.write(Armoured::ChangeRequest));
-        folder.write("plan", &room.text);
+        let folder = CommandFolder::new();
+        folder.write("request", request.to_armour(ArmourKind::ReshareRequest));
+        folder.write("plan", &fixture.text);
 
         let line = "answer @request @request --plan @plan --out @out --seen @seen";
         let Command::Answer(args) = folder.parse(&format!("{line} --purpose {purpose} {WITH_KEY}"));
@@ -237,37 +243,37 @@ fn a_visit_opens_the_key_only_for_a_request_that_passes_the_checks_without_it() 
 
 #[test]
 fn a_commit_counts_only_if_the_authority_switched_to_the_signed_manifest() {
-    let commit = |claims: &Claims| {
-        let folder = Folder::new();
+    let commit = |claims: &AuthorityClaims| {
+        let folder = CommandFolder::new();
         folder.serve(claims.open_and_then(claims.papers()));
         run_ceremony(folder.parse("reshare --commit --out @out --socket @socket"))
     };
 
-    let rows: &[Row<Claims>] = &[
+    let rows: &[RefusalCase<AuthorityClaims>] = &[
         ("manifest 2 is invalid", |it| {
             it.chain[1].signatures.truncate(1)
         }),
         ("the authority switched", |it| it.chain.truncate(1)),
         ("the authority switched", |it| {
-            it.request.chain = Dealt::new(2, 2).chain
+            it.request.chain = DtaWithHolders::new(2, 2).chain
         }),
         ("*changed after signing", |it| {
             it.transcript.transcript.tool.push('!')
         }),
         ("plan:", |it| it.request.plan.push_str("# another\n")),
     ];
-    assert_each_refused(&Claims::honest(), commit, rows);
+    assert_each_refused(&AuthorityClaims::honest(), commit, rows);
 }
 
 #[test]
 fn kept_papers_are_written_only_with_the_manifest_of_their_transcript() {
-    let fetch = |claims: &Claims| {
-        let folder = Folder::new();
+    let fetch = |claims: &AuthorityClaims| {
+        let folder = CommandFolder::new();
         folder.serve(vec![claims.papers()]);
         run_ceremony(folder.parse("reshare --papers --out @out --socket @socket"))
     };
 
-    let rows: &[Row<Claims>] = &[
+    let rows: &[RefusalCase<AuthorityClaims>] = &[
         ("manifest 2 is invalid", |it| {
             it.chain[1].signatures.truncate(1)
         }),
@@ -275,13 +281,13 @@ fn kept_papers_are_written_only_with_the_manifest_of_their_transcript() {
             it.chain.truncate(1)
         }),
     ];
-    assert_each_refused(&Claims::honest(), fetch, rows);
+    assert_each_refused(&AuthorityClaims::honest(), fetch, rows);
 }
 
 #[test]
 fn a_change_is_verified_only_with_a_signed_chain_from_the_genesis() {
-    let verify = |claims: &Claims| {
-        let folder = Folder::new();
+    let verify = |claims: &AuthorityClaims| {
+        let folder = CommandFolder::new();
         folder.write("plan", &claims.request.plan);
         folder.write("transcript", claims.transcript.to_bytes());
         folder.write("1", claims.chain[0].to_json());
@@ -292,7 +298,7 @@ fn a_change_is_verified_only_with_a_signed_chain_from_the_genesis() {
         )
     };
 
-    let rows: &[Row<Claims>] = &[
+    let rows: &[RefusalCase<AuthorityClaims>] = &[
         ("*is not the genesis", |it| it.chain.reverse()),
         ("the manifest does not verify", |it| {
             it.chain[1].signatures.truncate(1)
@@ -301,28 +307,28 @@ fn a_change_is_verified_only_with_a_signed_chain_from_the_genesis() {
             it.transcript.transcript.tool.push('!')
         }),
     ];
-    assert_each_refused(&Claims::honest(), verify, rows);
+    assert_each_refused(&AuthorityClaims::honest(), verify, rows);
 }
 
 /// What an authority says about a reshare, before and after the commit.
 #[derive(Clone)]
-struct Claims {
-    request: ChangeRequest,
+struct AuthorityClaims {
+    request: ManifestChangeRequest,
     chain: Vec<SignedManifest>,
     transcript: SignedReshareTranscript,
 }
 
-impl Claims {
+impl AuthorityClaims {
     fn honest() -> Self {
-        let mut room = Room::new((2, 2), (2, 2));
-        let request = room.request();
+        let mut fixture = ReshareFixture::new((2, 2), (2, 2));
+        let request = fixture.request();
         for number in [1, 2] {
-            room.consent(number);
-            let confirmation = room.confirmation_of(number);
-            room.reshare.confirm(&confirmation).unwrap();
+            fixture.consent(number);
+            let confirmation = fixture.confirmation_of(number);
+            fixture.reshare.confirm(&confirmation).unwrap();
         }
 
-        let (transcript, successor) = room.transcript();
+        let (transcript, successor) = fixture.transcript();
         Self {
             request,
             chain: successor.chain.manifests().to_vec(),
@@ -351,9 +357,9 @@ impl Claims {
 }
 
 /// The files of a command.
-struct Folder(tempfile::TempDir);
+struct CommandFolder(tempfile::TempDir);
 
-impl Folder {
+impl CommandFolder {
     fn new() -> Self {
         Self(tempfile::tempdir().unwrap())
     }
@@ -362,8 +368,10 @@ impl Folder {
     fn with_key(key: &HolderSecrets) -> Self {
         let folder = Self::new();
         let text = "a passphrase for tests";
-        let passphrase = Passphrase::entered(text.into()).unwrap();
-        let (file, _) = key.write_weakly(folder.0.path(), &passphrase).unwrap();
+        let passphrase = Passphrase::existing(text.into()).unwrap();
+        let (file, _) = key
+            .write_with_cheap_kdf(folder.0.path(), &passphrase)
+            .unwrap();
 
         folder.write("key", std::fs::read(file).unwrap());
         folder.write("passphrase", text);
@@ -371,7 +379,12 @@ impl Folder {
     }
 
     fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
-        files::replace(&self.0.path().join(name), bytes.as_ref(), Privacy::Secret).unwrap();
+        files::replace(
+            &self.0.path().join(name),
+            bytes.as_ref(),
+            FileVisibility::Secret,
+        )
+        .unwrap();
     }
 
     fn serve(&self, replies: Vec<Value>) {
@@ -387,13 +400,13 @@ impl Folder {
     }
 }
 
-fn hsm_plan(room: &Room) -> String {
-    let current = room.old.chain.current();
-    let template = HsmTemplate {
+fn hsm_plan(fixture: &ReshareFixture) -> String {
+    let current = fixture.old.chain.current();
+    let template = HsmTemplateInput {
         authority: &current.authority,
         succeeds: &current.hash(),
-        change: PlannedChange::Add,
-        token: &room.plan.token,
+        change: HsmChangeKind::Add,
+        token: &fixture.plan.token,
         approvers: &[],
     };
     hsm_template(template).unwrap()

@@ -1,25 +1,27 @@
 #![allow(clippy::unwrap_used)]
 
-use base::Exit;
-use operator_protocol::change::ExamineError;
-use operator_protocol::holder::HolderPublic;
-use operator_protocol::plan::{Plan, TemplateInput, TemplateSet, TokenChoice, check, template};
+use base::ExitKind;
+use operator_protocol::change::ProposalError;
+use operator_protocol::holder::HolderPublicKeys;
+use operator_protocol::plan::{
+    CeremonyPlan, PlanTemplateInput, PlannedHsmToken, TemplateHolderSet, parse_plan, template,
+};
 use quorum::SetKind;
 
-use crate::admin::steps::UserPin;
-use crate::admin::{self, OfficerUse};
-use crate::change::reshare::testroom::Room;
+use crate::admin::steps::UserPinOutcome;
+use crate::admin::{self, AdminScriptKind};
+use crate::change::reshare::testing::ReshareFixture;
 use crate::keys::HolderSecrets;
-use crate::script::page::Entry;
+use crate::script::render::ScriptEntry;
 use crate::script::*;
-use crate::{drill, found, restore};
+use crate::{drill, init, restore};
 
-fn plan(label: &str) -> Plan {
+fn plan(label: &str) -> CeremonyPlan {
     plan_with(label, [None, None])
 }
 
 /// M and the names of the admin and of the domain holders.
-fn plan_with(label: &str, further: [Option<(u8, &[&str])>; 2]) -> Plan {
+fn plan_with(label: &str, further: [Option<(u8, &[&str])>; 2]) -> CeremonyPlan {
     let person = |name: &str| {
         HolderSecrets::generate(&name.parse().unwrap())
             .unwrap()
@@ -29,31 +31,31 @@ fn plan_with(label: &str, further: [Option<(u8, &[&str])>; 2]) -> Plan {
     let [admin, domain] = further.map(|set| {
         set.map(|(m, names)| (m, names.iter().map(|name| person(name)).collect::<Vec<_>>()))
     });
-    fn further_set(set: &Option<(u8, Vec<HolderPublic>)>) -> Option<TemplateSet<'_>> {
+    fn further_set(set: &Option<(u8, Vec<HolderPublicKeys>)>) -> Option<TemplateHolderSet<'_>> {
         set.as_ref()
-            .map(|(m, holders)| TemplateSet { m: *m, holders })
+            .map(|(m, holders)| TemplateHolderSet { m: *m, holders })
     }
-    let text = template(TemplateInput {
+    let text = template(PlanTemplateInput {
         authority: &"D-TA <script>alert('x')</script>".parse().unwrap(),
         m: 2,
         holders: &[person("alice"), person("bob"), person("carol")],
         admin: further_set(&admin),
         domain: further_set(&domain),
         approvers: &[person("xena"), person("yves")],
-        token: &TokenChoice {
+        token: &PlannedHsmToken {
             label: label.into(),
             serial: "7f3a".into(),
             seal: Default::default(),
         },
     });
-    check(&text.unwrap()).unwrap()
+    parse_plan(&text.unwrap()).unwrap()
 }
 
 /// The screen lines that the script predicts.
-fn shown(script: &Script) -> Vec<String> {
+fn shown(script: &CeremonyScript) -> Vec<String> {
     let entries = script.sections.iter().flat_map(|section| &section.entries);
     let screens = entries.filter_map(|entry| match entry {
-        Entry::Screen { text, .. } => Some(text.clone()),
+        ScriptEntry::Screen { text, .. } => Some(text.clone()),
         _ => None,
     });
     screens.collect()
@@ -62,9 +64,9 @@ fn shown(script: &Script) -> Vec<String> {
 #[test]
 fn the_script_has_every_step_of_the_ceremony_in_order_and_no_other() {
     let plan = plan("east");
-    let script = Script::of_founding(&plan).unwrap();
+    let script = CeremonyScript::for_init(&plan).unwrap();
     let screens = shown(&script);
-    let lines: Vec<_> = found::steps::sequence(&plan)
+    let lines: Vec<_> = init::steps::sequence(&plan)
         .into_iter()
         .map(|step| step.line)
         .collect();
@@ -85,7 +87,7 @@ fn a_script_with_three_sets_names_every_holder_and_what_the_sets_are_for() {
             Some((2, &["fred", "gina", "hans"])),
         ],
     );
-    let text = Script::of_founding(&plan).unwrap().to_text();
+    let text = CeremonyScript::for_init(&plan).unwrap().to_text();
     let words: Vec<_> = text.split_whitespace().collect();
     let flat = words.join(" ").replace("[______] ", "");
     for part in [
@@ -101,7 +103,7 @@ fn a_script_with_three_sets_names_every_holder_and_what_the_sets_are_for() {
     ] {
         assert!(flat.contains(part), "{part}: {text}");
     }
-    let names: Vec<_> = found::steps::recorded(&found::steps::sequence(&plan));
+    let names: Vec<_> = init::steps::recorded_names(&init::steps::sequence(&plan));
     assert_eq!(
         names.iter().filter(|name| **name == "domain-share").count(),
         3
@@ -114,7 +116,7 @@ fn a_script_with_three_sets_names_every_holder_and_what_the_sets_are_for() {
 
 #[test]
 fn the_text_fits_eighty_columns() {
-    let text = Script::of_founding(&plan("east")).unwrap().to_text();
+    let text = CeremonyScript::for_init(&plan("east")).unwrap().to_text();
     let long: Vec<_> = text
         .lines()
         .filter(|line| line.chars().count() > 80)
@@ -124,7 +126,7 @@ fn the_text_fits_eighty_columns() {
 
 #[test]
 fn the_page_is_self_contained_and_escaped() {
-    let html = Script::of_founding(&plan("<b>&\"east\""))
+    let html = CeremonyScript::for_init(&plan("<b>&\"east\""))
         .unwrap()
         .to_html();
     assert!(!html.contains("<script"), "{html}");
@@ -138,10 +140,10 @@ fn the_page_is_self_contained_and_escaped() {
 
 #[test]
 fn the_script_of_a_reshare_has_the_lines_of_the_command_and_both_rosters() {
-    let room = Room::new((2, 3), (3, 4));
-    let in_force = room.old.chain.current();
-    let script = Script::of_reshare(&room.plan, in_force).unwrap();
-    let lines: Vec<_> = crate::change::reshare::steps::sequence(&room.plan, in_force)
+    let fixture = ReshareFixture::new((2, 3), (3, 4));
+    let in_force = fixture.old.chain.current();
+    let script = CeremonyScript::for_reshare(&fixture.plan, in_force).unwrap();
+    let lines: Vec<_> = crate::change::reshare::steps::sequence(&fixture.plan, in_force)
         .into_iter()
         .map(|step| step.line)
         .collect();
@@ -164,47 +166,47 @@ fn the_script_of_a_reshare_has_the_lines_of_the_command_and_both_rosters() {
 
 #[test]
 fn no_script_is_printed_for_what_the_plan_cannot_do() {
-    let room = Room::new((2, 3), (2, 3));
-    let in_force = room.old.chain.current();
-    let founding = plan("east");
-    let error = Script::of_founding(&room.plan).unwrap_err();
+    let fixture = ReshareFixture::new((2, 3), (2, 3));
+    let in_force = fixture.old.chain.current();
+    let init_plan = plan("east");
+    let error = CeremonyScript::for_init(&fixture.plan).unwrap_err();
     assert_eq!(
         error.to_string(),
         "the plan has `succeeds`, so it is for an existing D-TA"
     );
-    assert_eq!(error.exit(), Exit::Conflict);
+    assert_eq!(error.exit(), ExitKind::Conflict);
     let remedy = error.remedy().unwrap();
     assert!(remedy.contains("`dta restore --new-hsm`"), "{remedy}");
     assert!(matches!(
-        Script::of_reshare(&founding, in_force),
-        Err(ExamineError::NotThePlan("authority"))
+        CeremonyScript::for_reshare(&init_plan, in_force),
+        Err(ProposalError::PlanMismatch("authority"))
     ));
     for (plan, message) in [
         (
-            &founding,
+            &init_plan,
             "the plan has no `succeeds`, so it is for a founding, not a recovery",
         ),
         (
-            &room.plan,
+            &fixture.plan,
             "the D-TA in the backup has no domain set: nobody can recover it without its HSM",
         ),
     ] {
-        let error = Script::of_recovery(plan, in_force).unwrap_err();
+        let error = CeremonyScript::for_recovery(plan, in_force).unwrap_err();
         assert_eq!(error.to_string(), message);
-        assert_eq!(error.exit(), Exit::Refused);
+        assert_eq!(error.exit(), ExitKind::Refused);
     }
-    let other = Room::new((2, 3), (2, 3));
+    let other = ReshareFixture::new((2, 3), (2, 3));
     assert!(matches!(
-        Script::of_reshare(&room.plan, other.old.chain.current()),
-        Err(ExamineError::OtherPredecessor(_))
+        CeremonyScript::for_reshare(&fixture.plan, other.old.chain.current()),
+        Err(ProposalError::OtherPredecessor(_))
     ));
 }
 
 #[test]
 fn the_script_of_a_restore_has_the_lines_of_the_command() {
-    let room = Room::new((2, 3), (2, 3));
-    let in_force = room.old.chain.current();
-    let script = Script::of_restore(in_force);
+    let fixture = ReshareFixture::new((2, 3), (2, 3));
+    let in_force = fixture.old.chain.current();
+    let script = CeremonyScript::for_restore(in_force);
     let lines = restore::steps::sequence(in_force).map(|step| step.line);
     assert_eq!(shown(&script), lines);
     assert_eq!(lines.len(), 6);
@@ -216,22 +218,25 @@ fn the_script_of_a_restore_has_the_lines_of_the_command() {
 
 #[test]
 fn the_script_of_the_admin_set_has_the_lines_of_the_command_and_every_new_holder() {
-    let room = Room::new((2, 3), (2, 3));
-    let mut in_force = room.old.chain.current().clone();
+    let fixture = ReshareFixture::new((2, 3), (2, 3));
+    let mut in_force = fixture.old.chain.current().clone();
     let mut plan = plan_with("east", [Some((2, &["ann", "bea", "cleo"])), None]);
     plan.authority = in_force.authority.clone();
-    let refused = Script::of_admin(OfficerUse::Renew, &plan, &in_force).unwrap_err();
-    assert_eq!(refused, NoScript::NoSet(SetKind::Admin));
+    let refused = CeremonyScript::for_admin(AdminScriptKind::Renew, &plan, &in_force).unwrap_err();
+    assert_eq!(refused, CeremonyScriptError::NoSet(SetKind::Admin));
     assert_eq!(refused.to_string(), "this D-TA has no admin set");
     in_force.admin = Some(in_force.unlock.clone());
     for (what, user_pin) in [
-        (OfficerUse::ResetPin, UserPin::SetAnew),
-        (OfficerUse::Renew, UserPin::AsBefore),
+        (AdminScriptKind::ResetPin, UserPinOutcome::Replaced),
+        (AdminScriptKind::Renew, UserPinOutcome::Unchanged),
     ] {
-        let script = Script::of_admin(what, &plan, &in_force).unwrap();
+        let script = CeremonyScript::for_admin(what, &plan, &in_force).unwrap();
         let next = plan.admin.as_ref().unwrap();
         // Resetting the PIN after a lockout needs no approvers.
-        let approval = plan.approval.as_ref().filter(|_| what == OfficerUse::Renew);
+        let approval = plan
+            .approval
+            .as_ref()
+            .filter(|_| what == AdminScriptKind::Renew);
         let steps = admin::steps::sequence((next, approval), &in_force, user_pin);
         let lines: Vec<_> = steps.into_iter().map(|step| step.line).collect();
         assert_eq!(shown(&script), lines);
@@ -240,29 +245,29 @@ fn the_script_of_the_admin_set_has_the_lines_of_the_command_and_every_new_holder
         assert!(text.contains("cleo has taken new admin share 3"), "{text}");
     }
     plan.admin = None;
-    let refused = Script::of_admin(OfficerUse::Renew, &plan, &in_force).unwrap_err();
-    assert_eq!(refused, NoScript::NoAdminTable);
+    let refused = CeremonyScript::for_admin(AdminScriptKind::Renew, &plan, &in_force).unwrap_err();
+    assert_eq!(refused, CeremonyScriptError::NoAdminTable);
     assert!(
         refused.to_string().contains("no [admin] table"),
         "{refused}"
     );
     plan.authority = "west".parse().unwrap();
-    let refused = Script::of_admin(OfficerUse::Renew, &plan, &in_force).unwrap_err();
-    assert_eq!(refused, NoScript::OtherAuthority);
+    let refused = CeremonyScript::for_admin(AdminScriptKind::Renew, &plan, &in_force).unwrap_err();
+    assert_eq!(refused, CeremonyScriptError::OtherAuthority);
 }
 
 #[test]
 fn a_drill_has_a_script_for_a_set_that_the_d_ta_has() {
-    let room = Room::new((2, 3), (2, 3));
-    let in_force = room.old.chain.current();
-    let script = Script::of_drill(SetKind::Unlock, in_force).unwrap();
+    let fixture = ReshareFixture::new((2, 3), (2, 3));
+    let in_force = fixture.old.chain.current();
+    let script = CeremonyScript::for_drill(SetKind::Unlock, in_force).unwrap();
     let screens = shown(&script);
     assert!(
-        screens.contains(&drill::OPENED_WITH_THE_HSM.to_owned()),
+        screens.contains(&drill::OPENED_WITH_HSM.to_owned()),
         "{screens:#?}"
     );
     for kind in [SetKind::Admin, SetKind::Domain] {
-        let refused = Script::of_drill(kind, in_force).unwrap_err();
-        assert_eq!(refused, NoScript::NoSet(kind));
+        let refused = CeremonyScript::for_drill(kind, in_force).unwrap_err();
+        assert_eq!(refused, CeremonyScriptError::NoSet(kind));
     }
 }

@@ -1,15 +1,15 @@
 //! Errors from creating or reading a page.
 
-use base::Exit;
-use base::words::counted;
+use base::ExitKind;
+use base::plural::pluralise;
 
-use crate::keys::pin::PinError;
+use crate::keys::share_pin::SharePinError;
 use crate::keys::sharefile::ShareFileError;
 
 /// Why a share on paper cannot be created or read. Lines and words count from 1.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum PaperError {
+pub enum PaperShareError {
     #[error("line {line}, word {word}: {text:?} is not on the word list")]
     UnknownWord {
         line: usize,
@@ -23,14 +23,14 @@ pub enum PaperError {
     WrongWord { line: usize, word: usize },
     #[error("line {line}: more than one word differs from what was printed")]
     WrongLine { line: usize },
-    #[error("line {line}: {}; every line has 8", counted(have, "word"))]
-    Count { line: usize, have: usize },
+    #[error("line {line}: {}; every line has 8", pluralise(have, "word"))]
+    WrongWordCount { line: usize, have: usize },
     #[error("line {line}: these are the words of line {is}")]
     OtherLine { line: usize, is: usize },
     #[error("line {line} is missing")]
-    Missing { line: usize },
+    MissingLine { line: usize },
     #[error("line {line} appears twice")]
-    Twice { line: usize },
+    DuplicateLine { line: usize },
     #[error("every line is valid, but the lines are not all from the same page")]
     OtherPage,
     #[error("found neither lines of words nor the text of a QR code")]
@@ -49,22 +49,22 @@ pub enum PaperError {
     #[error("digits alone do not protect a page")]
     DigitsAlone,
     #[error("cannot create the page: {0}")]
-    CannotMake(&'static str),
+    CannotCreate(&'static str),
     #[error(transparent)]
-    Pin(#[from] PinError),
+    Pin(#[from] SharePinError),
     #[error(transparent)]
     Share(#[from] ShareFileError),
 }
 
-base::into_error!(PaperError => PaperError::exit);
+base::into_error!(PaperShareError => PaperShareError::exit);
 
-impl PaperError {
-    pub(crate) fn exit(&self) -> Exit {
+impl PaperShareError {
+    pub(crate) fn exit(&self) -> ExitKind {
         match self {
             Self::Share(error) => error.exit(),
             Self::Pin(error) => error.exit(),
-            Self::CannotMake(_) => Exit::Failed,
-            _ => Exit::Refused,
+            Self::CannotCreate(_) => ExitKind::Failed,
+            _ => ExitKind::Refused,
         }
     }
 
@@ -84,10 +84,12 @@ impl PaperError {
             Self::UnknownWord { .. }
             | Self::WrongWord { .. }
             | Self::WrongLine { .. }
-            | Self::Count { .. }
+            | Self::WrongWordCount { .. }
             | Self::OtherLine { .. }
-            | Self::Missing { .. }
-            | Self::Twice { .. } => Some("compare that line with the page, and enter it again"),
+            | Self::MissingLine { .. }
+            | Self::DuplicateLine { .. } => {
+                Some("compare that line with the page, and enter it again")
+            }
             Self::OtherPage => Some("check that all lines come from one page"),
             Self::NotAPage => Some("enter the page's lines, or the text scanned from its QR code"),
             Self::QrText => Some("scan it again, or use the words"),
@@ -100,7 +102,7 @@ impl PaperError {
                  --holder-key KEY --copy 2 --onto paper --without-key`",
             ),
             Self::DigitsAlone => Some("choose a passphrase of five or six unrelated words"),
-            Self::CannotMake(_) => None,
+            Self::CannotCreate(_) => None,
             Self::Pin(error) => error.remedy(),
             Self::Share(error) => error.remedy(),
         }
@@ -108,7 +110,7 @@ impl PaperError {
 }
 
 /// Compares errors about the words by value, for tests and other callers.
-impl PartialEq for PaperError {
+impl PartialEq for PaperShareError {
     fn eq(&self, other: &Self) -> bool {
         self.to_string() == other.to_string()
     }

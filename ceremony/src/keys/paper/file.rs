@@ -3,18 +3,18 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use base::files::{self, Privacy};
+use base::files::{self, FileVisibility};
 use quorum::ShareHeader;
 
-use super::{Page, PaperError, html, text};
-use crate::keys::sharefile::{ShareFileError, ShareFileName, ShareLabel};
+use super::{PaperShare, PaperShareError, render_html, render_text};
+use crate::keys::sharefile::{ShareFileError, ShareFileLabel, ShareFileName};
 
 /// The file name endings of a page: text and HTML.
 pub const PAGE_ENDINGS: [&str; 2] = [".paper.txt", ".paper.html"];
 
 /// Reads the share and copy number from the name of a share file or page.
 #[must_use]
-pub fn copy_of(file_name: &str) -> Option<ShareFileName> {
+pub fn parse_file_name(file_name: &str) -> Option<ShareFileName> {
     let mut endings = PAGE_ENDINGS.iter();
     match endings.find_map(|ending| file_name.strip_suffix(ending)) {
         Some(stem) => format!("{stem}.share").parse().ok(),
@@ -22,31 +22,31 @@ pub fn copy_of(file_name: &str) -> Option<ShareFileName> {
     }
 }
 
-/// Like [`copy_of`], for the path of a share file or page.
+/// Like [`parse_file_name`], for the path of a share file or page.
 #[must_use]
-pub fn place_of(path: &Path) -> Option<ShareFileName> {
-    copy_of(path.file_name()?.to_str()?)
+pub fn parse_path(path: &Path) -> Option<ShareFileName> {
+    parse_file_name(path.file_name()?.to_str()?)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PageFiles {
+pub struct PaperShareFiles {
     /// `LABEL-SETID-EPOCH-INDEX-COPY.paper.txt`
     pub text: PathBuf,
     /// `LABEL-SETID-EPOCH-INDEX-COPY.paper.html`
     pub html: PathBuf,
 }
 
-impl PageFiles {
+impl PaperShareFiles {
     /// Writes the page of the share that `header` describes into `dir`, both files or neither.
     ///
     /// # Errors
     /// When a file already exists or cannot be written.
     pub fn write(
         dir: &Path,
-        label: &ShareLabel,
+        label: &ShareFileLabel,
         header: &ShareHeader,
-        page: &Page,
-    ) -> Result<Self, PaperError> {
+        page: &PaperShare,
+    ) -> Result<Self, PaperShareError> {
         let name = ShareFileName {
             set_id: header.set_id,
             epoch: header.epoch,
@@ -58,15 +58,16 @@ impl PageFiles {
         let [text_path, html_path] = PAGE_ENDINGS.map(|ending| dir.join(format!("{stem}{ending}")));
 
         let create = |path: &Path, contents: String| {
-            files::create(path, contents.as_bytes(), Privacy::Secret).map_err(ShareFileError::from)
+            files::create(path, contents.as_bytes(), FileVisibility::Secret)
+                .map_err(ShareFileError::from)
         };
-        create(&text_path, text(header, page)?)?;
+        create(&text_path, render_text(header, page)?)?;
 
         let files = Self {
             text: text_path,
             html: html_path,
         };
-        match html(header, page).and_then(|page| Ok(create(&files.html, page)?)) {
+        match render_html(header, page).and_then(|page| Ok(create(&files.html, page)?)) {
             Ok(()) => Ok(files),
             Err(error) => {
                 // Write both files or neither. Report the original error, even if this removal fails.
@@ -85,13 +86,14 @@ impl PageFiles {
     }
 
     /// Marks both titles as a rehearsal, so that nobody keeps a printout as a real share.
-    pub(crate) fn mark_as_rehearsed(&self) -> Result<(), PaperError> {
+    pub(crate) fn mark_as_rehearsed(&self) -> Result<(), PaperShareError> {
         let titles = ["SHARE ON PAPER", "Share on paper</h1>"];
         for (path, title) in self.paths().into_iter().zip(titles) {
             let marked = format!("REHEARSAL, NOT A SHARE: {title}");
-            let page = files::read(path, super::LONGEST_PAGE).map_err(ShareFileError::from)?;
+            let page = files::read(path, super::MAX_PAGE_LEN).map_err(ShareFileError::from)?;
             let page = String::from_utf8_lossy(&page).replacen(title, &marked, 1);
-            files::replace(path, page.as_bytes(), Privacy::Secret).map_err(ShareFileError::from)?;
+            files::replace(path, page.as_bytes(), FileVisibility::Secret)
+                .map_err(ShareFileError::from)?;
         }
         Ok(())
     }
@@ -107,7 +109,7 @@ impl PageFiles {
 ///
 /// # Errors
 /// Names the line and the word, or says what is wrong with the file.
-pub fn read(path: &Path) -> Result<Page, PaperError> {
-    let text = files::read_text(path, super::LONGEST_PAGE).map_err(ShareFileError::from)?;
-    Page::read(&text)
+pub fn read(path: &Path) -> Result<PaperShare, PaperShareError> {
+    let text = files::read_text(path, super::MAX_PAGE_LEN).map_err(ShareFileError::from)?;
+    PaperShare::read(&text)
 }

@@ -4,28 +4,29 @@ use proptest::prelude::*;
 use test_ceremony::refusal::assert_refused;
 
 use super::*;
-use crate::testing::{Dealt, hardware_recipient};
+use crate::testing::{DtaWithHolders, hardware_recipient};
 
 fn pin(text: &str) -> SharePin {
-    SharePin::entered(text.into()).unwrap()
+    SharePin::existing(text.into()).unwrap()
 }
 
-fn printed() -> (Dealt, Page, String) {
-    let dealt = Dealt::new(2, 3);
+fn printed() -> (DtaWithHolders, PaperShare, String) {
+    let dealt = DtaWithHolders::new(2, 3);
     let recipient = &dealt.holders[1].public().recipient;
-    let page = Page::seal_weakly(&dealt.shares[1], 1, Protection::Key(recipient)).unwrap();
-    let text = text(&dealt.shares[1].header(), &page).unwrap();
+    let page =
+        PaperShare::encrypt_weakly(&dealt.shares[1], 1, PaperProtection::Key(recipient)).unwrap();
+    let text = render_text(&dealt.shares[1].header(), &page).unwrap();
     (dealt, page, text)
 }
 
 #[test]
 fn a_printed_page_reads_back_from_its_words_and_from_its_qr_code() {
     let (dealt, page, text) = printed();
-    let words = Page::read(&text).unwrap();
+    let words = PaperShare::read(&text).unwrap();
     assert_eq!(words, page);
-    assert_eq!(Page::read(&page.qr_text()).unwrap(), page);
+    assert_eq!(PaperShare::read(&page.qr_text()).unwrap(), page);
     let opened = words
-        .unseal(&dealt.holders[1])
+        .decrypt(&dealt.holders[1])
         .unwrap()
         .without_pin()
         .unwrap();
@@ -46,10 +47,13 @@ fn a_printed_page_reads_back_from_its_words_and_from_its_qr_code() {
 #[test]
 fn the_html_page_needs_nothing_else_and_has_the_same_words() {
     let (dealt, page, _) = printed();
-    let html = html(&dealt.shares[1].header(), &page).unwrap();
+    let html = render_html(&dealt.shares[1].header(), &page).unwrap();
     assert!(html.contains("<svg") && html.contains("</svg>"));
     assert!(!html.contains("<script") && !html.contains("src=") && !html.contains("href="));
-    assert_eq!(Page::read(&html.replace("<pre>", "\n")).unwrap(), page);
+    assert_eq!(
+        PaperShare::read(&html.replace("<pre>", "\n")).unwrap(),
+        page
+    );
 }
 
 #[test]
@@ -63,7 +67,7 @@ fn the_bare_value_is_never_on_the_page() {
 #[test]
 fn a_colleague_cannot_open_a_page() {
     let (dealt, page, _) = printed();
-    let error = page.unseal(&dealt.holders[0]).unwrap_err();
+    let error = page.decrypt(&dealt.holders[0]).unwrap_err();
     assert_eq!(
         error.to_string(),
         "the page is not sealed to the key of holder-1: it is another holder's share"
@@ -73,30 +77,31 @@ fn a_colleague_cannot_open_a_page() {
 
 #[test]
 fn a_page_may_carry_a_pin_and_a_page_without_a_key_needs_more_than_digits() {
-    let dealt = Dealt::new(1, 1);
+    let dealt = DtaWithHolders::new(1, 1);
     let share = &dealt.shares[0];
     let holder = &dealt.holders[0];
     let recipient = &holder.public().recipient;
     let digits = pin("2468");
     let phrase = pin("eleven otters row upstream");
     for (protection, right) in [
-        (Protection::KeyAndPin(recipient, &digits), &digits),
-        (Protection::Passphrase(&phrase), &phrase),
+        (PaperProtection::KeyAndPin(recipient, &digits), &digits),
+        (PaperProtection::Passphrase(&phrase), &phrase),
     ] {
-        let page = Page::seal_weakly(share, 2, protection).unwrap();
-        let page = Page::read(&text(&share.header(), &page).unwrap()).unwrap();
+        let page = PaperShare::encrypt_weakly(share, 2, protection).unwrap();
+        let page = PaperShare::read(&render_text(&share.header(), &page).unwrap()).unwrap();
         assert_eq!(page.copy(), 2);
-        let unsealed = || page.unseal(holder).unwrap();
-        assert_eq!(unsealed().header(), share.header());
-        let error = unsealed().with_pin(Some(&pin("1357"))).unwrap_err();
+        let decrypted = || page.decrypt(holder).unwrap();
+        assert_eq!(decrypted().header(), share.header());
+        let error = decrypted().with_pin(Some(&pin("1357"))).unwrap_err();
         assert_eq!(
             error.to_string(),
             "wrong PIN for the page; the share is unharmed"
         );
-        let opened = unsealed().with_pin(Some(right)).unwrap();
+        let opened = decrypted().with_pin(Some(right)).unwrap();
         assert_eq!(opened.encoded(), share.encode().as_slice());
     }
-    let error = Page::seal_weakly(share, 1, Protection::Passphrase(&digits)).unwrap_err();
+    let error =
+        PaperShare::encrypt_weakly(share, 1, PaperProtection::Passphrase(&digits)).unwrap_err();
     assert_eq!(error.to_string(), "digits alone do not protect a page");
 }
 
@@ -104,7 +109,7 @@ fn a_page_may_carry_a_pin_and_a_page_without_a_key_needs_more_than_digits() {
 fn typing_goes_on_after_a_mistake() {
     let (_, page, _) = printed();
     let lines = page.lines();
-    let mut entry = Entry::default();
+    let mut entry = PaperShareInput::default();
     for (at, line) in lines.iter().enumerate() {
         assert_eq!(entry.next_line(), Some(at + 1));
         let mistyped = line.replacen(' ', "x ", 1);
@@ -114,7 +119,7 @@ fn typing_goes_on_after_a_mistake() {
             "{error}"
         );
         entry.enter(line).unwrap();
-        assert_eq!(entry.of(), Some(lines.len()));
+        assert_eq!(entry.total_lines(), Some(lines.len()));
     }
     assert_eq!(entry.next_line(), None);
     assert_eq!(entry.finish().unwrap(), page);
@@ -123,7 +128,7 @@ fn typing_goes_on_after_a_mistake() {
 #[test]
 fn missing_repeated_and_foreign_lines_are_named() {
     let (_, page, _) = printed();
-    let numbered = |page: &Page| -> Vec<String> {
+    let numbered = |page: &PaperShare| -> Vec<String> {
         let lines = page.lines();
         (1..)
             .zip(lines)
@@ -131,7 +136,7 @@ fn missing_repeated_and_foreign_lines_are_named() {
             .collect()
     };
     let lines = numbered(&page);
-    let refusal = |lines: &[String]| Page::read(&lines.join("\n")).unwrap_err().to_string();
+    let refusal = |lines: &[String]| PaperShare::read(&lines.join("\n")).unwrap_err().to_string();
     let mut without = lines.clone();
     without.remove(3);
     assert_eq!(refusal(&without), "line 4 is missing");
@@ -172,8 +177,8 @@ proptest! {
         let text: String =
             (1..).zip(&lines).map(|(n, line)| format!("{n} {}\n", line.join(" "))).collect();
         prop_assert_eq!(
-            Page::read(&text).unwrap_err(),
-            PaperError::WrongWord { line: line + 1, word: word + 1 }
+            PaperShare::read(&text).unwrap_err(),
+            PaperShareError::WrongWord { line: line + 1, word: word + 1 }
         );
     }
 
@@ -188,14 +193,14 @@ proptest! {
         prop_assume!(text[at..=at] != to);
         let line = text[..at].lines().count();
         text.replace_range(at..=at, &to);
-        let error = Page::read(&text).unwrap_err().to_string();
+        let error = PaperShare::read(&text).unwrap_err().to_string();
         prop_assert!(error.starts_with(&format!("line {line}, word ")), "{}", error);
     }
 
     #[test]
     fn no_text_makes_the_reader_panic(text in "([0-9]{1,2} )?([a-z]{3,5} |abandon |zoo ){0,20}\n?.{0,20}") {
-        let _ = Page::read(&text);
-        let _ = Page::read(&format!("{QR_PREFIX}{text}"));
+        let _ = PaperShare::read(&text);
+        let _ = PaperShare::read(&format!("{QR_PREFIX}{text}"));
     }
 }
 
@@ -224,9 +229,9 @@ fn words_are_taken_by_four_letters_in_any_case_with_or_without_numbers() {
             numbered.join("\n")
         ),
     ] {
-        assert_eq!(Page::read(&text).expect(&text), page);
+        assert_eq!(PaperShare::read(&text).expect(&text), page);
     }
-    let slip = Page::read(&format!("{}\nzzzz{}", lines[0], lines[1..].join("\n")));
+    let slip = PaperShare::read(&format!("{}\nzzzz{}", lines[0], lines[1..].join("\n")));
     assert!(slip.unwrap_err().to_string().starts_with("line 2, word 1:"));
 }
 
@@ -239,18 +244,27 @@ fn a_changed_page_fails_its_checksum_and_does_not_open_with_a_new_one() {
     for at in [1, 2, HEAD_BYTES, end - 1] {
         let mut data = page.data.clone();
         data[at] ^= 3;
-        assert_eq!(Page::of_data(data.clone()), Err(PaperError::OtherPage));
+        assert_eq!(
+            PaperShare::from_data(data.clone()),
+            Err(PaperShareError::OtherPage)
+        );
 
         let sum = checksum(&data[..end]);
         data[end..].copy_from_slice(&sum);
-        let opened = Page::of_data(data).unwrap().unseal(&dealt.holders[1]);
-        assert!(matches!(opened, Err(PaperError::NotForThisHolder(_))));
+        let opened = PaperShare::from_data(data)
+            .unwrap()
+            .decrypt(&dealt.holders[1]);
+        assert!(matches!(opened, Err(PaperShareError::NotForThisHolder(_))));
     }
 }
 
 #[test]
 fn no_page_is_sealed_to_a_hardware_key() {
-    let dealt = Dealt::new(2, 2);
-    let sealed = Page::seal(&dealt.shares[0], 1, Protection::Key(&hardware_recipient()));
+    let dealt = DtaWithHolders::new(2, 2);
+    let sealed = PaperShare::encrypt(
+        &dealt.shares[0],
+        1,
+        PaperProtection::Key(&hardware_recipient()),
+    );
     assert_refused(sealed, "*cannot be sealed to an age plugin's key");
 }

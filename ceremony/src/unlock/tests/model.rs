@@ -10,11 +10,11 @@
 use std::hash::{Hash, Hasher};
 
 use operator_protocol::session::*;
-use quorum::{Collector, ManifestChain, ShareIndex};
+use quorum::{ManifestChain, ShareCollector, ShareIndex};
 use stateright::{Checker, Model, Property};
 use zeroize::Zeroizing;
 
-use crate::unlock::testroom::{Room, wall};
+use crate::unlock::testing::{SessionFixture, wall_time};
 
 /// What can happen to a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -52,7 +52,7 @@ enum Intrusion {
 
 /// Who took the last action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Who {
+enum LastActor {
     Nobody,
     Holder(usize),
     Mistaken,
@@ -62,7 +62,7 @@ enum Who {
 
 /// What a session exposes: the filled slots (one bit each), whether it has expired, and whether it opens the D-TA.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-struct Shown {
+struct ObservedSession {
     slots: u16,
     over: bool,
     opens: bool,
@@ -70,16 +70,16 @@ struct Shown {
 
 #[derive(Clone, Debug)]
 struct State {
-    shown: Shown,
-    before: Shown,
-    who: Who,
+    shown: ObservedSession,
+    before: ObservedSession,
+    who: LastActor,
     /// Holders who gave a valid share of their own in time.
     given: u16,
     path: Vec<Action>,
 }
 
 impl State {
-    fn facts(&self) -> (Shown, Shown, Who, u16) {
+    fn facts(&self) -> (ObservedSession, ObservedSession, LastActor, u16) {
         (self.shown, self.before, self.who, self.given)
     }
 }
@@ -98,21 +98,21 @@ impl Hash for State {
     }
 }
 
-struct Unlock {
-    room: Room,
-    other: Room,
+struct UnlockModel {
+    fixture: SessionFixture,
+    other: SessionFixture,
     m: u8,
     n: usize,
     k_quorum: Zeroizing<[u8; 32]>,
 }
 
-impl Unlock {
+impl UnlockModel {
     fn new(m: u8, n: u8) -> Self {
-        let room = Room::new(m, n);
+        let fixture = SessionFixture::new(m, n);
         Self {
-            k_quorum: k_quorum(&room),
-            other: Room::new(m, n),
-            room,
+            k_quorum: k_quorum(&fixture),
+            other: SessionFixture::new(m, n),
+            fixture,
             m,
             n: n.into(),
         }
@@ -129,51 +129,51 @@ impl Unlock {
             Action::Intrude(holder, how) => self.intruding(holder, how, session),
         };
         // Other tests check the verdict. Only the effect matters here.
-        let _ = session.accept(&envelope, self.room.later(1));
+        let _ = session.accept(&envelope, self.fixture.later(1));
     }
 
-    fn own(&self, holder: usize, session: &QuorumSession) -> Envelope {
-        let share = self.room.dealt.shares[holder - 1].encode();
-        self.room.forge(holder, session, &share)
+    fn own(&self, holder: usize, session: &QuorumSession) -> ShareEnvelope {
+        let share = self.fixture.dealt.shares[holder - 1].encode();
+        self.fixture.forge(holder, session, &share)
     }
 
-    fn mistaken(&self, holder: usize, mistake: Mistake, session: &QuorumSession) -> Envelope {
-        let mut own = self.room.dealt.shares[holder - 1].encode();
+    fn mistaken(&self, holder: usize, mistake: Mistake, session: &QuorumSession) -> ShareEnvelope {
+        let mut own = self.fixture.dealt.shares[holder - 1].encode();
         match mistake {
             Mistake::Damaged => {
                 own[80] ^= 1;
-                self.room.forge(holder, session, &own)
+                self.fixture.forge(holder, session, &own)
             }
             Mistake::Colleagues => {
-                let share = self.room.dealt.shares[holder % self.n].encode();
-                self.room.forge(holder, session, &share)
+                let share = self.fixture.dealt.shares[holder % self.n].encode();
+                self.fixture.forge(holder, session, &share)
             }
             Mistake::Foreign => {
                 let share = self.other.dealt.shares[holder - 1].encode();
-                self.room.forge(holder, session, &share)
+                self.fixture.forge(holder, session, &share)
             }
             Mistake::Unopenable => {
                 let mut envelope = self.own(holder, session);
                 envelope.ciphertext[3] ^= 1;
-                self.room.resign(holder, session, envelope)
+                self.fixture.resign(holder, session, envelope)
             }
         }
     }
 
-    fn intruding(&self, holder: usize, how: Intrusion, session: &QuorumSession) -> Envelope {
+    fn intruding(&self, holder: usize, how: Intrusion, session: &QuorumSession) -> ShareEnvelope {
         let good = self.own(holder, session);
         let next = holder % self.n + 1;
         match how {
             Intrusion::UnknownKey => self.other.resign(holder, session, good),
-            Intrusion::ColleaguesKey => self.room.resign(next, session, good),
+            Intrusion::ColleaguesKey => self.fixture.resign(next, session, good),
             Intrusion::Replay => {
-                let mut replayed = self.own(holder, &self.room.open());
+                let mut replayed = self.own(holder, &self.fixture.open());
                 replayed.session = good.session;
                 replayed
             }
-            Intrusion::Moved => Envelope {
+            Intrusion::Moved => ShareEnvelope {
                 index: ShareIndex::new(u8::try_from(next).unwrap()).unwrap(),
-                holder: self.room.holder(next).name().as_str().parse().unwrap(),
+                holder: self.fixture.holder(next).name().as_str().parse().unwrap(),
                 ..good
             },
         }
@@ -183,39 +183,40 @@ impl Unlock {
         state.given.count_ones() >= self.m.into()
     }
 
-    fn show(&self, session: &mut QuorumSession) -> Shown {
+    fn show(&self, session: &mut QuorumSession) -> ObservedSession {
         let slot = |index: ShareIndex| 1 << (index.get() - 1);
-        Shown {
+        ObservedSession {
             slots: session.accepted().map(|holder| slot(holder.index)).sum(),
-            over: session.expire(self.room.later(1)),
+            over: session.expire(self.fixture.later(1)),
             opens: session.combine().is_ok_and(|secret| {
-                *secret.k_quorum(&self.room.dealt.chain.current().unlock.set_id()) == *self.k_quorum
+                *secret.k_quorum(&self.fixture.dealt.chain.current().unlock.set_id())
+                    == *self.k_quorum
             }),
         }
     }
 }
 
 /// The key that M shares of this D-TA open, computed without a session.
-fn k_quorum(room: &Room) -> Zeroizing<[u8; 32]> {
-    let chain: &ManifestChain = &room.dealt.chain;
-    let mut collector = Collector::new(chain);
-    for share in &room.dealt.shares {
+fn k_quorum(fixture: &SessionFixture) -> Zeroizing<[u8; 32]> {
+    let chain: &ManifestChain = &fixture.dealt.chain;
+    let mut collector = ShareCollector::new(chain);
+    for share in &fixture.dealt.shares {
         collector.offer(share.value.index(), &share.encode());
     }
     let secret = collector.combine().unwrap();
     secret.k_quorum(&chain.current().unlock.set_id())
 }
 
-impl Model for Unlock {
+impl Model for UnlockModel {
     type State = State;
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        let shown = self.show(&mut self.room.open());
+        let shown = self.show(&mut self.fixture.open());
         vec![State {
             shown,
             before: shown,
-            who: Who::Nobody,
+            who: LastActor::Nobody,
             given: 0,
             path: Vec::new(),
         }]
@@ -238,16 +239,16 @@ impl Model for Unlock {
     }
 
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
-        let mut session = self.room.open();
+        let mut session = self.fixture.open();
         for earlier in &last.path {
             self.play(&mut session, *earlier);
         }
         self.play(&mut session, action);
         let (who, given) = match action {
-            Action::Give(holder) => (Who::Holder(holder), 1 << (holder - 1)),
-            Action::Err(..) => (Who::Mistaken, 0),
-            Action::Intrude(..) => (Who::Stranger, 0),
-            Action::Expire => (Who::Time, 0),
+            Action::Give(holder) => (LastActor::Holder(holder), 1 << (holder - 1)),
+            Action::Err(..) => (LastActor::Mistaken, 0),
+            Action::Intrude(..) => (LastActor::Stranger, 0),
+            Action::Expire => (LastActor::Time, 0),
         };
         let in_time = if last.shown.over { 0 } else { given };
         Some(State {
@@ -276,17 +277,19 @@ impl Model for Unlock {
                 |_: &Self, state: &State| state.shown.over || state.shown.slots == state.given,
             ),
             Property::always("a stranger changes nothing", |_: &Self, state: &State| {
-                state.who != Who::Stranger || state.shown == state.before
+                state.who != LastActor::Stranger || state.shown == state.before
             }),
             Property::always(
                 "a wrong share changes nothing",
-                |_: &Self, state: &State| state.who != Who::Mistaken || state.shown == state.before,
+                |_: &Self, state: &State| {
+                    state.who != LastActor::Mistaken || state.shown == state.before
+                },
             ),
             Property::always(
                 "a holder changes only their own slot",
                 |_: &Self, state: &State| {
                     let changed = state.shown.slots ^ state.before.slots;
-                    !matches!(state.who, Who::Holder(number) if changed & !(1 << (number - 1)) != 0)
+                    !matches!(state.who, LastActor::Holder(number) if changed & !(1 << (number - 1)) != 0)
                 },
             ),
             Property::always("its end wipes every share", |_: &Self, state: &State| {
@@ -295,7 +298,7 @@ impl Model for Unlock {
             Property::always(
                 "only time ends it, and for ever",
                 |_: &Self, state: &State| {
-                    state.shown.over == (state.before.over || state.who == Who::Time)
+                    state.shown.over == (state.before.over || state.who == LastActor::Time)
                 },
             ),
             Property::sometimes("it opens", |_: &Self, state: &State| state.shown.opens),
@@ -308,35 +311,38 @@ impl Model for Unlock {
 
 #[test]
 fn a_holder_may_err_often_but_not_without_end() {
-    let model = Unlock::new(2, 3);
-    let mut session = model.room.open();
-    for _ in 0..MOST_ANSWERS {
+    let model = UnlockModel::new(2, 3);
+    let mut session = model.fixture.open();
+    for _ in 0..MAX_ANSWERS_PER_HOLDER {
         let wrong = model.mistaken(1, Mistake::Damaged, &session);
-        let verdict = session.accept(&wrong, model.room.later(1)).unwrap();
+        let verdict = session.accept(&wrong, model.fixture.later(1)).unwrap();
         assert_eq!(verdict.as_str(), "damaged");
         // A replayed answer does not count against its holder.
-        assert!(session.has_judged(&wrong));
-        assert!(session.accept(&wrong, model.room.later(1)).is_ok());
+        assert!(session.is_replay(&wrong));
+        assert!(session.accept(&wrong, model.fixture.later(1)).is_ok());
     }
-    let refused = session.accept(&model.own(1, &session), model.room.later(1));
+    let refused = session.accept(&model.own(1, &session), model.fixture.later(1));
     assert_eq!(
         refused.unwrap_err().to_string(),
         "holder-1 has already sent 16 answers to this session, which is the limit"
     );
     // Other holders are not blocked, and strangers' answers count against nobody.
-    for _ in 0..=MOST_ANSWERS {
+    for _ in 0..=MAX_ANSWERS_PER_HOLDER {
         let forged = model.intruding(2, Intrusion::UnknownKey, &session);
-        assert!(!session.has_judged(&forged));
+        assert!(!session.is_replay(&forged));
         assert_eq!(
-            session.accept(&forged, model.room.later(1)),
-            Err(Refused::Stranger)
+            session.accept(&forged, model.fixture.later(1)),
+            Err(EnvelopeRefusal::UnknownSigner)
         );
     }
     for (have, holder) in [(1, 2), (2, 3)] {
-        let answer = model.room.ask(holder, session.document(), wall(1)).unwrap();
+        let answer = model
+            .fixture
+            .try_answer(holder, session.document(), wall_time(1))
+            .unwrap();
         assert!(
             session
-                .accept(&answer, model.room.later(1))
+                .accept(&answer, model.fixture.later(1))
                 .unwrap()
                 .is_accepted()
         );
@@ -356,7 +362,11 @@ mod slow {
         }
 
         for (m, n) in sizes {
-            let checked = Unlock::new(m, n).checker().threads(2).spawn_bfs().join();
+            let checked = UnlockModel::new(m, n)
+                .checker()
+                .threads(2)
+                .spawn_bfs()
+                .join();
             checked.assert_properties();
             assert!(checked.unique_state_count() >= 1 << n, "{m} of {n}");
         }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use base::paths::shell_word;
+use base::paths::shell_quote;
 use wire::keys::KeyError;
 
 /// Why a configuration is refused.
@@ -101,11 +101,11 @@ impl ConfigError {
             ),
             ConfigError::OpenKeyFile { path } => Some(format!(
                 "chmod 600 {}; in a container, mount it with mode 0440, owned by root",
-                shell_word(path)
+                shell_quote(path)
             )),
             ConfigError::KeyFile { source, path } => source
                 .remedy()
-                .map(|remedy| remedy.replace("FILE", &shell_word(path))),
+                .map(|remedy| remedy.replace("FILE", &shell_quote(path))),
         }
     }
 }

@@ -11,12 +11,12 @@ use wire::api::CommitmentHex;
 use wire::keys::VerifyingKey;
 
 use super::{ConfigError, DtaPins, Endpoint, KeyPin, read};
-use crate::group::Group;
-use crate::retry::Retry;
-use crate::tls::Roots;
+use crate::group::DtaGroup;
+use crate::retry::RetryPolicy;
+use crate::tls::TlsRoots;
 
 #[derive(Deserialize)]
-pub(super) struct File {
+pub(super) struct CustomerToml {
     pub(super) key_file: Option<PathBuf>,
     #[serde(default = "default_timeout_seconds")]
     pub(super) timeout_seconds: u64,
@@ -39,14 +39,14 @@ pub(super) struct GroupTable {
 }
 
 impl GroupTable {
-    pub(super) fn check(
+    pub(super) fn validate(
         &self,
         dtas: &[DtaPins],
         numbers: &[Option<u8>],
-    ) -> Result<Group, ConfigError> {
-        let whole = commitment(&self.commitment)
+    ) -> Result<DtaGroup, ConfigError> {
+        let whole = parse_commitment(&self.commitment)
             .map_err(|reason| ConfigError::value("group.commitment", reason))?;
-        Group::check(self.threshold, whole, dtas, numbers)
+        DtaGroup::validate(self.threshold, whole, dtas, numbers)
     }
 }
 
@@ -55,11 +55,11 @@ fn default_timeout_seconds() -> u64 {
 }
 
 fn default_attempts() -> u32 {
-    Retry::default().attempts
+    RetryPolicy::default().attempts
 }
 
 fn default_deadline_seconds() -> u64 {
-    Retry::default().deadline.as_secs()
+    RetryPolicy::default().deadline.as_secs()
 }
 
 #[derive(Deserialize)]
@@ -75,19 +75,19 @@ pub(super) struct DtaTable {
     #[serde(default)]
     more_node_keys: Vec<String>,
     #[serde(default)]
-    keys: BTreeMap<String, KeyTable>,
+    keys: BTreeMap<String, KeyPinTable>,
 }
 
 #[derive(Deserialize)]
-struct KeyTable {
+struct KeyPinTable {
     suite: String,
     commitment: String,
 }
 
 impl DtaTable {
-    pub(super) fn check(self, directory: &Path) -> Result<DtaPins, ConfigError> {
-        let place = format!("dta {}", self.name);
-        let at = |key: &str| format!("{place}: {key}");
+    pub(super) fn validate(self, directory: &Path) -> Result<DtaPins, ConfigError> {
+        let prefix = format!("dta {}", self.name);
+        let at = |key: &str| format!("{prefix}: {key}");
         let length = self.name.chars().count();
         if !(1..=64).contains(&length) || self.name.contains(char::is_control) {
             let reason = "must have 1 to 64 characters and no control characters";
@@ -106,7 +106,7 @@ impl DtaTable {
                 .map(|(_, key)| key)
                 .map_err(|error| ConfigError::value(at("node_key"), error.to_string()))?,
             (None, Some(pem)) => {
-                p256(pem).map_err(|reason| ConfigError::value(at("node_key_p256"), reason))?
+                parse_p256(pem).map_err(|reason| ConfigError::value(at("node_key_p256"), reason))?
             }
             _ => {
                 let reason = "expected exactly one of `node_key` and `node_key_p256`";
@@ -116,7 +116,7 @@ impl DtaTable {
 
         let further = self.more_node_keys.iter().map(|key| {
             let read = match key.starts_with("-----BEGIN") {
-                true => p256(key),
+                true => parse_p256(key),
                 false => VerifyingKey::from_vkey(key)
                     .map(|(_, key)| key)
                     .map_err(|error| error.to_string()),
@@ -126,17 +126,17 @@ impl DtaTable {
         let more_node_keys = further.collect::<Result<_, _>>()?;
 
         let roots = match &self.ca_file {
-            None => Roots::system(),
+            None => TlsRoots::system(),
             Some(file) => {
                 let file = directory.join(file);
-                Roots::from_pem(&read(&file)?)
+                TlsRoots::from_pem(&read(&file)?)
                     .map_err(|reason| ConfigError::value(at("ca_file"), reason))?
             }
         };
 
         let mut keys = BTreeMap::new();
         for (version, table) in self.keys {
-            let pin = table.check().map_err(|(key, reason)| {
+            let pin = table.validate().map_err(|(key, reason)| {
                 ConfigError::value(at(&format!("keys.{version}.{key}")), reason)
             })?;
             let version = version
@@ -158,20 +158,21 @@ impl DtaTable {
     }
 }
 
-impl KeyTable {
-    fn check(&self) -> Result<KeyPin, (&'static str, String)> {
+impl KeyPinTable {
+    fn validate(&self) -> Result<KeyPin, (&'static str, String)> {
         let suite = self.suite.parse().map_err(|reason| ("suite", reason))?;
-        let commitment = commitment(&self.commitment).map_err(|reason| ("commitment", reason))?;
+        let commitment =
+            parse_commitment(&self.commitment).map_err(|reason| ("commitment", reason))?;
         Ok(KeyPin { suite, commitment })
     }
 }
 
-fn commitment(text: &str) -> Result<Commitment, String> {
+fn parse_commitment(text: &str) -> Result<Commitment, String> {
     let bytes: CommitmentHex = text.parse()?;
     Commitment::from_compressed(bytes.as_bytes()).map_err(|error| error.to_string())
 }
 
-fn p256(pem: &str) -> Result<VerifyingKey, String> {
+fn parse_p256(pem: &str) -> Result<VerifyingKey, String> {
     match VerifyingKey::from_pem(pem) {
         Ok(key @ VerifyingKey::EcdsaP256(_)) => Ok(key),
         Ok(VerifyingKey::Ed25519(_)) => {
@@ -183,7 +184,7 @@ fn p256(pem: &str) -> Result<VerifyingKey, String> {
 
 /// Refuses an unknown key, and names it with its tables.
 pub(super) fn check_names(table: &toml::Table) -> Result<(), ConfigError> {
-    check_table::<File>(table, "")?;
+    check_table::<CustomerToml>(table, "")?;
     if let Some(group) = table.get("group").and_then(toml::Value::as_table) {
         check_table::<GroupTable>(group, "group.")?;
     }
@@ -194,18 +195,18 @@ pub(super) fn check_names(table: &toml::Table) -> Result<(), ConfigError> {
         let keys = dta.get("keys").and_then(toml::Value::as_table);
         for (version, key) in keys.into_iter().flatten() {
             if let Some(key) = key.as_table() {
-                check_table::<KeyTable>(key, &format!("dta.keys.{version}."))?;
+                check_table::<KeyPinTable>(key, &format!("dta.keys.{version}."))?;
             }
         }
     }
     Ok(())
 }
 
-fn check_table<T: DeserializeOwned>(table: &toml::Table, place: &str) -> Result<(), ConfigError> {
+fn check_table<T: DeserializeOwned>(table: &toml::Table, prefix: &str) -> Result<(), ConfigError> {
     match unknown_key::<T>(table) {
         None => Ok(()),
         Some(key) => Err(ConfigError::UnknownKey {
-            key: format!("{place}{key}"),
+            key: format!("{prefix}{key}"),
             nearest: nearest(key, field_names::<T>()).expect("every table has known names"),
         }),
     }

@@ -3,7 +3,7 @@
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 
 use tempfile::TempDir;
-use wire::keys::Algorithm;
+use wire::keys::SignatureAlgorithm;
 
 use super::*;
 
@@ -29,7 +29,7 @@ commitment = "{GENERATOR}"
 
 fn directory() -> TempDir {
     let directory = TempDir::new().unwrap();
-    let key = SigningKey::generate(Algorithm::Ed25519).unwrap();
+    let key = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
     let mut file = std::fs::OpenOptions::new()
         .write(true)
         .create_new(true)

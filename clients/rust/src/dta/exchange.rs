@@ -17,29 +17,29 @@ use wire::keys::{SigningKey, VerifyingKey};
 use wire::problem::{MEDIA_TYPE, Problem};
 use wire::sealed::{RecipientKey, ReplyContext, SealedReply};
 use wire::signature::{
-    Credential, DTA_AUTHORITY, RequestBinding, RequestToSign, ResponseError, ResponseParts, Stamp,
-    VerifiedResponse, sign_request, verify_response,
+    DTA_AUTHORITY, RequestBinding, RequestCredential, RequestToSign, ResponseError, ResponseParts,
+    SignatureStamp, VerifiedResponse, sign_request, verify_response,
 };
 use wire::ticket::TicketDigest;
 use zeroize::Zeroizing;
 
-use super::Dta;
-use crate::connection::{Message, Reply};
+use super::DtaClient;
+use crate::connection::{BufferedReply, OutgoingRequest};
 use crate::error::DtaError;
-use crate::notes::Note;
-use crate::retry::Repeat;
-use crate::seen::Before;
+use crate::request_records::RequestRecord;
+use crate::retry::RetryMode;
+use crate::rollback_detection::LogBaseline;
 
 /// The credential for a request.
 #[derive(Clone)]
-pub(crate) enum By {
+pub(crate) enum CallAuth {
     /// The customer's signing key.
     Key(Arc<SigningKey>),
     /// A ticket, and the device key that it is bound to.
     Ticket(Arc<str>, Arc<RecipientKey>),
 }
 
-impl By {
+impl CallAuth {
     /// The key that a reply is sealed to: a fresh one for each request or, with a ticket, the device's.
     pub(super) fn recipient(&self) -> Result<Arc<RecipientKey>, DtaError> {
         if let Self::Ticket(_, device) = self {
@@ -52,58 +52,58 @@ impl By {
 }
 
 /// The header fields that authorise a request, and the values that its reply must be bound to.
-pub(super) struct AllowedRequest {
+pub(super) struct PreparedRequest {
     pub(super) headers: Vec<(&'static str, String)>,
-    pub(super) claim: Claim,
+    pub(super) credential: SentCredential,
     pub(super) context: ReplyContext,
     /// The last known state of the audit log when the request was made.
-    pub(super) before: Before,
+    pub(super) baseline: LogBaseline,
     /// The record to write before the request is sent. A request with a ticket has none, because the ticket's issuer
     /// records it.
-    note: Option<Note>,
+    record: Option<RequestRecord>,
 }
 
-pub(super) enum Claim {
+pub(super) enum SentCredential {
     Signature(String),
     Ticket(TicketDigest),
 }
 
-impl Claim {
-    fn credential(&self) -> Credential<'_> {
+impl SentCredential {
+    fn as_wire(&self) -> RequestCredential<'_> {
         match self {
-            Self::Signature(field) => Credential::Signature(field),
-            Self::Ticket(digest) => Credential::Ticket(*digest),
+            Self::Signature(field) => RequestCredential::Signature(field),
+            Self::Ticket(digest) => RequestCredential::Ticket(*digest),
         }
     }
 }
 
 /// A successful, verified reply, and the context for opening it if it is sealed.
-pub(super) struct Answer {
+pub(super) struct VerifiedReply {
     pub(super) body: Zeroizing<Vec<u8>>,
     pub(super) context: ReplyContext,
 }
 
 /// A call to be signed.
 #[derive(Clone)]
-pub(super) struct Ask {
+pub(super) struct DtaCall {
     pub(super) method: Method,
     pub(super) path: &'static str,
     /// Without the leading `?`.
     pub(super) query: Option<String>,
     pub(super) body: Vec<u8>,
-    pub(super) repeat: Repeat,
+    pub(super) repeat: RetryMode,
     /// The version to ask for, if the body asks for a proof.
     pub(super) proof: ProofVersion,
 }
 
-impl Ask {
+impl DtaCall {
     pub(super) fn get(path: &'static str) -> Self {
         Self {
             method: Method::GET,
             path,
             query: None,
             body: Vec::new(),
-            repeat: Repeat::Freely,
+            repeat: RetryMode::Idempotent,
             proof: ProofVersion::V1,
         }
     }
@@ -116,7 +116,7 @@ impl Ask {
         }
     }
 
-    pub(super) fn proven(path: &'static str, body: Vec<u8>, proof: ProofVersion) -> Self {
+    pub(super) fn post_with_proof(path: &'static str, body: Vec<u8>, proof: ProofVersion) -> Self {
         Self {
             proof,
             ..Self::post(path, body)
@@ -124,18 +124,18 @@ impl Ask {
     }
 }
 
-impl Dta {
+impl DtaClient {
     /// Makes a call and decrypts its sealed reply. Sealing hides the share from the proxy that terminates TLS.
     pub(super) async fn post(
         &self,
-        by: &By,
+        auth: &CallAuth,
         path: &'static str,
         body: impl FnOnce(RecipientHex) -> Vec<u8>,
     ) -> Result<Zeroizing<Vec<u8>>, DtaError> {
-        let recipient = by.recipient()?;
+        let recipient = auth.recipient()?;
         let body = body(recipient.public());
         let answer = self
-            .call(by, Ask::proven(path, body, ProofVersion::V2))
+            .call(auth, DtaCall::post_with_proof(path, body, ProofVersion::V2))
             .await?;
         Ok(SealedReply::parse(&answer.body)?.open(&recipient, &answer.context)?)
     }
@@ -146,77 +146,85 @@ impl Dta {
     /// here. So the few functions through which all calls pass return one.
     pub(super) fn call<'a>(
         &'a self,
-        by: &'a By,
-        ask: Ask,
-    ) -> BoxFuture<'a, Result<Answer, DtaError>> {
+        auth: &'a CallAuth,
+        api_call: DtaCall,
+    ) -> BoxFuture<'a, Result<VerifiedReply, DtaError>> {
         Box::pin(async move {
-            let attempt = || self.exchange(by, ask.clone());
-            self.retry.run(ask.repeat, self.timeout, attempt).await
+            let attempt = || self.exchange(auth, api_call.clone());
+            self.retry.run(api_call.repeat, self.timeout, attempt).await
         })
     }
 
-    async fn exchange(&self, by: &By, ask: Ask) -> Result<Answer, DtaError> {
+    async fn exchange(
+        &self,
+        auth: &CallAuth,
+        api_call: DtaCall,
+    ) -> Result<VerifiedReply, DtaError> {
         let response_key = self.response_key().await?;
-        let mut allowed = self.allow(by, &ask)?;
+        let mut prepared = self.prepare(auth, &api_call)?;
 
-        if let Some(note) = allowed.note.take() {
-            let notes = Arc::clone(&self.notes);
+        if let Some(note) = prepared.record.take() {
+            let recorder = Arc::clone(&self.recorder);
             // If the disk hangs, the record is written after the request is sent.
-            let noted = tokio::task::spawn_blocking(move || notes.take(note));
-            let _ = tokio::time::timeout(self.patience(), noted).await;
+            let noted = tokio::task::spawn_blocking(move || recorder.record(note));
+            let _ = tokio::time::timeout(self.best_effort_timeout(), noted).await;
         }
 
-        let Ask {
+        let DtaCall {
             method,
             path,
             query,
             body,
             ..
-        } = ask;
-        let message = Message {
+        } = api_call;
+        let message = OutgoingRequest {
             method: method.clone(),
             path,
             query,
-            headers: std::mem::take(&mut allowed.headers),
+            headers: std::mem::take(&mut prepared.headers),
             body,
         };
 
         let reply = self.connection.send(message).await?;
-        Ok(Answer {
+        Ok(VerifiedReply {
             body: self
-                .believe(reply, (&method, path), &allowed, &response_key)
+                .verify_reply(reply, (&method, path), &prepared, &response_key)
                 .await?,
-            context: allowed.context,
+            context: prepared.context,
         })
     }
 
     /// Adds the signature or ticket to a request. Send it immediately.
-    pub(super) fn allow(&self, by: &By, ask: &Ask) -> Result<AllowedRequest, DtaError> {
-        let before = self.log.before()?;
-        let mut allowed = match by {
-            By::Key(signer) => self.sign(signer, ask, before)?,
-            By::Ticket(ticket, _) => self.present(ticket, &ask.body, before),
+    pub(super) fn prepare(
+        &self,
+        auth: &CallAuth,
+        api_call: &DtaCall,
+    ) -> Result<PreparedRequest, DtaError> {
+        let before = self.log.baseline()?;
+        let mut prepared = match auth {
+            CallAuth::Key(signer) => self.sign(signer, api_call, before)?,
+            CallAuth::Ticket(ticket, _) => self.present_ticket(ticket, &api_call.body, before),
         };
 
-        if ask.proof == ProofVersion::V2 {
+        if api_call.proof == ProofVersion::V2 {
             let (name, preference) = PREFER_PROOF_V2;
-            allowed.headers.push((name, preference.to_owned()));
+            prepared.headers.push((name, preference.to_owned()));
         }
-        Ok(allowed)
+        Ok(prepared)
     }
 
     /// Returns the body of a successful reply, after checking that the D-TA signed it for this request.
-    pub(super) async fn believe(
+    pub(super) async fn verify_reply(
         &self,
-        reply: Reply,
+        reply: BufferedReply,
         (method, path): (&Method, &'static str),
-        request: &AllowedRequest,
+        request: &PreparedRequest,
         response_key: &VerifyingKey,
     ) -> Result<Zeroizing<Vec<u8>>, DtaError> {
         let binding = RequestBinding {
             method: method.as_str(),
             path,
-            credential: request.claim.credential(),
+            credential: request.credential.as_wire(),
         };
 
         let verified = match verify(&reply, &binding, response_key) {
@@ -227,13 +235,13 @@ impl Dta {
             }
             result => result,
         };
-        let verified = verified.map_err(|error| unverified(&reply, error))?;
+        let verified = verified.map_err(|error| unverified_error(&reply, error))?;
 
         let is_due = self
-            .compare_log(request.before, verified.checkpoint)
+            .compare_log(request.baseline, verified.checkpoint)
             .await?;
         if is_due {
-            self.prove_beside();
+            self.prove_in_background();
         }
 
         accept(reply, verified.content_type)
@@ -241,7 +249,7 @@ impl Dta {
 
     /// Compares a reply's checkpoint with the one known before the request, and saves it. Returns whether a round of
     /// proofs is due.
-    async fn compare_log(&self, before: Before, note: String) -> Result<bool, DtaError> {
+    async fn compare_log(&self, before: LogBaseline, note: String) -> Result<bool, DtaError> {
         Ok(self
             .log
             .blocking(move |log| log.compare(before, &note))
@@ -251,30 +259,30 @@ impl Dta {
     fn sign(
         &self,
         signer: &SigningKey,
-        ask: &Ask,
-        before: Before,
-    ) -> Result<AllowedRequest, DtaError> {
+        api_call: &DtaCall,
+        before: LogBaseline,
+    ) -> Result<PreparedRequest, DtaError> {
         let mut random = [0; 16];
         getrandom::fill(&mut random).map_err(|_| DtaError::Random)?;
         let to_sign = RequestToSign {
-            method: ask.method.as_str(),
-            path: ask.path,
-            query: ask.query.as_deref(),
-            body: &ask.body,
+            method: api_call.method.as_str(),
+            path: api_call.path,
+            query: api_call.query.as_deref(),
+            body: &api_call.body,
             public_authority: &self.pins.endpoint.public_authority,
             authority_id_hex: &self.pins.authority.to_string(),
         };
-        let stamp = Stamp::new(unix_seconds(), random);
+        let stamp = SignatureStamp::new(unix_seconds(), random);
         let signed = sign_request(&to_sign, &stamp, signer).map_err(DtaError::Sign)?;
 
         // Permits are too many, so the log shows them only as counts.
-        let is_noted = ask.method == Method::POST && ask.path != TIME_PERMITS_PATH;
-        let note = is_noted.then(|| Note {
+        let is_noted = api_call.method == Method::POST && api_call.path != TIME_PERMITS_PATH;
+        let note = is_noted.then(|| RequestRecord {
             authority: self.pins.authority,
             keyid: signer.verifying_key().keyid(),
             nonce: stamp.nonce.to_string(),
             expires: stamp.expires,
-            path: ask.path.to_owned(),
+            path: api_call.path.to_owned(),
         });
 
         let signature = signed
@@ -282,18 +290,18 @@ impl Dta {
             .iter()
             .find_map(|(name, value)| (*name == "signature").then(|| value.clone()))
             .expect("a signed request has a signature");
-        Ok(AllowedRequest {
+        Ok(PreparedRequest {
             headers: signed.fields,
-            claim: Claim::Signature(signature),
+            credential: SentCredential::Signature(signature),
             context: ReplyContext::of_signed(self.pins.authority, &signed.signature_base),
-            before,
-            note,
+            baseline: before,
+            record: note,
         })
     }
 
-    fn present(&self, ticket: &str, body: &[u8], before: Before) -> AllowedRequest {
+    fn present_ticket(&self, ticket: &str, body: &[u8], before: LogBaseline) -> PreparedRequest {
         let digest = TicketDigest::of(ticket, body);
-        AllowedRequest {
+        PreparedRequest {
             headers: vec![
                 (
                     "authorization",
@@ -301,10 +309,10 @@ impl Dta {
                 ),
                 ("content-type", JSON_MEDIA_TYPE.to_owned()),
             ],
-            claim: Claim::Ticket(digest),
+            credential: SentCredential::Ticket(digest),
             context: ReplyContext::of_ticket(self.pins.authority, &digest),
-            before,
-            note: None,
+            baseline: before,
+            record: None,
         }
     }
 
@@ -320,25 +328,28 @@ impl Dta {
     /// Fetches the response key. A pinned node key must certify it, it must not be older than one seen before, and it
     /// must have signed this reply.
     pub(super) async fn fetch_response_key(&self) -> Result<VerifyingKey, DtaError> {
-        let before = self.log.before()?;
+        let before = self.log.baseline()?;
         let newest = self.seen_key.newest()?;
-        let (reply, claim) = self.ask_for_response_key(before).await?;
+        let (reply, credential) = self.ask_for_response_key(before).await?;
         if reply.status != 200 {
-            return Err(unverified(&reply, ResponseError::Unsigned));
+            return Err(unverified_error(&reply, ResponseError::Unsigned));
         }
 
         let info = AuthorityInfo::parse(&reply.body)?;
         let certificate = info.response_key.ok_or(DtaError::NoResponseKey)?;
-        let key = self.seen_key.certified(&certificate)?;
+        let key = self.seen_key.verify_certificate(&certificate)?;
 
         let binding = RequestBinding {
             method: "GET",
             path: AUTHORITY_PATH,
-            credential: claim.as_ref().map_or(Credential::None, Claim::credential),
+            credential: credential
+                .as_ref()
+                .map_or(RequestCredential::None, SentCredential::as_wire),
         };
-        let verified = verify(&reply, &binding, &key).map_err(|error| unverified(&reply, error))?;
+        let verified =
+            verify(&reply, &binding, &key).map_err(|error| unverified_error(&reply, error))?;
 
-        self.log.expect_news(newest.is_before(&certificate));
+        self.log.mark_newest_pending(newest.is_before(&certificate));
         let seen = self.seen_key.clone();
         let compared =
             tokio::task::spawn_blocking(move || seen.compare(newest, &certificate)).await;
@@ -356,10 +367,10 @@ impl Dta {
     /// The request is signed, because a D-TA that does not issue answers probes with 503, but still lets customers revoke.
     async fn ask_for_response_key(
         &self,
-        before: Before,
-    ) -> Result<(Reply, Option<Claim>), DtaError> {
+        before: LogBaseline,
+    ) -> Result<(BufferedReply, Option<SentCredential>), DtaError> {
         let send = |headers| {
-            self.connection.send(Message {
+            self.connection.send(OutgoingRequest {
                 method: Method::GET,
                 path: AUTHORITY_PATH,
                 query: None,
@@ -372,7 +383,7 @@ impl Dta {
             return Ok((send(unsigned).await?, None));
         };
 
-        let signed = self.sign(signer, &Ask::get(AUTHORITY_PATH), before)?;
+        let signed = self.sign(signer, &DtaCall::get(AUTHORITY_PATH), before)?;
         let reply = send(signed.headers).await?;
 
         // A refusal must not end the call: a copy of any of the customer's keys can use up this request's allowance.
@@ -382,12 +393,12 @@ impl Dta {
                 return Ok((second, None));
             }
         }
-        Ok((reply, Some(signed.claim)))
+        Ok((reply, Some(signed.credential)))
     }
 }
 
 fn verify(
-    reply: &Reply,
+    reply: &BufferedReply,
     binding: &RequestBinding<'_>,
     key: &VerifyingKey,
 ) -> Result<VerifiedResponse, ResponseError> {
@@ -402,7 +413,7 @@ fn verify(
 }
 
 /// Returns the body of a verified reply if the reply is a success.
-fn accept(reply: Reply, content_type: String) -> Result<Zeroizing<Vec<u8>>, DtaError> {
+fn accept(reply: BufferedReply, content_type: String) -> Result<Zeroizing<Vec<u8>>, DtaError> {
     match (reply.status, content_type.as_str()) {
         (200, JSON_MEDIA_TYPE) => Ok(reply.body),
         (status, MEDIA_TYPE) => match Problem::from_json(&reply.body) {
@@ -420,7 +431,7 @@ fn accept(reply: Reply, content_type: String) -> Result<Zeroizing<Vec<u8>>, DtaE
 }
 
 /// An unauthenticated reply. Its content is shown, but not acted on.
-pub(super) fn unverified(reply: &Reply, source: ResponseError) -> DtaError {
+pub(super) fn unverified_error(reply: &BufferedReply, source: ResponseError) -> DtaError {
     DtaError::Unverified {
         source,
         status: reply.status,

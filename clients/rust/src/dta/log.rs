@@ -6,48 +6,48 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::task::JoinHandle;
 use wire::api::{
-    FieldError, LOG_ENTRIES_PATH, LOG_PATH, LogPage, LogProofs, PageQuery, ProofQuery,
+    FieldError, LOG_ENTRIES_PATH, LOG_PATH, LogPage, LogPageQuery, LogProofs, ProofQuery,
 };
 use wire::signature::ResponseError;
 
-use super::exchange::{Ask, unverified};
-use super::{By, Dta};
-use crate::connection::{Connection, Message};
+use super::exchange::{DtaCall, unverified_error};
+use super::{CallAuth, DtaClient};
+use crate::connection::{DtaConnection, OutgoingRequest};
 use crate::error::DtaError;
-use crate::seen::{self, LogError, Unproved};
+use crate::rollback_detection::{self, LogConsistencyError, MissingProof};
 
 /// The most calls for proofs that the client makes in a routine round.
-const CALLS_BESIDE: usize = 16;
+const MAX_BACKGROUND_CALLS: usize = 16;
 /// How long a request waits for a proof, or for its record to be written.
-const LONGEST_WAIT: Duration = Duration::from_secs(5);
+const MAX_BEST_EFFORT_WAIT: Duration = Duration::from_secs(5);
 
-impl Dta {
+impl DtaClient {
     /// How long a request waits for something that must not stop it.
-    pub(super) fn patience(&self) -> Duration {
-        (self.timeout / 3).min(LONGEST_WAIT)
+    pub(super) fn best_effort_timeout(&self) -> Duration {
+        (self.timeout / 3).min(MAX_BEST_EFFORT_WAIT)
     }
 
     /// Runs one round of proofs. Rounds run one at a time, so that a second one finds nothing left to do.
     pub(crate) fn prove<'a>(
         &'a self,
-        most_calls: usize,
-    ) -> BoxFuture<'a, Result<Option<Unproved>, LogError>> {
+        max_calls: usize,
+    ) -> BoxFuture<'a, Result<Option<MissingProof>, LogConsistencyError>> {
         Box::pin(async move {
             let _turn = self.proving.lock().await;
-            seen::prove(&self.log, most_calls, |query| self.proofs(query)).await
+            rollback_detection::prove(&self.log, max_calls, |query| self.proofs(query)).await
         })
     }
 
     /// Starts a round that no request waits for. If the round finds a fork, the next request is refused.
-    pub(super) fn prove_beside(&self) -> JoinHandle<Result<(), LogError>> {
-        self.start_round(CALLS_BESIDE)
+    pub(super) fn prove_in_background(&self) -> JoinHandle<Result<(), LogConsistencyError>> {
+        self.start_round(MAX_BACKGROUND_CALLS)
     }
 
-    fn start_round(&self, most_calls: usize) -> JoinHandle<Result<(), LogError>> {
+    fn start_round(&self, max_calls: usize) -> JoinHandle<Result<(), LogConsistencyError>> {
         let this = self.this.upgrade();
         tokio::spawn(async move {
-            match this.filter(|this| !this.log.is_a_probe()) {
-                Some(this) => this.prove(most_calls).await.map(drop),
+            match this.filter(|this| !this.log.is_probe()) {
+                Some(this) => this.prove(max_calls).await.map(drop),
                 None => Ok(()),
             }
         })
@@ -55,9 +55,9 @@ impl Dta {
 
     /// Waits briefly for the proofs at first contact and after a new response key, so that nothing is requested from a
     /// D-TA with a forked log.
-    pub(super) async fn prove_first(&self) -> Result<(), LogError> {
-        match tokio::time::timeout(self.patience(), self.start_round(usize::MAX)).await {
-            Ok(Ok(Err(fork @ LogError::Forked { .. }))) => Err(fork),
+    pub(super) async fn prove_first(&self) -> Result<(), LogConsistencyError> {
+        match tokio::time::timeout(self.best_effort_timeout(), self.start_round(usize::MAX)).await {
+            Ok(Ok(Err(fork @ LogConsistencyError::Forked { .. }))) => Err(fork),
             _ => Ok(()),
         }
     }
@@ -66,14 +66,14 @@ impl Dta {
     /// delay it. If it is turned away, an unsigned call follows, because a stolen copy of the key can use up the
     /// customer's quota.
     async fn proofs(&self, query: ProofQuery) -> Result<LogProofs, DtaError> {
-        let ask = Ask {
+        let api_call = DtaCall {
             query: query.to_text(),
-            ..Ask::get(LOG_PATH)
+            ..DtaCall::get(LOG_PATH)
         };
         let signed = self
             .signer
             .as_ref()
-            .map(|key| self.allow(&By::Key(Arc::clone(key)), &ask));
+            .map(|key| self.prepare(&CallAuth::Key(Arc::clone(key)), &api_call));
 
         let fetch = |headers| fetch_proofs(&self.connection, &query, headers, self.timeout);
         if let Some(signed) = signed.transpose()? {
@@ -87,12 +87,16 @@ impl Dta {
         fetch(Vec::new()).await
     }
 
-    pub(crate) async fn log_page(&self, by: &By, query: PageQuery) -> Result<LogPage, DtaError> {
-        let ask = Ask {
+    pub(crate) async fn log_page(
+        &self,
+        auth: &CallAuth,
+        query: LogPageQuery,
+    ) -> Result<LogPage, DtaError> {
+        let api_call = DtaCall {
             query: Some(query.to_text()),
-            ..Ask::get(LOG_ENTRIES_PATH)
+            ..DtaCall::get(LOG_ENTRIES_PATH)
         };
-        let page = LogPage::parse(&self.call(by, ask).await?.body)?;
+        let page = LogPage::parse(&self.call(auth, api_call).await?.body)?;
 
         let end = query.to.unwrap_or(u64::MAX).min(page.size);
         let expected = query.from.saturating_add((query.from < end).into())..=end.max(query.from);
@@ -108,12 +112,12 @@ impl Dta {
 /// Makes one attempt to fetch proofs. The reply's own signature is not checked, because the node key's signature on the
 /// checkpoint authenticates every proof.
 pub(crate) async fn fetch_proofs(
-    connection: &Connection,
+    connection: &DtaConnection,
     query: &ProofQuery,
     headers: Vec<(&'static str, String)>,
     timeout: Duration,
 ) -> Result<LogProofs, DtaError> {
-    let message = Message {
+    let message = OutgoingRequest {
         method: http::Method::GET,
         path: LOG_PATH,
         query: query.to_text(),
@@ -124,6 +128,6 @@ pub(crate) async fn fetch_proofs(
     let reply = tokio::time::timeout(timeout, connection.send(message)).await;
     match reply.map_err(|_| DtaError::Timeout(timeout))?? {
         reply if reply.status == 200 => Ok(LogProofs::parse(&reply.body)?),
-        reply => Err(unverified(&reply, ResponseError::Unsigned)),
+        reply => Err(unverified_error(&reply, ResponseError::Unsigned)),
     }
 }

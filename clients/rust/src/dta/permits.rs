@@ -5,21 +5,21 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::future::BoxFuture;
 use http::Method;
-use mpin::{Day, Identity, PermitPoint, ProofVersion, Statement, UncheckedPermit};
+use mpin::{Day, Identity, PermitPoint, ProofVersion, ShareStatement, UncheckedPermit};
 use wire::api::{
     IdentityHex, KeyVersion, NDJSON_MEDIA_TYPE, PermitChunk, PermitDate, RevokedIdentity, Suite,
     TIME_PERMITS_PATH, TimePermitRequest,
 };
-use wire::chunk_line::{ChunkError, ChunkLine, Line, Position};
+use wire::chunk_line::{ChunkError, ChunkLine, ChunkPosition, StreamLine};
 use wire::keys::VerifyingKey;
 use wire::sealed::{RecipientKey, ReplyContext, SealedReply};
 use zeroize::Zeroizing;
 
-use super::exchange::Ask;
-use super::{By, Dta, Verified, suite};
-use crate::connection::{Lines, Message};
+use super::exchange::DtaCall;
+use super::{CallAuth, DtaClient, VerifiedIssuance, mpin_suite};
+use crate::connection::{BodyLines, OutgoingRequest};
 use crate::error::DtaError;
-use crate::retry::Repeat;
+use crate::retry::RetryMode;
 
 /// One permit whose proof is verified. The subgroup check is deferred until the permits are combined.
 pub(crate) struct VerifiedPermit {
@@ -36,7 +36,7 @@ pub(crate) struct VerifiedChunk {
 
 impl VerifiedChunk {
     /// The subgroup check of each permit.
-    pub(crate) fn check_each(&self) -> Result<(), DtaError> {
+    pub(crate) fn check_subgroups(&self) -> Result<(), DtaError> {
         let mut checks = self.permits.iter().map(|one| one.permit.check());
         Ok(checks.try_for_each(|checked| checked.map(drop))?)
     }
@@ -45,26 +45,31 @@ impl VerifiedChunk {
 /// The points of the chunk that was checked last. The replies to one request share this cache, so that only the first
 /// reply hashes to the curve.
 #[derive(Clone, Default)]
-pub(crate) struct SharedPoints(Arc<Mutex<Option<ChunkPoints>>>);
+pub(crate) struct PermitPointCache(Arc<Mutex<Option<ChunkPoints>>>);
 
 struct ChunkPoints {
-    of: (u32, Suite),
+    key: (u32, Suite),
     points: Arc<[PermitPoint]>,
 }
 
-impl SharedPoints {
+impl PermitPointCache {
     /// One point for each entry of [`TimePermitRequest::permits_of`].
-    fn of(&self, request: &TimePermitRequest, chunk: u32, pinned: Suite) -> Arc<[PermitPoint]> {
+    fn get_or_hash(
+        &self,
+        request: &TimePermitRequest,
+        chunk: u32,
+        pinned: Suite,
+    ) -> Arc<[PermitPoint]> {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let of = (chunk, pinned);
-        last.take_if(|last| last.of != of);
+        let key = (chunk, pinned);
+        last.take_if(|last| last.key != key);
 
         let hash = |(identity, day): (IdentityHex, PermitDate)| {
             let identity = Identity::from_bytes(*identity.as_bytes());
-            PermitPoint::hash(suite(pinned), Day::new(day.day_number()), &identity)
+            PermitPoint::hash(mpin_suite(pinned), Day::new(day.day_number()), &identity)
         };
         let last = last.get_or_insert_with(|| ChunkPoints {
-            of,
+            key,
             points: request.permits_of(chunk).map(hash).collect(),
         });
         Arc::clone(&last.points)
@@ -73,65 +78,69 @@ impl SharedPoints {
 
 /// A reply that is being read.
 pub(crate) struct PermitStream {
-    pub(crate) dta: Arc<Dta>,
+    pub(crate) dta: Arc<DtaClient>,
     request: TimePermitRequest,
-    points: SharedPoints,
+    points: PermitPointCache,
     /// A key generated for this request or, with a ticket, the device's key.
     recipient: Arc<RecipientKey>,
     context: ReplyContext,
     response_key: VerifyingKey,
-    lines: Lines,
+    lines: BodyLines,
     /// The number of the chunk that comes next.
     next: u32,
     /// The master key of the chunks so far.
     key: Option<KeyVersion>,
 }
 
-impl Dta {
+impl DtaClient {
     /// Requests sealed permits with proofs, starting at the request's first chunk.
     pub(crate) fn permit_stream<'a>(
         self: &'a Arc<Self>,
-        by: &'a By,
+        auth: &'a CallAuth,
         request: &'a TimePermitRequest,
-        points: &'a SharedPoints,
+        points: &'a PermitPointCache,
     ) -> BoxFuture<'a, Result<PermitStream, DtaError>> {
         Box::pin(async move {
-            let attempt = || self.open_stream(by, request, points);
-            self.retry.run(Repeat::Freely, self.timeout, attempt).await
+            let attempt = || self.open_stream(auth, request, points);
+            self.retry
+                .run(RetryMode::Idempotent, self.timeout, attempt)
+                .await
         })
     }
 
     async fn open_stream(
         self: &Arc<Self>,
-        by: &By,
+        auth: &CallAuth,
         request: &TimePermitRequest,
-        points: &SharedPoints,
+        points: &PermitPointCache,
     ) -> Result<PermitStream, DtaError> {
         let response_key = self.response_key().await?;
-        let recipient = by.recipient()?;
+        let recipient = auth.recipient()?;
         let request = TimePermitRequest {
             recipient: Some(recipient.public()),
             ..request.clone()
         };
 
-        let ask = Ask::proven(TIME_PERMITS_PATH, request.to_json(), ProofVersion::V2);
-        let mut allowed = self.allow(by, &ask)?;
-        let mut headers = std::mem::take(&mut allowed.headers);
+        let api_call =
+            DtaCall::post_with_proof(TIME_PERMITS_PATH, request.to_json(), ProofVersion::V2);
+        let mut prepared = self.prepare(auth, &api_call)?;
+        let mut headers = std::mem::take(&mut prepared.headers);
         headers.push(("accept", NDJSON_MEDIA_TYPE.to_owned()));
-        let message = Message {
-            method: ask.method,
-            path: ask.path,
-            query: ask.query,
+        let message = OutgoingRequest {
+            method: api_call.method,
+            path: api_call.path,
+            query: api_call.query,
             headers,
-            body: ask.body,
+            body: api_call.body,
         };
 
         let opened = self.connection.open(message).await?;
-        if opened.positive_type() != Some(NDJSON_MEDIA_TYPE) {
-            let reply = opened.whole().await?;
+        if opened.success_media_type() != Some(NDJSON_MEDIA_TYPE) {
+            let reply = opened.read_body().await?;
             let call = (&Method::POST, TIME_PERMITS_PATH);
             let content_type = reply.content_type();
-            self.believe(reply, call, &allowed, &response_key).await?;
+            self.verify_reply(reply, call, &prepared, &response_key)
+                .await?;
             return Err(DtaError::Status {
                 status: 200,
                 content_type,
@@ -144,7 +153,7 @@ impl Dta {
             request,
             points: points.clone(),
             recipient,
-            context: allowed.context,
+            context: prepared.context,
             response_key,
             lines: opened.lines(),
             key: None,
@@ -157,21 +166,21 @@ impl PermitStream {
     ///
     /// # Errors
     /// [`DtaError::Cut`] if the reply ends early.
-    pub(crate) async fn next(&mut self) -> Result<Verified<VerifiedChunk>, DtaError> {
+    pub(crate) async fn next(&mut self) -> Result<VerifiedIssuance<VerifiedChunk>, DtaError> {
         let timeout = self.dta.timeout;
         let line = tokio::time::timeout(timeout, self.lines.next())
             .await
             .map_err(|_| DtaError::Timeout(timeout))?;
         let line = match line {
-            Ok(Some(line)) => Line::parse(&line)?,
-            Ok(None) => return Err(self.cut(None)),
-            Err(DtaError::Http(source)) => return Err(self.cut(Some(source))),
+            Ok(Some(line)) => StreamLine::parse(&line)?,
+            Ok(None) => return Err(self.truncation_error(None)),
+            Err(DtaError::Http(source)) => return Err(self.truncation_error(Some(source))),
             Err(other) => return Err(other),
         };
 
         let chunk = match line {
-            Line::Chunk(chunk) => chunk,
-            Line::Broken(claim) => {
+            StreamLine::Chunk(chunk) => chunk,
+            StreamLine::Aborted(claim) => {
                 return Err(DtaError::Broken {
                     chunk: self.next,
                     claim: Box::new(claim),
@@ -179,14 +188,14 @@ impl PermitStream {
             }
         };
 
-        let content = self.believed(&chunk).await?;
+        let content = self.verify_and_decrypt(&chunk).await?;
         let chunk = PermitChunk::parse(&content)?;
         let verified = self.check(chunk)?;
         self.next += 1;
         Ok(verified)
     }
 
-    fn cut(&self, source: Option<hyper::Error>) -> DtaError {
+    fn truncation_error(&self, source: Option<hyper::Error>) -> DtaError {
         DtaError::Cut {
             chunk: self.next,
             chunks: self.request.chunk_count(),
@@ -195,7 +204,10 @@ impl PermitStream {
     }
 
     /// Checks that the chunk is signed as the next part of this reply, and decrypts it.
-    async fn believed(&mut self, line: &ChunkLine) -> Result<Zeroizing<Vec<u8>>, DtaError> {
+    async fn verify_and_decrypt(
+        &mut self,
+        line: &ChunkLine,
+    ) -> Result<Zeroizing<Vec<u8>>, DtaError> {
         if let Err(ChunkError::OtherKey { .. }) = line.verify(&self.context, &self.response_key) {
             // The D-TA was unlocked again since we fetched its response key. Verify once more with the current key.
             let dta = &self.dta;
@@ -204,7 +216,7 @@ impl PermitStream {
         }
 
         let sealed = line.verify(&self.context, &self.response_key)?;
-        let due = Position {
+        let due = ChunkPosition {
             number: self.next,
             last: self.next + 1 == self.request.chunk_count(),
         };
@@ -217,9 +229,9 @@ impl PermitStream {
 
     /// Checks that the chunk has exactly the requested permits, except those of revoked identities. Verifies their
     /// proof against the pinned commitment.
-    fn check(&mut self, chunk: PermitChunk) -> Result<Verified<VerifiedChunk>, DtaError> {
+    fn check(&mut self, chunk: PermitChunk) -> Result<VerifiedIssuance<VerifiedChunk>, DtaError> {
         let asked = self.request.key.or(self.key);
-        let pin = self.dta.pin(asked, chunk.key, &chunk.commitment)?;
+        let pin = self.dta.matching_pin(asked, chunk.key, &chunk.commitment)?;
         self.key = Some(chunk.key);
 
         let given = chunk.permits.iter().map(|one| (one.identity, one.day));
@@ -244,13 +256,13 @@ impl PermitStream {
             });
         }
 
-        let points = self.points.of(&self.request, self.next, pin.suite);
+        let points = self.points.get_or_hash(&self.request, self.next, pin.suite);
         let asked = self.request.permits_of(self.next).zip(points.iter());
         let points =
             asked.filter_map(|((identity, _), point)| (!revoked(&identity)).then_some(point));
         let pairs = points.zip(&permits);
         let statements: Vec<_> = pairs
-            .map(|(point, permit)| Statement::unchecked_permit(point, &permit.permit))
+            .map(|(point, permit)| ShareStatement::unchecked_permit(point, &permit.permit))
             .collect();
         if !statements.is_empty() {
             self.dta
@@ -258,14 +270,14 @@ impl PermitStream {
         }
         drop(statements);
 
-        Ok(Verified {
+        Ok(VerifiedIssuance {
             value: VerifiedChunk {
                 permits,
                 revoked: chunk.revoked,
             },
             key: chunk.key,
             pin,
-            is_part: chunk.part,
+            is_threshold_share: chunk.part,
         })
     }
 }

@@ -1,57 +1,61 @@
 //! Revocations of one D-TA.
 
 use wire::api::{
-    LIFT_PATH, LiftRequest, REVOCATIONS_PATH, RevocationInfo, RevocationList, RevocationQuery,
-    RevokeRequest,
+    LIFT_PATH, LiftRevocationRequest, REVOCATIONS_PATH, RevocationInfo, RevocationList,
+    RevocationQuery, RevokeRequest,
 };
 
-use super::exchange::Ask;
-use super::{By, Dta};
+use super::exchange::DtaCall;
+use super::{CallAuth, DtaClient};
 use crate::error::DtaError;
-use crate::retry::Repeat;
-use crate::revoke::{Revocations, next_page};
+use crate::retry::RetryMode;
+use crate::revoke::{DtaRevocations, next_page};
 
-impl Dta {
+impl DtaClient {
     /// Revokes an identity. Returns the revocation as the D-TA enforces it.
     pub(crate) async fn revoke(
         &self,
-        by: &By,
+        auth: &CallAuth,
         request: &RevokeRequest,
     ) -> Result<RevocationInfo, DtaError> {
-        let ask = Ask::post(REVOCATIONS_PATH, request.to_json());
-        Ok(RevocationInfo::parse(&self.call(by, ask).await?.body)?)
+        let api_call = DtaCall::post(REVOCATIONS_PATH, request.to_json());
+        Ok(RevocationInfo::parse(
+            &self.call(auth, api_call).await?.body,
+        )?)
     }
 
     /// Lifts a revocation and returns it.
     pub(crate) async fn lift(
         &self,
-        by: &By,
-        request: &LiftRequest,
+        auth: &CallAuth,
+        request: &LiftRevocationRequest,
     ) -> Result<RevocationInfo, DtaError> {
         // A repeated request would find nothing to lift.
-        let ask = Ask {
-            repeat: Repeat::IfNotDone,
-            ..Ask::post(LIFT_PATH, request.to_json())
+        let api_call = DtaCall {
+            repeat: RetryMode::IfNotDone,
+            ..DtaCall::post(LIFT_PATH, request.to_json())
         };
-        Ok(RevocationInfo::parse(&self.call(by, ask).await?.body)?)
+        Ok(RevocationInfo::parse(
+            &self.call(auth, api_call).await?.body,
+        )?)
     }
 
     /// Fetches all revocations, page by page. Gives up if the future from `too_late` completes before a page arrives.
     pub(crate) async fn revocations<Late: Future<Output = DtaError>>(
         &self,
-        by: &By,
+        auth: &CallAuth,
         too_late: impl Fn() -> Late,
-    ) -> Result<Revocations, DtaError> {
-        let mut all = Revocations::default();
+    ) -> Result<DtaRevocations, DtaError> {
+        let mut all = DtaRevocations::default();
         let mut query = RevocationQuery::default();
         for number in 1.. {
-            let ask = Ask {
+            let api_call = DtaCall {
                 query: query.to_text(),
-                ..Ask::get(REVOCATIONS_PATH)
+                ..DtaCall::get(REVOCATIONS_PATH)
             };
             let page = tokio::select! {
                 biased;
-                answer = self.call(by, ask) => RevocationList::parse(&answer?.body)?,
+                answer = self.call(auth, api_call) => RevocationList::parse(&answer?.body)?,
                 late = too_late() => return Err(late),
             };
 

@@ -1,31 +1,33 @@
 //! A group serves while any t parties are honest, and the others are named.
 
-use client::{Client, ClientError, Config, DayRange, DtaError, Source, TicketOrder, Tickets};
-use mpin::group::Weight;
+use client::{
+    Client, ClientError, Config, DayRange, DeviceTickets, DtaError, DtaSelection, TicketRequest,
+};
+use mpin::group::LagrangeWeight;
 use mpin::{Day, Identity, IdentityPoint, MasterSecret, PermitPoint, Suite};
 use wire::api::{IdentityHex, PermitDate, RevocationInfo};
 use wire::sealed::RecipientKey;
-use wire::ticket::Grant;
+use wire::ticket::TicketGrant;
 use wire::{Problem, ProblemType};
 
-use crate::server::{Failure, Setup, TestDta, Trick};
-use crate::{ALICE, Customer, dta_error};
+use crate::server::{DtaMisbehaviour, InjectedFailure, TestDta, TestDtaSetup};
+use crate::{ALICE, CustomerFixture, dta_error};
 
 const NAMES: [&str; 4] = ["alpha", "beta", "gamma", "delta"];
 
-struct Group {
-    customer: Customer,
+struct DtaGroupFixture {
+    customer: CustomerFixture,
     whole: MasterSecret,
     dtas: Vec<TestDta>,
     config: String,
 }
 
-impl Group {
+impl DtaGroupFixture {
     /// Any two parties. Each member has one of these numbers.
     async fn of(numbers: &[u8]) -> Self {
-        let customer = Customer::new();
+        let customer = CustomerFixture::new();
         let whole = <MasterSecret>::random().unwrap();
-        let parts = whole.deal(&Weight::one(), 2, 4).unwrap().values;
+        let parts = whole.deal(&LagrangeWeight::one(), 2, 4).unwrap().values;
         let mut dtas = Vec::new();
         for (name, number) in NAMES.into_iter().zip(numbers) {
             let master =
@@ -33,9 +35,9 @@ impl Group {
                     .unwrap();
             dtas.push(
                 customer
-                    .dta(Setup {
+                    .dta(TestDtaSetup {
                         master,
-                        ..Setup::named(name)
+                        ..TestDtaSetup::named(name)
                     })
                     .await,
             );
@@ -68,7 +70,7 @@ impl Group {
 
     async fn gives_the_whole_share(&self, client: &Client) {
         let issued = client
-            .client_share(&ALICE, None, Source::All)
+            .client_share(&ALICE, None, DtaSelection::All)
             .await
             .unwrap();
         let point = IdentityPoint::hash(Suite::Ro, &Identity::from_bytes(*ALICE.as_bytes()));
@@ -90,7 +92,7 @@ impl Group {
             days: 31,
         };
         let permits = client
-            .time_permits(&people, days, None, Source::All)
+            .time_permits(&people, days, None, DtaSelection::All)
             .await
             .unwrap()
             .share;
@@ -106,7 +108,7 @@ impl Group {
     }
 }
 
-const PATIENT: client::ForDevice = client::ForDevice {
+const PATIENT: client::DeviceShareOptions = client::DeviceShareOptions {
     proof: mpin::ProofVersion::V1,
     is_patient: true,
 };
@@ -117,18 +119,24 @@ fn day(number: u32) -> PermitDate {
 
 #[tokio::test]
 async fn each_member_in_turn_may_hang_be_sealed_or_lie_and_is_named() {
-    let group = Group::of(&[1, 2, 3]).await;
+    let group = DtaGroupFixture::of(&[1, 2, 3]).await;
     for dta in &group.dtas {
-        for (trick, said) in [
-            (Trick::Silent, "has not answered yet"),
-            (Trick::Sealed, "is locked (sealed)"),
-            (Trick::OtherSecret, "does not match the pinned commitment"),
-            (Trick::Unsigned, "cannot be trusted"),
-            (Trick::OtherCheckpoint, "failed verification"),
-            (Trick::OtherNodeKey, "not signed by the pinned node key"),
-            (Trick::Endless, "is longer than"),
+        for (misbehaviour, said) in [
+            (DtaMisbehaviour::Silent, "has not answered yet"),
+            (DtaMisbehaviour::Sealed, "is locked (sealed)"),
+            (
+                DtaMisbehaviour::OtherSecret,
+                "does not match the pinned commitment",
+            ),
+            (DtaMisbehaviour::Unsigned, "cannot be trusted"),
+            (DtaMisbehaviour::OtherCheckpoint, "failed verification"),
+            (
+                DtaMisbehaviour::OtherNodeKey,
+                "not signed by the pinned node key",
+            ),
+            (DtaMisbehaviour::Endless, "is longer than"),
         ] {
-            dta.play(trick);
+            dta.misbehave(misbehaviour);
             let client = group.client();
             group.gives_the_whole_share(&client).await;
             let is_named = |troubles: Vec<(String, String)>| matches!(&troubles[..], [(name, trouble)] if name == dta.name && trouble.contains(said));
@@ -136,30 +144,30 @@ async fn each_member_in_turn_may_hang_be_sealed_or_lie_and_is_named() {
             while !is_named(client.troubles().await) {
                 assert!(
                     patience.next().is_some(),
-                    "{trick:?}: {:?}",
+                    "{misbehaviour:?}: {:?}",
                     client.troubles().await
                 );
             }
-            let server = client.server_share(None, Source::All).await.unwrap();
+            let server = client.server_share(None, DtaSelection::All).await.unwrap();
             server.share.verify(&group.whole.commitment()).unwrap();
-            assert!(client.authorities(Source::All).await.unwrap().len() >= 2);
+            assert!(client.authorities(DtaSelection::All).await.unwrap().len() >= 2);
         }
-        dta.play(Trick::None);
+        dta.misbehave(DtaMisbehaviour::None);
     }
 }
 
 #[tokio::test]
 async fn a_member_that_answers_but_does_not_issue_is_named_until_it_issues() {
-    let group = Group::of(&[1, 2, 3]).await;
+    let group = DtaGroupFixture::of(&[1, 2, 3]).await;
     let client = group.client();
     let recipient = RecipientKey::derive(&[7; 32]).public();
     // These calls wait for every member.
     let issue = || client.sealed_client_shares_for(&ALICE, recipient, PATIENT);
-    group.dtas[2].play(Trick::Refuse);
+    group.dtas[2].misbehave(DtaMisbehaviour::Refuse);
     issue().await.unwrap();
-    group.dtas[2].play(Trick::None);
-    group.dtas[0].play(Trick::Refuse);
-    client.authorities(Source::All).await.unwrap();
+    group.dtas[2].misbehave(DtaMisbehaviour::None);
+    group.dtas[0].misbehave(DtaMisbehaviour::Refuse);
+    client.authorities(DtaSelection::All).await.unwrap();
     assert!(
         client
             .troubles()
@@ -179,13 +187,13 @@ async fn a_member_that_answers_but_does_not_issue_is_named_until_it_issues() {
 
 #[tokio::test]
 async fn two_machines_of_one_party_count_once() {
-    let group = Group::of(&[1, 1, 2]).await;
-    group.dtas[0].play(Trick::Silent);
+    let group = DtaGroupFixture::of(&[1, 1, 2]).await;
+    group.dtas[0].misbehave(DtaMisbehaviour::Silent);
     group.gives_the_whole_share(&group.client()).await;
-    group.dtas[2].play(Trick::Refuse);
+    group.dtas[2].misbehave(DtaMisbehaviour::Refuse);
     let error = group
         .client()
-        .client_share(&ALICE, None, Source::All)
+        .client_share(&ALICE, None, DtaSelection::All)
         .await
         .unwrap_err();
     assert!(
@@ -195,26 +203,26 @@ async fn two_machines_of_one_party_count_once() {
 
 #[tokio::test]
 async fn calls_do_not_pile_up_at_a_member_that_hangs_but_it_is_asked_when_it_is_needed() {
-    let group = Group::of(&[1, 2, 3]).await;
+    let group = DtaGroupFixture::of(&[1, 2, 3]).await;
     let client = group.client();
     client
-        .client_share(&ALICE, None, Source::One("gamma"))
+        .client_share(&ALICE, None, DtaSelection::One("gamma"))
         .await
         .unwrap();
-    group.dtas[2].play(Trick::Silent);
+    group.dtas[2].misbehave(DtaMisbehaviour::Silent);
     for _ in 0..150 {
         group.gives_the_whole_share(&client).await;
     }
     // 64 are abandoned there. A few more go to it if the others are slow.
     assert!(group.dtas[2].calls() < 120, "{}", group.dtas[2].calls());
-    group.dtas[2].play(Trick::None);
-    group.dtas[0].play(Trick::Silent);
+    group.dtas[2].misbehave(DtaMisbehaviour::None);
+    group.dtas[0].misbehave(DtaMisbehaviour::Silent);
     group.gives_the_whole_share(&client).await;
 }
 
 #[tokio::test]
 async fn sealed_shares_come_from_t_parties_at_least_and_from_all_for_the_patient() {
-    let group = Group::of(&[1, 2, 3]).await;
+    let group = DtaGroupFixture::of(&[1, 2, 3]).await;
     let client = group.client();
     let recipient = RecipientKey::derive(&[7; 32]).public();
     assert_eq!(
@@ -225,7 +233,7 @@ async fn sealed_shares_come_from_t_parties_at_least_and_from_all_for_the_patient
             .len(),
         3
     );
-    group.dtas[1].play(Trick::Silent);
+    group.dtas[1].misbehave(DtaMisbehaviour::Silent);
     let shares = client
         .sealed_client_shares(&ALICE, recipient)
         .await
@@ -235,7 +243,7 @@ async fn sealed_shares_come_from_t_parties_at_least_and_from_all_for_the_patient
 
 #[tokio::test]
 async fn a_revocation_is_in_force_once_the_parties_without_it_are_too_few() {
-    let client = Group::of(&[1, 1, 2, 3]).await.client();
+    let client = DtaGroupFixture::of(&[1, 1, 2, 3]).await.client();
     let in_force = |days: [Option<u32>; 4]| {
         let answer = |from| RevocationInfo {
             identity: ALICE,
@@ -262,7 +270,7 @@ async fn a_revocation_is_in_force_once_the_parties_without_it_are_too_few() {
 
 #[tokio::test]
 async fn a_file_that_is_no_group_is_refused_with_the_reason() {
-    let group = Group::of(&[1, 2, 3]).await;
+    let group = DtaGroupFixture::of(&[1, 2, 3]).await;
     let whole = group.whole.commitment().to_string();
     let part = group.dtas[2].commitment.to_string();
     let other = <MasterSecret>::random().unwrap().commitment().to_string();
@@ -325,7 +333,7 @@ async fn a_file_that_is_no_group_is_refused_with_the_reason() {
 
 #[tokio::test]
 async fn neither_answers_nor_tickets_of_one_party_reach_the_threshold() {
-    let mut group = Group::of(&[1, 1, 2]).await;
+    let mut group = DtaGroupFixture::of(&[1, 1, 2]).await;
     group.config = group
         .config
         .replace("number =", "customer = \"acme\"\nnumber =");
@@ -333,14 +341,19 @@ async fn neither_answers_nor_tickets_of_one_party_reach_the_threshold() {
     let device = RecipientKey::derive(&[7; 32]);
 
     // This trick delays gamma, so both machines of the first party answer before it.
-    group.dtas[2].play(Trick::GrowingLog);
+    group.dtas[2].misbehave(DtaMisbehaviour::GrowingLog);
     group.gives_the_whole_share(&client).await;
 
-    group.dtas[2].play(Trick::Refuse);
-    let survey = client.survey(Source::All, &[], client::Wait::No).await;
+    group.dtas[2].misbehave(DtaMisbehaviour::Refuse);
+    let survey = client
+        .survey(DtaSelection::All, &[], client::SurveyWait::No)
+        .await;
     for error in [
         survey.unwrap().answered().err(),
-        client.client_share(&ALICE, None, Source::All).await.err(),
+        client
+            .client_share(&ALICE, None, DtaSelection::All)
+            .await
+            .err(),
         client
             .sealed_client_shares(&ALICE, device.public())
             .await
@@ -349,15 +362,15 @@ async fn neither_answers_nor_tickets_of_one_party_reach_the_threshold() {
         assert_eq!(error.unwrap().to_string(), "D-TA gamma");
     }
 
-    let order = TicketOrder {
-        grant: Grant::ClientShare,
+    let ticket_request = TicketRequest {
+        grant: TicketGrant::ClientShare,
         identity: ALICE,
         recipient: device.public(),
         seconds: 60,
     };
-    let all = client.tickets(&order, Source::All).unwrap();
-    let two = Tickets::parse(&format!("{}\n{}", all[0].1, all[1].1), device).unwrap();
-    let redeemed = client.redeem_client_share(&two, &ALICE, None, Source::All);
+    let all = client.tickets(&ticket_request, DtaSelection::All).unwrap();
+    let two = DeviceTickets::parse(&format!("{}\n{}", all[0].1, all[1].1), device).unwrap();
+    let redeemed = client.redeem_client_share(&two, &ALICE, None, DtaSelection::All);
     assert_eq!(
         redeemed.await.unwrap_err().to_string(),
         "there is no ticket for D-TA gamma"
@@ -366,17 +379,17 @@ async fn neither_answers_nor_tickets_of_one_party_reach_the_threshold() {
 
 #[tokio::test]
 async fn one_members_word_that_an_identity_is_revoked_ends_the_call() {
-    let group = Group::of(&[1, 2, 3]).await;
+    let group = DtaGroupFixture::of(&[1, 2, 3]).await;
     let client = group.client();
     client
-        .server_share(None, Source::One("alpha"))
+        .server_share(None, DtaSelection::One("alpha"))
         .await
         .unwrap();
     let revoked = Problem::new(ProblemType::Revoked, "no");
-    group.dtas[0].fail_next(vec![Failure::Signed(revoked)]);
-    group.dtas[1].play(Trick::Silent);
+    group.dtas[0].fail_next(vec![InjectedFailure::Signed(revoked)]);
+    group.dtas[1].misbehave(DtaMisbehaviour::Silent);
 
-    let error = dta_error(client.client_share(&ALICE, None, Source::All).await);
+    let error = dta_error(client.client_share(&ALICE, None, DtaSelection::All).await);
     assert_eq!(error.to_string(), "revoked: no");
     // Had the call waited for beta, beta would have timed out.
     let troubles = client.troubles().await;
@@ -390,12 +403,12 @@ async fn one_members_word_that_an_identity_is_revoked_ends_the_call() {
 
 #[tokio::test]
 async fn a_members_permit_outside_the_subgroup_is_its_own_failure_before_any_sum() {
-    let group = Group::of(&[1, 2]).await;
+    let group = DtaGroupFixture::of(&[1, 2]).await;
     let client = group.client();
-    group.dtas[0].play(Trick::OutsideTheGroup);
+    group.dtas[0].misbehave(DtaMisbehaviour::OutsideTheGroup);
 
-    let people = &crate::chunks::people()[..3];
-    let permits = client.time_permits(people, crate::chunks::a_month(), None, Source::All);
+    let people = &crate::chunks::nine_identities()[..3];
+    let permits = client.time_permits(people, crate::chunks::a_month(), None, DtaSelection::All);
     assert!(matches!(dta_error(permits.await), DtaError::Share(_)));
     let troubles = client.troubles().await;
     assert!(
@@ -409,21 +422,21 @@ mod slow {
 
     #[tokio::test]
     async fn permits_go_on_without_a_member_that_fails_before_or_in_the_middle_of_its_reply() {
-        let group = Group::of(&[1, 2, 3]).await;
-        for (dta, trick) in group
-            .dtas
-            .iter()
-            .zip([Trick::Cut, Trick::OtherPerson, Trick::Silent])
-        {
-            dta.play(trick);
+        let group = DtaGroupFixture::of(&[1, 2, 3]).await;
+        for (dta, misbehaviour) in group.dtas.iter().zip([
+            DtaMisbehaviour::Cut,
+            DtaMisbehaviour::OtherPerson,
+            DtaMisbehaviour::Silent,
+        ]) {
+            dta.misbehave(misbehaviour);
             group.gives_the_whole_permits(&group.client()).await;
-            dta.play(Trick::None);
+            dta.misbehave(DtaMisbehaviour::None);
         }
-        group.dtas[0].play(Trick::OutsideTheGroup);
+        group.dtas[0].misbehave(DtaMisbehaviour::OutsideTheGroup);
         group.gives_the_whole_permits(&group.client()).await;
         // With no party to spare, the one that was cut short is asked again.
-        group.dtas[0].play(Trick::CutOnce);
-        group.dtas[1].play(Trick::Sealed);
+        group.dtas[0].misbehave(DtaMisbehaviour::CutOnce);
+        group.dtas[1].misbehave(DtaMisbehaviour::Sealed);
         group.gives_the_whole_permits(&group.client()).await;
     }
 }

@@ -2,26 +2,26 @@
 
 use mpin::{
     ClientShare, Day, Identity, IdentityPoint, KeyContext, MasterSecret, PermitPoint, ServerShare,
-    Statement, TimePermit, UncheckedPermit,
+    ShareStatement, TimePermit, UncheckedPermit,
 };
 use wire::api::{
-    AUTHORITY_PATH, Blind, CLIENT_SHARES_PATH, ClientShareReply, ClientShareRequest, CommitmentHex,
-    CustomerInfo, CustomerStatus, IdentityHex, Introduction, IssuedPermit, KeyVersion, Limits,
-    MasterKeyInfo, PartInfo, PermitChunk, PermitDate, ProofHex, RecipientHex, RevokedIdentity,
-    Role, SERVER_SHARES_PATH, ServerShareReply, ServerShareRequest, ShareHex, TIME_PERMITS_PATH,
-    TimePermitRequest, share_proof_context,
+    AUTHORITY_PATH, AuthorityReply, Blind, CLIENT_SHARES_PATH, ClientShareReply,
+    ClientShareRequest, CommitmentHex, CustomerInfo, CustomerLimits, CustomerStatus, IdentityHex,
+    IssuedPermit, KeyRole, KeyVersion, MasterKeyInfo, PermitChunk, PermitDate, ProofHex,
+    RecipientHex, RevokedIdentity, SERVER_SHARES_PATH, ServerShareReply, ServerShareRequest,
+    ShareHex, TIME_PERMITS_PATH, ThresholdShareInfo, TimePermitRequest, share_proof_context,
 };
-use wire::chunk_line::{ChunkLine, Position};
+use wire::chunk_line::{ChunkLine, ChunkPosition};
 use wire::sealed::{RecipientKey, ReplyContext, SealedReply};
 use wire::signature::{RequestParts, VerifiedRequest};
 use wire::{Problem, ProblemType};
 
-use crate::server::{State, Trick};
+use crate::server::{DtaMisbehaviour, TestDtaState};
 
 const GENERATOR_AND_ORDER_3: &str = "85020378a6838af221e734b3a81940eb3ff19c2a7f8cf26150dfc38fc41c37551dc92bb5593d30d4dfc2ee4bb09ad05b";
 const MINUS_GENERATOR: &str = "b7f1d3a73197d7942695638c4fa9ac0fc3688c4f9774b905a14e3a3f171bac586c55e83ff97a1aeffb3af00adb22c6bb";
 
-impl State {
+impl TestDtaState {
     pub(crate) fn issue(
         &self,
         parts: &RequestParts<'_>,
@@ -29,7 +29,7 @@ impl State {
         who: &VerifiedRequest,
     ) -> Result<Vec<u8>, Problem> {
         let stranger = MasterSecret::random().unwrap();
-        let other_secret = self.trick == Trick::OtherSecret;
+        let other_secret = self.misbehaviour == DtaMisbehaviour::OtherSecret;
         let master = if other_secret {
             &stranger
         } else {
@@ -61,10 +61,12 @@ impl State {
         who: &VerifiedRequest,
     ) -> Vec<u8> {
         let recipient = recipient.expect("this client always names one");
-        let (recipient, base) = match self.trick {
-            Trick::Open => return body,
-            Trick::OtherRecipient => (RecipientKey::derive(&[7; 32]).public(), &who.signature_base),
-            Trick::OtherRequest => (recipient, &who.keyid),
+        let (recipient, base) = match self.misbehaviour {
+            DtaMisbehaviour::Open => return body,
+            DtaMisbehaviour::OtherRecipient => {
+                (RecipientKey::derive(&[7; 32]).public(), &who.signature_base)
+            }
+            DtaMisbehaviour::OtherRequest => (recipient, &who.keyid),
             _ => (recipient, &who.signature_base),
         };
         let context = ReplyContext::of_signed(self.authority, base);
@@ -79,8 +81,8 @@ impl State {
         request: &TimePermitRequest,
         who: &VerifiedRequest,
     ) -> Vec<u8> {
-        let base = match self.trick {
-            Trick::ForeignChunks => &who.keyid,
+        let base = match self.misbehaviour {
+            DtaMisbehaviour::ForeignChunks => &who.keyid,
             _ => &who.signature_base,
         };
         let context = ReplyContext::of_signed(self.authority, base);
@@ -88,22 +90,22 @@ impl State {
         let line = |number: u32| {
             let content = self.time_permits(master, request, number);
             let content = self.sealed(request.recipient, content, who);
-            let last = number + 1 == count || self.trick == Trick::EarlyLast;
-            let position = Position { number, last };
+            let last = number + 1 == count || self.misbehaviour == DtaMisbehaviour::EarlyLast;
+            let position = ChunkPosition { number, last };
             ChunkLine::sign(&context, position, &content, self.response_key()).unwrap()
         };
         let mut lines: Vec<_> = (request.first_chunk..count).map(line).collect();
-        match self.trick {
-            Trick::Cut => drop(lines.pop()),
-            Trick::CutOnce if request.first_chunk == 0 => drop(lines.pop()),
-            Trick::EarlyLast => lines.truncate(1),
-            Trick::Swapped => lines.reverse(),
+        match self.misbehaviour {
+            DtaMisbehaviour::Cut => drop(lines.pop()),
+            DtaMisbehaviour::CutOnce if request.first_chunk == 0 => drop(lines.pop()),
+            DtaMisbehaviour::EarlyLast => lines.truncate(1),
+            DtaMisbehaviour::Swapped => lines.reverse(),
             _ => {}
         }
         let mut all: Vec<u8> = lines.iter().flat_map(|line| line.to_vec()).collect();
-        if self.trick == Trick::Broken {
+        if self.misbehaviour == DtaMisbehaviour::Broken {
             let problem = Problem::new(ProblemType::Suspended, "acme is suspended");
-            all = wire::chunk_line::broken_line(&problem);
+            all = wire::chunk_line::abort_line(&problem);
         }
         all
     }
@@ -115,12 +117,12 @@ impl State {
     ) -> Result<Vec<u8>, Problem> {
         let point = IdentityPoint::hash(self.suite, &self.person(&request.identity));
         let share: ClientShare = master.client_share(&point);
-        let statement = [Statement::client_share(&point, &share)];
+        let statement = [ShareStatement::client_share(&point, &share)];
         let reply = ClientShareReply {
             share: self.share(&*share.to_compressed()),
             key: self.version(),
             commitment: self.named_commitment(),
-            part: self.trick == Trick::Part,
+            part: self.misbehaviour == DtaMisbehaviour::Part,
             proof: self.proof(master, &statement),
             blind: Blind::from_bytes([3; 32]),
         };
@@ -137,7 +139,7 @@ impl State {
             share: self.share(&*share.to_compressed()),
             key: self.version(),
             commitment: self.named_commitment(),
-            part: self.trick == Trick::Part,
+            part: self.misbehaviour == DtaMisbehaviour::Part,
             blind: Blind::from_bytes([3; 32]),
         };
         Ok(reply.to_json().to_vec())
@@ -149,7 +151,7 @@ impl State {
         request: &TimePermitRequest,
         chunk: u32,
     ) -> Vec<u8> {
-        let late = u32::from(self.trick == Trick::OtherDays);
+        let late = u32::from(self.misbehaviour == DtaMisbehaviour::OtherDays);
         let asked: Vec<(IdentityHex, PermitDate)> = request.permits_of(chunk).collect();
         let points: Vec<PermitPoint> = asked
             .iter()
@@ -165,7 +167,7 @@ impl State {
         let statements: Vec<_> = points
             .iter()
             .zip(&permits)
-            .map(|(point, permit)| Statement::time_permit(point, permit))
+            .map(|(point, permit)| ShareStatement::time_permit(point, permit))
             .collect();
         let mut issued: Vec<_> = asked
             .iter()
@@ -176,16 +178,16 @@ impl State {
                 share: self.share(&*permit.to_compressed()),
             })
             .collect();
-        if self.trick == Trick::FewerPermits {
+        if self.misbehaviour == DtaMisbehaviour::FewerPermits {
             issued.pop();
         }
         let mut forged = None;
-        if self.trick == Trick::OutsideTheGroup {
+        if self.misbehaviour == DtaMisbehaviour::OutsideTheGroup {
             let (at, permit, proof) = self.outside_the_group(&points, &permits);
             (issued[at].share, forged) = (permit, Some(proof));
         }
         let mut revoked = Vec::new();
-        if self.trick == Trick::Revoked {
+        if self.misbehaviour == DtaMisbehaviour::Revoked {
             let first = asked[0].0;
             issued.retain(|permit| permit.identity != first);
             revoked.push(RevokedIdentity {
@@ -194,7 +196,7 @@ impl State {
                 from: asked[0].1,
             });
         }
-        if self.trick == Trick::RevokedStranger {
+        if self.misbehaviour == DtaMisbehaviour::RevokedStranger {
             revoked.push(RevokedIdentity {
                 requested_from: None,
                 identity: IdentityHex::from_bytes([0xee; 32]),
@@ -212,12 +214,12 @@ impl State {
         let reply = PermitChunk {
             permits: issued,
             revoked: revoked.clone(),
-            key: match self.trick {
-                Trick::LaterVersion => KeyVersion::new(chunk + 1).unwrap(),
+            key: match self.misbehaviour {
+                DtaMisbehaviour::LaterVersion => KeyVersion::new(chunk + 1).unwrap(),
                 _ => self.version(),
             },
             commitment: self.named_commitment(),
-            part: self.trick == Trick::Part,
+            part: self.misbehaviour == DtaMisbehaviour::Part,
             proof: match statements.is_empty() {
                 true => None,
                 false => forged.or_else(|| self.proof(master, &statements)),
@@ -227,10 +229,10 @@ impl State {
         reply.to_json().to_vec()
     }
 
-    fn introduction(&self, who: &VerifiedRequest) -> Introduction {
-        let mut introduction = Introduction::of(self.info(Some(self.customer_info(who))));
-        if self.trick == Trick::Part {
-            introduction.parts.push(PartInfo {
+    fn introduction(&self, who: &VerifiedRequest) -> AuthorityReply {
+        let mut introduction = AuthorityReply::of(self.info(Some(self.customer_info(who))));
+        if self.misbehaviour == DtaMisbehaviour::Part {
+            introduction.parts.push(ThresholdShareInfo {
                 key: KeyVersion::FIRST,
                 threshold: 2,
             });
@@ -243,14 +245,15 @@ impl State {
             id: "acme".into(),
             status: CustomerStatus::Active,
             keyid: who.keyid.clone(),
-            roles: vec![Role::Enrol, Role::Permit],
+            roles: vec![KeyRole::Enrol, KeyRole::Permit],
             keys: vec![MasterKeyInfo {
                 key: KeyVersion::FIRST,
                 suite: self.suite.as_str().parse().unwrap(),
                 commitment: self.commitment(),
-                proof: (self.trick != Trick::NoKnowledge).then(|| self.knowledge()),
+                proof: (self.misbehaviour != DtaMisbehaviour::NoKnowledge)
+                    .then(|| self.knowledge()),
             }],
-            limits: Limits {
+            limits: CustomerLimits {
                 permit_days: 2,
                 permits_at_once: 1000,
             },
@@ -260,7 +263,7 @@ impl State {
     fn knowledge(&self) -> String {
         let context = KeyContext {
             authority: self.authority.as_bytes(),
-            customer: if self.trick == Trick::OtherKnowledge {
+            customer: if self.misbehaviour == DtaMisbehaviour::OtherKnowledge {
                 "zeta"
             } else {
                 "acme"
@@ -274,19 +277,19 @@ impl State {
 
     fn person(&self, identity: &IdentityHex) -> Identity {
         let mut bytes = *identity.as_bytes();
-        bytes[0] ^= u8::from(self.trick == Trick::OtherPerson);
+        bytes[0] ^= u8::from(self.misbehaviour == DtaMisbehaviour::OtherPerson);
         Identity::from_bytes(bytes)
     }
 
     fn share(&self, bytes: &[u8]) -> ShareHex {
-        match self.trick {
-            Trick::NoPoint => ShareHex::from_bytes([0x99; 48]),
+        match self.misbehaviour {
+            DtaMisbehaviour::NoPoint => ShareHex::from_bytes([0x99; 48]),
             _ => ShareHex::from_bytes(bytes),
         }
     }
 
     fn version(&self) -> KeyVersion {
-        KeyVersion::new(1 + u32::from(self.trick == Trick::OtherVersion)).unwrap()
+        KeyVersion::new(1 + u32::from(self.misbehaviour == DtaMisbehaviour::OtherVersion)).unwrap()
     }
 
     /// The proof holds for about every third place, because it weighs the extra point away.
@@ -309,8 +312,9 @@ impl State {
             parts[at] =
                 UncheckedPermit::combine(&[read(&*right), read(&plus), read(&minus)]).unwrap();
             let pairs = points.iter().zip(&parts);
-            let statements =
-                Vec::from_iter(pairs.map(|(point, part)| Statement::unchecked_permit(point, part)));
+            let statements = Vec::from_iter(
+                pairs.map(|(point, part)| ShareStatement::unchecked_permit(point, part)),
+            );
             let proof = self.master.prove(&statements, &context).unwrap();
             if proof
                 .verify(&self.master.commitment(), &statements, &context)
@@ -329,16 +333,17 @@ impl State {
     }
 
     fn named_commitment(&self) -> CommitmentHex {
-        match self.trick {
-            Trick::OtherCommitment => CommitmentHex::from_bytes([9; 48]),
+        match self.misbehaviour {
+            DtaMisbehaviour::OtherCommitment => CommitmentHex::from_bytes([9; 48]),
             _ => self.commitment(),
         }
     }
 
-    fn proof(&self, master: &MasterSecret, statements: &[Statement<'_>]) -> Option<ProofHex> {
+    fn proof(&self, master: &MasterSecret, statements: &[ShareStatement<'_>]) -> Option<ProofHex> {
         let suite = self.suite.as_str().parse().unwrap();
         let context = share_proof_context(&self.authority, self.version(), suite);
         let proof = master.prove(statements, &context).unwrap();
-        (self.trick != Trick::NoProof).then(|| ProofHex::from_bytes(proof.to_bytes()))
+        (self.misbehaviour != DtaMisbehaviour::NoProof)
+            .then(|| ProofHex::from_bytes(proof.to_bytes()))
     }
 }

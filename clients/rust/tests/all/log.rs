@@ -3,25 +3,25 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
-use audit::{Origin, VerifierKey};
-use client::{Client, ClientError, DtaError, Follower, LogError, Source};
+use audit::{LogOrigin, VerifierKey};
+use client::{Client, ClientError, DtaError, DtaSelection, LogConsistencyError, LogFollower};
 
-use crate::server::{Setup, TestDta, Trick};
-use crate::{ALICE, Customer, dta_error};
+use crate::server::{DtaMisbehaviour, TestDta, TestDtaSetup};
+use crate::{ALICE, CustomerFixture, dta_error};
 
 async fn ask(client: &Client) -> Result<(), ClientError> {
-    let share = client.client_share(&ALICE, None, Source::All).await;
+    let share = client.client_share(&ALICE, None, DtaSelection::All).await;
     share.map(|_| ())
 }
 
-fn log_error(result: Result<(), ClientError>) -> LogError {
+fn log_error(result: Result<(), ClientError>) -> LogConsistencyError {
     match dta_error(result) {
         DtaError::Log(error) => *error,
         other => panic!("{other:?}"),
     }
 }
 
-impl Customer {
+impl CustomerFixture {
     fn seen(&self, dta: &TestDta) -> PathBuf {
         let name = format!("seen/dta-{}.checkpoint", dta.authority);
         self.directory.path().join(name)
@@ -30,8 +30,8 @@ impl Customer {
 
 #[tokio::test]
 async fn the_latest_checkpoint_is_kept_as_it_was_signed_for_its_owner_only() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     let client = customer.client(&[&alpha]);
     ask(&client).await.unwrap();
     let path = customer.seen(&alpha);
@@ -57,8 +57,8 @@ async fn the_latest_checkpoint_is_kept_as_it_was_signed_for_its_owner_only() {
 
 #[tokio::test]
 async fn a_log_that_was_cut_is_noticed_by_the_same_client_and_by_the_next() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     let client = customer.client(&[&alpha]);
     alpha.show_log(40, 4);
     ask(&client).await.unwrap();
@@ -88,8 +88,8 @@ async fn a_log_that_was_cut_is_noticed_by_the_same_client_and_by_the_next() {
 
 #[tokio::test]
 async fn another_log_of_the_same_size_is_noticed() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     let client = customer.client(&[&alpha]);
     alpha.show_log(40, 4);
     ask(&client).await.unwrap();
@@ -103,9 +103,9 @@ async fn another_log_of_the_same_size_is_noticed() {
 
 #[tokio::test]
 async fn a_checkpoint_that_no_pinned_node_key_has_signed_is_refused() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
-    alpha.play(Trick::OtherCheckpoint);
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
+    alpha.misbehave(DtaMisbehaviour::OtherCheckpoint);
     let client = customer.client(&[&alpha]);
     let error = log_error(ask(&client).await);
     assert_eq!(
@@ -118,17 +118,23 @@ async fn a_checkpoint_that_no_pinned_node_key_has_signed_is_refused() {
 
 #[tokio::test]
 async fn a_checkpoint_that_cannot_be_kept_or_read_stops_the_client() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     let path = customer.seen(&alpha);
     std::fs::create_dir_all(&path).unwrap();
     let error = log_error(ask(&customer.client(&[&alpha])).await);
-    assert!(matches!(&error, LogError::Keep { .. }), "{error:?}");
+    assert!(
+        matches!(&error, LogConsistencyError::Keep { .. }),
+        "{error:?}"
+    );
     assert!(error.remedy().contains("seen_dir"));
     std::fs::remove_dir(&path).unwrap();
     std::fs::write(&path, "dta/aa\n").unwrap();
     let error = log_error(ask(&customer.client(&[&alpha])).await);
-    assert!(matches!(&error, LogError::Damaged { .. }), "{error:?}");
+    assert!(
+        matches!(&error, LogConsistencyError::Damaged { .. }),
+        "{error:?}"
+    );
     assert!(
         error
             .to_string()
@@ -138,12 +144,12 @@ async fn a_checkpoint_that_cannot_be_kept_or_read_stops_the_client() {
 
 #[tokio::test]
 async fn replies_that_overtake_one_another_are_no_cut_log() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     let client = customer.client(&[&alpha]);
     ask(&client).await.unwrap();
     // Each reply's checkpoint has one more entry than the last, and the replies arrive in any order.
-    alpha.play(Trick::GrowingLog);
+    alpha.misbehave(DtaMisbehaviour::GrowingLog);
     let asked = (0..16).map(|_| ask(&client));
     for result in futures_util::future::join_all(asked).await {
         result.unwrap();
@@ -156,8 +162,8 @@ async fn replies_that_overtake_one_another_are_no_cut_log() {
 
 #[tokio::test]
 async fn only_an_acceptance_for_the_same_dta_clears_a_fork() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     alpha.show_log(1, 4);
     let client = customer.client(&[&alpha]);
     ask(&client).await.unwrap();
@@ -166,7 +172,7 @@ async fn only_an_acceptance_for_the_same_dta_clears_a_fork() {
     ask(&client).await.unwrap();
     assert!(matches!(
         log_error(client.prove_log("alpha").await.map(drop)),
-        LogError::Forked { .. }
+        LogConsistencyError::Forked { .. }
     ));
 
     let mut acceptance = client.review_log("alpha").await.unwrap().acceptance;
@@ -174,7 +180,7 @@ async fn only_an_acceptance_for_the_same_dta_clears_a_fork() {
     assert_eq!(client.accept_log(&acceptance).unwrap(), None);
     assert!(matches!(
         log_error(ask(&client).await),
-        LogError::Forked { .. }
+        LogConsistencyError::Forked { .. }
     ));
 
     acceptance.authority = alpha.authority;
@@ -184,16 +190,19 @@ async fn only_an_acceptance_for_the_same_dta_clears_a_fork() {
 
 #[tokio::test]
 async fn a_follower_refuses_a_cut_altered_foreign_or_forked_log() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     let node_key: [u8; 32] = alpha.node_key.as_bytes().try_into().unwrap();
-    let key = VerifierKey::ed25519(Origin::of_authority(alpha.authority.as_bytes()), &node_key);
+    let key = VerifierKey::ed25519(
+        LogOrigin::of_authority(alpha.authority.as_bytes()),
+        &node_key,
+    );
     let url = format!("https://{}", alpha.address);
     let follower =
-        Follower::new(&url, Some(&alpha.ca_pem), key, customer.directory.path()).unwrap();
-    let refuses = async |said: &str| {
+        LogFollower::new(&url, Some(&alpha.ca_pem), key, customer.directory.path()).unwrap();
+    let refuses = async |message: &str| {
         let error = follower.follow().await.unwrap_err();
-        assert!(error.to_string().contains(said), "{error}");
+        assert!(error.to_string().contains(message), "{error}");
     };
 
     // The proof that alpha serves is of another log than the one that it shows.
@@ -207,8 +216,8 @@ async fn a_follower_refuses_a_cut_altered_foreign_or_forked_log() {
     alpha.show_log(1, 5);
     refuses("was altered").await;
     alpha.prove_growth_from(5);
-    alpha.play(Trick::OtherCheckpoint);
+    alpha.misbehave(DtaMisbehaviour::OtherCheckpoint);
     refuses("failed verification").await;
-    alpha.play(Trick::None);
+    alpha.misbehave(DtaMisbehaviour::None);
     refuses("was rewritten").await;
 }

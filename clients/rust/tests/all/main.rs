@@ -4,37 +4,37 @@
 mod chunks;
 mod group;
 mod issue;
+mod key_combinations;
 mod log;
 mod pins;
 mod replies;
 mod retry;
 mod server;
-mod together;
 
 use std::os::unix::fs::OpenOptionsExt as _;
 
-use client::{Client, ClientError, Config, DayRange, DtaError, Source};
+use client::{Client, ClientError, Config, DayRange, DtaError, DtaSelection};
 use mpin::ClientShare;
 use subtle::ConstantTimeEq as _;
 use tempfile::TempDir;
 use wire::api::{IdentityHex, KeyVersion};
-use wire::keys::{Algorithm, SigningKey};
+use wire::keys::{SignatureAlgorithm, SigningKey};
 use wire::signature::ResponseError;
 
-use crate::server::{Setup, TestDta, Trick};
+use crate::server::{DtaMisbehaviour, TestDta, TestDtaSetup};
 
 const ALICE: IdentityHex = IdentityHex::from_bytes([0xa1; 32]);
 
 /// A customer with its directory, and the D-TAs that know its key.
-struct Customer {
+struct CustomerFixture {
     directory: TempDir,
     key: SigningKey,
 }
 
-impl Customer {
-    fn new() -> Customer {
+impl CustomerFixture {
+    fn new() -> CustomerFixture {
         let directory = TempDir::new().unwrap();
-        let key = SigningKey::generate(Algorithm::Ed25519).unwrap();
+        let key = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
         let mut file = std::fs::OpenOptions::new()
             .write(true)
             .create_new(true)
@@ -42,10 +42,10 @@ impl Customer {
             .open(directory.path().join("acme.key"))
             .unwrap();
         std::io::Write::write_all(&mut file, key.to_pem().unwrap().as_bytes()).unwrap();
-        Customer { directory, key }
+        CustomerFixture { directory, key }
     }
 
-    async fn dta(&self, setup: Setup) -> TestDta {
+    async fn dta(&self, setup: TestDtaSetup) -> TestDta {
         let dta = TestDta::start(setup, self.key.verifying_key()).await;
         let path = self.directory.path().join(format!("{}-ca.pem", dta.name));
         std::fs::write(path, &dta.ca_pem).unwrap();
@@ -100,12 +100,12 @@ fn dta_error<T>(result: Result<T, ClientError>) -> DtaError {
 }
 
 /// Plays a trick on a fresh client's request for a client share.
-async fn client_share_under(trick: Trick) -> DtaError {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
-    alpha.play(trick);
+async fn client_share_under(misbehaviour: DtaMisbehaviour) -> DtaError {
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
+    alpha.misbehave(misbehaviour);
     let client = customer.client(&[&alpha]);
-    dta_error(client.client_share(&ALICE, None, Source::All).await)
+    dta_error(client.client_share(&ALICE, None, DtaSelection::All).await)
 }
 
 fn two_days() -> DayRange {
@@ -117,22 +117,22 @@ fn two_days() -> DayRange {
 
 #[tokio::test]
 async fn the_second_proof_is_asked_for_only_if_its_reader_knows_it_and_the_first_is_accepted() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     let client = customer.client(&[&alpha]);
     client
-        .client_share(&ALICE, None, Source::All)
+        .client_share(&ALICE, None, DtaSelection::All)
         .await
         .unwrap();
-    let permits = client.time_permits(&[ALICE], two_days(), None, Source::All);
+    let permits = client.time_permits(&[ALICE], two_days(), None, DtaSelection::All);
     assert_eq!(permits.await.unwrap().share.len(), 2);
-    assert_eq!((alpha.calls(), alpha.preferring()), (3, 2));
+    assert_eq!((alpha.calls(), alpha.v2_proof_requests()), (3, 2));
 
     let device = wire::sealed::RecipientKey::derive(&[1; 32]).public();
     client.sealed_client_shares(&ALICE, device).await.unwrap();
     // The client cannot open this reply, so it asks once whether the key is a part.
-    assert_eq!((alpha.calls(), alpha.preferring()), (5, 2));
-    let newer = client::ForDevice {
+    assert_eq!((alpha.calls(), alpha.v2_proof_requests()), (5, 2));
+    let newer = client::DeviceShareOptions {
         proof: mpin::ProofVersion::V2,
         is_patient: false,
     };
@@ -140,32 +140,32 @@ async fn the_second_proof_is_asked_for_only_if_its_reader_knows_it_and_the_first
         .sealed_client_shares_for(&ALICE, device, newer)
         .await
         .unwrap();
-    assert_eq!((alpha.calls(), alpha.preferring()), (6, 3));
+    assert_eq!((alpha.calls(), alpha.v2_proof_requests()), (6, 3));
 }
 
 #[tokio::test]
 async fn shares_of_two_dtas_are_verified_and_combined() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     let beta = customer
-        .dta(Setup {
-            node: Algorithm::EcdsaP256Sha256,
+        .dta(TestDtaSetup {
+            node: SignatureAlgorithm::EcdsaP256Sha256,
             protocols: &[b"http/1.1"],
-            ..Setup::named("beta")
+            ..TestDtaSetup::named("beta")
         })
         .await;
     let client = customer.client(&[&alpha, &beta]);
     assert_eq!(client.names().collect::<Vec<_>>(), ["alpha", "beta"]);
 
     let both = client
-        .client_share(&ALICE, None, Source::All)
+        .client_share(&ALICE, None, DtaSelection::All)
         .await
         .unwrap();
     let one = client
-        .client_share(&ALICE, None, Source::One("alpha"))
+        .client_share(&ALICE, None, DtaSelection::One("alpha"))
         .await
         .unwrap();
-    let other = client.client_share(&ALICE, Some(KeyVersion::FIRST), Source::One("beta"));
+    let other = client.client_share(&ALICE, Some(KeyVersion::FIRST), DtaSelection::One("beta"));
     let other = other.await.unwrap();
     let sum = ClientShare::combine(&[one.share, other.share]).unwrap();
     assert!(bool::from(sum.ct_eq(&both.share)));
@@ -179,12 +179,12 @@ async fn shares_of_two_dtas_are_verified_and_combined() {
         [("alpha", KeyVersion::FIRST), ("beta", KeyVersion::FIRST)]
     );
 
-    let server = client.server_share(None, Source::All).await.unwrap();
+    let server = client.server_share(None, DtaSelection::All).await.unwrap();
     assert!(server.share.verify(&both.commitment).is_ok());
     assert_eq!(server.commitment, both.commitment);
 
     let permits = client
-        .time_permits(&[ALICE], two_days(), None, Source::All)
+        .time_permits(&[ALICE], two_days(), None, DtaSelection::All)
         .await
         .unwrap();
     let days: Vec<_> = permits
@@ -197,10 +197,10 @@ async fn shares_of_two_dtas_are_verified_and_combined() {
 
 #[tokio::test]
 async fn what_a_dta_says_of_the_customer_is_read() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     let client = customer.client(&[&alpha]);
-    let infos = client.authorities(Source::All).await.unwrap();
+    let infos = client.authorities(DtaSelection::All).await.unwrap();
     let info = infos[0].1.customer.as_ref().unwrap();
     assert_eq!(info.keyid, customer.key.verifying_key().keyid());
     assert_eq!(info.keys[0].commitment, alpha.commitment);
@@ -208,12 +208,15 @@ async fn what_a_dta_says_of_the_customer_is_read() {
 
 #[tokio::test]
 async fn a_commitment_without_knowledge_of_its_secret_is_refused() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
-    for trick in [Trick::OtherKnowledge, Trick::NoKnowledge] {
-        alpha.play(trick);
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
+    for misbehaviour in [
+        DtaMisbehaviour::OtherKnowledge,
+        DtaMisbehaviour::NoKnowledge,
+    ] {
+        alpha.misbehave(misbehaviour);
         let client = customer.client(&[&alpha]);
-        let error = dta_error(client.authorities(Source::All).await);
+        let error = dta_error(client.authorities(DtaSelection::All).await);
         assert_eq!(
             error.to_string(),
             "it failed to prove that it knows the secret behind the commitment of master key k1"
@@ -223,7 +226,7 @@ async fn a_commitment_without_knowledge_of_its_secret_is_refused() {
 
 #[tokio::test]
 async fn an_unsigned_reply_is_a_failure() {
-    let error = client_share_under(Trick::Unsigned).await;
+    let error = client_share_under(DtaMisbehaviour::Unsigned).await;
     assert!(matches!(
         &error,
         DtaError::Unverified {
@@ -237,24 +240,27 @@ async fn an_unsigned_reply_is_a_failure() {
 
 #[tokio::test]
 async fn an_unsigned_refusal_is_shown_and_not_believed() {
-    let error = client_share_under(Trick::Sealed).await;
+    let error = client_share_under(DtaMisbehaviour::Sealed).await;
     assert_eq!(
         error.to_string(),
         "is locked (sealed): nothing is issued until its holders unlock it"
     );
     assert!(matches!(error, DtaError::Unverified { .. }));
     assert!(error.remedy().unwrap().contains("dta unlock"));
-    let error = client_share_under(Trick::NoResponseKey).await;
+    let error = client_share_under(DtaMisbehaviour::NoResponseKey).await;
     assert!(matches!(error, DtaError::NoResponseKey), "{error}");
 }
 
 #[tokio::test]
 async fn a_signed_refusal_is_an_answer() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
-    alpha.play(Trick::Refuse);
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
+    alpha.misbehave(DtaMisbehaviour::Refuse);
     let client = customer.client(&[&alpha]);
-    let error = client.server_share(None, Source::All).await.unwrap_err();
+    let error = client
+        .server_share(None, DtaSelection::All)
+        .await
+        .unwrap_err();
     assert_eq!(
         error.problem().unwrap().kind(),
         wire::ProblemType::Suspended
@@ -267,7 +273,7 @@ async fn a_signed_refusal_is_an_answer() {
 
 #[tokio::test]
 async fn a_response_key_that_the_pinned_node_key_did_not_certify_is_refused() {
-    let error = client_share_under(Trick::OtherNodeKey).await;
+    let error = client_share_under(DtaMisbehaviour::OtherNodeKey).await;
     let DtaError::Certificate(cause) = &error else {
         panic!("{error:?}");
     };
@@ -278,7 +284,7 @@ async fn a_response_key_that_the_pinned_node_key_did_not_certify_is_refused() {
         "{cause}"
     );
 
-    let error = client_share_under(Trick::OtherResponseKey).await;
+    let error = client_share_under(DtaMisbehaviour::OtherResponseKey).await;
     let DtaError::Unverified { source, .. } = &error else {
         panic!("{error:?}");
     };
@@ -292,13 +298,13 @@ async fn a_response_key_that_the_pinned_node_key_did_not_certify_is_refused() {
 
 #[tokio::test]
 async fn a_wrong_pin_of_the_authority_is_noticed() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     let config = customer
         .config(&[&alpha])
         .replace(&alpha.authority.to_string(), &"ab".repeat(32));
     let client = customer.try_client(&config).unwrap();
-    let error = dta_error(client.client_share(&ALICE, None, Source::All).await);
+    let error = dta_error(client.client_share(&ALICE, None, DtaSelection::All).await);
     let DtaError::Certificate(cause) = &error else {
         panic!("{error:?}");
     };
@@ -310,11 +316,11 @@ async fn a_wrong_pin_of_the_authority_is_noticed() {
 
 #[tokio::test]
 async fn an_altered_reply_is_refused() {
-    for (trick, expected) in [
-        (Trick::AlteredBody, ResponseError::Digest),
-        (Trick::AlteredStatus, ResponseError::BadSignature),
+    for (misbehaviour, expected) in [
+        (DtaMisbehaviour::AlteredBody, ResponseError::Digest),
+        (DtaMisbehaviour::AlteredStatus, ResponseError::BadSignature),
     ] {
-        let error = client_share_under(trick).await;
+        let error = client_share_under(misbehaviour).await;
         let DtaError::Unverified { source, .. } = &error else {
             panic!("{error:?}");
         };
@@ -324,16 +330,16 @@ async fn an_altered_reply_is_refused() {
 
 #[tokio::test]
 async fn the_reply_to_another_request_is_refused() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     let client = customer.client(&[&alpha]);
     client
-        .client_share(&ALICE, None, Source::All)
+        .client_share(&ALICE, None, DtaSelection::All)
         .await
         .unwrap();
-    alpha.play(Trick::Replay);
+    alpha.misbehave(DtaMisbehaviour::Replay);
     // The request body is identical, so only the binding to the request can expose the replay.
-    let error = dta_error(client.client_share(&ALICE, None, Source::All).await);
+    let error = dta_error(client.client_share(&ALICE, None, DtaSelection::All).await);
     let DtaError::Unverified { source, .. } = &error else {
         panic!("{error:?}");
     };
@@ -342,16 +348,16 @@ async fn the_reply_to_another_request_is_refused() {
 
 #[tokio::test]
 async fn an_authority_that_was_unlocked_anew_is_believed_and_an_older_key_is_not() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     let client = customer.client(&[&alpha]);
     client
-        .client_share(&ALICE, None, Source::All)
+        .client_share(&ALICE, None, DtaSelection::All)
         .await
         .unwrap();
     alpha.unlock_anew(1);
     client
-        .client_share(&ALICE, None, Source::All)
+        .client_share(&ALICE, None, DtaSelection::All)
         .await
         .unwrap();
     let kept = customer
@@ -362,7 +368,7 @@ async fn an_authority_that_was_unlocked_anew_is_believed_and_an_older_key_is_not
     alpha.unlock_anew(-1);
     // A new process, which has only the files that the first client saved, refuses it too.
     for client in [client, customer.client(&[&alpha])] {
-        let error = dta_error(client.client_share(&ALICE, None, Source::All).await);
+        let error = dta_error(client.client_share(&ALICE, None, DtaSelection::All).await);
         assert!(matches!(error, DtaError::ResponseKey(_)), "{error:?}");
         assert!(
             error.to_string().contains("but a newer one, created at ")
@@ -376,17 +382,17 @@ async fn an_authority_that_was_unlocked_anew_is_believed_and_an_older_key_is_not
     // The operators have said that their clock was set back.
     std::fs::remove_file(&kept).unwrap();
     let client = customer.client(&[&alpha]);
-    let share = client.client_share(&ALICE, None, Source::All).await;
+    let share = client.client_share(&ALICE, None, DtaSelection::All).await;
     assert!(share.is_ok());
 }
 
 #[tokio::test]
 async fn a_kept_response_key_counts_only_under_a_pinned_node_key_and_a_damaged_one_is_named() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     let ask = || async {
         let client = customer.client(&[&alpha]);
-        client.client_share(&ALICE, None, Source::All).await
+        client.client_share(&ALICE, None, DtaSelection::All).await
     };
     ask().await.unwrap();
     let name = format!("seen/dta-{}.response-key", alpha.authority);
@@ -412,27 +418,27 @@ async fn a_kept_response_key_counts_only_under_a_pinned_node_key_and_a_damaged_o
 
 #[tokio::test]
 async fn a_share_that_does_not_belong_to_the_pinned_commitment_is_refused() {
-    for trick in [Trick::OtherSecret, Trick::OtherPerson] {
-        let error = client_share_under(trick).await;
+    for misbehaviour in [DtaMisbehaviour::OtherSecret, DtaMisbehaviour::OtherPerson] {
+        let error = client_share_under(misbehaviour).await;
         assert_eq!(
             error.to_string(),
             "the share does not match the pinned commitment of master key k1"
         );
         assert!(error.remedy().unwrap().contains("rotated"));
     }
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
-    alpha.play(Trick::OtherSecret);
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
+    alpha.misbehave(DtaMisbehaviour::OtherSecret);
     let client = customer.client(&[&alpha]);
-    let error = dta_error(client.server_share(None, Source::All).await);
+    let error = dta_error(client.server_share(None, DtaSelection::All).await);
     assert!(matches!(error, DtaError::ServerShare { .. }), "{error}");
-    let permits = client.time_permits(&[ALICE], two_days(), None, Source::All);
+    let permits = client.time_permits(&[ALICE], two_days(), None, DtaSelection::All);
     assert!(matches!(dta_error(permits.await), DtaError::Proof { .. }));
 }
 
 #[tokio::test]
 async fn a_share_without_its_proof_is_refused() {
-    let error = client_share_under(Trick::NoProof).await;
+    let error = client_share_under(DtaMisbehaviour::NoProof).await;
     assert_eq!(
         error.to_string(),
         "the share arrived without the requested proof"
@@ -441,7 +447,7 @@ async fn a_share_without_its_proof_is_refused() {
 
 #[tokio::test]
 async fn an_unpinned_commitment_or_key_version_is_refused() {
-    let error = client_share_under(Trick::OtherCommitment).await;
+    let error = client_share_under(DtaMisbehaviour::OtherCommitment).await;
     assert_eq!(
         error.to_string(),
         format!(
@@ -449,13 +455,13 @@ async fn an_unpinned_commitment_or_key_version_is_refused() {
             "09".repeat(48)
         )
     );
-    let error = client_share_under(Trick::OtherVersion).await;
+    let error = client_share_under(DtaMisbehaviour::OtherVersion).await;
     assert_eq!(error.to_string(), "its master key k2 is not pinned");
 }
 
 #[tokio::test]
 async fn a_share_that_is_no_point_is_refused() {
-    let error = client_share_under(Trick::NoPoint).await;
+    let error = client_share_under(DtaMisbehaviour::NoPoint).await;
     assert_eq!(
         error.to_string(),
         "the share is not a point in the expected group"
@@ -464,12 +470,12 @@ async fn a_share_that_is_no_point_is_refused() {
 
 #[tokio::test]
 async fn permits_that_were_not_asked_for_are_refused() {
-    for trick in [Trick::OtherDays, Trick::FewerPermits] {
-        let customer = Customer::new();
-        let alpha = customer.dta(Setup::named("alpha")).await;
-        alpha.play(trick);
+    for misbehaviour in [DtaMisbehaviour::OtherDays, DtaMisbehaviour::FewerPermits] {
+        let customer = CustomerFixture::new();
+        let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
+        alpha.misbehave(misbehaviour);
         let client = customer.client(&[&alpha]);
-        let permits = client.time_permits(&[ALICE], two_days(), None, Source::All);
+        let permits = client.time_permits(&[ALICE], two_days(), None, DtaSelection::All);
         let error = dta_error(permits.await);
         assert_eq!(error.to_string(), "its permits do not match the request");
     }
@@ -477,7 +483,7 @@ async fn permits_that_were_not_asked_for_are_refused() {
 
 #[tokio::test]
 async fn a_reply_of_another_form_is_refused() {
-    let error = client_share_under(Trick::OtherForm).await;
+    let error = client_share_under(DtaMisbehaviour::OtherForm).await;
     assert_eq!(
         error.to_string(),
         "its reply does not have the documented form"
@@ -486,30 +492,30 @@ async fn a_reply_of_another_form_is_refused() {
 
 #[tokio::test]
 async fn an_endless_or_silent_dta_is_given_up() {
-    let error = client_share_under(Trick::Endless).await;
+    let error = client_share_under(DtaMisbehaviour::Endless).await;
     assert_eq!(error.to_string(), "the reply is longer than 1048576 bytes");
-    let error = client_share_under(Trick::Silent).await;
+    let error = client_share_under(DtaMisbehaviour::Silent).await;
     assert_eq!(error.to_string(), "did not answer within 2 seconds");
 }
 
 #[tokio::test]
 async fn a_tls_certificate_that_leads_to_other_roots_is_refused() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
-    let beta = customer.dta(Setup::named("beta")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
+    let beta = customer.dta(TestDtaSetup::named("beta")).await;
     let config = customer
         .config(&[&alpha])
         .replace("alpha-ca.pem", "beta-ca.pem");
     let client = customer.try_client(&config).unwrap();
-    let error = dta_error(client.client_share(&ALICE, None, Source::All).await);
+    let error = dta_error(client.client_share(&ALICE, None, DtaSelection::All).await);
     assert!(matches!(error, DtaError::Tls(_)), "{error}");
     assert_eq!(beta.calls() + alpha.calls(), 0);
 }
 
 #[tokio::test]
 async fn a_dta_that_cannot_be_reached_is_named() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     let closed = std::net::TcpListener::bind("127.0.0.1:0")
         .unwrap()
         .local_addr()
@@ -519,7 +525,7 @@ async fn a_dta_that_cannot_be_reached_is_named() {
         .replace(&alpha.address.to_string(), &closed.to_string());
     let client = customer.try_client(&config).unwrap();
     let error = client
-        .client_share(&ALICE, None, Source::All)
+        .client_share(&ALICE, None, DtaSelection::All)
         .await
         .unwrap_err();
     assert_eq!(error.to_string(), "D-TA alpha");
@@ -528,10 +534,13 @@ async fn a_dta_that_cannot_be_reached_is_named() {
 
 #[tokio::test]
 async fn a_reply_that_is_open_or_sealed_to_somebody_else_is_not_used() {
-    let error = client_share_under(Trick::Open).await;
+    let error = client_share_under(DtaMisbehaviour::Open).await;
     assert!(matches!(error, DtaError::Form(_)), "{error}");
-    for trick in [Trick::OtherRecipient, Trick::OtherRequest] {
-        let error = client_share_under(trick).await;
+    for misbehaviour in [
+        DtaMisbehaviour::OtherRecipient,
+        DtaMisbehaviour::OtherRequest,
+    ] {
+        let error = client_share_under(misbehaviour).await;
         assert!(matches!(error, DtaError::Sealed(_)), "{error}");
         assert_eq!(error.to_string(), "its reply cannot be opened");
     }
@@ -539,15 +548,15 @@ async fn a_reply_that_is_open_or_sealed_to_somebody_else_is_not_used() {
 
 #[tokio::test]
 async fn whoever_ends_tls_sees_no_share() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     let client = customer.client(&[&alpha]);
     let share = client
-        .client_share(&ALICE, None, Source::All)
+        .client_share(&ALICE, None, DtaSelection::All)
         .await
         .unwrap();
-    let server = client.server_share(None, Source::All).await.unwrap();
-    let permits = client.time_permits(&[ALICE], two_days(), None, Source::All);
+    let server = client.server_share(None, DtaSelection::All).await.unwrap();
+    let permits = client.time_permits(&[ALICE], two_days(), None, DtaSelection::All);
     permits.await.unwrap();
     let sent = alpha.bodies();
     assert_eq!(sent.len(), 3);

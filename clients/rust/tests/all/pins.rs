@@ -1,38 +1,38 @@
 //! Genuine shares under a master key other than the one that the customer means.
 
-use client::{Client, ClientError, DtaError, KeyVersion, Source, Wait};
+use client::{Client, ClientError, DtaError, DtaSelection, KeyVersion, SurveyWait};
 use mpin::MasterSecret;
 use wire::sealed::RecipientKey;
 
-use crate::chunks::{a_month, people};
-use crate::server::{Setup, TestDta, Trick};
-use crate::{ALICE, Customer, dta_error, two_days};
+use crate::chunks::{a_month, nine_identities};
+use crate::server::{DtaMisbehaviour, TestDta, TestDtaSetup};
+use crate::{ALICE, CustomerFixture, dta_error, two_days};
 
 /// A client that pins the first D-TA's commitment both as k1 and as `version`.
-fn also_pinning(customer: &Customer, dtas: &[&TestDta], version: &str) -> Client {
+fn also_pinning(customer: &CustomerFixture, dtas: &[&TestDta], version: &str) -> Client {
     let pin = format!("suite = \"RO\"\ncommitment = \"{}\"\n", dtas[0].commitment);
     customer.client_with(dtas, &pin, &format!("{pin}[dta.keys.{version}]\n{pin}"))
 }
 
-/// Asks for each kind of share, and expects a refusal that contains `said`.
-async fn refuses_each_share(client: &Client, key: Option<KeyVersion>, said: &str) {
+/// Asks for each kind of share, and expects a refusal that contains `message`.
+async fn refuses_each_share(client: &Client, key: Option<KeyVersion>, message: &str) {
     for error in [
-        dta_error(client.client_share(&ALICE, key, Source::All).await),
-        dta_error(client.server_share(key, Source::All).await),
+        dta_error(client.client_share(&ALICE, key, DtaSelection::All).await),
+        dta_error(client.server_share(key, DtaSelection::All).await),
         dta_error(
             client
-                .time_permits(&[ALICE], two_days(), key, Source::All)
+                .time_permits(&[ALICE], two_days(), key, DtaSelection::All)
                 .await,
         ),
     ] {
-        assert!(error.to_string().contains(said), "{error}");
+        assert!(error.to_string().contains(message), "{error}");
     }
 }
 
 #[tokio::test]
 async fn a_pin_is_of_one_version_suite_and_commitment() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     let own = alpha.commitment.to_string();
     let other = <MasterSecret>::random().unwrap().commitment().to_string();
 
@@ -43,7 +43,10 @@ async fn a_pin_is_of_one_version_suite_and_commitment() {
         (own.as_str(), other.as_str(), false),
     ] {
         let client = customer.client_with(&[&alpha], from, to);
-        let survey = client.survey(Source::All, &[], Wait::No).await.unwrap();
+        let survey = client
+            .survey(DtaSelection::All, &[], SurveyWait::No)
+            .await
+            .unwrap();
         let offer = &survey.offers[0];
         assert_eq!(offer.has_pinned_key(), is_pinned, "{to}");
         assert_eq!(survey.hindrance(offer, &[]).is_none(), is_pinned, "{to}");
@@ -52,25 +55,25 @@ async fn a_pin_is_of_one_version_suite_and_commitment() {
 
 #[tokio::test]
 async fn each_share_must_be_under_a_whole_pinned_key_that_was_asked_for() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     let client = also_pinning(&customer, &[&alpha], "k2");
 
-    alpha.play(Trick::OtherVersion);
+    alpha.misbehave(DtaMisbehaviour::OtherVersion);
     client
-        .client_share(&ALICE, None, Source::All)
+        .client_share(&ALICE, None, DtaSelection::All)
         .await
         .unwrap();
     refuses_each_share(&client, Some(KeyVersion::FIRST), "k2 is not pinned").await;
     let without_k2 = also_pinning(&customer, &[&alpha], "k3");
     refuses_each_share(&without_k2, None, "k2 is not pinned").await;
 
-    alpha.play(Trick::OtherCommitment);
+    alpha.misbehave(DtaMisbehaviour::OtherCommitment);
     refuses_each_share(&client, None, "not the pinned one").await;
 
-    alpha.play(Trick::Part);
+    alpha.misbehave(DtaMisbehaviour::Part);
     client
-        .server_share(None, Source::One("alpha"))
+        .server_share(None, DtaSelection::One("alpha"))
         .await
         .unwrap();
     refuses_each_share(&client, None, "has no [group]").await;
@@ -84,35 +87,38 @@ async fn each_share_must_be_under_a_whole_pinned_key_that_was_asked_for() {
 
 #[tokio::test]
 async fn pinned_keys_of_different_versions_are_not_combined() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
-    let beta = customer.dta(Setup::named("beta")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
+    let beta = customer.dta(TestDtaSetup::named("beta")).await;
     let client = also_pinning(&customer, &[&alpha, &beta], "k2");
-    client.server_share(None, Source::All).await.unwrap();
+    client.server_share(None, DtaSelection::All).await.unwrap();
 
-    alpha.play(Trick::OtherVersion);
-    let error = client.server_share(None, Source::All).await.unwrap_err();
+    alpha.misbehave(DtaMisbehaviour::OtherVersion);
+    let error = client
+        .server_share(None, DtaSelection::All)
+        .await
+        .unwrap_err();
     assert!(matches!(error, ClientError::NotTogether { .. }), "{error}");
 }
 
 #[tokio::test]
 async fn permits_keep_their_key_within_a_reply_and_after_a_cut() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
+    let customer = CustomerFixture::new();
+    let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
     let client = also_pinning(&customer, &[&alpha], "k2");
-    let people = people();
-    let second_chunk = async |trick| {
-        alpha.play(trick);
-        let chunks = client.permit_chunks(&people, a_month(), None, Source::All);
+    let people = nine_identities();
+    let second_chunk = async |misbehaviour| {
+        alpha.misbehave(misbehaviour);
+        let chunks = client.permit_chunks(&people, a_month(), None, DtaSelection::All);
         let mut chunks = chunks.await.unwrap();
         chunks.next().await.unwrap();
 
-        alpha.play(Trick::OtherVersion);
+        alpha.misbehave(DtaMisbehaviour::OtherVersion);
         chunks.next().await.map(drop)
     };
 
-    let error = dta_error(second_chunk(Trick::LaterVersion).await);
+    let error = dta_error(second_chunk(DtaMisbehaviour::LaterVersion).await);
     assert!(matches!(error, DtaError::NotPinned(_)), "{error}");
-    let error = second_chunk(Trick::CutOnce).await.unwrap_err();
+    let error = second_chunk(DtaMisbehaviour::CutOnce).await.unwrap_err();
     assert!(matches!(error, ClientError::Permits), "{error}");
 }

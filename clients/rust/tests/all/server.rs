@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use audit::{Hash, Origin, TreeHead, VerifierKey};
+use audit::{Hash, LogOrigin, TreeHead, VerifierKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
@@ -27,17 +27,17 @@ use wire::api::{
     AUTHORITY_PATH, AuthorityIdHex, AuthorityInfo, CommitmentHex, CustomerInfo, LOG_PATH, LogProof,
     LogProofs, NDJSON_MEDIA_TYPE, NodeKeyInfo, TIME_PERMITS_PATH,
 };
-use wire::keys::{Algorithm, SigningKey, VerifyingKey};
+use wire::keys::{SignatureAlgorithm, SigningKey, VerifyingKey};
 use wire::problem::MEDIA_TYPE;
 use wire::signature::{
-    Credential, Expected, RequestBinding, RequestParts, ResponseStatement, ResponseToSign,
-    VerifiedRequest, sign_response, verify_request,
+    RequestBinding, RequestCredential, RequestParts, ResponseKeyStatement, ResponseToSign,
+    VerificationContext, VerifiedRequest, sign_response, verify_request,
 };
 use wire::{Problem, ProblemType};
 
 /// How a hostile D-TA or an impostor misbehaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Trick {
+pub(crate) enum DtaMisbehaviour {
     None,
     /// Omits the signature from replies to signed requests.
     Unsigned,
@@ -119,7 +119,7 @@ pub(crate) enum Trick {
 
 /// How a valid request fails.
 #[derive(Clone, Debug)]
-pub(crate) enum Failure {
+pub(crate) enum InjectedFailure {
     /// The connection ends.
     HangUp,
     /// A signed problem.
@@ -141,11 +141,11 @@ pub(crate) struct TestDta {
     pub(crate) suite: Suite,
     pub(crate) node_key: VerifyingKey,
     pub(crate) commitment: CommitmentHex,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<TestDtaState>>,
 }
 
-pub(crate) struct State {
-    pub(crate) trick: Trick,
+pub(crate) struct TestDtaState {
+    pub(crate) misbehaviour: DtaMisbehaviour,
     pub(crate) authority: AuthorityIdHex,
     public_authority: String,
     customer: VerifyingKey,
@@ -155,42 +155,42 @@ pub(crate) struct State {
     response: SigningKey,
     response_created: u64,
     nonces: HashSet<String>,
-    first_reply: Option<Reply>,
+    first_reply: Option<TestDtaReply>,
     calls: usize,
     bodies: Vec<String>,
     /// How many signed requests asked for version 2 of the proof. Like an earlier release, it only has version 1.
-    preferring: usize,
-    failures: VecDeque<Failure>,
+    v2_proof_requests: usize,
+    failures: VecDeque<InjectedFailure>,
     log: TreeHead,
     /// The proofs that it serves, if it shows its log at all.
     proofs: Option<Vec<LogProof>>,
 }
 
 #[derive(Clone)]
-struct Reply {
+struct TestDtaReply {
     status: u16,
     headers: Vec<(&'static str, String)>,
     body: Vec<u8>,
 }
 
 /// What distinguishes one D-TA of a test from another.
-pub(crate) struct Setup {
+pub(crate) struct TestDtaSetup {
     pub(crate) name: &'static str,
     pub(crate) suite: Suite,
     pub(crate) master: MasterSecret,
-    pub(crate) node: Algorithm,
+    pub(crate) node: SignatureAlgorithm,
     /// The protocols it offers: `h2`, `http/1.1`.
     pub(crate) protocols: &'static [&'static [u8]],
     pub(crate) tls: &'static rustls::SupportedProtocolVersion,
 }
 
-impl Setup {
-    pub(crate) fn named(name: &'static str) -> Setup {
-        Setup {
+impl TestDtaSetup {
+    pub(crate) fn named(name: &'static str) -> TestDtaSetup {
+        TestDtaSetup {
             name,
             suite: Suite::Ro,
             master: MasterSecret::random().unwrap(),
-            node: Algorithm::Ed25519,
+            node: SignatureAlgorithm::Ed25519,
             protocols: &[b"h2", b"http/1.1"],
             tls: &rustls::version::TLS13,
         }
@@ -198,7 +198,7 @@ impl Setup {
 }
 
 impl TestDta {
-    pub(crate) async fn start(setup: Setup, customer: &VerifyingKey) -> TestDta {
+    pub(crate) async fn start(setup: TestDtaSetup, customer: &VerifyingKey) -> TestDta {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let certified = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
@@ -208,21 +208,21 @@ impl TestDta {
         let authority = AuthorityIdHex::from_bytes(id);
         let commitment = CommitmentHex::from_bytes(setup.master.commitment().to_compressed());
         let node_key = node.verifying_key().clone();
-        let state = Arc::new(Mutex::new(State {
-            trick: Trick::None,
+        let state = Arc::new(Mutex::new(TestDtaState {
+            misbehaviour: DtaMisbehaviour::None,
             authority,
             public_authority: address.to_string(),
             customer: customer.clone(),
             suite: setup.suite,
             master: setup.master,
             node,
-            response: SigningKey::generate(Algorithm::Ed25519).unwrap(),
+            response: SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap(),
             response_created: now(),
             nonces: HashSet::new(),
             first_reply: None,
             calls: 0,
             bodies: Vec::new(),
-            preferring: 0,
+            v2_proof_requests: 0,
             failures: VecDeque::new(),
             proofs: None,
             log: TreeHead {
@@ -256,8 +256,8 @@ impl TestDta {
         }
     }
 
-    pub(crate) fn play(&self, trick: Trick) {
-        self.state.lock().unwrap().trick = trick;
+    pub(crate) fn misbehave(&self, misbehaviour: DtaMisbehaviour) {
+        self.state.lock().unwrap().misbehaviour = misbehaviour;
     }
 
     /// How many signed requests were answered, including those for the response key.
@@ -265,8 +265,8 @@ impl TestDta {
         self.state.lock().unwrap().calls
     }
 
-    pub(crate) fn preferring(&self) -> usize {
-        self.state.lock().unwrap().preferring
+    pub(crate) fn v2_proof_requests(&self) -> usize {
+        self.state.lock().unwrap().v2_proof_requests
     }
 
     /// The bodies of the replies to signed requests, as sent.
@@ -303,14 +303,14 @@ impl TestDta {
     }
 
     /// Makes the next valid requests fail, one with each of `failures`.
-    pub(crate) fn fail_next(&self, failures: Vec<Failure>) {
+    pub(crate) fn fail_next(&self, failures: Vec<InjectedFailure>) {
         self.state.lock().unwrap().failures = failures.into();
     }
 
     /// Simulates another unlock, with a new response key created `seconds_later` after the first.
     pub(crate) fn unlock_anew(&self, seconds_later: i64) {
         let mut state = self.state.lock().unwrap();
-        state.response = SigningKey::generate(Algorithm::Ed25519).unwrap();
+        state.response = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
         state.response_created = state
             .response_created
             .checked_add_signed(seconds_later)
@@ -318,7 +318,7 @@ impl TestDta {
     }
 }
 
-async fn serve(listener: TcpListener, acceptor: TlsAcceptor, state: Arc<Mutex<State>>) {
+async fn serve(listener: TcpListener, acceptor: TlsAcceptor, state: Arc<Mutex<TestDtaState>>) {
     loop {
         let (tcp, _) = listener.accept().await.unwrap();
         let acceptor = acceptor.clone();
@@ -340,16 +340,16 @@ async fn serve(listener: TcpListener, acceptor: TlsAcceptor, state: Arc<Mutex<St
 
 async fn answer(
     request: Request<Incoming>,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<TestDtaState>>,
 ) -> io::Result<Response<Full<Bytes>>> {
     let (head, body) = request.into_parts();
     let body = body.collect().await.unwrap().to_bytes();
-    let trick = state.lock().unwrap().trick;
-    if trick == Trick::Silent {
+    let misbehaviour = state.lock().unwrap().misbehaviour;
+    if misbehaviour == DtaMisbehaviour::Silent {
         tokio::time::sleep(Duration::from_secs(3600)).await;
     }
     let reply = state.lock().unwrap().reply(&head, &body);
-    if trick == Trick::GrowingLog {
+    if misbehaviour == DtaMisbehaviour::GrowingLog {
         let size = state.lock().unwrap().log.size;
         tokio::time::sleep(Duration::from_millis(40_u64.saturating_sub(size))).await;
     }
@@ -363,10 +363,10 @@ async fn answer(
     Ok(response.body(Full::new(Bytes::from(reply.body))).unwrap())
 }
 
-impl State {
+impl TestDtaState {
     /// Returns `None` to hang up.
-    fn reply(&mut self, head: &http::request::Parts, body: &[u8]) -> Option<Reply> {
-        if self.trick == Trick::GrowingLog {
+    fn reply(&mut self, head: &http::request::Parts, body: &[u8]) -> Option<TestDtaReply> {
+        if self.misbehaviour == DtaMisbehaviour::GrowingLog {
             self.log.size += 1;
         }
         let headers = head.headers.iter();
@@ -378,7 +378,7 @@ impl State {
                 .map(|(name, value)| (name.as_str(), value.as_bytes()))
                 .collect(),
         };
-        if self.trick == Trick::Sealed {
+        if self.misbehaviour == DtaMisbehaviour::Sealed {
             let problem = Problem::new(ProblemType::Sealed, "0 of 3 shares");
             return Some(unsigned(problem.status(), MEDIA_TYPE, problem.to_json()));
         }
@@ -397,7 +397,7 @@ impl State {
             return Some(self.public(&parts));
         }
         self.calls += 1;
-        self.preferring += usize::from(
+        self.v2_proof_requests += usize::from(
             head.headers
                 .get("prefer")
                 .is_some_and(|one| one == "proof=2"),
@@ -405,15 +405,15 @@ impl State {
         let verified = self.verified(&parts, body);
         let result = match self.failures.pop_front() {
             None => verified.and_then(|who| self.issue(&parts, body, &who)),
-            Some(Failure::Signed(problem)) => Err(problem),
-            Some(Failure::HangUp) => return None,
-            Some(Failure::Reply(status, media_type, body)) => {
+            Some(InjectedFailure::Signed(problem)) => Err(problem),
+            Some(InjectedFailure::HangUp) => return None,
+            Some(InjectedFailure::Reply(status, media_type, body)) => {
                 return Some(self.signed(status, media_type, &body, &parts, signature));
             }
-            Some(Failure::Page(status)) => {
+            Some(InjectedFailure::Page(status)) => {
                 return Some(unsigned(status, "text/html", b"<p>Sorry.".to_vec()));
             }
-            Some(Failure::Unsigned(problem)) => {
+            Some(InjectedFailure::Unsigned(problem)) => {
                 let body = problem.to_json();
                 return Some(unsigned(problem.status(), MEDIA_TYPE, body));
             }
@@ -442,12 +442,12 @@ impl State {
 
     /// The latest checkpoint, signed by the node key.
     fn checkpoint(&self) -> String {
-        let origin = Origin::of_authority(self.authority.as_bytes());
+        let origin = LogOrigin::of_authority(self.authority.as_bytes());
         let root = BASE64.encode(self.log.root.as_bytes());
         let text = format!("{origin}\n{}\n{root}\n", self.log.size);
-        let stranger = SigningKey::generate(Algorithm::Ed25519).unwrap();
-        let node = match self.trick {
-            Trick::OtherCheckpoint => &stranger,
+        let stranger = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
+        let node = match self.misbehaviour {
+            DtaMisbehaviour::OtherCheckpoint => &stranger,
             _ => &self.node,
         };
         let signature = node.sign(text.as_bytes()).unwrap().to_vec();
@@ -469,21 +469,21 @@ impl State {
     }
 
     /// The reply to an unsigned request: the D-TA's public information.
-    fn public(&self, parts: &RequestParts<'_>) -> Reply {
+    fn public(&self, parts: &RequestParts<'_>) -> TestDtaReply {
         assert_eq!((parts.method, parts.path), ("GET", AUTHORITY_PATH));
         let body = self.info(None).to_json();
         self.signed(200, "application/json", &body, parts, None)
     }
 
     pub(crate) fn info(&self, customer: Option<CustomerInfo>) -> AuthorityInfo {
-        let statement = ResponseStatement::new(
+        let statement = ResponseKeyStatement::new(
             self.authority,
             "node-1",
             self.response.verifying_key(),
             self.response_created,
         );
-        let stranger = SigningKey::generate(Algorithm::Ed25519).unwrap();
-        let node = if self.trick == Trick::OtherNodeKey {
+        let stranger = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
+        let node = if self.misbehaviour == DtaMisbehaviour::OtherNodeKey {
             &stranger
         } else {
             &self.node
@@ -493,7 +493,7 @@ impl State {
             name: "test".into(),
             authority: self.authority,
             node_key: NodeKeyInfo::new("node-1", self.node.verifying_key()),
-            response_key: (self.trick != Trick::NoResponseKey)
+            response_key: (self.misbehaviour != DtaMisbehaviour::NoResponseKey)
                 .then(|| statement.certify(&signature)),
             time: now(),
             customer,
@@ -505,7 +505,7 @@ impl State {
         parts: &RequestParts<'_>,
         body: &[u8],
     ) -> Result<VerifiedRequest, Problem> {
-        let expected = Expected {
+        let expected = VerificationContext {
             public_authority: &self.public_authority,
             authority_id_hex: &self.authority.to_string(),
             now_unix: now(),
@@ -520,7 +520,7 @@ impl State {
                 "the nonce was used before",
             ));
         }
-        if self.trick == Trick::Refuse {
+        if self.misbehaviour == DtaMisbehaviour::Refuse {
             return Err(Problem::new(ProblemType::Suspended, "acme is suspended"));
         }
         Ok(verified)
@@ -533,12 +533,13 @@ impl State {
         body: &[u8],
         request: &RequestParts<'_>,
         signature: Option<&str>,
-    ) -> Reply {
-        let body = if self.trick == Trick::OtherForm && request.path != AUTHORITY_PATH {
-            b"{}"
-        } else {
-            body
-        };
+    ) -> TestDtaReply {
+        let body =
+            if self.misbehaviour == DtaMisbehaviour::OtherForm && request.path != AUTHORITY_PATH {
+                b"{}"
+            } else {
+                body
+            };
         let response = ResponseToSign {
             status,
             content_type,
@@ -549,12 +550,12 @@ impl State {
         let binding = RequestBinding {
             method: request.method,
             path: request.path,
-            credential: Credential::of_signature(signature),
+            credential: RequestCredential::from_signature(signature),
         };
-        let uncertified = SigningKey::generate(Algorithm::Ed25519).unwrap();
-        let other = self.trick == Trick::OtherResponseKey;
+        let uncertified = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
+        let other = self.misbehaviour == DtaMisbehaviour::OtherResponseKey;
         let key = if other { &uncertified } else { &self.response };
-        Reply {
+        TestDtaReply {
             status,
             headers: sign_response(&response, &binding, key).unwrap(),
             body: body.to_vec(),
@@ -562,20 +563,20 @@ impl State {
     }
 
     /// Tampers with a reply after it is signed.
-    fn spoil(&self, reply: Reply, first: Reply) -> Reply {
-        match self.trick {
-            Trick::Unsigned => unsigned(reply.status, "application/json", reply.body),
-            Trick::Replay => first,
-            Trick::Endless => Reply {
+    fn spoil(&self, reply: TestDtaReply, first: TestDtaReply) -> TestDtaReply {
+        match self.misbehaviour {
+            DtaMisbehaviour::Unsigned => unsigned(reply.status, "application/json", reply.body),
+            DtaMisbehaviour::Replay => first,
+            DtaMisbehaviour::Endless => TestDtaReply {
                 body: vec![b' '; 2 * 1024 * 1024],
                 ..reply
             },
-            Trick::AlteredBody => {
+            DtaMisbehaviour::AlteredBody => {
                 let mut body = reply.body;
                 body.push(b' ');
-                Reply { body, ..reply }
+                TestDtaReply { body, ..reply }
             }
-            Trick::AlteredStatus => Reply {
+            DtaMisbehaviour::AlteredStatus => TestDtaReply {
                 status: 201,
                 ..reply
             },
@@ -598,8 +599,8 @@ fn der(raw: &[u8]) -> Vec<u8> {
     [&[0x30, u8::try_from(both.len()).unwrap()], &both[..]].concat()
 }
 
-fn unsigned(status: u16, content_type: &str, body: Vec<u8>) -> Reply {
-    Reply {
+fn unsigned(status: u16, content_type: &str, body: Vec<u8>) -> TestDtaReply {
+    TestDtaReply {
         status,
         headers: vec![("content-type", content_type.to_owned())],
         body,

@@ -4,23 +4,26 @@
 use std::convert::Infallible;
 use std::fs;
 
-use audit::{Event, Hex, Options, Origin, Period, Request, ShardPolicy, VerifierKey};
+use audit::{
+    AuditEvent, Hex, IssuanceRequestFields, LogOptions, LogOrigin, RotationPeriod, ShardPolicy,
+    VerifierKey,
+};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 
 /// The size in bytes of a journal record that holds [`event`].
-pub const RECORD: usize = 460;
+pub const RECORD_LEN: usize = 460;
 
 /// A key that signs as an HSM does.
-pub struct Node {
+pub struct BenchNodeKey {
     pair: Ed25519KeyPair,
     pub key: VerifierKey,
 }
 
-impl Node {
+impl BenchNodeKey {
     pub fn new() -> Self {
         let pair = Ed25519KeyPair::from_seed_unchecked(&[7; 32]).unwrap();
         let public_key = pair.public_key().as_ref().try_into().unwrap();
-        let key = VerifierKey::ed25519(Origin::of_authority(&[7; 32]), public_key);
+        let key = VerifierKey::ed25519(LogOrigin::of_authority(&[7; 32]), public_key);
         Self { pair, key }
     }
 
@@ -29,9 +32,9 @@ impl Node {
     }
 }
 
-pub fn event() -> Event {
-    Event::ClientShare {
-        request: Request {
+pub fn event() -> AuditEvent {
+    AuditEvent::ClientShare {
+        request: IssuanceRequestFields {
             customer: "acme".to_owned(),
             key: "k1".to_owned(),
             keyid: "BhJw2PE3zR6qJZvIb0oMcA".to_owned(),
@@ -44,13 +47,13 @@ pub fn event() -> Event {
 }
 
 /// Options for a log that never closes a shard.
-pub fn options() -> Options {
-    Options {
+pub fn options() -> LogOptions {
+    LogOptions {
         shards: ShardPolicy {
-            period: Period::Never,
+            period: RotationPeriod::Never,
             bytes: u64::MAX,
         },
-        ..Options::default()
+        ..LogOptions::default()
     }
 }
 

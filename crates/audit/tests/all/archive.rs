@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use audit::{Log, Options, Timestamp};
+use audit::{AuditLog, LogOptions, Timestamp};
 use auditor::{
-    ArchiveError, Archived, InclusionProof, ProveError, VerifyError, VerifyOptions, archive,
-    restore_tiles, verify,
+    ArchiveError, ArchivedShard, BuildProofError, InclusionProof, LogVerifyError, LogVerifyOptions,
+    archive, restore_tiles, verify,
 };
 use test_support::copy_directory;
 
@@ -18,30 +18,34 @@ fn later() -> Option<Timestamp> {
 }
 
 /// A log whose closed shards have 700 and 300 entries, and an empty directory for the archive.
-fn world() -> (Place, PathBuf) {
-    let place = Place::new();
-    let log = place.create();
+fn world() -> (LogFixture, PathBuf) {
+    let fixture = LogFixture::new();
+    let log = fixture.create();
     for size in [700, 1_000] {
         append_up_to(&log, size);
-        place.rotate(&log);
+        fixture.rotate(&log);
     }
     append_up_to(&log, 1_010);
-    place.checkpoint(&log);
+    fixture.checkpoint(&log);
     assert!(log.wait_for_tiles(std::time::Duration::from_secs(60)));
     drop(log);
-    let to = place.root.path().join("archive");
+    let to = fixture.root.path().join("archive");
     fs::create_dir(&to).unwrap();
-    (place, to)
+    (fixture, to)
 }
 
-fn run(place: &Place, to: &Path, before: Option<Timestamp>) -> Result<Vec<Archived>, ArchiveError> {
-    archive(&place.dir(), &place.node.key, to, before, None)
+fn run(
+    fixture: &LogFixture,
+    to: &Path,
+    before: Option<Timestamp>,
+) -> Result<Vec<ArchivedShard>, ArchiveError> {
+    archive(&fixture.dir(), &fixture.node.key, to, before, None)
 }
 
 #[test]
 fn a_closed_shard_is_copied_and_verifies_without_the_log() {
-    let (place, to) = world();
-    let archived = run(&place, &to, None).unwrap();
+    let (fixture, to) = world();
+    let archived = run(&fixture, &to, None).unwrap();
     let ranges: Vec<_> = archived
         .iter()
         .map(|shard| (shard.first, shard.end))
@@ -52,13 +56,14 @@ fn a_closed_shard_is_copied_and_verifies_without_the_log() {
             .iter()
             .all(|shard| !shard.was_there && !shard.removed)
     );
-    let again = run(&place, &to, None).unwrap();
+    let again = run(&fixture, &to, None).unwrap();
     assert!(
         again.iter().all(|shard| shard.was_there),
         "it can be repeated"
     );
-    fs::remove_dir_all(place.dir()).unwrap();
-    let check = |shard: &Archived| verify(&shard.path, &place.node.key, VerifyOptions::default());
+    fs::remove_dir_all(fixture.dir()).unwrap();
+    let check =
+        |shard: &ArchivedShard| verify(&shard.path, &fixture.node.key, LogVerifyOptions::default());
     let second = check(&archived[1]).unwrap();
     assert_eq!(
         (second.begin, second.size, second.signed),
@@ -70,26 +75,26 @@ fn a_closed_shard_is_copied_and_verifies_without_the_log() {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     fs::write(&journal, bytes).unwrap();
-    let said = check(&archived[0]).unwrap_err().to_string();
-    assert!(said.starts_with("entry "), "{said}");
+    let message = check(&archived[0]).unwrap_err().to_string();
+    assert!(message.starts_with("entry "), "{message}");
 }
 
 #[test]
 fn a_log_whose_shards_were_archived_is_copied_with_all_that_proves_them() {
-    let (place, to) = world();
-    run(&place, &to, later()).unwrap();
-    let copy = place.root.path().join("copy");
-    auditor::copy_log(&place.dir(), &copy).unwrap();
-    let check = |log: &Path| verify(log, &place.node.key, VerifyOptions::default()).unwrap();
-    assert_eq!(check(&copy), check(&place.dir()));
+    let (fixture, to) = world();
+    run(&fixture, &to, later()).unwrap();
+    let copy = fixture.root.path().join("copy");
+    auditor::copy_log(&fixture.dir(), &copy).unwrap();
+    let check = |log: &Path| verify(log, &fixture.node.key, LogVerifyOptions::default()).unwrap();
+    assert_eq!(check(&copy), check(&fixture.dir()));
     // The removed shards were closed a moment ago, so startup would normally require them.
-    let options = Options {
+    let options = LogOptions {
         look_back: std::time::Duration::ZERO,
-        ..place.options.clone()
+        ..fixture.options.clone()
     };
-    let (log, _) = Log::open(&copy, &place.node.key, options).unwrap();
+    let (log, _) = AuditLog::open(&copy, &fixture.node.key, options).unwrap();
     append_up_to(&log, 1_300);
-    place.checkpoint(&log);
+    fixture.checkpoint(&log);
     assert!(log.wait_for_tiles(std::time::Duration::from_secs(60)));
     drop(log);
     assert_eq!(check(&copy).size, 1_300);
@@ -97,40 +102,40 @@ fn a_log_whose_shards_were_archived_is_copied_with_all_that_proves_them() {
 
 #[test]
 fn the_shard_itself_is_no_copy_of_it() {
-    let (place, to) = world();
+    let (fixture, to) = world();
     let itself = |to: &Path| {
-        let error = run(&place, to, later()).unwrap_err();
+        let error = run(&fixture, to, later()).unwrap_err();
         assert!(matches!(error, ArchiveError::Itself { .. }), "{error}");
-        assert!(place.path("shards/000000000000/journal").exists());
+        assert!(fixture.path("shards/000000000000/journal").exists());
     };
-    itself(&place.path("shards"));
+    itself(&fixture.path("shards"));
     let link = to.join("000000000000");
-    std::os::unix::fs::symlink(place.path("shards/000000000000"), &link).unwrap();
+    std::os::unix::fs::symlink(fixture.path("shards/000000000000"), &link).unwrap();
     itself(&to);
 }
 
 #[test]
 fn a_shard_that_a_removed_hsm_closed_is_archived_once_the_log_vouches_for_it() {
-    let place = closed_by_a_removed_hsm();
-    let to = place.root.path().join("archive");
+    let fixture = closed_by_a_removed_hsm();
+    let to = fixture.root.path().join("archive");
     fs::create_dir(&to).unwrap();
-    let archived = run(&place, &to, None).unwrap();
+    let archived = run(&fixture, &to, None).unwrap();
     assert_eq!((archived[0].first, archived[0].end), (0, 10));
     assert!(archived[0].path.join("journal").exists());
 
-    rewrite(&place.path("shards/000000000000/journal"), 3);
+    rewrite(&fixture.path("shards/000000000000/journal"), 3);
     fs::remove_dir_all(&archived[0].path).unwrap();
-    let error = run(&place, &to, None).unwrap_err();
+    let error = run(&fixture, &to, None).unwrap_err();
     assert!(matches!(error, ArchiveError::Verify(_)), "{error}");
 }
 
 #[test]
 fn what_is_in_the_archive_is_never_overwritten() {
-    let (place, to) = world();
+    let (fixture, to) = world();
     let path = to.join("000000000000");
     fs::create_dir(&path).unwrap();
     fs::write(path.join("journal"), "somebody else's").unwrap();
-    let error = run(&place, &to, later()).unwrap_err();
+    let error = run(&fixture, &to, later()).unwrap_err();
     assert!(matches!(error, ArchiveError::Occupied { .. }), "{error}");
     assert!(
         error
@@ -139,67 +144,67 @@ fn what_is_in_the_archive_is_never_overwritten() {
     );
     assert_eq!(fs::read(path.join("journal")).unwrap(), b"somebody else's");
     assert!(
-        place.path("shards/000000000000").exists(),
+        fixture.path("shards/000000000000").exists(),
         "and nothing is removed"
     );
 }
 
 #[test]
 fn a_shard_leaves_the_log_once_it_is_old_enough_and_its_entries_stay_provable() {
-    let (place, to) = world();
+    let (fixture, to) = world();
     let young = Some(Timestamp::from_unix_millis(0));
-    let archived = run(&place, &to, young).unwrap();
+    let archived = run(&fixture, &to, young).unwrap();
     assert!(archived.iter().all(|shard| !shard.removed));
 
-    let archived = run(&place, &to, later()).unwrap();
+    let archived = run(&fixture, &to, later()).unwrap();
     assert!(
         archived
             .iter()
             .all(|shard| shard.was_there && shard.removed)
     );
-    assert_eq!(fs::read_dir(place.path("shards")).unwrap().count(), 0);
-    assert!(!place.path("tile/entries/000").exists());
-    assert!(place.path("tile/0/000").exists(), "the hashes stay");
-    assert_eq!(run(&place, &to, later()).unwrap(), [], "it is done once");
+    assert_eq!(fs::read_dir(fixture.path("shards")).unwrap().count(), 0);
+    assert!(!fixture.path("tile/entries/000").exists());
+    assert!(fixture.path("tile/0/000").exists(), "the hashes stay");
+    assert_eq!(run(&fixture, &to, later()).unwrap(), [], "it is done once");
 
     let check = |shards: Vec<PathBuf>| {
-        let options = VerifyOptions {
+        let options = LogVerifyOptions {
             shards,
-            ..VerifyOptions::default()
+            ..LogVerifyOptions::default()
         };
-        verify(&place.dir(), &place.node.key, options).unwrap()
+        verify(&fixture.dir(), &fixture.node.key, options).unwrap()
     };
     assert_eq!(check(Vec::new()).begin, 1_000);
     let all = check(archived.iter().map(|shard| shard.path.clone()).collect());
     assert_eq!((all.begin, all.shards), (0, 3));
 
-    let note = fs::read_to_string(place.path("checkpoint")).unwrap();
-    let last = audit::Checkpoint::open(&note, &place.node.key).unwrap();
-    let make = |index, shard: &Archived| {
-        InclusionProof::make_from_shard(&place.dir(), &last, index, &shard.path)
+    let note = fs::read_to_string(fixture.path("checkpoint")).unwrap();
+    let last = audit::Checkpoint::open(&note, &fixture.node.key).unwrap();
+    let make = |index, shard: &ArchivedShard| {
+        InclusionProof::build_from_shard(&fixture.dir(), &last, index, &shard.path)
     };
     for index in [0, 255, 256, 699] {
         let proof = make(index, &archived[0]).unwrap();
-        assert_eq!(proof.check(&place.node.key).unwrap(), last);
+        assert_eq!(proof.check(&fixture.node.key).unwrap(), last);
     }
     assert!(matches!(
         make(700, &archived[0]),
-        Err(ProveError::OtherShard { .. })
+        Err(BuildProofError::OtherShard { .. })
     ));
     assert!(matches!(
         make(699, &archived[1]),
-        Err(ProveError::OtherShard { .. })
+        Err(BuildProofError::OtherShard { .. })
     ));
     make(700, &archived[1]).unwrap();
-    let changed = place.root.path().join("changed");
+    let changed = fixture.root.path().join("changed");
     copy_directory(&archived[0].path, &changed);
     rewrite(&changed.join("journal"), 5);
-    let error = InclusionProof::make_from_shard(&place.dir(), &last, 5, &changed).unwrap_err();
+    let error = InclusionProof::build_from_shard(&fixture.dir(), &last, 5, &changed).unwrap_err();
     assert!(
-        matches!(error, ProveError::OtherEntry { index: 5 }),
+        matches!(error, BuildProofError::OtherEntry { index: 5 }),
         "{error}"
     );
-    let error = InclusionProof::make(&place.dir(), &last, 0).unwrap_err();
+    let error = InclusionProof::build(&fixture.dir(), &last, 0).unwrap_err();
     assert!(
         error
             .remedy()
@@ -211,13 +216,19 @@ fn a_shard_leaves_the_log_once_it_is_old_enough_and_its_entries_stay_provable() 
 
 #[test]
 fn the_tiles_of_an_archived_log_are_to_be_kept_and_can_be_made_again_from_the_archive() {
-    let (mut place, to) = world();
-    place.options.look_back = std::time::Duration::ZERO;
-    let archived = run(&place, &to, later()).unwrap();
+    let (mut fixture, to) = world();
+    fixture.options.look_back = std::time::Duration::ZERO;
+    let archived = run(&fixture, &to, later()).unwrap();
     let shards: Vec<PathBuf> = archived.iter().map(|shard| shard.path.clone()).collect();
-    let before = place.copy();
-    let check = || verify(&place.dir(), &place.node.key, VerifyOptions::default());
-    let tile = place.path("tile/0/001");
+    let before = fixture.copy();
+    let check = || {
+        verify(
+            &fixture.dir(),
+            &fixture.node.key,
+            LogVerifyOptions::default(),
+        )
+    };
+    let tile = fixture.path("tile/0/001");
     let good = fs::read(&tile).unwrap();
     for damage in [None, Some(vec![0; good.len()])] {
         match damage {
@@ -225,7 +236,7 @@ fn the_tiles_of_an_archived_log_are_to_be_kept_and_can_be_made_again_from_the_ar
             Some(damage) => fs::write(&tile, damage).unwrap(),
         }
         let error = check().unwrap_err();
-        assert!(matches!(error, VerifyError::ArchivedTile(_)), "{error}");
+        assert!(matches!(error, LogVerifyError::ArchivedTile(_)), "{error}");
         assert!(error.is_verdict());
         let remedy = error.remedy().unwrap();
         assert!(
@@ -235,34 +246,35 @@ fn the_tiles_of_an_archived_log_are_to_be_kept_and_can_be_made_again_from_the_ar
         assert!(remedy.contains("restore that file from a copy"), "{remedy}");
     }
 
-    let restore = |shards: &[PathBuf]| restore_tiles(&place.dir(), &place.node.key, shards, None);
-    fs::remove_dir_all(place.path("tile")).unwrap();
+    let restore =
+        |shards: &[PathBuf]| restore_tiles(&fixture.dir(), &fixture.node.key, shards, None);
+    fs::remove_dir_all(fixture.path("tile")).unwrap();
     let error = restore(&shards[1..]).unwrap_err().to_string();
     assert_eq!(
         error,
         "the log begins with entry 700; the earlier shards are needed too"
     );
-    let (log, _) = place.open().unwrap();
+    let (log, _) = fixture.open().unwrap();
     let error = restore(&shards).unwrap_err();
     assert!(error.to_string().ends_with("is in use by another process"));
     drop(log);
-    assert!(!place.path("tile").exists(), "nothing was written");
+    assert!(!fixture.path("tile").exists(), "nothing was written");
     assert_eq!(restore(&shards).unwrap(), 1_010);
     assert_eq!(check().unwrap().begin, 1_000);
-    let tiles = files(&place.path("tile"));
+    let tiles = files(&fixture.path("tile"));
     assert_eq!(tiles, files(&before.path("tile")), "no more and no fewer");
     for tile in &tiles {
-        let read = |place: &Place| fs::read(place.path("tile").join(tile)).unwrap();
-        assert!(read(&place) == read(&before), "{}", tile.display());
+        let read = |fixture: &LogFixture| fs::read(fixture.path("tile").join(tile)).unwrap();
+        assert!(read(&fixture) == read(&before), "{}", tile.display());
     }
-    let (log, _) = place.open().unwrap();
+    let (log, _) = fixture.open().unwrap();
     append_up_to(&log, 1_100);
-    place.checkpoint(&log);
+    fixture.checkpoint(&log);
     drop(log);
     check().unwrap();
 
     fs::write(&tile, "wrong").unwrap();
-    rewrite(&place.path("journal"), 5);
+    rewrite(&fixture.path("journal"), 5);
     let error = restore(&shards).unwrap_err();
     assert!(
         error.to_string().starts_with("entries 0 to 1099 are"),
@@ -290,25 +302,29 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn a_log_that_does_not_verify_or_has_no_tiles_loses_no_shard() {
-    let (place, to) = world();
-    let tile = place.path("tile/0/001");
+    let (fixture, to) = world();
+    let tile = fixture.path("tile/0/001");
     let good = fs::read(&tile).unwrap();
     fs::write(&tile, vec![0; good.len()]).unwrap();
-    let error = run(&place, &to, later()).unwrap_err();
-    assert!(chain(&error).contains("tile/0/001"), "{}", chain(&error));
-    fs::remove_dir_all(place.path("tile")).unwrap();
-    let error = run(&place, &to, later()).unwrap_err();
+    let error = run(&fixture, &to, later()).unwrap_err();
+    assert!(
+        error_chain(&error).contains("tile/0/001"),
+        "{}",
+        error_chain(&error)
+    );
+    fs::remove_dir_all(fixture.path("tile")).unwrap();
+    let error = run(&fixture, &to, later()).unwrap_err();
     assert!(matches!(error, ArchiveError::NoTiles { .. }), "{error}");
-    assert_eq!(fs::read_dir(place.path("shards")).unwrap().count(), 2);
+    assert_eq!(fs::read_dir(fixture.path("shards")).unwrap().count(), 2);
 }
 
 #[test]
 fn a_copy_that_was_interrupted_is_begun_again() {
-    let (place, to) = world();
+    let (fixture, to) = world();
     let draft = to.join("000000000000.new");
     fs::create_dir(&draft).unwrap();
     fs::write(draft.join("journal"), "half").unwrap();
-    assert_eq!(run(&place, &to, None).unwrap().len(), 2);
+    assert_eq!(run(&fixture, &to, None).unwrap().len(), 2);
     assert!(!draft.exists());
 }
 
@@ -319,38 +335,38 @@ fn a_shard_stays_if_a_file_of_its_copy_is_cut_changed_or_missing() {
         |file| fs::write(file, fs::read(file).unwrap().to_ascii_uppercase()).unwrap(),
         |file| fs::remove_file(file).unwrap(),
     ];
-    let place = Place::short();
+    let fixture = LogFixture::short();
     for name in ["journal", "checkpoint"] {
         for damage in damages {
             let to = tempfile::tempdir().unwrap();
-            let archived = run(&place, to.path(), None).unwrap();
+            let archived = run(&fixture, to.path(), None).unwrap();
             damage(&archived[0].path.join(name));
 
-            let error = run(&place, to.path(), later()).unwrap_err();
+            let error = run(&fixture, to.path(), later()).unwrap_err();
             assert!(
                 matches!(error, ArchiveError::Occupied { .. }),
                 "{name}: {error}"
             );
-            assert!(place.path(CLOSED).exists());
+            assert!(fixture.path(FIRST_CLOSED_SHARD).exists());
         }
     }
 }
 
 #[test]
 fn a_shard_stays_if_only_some_tiles_are_missing() {
-    let place = Place::short();
-    fs::remove_dir_all(place.path("tile/0")).unwrap();
-    let error = run(&place, place.root.path(), later()).unwrap_err();
+    let fixture = LogFixture::short();
+    fs::remove_dir_all(fixture.path("tile/0")).unwrap();
+    let error = run(&fixture, fixture.root.path(), later()).unwrap_err();
     assert!(matches!(error, ArchiveError::NoTiles { .. }), "{error}");
 }
 
 #[test]
 fn a_rewritten_shard_is_not_reported_as_archived() {
-    let place = Place::short();
-    rewrite(&place.path(CLOSED).join("journal"), 3);
-    let error = run(&place, place.root.path(), None).unwrap_err();
+    let fixture = LogFixture::short();
+    rewrite(&fixture.path(FIRST_CLOSED_SHARD).join("journal"), 3);
+    let error = run(&fixture, fixture.root.path(), None).unwrap_err();
     assert!(
-        matches!(error, ArchiveError::Verify(VerifyError::Differs { .. })),
+        matches!(error, ArchiveError::Verify(LogVerifyError::Differs { .. })),
         "{error}"
     );
 }

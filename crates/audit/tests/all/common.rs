@@ -8,8 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use audit::{
-    Checkpoint, Clock, CustomerChange, Event, Hex, Log, OpenError, Options, Origin, Reading,
-    Recovered, Request, Roots, RotateError, Timestamp, TreeHead, VerifierKey,
+    AuditEvent, AuditLog, Checkpoint, Clock, ClockReading, CustomerChange, Hex,
+    IssuanceRequestFields, LogOptions, LogOrigin, OpenLogError, OpenLogReport, RegistryRoots,
+    ShardRotationError, Timestamp, TreeHead, VerifierKey,
 };
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -17,13 +18,13 @@ use tempfile::TempDir;
 use test_support::copy_directory;
 
 /// 2026-11-20T18:48:00.123Z.
-pub const NOON: u64 = 1_795_200_480_123;
+pub const START_MILLIS: u64 = 1_795_200_480_123;
 
 /// The folder of a log's first closed shard.
-pub const CLOSED: &str = "shards/000000000000";
+pub const FIRST_CLOSED_SHARD: &str = "shards/000000000000";
 
 /// Returns `long` if `DTA_TEST_LONG` is set, otherwise `short`.
-pub fn count(short: usize, long: usize) -> usize {
+pub fn short_or_long(short: usize, long: usize) -> usize {
     if std::env::var_os("DTA_TEST_LONG").is_some() {
         long
     } else {
@@ -32,21 +33,21 @@ pub fn count(short: usize, long: usize) -> usize {
 }
 
 /// A node key in software.
-pub struct Node {
+pub struct SoftwareNodeKey {
     pair: Ed25519KeyPair,
     pub key: VerifierKey,
 }
 
-impl Node {
+impl SoftwareNodeKey {
     pub fn new(authority: u8) -> Self {
-        Self::of_log(authority, authority)
+        Self::with_seed(authority, authority)
     }
 
     /// One of several HSMs of an authority.
-    pub fn of_log(authority: u8, seed: u8) -> Self {
+    pub fn with_seed(authority: u8, seed: u8) -> Self {
         let pair = Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap();
         let public_key = pair.public_key().as_ref().try_into().unwrap();
-        let key = VerifierKey::ed25519(Origin::of_authority(&[authority; 32]), public_key);
+        let key = VerifierKey::ed25519(LogOrigin::of_authority(&[authority; 32]), public_key);
         Self { pair, key }
     }
 
@@ -55,7 +56,7 @@ impl Node {
     }
 
     /// A signed note with any text, such as an authority would never sign.
-    pub fn note(&self, text: &str) -> String {
+    pub fn sign_note(&self, text: &str) -> String {
         let signature = self.pair.sign(text.as_bytes());
         let line = BASE64_STANDARD.encode([&self.key.key_id()[..], signature.as_ref()].concat());
         format!("{text}\n\u{2014} {} {line}\n", self.key.origin())
@@ -64,7 +65,7 @@ impl Node {
     /// A signed checkpoint for any tree.
     pub fn checkpoint(&self, head: TreeHead) -> Checkpoint {
         let text = audit::checkpoint::body(self.key.origin(), &head);
-        Checkpoint::open(&self.note(&text), &self.key).unwrap()
+        Checkpoint::open(&self.sign_note(&text), &self.key).unwrap()
     }
 
     /// A signed checkpoint for `size` entries that no log has.
@@ -75,38 +76,38 @@ impl Node {
 }
 
 /// A checkpoint that somebody kept in a file.
-pub fn kept(path: &Path, key: &VerifierKey) -> (PathBuf, Checkpoint) {
+pub fn stored_checkpoint(path: &Path, key: &VerifierKey) -> (PathBuf, Checkpoint) {
     (path.to_owned(), Checkpoint::read(path, key).unwrap())
 }
 
 /// A log's location on disk, and the options for opening it.
-pub struct Place {
+pub struct LogFixture {
     pub root: TempDir,
-    pub node: Node,
-    pub options: Options,
+    pub node: SoftwareNodeKey,
+    pub options: LogOptions,
 }
 
-impl Place {
+impl LogFixture {
     pub fn new() -> Self {
         let root = tempfile::tempdir().unwrap();
         fs::create_dir(root.path().join("anchor")).unwrap();
         // Allow for a disk that other tests keep busy. Tests that need a short timeout set their own.
-        let options = Options {
+        let options = LogOptions {
             reserve_bytes: 4096,
             max_wait: Duration::from_secs(60),
-            ..Options::default()
+            ..LogOptions::default()
         };
         Self {
             root,
-            node: Node::new(7),
+            node: SoftwareNodeKey::new(7),
             options,
         }
     }
 
     pub fn with_anchor() -> Self {
-        let mut place = Self::new();
-        place.options.anchor_dir = Some(place.root.path().join("anchor"));
-        place
+        let mut fixture = Self::new();
+        fixture.options.anchor_dir = Some(fixture.root.path().join("anchor"));
+        fixture
     }
 
     pub fn dir(&self) -> PathBuf {
@@ -118,72 +119,72 @@ impl Place {
     }
 
     /// The copy of the checkpoint in the anchor directory.
-    pub fn anchored(&self) -> PathBuf {
+    pub fn anchor_file(&self) -> PathBuf {
         let mut files = fs::read_dir(self.root.path().join("anchor")).unwrap();
         files.next().unwrap().unwrap().path()
     }
 
-    pub fn create(&self) -> Log {
+    pub fn create(&self) -> AuditLog {
         let sign = |text: &[u8]| self.node.sign(text);
-        Log::create(&self.dir(), &self.node.key, self.options.clone(), sign).unwrap()
+        AuditLog::create(&self.dir(), &self.node.key, self.options.clone(), sign).unwrap()
     }
 
-    pub fn open(&self) -> Result<(Log, Recovered), OpenError> {
-        Log::open(&self.dir(), &self.node.key, self.options.clone())
+    pub fn open(&self) -> Result<(AuditLog, OpenLogReport), OpenLogError> {
+        AuditLog::open(&self.dir(), &self.node.key, self.options.clone())
     }
 
-    pub fn checkpoint(&self, log: &Log) {
+    pub fn checkpoint(&self, log: &AuditLog) {
         log.checkpoint(|text| self.node.sign(text)).unwrap();
         // The log itself waits only briefly for them, which is not enough on a busy disk.
         assert!(log.wait_for_tiles(std::time::Duration::from_secs(60)));
     }
 
     /// Closes the shard and starts the next. Retries if a busy disk makes that too slow, as the authority does.
-    pub fn rotate(&self, log: &Log) -> Checkpoint {
+    pub fn rotate(&self, log: &AuditLog) -> Checkpoint {
         loop {
             match log.rotate(|text| self.node.sign(text)) {
-                Err(RotateError::TooSlow) => {}
+                Err(ShardRotationError::TooSlow) => {}
                 outcome => return outcome.unwrap(),
             }
         }
     }
 
     /// A log of 300 entries in a closed shard and 100 in the next, with a checkpoint over all.
-    pub fn of_two_shards() -> Self {
-        let place = Self::new();
-        let log = place.create();
+    pub fn with_two_shards() -> Self {
+        let fixture = Self::new();
+        let log = fixture.create();
         append_up_to(&log, 300);
-        place.rotate(&log);
+        fixture.rotate(&log);
         append_up_to(&log, 400);
-        place.checkpoint(&log);
+        fixture.checkpoint(&log);
         drop(log);
-        place
+        fixture
     }
 
-    /// A log of 15 signed entries, of which the first 10 are in the shard [`CLOSED`].
+    /// A log of 15 signed entries, of which the first 10 are in the shard [`FIRST_CLOSED_SHARD`].
     pub fn short() -> Self {
-        Self::short_at(NOON)
+        Self::short_at(START_MILLIS)
     }
 
-    /// A log with the name, key and sizes of [`Place::short`], but other entries.
+    /// A log with the name, key and sizes of [`LogFixture::short`], but other entries.
     pub fn short_fork() -> Self {
-        Self::short_at(NOON + 1)
+        Self::short_at(START_MILLIS + 1)
     }
 
     fn short_at(wall: u64) -> Self {
-        let mut place = Self::new();
-        place.options.clock = HandClock::at(wall);
-        let log = place.create();
+        let mut fixture = Self::new();
+        fixture.options.clock = ManualClock::at(wall);
+        let log = fixture.create();
         append_up_to(&log, 10);
-        place.rotate(&log);
+        fixture.rotate(&log);
         append_up_to(&log, 15);
-        place.checkpoint(&log);
+        fixture.checkpoint(&log);
         drop(log);
-        place
+        fixture
     }
 
     /// Opens the log and waits for its tiles, so that nothing repairs a tile that the test changes.
-    pub fn open_settled(&self) -> Log {
+    pub fn open_settled(&self) -> AuditLog {
         let (log, _) = self.open().unwrap();
         assert!(log.wait_for_tiles(Duration::from_secs(60)));
         log
@@ -201,37 +202,37 @@ impl Place {
 
     /// A log of some entries, each in its own batch, with a checkpoint over all but the last `tail`.
     pub fn filled(entries: u64, tail: u64) -> Self {
-        let place = Self::new();
-        let log = place.create();
+        let fixture = Self::new();
+        let log = fixture.create();
         for number in 0..entries {
             if number == entries - tail {
-                place.checkpoint(&log);
+                fixture.checkpoint(&log);
             }
             log.append_blocking(client_share(number)).unwrap();
         }
         if tail == 0 {
-            place.checkpoint(&log);
+            fixture.checkpoint(&log);
         }
         drop(log);
-        place
+        fixture
     }
 }
 
 /// An issuing event whose nonce contains `number`.
-pub fn client_share(number: u64) -> Event {
-    Event::ClientShare {
+pub fn client_share(number: u64) -> AuditEvent {
+    AuditEvent::ClientShare {
         request: request(number),
         identity: Hex([0x1d; 32]),
     }
 }
 
-pub fn request(number: u64) -> Request {
-    Request {
+pub fn request(number: u64) -> IssuanceRequestFields {
+    IssuanceRequestFields {
         customer: "acme".to_owned(),
         key: "k1".to_owned(),
         keyid: "BhJw2PE3zR6qJZvIb0oMcA".to_owned(),
         nonce: format!("nonce-{number:010}"),
-        expires: NOON / 1000 + 60,
+        expires: START_MILLIS / 1000 + 60,
         ticket: None,
     }
 }
@@ -240,13 +241,13 @@ pub fn customer_change(customer: &str, generation: u64) -> CustomerChange {
     CustomerChange {
         customer: customer.to_owned(),
         generation,
-        roots: Roots::default(),
+        roots: RegistryRoots::default(),
         operator: Some(1000.into()),
     }
 }
 
-pub fn locked() -> Event {
-    Event::Locked {
+pub fn locked() -> AuditEvent {
+    AuditEvent::Locked {
         reason: "operator".to_owned(),
         operator: Some(1000.into()),
     }
@@ -254,12 +255,12 @@ pub fn locked() -> Event {
 
 /// A clock that the test controls.
 #[derive(Default)]
-pub struct HandClock {
+pub struct ManualClock {
     wall: AtomicU64,
     monotonic: AtomicU64,
 }
 
-impl HandClock {
+impl ManualClock {
     pub fn at(wall: u64) -> Arc<Self> {
         let clock = Self::default();
         clock.wall.store(wall, Ordering::SeqCst);
@@ -267,7 +268,7 @@ impl HandClock {
     }
 
     /// Advances both clocks.
-    pub fn pass(&self, millis: u64) {
+    pub fn advance(&self, millis: u64) {
         self.wall.fetch_add(millis, Ordering::SeqCst);
         self.monotonic.fetch_add(millis, Ordering::SeqCst);
     }
@@ -278,9 +279,9 @@ impl HandClock {
     }
 }
 
-impl Clock for HandClock {
-    fn now(&self) -> Reading {
-        Reading {
+impl Clock for ManualClock {
+    fn now(&self) -> ClockReading {
+        ClockReading {
             wall: Timestamp::from_unix_millis(self.wall.load(Ordering::SeqCst)),
             monotonic_millis: self.monotonic.load(Ordering::SeqCst),
         }
@@ -289,19 +290,19 @@ impl Clock for HandClock {
 
 /// An entry in the form that tests compare.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shown {
+pub struct ComparableEntry {
     pub index: u64,
     pub offset: u64,
     pub time: String,
-    pub event: Event,
+    pub event: AuditEvent,
     pub bytes: Vec<u8>,
 }
 
 /// All entries of a log on the disk.
-pub fn entries(directory: &Path) -> Vec<Shown> {
+pub fn entries(directory: &Path) -> Vec<ComparableEntry> {
     let mut all = Vec::new();
-    auditor::show(directory, &auditor::Filter::default(), |entry| {
-        all.push(Shown {
+    auditor::show(directory, &auditor::EntryFilter::default(), |entry| {
+        all.push(ComparableEntry {
             index: entry.index,
             offset: entry.offset,
             time: entry.time.to_string(),
@@ -315,7 +316,7 @@ pub fn entries(directory: &Path) -> Vec<Shown> {
 }
 
 /// The names of the events of a log on the disk.
-pub fn names(directory: &Path) -> Vec<&'static str> {
+pub fn event_names(directory: &Path) -> Vec<&'static str> {
     entries(directory)
         .iter()
         .map(|entry| entry.event.name())
@@ -323,7 +324,7 @@ pub fn names(directory: &Path) -> Vec<&'static str> {
 }
 
 /// An error and its causes in one line.
-pub fn chain(error: &dyn std::error::Error) -> String {
+pub fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(source) = cause {
@@ -334,7 +335,7 @@ pub fn chain(error: &dyn std::error::Error) -> String {
 }
 
 /// Appends in large batches until the log has `size` entries.
-pub fn append_up_to(log: &Log, size: u64) {
+pub fn append_up_to(log: &AuditLog, size: u64) {
     let from = log.tree_head().size;
     std::thread::scope(|scope| {
         for part in 0..8 {
@@ -397,32 +398,32 @@ pub fn renumber(entries: &mut [Vec<u8>], first: u64) {
 }
 
 /// A log of 20 entries. The first 10 are in a shard closed by an HSM that is no longer in the verifier key.
-pub fn closed_by_a_removed_hsm() -> Place {
-    let mut place = Place::new();
-    let removed = Node::of_log(7, 9);
-    let left = Node::new(7);
-    place.node = removed;
-    let log = place.create();
+pub fn closed_by_a_removed_hsm() -> LogFixture {
+    let mut fixture = LogFixture::new();
+    let removed = SoftwareNodeKey::with_seed(7, 9);
+    let left = SoftwareNodeKey::new(7);
+    fixture.node = removed;
+    let log = fixture.create();
     append_up_to(&log, 10);
-    place.rotate(&log);
+    fixture.rotate(&log);
     drop(log);
-    let both = left.key.clone().or([place.node.key.clone()]).unwrap();
-    place.node = left;
-    let (log, _) = Log::open(&place.dir(), &both, place.options.clone()).unwrap();
+    let both = left.key.clone().or([fixture.node.key.clone()]).unwrap();
+    fixture.node = left;
+    let (log, _) = AuditLog::open(&fixture.dir(), &both, fixture.options.clone()).unwrap();
     append_up_to(&log, 20);
-    place.checkpoint(&log);
+    fixture.checkpoint(&log);
     drop(log);
-    place
+    fixture
 }
 
 /// Each event is written as its line of `pinned`, and is read back from it.
 #[track_caller]
-pub fn are_the_pinned_ones(events: &[Event], pinned: &str) {
+pub fn assert_events_pinned(events: &[AuditEvent], pinned: &str) {
     assert_eq!(pinned.lines().count(), events.len());
     for (line, event) in pinned.lines().zip(events) {
         let value = serde_json::to_value(event).unwrap();
         assert_eq!(line, value.to_string());
         assert_eq!(value["event"], event.name());
-        assert_eq!(&serde_json::from_str::<Event>(line).unwrap(), event);
+        assert_eq!(&serde_json::from_str::<AuditEvent>(line).unwrap(), event);
     }
 }

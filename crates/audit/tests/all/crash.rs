@@ -7,9 +7,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use audit::{Event, Log, Options};
-use auditor::{VerifyOptions, verify};
-use test_support::kills::{kill_after, moments};
+use audit::{AuditEvent, AuditLog, LogOptions};
+use auditor::{LogVerifyOptions, verify};
+use test_support::kills::{kill_after, kill_delays};
 
 use crate::common::*;
 
@@ -22,16 +22,17 @@ fn child() {
     let Some(directory) = std::env::var_os(CHILD) else {
         return;
     };
-    let place = Place::new();
-    let options = Options {
+    let fixture = LogFixture::new();
+    let options = LogOptions {
         reserve_bytes: 4096,
-        ..Options::default()
+        ..LogOptions::default()
     };
-    let (log, recovered) = Log::open(Path::new(&directory), &place.node.key, options).unwrap();
+    let (log, recovered) =
+        AuditLog::open(Path::new(&directory), &fixture.node.key, options).unwrap();
     std::thread::scope(|scope| {
         scope.spawn(|| {
             loop {
-                log.checkpoint(|text| place.node.sign(text)).unwrap();
+                log.checkpoint(|text| fixture.node.sign(text)).unwrap();
             }
         });
         for writer in 0..4 {
@@ -85,11 +86,11 @@ fn run_and_kill(directory: &Path, after: Duration) -> BTreeMap<u64, u64> {
 /// Fake record headers, each claiming a long entry whose checksum must be computed. No crash leaves these.
 #[test]
 fn an_end_of_made_up_records_is_damage_and_no_torn_tail() {
-    let place = Place::new();
-    let log = place.create();
+    let fixture = LogFixture::new();
+    let log = fixture.create();
     log.append_blocking(client_share(0)).unwrap();
     drop(log);
-    let path = place.path("journal");
+    let path = fixture.path("journal");
     let mut journal = std::fs::read(&path).unwrap();
     for _ in 0..8_000 {
         let at = journal.len() as u64;
@@ -99,10 +100,15 @@ fn an_end_of_made_up_records_is_damage_and_no_torn_tail() {
         journal.extend_from_slice(&[0xff; 4]);
     }
     std::fs::write(&path, journal).unwrap();
-    let error = place.open().unwrap_err();
-    assert!(matches!(error, audit::OpenError::BadEntry(_)), "{error}");
-    let error = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap_err();
-    assert!(chain(&error).contains("entry 1 at byte "), "{error}");
+    let error = fixture.open().unwrap_err();
+    assert!(matches!(error, audit::OpenLogError::BadEntry(_)), "{error}");
+    let error = verify(
+        &fixture.dir(),
+        &fixture.node.key,
+        LogVerifyOptions::default(),
+    )
+    .unwrap_err();
+    assert!(error_chain(&error).contains("entry 1 at byte "), "{error}");
 }
 
 mod slow {
@@ -110,28 +116,33 @@ mod slow {
 
     #[test]
     fn no_acknowledged_entry_is_lost_when_the_process_is_killed() {
-        let moments = moments(50, 1000, 10..74);
+        let moments = kill_delays(50, 1000, 10..74);
         let rounds = moments.len();
         let mut total = 0;
-        let mut place = Place::new();
-        drop(place.create());
+        let mut fixture = LogFixture::new();
+        drop(fixture.create());
         for (round, after) in moments.enumerate() {
             // Start a fresh log now and then, so that reading it stays quick.
             if round % 25 == 24 {
-                place = Place::new();
-                drop(place.create());
+                fixture = LogFixture::new();
+                drop(fixture.create());
             }
-            let acknowledged = run_and_kill(&place.dir(), after);
+            let acknowledged = run_and_kill(&fixture.dir(), after);
             total += acknowledged.len();
 
-            let (log, recovered) = place.open().unwrap();
+            let (log, recovered) = fixture.open().unwrap();
             drop(log);
-            let report = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap();
+            let report = verify(
+                &fixture.dir(),
+                &fixture.node.key,
+                LogVerifyOptions::default(),
+            )
+            .unwrap();
             let repair_entry = u64::from(recovered.repaired.is_some());
             assert_eq!(report.size, recovered.size + repair_entry, "round {round}");
-            let shown = entries(&place.dir());
+            let shown = entries(&fixture.dir());
             for (index, number) in acknowledged {
-                let Event::ClientShare { request, .. } =
+                let AuditEvent::ClientShare { request, .. } =
                     &shown[usize::try_from(index).unwrap()].event
                 else {
                     panic!("round {round}: entry {index} is another one");

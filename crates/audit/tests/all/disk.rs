@@ -6,15 +6,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use audit::{AppendError, Log, LogState, OpenError};
-use auditor::{VerifyOptions, verify};
+use audit::{AppendError, AuditLog, LogState, OpenLogError};
+use auditor::{LogVerifyOptions, verify};
 
 use crate::common::*;
 
 /// A file system that stays mounted until this is dropped.
-struct Disk(PathBuf);
+struct MountedDisk(PathBuf);
 
-impl Disk {
+impl MountedDisk {
     /// The size is in pages of memory, because each file takes at least one.
     fn mount(at: &Path, pages: u32) -> Self {
         fs::create_dir_all(at).unwrap();
@@ -35,7 +35,7 @@ fn mount(arguments: &[&str], at: &Path) -> bool {
     command.status().is_ok_and(|status| status.success())
 }
 
-impl Drop for Disk {
+impl Drop for MountedDisk {
     fn drop(&mut self) {
         let _ = Command::new("umount").arg("-l").arg(&self.0).status();
     }
@@ -43,11 +43,11 @@ impl Drop for Disk {
 
 #[test]
 fn a_full_disk_stops_issuing_takes_the_lock_event_and_goes_on_when_there_is_space() {
-    let mut place = Place::with_anchor();
-    let disk = Disk::mount(&place.dir(), 128);
-    place.options.reserve_bytes = 64 << 10;
-    let log = place.create();
-    place.checkpoint(&log);
+    let mut fixture = LogFixture::with_anchor();
+    let disk = MountedDisk::mount(&fixture.dir(), 128);
+    fixture.options.reserve_bytes = 64 << 10;
+    let log = fixture.create();
+    fixture.checkpoint(&log);
     let mut issued = 0;
     let refused = loop {
         match log.append_blocking(client_share(issued)) {
@@ -66,12 +66,17 @@ fn a_full_disk_stops_issuing_takes_the_lock_event_and_goes_on_when_there_is_spac
     log.append_blocking(locked()).unwrap();
     // There is room for a checkpoint, and the tiles must not take it.
     disk.again("nr_blocks=140");
-    log.checkpoint(|text| place.node.sign(text)).unwrap();
+    log.checkpoint(|text| fixture.node.sign(text)).unwrap();
     drop(log);
-    let report = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap();
+    let report = verify(
+        &fixture.dir(),
+        &fixture.node.key,
+        LogVerifyOptions::default(),
+    )
+    .unwrap();
     assert_eq!(report.signed, issued + 2);
     assert!(report.underived_tile.is_some(), "{report:?}");
-    let size = entries(&place.dir()).len() as u64;
+    let size = entries(&fixture.dir()).len() as u64;
     assert_eq!(
         size,
         issued + 2,
@@ -79,86 +84,96 @@ fn a_full_disk_stops_issuing_takes_the_lock_event_and_goes_on_when_there_is_spac
     );
 
     disk.again("nr_blocks=1024");
-    let (log, recovered) = place.open().unwrap();
+    let (log, recovered) = fixture.open().unwrap();
     assert_eq!(recovered.size, size);
     log.append_blocking(client_share(issued)).unwrap();
-    place.checkpoint(&log);
+    fixture.checkpoint(&log);
     drop(log);
-    let report = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap();
+    let report = verify(
+        &fixture.dir(),
+        &fixture.node.key,
+        LogVerifyOptions::default(),
+    )
+    .unwrap();
     assert_eq!(report.unsigned_tail, 0);
 }
 
 #[test]
 fn a_disk_that_is_mounted_for_reading_only_opens_no_log_and_loses_nothing() {
-    let place = Place::with_anchor();
-    let disk = Disk::mount(&place.dir(), 1024);
-    let log = place.create();
+    let fixture = LogFixture::with_anchor();
+    let disk = MountedDisk::mount(&fixture.dir(), 1024);
+    let log = fixture.create();
     append_up_to(&log, 10);
-    place.checkpoint(&log);
+    fixture.checkpoint(&log);
     // The kernel refuses to remount read-only while a file is open for writing. A real disk failure has no such limit.
     drop(log);
     disk.again("ro");
-    let error = place.open().unwrap_err();
-    assert!(matches!(error, OpenError::Io { .. }), "{error}");
+    let error = fixture.open().unwrap_err();
+    assert!(matches!(error, OpenLogError::Io { .. }), "{error}");
     assert_eq!(
         error.remedy(),
         Some("check the owner, the permissions and the disk")
     );
     disk.again("rw");
-    let report = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap();
+    let report = verify(
+        &fixture.dir(),
+        &fixture.node.key,
+        LogVerifyOptions::default(),
+    )
+    .unwrap();
     assert_eq!((report.size, report.unsigned_tail), (10, 0));
-    let (log, _) = place.open().unwrap();
+    let (log, _) = fixture.open().unwrap();
     log.append_blocking(locked()).unwrap();
 }
 
 #[test]
 fn the_latch_in_the_anchor_directory_counts_when_the_logs_own_disk_takes_none() {
-    let place = Place::with_anchor();
-    drop(place.create());
-    let anchored = place.anchored().with_extension("blocked");
+    let fixture = LogFixture::with_anchor();
+    drop(fixture.create());
+    let anchored = fixture.anchor_file().with_extension("blocked");
     fs::write(
         &anchored,
         r#"{"operation":"syncing","entry":3,"error":"EIO","failed":"2026-11-20T18:48:00.123Z"}"#,
     )
     .unwrap();
-    let said = place.open().unwrap_err().to_string();
+    let message = fixture.open().unwrap_err().to_string();
     assert!(
-        said.ends_with("syncing entry 3 failed at 2026-11-20T18:48:00.123Z: EIO"),
-        "{said}"
+        message.ends_with("syncing entry 3 failed at 2026-11-20T18:48:00.123Z: EIO"),
+        "{message}"
     );
-    let cleared = Log::unblock(
-        &place.dir(),
-        &place.node.key,
-        place.options.clone(),
+    let cleared = AuditLog::unblock(
+        &fixture.dir(),
+        &fixture.node.key,
+        fixture.options.clone(),
         0.into(),
     )
     .unwrap();
     assert_eq!(cleared.unwrap().entry, 3);
     assert!(!anchored.exists());
-    drop(place.open().unwrap());
+    drop(fixture.open().unwrap());
 }
 
 #[test]
 fn a_log_goes_on_by_itself_once_its_disk_has_room_and_tells_of_the_outage() {
-    let mut place = Place::new();
-    let clock = HandClock::at(NOON);
-    let disk = Disk::mount(&place.dir(), 128);
-    place.options.clock = clock.clone();
-    let log = place.create();
+    let mut fixture = LogFixture::new();
+    let clock = ManualClock::at(START_MILLIS);
+    let disk = MountedDisk::mount(&fixture.dir(), 128);
+    fixture.options.clock = clock.clone();
+    let log = fixture.create();
     let issued = (0..)
         .take_while(|number| log.append_blocking(client_share(*number)).is_ok())
         .count();
     log.inspect();
     assert!(log.append_blocking(client_share(0)).is_err());
-    clock.pass(754_000);
+    clock.advance(754_000);
     disk.again("nr_blocks=2048");
     log.inspect();
     log.append_blocking(client_share(issued as u64)).unwrap();
-    assert!(place.path("reserve").exists());
-    let outage = audit::Event::Outage {
+    assert!(fixture.path("reserve").exists());
+    let outage = audit::AuditEvent::Outage {
         reason: "disk-full".to_owned(),
-        since: audit::Timestamp::from_unix_millis(NOON),
+        since: audit::Timestamp::from_unix_millis(START_MILLIS),
         seconds: 754,
     };
-    assert_eq!(entries(&place.dir())[issued].event, outage);
+    assert_eq!(entries(&fixture.dir())[issued].event, outage);
 }

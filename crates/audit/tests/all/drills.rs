@@ -2,19 +2,19 @@
 
 use std::path::Path;
 
-use audit::{Event, Hex, Participant, Set};
+use audit::{AuditEvent, Hex, LoggedHolder, ShareSetInfo};
 
-use crate::common::are_the_pinned_ones;
+use crate::common::assert_events_pinned;
 
-fn drill(kind: &str, reason: Option<&str>, held: Option<u64>) -> Event {
-    let holder = |index, name: &str| Participant {
+fn drill(kind: &str, reason: Option<&str>, held: Option<u64>) -> AuditEvent {
+    let holder = |index, name: &str| LoggedHolder {
         index,
         holder: name.to_owned(),
     };
     let good = reason.is_none();
-    Event::Drill {
+    AuditEvent::Drill {
         kind: kind.to_owned(),
-        set: Set {
+        set: ShareSetInfo {
             set: Hex([0x5f; 16]),
             epoch: 2,
             m: 3,
@@ -40,10 +40,10 @@ fn the_events_of_drills_are_the_pinned_ones_and_read_back() {
         drill("unlock", None, None),
         drill("unlock", Some("the HSM is away"), None),
         drill("domain", None, Some(1_795_200_480)),
-        Event::DrillOverdue {
+        AuditEvent::DrillOverdue {
             kind: "domain".to_owned(),
             due: 1_795_200_480,
         },
     ];
-    are_the_pinned_ones(&events, &pinned);
+    assert_events_pinned(&events, &pinned);
 }

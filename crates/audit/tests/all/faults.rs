@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use audit::{Clock, Log, Options, Reading, SystemClock, Timestamp};
-use auditor::{VerifyOptions, verify};
+use audit::{AuditLog, Clock, ClockReading, LogOptions, SystemClock, Timestamp};
+use auditor::{LogVerifyOptions, verify};
 
 use crate::common::*;
 
@@ -32,23 +32,23 @@ fn child() {
     };
     // Long enough for a busy disk. One test waits for the whole timeout.
     let max_wait = Duration::from_secs(3);
-    let clock = Arc::new(Jumping::default());
-    let options = Options {
+    let clock = Arc::new(JumpingClock::default());
+    let options = LogOptions {
         reserve_bytes: 4096,
         max_wait,
         clock: Arc::clone(&clock) as Arc<dyn Clock>,
         anchor_dir: std::env::var_os(ANCHOR).map(PathBuf::from),
-        ..Options::default()
+        ..LogOptions::default()
     };
     let directory = Path::new(&directory);
-    let key = Node::new(7).key;
+    let key = SoftwareNodeKey::new(7).key;
     if std::env::var_os(UNBLOCK).is_some() {
-        let cleared = Log::unblock(directory, &key, options, 0.into()).unwrap();
+        let cleared = AuditLog::unblock(directory, &key, options, 0.into()).unwrap();
         return println!("> cleared: {}", cleared.is_some());
     }
-    let log = match Log::open(directory, &key, options) {
+    let log = match AuditLog::open(directory, &key, options) {
         Ok((log, _)) => log,
-        Err(error) => return println!("> cannot open: {}", chain(&error)),
+        Err(error) => return println!("> cannot open: {}", error_chain(&error)),
     };
     println!("> open");
     for (number, line) in std::io::stdin().lines().enumerate() {
@@ -56,7 +56,7 @@ fn child() {
             "issue" => client_share(number as u64),
             "lock" => locked(),
             "patient" => {
-                let handed = log.hand_over(&locked()).unwrap();
+                let handed = log.enqueue(&locked()).unwrap();
                 let late = handed.wait().unwrap_err();
                 assert!(
                     matches!(late, audit::AppendError::TimedOut { .. }),
@@ -71,7 +71,7 @@ fn child() {
                 clock.0.store(true, Ordering::SeqCst);
                 locked()
             }
-            "add" => audit::Event::CustomerAdded(customer_change("acme", 1)),
+            "add" => audit::AuditEvent::CustomerAdded(customer_change("acme", 1)),
             other => panic!("unknown command {other}"),
         };
         match log.append_blocking(event) {
@@ -79,7 +79,7 @@ fn child() {
             Err(error) => println!(
                 "> {}; {}; try: {}",
                 log.state().as_str(),
-                chain(&error),
+                error_chain(&error),
                 error.remedy().unwrap_or("nothing")
             ),
         }
@@ -88,16 +88,16 @@ fn child() {
 
 /// The system clock, except that the wall clock is an hour behind after the jump.
 #[derive(Default)]
-struct Jumping(AtomicBool);
+struct JumpingClock(AtomicBool);
 
-impl Clock for Jumping {
-    fn now(&self) -> Reading {
-        let Reading {
+impl Clock for JumpingClock {
+    fn now(&self) -> ClockReading {
+        let ClockReading {
             wall,
             monotonic_millis,
         } = SystemClock.now();
         let late = 3_600_000 * u64::from(self.0.load(Ordering::SeqCst));
-        Reading {
+        ClockReading {
             wall: Timestamp::from_unix_millis(wall.unix_millis() - late),
             monotonic_millis,
         }
@@ -105,36 +105,36 @@ impl Clock for Jumping {
 }
 
 /// A child process whose disk can be made to fail.
-struct Faulty {
+struct FaultyDiskProcess {
     child: Child,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
     control: PathBuf,
 }
 
-impl Faulty {
-    fn start(place: &Place) -> Self {
-        let mut faulty = Self::start_on(place, "-");
+impl FaultyDiskProcess {
+    fn start(fixture: &LogFixture) -> Self {
+        let mut faulty = Self::start_on(fixture, "-");
         assert_eq!(faulty.answer(), "open");
         faulty
     }
 
     /// Starts the child on a disk that is already failing.
-    fn start_on(place: &Place, fault: &str) -> Self {
-        Self::start_with(place, fault, &[])
+    fn start_on(fixture: &LogFixture, fault: &str) -> Self {
+        Self::start_with(fixture, fault, &[])
     }
 
-    fn start_with(place: &Place, fault: &str, environment: &[(&str, &str)]) -> Self {
-        let control = place.root.path().join("fault");
+    fn start_with(fixture: &LogFixture, fault: &str, environment: &[(&str, &str)]) -> Self {
+        let control = fixture.root.path().join("fault");
         fs::write(&control, fault).unwrap();
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "faults::child", "--nocapture"])
-            .env(CHILD, place.dir())
+            .env(CHILD, fixture.dir())
             .env("DTA_FAULT", &control)
             .env("LD_PRELOAD", shim())
             .envs(environment.iter().copied())
             .envs(
-                place
+                fixture
                     .options
                     .anchor_dir
                     .iter()
@@ -189,45 +189,45 @@ impl Faulty {
 fn shim() -> &'static Path {
     static SHIM: OnceLock<PathBuf> = OnceLock::new();
     SHIM.get_or_init(|| {
-        test_support::shims::compiled("crates/audit/tests/faults/shim.c", &["-Wall", "-Werror"])
+        test_support::shims::compile("crates/audit/tests/faults/shim.c", &["-Wall", "-Werror"])
     })
 }
 
-fn created() -> Place {
-    let place = Place::new();
-    drop(place.create());
-    place
+fn created() -> LogFixture {
+    let fixture = LogFixture::new();
+    drop(fixture.create());
+    fixture
 }
 
 const RESTART: &str = "try: fix the audit log's disk, run `dta audit verify`, then `dta audit unblock`, and restart the authority";
 
 #[test]
 fn the_first_failed_sync_blocks_the_log_until_a_person_clears_it() {
-    let place = created();
-    let mut faulty = Faulty::start(&place);
+    let fixture = created();
+    let mut faulty = FaultyDiskProcess::start(&fixture);
     assert_eq!(faulty.ask("issue"), "0 good");
     faulty.fail("s");
-    let said = format!(
+    let message = format!(
         "failed; the audit log is blocked: syncing entry 1 failed: Input/output error (os error 5); \
          {RESTART}"
     );
-    assert_eq!(faulty.ask("issue"), said);
+    assert_eq!(faulty.ask("issue"), message);
     faulty.fail("-");
     for command in ["issue", "add", "lock", "jump"] {
         assert_eq!(
             faulty.ask(command),
-            said,
+            message,
             "latched, although the disk is well again"
         );
     }
     faulty.stop();
 
     assert_eq!(
-        names(&place.dir()),
+        event_names(&fixture.dir()),
         ["client-share"],
         "what was not durable is not there"
     );
-    let error = place.open().unwrap_err();
+    let error = fixture.open().unwrap_err();
     assert!(
         error
             .to_string()
@@ -241,203 +241,230 @@ fn the_first_failed_sync_blocks_the_log_until_a_person_clears_it() {
         "{error}"
     );
     let unblock = || {
-        Log::unblock(
-            &place.dir(),
-            &place.node.key,
-            place.options.clone(),
+        AuditLog::unblock(
+            &fixture.dir(),
+            &fixture.node.key,
+            fixture.options.clone(),
             1000.into(),
         )
     };
     assert_eq!(unblock().unwrap().unwrap().entry, 1);
     assert_eq!(unblock().unwrap(), None, "it is done once");
-    let (log, recovered) = place.open().unwrap();
+    let (log, recovered) = fixture.open().unwrap();
     assert_eq!((recovered.size, recovered.repaired), (2, None));
     assert_eq!(log.append_blocking(client_share(1)).unwrap().index, 2);
     drop(log);
     assert_eq!(
-        names(&place.dir()),
+        event_names(&fixture.dir()),
         ["client-share", "log-unblocked", "client-share"]
     );
 }
 
 #[test]
 fn a_sync_that_fails_at_a_start_blocks_the_log_too_as_the_kernel_tells_it_once() {
-    let place = created();
-    let mut faulty = Faulty::start_on(&place, "s");
-    let said = faulty.answer();
-    assert!(said.starts_with("cannot open: "), "{said}");
-    assert!(said.ends_with("Input/output error (os error 5)"), "{said}");
+    let fixture = created();
+    let mut faulty = FaultyDiskProcess::start_on(&fixture, "s");
+    let message = faulty.answer();
+    assert!(message.starts_with("cannot open: "), "{message}");
+    assert!(
+        message.ends_with("Input/output error (os error 5)"),
+        "{message}"
+    );
     faulty.stop();
-    let error = place.open().unwrap_err();
-    assert!(matches!(error, audit::OpenError::Latched { .. }), "{error}");
-    Log::unblock(
-        &place.dir(),
-        &place.node.key,
-        place.options.clone(),
+    let error = fixture.open().unwrap_err();
+    assert!(
+        matches!(error, audit::OpenLogError::Latched { .. }),
+        "{error}"
+    );
+    AuditLog::unblock(
+        &fixture.dir(),
+        &fixture.node.key,
+        fixture.options.clone(),
         0.into(),
     )
     .unwrap();
-    assert!(place.open().is_ok());
+    assert!(fixture.open().is_ok());
 }
 
 #[test]
 fn clearing_the_latch_writes_the_last_batch_once_more_as_the_disk_may_lack_it() {
-    let place = created();
-    let length = || fs::metadata(place.path("journal")).unwrap().len();
-    let (log, _) = place.open().unwrap();
+    let fixture = created();
+    let length = || fs::metadata(fixture.path("journal")).unwrap().len();
+    let (log, _) = fixture.open().unwrap();
     log.append_blocking(client_share(0)).unwrap();
     let last = length();
     log.append_blocking(client_share(1)).unwrap();
     let end = length();
     drop(log);
-    let mut faulty = Faulty::start_on(&place, "s");
+    let mut faulty = FaultyDiskProcess::start_on(&fixture, "s");
     assert!(faulty.answer().starts_with("cannot open: "));
     faulty.stop();
 
-    let mut faulty = Faulty::start_with(&place, "o", &[(UNBLOCK, "1")]);
+    let mut faulty = FaultyDiskProcess::start_with(&fixture, "o", &[(UNBLOCK, "1")]);
     assert_eq!(faulty.answer(), "cleared: true");
     faulty.stop();
-    let written = fs::read_to_string(place.root.path().join("fault.written")).unwrap();
+    let written = fs::read_to_string(fixture.root.path().join("fault.written")).unwrap();
     assert_eq!(written, format!("{last}\n{end}\n"));
     let expected = ["client-share", "client-share", "log-unblocked"];
-    assert_eq!(names(&place.dir()), expected);
+    assert_eq!(event_names(&fixture.dir()), expected);
 }
 
 #[test]
 fn an_event_that_was_handed_over_is_waited_for_again_and_written_once() {
-    let place = created();
-    let mut faulty = Faulty::start(&place);
+    let fixture = created();
+    let mut faulty = FaultyDiskProcess::start(&fixture);
     faulty.fail("h");
     assert_eq!(faulty.ask("patient"), "stalled");
     faulty.fail("-");
     assert_eq!(faulty.answer(), "0 good");
     faulty.stop();
-    assert_eq!(names(&place.dir()), ["locked"]);
+    assert_eq!(event_names(&fixture.dir()), ["locked"]);
 }
 
 #[test]
 fn a_sync_that_finds_the_disk_full_blocks_the_log_until_a_person_clears_it() {
-    let place = created();
-    let mut faulty = Faulty::start(&place);
+    let fixture = created();
+    let mut faulty = FaultyDiskProcess::start(&fixture);
     faulty.fail("S");
-    let said = faulty.ask("issue");
+    let message = faulty.ask("issue");
     assert!(
-        said.starts_with("failed; the audit log is blocked: syncing entry 0 failed: No space left"),
-        "{said}"
+        message
+            .starts_with("failed; the audit log is blocked: syncing entry 0 failed: No space left"),
+        "{message}"
     );
-    assert!(said.ends_with(RESTART), "{said}");
+    assert!(message.ends_with(RESTART), "{message}");
     faulty.stop();
-    let error = place.open().unwrap_err();
-    assert!(matches!(error, audit::OpenError::Latched { .. }), "{error}");
+    let error = fixture.open().unwrap_err();
+    assert!(
+        matches!(error, audit::OpenLogError::Latched { .. }),
+        "{error}"
+    );
 }
 
 #[test]
 fn a_disk_that_is_read_only_from_now_on_blocks_the_log_by_the_latch_in_the_anchor_directory() {
-    let place = Place::with_anchor();
-    drop(place.create());
-    let mut faulty = Faulty::start(&place);
+    let fixture = LogFixture::with_anchor();
+    drop(fixture.create());
+    let mut faulty = FaultyDiskProcess::start(&fixture);
     assert_eq!(faulty.ask("issue"), "1 good");
     faulty.fail("r");
-    let said = faulty.ask("issue");
+    let message = faulty.ask("issue");
     assert!(
-        said.starts_with(
+        message.starts_with(
             "failed; the audit log is blocked: writing entry 2 failed: Read-only file system"
         ),
-        "{said}"
+        "{message}"
     );
     faulty.stop();
-    assert!(!place.path("blocked").exists(), "its own disk took nothing");
-    let error = place.open().unwrap_err();
-    let audit::OpenError::Latched { path, .. } = &error else {
+    assert!(
+        !fixture.path("blocked").exists(),
+        "its own disk took nothing"
+    );
+    let error = fixture.open().unwrap_err();
+    let audit::OpenLogError::Latched { path, .. } = &error else {
         panic!("{error}");
     };
     assert!(
-        path.starts_with(place.root.path().join("anchor")),
+        path.starts_with(fixture.root.path().join("anchor")),
         "{error}"
     );
-    let cleared = Log::unblock(
-        &place.dir(),
-        &place.node.key,
-        place.options.clone(),
+    let cleared = AuditLog::unblock(
+        &fixture.dir(),
+        &fixture.node.key,
+        fixture.options.clone(),
         0.into(),
     )
     .unwrap();
     assert_eq!(cleared.unwrap().entry, 2);
-    drop(place.open().unwrap());
-    let last = names(&place.dir()).pop().unwrap();
+    drop(fixture.open().unwrap());
+    let last = event_names(&fixture.dir()).pop().unwrap();
     assert_eq!(last, "log-unblocked");
 }
 
 #[test]
 fn a_failed_write_blocks_the_log_too() {
-    let place = created();
-    let mut faulty = Faulty::start(&place);
+    let fixture = created();
+    let mut faulty = FaultyDiskProcess::start(&fixture);
     faulty.fail("w");
-    let said = faulty.ask("issue");
+    let message = faulty.ask("issue");
     assert!(
-        said.starts_with("failed; the audit log is blocked: writing entry 0 failed: "),
-        "{said}"
+        message.starts_with("failed; the audit log is blocked: writing entry 0 failed: "),
+        "{message}"
     );
     faulty.fail("-");
-    assert_eq!(faulty.ask("lock"), said);
+    assert_eq!(faulty.ask("lock"), message);
     faulty.stop();
-    fs::write(place.path("blocked"), "not what was written").unwrap();
-    let error = place.open().unwrap_err();
-    assert!(matches!(error, audit::OpenError::Latched { .. }), "{error}");
+    fs::write(fixture.path("blocked"), "not what was written").unwrap();
+    let error = fixture.open().unwrap_err();
+    assert!(
+        matches!(error, audit::OpenLogError::Latched { .. }),
+        "{error}"
+    );
     assert!(
         error
             .remedy()
             .unwrap()
             .ends_with("then `dta audit unblock`")
     );
-    Log::unblock(
-        &place.dir(),
-        &place.node.key,
-        place.options.clone(),
+    AuditLog::unblock(
+        &fixture.dir(),
+        &fixture.node.key,
+        fixture.options.clone(),
         0.into(),
     )
     .unwrap();
-    assert!(place.open().is_ok());
+    assert!(fixture.open().is_ok());
 }
 
 #[test]
 fn a_full_disk_stops_issuing_and_still_takes_the_lock_event() {
-    let place = created();
-    let mut faulty = Faulty::start(&place);
+    let fixture = created();
+    let mut faulty = FaultyDiskProcess::start(&fixture);
     assert_eq!(faulty.ask("issue"), "0 good");
     faulty.fail("n");
-    let said = "disk-full; the audit log is blocked: writing entry 1 failed: No space left on \
+    let message = "disk-full; the audit log is blocked: writing entry 1 failed: No space left on \
                 device (os error 28); try: free up space on the audit log's disk; the log then \
                 resumes automatically";
-    assert_eq!(faulty.ask("issue"), said);
-    assert!(!place.path("reserve").exists(), "its space was given back");
+    assert_eq!(faulty.ask("issue"), message);
+    assert!(
+        !fixture.path("reserve").exists(),
+        "its space was given back"
+    );
     assert_eq!(faulty.ask("lock"), "1 disk-full");
-    assert_eq!(faulty.ask("add"), said);
+    assert_eq!(faulty.ask("add"), message);
     assert_eq!(faulty.ask("lock"), "2 disk-full");
     faulty.fail("N");
-    let said = faulty.ask("lock");
+    let message = faulty.ask("lock");
     assert!(
-        said.starts_with("disk-full; the audit log is blocked: writing entry 3 failed: No"),
-        "{said}"
+        message.starts_with("disk-full; the audit log is blocked: writing entry 3 failed: No"),
+        "{message}"
     );
     faulty.stop();
 
-    assert_eq!(names(&place.dir()), ["client-share", "locked", "locked"]);
-    let report = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap();
+    assert_eq!(
+        event_names(&fixture.dir()),
+        ["client-share", "locked", "locked"]
+    );
+    let report = verify(
+        &fixture.dir(),
+        &fixture.node.key,
+        LogVerifyOptions::default(),
+    )
+    .unwrap();
     assert_eq!(
         (report.size, report.torn_bytes),
         (3, 0),
         "the half-written entry was cut off"
     );
-    let (log, _) = place.open().unwrap();
-    assert!(place.path("reserve").exists(), "there is a reserve again");
+    let (log, _) = fixture.open().unwrap();
+    assert!(fixture.path("reserve").exists(), "there is a reserve again");
     assert_eq!(log.append_blocking(client_share(1)).unwrap().index, 3);
 }
 
 #[test]
 fn a_lock_event_on_a_disk_that_is_full_already_opens_the_reserve_itself() {
-    let place = created();
-    let mut faulty = Faulty::start(&place);
+    let fixture = created();
+    let mut faulty = FaultyDiskProcess::start(&fixture);
     faulty.fail("n");
     assert_eq!(faulty.ask("lock"), "0 disk-full");
     assert!(
@@ -446,13 +473,13 @@ fn a_lock_event_on_a_disk_that_is_full_already_opens_the_reserve_itself() {
             .starts_with("disk-full; the audit log is blocked")
     );
     faulty.stop();
-    assert_eq!(names(&place.dir()), ["locked"]);
+    assert_eq!(event_names(&fixture.dir()), ["locked"]);
 }
 
 #[test]
 fn a_disk_that_hangs_is_waited_for_in_bounded_time() {
-    let place = created();
-    let mut faulty = Faulty::start(&place);
+    let fixture = created();
+    let mut faulty = FaultyDiskProcess::start(&fixture);
     faulty.fail("h");
     let began = std::time::Instant::now();
     assert_eq!(
@@ -464,5 +491,8 @@ fn a_disk_that_hangs_is_waited_for_in_bounded_time() {
     faulty.fail("-");
     assert!(faulty.ask("issue").ends_with(" good"));
     faulty.stop();
-    assert_eq!(names(&place.dir()), ["client-share", "client-share"]);
+    assert_eq!(
+        event_names(&fixture.dir()),
+        ["client-share", "client-share"]
+    );
 }

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use audit::{Event, Hex, HsmEvent, Participant, Roots};
+use audit::{AuditEvent, Hex, HsmEvent, LoggedHolder, RegistryRoots};
 
-use crate::common::are_the_pinned_ones;
+use crate::common::assert_events_pinned;
 
 fn change(transcript: Option<Hex<32>>) -> HsmEvent {
     HsmEvent {
@@ -13,18 +13,18 @@ fn change(transcript: Option<Hex<32>>) -> HsmEvent {
         node: "dta-node-8a4b1c2d".to_owned(),
         manifest: Hex([0x3b; 32]),
         signed: vec![
-            Participant {
+            LoggedHolder {
                 index: 1,
                 holder: "alice".to_owned(),
             },
-            Participant {
+            LoggedHolder {
                 index: 3,
                 holder: "carol".to_owned(),
             },
         ],
         transcript,
         generation: 12,
-        roots: Roots::default(),
+        roots: RegistryRoots::default(),
         operator: 1000.into(),
     }
 }
@@ -35,7 +35,7 @@ fn the_steps_of_a_change_of_hsms_are_the_pinned_events_and_read_back() {
     let pinned = std::fs::read_to_string(path).unwrap();
     let session = || "0123456789abcdef0123456789abcdef".to_owned();
     let events = [
-        Event::HsmChangeOpened {
+        AuditEvent::HsmChangeOpened {
             session: session(),
             change: "add".to_owned(),
             hsm: "8a4b1c2d".to_owned(),
@@ -43,17 +43,17 @@ fn the_steps_of_a_change_of_hsms_are_the_pinned_events_and_read_back() {
             manifest: Hex([0x3b; 32]),
             operator: 1000.into(),
         },
-        Event::HsmChangeSigned {
+        AuditEvent::HsmChangeSigned {
             session: session(),
             slot: 3,
             holder: "carol".to_owned(),
         },
-        Event::HsmChangeClosed {
+        AuditEvent::HsmChangeClosed {
             session: session(),
             reason: "expired".to_owned(),
         },
     ];
-    are_the_pinned_ones(&events, &pinned);
+    assert_events_pinned(&events, &pinned);
 }
 
 #[test]
@@ -63,15 +63,15 @@ fn the_events_of_a_change_of_hsms_are_the_pinned_ones_and_read_back() {
     let with = || change(Some(Hex([0x7c; 32])));
     let events = [
         // The form without a transcript, which older versions write.
-        Event::HsmAdded(change(None)),
-        Event::HsmRemoved(change(None)),
-        Event::HsmAdded(with()),
-        Event::HsmRemoved(with()),
-        Event::SealKeyDestroyed {
+        AuditEvent::HsmAdded(change(None)),
+        AuditEvent::HsmRemoved(change(None)),
+        AuditEvent::HsmAdded(with()),
+        AuditEvent::HsmRemoved(with()),
+        AuditEvent::SealKeyDestroyed {
             hsm: "8a4b1c2d".to_owned(),
             key: "dta-seal-5e5e-1".to_owned(),
             reason: "removed".to_owned(),
         },
     ];
-    are_the_pinned_ones(&events, &pinned);
+    assert_events_pinned(&events, &pinned);
 }

@@ -2,22 +2,22 @@
 
 use std::path::Path;
 
-use audit::{CustomerChange, Event, Hex, Roots, Set};
+use audit::{AuditEvent, CustomerChange, Hex, RegistryRoots, ShareSetInfo};
 
-use crate::common::are_the_pinned_ones;
+use crate::common::assert_events_pinned;
 
 fn change(generation: u64) -> CustomerChange {
     CustomerChange {
         customer: "acme".to_owned(),
         generation,
-        roots: Roots::default(),
+        roots: RegistryRoots::default(),
         operator: Some(1000.into()),
     }
 }
 
-fn every_event() -> Vec<Event> {
+fn every_event() -> Vec<AuditEvent> {
     vec![
-        Event::MasterKeyCreated {
+        AuditEvent::MasterKeyCreated {
             change: change(12),
             key: "k2".to_owned(),
             suite: "RO".to_owned(),
@@ -26,24 +26,24 @@ fn every_event() -> Vec<Event> {
             reason: Some("rotated".to_owned()),
             split: None,
         },
-        Event::MasterKeyRetired {
+        AuditEvent::MasterKeyRetired {
             change: change(13),
             key: "k1".to_owned(),
             commitment: Hex([0xc0; 48]),
             reason: None,
             split: None,
         },
-        Event::BackupMade {
+        AuditEvent::BackupMade {
             backup: Hex([0xba; 32]),
             size: 21_345,
             generation: 13,
             operator: 1000.into(),
         },
-        Event::Restored {
+        AuditEvent::Restored {
             backup: Hex([0xba; 32]),
             made: 1_795_200_480,
             manifest: Hex([0x3b; 32]),
-            set: Set {
+            set: ShareSetInfo {
                 set: Hex([0x5f; 16]),
                 epoch: 2,
                 m: 3,
@@ -63,5 +63,5 @@ fn the_events_of_rotations_backups_and_restores_are_the_pinned_ones_and_read_bac
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/keys.ndjson");
     let pinned = std::fs::read_to_string(path).unwrap();
     let events = every_event();
-    are_the_pinned_ones(&events, &pinned);
+    assert_events_pinned(&events, &pinned);
 }

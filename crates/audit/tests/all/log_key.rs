@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use audit::{Event, Hash, Hex, LogKey, Participant, Set};
+use audit::{AuditEvent, Hash, Hex, LogKey, LoggedHolder, ShareSetInfo};
 
 use crate::common::*;
 
@@ -11,8 +11,8 @@ fn check_value() -> Hash {
     LogKey::from_bytes(&[9; 32]).check_value()
 }
 
-fn set() -> Set {
-    Set {
+fn set() -> ShareSetInfo {
+    ShareSetInfo {
         set: Hex([0x5e; 16]),
         epoch: 1,
         m: 1,
@@ -20,11 +20,11 @@ fn set() -> Set {
     }
 }
 
-fn unlocked(log_key_check: Option<Hash>) -> Event {
-    Event::Unlocked {
+fn unlocked(log_key_check: Option<Hash>) -> AuditEvent {
+    AuditEvent::Unlocked {
         session: "2f1c".to_owned(),
         set: set(),
-        holders: vec![Participant {
+        holders: vec![LoggedHolder {
             index: 1,
             holder: "alice".to_owned(),
         }],
@@ -34,8 +34,8 @@ fn unlocked(log_key_check: Option<Hash>) -> Event {
     }
 }
 
-fn shard_opened(log_key_check: Option<Hash>, transcript: Option<Hash>) -> Event {
-    Event::ShardOpened {
+fn shard_opened(log_key_check: Option<Hash>, transcript: Option<Hash>) -> AuditEvent {
+    AuditEvent::ShardOpened {
         checkpoint: "a note\n".to_owned(),
         anchors: Vec::new(),
         generation: None,
@@ -60,22 +60,22 @@ fn the_events_are_the_pinned_ones_and_read_back() {
     compare("shard-transcript.ndjson", &[named]);
 }
 
-fn compare(name: &str, events: &[Event]) {
+fn compare(name: &str, events: &[AuditEvent]) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors");
     let path = path.join(name);
     let pinned = std::fs::read_to_string(path).unwrap();
     assert_eq!(pinned.lines().count(), events.len());
     for (line, event) in pinned.lines().zip(events) {
         assert_eq!(line, serde_json::to_value(event).unwrap().to_string());
-        assert_eq!(&serde_json::from_str::<Event>(line).unwrap(), event);
+        assert_eq!(&serde_json::from_str::<AuditEvent>(line).unwrap(), event);
     }
 }
 
 #[test]
 fn every_later_shard_names_the_transcript_in_force() {
-    let place = Place::new();
-    let log = place.create();
-    let founded = Event::CeremonyInit {
+    let fixture = LogFixture::new();
+    let log = fixture.create();
+    let founded = AuditEvent::CeremonyInit {
         authority: Hex([7; 32]),
         name: "one".to_owned(),
         set: set(),
@@ -84,34 +84,34 @@ fn every_later_shard_names_the_transcript_in_force() {
     };
     log.append_blocking(founded).unwrap();
     for _ in 0..2 {
-        log.rotate(|text| place.node.sign(text)).unwrap();
+        log.rotate(|text| fixture.node.sign(text)).unwrap();
     }
     drop(log);
-    let said = entries(&place.dir()).into_iter().filter_map(|entry| {
-        let Event::ShardOpened { transcript, .. } = entry.event else {
+    let message = entries(&fixture.dir()).into_iter().filter_map(|entry| {
+        let AuditEvent::ShardOpened { transcript, .. } = entry.event else {
             return None;
         };
         Some(transcript)
     });
-    assert_eq!(said.collect::<Vec<_>>(), [Some(Hex([2; 32])); 2]);
+    assert_eq!(message.collect::<Vec<_>>(), [Some(Hex([2; 32])); 2]);
 }
 
 #[test]
 fn every_later_shard_says_which_key_the_last_unlock_had() {
-    let place = Place::new();
-    let log = place.create();
+    let fixture = LogFixture::new();
+    let log = fixture.create();
     log.append_blocking(unlocked(Some(check_value()))).unwrap();
     // An unlock by an older version, which uses the same key but logs no check value.
     log.append_blocking(unlocked(None)).unwrap();
     for _ in 0..2 {
-        log.rotate(|text| place.node.sign(text)).unwrap();
+        log.rotate(|text| fixture.node.sign(text)).unwrap();
     }
     drop(log);
-    let said = entries(&place.dir()).into_iter().filter_map(|entry| {
-        let Event::ShardOpened { log_key_check, .. } = entry.event else {
+    let message = entries(&fixture.dir()).into_iter().filter_map(|entry| {
+        let AuditEvent::ShardOpened { log_key_check, .. } = entry.event else {
             return None;
         };
         Some(log_key_check)
     });
-    assert_eq!(said.collect::<Vec<_>>(), [Some(check_value()); 2]);
+    assert_eq!(message.collect::<Vec<_>>(), [Some(check_value()); 2]);
 }

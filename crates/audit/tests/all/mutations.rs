@@ -3,28 +3,28 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use auditor::{VerifyOptions, verify};
+use auditor::{LogVerifyOptions, verify};
 use test_support::copy_directory;
 
 use crate::common::*;
 
 /// A fully signed log of two shards, with both full and partial tiles.
-fn world() -> Place {
-    let place = Place::new();
-    let log = place.create();
+fn world() -> LogFixture {
+    let fixture = LogFixture::new();
+    let log = fixture.create();
     append_up_to(&log, 9);
-    place.checkpoint(&log);
+    fixture.checkpoint(&log);
     append_up_to(&log, 200);
-    place.rotate(&log);
+    fixture.rotate(&log);
     append_up_to(&log, 520);
-    place.checkpoint(&log);
-    place
+    fixture.checkpoint(&log);
+    fixture
 }
 
 /// Every file with log data. `reserve` only holds space.
-fn files(place: &Place) -> Vec<PathBuf> {
+fn files(fixture: &LogFixture) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    let mut folders = vec![place.dir()];
+    let mut folders = vec![fixture.dir()];
     while let Some(folder) = folders.pop() {
         for item in fs::read_dir(folder).unwrap() {
             let path = item.unwrap().path();
@@ -120,12 +120,18 @@ fn journal_ends(journal: &[u8]) -> (u64, Vec<usize>) {
 
 #[test]
 fn two_files_that_changed_places_are_noticed() {
-    let place = world();
-    let files = files(&place);
-    let check = || verify(&place.dir(), &place.node.key, VerifyOptions::default());
+    let fixture = world();
+    let files = files(&fixture);
+    let check = || {
+        verify(
+            &fixture.dir(),
+            &fixture.node.key,
+            LogVerifyOptions::default(),
+        )
+    };
     for (number, one) in files.iter().enumerate() {
         for other in &files[number + 1..] {
-            let aside = place.root.path().join("aside");
+            let aside = fixture.root.path().join("aside");
             let swap = || {
                 fs::rename(one, &aside).unwrap();
                 fs::rename(other, one).unwrap();
@@ -146,49 +152,55 @@ fn two_files_that_changed_places_are_noticed() {
 
 #[test]
 fn a_folder_that_is_gone_doubled_or_renamed_is_noticed() {
-    let place = world();
-    let check = |place: &Place| verify(&place.dir(), &place.node.key, VerifyOptions::default());
-    let report = check(&place).unwrap();
+    let fixture = world();
+    let check = |fixture: &LogFixture| {
+        verify(
+            &fixture.dir(),
+            &fixture.node.key,
+            LogVerifyOptions::default(),
+        )
+    };
+    let report = check(&fixture).unwrap();
     assert_eq!((report.begin, report.lacks_shards), (0, false));
     let shard = "shards/000000000000";
 
     for gone in [shard, "shards"] {
-        let copy = place.copy();
+        let copy = fixture.copy();
         fs::remove_dir_all(copy.path(gone)).unwrap();
         let report = check(&copy).unwrap();
         assert_eq!((report.begin, report.size), (200, 520), "{gone}");
         assert!(report.lacks_shards, "they were closed a moment ago");
         // The tiles are now the only record of those entries.
         fs::remove_dir_all(copy.path("tile")).unwrap();
-        let said = check(&copy).unwrap_err().to_string();
-        assert!(said.ends_with("/tile is missing"), "{said}");
+        let message = check(&copy).unwrap_err().to_string();
+        assert!(message.ends_with("/tile is missing"), "{message}");
     }
     // A closed shard is complete on its own.
     let report = verify(
-        &place.path(shard),
-        &place.node.key,
-        VerifyOptions::default(),
+        &fixture.path(shard),
+        &fixture.node.key,
+        LogVerifyOptions::default(),
     )
     .unwrap();
     assert_eq!((report.lacks_shards, report.underived_tile), (false, None));
 
-    let copy = place.copy();
+    let copy = fixture.copy();
     fs::remove_dir_all(copy.path("tile")).unwrap();
     let report = check(&copy).unwrap();
     assert_eq!(report.underived_tile, Some(copy.path("tile")));
 
     for name in ["000000000001", "0", "000000000200", "999999999999"] {
         for is_doubled in [false, true] {
-            let copy = place.copy();
+            let copy = fixture.copy();
             let other = copy.path("shards").join(name);
             match is_doubled {
                 true => copy_directory(&copy.path(shard), &other),
                 false => fs::rename(copy.path(shard), &other).unwrap(),
             }
-            let said = check(&copy).unwrap_err().to_string();
+            let message = check(&copy).unwrap_err().to_string();
             let expected = other.join("journal").display().to_string();
-            assert!(said.starts_with(&expected), "{said}");
-            assert!(said.ends_with("it begins with entry 0"), "{said}");
+            assert!(message.starts_with(&expected), "{message}");
+            assert!(message.ends_with("it begins with entry 0"), "{message}");
         }
     }
 }
@@ -198,13 +210,19 @@ mod slow {
 
     #[test]
     fn any_change_of_any_file_is_noticed_and_the_entry_or_the_file_is_named() {
-        let place = world();
-        let files = files(&place);
+        let fixture = world();
+        let files = files(&fixture);
         assert_eq!(files.len(), 11, "{files:?}");
-        let check = || verify(&place.dir(), &place.node.key, VerifyOptions::default());
+        let check = || {
+            verify(
+                &fixture.dir(),
+                &fixture.node.key,
+                LogVerifyOptions::default(),
+            )
+        };
         check().unwrap();
         let mut changes = 0;
-        while changes < count(400, 10_000) {
+        while changes < short_or_long(400, 10_000) {
             // Every file in turn: the small ones matter as much as the large ones.
             let path = &files[changes % files.len()];
             let good = fs::read(path).unwrap();
@@ -216,7 +234,7 @@ mod slow {
             }
             changes += 1;
             let name = path
-                .strip_prefix(place.dir())
+                .strip_prefix(fixture.dir())
                 .unwrap()
                 .display()
                 .to_string();
@@ -226,10 +244,13 @@ mod slow {
                 }
                 Ok(report) => panic!("{name} {what}: {report:?}"),
                 Err(error) => {
-                    let said = chain(&error);
+                    let message = error_chain(&error);
                     let expected = names(path, &good, changed.as_deref());
-                    let named = expected.iter().any(|name| said.contains(name));
-                    assert!(named, "{name} {what}: {said}, expected one of {expected:?}");
+                    let named = expected.iter().any(|name| message.contains(name));
+                    assert!(
+                        named,
+                        "{name} {what}: {message}, expected one of {expected:?}"
+                    );
                 }
             }
             fs::write(path, good).unwrap();

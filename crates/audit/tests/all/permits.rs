@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
-use audit::{Event, Hex, Request};
+use audit::{AuditEvent, Hex, IssuanceRequestFields};
 
 #[test]
 fn the_entry_about_permits_that_were_left_out_is_the_pinned_one_and_reads_back() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/permits-revoked.ndjson");
     let pinned = std::fs::read_to_string(path).unwrap();
-    let event = Event::TimePermits {
-        request: Request {
+    let event = AuditEvent::TimePermits {
+        request: IssuanceRequestFields {
             customer: "acme".to_owned(),
             key: "k1".to_owned(),
             keyid: "NFcWBst6DXG-N35nHdzMri".to_owned(),
@@ -25,5 +25,5 @@ fn the_entry_about_permits_that_were_left_out_is_the_pinned_one_and_reads_back()
     };
     let value = serde_json::to_value(&event).unwrap();
     assert_eq!(pinned, format!("{value}\n"));
-    assert_eq!(serde_json::from_str::<Event>(&pinned).unwrap(), event);
+    assert_eq!(serde_json::from_str::<AuditEvent>(&pinned).unwrap(), event);
 }

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use audit::{Event, Hex, Participant, Set};
+use audit::{AuditEvent, Hex, LoggedHolder, ShareSetInfo};
 
-fn holder(index: u8, name: &str) -> Participant {
-    Participant {
+fn holder(index: u8, name: &str) -> LoggedHolder {
+    LoggedHolder {
         index,
         holder: name.to_owned(),
     }
@@ -15,10 +15,10 @@ fn holder(index: u8, name: &str) -> Participant {
 fn the_entry_of_a_recovery_is_the_pinned_one_and_reads_back() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/recovery.ndjson");
     let pinned = std::fs::read_to_string(path).unwrap();
-    let event = Event::CeremonyRecover {
+    let event = AuditEvent::CeremonyRecover {
         authority: Hex([0x07; 32]),
         name: "D-TA one".to_owned(),
-        set: Set {
+        set: ShareSetInfo {
             set: Hex([0x5f; 16]),
             epoch: 2,
             m: 2,
@@ -35,5 +35,5 @@ fn the_entry_of_a_recovery_is_the_pinned_one_and_reads_back() {
     let value = serde_json::to_value(&event).unwrap();
     assert_eq!(pinned.trim_end(), value.to_string());
     assert_eq!(value["event"], event.name());
-    assert_eq!(serde_json::from_str::<Event>(&pinned).unwrap(), event);
+    assert_eq!(serde_json::from_str::<AuditEvent>(&pinned).unwrap(), event);
 }

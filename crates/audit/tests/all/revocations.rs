@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use audit::{CustomerChange, Event, Hex, Roots, SignedRequest};
+use audit::{AuditEvent, CustomerChange, Hex, RegistryRoots, SignedRequestFields};
 
-use crate::common::are_the_pinned_ones;
+use crate::common::assert_events_pinned;
 use serde_json::json;
 
-fn request() -> SignedRequest {
-    SignedRequest {
+fn request() -> SignedRequestFields {
+    SignedRequestFields {
         customer: "acme".to_owned(),
         keyid: "AbCdEfGhIjKlMnOpQrSt-_".to_owned(),
         nonce: "bm9uY2Ugb2YgMTYgYg".to_owned(),
@@ -16,32 +16,32 @@ fn request() -> SignedRequest {
     }
 }
 
-fn every_event() -> Vec<Event> {
+fn every_event() -> Vec<AuditEvent> {
     vec![
-        Event::PolicyChanged {
+        AuditEvent::PolicyChanged {
             change: CustomerChange {
                 customer: "acme".to_owned(),
                 generation: 7,
-                roots: Roots::default(),
+                roots: RegistryRoots::default(),
                 operator: Some(1000.into()),
             },
             policy: Hex([0x90; 32]),
             before: Some(json!({ "permit_window_days": 2 })),
             after: Some(json!({ "permit_window_days": 31 })),
         },
-        Event::IdentityRevoked {
+        AuditEvent::IdentityRevoked {
             request: request(),
             identities: vec![Hex([1; 32]), Hex([2; 32]), Hex([3; 32])],
             from: "2026-11-20".to_owned(),
             effective_from: "2026-11-22".to_owned(),
             generation: Some(8),
-            roots: Roots::default(),
+            roots: RegistryRoots::default(),
         },
-        Event::RevocationLifted {
+        AuditEvent::RevocationLifted {
             request: request(),
             identities: vec![Hex([1; 32]), Hex([2; 32]), Hex([3; 32])],
             generation: 9,
-            roots: Roots::default(),
+            roots: RegistryRoots::default(),
         },
     ]
 }
@@ -51,5 +51,5 @@ fn the_events_of_policies_and_revocations_are_the_pinned_ones_and_read_back() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/revocations.ndjson");
     let pinned = std::fs::read_to_string(path).unwrap();
     let events = every_event();
-    are_the_pinned_ones(&events, &pinned);
+    assert_events_pinned(&events, &pinned);
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use audit::{Event, Hash, Hex, Participant, Set};
+use audit::{AuditEvent, Hash, Hex, LoggedHolder, ShareSetInfo};
 use serde_json::{Map, Value};
 
 /// An event's field names, and whether each is optional.
@@ -105,7 +105,10 @@ fn pinned() -> Vec<Map<String, Value>> {
 #[test]
 fn the_documented_events_are_those_of_the_code() {
     let documented: BTreeSet<_> = documented().into_keys().collect();
-    let known: BTreeSet<_> = Event::NAMES.iter().map(|&name| name.to_owned()).collect();
+    let known: BTreeSet<_> = AuditEvent::NAMES
+        .iter()
+        .map(|&name| name.to_owned())
+        .collect();
     assert_eq!(documented, known);
 }
 
@@ -130,14 +133,14 @@ fn every_event_is_pinned_with_just_the_fields_that_are_documented() {
             );
         }
         // The code must read and write the same fields.
-        let read: Event = serde_json::from_value(event.clone().into()).unwrap();
+        let read: AuditEvent = serde_json::from_value(event.clone().into()).unwrap();
         assert_eq!(
             serde_json::to_value(&read).unwrap(),
             Value::Object(event),
             "{name}"
         );
     }
-    let unpinned: Vec<_> = Event::NAMES
+    let unpinned: Vec<_> = AuditEvent::NAMES
         .iter()
         .copied()
         .filter(|name| !seen.contains_key(*name))
@@ -160,30 +163,30 @@ fn every_event_with_an_operator_keeps_a_claimed_login_uid() {
 
     for mut event in events {
         event.insert("claimed_login_uid".to_owned(), 1001.into());
-        let read: Event = serde_json::from_value(event.clone().into()).unwrap();
+        let read: AuditEvent = serde_json::from_value(event.clone().into()).unwrap();
         assert_eq!(serde_json::to_value(&read).unwrap(), Value::Object(event));
     }
 }
 
 #[test]
 fn the_pinned_events_of_powerful_acts_are_written_as_they_stand() {
-    let set = Set {
+    let set = ShareSetInfo {
         set: Hex([0x5e; 16]),
         epoch: 2,
         m: 2,
         n: 3,
     };
-    let holders = [(1, "ann"), (3, "cleo")].map(|(index, holder)| Participant {
+    let holders = [(1, "ann"), (3, "cleo")].map(|(index, holder)| LoggedHolder {
         index,
         holder: holder.to_owned(),
     });
-    let waived = vec![Participant {
+    let waived = vec![LoggedHolder {
         index: 2,
         holder: "bea".to_owned(),
     }];
     let hsms = vec!["7f3a9b2c".to_owned(), "8a4b1c2d".to_owned()];
     let events = [
-        Event::AdminPinUsed {
+        AuditEvent::AdminPinUsed {
             purpose: "renew".to_owned(),
             set: set.clone(),
             hsms: hsms.clone(),
@@ -191,19 +194,19 @@ fn the_pinned_events_of_powerful_acts_are_written_as_they_stand() {
             plan: None,
             approved_by: Vec::new(),
         },
-        Event::AdminRenewed {
+        AuditEvent::AdminRenewed {
             set,
             hsms,
             record: Some(Hash::from([0x4a; 32])),
             waived,
         },
-        Event::UserPinReset {
+        AuditEvent::UserPinReset {
             hsm: "7f3a9b2c".to_owned(),
         },
-        Event::LogKeyExported {
+        AuditEvent::LogKeyExported {
             operator: 1000.into(),
         },
-        Event::ReshareConfirmed {
+        AuditEvent::ReshareConfirmed {
             session: "2f1c".to_owned(),
             slot: 2,
             holder: "hans".to_owned(),

@@ -3,11 +3,11 @@
 
 use std::path::Path;
 
-use audit::{CustomerChange, Event, Hash, Hex, Roots, SignedRequest};
-use auditor::Outcome;
+use audit::{AuditEvent, CustomerChange, Hash, Hex, RegistryRoots, SignedRequestFields};
+use auditor::EntryOutcome;
 
-use crate::common::{are_the_pinned_ones, locked};
-use crate::history::{found, holders, only_the_last_is_impossible, set, unlocked};
+use crate::common::{assert_events_pinned, locked};
+use crate::plausibility::{assert_only_last_impossible, findings_after, holders, set, unlocked};
 
 const SPLIT: Hash = Hex([0x5b; 32]);
 const ANOTHER: Hash = Hex([0x5c; 32]);
@@ -16,14 +16,14 @@ fn change(generation: u64) -> CustomerChange {
     CustomerChange {
         customer: "acme".to_owned(),
         generation,
-        roots: Roots::default(),
+        roots: RegistryRoots::default(),
         operator: None,
     }
 }
 
 /// Only a dealer has a session.
-fn joined(split: Hash, session: Option<&str>) -> Event {
-    Event::SplitJoined {
+fn joined(split: Hash, session: Option<&str>) -> AuditEvent {
+    AuditEvent::SplitJoined {
         customer: "acme".to_owned(),
         split,
         order: serde_json::json!({ "threshold": 2 }),
@@ -33,12 +33,12 @@ fn joined(split: Hash, session: Option<&str>) -> Event {
     }
 }
 
-fn asked(split: Hash) -> Event {
+fn asked(split: Hash) -> AuditEvent {
     joined(split, Some("2f1c"))
 }
 
-fn signed(split: Hash, slot: u8) -> Event {
-    Event::SplitSigned {
+fn signed(split: Hash, slot: u8) -> AuditEvent {
+    AuditEvent::SplitSigned {
         split,
         session: "2f1c".to_owned(),
         slot,
@@ -48,17 +48,17 @@ fn signed(split: Hash, slot: u8) -> Event {
     }
 }
 
-fn closed() -> Event {
-    Event::SplitClosed {
+fn closed() -> AuditEvent {
+    AuditEvent::SplitClosed {
         split: SPLIT,
         session: "2f1c".to_owned(),
         reason: "expired".to_owned(),
     }
 }
 
-fn dealt() -> Event {
-    Event::SplitDealt {
-        request: SignedRequest {
+fn dealt() -> AuditEvent {
+    AuditEvent::SplitDealt {
+        request: SignedRequestFields {
             customer: "acme".to_owned(),
             keyid: "NFcWBst6DXG-N35nHdzMri".to_owned(),
             nonce: "AAECAwQFBgcICQoLDA0ODw".to_owned(),
@@ -70,8 +70,8 @@ fn dealt() -> Event {
     }
 }
 
-fn stored(split: Hash) -> Event {
-    Event::MasterKeyCreated {
+fn stored(split: Hash) -> AuditEvent {
+    AuditEvent::MasterKeyCreated {
         change: change(2),
         key: "k2".to_owned(),
         suite: "RO".to_owned(),
@@ -82,11 +82,11 @@ fn stored(split: Hash) -> Event {
     }
 }
 
-fn finished() -> Event {
+fn finished() -> AuditEvent {
     let mut change = change(3);
     change.roots.registry_before = Some(Hex([0xa2; 32]));
     change.roots.registry = Some(Hex([0xa3; 32]));
-    Event::SplitFinished {
+    AuditEvent::SplitFinished {
         change,
         split: SPLIT,
         key: "k2".to_owned(),
@@ -94,8 +94,8 @@ fn finished() -> Event {
     }
 }
 
-fn wiped() -> Event {
-    Event::MasterKeyRetired {
+fn wiped() -> AuditEvent {
+    AuditEvent::MasterKeyRetired {
         change: change(3),
         key: "k1".to_owned(),
         commitment: Hex([0xc1; 48]),
@@ -104,11 +104,11 @@ fn wiped() -> Event {
     }
 }
 
-fn consented(split: Hash) -> Vec<Event> {
+fn consented(split: Hash) -> Vec<AuditEvent> {
     vec![asked(split), signed(split, 1), signed(split, 2)]
 }
 
-fn unlocked_again() -> Vec<Event> {
+fn unlocked_again() -> Vec<AuditEvent> {
     vec![locked(), unlocked(set(1), holders(&["alice", "bob"]))]
 }
 
@@ -126,10 +126,11 @@ fn the_events_of_a_split_are_the_pinned_ones_and_read_back() {
         finished(),
         wiped(),
     ];
-    are_the_pinned_ones(&events, &pinned);
+    assert_events_pinned(&events, &pinned);
     for event in events {
         let value = serde_json::to_value(&event).unwrap();
-        let has_failed = Outcome::of(value.as_object().unwrap()) == Outcome::Failed;
+        let has_failed =
+            EntryOutcome::from_fields(value.as_object().unwrap()) == EntryOutcome::Failed;
         assert_eq!(has_failed, event == closed(), "{value}");
     }
 }
@@ -143,8 +144,11 @@ fn the_splits_of_an_honest_dealer_and_of_a_new_member_are_possible() {
         unlocked_again(),
         vec![finished(), wiped()],
     ];
-    assert_eq!(found(&dealer.concat()), []);
-    assert_eq!(found(&[joined(SPLIT, None), stored(SPLIT), finished()]), []);
+    assert_eq!(findings_after(&dealer.concat()), []);
+    assert_eq!(
+        findings_after(&[joined(SPLIT, None), stored(SPLIT), finished()]),
+        []
+    );
 }
 
 #[test]
@@ -156,13 +160,13 @@ fn a_part_is_impossible_unless_an_operator_joined_its_split_since_the_last_unloc
         [vec![joined(SPLIT, None)], unlocked_again()].concat(),
         vec![joined(SPLIT, None), stored(SPLIT)],
     ] {
-        only_the_last_is_impossible(&[before, vec![stored(SPLIT)]].concat(), &why);
+        assert_only_last_impossible(&[before, vec![stored(SPLIT)]].concat(), &why);
     }
 }
 
 #[test]
 fn a_dealing_is_impossible_without_m_unused_signatures_in_an_open_session() {
-    let after_consent = |events: Vec<Event>| [consented(SPLIT), events].concat();
+    let after_consent = |events: Vec<AuditEvent>| [consented(SPLIT), events].concat();
     for (before, unused) in [
         (vec![asked(SPLIT), signed(SPLIT, 1)], 1),
         (vec![asked(SPLIT), signed(SPLIT, 1), signed(SPLIT, 1)], 1),
@@ -176,23 +180,23 @@ fn a_dealing_is_impossible_without_m_unused_signatures_in_an_open_session() {
         let why = format!(
             "a key was dealt for split {SPLIT} with {unused} unused signatures of the 2 required"
         );
-        only_the_last_is_impossible(&[before, vec![dealt()]].concat(), &why);
+        assert_only_last_impossible(&[before, vec![dealt()]].concat(), &why);
     }
     let why = format!("split {SPLIT} was signed for share 9, which the set does not have");
-    only_the_last_is_impossible(&[asked(SPLIT), signed(SPLIT, 9)], &why);
+    assert_only_last_impossible(&[asked(SPLIT), signed(SPLIT, 9)], &why);
 }
 
 #[test]
 fn a_finish_is_impossible_without_its_part_unless_the_log_may_lack_the_entry() {
     let why = format!("split {SPLIT} was finished, but gave this D-TA no part");
-    only_the_last_is_impossible(&[joined(SPLIT, None), finished()], &why);
-    only_the_last_is_impossible(&[joined(ANOTHER, None), stored(ANOTHER), finished()], &why);
-    let recovered = Event::ChangeRecovered {
+    assert_only_last_impossible(&[joined(SPLIT, None), finished()], &why);
+    assert_only_last_impossible(&[joined(ANOTHER, None), stored(ANOTHER), finished()], &why);
+    let recovered = AuditEvent::ChangeRecovered {
         change: "a crash".to_owned(),
         generation: 2,
-        roots: Roots::default(),
+        roots: RegistryRoots::default(),
     };
-    let restored = Event::Restored {
+    let restored = AuditEvent::Restored {
         backup: Hex([0xba; 32]),
         made: 1_795_200_480,
         manifest: Hex([0x3b; 32]),
@@ -205,6 +209,6 @@ fn a_finish_is_impossible_without_its_part_unless_the_log_may_lack_the_entry() {
     };
     for gap in [recovered, restored] {
         let events = [vec![gap], unlocked_again(), vec![finished()]];
-        assert_eq!(found(&events.concat()), []);
+        assert_eq!(findings_after(&events.concat()), []);
     }
 }

@@ -3,27 +3,31 @@
 use std::fs;
 use std::ops::ControlFlow;
 
-use audit::{Event, OpenError, Timestamp};
-use auditor::{Filter, VerifyError, VerifyOptions, VerifyReport, show, verify};
+use audit::{AuditEvent, OpenLogError, Timestamp};
+use auditor::{EntryFilter, LogVerifyError, LogVerifyOptions, LogVerifyReport, show, verify};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
 use crate::common::*;
 
-fn check(place: &Place) -> Result<VerifyReport, VerifyError> {
-    verify(&place.dir(), &place.node.key, VerifyOptions::default())
+fn check(fixture: &LogFixture) -> Result<LogVerifyReport, LogVerifyError> {
+    verify(
+        &fixture.dir(),
+        &fixture.node.key,
+        LogVerifyOptions::default(),
+    )
 }
 
 #[test]
 fn an_honest_log_verifies_and_its_unsigned_tail_is_counted() {
-    let place = Place::filled(40, 3);
+    let fixture = LogFixture::filled(40, 3);
     let mut calls = Vec::new();
     let mut progress = |progress| calls.push(progress);
-    let options = VerifyOptions {
+    let options = LogVerifyOptions {
         progress: Some(&mut progress),
-        ..VerifyOptions::default()
+        ..LogVerifyOptions::default()
     };
-    let report = verify(&place.dir(), &place.node.key, options).unwrap();
+    let report = verify(&fixture.dir(), &fixture.node.key, options).unwrap();
     assert_eq!(
         (report.size, report.signed, report.unsigned_tail),
         (40, 37, 3)
@@ -36,29 +40,29 @@ fn an_honest_log_verifies_and_its_unsigned_tail_is_counted() {
 
 #[test]
 fn a_checkpoint_shown_earlier_is_found_again_and_missed_in_a_rewritten_log() {
-    let place = Place::filled(5, 0);
-    let seen = place.path("seen");
-    fs::copy(place.path("checkpoint"), &seen).unwrap();
-    let (log, _) = place.open().unwrap();
+    let fixture = LogFixture::filled(5, 0);
+    let seen = fixture.path("seen");
+    fs::copy(fixture.path("checkpoint"), &seen).unwrap();
+    let (log, _) = fixture.open().unwrap();
     log.append_blocking(locked()).unwrap();
-    place.checkpoint(&log);
+    fixture.checkpoint(&log);
     drop(log);
-    let with_seen = |place: &Place| {
-        let options = VerifyOptions {
-            known: vec![kept(&seen, &place.node.key)],
-            ..VerifyOptions::default()
+    let with_seen = |fixture: &LogFixture| {
+        let options = LogVerifyOptions {
+            known: vec![stored_checkpoint(&seen, &fixture.node.key)],
+            ..LogVerifyOptions::default()
         };
-        verify(&place.dir(), &place.node.key, options)
+        verify(&fixture.dir(), &fixture.node.key, options)
     };
-    assert_eq!(with_seen(&place).unwrap().seen, 1);
+    assert_eq!(with_seen(&fixture).unwrap().seen, 1);
 
-    let short = Place::filled(4, 0);
+    let short = LogFixture::filled(4, 0);
     let error = with_seen(&short).unwrap_err();
     assert!(
         error.to_string().contains("the log ends after 4 entries"),
         "{error}"
     );
-    let other = Place::new();
+    let other = LogFixture::new();
     let log = other.create();
     for _ in 0..6 {
         log.append_blocking(locked()).unwrap();
@@ -76,14 +80,14 @@ fn a_checkpoint_shown_earlier_is_found_again_and_missed_in_a_rewritten_log() {
 
 #[test]
 fn any_changed_byte_of_the_journal_is_noticed_and_its_entry_named() {
-    let place = Place::filled(60, 0);
-    let journal = fs::read(place.path("journal")).unwrap();
-    let offsets: Vec<u64> = entries(&place.dir())
+    let fixture = LogFixture::filled(60, 0);
+    let journal = fs::read(fixture.path("journal")).unwrap();
+    let offsets: Vec<u64> = entries(&fixture.dir())
         .iter()
         .map(|entry| entry.offset)
         .collect();
-    let copy = place.copy();
-    let cases = u32::try_from(count(500, 10_000)).unwrap();
+    let copy = fixture.copy();
+    let cases = u32::try_from(short_or_long(500, 10_000)).unwrap();
     let mut runner = TestRunner::new(Config {
         cases,
         failure_persistence: None,
@@ -98,11 +102,12 @@ fn any_changed_byte_of_the_journal_is_noticed_and_its_entry_named() {
             fs::write(copy.path("journal"), &changed).unwrap();
             let named = offsets.iter().rposition(|offset| *offset <= at as u64);
             match (check(&copy), named) {
-                (Err(VerifyError::BadEntry(bad)), Some(index)) => {
+                (Err(LogVerifyError::BadEntry(bad)), Some(index)) => {
                     prop_assert_eq!(bad.index, index as u64, "{}", bad);
                     prop_assert_eq!(bad.offset, offsets[index]);
                 }
-                (Err(VerifyError::Header { .. } | VerifyError::OtherOrigin { .. }), None) => {}
+                (Err(LogVerifyError::Header { .. } | LogVerifyError::OtherOrigin { .. }), None) => {
+                }
                 (outcome, named) => prop_assert!(false, "byte {at}: {outcome:?}, {named:?}"),
             }
             prop_assert!(copy.open().is_err(), "the authority would have gone on");
@@ -113,33 +118,33 @@ fn any_changed_byte_of_the_journal_is_noticed_and_its_entry_named() {
 
 #[test]
 fn any_changed_bit_of_the_checkpoint_is_noticed() {
-    let place = Place::filled(3, 0);
-    let note = fs::read(place.path("checkpoint")).unwrap();
+    let fixture = LogFixture::filled(3, 0);
+    let note = fs::read(fixture.path("checkpoint")).unwrap();
     for at in 0..note.len() * 8 {
         let mut changed = note.clone();
         changed[at / 8] ^= 1 << (at % 8);
-        fs::write(place.path("checkpoint"), &changed).unwrap();
-        assert!(check(&place).is_err(), "bit {at}");
+        fs::write(fixture.path("checkpoint"), &changed).unwrap();
+        assert!(check(&fixture).is_err(), "bit {at}");
     }
 }
 
 #[test]
 fn entries_moved_with_good_checksums_are_noticed_and_named() {
-    let place = Place::filled(10, 0);
-    let (good, times): (Vec<Vec<u8>>, Vec<String>) = entries(&place.dir())
+    let fixture = LogFixture::filled(10, 0);
+    let (good, times): (Vec<Vec<u8>>, Vec<String>) = entries(&fixture.dir())
         .into_iter()
         .map(|entry| (entry.bytes, entry.time))
         .unzip();
-    forge(&place.path("journal"), &good);
+    forge(&fixture.path("journal"), &good);
     assert_eq!(
-        check(&place).unwrap().size,
+        check(&fixture).unwrap().size,
         10,
         "the forger's framing is right"
     );
     let said = |entries: &[Vec<u8>]| {
-        forge(&place.path("journal"), entries);
-        assert!(place.open().is_err(), "the authority would have gone on");
-        check(&place).unwrap_err().to_string()
+        forge(&fixture.path("journal"), entries);
+        assert!(fixture.open().is_err(), "the authority would have gone on");
+        check(&fixture).unwrap_err().to_string()
     };
 
     let mut swapped = good.clone();
@@ -203,12 +208,12 @@ fn entries_moved_with_good_checksums_are_noticed_and_named() {
 
 #[test]
 fn a_tail_torn_at_any_byte_is_cut_off_and_said_and_nothing_else_is_lost() {
-    let place = Place::filled(4, 2);
-    let journal = fs::read(place.path("journal")).unwrap();
-    let shown = entries(&place.dir());
+    let fixture = LogFixture::filled(4, 2);
+    let journal = fs::read(fixture.path("journal")).unwrap();
+    let shown = entries(&fixture.dir());
     let last = shown.last().unwrap().offset;
     for length in last..journal.len() as u64 {
-        let copy = place.copy();
+        let copy = fixture.copy();
         fs::write(copy.path("journal"), &journal[..length as usize]).unwrap();
         let (log, recovered) = copy.open().unwrap();
         drop(log);
@@ -220,11 +225,11 @@ fn a_tail_torn_at_any_byte_is_cut_off_and_said_and_nothing_else_is_lost() {
         } else {
             let repair = recovered.repaired.unwrap();
             assert_eq!((repair.offset, repair.removed), (last, length - last));
-            let said = Event::LogRepaired {
+            let message = AuditEvent::LogRepaired {
                 offset: last,
                 removed: length - last,
             };
-            assert_eq!(after[3].event, said);
+            assert_eq!(after[3].event, message);
         }
         assert!(check(&copy).is_ok());
     }
@@ -232,24 +237,24 @@ fn a_tail_torn_at_any_byte_is_cut_off_and_said_and_nothing_else_is_lost() {
 
 #[test]
 fn a_repair_that_is_broken_off_at_any_byte_is_made_and_said_the_next_time() {
-    let place = Place::filled(4, 2);
-    let journal = fs::read(place.path("journal")).unwrap();
-    let last = entries(&place.dir()).last().unwrap().offset as usize;
+    let fixture = LogFixture::filled(4, 2);
+    let journal = fs::read(fixture.path("journal")).unwrap();
+    let last = entries(&fixture.dir()).last().unwrap().offset as usize;
     // One tail is longer than the entry that replaces it, and one is shorter.
     for torn in [
         [&journal[..last], &[b'x'; 900]].concat(),
         journal[..last + 30].to_vec(),
     ] {
-        fs::write(place.path("journal"), &torn).unwrap();
-        let whole = place.copy();
+        fs::write(fixture.path("journal"), &torn).unwrap();
+        let whole = fixture.copy();
         drop(whole.open().unwrap());
         let repaired = fs::read(whole.path("journal")).unwrap();
         for written in last..=repaired.len() {
-            let copy = place.copy();
+            let copy = fixture.copy();
             let left = torn.get(written..).unwrap_or_default();
             fs::write(copy.path("journal"), [&repaired[..written], left].concat()).unwrap();
             drop(copy.open().unwrap());
-            let after = names(&copy.dir());
+            let after = event_names(&copy.dir());
             assert_eq!(after[..3], ["client-share"; 3], "after {written} bytes");
             assert!(after.len() > 3, "after {written} bytes nothing is said");
             assert!(after[3..].iter().all(|name| *name == "log-repaired"));
@@ -260,28 +265,28 @@ fn a_repair_that_is_broken_off_at_any_byte_is_made_and_said_the_next_time() {
 
 #[test]
 fn a_log_that_cannot_be_opened_keeps_its_torn_tail() {
-    let place = Place::filled(4, 2);
-    let journal = fs::read(place.path("journal")).unwrap();
+    let fixture = LogFixture::filled(4, 2);
+    let journal = fs::read(fixture.path("journal")).unwrap();
     let torn = &journal[..journal.len() - 5];
-    fs::write(place.path("journal"), torn).unwrap();
+    fs::write(fixture.path("journal"), torn).unwrap();
     // For example, there is no room for the reserve.
-    let reserve = place.path("reserve");
+    let reserve = fixture.path("reserve");
     fs::remove_file(&reserve).unwrap();
     fs::create_dir(&reserve).unwrap();
-    assert!(place.open().is_err());
-    assert_eq!(fs::read(place.path("journal")).unwrap(), torn);
+    assert!(fixture.open().is_err());
+    assert_eq!(fs::read(fixture.path("journal")).unwrap(), torn);
     fs::remove_dir(&reserve).unwrap();
-    drop(place.open().unwrap());
-    assert_eq!(names(&place.dir()).pop().unwrap(), "log-repaired");
+    drop(fixture.open().unwrap());
+    assert_eq!(event_names(&fixture.dir()).pop().unwrap(), "log-repaired");
 }
 
 #[test]
 fn a_tail_of_zeros_or_with_a_lost_page_is_torn_too() {
-    let place = Place::filled(4, 2);
-    let journal = fs::read(place.path("journal")).unwrap();
-    let last = entries(&place.dir()).last().unwrap().offset as usize;
+    let fixture = LogFixture::filled(4, 2);
+    let journal = fs::read(fixture.path("journal")).unwrap();
+    let last = entries(&fixture.dir()).last().unwrap().offset as usize;
     for from in [last, last + 4, last + 30] {
-        let copy = place.copy();
+        let copy = fixture.copy();
         let mut torn = journal.clone();
         torn[from..].fill(0);
         fs::write(copy.path("journal"), torn).unwrap();
@@ -295,11 +300,11 @@ fn a_tail_of_zeros_or_with_a_lost_page_is_torn_too() {
 
 #[test]
 fn a_batch_whose_first_record_was_lost_is_cut_off_whole() {
-    let place = Place::filled(4, 2);
+    let fixture = LogFixture::filled(4, 2);
     // Two more records in one batch. The first never reached the disk.
-    let mut journal = fs::read(place.path("journal")).unwrap();
+    let mut journal = fs::read(fixture.path("journal")).unwrap();
     let start = journal.len();
-    let shown = entries(&place.dir());
+    let shown = entries(&fixture.dir());
     for _ in 0..2 {
         let mut head = b"DTAE".to_vec();
         head.extend_from_slice(&(shown[3].bytes.len() as u32).to_be_bytes());
@@ -310,8 +315,8 @@ fn a_batch_whose_first_record_was_lost_is_cut_off_whole() {
         journal.extend_from_slice(&shown[3].bytes);
     }
     journal[start + 40] ^= 1;
-    fs::write(place.path("journal"), &journal).unwrap();
-    let (_, recovered) = place.open().unwrap();
+    fs::write(fixture.path("journal"), &journal).unwrap();
+    let (_, recovered) = fixture.open().unwrap();
     assert_eq!(recovered.repaired.unwrap().offset, start as u64);
     assert_eq!(recovered.size, 4);
 }
@@ -319,30 +324,30 @@ fn a_batch_whose_first_record_was_lost_is_cut_off_whole() {
 #[test]
 fn damage_in_a_synced_entry_is_never_repaired_away() {
     // No checkpoint covers entry 2, but entry 3 proves that it was durable.
-    let place = Place::filled(4, 3);
-    let mut journal = fs::read(place.path("journal")).unwrap();
-    let offset = entries(&place.dir())[2].offset;
+    let fixture = LogFixture::filled(4, 3);
+    let mut journal = fs::read(fixture.path("journal")).unwrap();
+    let offset = entries(&fixture.dir())[2].offset;
     // Corrupt the length, so that the entry seems to run past the end of the file.
     journal[offset as usize + 6] ^= 0x80;
-    fs::write(place.path("journal"), &journal).unwrap();
-    let error = place.open().unwrap_err();
-    assert!(matches!(error, OpenError::BadEntry(_)));
+    fs::write(fixture.path("journal"), &journal).unwrap();
+    let error = fixture.open().unwrap_err();
+    assert!(matches!(error, OpenLogError::BadEntry(_)));
     assert_eq!(
         error.to_string(),
         format!(
             "the audit log was changed or damaged: entry 2 at byte {offset} of {}: the file ends \
              in the middle of the record",
-            place.path("journal").display()
+            fixture.path("journal").display()
         )
     );
     assert!(
-        check(&place)
+        check(&fixture)
             .unwrap_err()
             .to_string()
             .starts_with("entry 2 at byte ")
     );
     assert_eq!(
-        fs::read(place.path("journal")).unwrap(),
+        fs::read(fixture.path("journal")).unwrap(),
         journal,
         "nothing was changed"
     );
@@ -350,10 +355,10 @@ fn damage_in_a_synced_entry_is_never_repaired_away() {
 
 #[test]
 fn the_last_signed_entry_is_never_repaired_away() {
-    let place = Place::filled(4, 0);
-    let journal = fs::read(place.path("journal")).unwrap();
-    fs::write(place.path("journal"), &journal[..journal.len() - 1]).unwrap();
-    let error = place.open().unwrap_err();
+    let fixture = LogFixture::filled(4, 0);
+    let journal = fs::read(fixture.path("journal")).unwrap();
+    fs::write(fixture.path("journal"), &journal[..journal.len() - 1]).unwrap();
+    let error = fixture.open().unwrap_err();
     assert!(error.to_string().contains("entry 3 at byte "), "{error}");
     assert!(
         error
@@ -365,9 +370,9 @@ fn the_last_signed_entry_is_never_repaired_away() {
 
 #[test]
 fn a_missing_file_is_a_verdict_and_so_is_a_directory_in_its_place() {
-    let place = Place::filled(2, 0);
+    let fixture = LogFixture::filled(2, 0);
     for name in ["journal", "checkpoint"] {
-        let copy = place.copy();
+        let copy = fixture.copy();
         fs::remove_file(copy.path(name)).unwrap();
         let error = check(&copy).unwrap_err();
         assert!(
@@ -382,40 +387,40 @@ fn a_missing_file_is_a_verdict_and_so_is_a_directory_in_its_place() {
 
 #[test]
 fn showing_filters_by_event_customer_and_time() {
-    let place = Place::new();
-    let log = place.create();
+    let fixture = LogFixture::new();
+    let log = fixture.create();
     log.append_blocking(client_share(0)).unwrap();
-    log.append_blocking(Event::CustomerAdded(customer_change("globex", 1)))
+    log.append_blocking(AuditEvent::CustomerAdded(customer_change("globex", 1)))
         .unwrap();
     let last = log.append_blocking(locked()).unwrap();
     drop(log);
-    let shown = |filter: Filter| {
+    let shown = |filter: EntryFilter| {
         let mut indexes = Vec::new();
-        show(&place.dir(), &filter, |entry| {
+        show(&fixture.dir(), &filter, |entry| {
             indexes.push(entry.index);
             ControlFlow::Continue(())
         })
         .unwrap();
         indexes
     };
-    let all = Filter::default;
+    let all = EntryFilter::default;
     assert_eq!(shown(all()), [0, 1, 2]);
     assert_eq!(
-        shown(Filter {
+        shown(EntryFilter {
             events: vec![audit::EventName::Locked],
             ..all()
         }),
         [2]
     );
     assert_eq!(
-        shown(Filter {
+        shown(EntryFilter {
             customer: Some("globex".to_owned()),
             ..all()
         }),
         [1]
     );
     assert!(
-        shown(Filter {
+        shown(EntryFilter {
             since: Some(last.time),
             ..all()
         })
@@ -423,14 +428,14 @@ fn showing_filters_by_event_customer_and_time() {
     );
     let later = Timestamp::from_unix_millis(last.time.unix_millis() + 1);
     assert_eq!(
-        shown(Filter {
+        shown(EntryFilter {
             since: Some(later),
             ..all()
         }),
         [0_u64; 0]
     );
     let mut count = 0;
-    show(&place.dir(), &all(), |_| {
+    show(&fixture.dir(), &all(), |_| {
         count += 1;
         ControlFlow::Break(())
     })

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use audit::{Event, Hex, RefusedRequest, Request};
+use audit::{AuditEvent, Hex, IssuanceRequestFields, RefusedRequestFields};
 
 #[test]
 fn the_entries_about_tickets_are_the_pinned_ones_and_read_back() {
@@ -11,8 +11,8 @@ fn the_entries_about_tickets_are_the_pinned_ones_and_read_back() {
     let keyid = "NFcWBst6DXG-N35nHdzMri".to_owned();
     let nonce = "BwcHBwcHBwcHBwcHBwcHBw".to_owned();
     let events = [
-        Event::ClientShare {
-            request: Request {
+        AuditEvent::ClientShare {
+            request: IssuanceRequestFields {
                 customer: "acme".to_owned(),
                 key: "k1".to_owned(),
                 keyid: keyid.clone(),
@@ -22,8 +22,8 @@ fn the_entries_about_tickets_are_the_pinned_ones_and_read_back() {
             },
             identity: Hex([0x1d; 32]),
         },
-        Event::Refused {
-            request: RefusedRequest {
+        AuditEvent::Refused {
+            request: RefusedRequestFields {
                 customer: "acme".to_owned(),
                 key: None,
                 keyid,
@@ -40,6 +40,6 @@ fn the_entries_about_tickets_are_the_pinned_ones_and_read_back() {
     for (line, event) in pinned.lines().zip(events) {
         let value = serde_json::to_value(&event).unwrap();
         assert_eq!(line, value.to_string());
-        assert_eq!(serde_json::from_str::<Event>(line).unwrap(), event);
+        assert_eq!(serde_json::from_str::<AuditEvent>(line).unwrap(), event);
     }
 }

@@ -6,25 +6,30 @@ use std::path::PathBuf;
 use audit::tile_reader::TileReader;
 use audit::{Checkpoint, TileError};
 use auditor::{
-    ConsistencyProof, InclusionProof, ProveError, VerifyError, VerifyOptions, VerifyReport, verify,
+    BuildProofError, ConsistencyProof, InclusionProof, LogVerifyError, LogVerifyOptions,
+    LogVerifyReport, verify,
 };
 
 use crate::common::*;
 
-fn check(place: &Place) -> Result<VerifyReport, VerifyError> {
-    verify(&place.dir(), &place.node.key, VerifyOptions::default())
+fn check(fixture: &LogFixture) -> Result<LogVerifyReport, LogVerifyError> {
+    verify(
+        &fixture.dir(),
+        &fixture.node.key,
+        LogVerifyOptions::default(),
+    )
 }
 
 /// The paths of all tiles, relative to the log's directory.
-fn tiles(place: &Place) -> Vec<PathBuf> {
+fn tiles(fixture: &LogFixture) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    let mut folders = vec![place.path("tile")];
+    let mut folders = vec![fixture.path("tile")];
     while let Some(folder) = folders.pop() {
         for item in fs::read_dir(folder).unwrap() {
             let path = item.unwrap().path();
             match path.is_dir() {
                 true => folders.push(path),
-                false => found.push(path.strip_prefix(place.dir()).unwrap().to_owned()),
+                false => found.push(path.strip_prefix(fixture.dir()).unwrap().to_owned()),
             }
         }
     }
@@ -32,32 +37,32 @@ fn tiles(place: &Place) -> Vec<PathBuf> {
     found
 }
 
-fn checkpoint(place: &Place) -> Checkpoint {
+fn checkpoint(fixture: &LogFixture) -> Checkpoint {
     Checkpoint::open(
-        &fs::read_to_string(place.path("checkpoint")).unwrap(),
-        &place.node.key,
+        &fs::read_to_string(fixture.path("checkpoint")).unwrap(),
+        &fixture.node.key,
     )
     .unwrap()
 }
 
 /// A log with checkpoints at these sizes, and those checkpoints.
-fn grown(sizes: &[u64]) -> (Place, Vec<Checkpoint>) {
-    let place = Place::new();
-    let log = place.create();
+fn grown(sizes: &[u64]) -> (LogFixture, Vec<Checkpoint>) {
+    let fixture = LogFixture::new();
+    let log = fixture.create();
     let mut checkpoints = Vec::new();
     for size in sizes {
         append_up_to(&log, *size);
-        place.checkpoint(&log);
+        fixture.checkpoint(&log);
         checkpoints.push(log.last_checkpoint());
     }
     drop(log);
-    (place, checkpoints)
+    (fixture, checkpoints)
 }
 
 #[test]
 fn a_log_of_600_entries_has_the_files_that_the_specification_names() {
-    let (place, _) = grown(&[40, 600]);
-    let names: Vec<_> = tiles(&place)
+    let (fixture, _) = grown(&[40, 600]);
+    let names: Vec<_> = tiles(&fixture)
         .iter()
         .map(|path| path.display().to_string())
         .collect();
@@ -73,8 +78,8 @@ fn a_log_of_600_entries_has_the_files_that_the_specification_names() {
             "tile/entries/002.p/88",
         ]
     );
-    let entries = entries(&place.dir());
-    let bundle = fs::read(place.path("tile/entries/002.p/88")).unwrap();
+    let entries = entries(&fixture.dir());
+    let bundle = fs::read(fixture.path("tile/entries/002.p/88")).unwrap();
     let expected: Vec<u8> = entries[512..]
         .iter()
         .flat_map(|entry| {
@@ -86,56 +91,60 @@ fn a_log_of_600_entries_has_the_files_that_the_specification_names() {
         })
         .collect();
     assert_eq!(bundle, expected);
-    assert_eq!(check(&place).unwrap().tiles, Some(7));
+    assert_eq!(check(&fixture).unwrap().tiles, Some(7));
 }
 
 #[test]
 fn partial_tiles_of_each_checkpoint_stay_until_the_tile_is_full() {
-    let (place, _) = grown(&[3, 200]);
+    let (fixture, _) = grown(&[3, 200]);
     for width in [3, 200] {
-        assert!(place.path(&format!("tile/0/000.p/{width}")).exists());
-        assert!(place.path(&format!("tile/entries/000.p/{width}")).exists());
+        assert!(fixture.path(&format!("tile/0/000.p/{width}")).exists());
+        assert!(
+            fixture
+                .path(&format!("tile/entries/000.p/{width}"))
+                .exists()
+        );
     }
-    let (log, _) = place.open().unwrap();
+    let (log, _) = fixture.open().unwrap();
     append_up_to(&log, 256);
-    place.checkpoint(&log);
+    fixture.checkpoint(&log);
     drop(log);
-    assert!(!place.path("tile/0/000.p").exists());
-    assert!(place.path("tile/1/000.p/1").exists());
-    check(&place).unwrap();
+    assert!(!fixture.path("tile/0/000.p").exists());
+    assert!(fixture.path("tile/1/000.p/1").exists());
+    check(&fixture).unwrap();
 }
 
 #[test]
 fn of_the_partial_bundles_only_the_last_two_stay_and_every_checkpoint_is_still_proved() {
     let sizes: Vec<u64> = (1..=60).map(|number| 4 * number).collect();
-    let (place, checkpoints) = grown(&sizes);
-    let bundles = fs::read_dir(place.path("tile/entries/000.p")).unwrap();
+    let (fixture, checkpoints) = grown(&sizes);
+    let bundles = fs::read_dir(fixture.path("tile/entries/000.p")).unwrap();
     let mut bundles: Vec<_> = bundles.map(|item| item.unwrap().file_name()).collect();
     bundles.sort();
     assert_eq!(bundles, ["236", "240"]);
-    let hashes = fs::read_dir(place.path("tile/0/000.p")).unwrap();
+    let hashes = fs::read_dir(fixture.path("tile/0/000.p")).unwrap();
     assert_eq!(hashes.count(), sizes.len(), "these are small");
     for checkpoint in &checkpoints {
         let last = checkpoint.head().size - 1;
-        let proof = InclusionProof::make(&place.dir(), checkpoint, last).unwrap();
-        proof.check(&place.node.key).unwrap();
+        let proof = InclusionProof::build(&fixture.dir(), checkpoint, last).unwrap();
+        proof.check(&fixture.node.key).unwrap();
     }
     // A copy in which the checkpoint was copied first.
-    fs::write(place.path("checkpoint"), checkpoints[3].note()).unwrap();
-    assert_eq!(check(&place).unwrap().unsigned_tail, 240 - 16);
+    fs::write(fixture.path("checkpoint"), checkpoints[3].note()).unwrap();
+    assert_eq!(check(&fixture).unwrap().unsigned_tail, 240 - 16);
 }
 
 #[test]
 fn tiles_that_are_missing_or_changed_are_named_and_made_again_at_the_next_start() {
-    let (place, _) = grown(&[530]);
-    let whole = tiles(&place);
+    let (fixture, _) = grown(&[530]);
+    let whole = tiles(&fixture);
     for tile in &whole {
-        let copy = place.copy();
+        let copy = fixture.copy();
         let path = copy.dir().join(tile);
-        let named = |outcome: Result<VerifyReport, VerifyError>, word: &str| {
-            let said = outcome.unwrap_err().to_string();
-            assert!(said.contains(&*tile.to_string_lossy()), "{said}");
-            assert!(said.contains(word), "{said}");
+        let named = |outcome: Result<LogVerifyReport, LogVerifyError>, word: &str| {
+            let message = outcome.unwrap_err().to_string();
+            assert!(message.contains(&*tile.to_string_lossy()), "{message}");
+            assert!(message.contains(word), "{message}");
         };
         let good = fs::read(&path).unwrap();
         let mut changed = good.clone();
@@ -154,152 +163,158 @@ fn tiles_that_are_missing_or_changed_are_named_and_made_again_at_the_next_start(
         assert_eq!(fs::read(&path).unwrap(), good);
         check(&copy).unwrap();
     }
-    fs::remove_dir_all(place.path("tile")).unwrap();
-    assert_eq!(check(&place).unwrap().tiles, None);
-    start_again(&place);
-    assert_eq!(tiles(&place), whole);
-    check(&place).unwrap();
+    fs::remove_dir_all(fixture.path("tile")).unwrap();
+    assert_eq!(check(&fixture).unwrap().tiles, None);
+    start_again(&fixture);
+    assert_eq!(tiles(&fixture), whole);
+    check(&fixture).unwrap();
 }
 
 /// Opens the log, waits for its tiles, and closes it.
-fn start_again(place: &Place) {
-    let (log, _) = place.open().unwrap();
+fn start_again(fixture: &LogFixture) {
+    let (log, _) = fixture.open().unwrap();
     assert!(log.wait_for_tiles(std::time::Duration::from_secs(10)));
 }
 
 #[test]
 fn a_file_of_a_larger_log_is_named() {
-    let (place, _) = grown(&[300]);
+    let (fixture, _) = grown(&[300]);
     for stray in ["tile/0/002", "tile/entries/001.p/45", "tile/1/000.p/2"] {
-        let path = place.path(stray);
+        let path = fixture.path(stray);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(&path, "x").unwrap();
-        let said = check(&place).unwrap_err().to_string();
+        let message = check(&fixture).unwrap_err().to_string();
         assert!(
-            said.ends_with(&format!(
+            message.ends_with(&format!(
                 "{stray} is not a valid tile for a log of 300 entries"
             )),
-            "{said}"
+            "{message}"
         );
         fs::remove_file(&path).unwrap();
     }
-    fs::write(place.path("tile/0/001.new"), "what a crash left").unwrap();
-    check(&place).unwrap();
+    fs::write(fixture.path("tile/0/001.new"), "what a crash left").unwrap();
+    check(&fixture).unwrap();
 }
 
 #[test]
 fn a_file_that_is_no_tile_is_named_while_the_log_grows_too() {
-    let place = Place::new();
-    let log = place.create();
+    let fixture = LogFixture::new();
+    let log = fixture.create();
     append_up_to(&log, 5);
-    place.checkpoint(&log);
-    let stray = place.path("tile/0/README");
+    fixture.checkpoint(&log);
+    let stray = fixture.path("tile/0/README");
     fs::write(&stray, "x").unwrap();
     let mut size = 5;
     let mut grow = |_| {
         size += 1;
         append_up_to(&log, size);
     };
-    let options = VerifyOptions {
+    let options = LogVerifyOptions {
         progress: Some(&mut grow),
-        ..VerifyOptions::default()
+        ..LogVerifyOptions::default()
     };
-    let report = verify(&place.dir(), &place.node.key, options).unwrap();
+    let report = verify(&fixture.dir(), &fixture.node.key, options).unwrap();
     assert_eq!(report.passed_over, [stray.display().to_string()]);
     assert!(size > 5);
 }
 
 #[test]
 fn a_log_whose_shard_is_closed_while_it_is_verified_is_not_accused() {
-    let place = Place::new();
-    let log = place.create();
+    let fixture = LogFixture::new();
+    let log = fixture.create();
     append_up_to(&log, 50);
-    place.checkpoint(&log);
+    fixture.checkpoint(&log);
     let mut turns = 0;
     let mut close = |_| {
         turns += 1;
         append_up_to(&log, 50 + 100 * turns);
-        place.rotate(&log);
-        place.checkpoint(&log);
+        fixture.rotate(&log);
+        fixture.checkpoint(&log);
         assert!(log.wait_for_tiles(std::time::Duration::from_secs(60)));
     };
-    let options = VerifyOptions {
+    let options = LogVerifyOptions {
         progress: Some(&mut close),
-        ..VerifyOptions::default()
+        ..LogVerifyOptions::default()
     };
-    let report = verify(&place.dir(), &place.node.key, options).unwrap();
+    let report = verify(&fixture.dir(), &fixture.node.key, options).unwrap();
     assert!(turns > 0 && report.size >= 50);
 }
 
 #[test]
 fn a_tile_that_is_damaged_is_no_second_log() {
-    let (place, checkpoints) = grown(&[100, 600]);
+    let (fixture, checkpoints) = grown(&[100, 600]);
     for (tile, at) in [
         ("tile/0/000", 100),
         ("tile/0/000", 8000),
         ("tile/1/000.p/2", 40),
     ] {
-        let good = fs::read(place.path(tile)).unwrap();
+        let good = fs::read(fixture.path(tile)).unwrap();
         let mut bytes = good.clone();
         bytes[at] ^= 1;
-        fs::write(place.path(tile), bytes).unwrap();
-        let proof = ConsistencyProof::make(&place.dir(), &checkpoints[0], &checkpoints[1]);
+        fs::write(fixture.path(tile), bytes).unwrap();
+        let proof = ConsistencyProof::make(&fixture.dir(), &checkpoints[0], &checkpoints[1]);
         let Err(error) = proof else {
             panic!("{tile} is not needed");
         };
         assert!(
-            matches!(error, ProveError::Unsigned { .. } | ProveError::Tile(_)),
+            matches!(
+                error,
+                BuildProofError::Unsigned { .. } | BuildProofError::Tile(_)
+            ),
             "{error}"
         );
-        fs::write(place.path(tile), good).unwrap();
+        fs::write(fixture.path(tile), good).unwrap();
     }
 }
 
 #[test]
 fn every_entry_has_a_proof_and_every_proof_says_what_it_proves() {
-    let (place, checkpoints) = grown(&[1, 2, 3, 7, 255, 256, 257, 600]);
-    let entries = entries(&place.dir());
+    let (fixture, checkpoints) = grown(&[1, 2, 3, 7, 255, 256, 257, 600]);
+    let entries = entries(&fixture.dir());
     for checkpoint in &checkpoints {
         let size = checkpoint.head().size;
         for index in (0..size).filter(|index| *index < 20 || index % 37 == 0 || size - index < 4) {
-            let proof = InclusionProof::make(&place.dir(), checkpoint, index).unwrap();
+            let proof = InclusionProof::build(&fixture.dir(), checkpoint, index).unwrap();
             let read = InclusionProof::parse(&proof.to_string()).unwrap();
             assert_eq!(read, proof);
-            assert_eq!(read.check(&place.node.key).unwrap(), *checkpoint);
+            assert_eq!(read.check(&fixture.node.key).unwrap(), *checkpoint);
             assert_eq!(read.entry(), entries[index as usize].bytes);
             assert_eq!(read.index(), index);
         }
-        let error = InclusionProof::make(&place.dir(), checkpoint, size).unwrap_err();
-        assert!(matches!(error, ProveError::NotCovered { .. }), "{error}");
+        let error = InclusionProof::build(&fixture.dir(), checkpoint, size).unwrap_err();
+        assert!(
+            matches!(error, BuildProofError::NotCovered { .. }),
+            "{error}"
+        );
     }
     for old in &checkpoints {
         for new in &checkpoints {
-            let proof = ConsistencyProof::make(&place.dir(), old, new);
+            let proof = ConsistencyProof::make(&fixture.dir(), old, new);
             if old.head().size > new.head().size {
-                let said = proof.unwrap_err().to_string();
-                assert!(said.contains("cannot grow into one of"), "{said}");
+                let message = proof.unwrap_err().to_string();
+                assert!(message.contains("cannot grow into one of"), "{message}");
                 continue;
             }
             let proof = proof.unwrap();
             let read = ConsistencyProof::parse(&proof.to_string()).unwrap();
             assert_eq!(read, proof);
-            assert_eq!(read.check(old.head(), &place.node.key).unwrap(), *new);
+            assert_eq!(read.check(old.head(), &fixture.node.key).unwrap(), *new);
         }
     }
 }
 
 #[test]
 fn a_proof_with_any_byte_changed_is_refused() {
-    let (place, checkpoints) = grown(&[300, 600]);
-    let inclusion = InclusionProof::make(&place.dir(), &checkpoints[1], 299).unwrap();
+    let (fixture, checkpoints) = grown(&[300, 600]);
+    let inclusion = InclusionProof::build(&fixture.dir(), &checkpoints[1], 299).unwrap();
     let consistency =
-        ConsistencyProof::make(&place.dir(), &checkpoints[0], &checkpoints[1]).unwrap();
+        ConsistencyProof::make(&fixture.dir(), &checkpoints[0], &checkpoints[1]).unwrap();
     let old = checkpoints[0].head();
     let holds = |text: &str| {
         let one =
-            InclusionProof::parse(text).is_ok_and(|proof| proof.check(&place.node.key).is_ok());
+            InclusionProof::parse(text).is_ok_and(|proof| proof.check(&fixture.node.key).is_ok());
         let other = ConsistencyProof::parse(text)
-            .is_ok_and(|proof| proof.check(old, &place.node.key).is_ok());
+            .is_ok_and(|proof| proof.check(old, &fixture.node.key).is_ok());
         one || other
     };
     for proof in [inclusion.to_string(), consistency.to_string()] {
@@ -330,25 +345,25 @@ fn a_proof_with_any_byte_changed_is_refused() {
 
 #[test]
 fn a_proof_of_another_place_or_another_log_is_refused_and_the_reason_said() {
-    let (place, checkpoints) = grown(&[9, 10]);
-    let text = InclusionProof::make(&place.dir(), &checkpoints[1], 4)
+    let (fixture, checkpoints) = grown(&[9, 10]);
+    let text = InclusionProof::build(&fixture.dir(), &checkpoints[1], 4)
         .unwrap()
         .to_string();
-    let said = |text: &str| {
+    let message = |text: &str| {
         let proof = InclusionProof::parse(text).unwrap();
-        proof.check(&place.node.key).unwrap_err().to_string()
+        proof.check(&fixture.node.key).unwrap_err().to_string()
     };
     assert_eq!(
-        said(&text.replace("index 4", "index 5")),
+        message(&text.replace("index 4", "index 5")),
         "it does not prove that the entry is number 5 of the 10 signed entries"
     );
     assert_eq!(
-        said(&text.replace("index 4", "index 10")),
+        message(&text.replace("index 4", "index 10")),
         "it does not prove that the entry is number 10 of the 10 signed entries"
     );
     let error = InclusionProof::parse(&text)
         .unwrap()
-        .check(&Node::new(8).key)
+        .check(&SoftwareNodeKey::new(8).key)
         .unwrap_err();
     assert!(
         error
@@ -366,17 +381,17 @@ fn a_proof_of_another_place_or_another_log_is_refused_and_the_reason_said() {
     let (other, others) = grown(&[9, 10, 12]);
     let error = ConsistencyProof::make(&other.dir(), &checkpoints[0], &others[2]).unwrap_err();
     assert!(
-        matches!(error, ProveError::Fork { old: 9, new: 12 }),
+        matches!(error, BuildProofError::Fork { old: 9, new: 12 }),
         "{error}"
     );
-    let error = InclusionProof::make(&other.dir(), &checkpoints[1], 4).unwrap_err();
+    let error = InclusionProof::build(&other.dir(), &checkpoints[1], 4).unwrap_err();
     assert!(
-        matches!(error, ProveError::Unsigned { size: 10 }),
+        matches!(error, BuildProofError::Unsigned { size: 10 }),
         "{error}"
     );
     let proof = ConsistencyProof::make(&other.dir(), &others[0], &others[2]).unwrap();
     let error = proof
-        .check(checkpoints[0].head(), &place.node.key)
+        .check(checkpoints[0].head(), &fixture.node.key)
         .unwrap_err();
     assert_eq!(
         error.to_string(),
@@ -384,55 +399,55 @@ fn a_proof_of_another_place_or_another_log_is_refused_and_the_reason_said() {
          checkpoint"
     );
     let error = proof
-        .check(checkpoints[1].head(), &place.node.key)
+        .check(checkpoints[1].head(), &fixture.node.key)
         .unwrap_err();
     assert_eq!(
         error.to_string(),
         "it starts from 9 entries, but the earlier checkpoint covers 10"
     );
-    assert_eq!(checkpoint(&place), checkpoints[1]);
+    assert_eq!(checkpoint(&fixture), checkpoints[1]);
 }
 
 #[test]
 fn what_was_verified_before_is_not_read_again() {
-    let (place, checkpoints) = grown(&[300, 600]);
-    let from = place.root.path().join("from");
+    let (fixture, checkpoints) = grown(&[300, 600]);
+    let from = fixture.root.path().join("from");
     fs::write(&from, checkpoints[0].note()).unwrap();
-    let options = || VerifyOptions {
-        from: Some(kept(&from, &place.node.key)),
-        ..VerifyOptions::default()
+    let options = || LogVerifyOptions {
+        from: Some(stored_checkpoint(&from, &fixture.node.key)),
+        ..LogVerifyOptions::default()
     };
-    let report = verify(&place.dir(), &place.node.key, options()).unwrap();
+    let report = verify(&fixture.dir(), &fixture.node.key, options()).unwrap();
     assert_eq!((report.begin, report.size), (300, 600));
 
     // For earlier entries, verification reads only the hashes.
-    let mut journal = fs::read(place.path("journal")).unwrap();
-    let offsets: Vec<u64> = entries(&place.dir())
+    let mut journal = fs::read(fixture.path("journal")).unwrap();
+    let offsets: Vec<u64> = entries(&fixture.dir())
         .iter()
         .map(|entry| entry.offset)
         .collect();
     journal[offsets[100] as usize + 60] ^= 1;
-    fs::write(place.path("journal"), &journal).unwrap();
+    fs::write(fixture.path("journal"), &journal).unwrap();
     assert_eq!(
-        verify(&place.dir(), &place.node.key, options())
+        verify(&fixture.dir(), &fixture.node.key, options())
             .unwrap()
             .begin,
         300
     );
     journal[offsets[400] as usize + 60] ^= 1;
-    fs::write(place.path("journal"), &journal).unwrap();
-    let error = verify(&place.dir(), &place.node.key, options()).unwrap_err();
+    fs::write(fixture.path("journal"), &journal).unwrap();
+    let error = verify(&fixture.dir(), &fixture.node.key, options()).unwrap_err();
     assert!(
         error.to_string().starts_with("entry 400 at byte "),
         "{error}"
     );
-    let tile = place.path("tile/0/000");
+    let tile = fixture.path("tile/0/000");
     let mut bytes = fs::read(&tile).unwrap();
     bytes[40] ^= 1;
     fs::write(&tile, bytes).unwrap();
-    assert!(verify(&place.dir(), &place.node.key, options()).is_err());
-    fs::remove_dir_all(place.path("tile")).unwrap();
-    let error = verify(&place.dir(), &place.node.key, options()).unwrap_err();
+    assert!(verify(&fixture.dir(), &fixture.node.key, options()).is_err());
+    fs::remove_dir_all(fixture.path("tile")).unwrap();
+    let error = verify(&fixture.dir(), &fixture.node.key, options()).unwrap_err();
     assert!(
         error.to_string().starts_with("entry 100 at byte "),
         "everything is read instead: {error}"
@@ -441,7 +456,7 @@ fn what_was_verified_before_is_not_read_again() {
 
 #[test]
 fn what_file_managers_and_editors_leave_is_named_and_passed_over() {
-    let place = Place::of_two_shards();
+    let fixture = LogFixture::with_two_shards();
     let strays = [
         ".DS_Store",
         "checkpoint~",
@@ -455,24 +470,29 @@ fn what_file_managers_and_editors_leave_is_named_and_passed_over() {
         "tile/0/001.p/144.bak",
         "tile/0 (1)/009",
     ]
-    .map(|name| place.path(name));
+    .map(|name| fixture.path(name));
     for path in &strays {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, "x").unwrap();
     }
-    let report = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap();
+    let report = verify(
+        &fixture.dir(),
+        &fixture.node.key,
+        LogVerifyOptions::default(),
+    )
+    .unwrap();
     assert_eq!(
         report.passed_over,
         strays.map(|path| path.display().to_string())
     );
-    assert_eq!(place.open().unwrap().1.size, 400);
+    assert_eq!(fixture.open().unwrap().1.size, 400);
 }
 
 #[test]
 fn a_tile_of_the_wrong_length_is_not_read() {
-    let place = Place::filled(3, 0);
-    let path = place.path("tile/0/000.p/3");
-    let leaf = || TileReader::new(&place.dir(), 3).leaf(0);
+    let fixture = LogFixture::filled(3, 0);
+    let path = fixture.path("tile/0/000.p/3");
+    let leaf = || TileReader::new(&fixture.dir(), 3).leaf(0);
     leaf().unwrap();
 
     for length in [2 * 32, 3 * 32 + 1, 4 * 32] {
@@ -502,20 +522,20 @@ fn a_proof_has_plain_numbers_at_most_64_hashes_and_a_bounded_length() {
 
 #[test]
 fn an_upper_tile_of_archived_entries_is_neither_missing_nor_a_folder() {
-    let place = Place::of_two_shards();
-    fs::remove_dir_all(place.path("shards")).unwrap();
-    check(&place).unwrap();
+    let fixture = LogFixture::with_two_shards();
+    fs::remove_dir_all(fixture.path("shards")).unwrap();
+    check(&fixture).unwrap();
 
-    let tile = place.path("tile/1/000.p/1");
+    let tile = fixture.path("tile/1/000.p/1");
     fs::remove_file(&tile).unwrap();
     assert!(matches!(
-        check(&place),
-        Err(VerifyError::ArchivedTile(TileError::Missing { .. }))
+        check(&fixture),
+        Err(LogVerifyError::ArchivedTile(TileError::Missing { .. }))
     ));
     fs::create_dir(&tile).unwrap();
     assert!(matches!(
-        check(&place),
-        Err(VerifyError::ArchivedTile(TileError::Wrong { .. }))
+        check(&fixture),
+        Err(LogVerifyError::ArchivedTile(TileError::Wrong { .. }))
     ));
 }
 
@@ -524,21 +544,21 @@ mod slow {
 
     #[test]
     fn a_log_verifies_again_and_again_while_it_grows() {
-        let place = Place::new();
-        let log = place.create();
+        let fixture = LogFixture::new();
+        let log = fixture.create();
         append_up_to(&log, 5);
-        place.checkpoint(&log);
+        fixture.checkpoint(&log);
         std::thread::scope(|scope| {
             let writer = scope.spawn(|| {
                 for size in 6..600 {
                     append_up_to(&log, size);
-                    place.checkpoint(&log);
+                    fixture.checkpoint(&log);
                 }
             });
             while !writer.is_finished() {
-                check(&place).unwrap();
+                check(&fixture).unwrap();
             }
         });
-        check(&place).unwrap();
+        check(&fixture).unwrap();
     }
 }

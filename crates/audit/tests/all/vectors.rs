@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use audit::{
-    Event, Hex, Log, LogKey, Options, Participant, RefusedRequest, Roots, Set, Timestamp,
-    VerifierKey,
+    AuditEvent, AuditLog, Hex, LogKey, LogOptions, LoggedHolder, RefusedRequestFields,
+    RegistryRoots, ShareSetInfo, Timestamp, VerifierKey,
 };
-use auditor::{VerifyOptions, verify};
+use auditor::{LogVerifyOptions, verify};
 
 use crate::common::*;
 
@@ -19,59 +19,59 @@ fn vectors() -> PathBuf {
 }
 
 /// One of each event, with every optional field set.
-fn every_event() -> Vec<Event> {
-    let set = || Set {
+fn every_event() -> Vec<AuditEvent> {
+    let set = || ShareSetInfo {
         set: Hex([0x5e; 16]),
         epoch: 1,
         m: 2,
         n: 3,
     };
-    let holder = |index, name: &str| Participant {
+    let holder = |index, name: &str| LoggedHolder {
         index,
         holder: name.to_owned(),
     };
     let session = || "2f1c".to_owned();
     let tag = |byte| LogKey::from_bytes(&[9; 32]).tag(&[byte; 48]);
     vec![
-        Event::CeremonyInit {
+        AuditEvent::CeremonyInit {
             authority: Hex([7; 32]),
             name: "D-TA \"one\" of Zürich".to_owned(),
             set: set(),
             holders: vec![holder(1, "alice"), holder(2, "bob"), holder(3, "carol")],
             transcript: Some(Hex([0x7a; 32])),
         },
-        Event::Start {
+        AuditEvent::Start {
             version: "0.1.0".to_owned(),
             binary: Hex([0xb1; 32]),
             config: Hex([0xcf; 32]),
             generation: 3,
             unsigned: None,
         },
-        Event::StartRefused {
+        AuditEvent::StartRefused {
             reason: "the state directory is an older copy".to_owned(),
         },
-        Event::SessionOpened {
+        AuditEvent::SessionOpened {
             session: session(),
             purpose: "unlock".to_owned(),
             set: set(),
             expires: 1_795_201_080,
             manifest: Hex([0x3a; 32]),
         },
-        Event::UnlockShare {
+        AuditEvent::UnlockShare {
             session: session(),
             slot: 2,
             holder: "bob".to_owned(),
             verdict: "duplicate".to_owned(),
         },
-        Event::UnlockFailed {
+        AuditEvent::UnlockFailed {
             session: session(),
             reason: "the HSM is away".to_owned(),
         },
-        Event::SessionClosed {
+        AuditEvent::SessionClosed {
             session: session(),
             reason: "expired".to_owned(),
         },
-        Event::Unlocked {
+        AuditEvent::Unlocked {
             session: session(),
             set: set(),
             holders: vec![holder(1, "alice"), holder(3, "carol")],
@@ -79,14 +79,14 @@ fn every_event() -> Vec<Event> {
             registry: None,
             log_key_check: None,
         },
-        Event::CustomerAdded(customer_change("acme", 4)),
-        Event::PolicyChanged {
+        AuditEvent::CustomerAdded(customer_change("acme", 4)),
+        AuditEvent::PolicyChanged {
             change: customer_change("acme", 5),
             policy: Hex([0x90; 32]),
             before: None,
             after: None,
         },
-        Event::KeyAdded {
+        AuditEvent::KeyAdded {
             change: customer_change("acme", 6),
             keyid: request(0).keyid,
             alg: "ed25519".to_owned(),
@@ -97,7 +97,7 @@ fn every_event() -> Vec<Event> {
             not_before: None,
             not_after: None,
         },
-        Event::MasterKeyCreated {
+        AuditEvent::MasterKeyCreated {
             change: customer_change("acme", 7),
             key: "k1".to_owned(),
             suite: "RO".to_owned(),
@@ -106,16 +106,16 @@ fn every_event() -> Vec<Event> {
             reason: None,
             split: None,
         },
-        Event::ChangeRecovered {
+        AuditEvent::ChangeRecovered {
             change: "customer-suspended".to_owned(),
             generation: 8,
-            roots: Roots::default(),
+            roots: RegistryRoots::default(),
         },
         client_share(1),
-        Event::ServerShare {
+        AuditEvent::ServerShare {
             request: request(2),
         },
-        Event::TimePermits {
+        AuditEvent::TimePermits {
             request: request(3),
             identities: vec![tag(1), tag(2)],
             revoked: Vec::new(),
@@ -123,8 +123,8 @@ fn every_event() -> Vec<Event> {
             days: 2,
             chunk: 0,
         },
-        Event::Refused {
-            request: RefusedRequest {
+        AuditEvent::Refused {
+            request: RefusedRequestFields {
                 customer: "acme".to_owned(),
                 key: Some("k1".to_owned()),
                 keyid: request(0).keyid,
@@ -136,50 +136,50 @@ fn every_event() -> Vec<Event> {
             problem: "suspended".to_owned(),
             identity: Some(tag(1)),
         },
-        Event::RefusalCounts {
+        AuditEvent::RefusalCounts {
             minute: Timestamp::from_unix_millis(1_795_200_480_000),
             counts: BTreeMap::from([("unsigned".to_owned(), 17), ("expired".to_owned(), 2)]),
         },
-        Event::CustomerSuspended(customer_change("acme", 8)),
-        Event::CustomerResumed(customer_change("acme", 9)),
-        Event::KeyRevoked {
+        AuditEvent::CustomerSuspended(customer_change("acme", 8)),
+        AuditEvent::CustomerResumed(customer_change("acme", 9)),
+        AuditEvent::KeyRevoked {
             change: customer_change("acme", 10),
             keyid: request(0).keyid,
         },
-        Event::AnchorAdded {
+        AuditEvent::AnchorAdded {
             directory: "/mnt/anchor".to_owned(),
         },
-        Event::LogRepaired {
+        AuditEvent::LogRepaired {
             offset: 4711,
             removed: 42,
         },
-        Event::ClockFault {
-            wall: Timestamp::from_unix_millis(NOON - 1000),
-            expected: Timestamp::from_unix_millis(NOON),
+        AuditEvent::ClockFault {
+            wall: Timestamp::from_unix_millis(START_MILLIS - 1000),
+            expected: Timestamp::from_unix_millis(START_MILLIS),
             fault: "behind".to_owned(),
         },
-        Event::Locked {
+        AuditEvent::Locked {
             reason: "operator".to_owned(),
             operator: Some(1000.into()),
         },
-        Event::Stop {
+        AuditEvent::Stop {
             reason: "signal".to_owned(),
         },
     ]
 }
 
 /// Writes every event into a log, with the clock fixed at a known time.
-fn write_all(directory: &Path, node: &Node) {
-    let clock = HandClock::at(NOON);
-    let options = Options {
+fn write_all(directory: &Path, node: &SoftwareNodeKey) {
+    let clock = ManualClock::at(START_MILLIS);
+    let options = LogOptions {
         clock: Arc::clone(&clock) as _,
         reserve_bytes: 16,
-        ..Options::default()
+        ..LogOptions::default()
     };
-    let log = Log::create(directory, &node.key, options, |text| node.sign(text)).unwrap();
+    let log = AuditLog::create(directory, &node.key, options, |text| node.sign(text)).unwrap();
     for event in every_event() {
         log.append_blocking(event).unwrap();
-        clock.pass(250);
+        clock.advance(250);
     }
     log.checkpoint(|text| node.sign(text)).unwrap();
     fs::write(directory.join("authority.vkey"), node.key.to_file()).unwrap();
@@ -188,7 +188,7 @@ fn write_all(directory: &Path, node: &Node) {
 #[test]
 fn todays_log_is_byte_for_byte_the_pinned_one() {
     let root = tempfile::tempdir().unwrap();
-    write_all(root.path(), &Node::new(7));
+    write_all(root.path(), &SoftwareNodeKey::new(7));
     for name in ["journal", "checkpoint", "authority.vkey"] {
         let written = fs::read(root.path().join(name)).unwrap();
         let pinned = fs::read(vectors().join("log").join(name));
@@ -219,7 +219,7 @@ fn the_pinned_log_verifies_with_its_pinned_key() {
     let log = vectors().join("log");
     let text = fs::read_to_string(log.join("authority.vkey")).unwrap();
     let key = VerifierKey::from_file(&text).unwrap();
-    let report = verify(&log, &key, VerifyOptions::default()).unwrap();
+    let report = verify(&log, &key, LogVerifyOptions::default()).unwrap();
     assert_eq!(report.size, every_event().len() as u64);
     assert_eq!((report.signed, report.unsigned_tail), (report.size, 0));
     assert_eq!(
@@ -267,7 +267,7 @@ fn the_pinned_proof_leads_to_the_pinned_checkpoint() {
 fn the_entry_that_opens_a_shard_and_the_one_that_clears_a_latch_are_the_pinned_ones() {
     let set = "5e".repeat(16);
     let events = [
-        Event::ShardOpened {
+        AuditEvent::ShardOpened {
             checkpoint: "a note\n".to_owned(),
             anchors: vec!["/anchor".to_owned()],
             generation: Some(5),
@@ -277,7 +277,7 @@ fn the_entry_that_opens_a_shard_and_the_one_that_clears_a_latch_are_the_pinned_o
             manifest: None,
             begun_anew: None,
             drills: BTreeMap::from([(set, 1_700_000_000)]),
-            destroyed: vec![audit::DestroyedKey {
+            destroyed: vec![audit::DestroyedSealKey {
                 hsm: "1a2b".to_owned(),
                 key: "dta-seal-1".to_owned(),
                 reason: "superseded".to_owned(),
@@ -286,11 +286,11 @@ fn the_entry_that_opens_a_shard_and_the_one_that_clears_a_latch_are_the_pinned_o
             log_key_check: None,
             transcript: None,
         },
-        Event::LogUnblocked {
+        AuditEvent::LogUnblocked {
             operation: "syncing".to_owned(),
             entry: 41,
             error: "Input/output error (os error 5)".to_owned(),
-            failed: Timestamp::from_unix_millis(NOON),
+            failed: Timestamp::from_unix_millis(START_MILLIS),
             operator: 1000.into(),
         },
     ];
@@ -301,6 +301,6 @@ fn the_entry_that_opens_a_shard_and_the_one_that_clears_a_latch_are_the_pinned_o
             serde_json::to_value(&event).unwrap(),
             serde_json::from_str::<serde_json::Value>(line).unwrap()
         );
-        assert_eq!(serde_json::from_str::<Event>(line).unwrap(), event);
+        assert_eq!(serde_json::from_str::<AuditEvent>(line).unwrap(), event);
     }
 }

@@ -23,16 +23,16 @@ fn noon(seconds: u64) -> Timestamp {
 }
 
 /// A log with checkpoints over 3, 5 and 300 entries.
-fn grown() -> (Place, [Checkpoint; 3]) {
-    let place = Place::new();
-    let log = place.create();
+fn grown() -> (LogFixture, [Checkpoint; 3]) {
+    let fixture = LogFixture::new();
+    let log = fixture.create();
     let checkpoints = [3, 5, 300].map(|size| {
         append_up_to(&log, size);
-        place.checkpoint(&log);
+        fixture.checkpoint(&log);
         log.last_checkpoint()
     });
     drop(log);
-    (place, checkpoints)
+    (fixture, checkpoints)
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn keys_and_cosignatures_are_those_of_the_specification() {
     let checkpoint = Checkpoint::open(&note, &key).unwrap();
     let cosigned = secret.cosign(&checkpoint, None, None, noon(0)).unwrap();
     assert_eq!(cosigned.note(), format!("{note}{LINE}"));
-    assert_eq!(secret.public().cosigned(&cosigned), Ok(noon(0)));
+    assert_eq!(secret.public().verify_cosignature(&cosigned), Ok(noon(0)));
     // A verifier that knows no witnesses sees the same checkpoint as before.
     assert_eq!(
         Checkpoint::open(cosigned.note(), &key).unwrap().head(),
@@ -58,54 +58,58 @@ fn keys_and_cosignatures_are_those_of_the_specification() {
 
 #[test]
 fn a_witness_follows_a_log_that_grows() {
-    let (place, [first, second, third]) = grown();
+    let (fixture, [first, second, third]) = grown();
     let secret = witness();
-    let key = &place.node.key;
+    let key = &fixture.node.key;
     let mut last = secret.cosign(&first, None, None, noon(0)).unwrap();
     for (number, new) in [&second, &third].into_iter().enumerate() {
-        let proof = ConsistencyProof::make(&place.dir(), &last, new).unwrap();
+        let proof = ConsistencyProof::make(&fixture.dir(), &last, new).unwrap();
         let now = noon(1 + number as u64);
         last = secret
             .cosign(new, Some(&last), Some((&proof, key)), now)
             .unwrap();
-        assert_eq!(secret.public().cosigned(&last), Ok(now));
+        assert_eq!(secret.public().verify_cosignature(&last), Ok(now));
     }
     // Cosigning the same checkpoint again needs no proof, and records the later time.
     let again = secret.cosign(&third, Some(&last), None, noon(9)).unwrap();
-    assert_eq!(secret.public().cosigned(&again), Ok(noon(9)));
+    assert_eq!(secret.public().verify_cosignature(&again), Ok(noon(9)));
 }
 
 #[test]
 fn a_cut_a_forked_and_an_unproven_log_are_not_cosigned() {
-    let (place, [first, second, third]) = grown();
+    let (fixture, [first, second, third]) = grown();
     let secret = witness();
-    let key = &place.node.key;
+    let key = &fixture.node.key;
     let last = secret.cosign(&second, None, None, noon(5)).unwrap();
     let refused = |new: &Checkpoint, proof: Option<&ConsistencyProof>, now| {
         let proof = proof.map(|proof| (proof, key));
         secret.cosign(new, Some(&last), proof, now).unwrap_err()
     };
-    let said = refused(&first, None, noon(6));
-    assert_eq!(said, WitnessError::Smaller { last: 5, new: 3 });
+    let message = refused(&first, None, noon(6));
+    assert_eq!(message, WitnessError::Smaller { last: 5, new: 3 });
     assert!(
-        said.remedy()
+        message
+            .remedy()
             .unwrap()
             .contains("keep both checkpoints as evidence")
     );
-    let said = refused(&third, None, noon(6)).to_string();
+    let message = refused(&third, None, noon(6)).to_string();
     assert_eq!(
-        said,
+        message,
         "there is no proof that the log of 300 entries begins with the 5 already cosigned"
     );
-    let from_first = ConsistencyProof::make(&place.dir(), &first, &third).unwrap();
-    let said = chain(&refused(&third, Some(&from_first), noon(6)));
+    let from_first = ConsistencyProof::make(&fixture.dir(), &first, &third).unwrap();
+    let message = error_chain(&refused(&third, Some(&from_first), noon(6)));
     assert!(
-        said.contains("it starts from 3 entries, but the earlier checkpoint covers 5"),
-        "{said}"
+        message.contains("it starts from 3 entries, but the earlier checkpoint covers 5"),
+        "{message}"
     );
-    let good = ConsistencyProof::make(&place.dir(), &second, &third).unwrap();
-    let said = refused(&third, Some(&good), noon(4));
-    assert!(matches!(said, WitnessError::ClockBack { .. }), "{said}");
+    let good = ConsistencyProof::make(&fixture.dir(), &second, &third).unwrap();
+    let message = refused(&third, Some(&good), noon(4));
+    assert!(
+        matches!(message, WitnessError::ClockBack { .. }),
+        "{message}"
+    );
     let unsigned = secret.cosign(&third, Some(&second), Some((&good, key)), noon(6));
     assert!(
         matches!(unsigned, Err(WitnessError::Last(_))),
@@ -113,7 +117,7 @@ fn a_cut_a_forked_and_an_unproven_log_are_not_cosigned() {
     );
 
     // The same key signs another log.
-    let fork = Place::new();
+    let fork = LogFixture::new();
     let log = fork.create();
     let mut forked = Vec::new();
     for size in [5, 300] {
@@ -124,17 +128,17 @@ fn a_cut_a_forked_and_an_unproven_log_are_not_cosigned() {
         forked.push(log.last_checkpoint());
     }
     drop(log);
-    let said = refused(&forked[0], None, noon(6));
-    assert_eq!(said, WitnessError::Fork { size: 5 });
+    let message = refused(&forked[0], None, noon(6));
+    assert_eq!(message, WitnessError::Fork { size: 5 });
     let own = ConsistencyProof::make(&fork.dir(), &forked[0], &forked[1]).unwrap();
-    let said = chain(&refused(&forked[1], Some(&own), noon(6)));
+    let message = error_chain(&refused(&forked[1], Some(&own), noon(6)));
     assert!(
-        said.contains("it does not prove that the log of 300 entries begins with the 5"),
-        "{said}"
+        message.contains("it does not prove that the log of 300 entries begins with the 5"),
+        "{message}"
     );
-    let said = refused(&forked[1], Some(&good), noon(6));
+    let message = refused(&forked[1], Some(&good), noon(6));
     assert_eq!(
-        said,
+        message,
         WitnessError::OtherProof {
             shown: 300,
             new: 300
@@ -148,19 +152,19 @@ fn a_cosignature_that_was_changed_or_is_anothers_does_not_count() {
     let secret = witness();
     let cosigned = secret.cosign(&first, None, None, noon(0)).unwrap();
     let stranger = WitnessSecret::random("witness.example/one".parse().unwrap()).unwrap();
-    let said = stranger.public().cosigned(&cosigned).unwrap_err();
+    let message = stranger.public().verify_cosignature(&cosigned).unwrap_err();
     assert_eq!(
-        said.to_string(),
+        message.to_string(),
         "it has no cosignature from the witness witness.example/one"
     );
     assert_eq!(
-        secret.public().cosigned(&first),
+        secret.public().verify_cosignature(&first),
         Err(CosignatureError::None {
             witness: "witness.example/one".into()
         })
     );
     // Every bit of the cosignature counts: key id, time, signature.
-    let key = Node::new(7).key;
+    let key = SoftwareNodeKey::new(7).key;
     let line = cosigned.note().strip_prefix(first.note()).unwrap();
     let mut wrong = 0;
     for at in line.find("one ").unwrap() + 4..line.len() - 1 {
@@ -174,7 +178,10 @@ fn a_cosignature_that_was_changed_or_is_anothers_does_not_count() {
                 wrong += 1;
                 continue;
             };
-            assert!(secret.public().cosigned(&note).is_err(), "{changed}");
+            assert!(
+                secret.public().verify_cosignature(&note).is_err(),
+                "{changed}"
+            );
             wrong += 1;
         }
     }
@@ -189,7 +196,7 @@ fn a_witness_key_of_another_form_is_refused() {
         vkey(&PUBLIC.replace("one+", "two+")),
         WitnessKeyError::KeyId
     );
-    let log = Node::new(7).key.to_string();
+    let log = SoftwareNodeKey::new(7).key.to_string();
     assert_eq!(
         vkey(&log),
         WitnessKeyError::KeyType(1),
@@ -222,37 +229,37 @@ fn a_witness_key_of_another_form_is_refused() {
 
 #[test]
 fn an_answer_counts_only_under_the_witnesss_name_and_for_this_checkpoint() {
-    let node = Node::new(7);
+    let node = SoftwareNodeKey::new(7);
     let checkpoint = node.fork(3);
     let cosigned = witness().cosign(&checkpoint, None, None, noon(0)).unwrap();
     let line = cosigned.note().strip_prefix(checkpoint.note()).unwrap();
     let renamed = line.replace("example/one", "example/two");
     let public = witness().public();
 
-    let taken = public.take_answer(&checkpoint, &format!("{renamed}{line}"));
+    let taken = public.attach_cosignature(&checkpoint, &format!("{renamed}{line}"));
     assert_eq!(taken.unwrap(), cosigned, "the other line is dropped");
 
     assert_eq!(
-        public.take_answer(&node.fork(4), line),
+        public.attach_cosignature(&node.fork(4), line),
         Err(CosignatureError::Wrong)
     );
     assert!(matches!(
-        public.cosigned(&checkpoint.with_signature(&renamed)),
+        public.verify_cosignature(&checkpoint.with_signature(&renamed)),
         Err(CosignatureError::None { .. })
     ));
 }
 
 #[test]
 fn a_witness_makes_no_note_that_is_too_long_to_read_back() {
-    let checkpoint = Node::new(7).fork(3);
+    let checkpoint = SoftwareNodeKey::new(7).fork(3);
     let room = audit::note::MAX_NOTE_BYTES - checkpoint.note().len();
     let padding = format!("\u{2014} other {}\n", "AAAA".repeat(room / 4 - 4));
     let padded = checkpoint.with_signature(&padding);
-    audit::note::parts(padded.note()).unwrap();
+    audit::note::split_note(padded.note()).unwrap();
 
     let outcome = witness().cosign(&padded, None, None, noon(0));
     assert_eq!(
         outcome.err(),
-        Some(WitnessError::Note(audit::NoteError::Form))
+        Some(WitnessError::Note(audit::SignedNoteError::Form))
     );
 }

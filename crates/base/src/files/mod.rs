@@ -4,7 +4,7 @@
 //! if that name is still free. Then the directory is synced. A crash leaves the whole file or none. This module does
 //! not interpret the contents, and never writes through an existing name.
 
-pub mod raw;
+pub mod low_level;
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -13,19 +13,19 @@ use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
 
-use self::raw::directory;
-use crate::text::{self, NotText, Text};
+use self::low_level::parent_directory;
+use crate::text::{self, NotPlainText, ZeroizingText};
 
 /// Who may read a file once it is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Privacy {
+pub enum FileVisibility {
     /// Mode 0600: only the owner.
     Secret,
     /// Mode 0644: anybody.
     Public,
 }
 
-impl Privacy {
+impl FileVisibility {
     fn mode(self) -> u32 {
         match self {
             Self::Secret => 0o600,
@@ -56,7 +56,7 @@ pub enum FileError {
         limit: u64,
     },
     #[error("{}: {what}", path.display())]
-    NotText { path: PathBuf, what: NotText },
+    NotText { path: PathBuf, what: NotPlainText },
     /// The file contains a secret and is world-readable.
     #[error("{} contains a secret but has mode {mode:03o}: other users on this machine can read it", path.display())]
     Exposed { path: PathBuf, mode: u32 },
@@ -69,11 +69,11 @@ crate::into_error!(FileError => FileError::exit);
 
 impl FileError {
     #[must_use]
-    pub fn exit(&self) -> crate::Exit {
+    pub fn exit(&self) -> crate::ExitKind {
         match self {
-            Self::Exists(_) => crate::Exit::Conflict,
-            Self::Exposed { .. } | Self::Shared { .. } => crate::Exit::Refused,
-            _ => crate::Exit::Failed,
+            Self::Exists(_) => crate::ExitKind::Conflict,
+            Self::Exposed { .. } | Self::Shared { .. } => crate::ExitKind::Refused,
+            _ => crate::ExitKind::Failed,
         }
     }
 
@@ -121,13 +121,13 @@ impl FileError {
 ///
 /// # Errors
 /// [`FileError::Exists`] when the name is taken, [`FileError::Io`] otherwise. Nothing is left behind in either case.
-pub fn create(path: &Path, contents: &[u8], privacy: Privacy) -> Result<(), FileError> {
-    refuse_existing(path)?;
-    Draft::holding(path, contents, privacy)?.create()
+pub fn create(path: &Path, contents: &[u8], visibility: FileVisibility) -> Result<(), FileError> {
+    ensure_absent(path)?;
+    DraftFile::with_contents(path, contents, visibility)?.create()
 }
 
 /// Refuses a name that is taken, even by a broken link. Call it before the work whose result goes there.
-pub fn refuse_existing(path: &Path) -> Result<(), FileError> {
+pub fn ensure_absent(path: &Path) -> Result<(), FileError> {
     match path.symlink_metadata() {
         Ok(_) => Err(FileError::Exists(path.to_owned())),
         Err(_) => Ok(()),
@@ -135,14 +135,15 @@ pub fn refuse_existing(path: &Path) -> Result<(), FileError> {
 }
 
 /// Checks that [`create`] could write a file of this length. Call it before a step that cannot be undone.
-pub fn try_out(path: &Path, length: usize) -> Result<(), FileError> {
-    Draft::holding(path, &vec![0; length], Privacy::Secret)?.sync()
+pub fn ensure_writable(path: &Path, length: usize) -> Result<(), FileError> {
+    DraftFile::with_contents(path, &vec![0; length], FileVisibility::Secret)?.sync()
 }
 
 /// Creates the directory `path` and any missing parents, for the owner only. Its name is durable on return, even if it
 /// already existed. Otherwise a power cut could lose it, along with what [`create`] wrote there.
-pub fn make_directories(path: &Path) -> Result<(), FileError> {
-    raw::make_directories(path, raw::Owner::Writer).map_err(FileError::io("make", path))?;
+pub fn create_directories(path: &Path) -> Result<(), FileError> {
+    low_level::create_directories(path, low_level::NewFileOwner::Writer)
+        .map_err(FileError::io("make", path))?;
     sync_directory(path)
 }
 
@@ -150,38 +151,38 @@ pub fn make_directories(path: &Path) -> Result<(), FileError> {
 ///
 /// # Errors
 /// [`FileError::Io`]. The old contents remain.
-pub fn replace(path: &Path, contents: &[u8], privacy: Privacy) -> Result<(), FileError> {
-    Draft::holding(path, contents, privacy)?.replace()
+pub fn replace(path: &Path, contents: &[u8], visibility: FileVisibility) -> Result<(), FileError> {
+    DraftFile::with_contents(path, contents, visibility)?.replace()
 }
 
 /// Like [`replace`], and keeps the mode of the file `like` and, where this user may, its owner. A service must still read
 /// what root has changed. If `path` is a link, its target is replaced.
 pub fn replace_like(path: &Path, contents: &[u8], like: &Path) -> Result<(), FileError> {
-    let facts = like.metadata().map_err(FileError::io("read", like))?;
+    let metadata = like.metadata().map_err(FileError::io("read", like))?;
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    let draft = Draft::holding(&path, contents, Privacy::Secret)?;
+    let draft = DraftFile::with_contents(&path, contents, FileVisibility::Secret)?;
 
-    let _ = std::os::unix::fs::fchown(draft.file(), Some(facts.uid()), Some(facts.gid()));
-    let changed = draft.file().set_permissions(facts.permissions());
-    changed.map_err(|error| draft.not_written(error))?;
+    let _ = std::os::unix::fs::fchown(draft.file(), Some(metadata.uid()), Some(metadata.gid()));
+    let changed = draft.file().set_permissions(metadata.permissions());
+    changed.map_err(|error| draft.write_error(error))?;
 
     draft.replace()
 }
 
 /// A file under a temporary name, for contents that come in parts. It is deleted unless it gets its final name.
 #[derive(Debug)]
-pub struct Draft {
+pub struct DraftFile {
     staged: tempfile::NamedTempFile,
     path: PathBuf,
 }
 
-impl Draft {
+impl DraftFile {
     const PREFIX: &str = ".dta-";
     const RANDOM_CHARACTERS: usize = 6;
 
     /// The drafts in a directory. Killed commands have left them, unless a command is writing there now.
     #[must_use]
-    pub fn left_in(directory: &Path) -> Vec<PathBuf> {
+    pub fn leftovers_in(directory: &Path) -> Vec<PathBuf> {
         let is_a_draft = |entry: &std::fs::DirEntry| {
             let name = entry.file_name();
             let random = name.to_str().and_then(|it| it.strip_prefix(Self::PREFIX));
@@ -194,36 +195,40 @@ impl Draft {
     }
 
     /// An empty draft of `path`, in the same directory.
-    pub fn of(path: &Path, privacy: Privacy) -> Result<Self, FileError> {
+    pub fn new(path: &Path, visibility: FileVisibility) -> Result<Self, FileError> {
         // The error of `tempfile_in` would name the draft, which means nothing to the reader.
         let open = |draft: &Path| {
             let mut options = File::options();
-            options.write(true).create_new(true).mode(privacy.mode());
+            options.write(true).create_new(true).mode(visibility.mode());
             options.open(draft)
         };
 
         let staged = tempfile::Builder::new()
             .prefix(Self::PREFIX)
             .rand_bytes(Self::RANDOM_CHARACTERS)
-            .make_in(directory(path), open)
+            .make_in(parent_directory(path), open)
             .map_err(FileError::io("write", path))?;
 
         let path = path.to_owned();
         Ok(Self { staged, path })
     }
 
-    fn holding(path: &Path, contents: &[u8], privacy: Privacy) -> Result<Self, FileError> {
-        let draft = Self::of(path, privacy)?;
+    fn with_contents(
+        path: &Path,
+        contents: &[u8],
+        visibility: FileVisibility,
+    ) -> Result<Self, FileError> {
+        let draft = Self::new(path, visibility)?;
         let written = draft.file().write_all(contents);
-        written.map_err(|error| draft.not_written(error))?;
+        written.map_err(|error| draft.write_error(error))?;
         Ok(draft)
     }
 
     /// A whole draft with mode 0600. If root writes it, it belongs to the owner of its directory.
-    pub fn for_the_owner(path: &Path, contents: &[u8]) -> Result<Self, FileError> {
-        let draft = Self::holding(path, contents, Privacy::Secret)?;
-        let taken = raw::Owner::OfDirectory.take(draft.file(), path);
-        taken.map_err(|error| draft.not_written(error))?;
+    pub fn for_directory_owner(path: &Path, contents: &[u8]) -> Result<Self, FileError> {
+        let draft = Self::with_contents(path, contents, FileVisibility::Secret)?;
+        let taken = low_level::NewFileOwner::DirectoryOwner.apply(draft.file(), path);
+        taken.map_err(|error| draft.write_error(error))?;
         Ok(draft)
     }
 
@@ -232,7 +237,7 @@ impl Draft {
     }
 
     /// The error for a failed write to [`file`](Self::file).
-    pub fn not_written(&self, error: io::Error) -> FileError {
+    pub fn write_error(&self, error: io::Error) -> FileError {
         FileError::io("write", &self.path)(error)
     }
 
@@ -244,7 +249,7 @@ impl Draft {
         staged
             .persist_noclobber(&path)
             .map(drop)
-            .or_else(|failed| raw::rename_to_new(failed.file.path(), &path))
+            .or_else(|failed| low_level::rename_to_new(failed.file.path(), &path))
             .map_err(|error| match error.kind() {
                 io::ErrorKind::AlreadyExists => FileError::Exists(path.clone()),
                 _ => FileError::io("write", &path)(error),
@@ -269,7 +274,7 @@ impl Draft {
     fn sync(&self) -> Result<(), FileError> {
         self.file()
             .sync_all()
-            .map_err(|error| self.not_written(error))
+            .map_err(|error| self.write_error(error))
     }
 }
 
@@ -280,25 +285,25 @@ pub fn read(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileError> {
 }
 
 /// Like [`read`], for text that a person supplies, in any encoding.
-pub fn read_text(path: &Path, limit: u64) -> Result<Text, FileError> {
+pub fn read_text(path: &Path, limit: u64) -> Result<ZeroizingText, FileError> {
     decode(path, &read(path, limit)?)
 }
 
 /// Like [`read_text`], for JSON that `dta` wrote on one line.
-pub fn read_json(path: &Path, limit: u64) -> Result<Text, FileError> {
-    Ok(text::unwrapped_json(&read_text(path, limit)?))
+pub fn read_json(path: &Path, limit: u64) -> Result<ZeroizingText, FileError> {
+    Ok(text::unwrap_json(&read_text(path, limit)?))
 }
 
-/// Like [`read`], with [`text::age_file`].
+/// Like [`read`], with [`text::restore_age_armour`].
 pub fn read_age(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileError> {
-    text::age_file(&read(path, limit)?).map_err(|what| FileError::NotText {
+    text::restore_age_armour(&read(path, limit)?).map_err(|what| FileError::NotText {
         path: path.to_owned(),
         what,
     })
 }
 
 /// Decodes bytes read from `path` as text.
-pub fn decode(path: &Path, bytes: &[u8]) -> Result<Text, FileError> {
+pub fn decode(path: &Path, bytes: &[u8]) -> Result<ZeroizingText, FileError> {
     text::decode(bytes).map_err(|what| FileError::NotText {
         path: path.to_owned(),
         what,
@@ -311,7 +316,7 @@ pub fn decode(path: &Path, bytes: &[u8]) -> Result<Text, FileError> {
 /// As [`read`], and [`FileError::Exposed`].
 pub fn read_secret(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileError> {
     let file = File::open(path).map_err(FileError::io("read", path))?;
-    match check_secret(path) {
+    match check_secret_permissions(path) {
         Err(error @ FileError::Exposed { .. }) => Err(error),
         _ => read_from(&file, path, limit),
     }
@@ -322,14 +327,14 @@ pub fn read_secret(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileEr
 ///
 /// # Errors
 /// [`FileError::Exposed`], or the milder [`FileError::Shared`]. A service that once accepted such a file only warns of it.
-pub fn check_secret(path: &Path) -> Result<(), FileError> {
-    let Ok(facts) = path.metadata() else {
+pub fn check_secret_permissions(path: &Path) -> Result<(), FileError> {
+    let Ok(metadata) = path.metadata() else {
         return Ok(());
     };
 
     let path = path.to_owned();
-    let mode = facts.mode() & 0o777;
-    let for_the_group = if facts.uid() == 0 { 0o030 } else { 0o070 };
+    let mode = metadata.mode() & 0o777;
+    let for_the_group = if metadata.uid() == 0 { 0o030 } else { 0o070 };
     if mode & 0o007 != 0 {
         Err(FileError::Exposed { path, mode })
     } else if mode & for_the_group != 0 {
@@ -349,7 +354,7 @@ pub fn remedy_for_mounted_secret(path: &Path) -> Option<&'static str> {
 
 /// Asks the system to drop the synced pages of `path` from the page cache, so the next read comes from the medium.
 #[cfg(target_os = "linux")]
-pub fn forget_cached(path: &Path) {
+pub fn drop_page_cache(path: &Path) {
     if let Ok(file) = File::open(path) {
         // This is only advice. A file system that ignores it (tmpfs) has no other medium to read from.
         let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
@@ -359,15 +364,17 @@ pub fn forget_cached(path: &Path) {
 fn read_from(file: &File, path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileError> {
     // A growing vector leaves copies of the secret behind, and wiping takes as long as the vector has room. So it gets
     // room for this file at once. A pipe reports no length, and gets room for the limit.
-    let length = file.metadata().map_or(0, |facts| facts.len());
-    let room = if length == 0 {
+    let length = file.metadata().map_or(0, |metadata| metadata.len());
+    let capacity = if length == 0 {
         limit
     } else {
         length.min(limit)
     };
-    let mut bytes = Zeroizing::new(Vec::with_capacity(usize::try_from(room).unwrap_or(0) + 1));
+    let mut bytes = Zeroizing::new(Vec::with_capacity(
+        usize::try_from(capacity).unwrap_or(0) + 1,
+    ));
 
-    match raw::read_within(file, limit, &mut bytes) {
+    match low_level::read_limited(file, limit, &mut bytes) {
         Ok(()) => Ok(bytes),
         Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Err(FileError::TooLong {
             path: path.to_owned(),
@@ -379,7 +386,7 @@ fn read_from(file: &File, path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>,
 
 /// Makes the name `path` durable by syncing its parent directory.
 pub fn sync_directory(path: &Path) -> Result<(), FileError> {
-    raw::sync_parent(path).map_err(FileError::io("write", directory(path)))
+    low_level::sync_parent(path).map_err(FileError::io("write", parent_directory(path)))
 }
 
 #[cfg(test)]
@@ -392,8 +399,8 @@ mod tests {
     fn a_file_that_exists_is_never_overwritten() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("x.share");
-        create(&path, b"first", Privacy::Secret).unwrap();
-        let error = create(&path, b"second", Privacy::Secret).unwrap_err();
+        create(&path, b"first", FileVisibility::Secret).unwrap();
+        let error = create(&path, b"second", FileVisibility::Secret).unwrap_err();
         assert!(
             error
                 .to_string()
@@ -412,8 +419,9 @@ mod tests {
     fn a_draft_leaves_a_file_that_appeared_meanwhile_and_leaves_nothing_itself() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("x");
-        let drafts = [(); 2].map(|()| Draft::holding(&path, b"late", Privacy::Secret).unwrap());
-        create(&path, b"first", Privacy::Secret).unwrap();
+        let drafts = [(); 2]
+            .map(|()| DraftFile::with_contents(&path, b"late", FileVisibility::Secret).unwrap());
+        create(&path, b"first", FileVisibility::Secret).unwrap();
         let [finished, dropped] = drafts;
         assert!(matches!(finished.create(), Err(FileError::Exists(_))));
         drop(dropped);
@@ -425,14 +433,14 @@ mod tests {
     fn directories_are_made_with_those_above_them_for_the_owner_alone() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a").join("b");
-        make_directories(&path).unwrap();
-        make_directories(&path).unwrap();
+        create_directories(&path).unwrap();
+        create_directories(&path).unwrap();
         for made in [dir.path().join("a"), path] {
             assert_eq!(std::fs::metadata(&made).unwrap().mode() & 0o777, 0o700);
         }
         let file = dir.path().join("file");
-        create(&file, b"x", Privacy::Public).unwrap();
-        let error = make_directories(&file.join("c")).unwrap_err();
+        create(&file, b"x", FileVisibility::Public).unwrap();
+        let error = create_directories(&file.join("c")).unwrap_err();
         assert!(error.to_string().starts_with("cannot make "), "{error}");
     }
 
@@ -440,7 +448,7 @@ mod tests {
     fn secret_files_have_mode_0600() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("x");
-        create(&path, b"secret", Privacy::Secret).unwrap();
+        create(&path, b"secret", FileVisibility::Secret).unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().mode() & 0o777, 0o600);
     }
 
@@ -448,7 +456,7 @@ mod tests {
     fn a_secret_that_others_can_read_is_refused_with_a_remedy() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("passphrase");
-        create(&path, b"secret", Privacy::Public).unwrap();
+        create(&path, b"secret", FileVisibility::Public).unwrap();
         let error = read_secret(&path, 100).unwrap_err();
         assert!(error.to_string().contains("has mode 644"), "{error}");
         assert_eq!(error.remedy(), Some("run chmod 600 on the file"));
@@ -458,7 +466,7 @@ mod tests {
     fn a_file_that_is_too_long_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("x");
-        create(&path, &[0; 11], Privacy::Public).unwrap();
+        create(&path, &[0; 11], FileVisibility::Public).unwrap();
         assert!(
             read(&path, 10)
                 .unwrap_err()
@@ -472,9 +480,9 @@ mod tests {
     fn an_error_names_the_file_and_not_its_draft() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("missing/key");
-        let error = create(&path, b"x", Privacy::Secret).unwrap_err();
+        let error = create(&path, b"x", FileVisibility::Secret).unwrap_err();
         assert_eq!(
-            crate::error::causes(&error),
+            crate::error::error_chain(&error),
             format!(
                 "cannot write {}: No such file or directory (os error 2)",
                 path.display()

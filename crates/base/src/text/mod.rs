@@ -1,12 +1,12 @@
 //! The shared reader for texts that people supply.
 //!
 //! Such a text may have passed through email, Notepad, a word processor or a password manager. [`decode`] undoes the
-//! encoding, [`tidy`] repairs lines and punctuation, and [`blocks()`] and [`unwrapped_json`] undo the wrapping. None of
+//! encoding, [`tidy`] repairs lines and punctuation, and [`pem_blocks()`] and [`unwrap_json`] undo the wrapping. None of
 //! this makes a text trustworthy: callers check signatures and checksums on the result.
 //!
 //! Every step takes linear time. A text may be secret, so each buffer is allocated once and wiped.
 
-mod blocks;
+mod pem_blocks;
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -15,17 +15,17 @@ use std::path::Path;
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use zeroize::Zeroizing;
 
-pub use blocks::{Block, age_file, blocks};
+pub use pem_blocks::{PemBlock, find_blocks, restore_age_armour};
 
-pub type Text = Zeroizing<String>;
+pub type ZeroizingText = Zeroizing<String>;
 
 /// The maximum size of a configuration, a key or a list of certificates, in bytes.
-pub const LONGEST_FILE: u64 = 4 << 20;
+pub const MAX_FILE_LEN: u64 = 4 << 20;
 
 /// A file is not plain text. Holds a description of its format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("it is {0}, not plain text; save it as plain text in UTF-8")]
-pub struct NotText(&'static str);
+pub struct NotPlainText(&'static str);
 
 /// Reads a file of at most `limit` bytes.
 pub fn read_bytes(path: &Path, limit: u64) -> io::Result<Zeroizing<Vec<u8>>> {
@@ -52,20 +52,20 @@ pub fn read_bytes(path: &Path, limit: u64) -> io::Result<Zeroizing<Vec<u8>>> {
     }
 }
 
-/// Reads a file of at most [`LONGEST_FILE`] bytes, and decodes it.
-pub fn read(path: &Path) -> io::Result<Text> {
-    decode(&read_bytes(path, LONGEST_FILE)?)
+/// Reads a file of at most [`MAX_FILE_LEN`] bytes, and decodes it.
+pub fn read(path: &Path) -> io::Result<ZeroizingText> {
+    decode(&read_bytes(path, MAX_FILE_LEN)?)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 /// UTF-8 or UTF-16, with or without a byte-order mark; otherwise Windows-1252, which Notepad calls ANSI.
-pub fn decode(bytes: &[u8]) -> Result<Text, NotText> {
+pub fn decode(bytes: &[u8]) -> Result<ZeroizingText, NotPlainText> {
     let (encoding, mark) = match bytes {
         [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
-            return Err(NotText("an office document or an archive"));
+            return Err(NotPlainText("an office document or an archive"));
         }
-        _ if bytes.starts_with(b"%PDF-") => return Err(NotText("a PDF document")),
-        _ if bytes.starts_with(br"{\rtf") => return Err(NotText("rich text (RTF)")),
+        _ if bytes.starts_with(b"%PDF-") => return Err(NotPlainText("a PDF document")),
+        _ if bytes.starts_with(br"{\rtf") => return Err(NotPlainText("rich text (RTF)")),
         [1..=127, 0, ..] => (UTF_16LE, 0),
         [0, 1..=127, ..] => (UTF_16BE, 0),
         _ => Encoding::for_bom(bytes)
@@ -74,18 +74,18 @@ pub fn decode(bytes: &[u8]) -> Result<Text, NotText> {
 
     let mut decoder = encoding.new_decoder_without_bom_handling();
     let room = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
-    let mut text = Text::new(String::with_capacity(room.unwrap_or_default()));
+    let mut text = ZeroizingText::new(String::with_capacity(room.unwrap_or_default()));
     match decoder.decode_to_string_without_replacement(&bytes[mark..], &mut text, true) {
         (encoding_rs::DecoderResult::InputEmpty, _) if !text.contains('\0') => Ok(text),
-        _ => Err(NotText("binary data")),
+        _ => Err(NotPlainText("binary data")),
     }
 }
 
 /// Strips trailing blanks and invisible characters, and replaces typographic spaces, dashes and quotes. Removes mail's
 /// `> ` if every line has it. Each line ends with one line feed and keeps its line number.
-pub fn tidy(text: &str) -> Text {
-    let mut plain = Text::new(String::with_capacity(text.len()));
-    plain.extend(text.chars().filter_map(as_typed));
+pub fn tidy(text: &str) -> ZeroizingText {
+    let mut plain = ZeroizingText::new(String::with_capacity(text.len()));
+    plain.extend(text.chars().filter_map(normalise_char));
     let lines = || {
         plain
             .lines()
@@ -94,26 +94,30 @@ pub fn tidy(text: &str) -> Text {
     };
 
     let is_quoted = lines().all(|line| line.is_empty() || line.starts_with('>'));
-    let mut tidy = Text::new(String::with_capacity(plain.len() + 1));
+    let mut tidy = ZeroizingText::new(String::with_capacity(plain.len() + 1));
     for line in lines() {
-        tidy.push_str(if is_quoted { unquoted(line) } else { line });
+        tidy.push_str(if is_quoted {
+            strip_email_quoting(line)
+        } else {
+            line
+        });
         tidy.push('\n');
     }
     tidy
 }
 
 /// [`tidy`], without leading and trailing empty lines. This is how `dta` writes its own texts.
-pub fn trimmed(text: &str) -> Text {
-    Text::new([tidy(text).trim(), "\n"].concat())
+pub fn tidy_and_trim(text: &str) -> ZeroizingText {
+    ZeroizingText::new([tidy(text).trim(), "\n"].concat())
 }
 
-/// [`trimmed`] for a checkpoint or a proof, whose signature lines begin with a real em dash (c2sp.org/signed-note).
-pub fn signed_note(text: &str) -> String {
-    trimmed(text).replace("\n- ", "\n\u{2014} ")
+/// [`tidy_and_trim`] for a checkpoint or a proof, whose signature lines begin with a real em dash (c2sp.org/signed-note).
+pub fn tidy_signed_note(text: &str) -> String {
+    tidy_and_trim(text).replace("\n- ", "\n\u{2014} ")
 }
 
 /// Parses the text unchanged, and tidies it only if that fails: a dash in a quoted path may be intended.
-pub fn parse<T, E>(text: &str, parser: impl Fn(&str) -> Result<T, E>) -> Result<T, E> {
+pub fn parse_or_tidy<T, E>(text: &str, parser: impl Fn(&str) -> Result<T, E>) -> Result<T, E> {
     parser(text).or_else(|_| parser(&tidy(text)))
 }
 
@@ -125,15 +129,15 @@ pub fn first_line(text: &str) -> &str {
 }
 
 /// Rejoins single-line JSON that a mail program has wrapped.
-pub fn unwrapped_json(text: &str) -> Text {
+pub fn unwrap_json(text: &str) -> ZeroizingText {
     if serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok() {
-        return Text::new(text.to_owned());
+        return ZeroizingText::new(text.to_owned());
     }
 
     let text = tidy(text);
     let lines: Vec<_> = text
         .lines()
-        .map(unquoted)
+        .map(strip_email_quoting)
         .filter(|line| !line.is_empty())
         .collect();
 
@@ -149,7 +153,7 @@ pub fn unwrapped_json(text: &str) -> Text {
 
     let width = |line: &str| line.chars().count();
     let margin = lines.iter().map(|line| width(line)).max();
-    let mut json = Text::new(String::with_capacity(text.len()));
+    let mut json = ZeroizingText::new(String::with_capacity(text.len()));
     for line in lines {
         json.push_str(line);
         // A line that stops before the margin was broken at a space.
@@ -161,7 +165,7 @@ pub fn unwrapped_json(text: &str) -> Text {
 }
 
 /// A line without the indentation and the `>` of a mail reply.
-pub fn unquoted(line: &str) -> &str {
+pub fn strip_email_quoting(line: &str) -> &str {
     line.trim_start_matches(|c: char| c == '>' || c.is_whitespace())
 }
 
@@ -171,7 +175,7 @@ pub fn is_invisible(character: char) -> bool {
 }
 
 /// The character that was originally typed, or `None` for an invisible one.
-fn as_typed(character: char) -> Option<char> {
+fn normalise_char(character: char) -> Option<char> {
     Some(match character {
         _ if is_invisible(character) => return None,
         '\u{b}' | '\u{c}' | '\u{85}' | '\u{2028}' | '\u{2029}' => '\n',

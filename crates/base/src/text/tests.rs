@@ -45,7 +45,7 @@ fn tidying_keeps_line_numbers_and_unquotes_only_a_whole_text() {
     );
     assert_eq!(*tidy("new\n> old"), "new\n> old\n");
     assert_eq!(
-        parse("a–b", |text| Ok::<_, ()>(text.to_owned())).unwrap(),
+        parse_or_tidy("a–b", |text| Ok::<_, ()>(text.to_owned())).unwrap(),
         "a–b"
     );
 }
@@ -58,13 +58,13 @@ fn a_block_is_found_however_it_travelled() {
         "-----BEGIN A B-----\nQU=\nI=3D\n-----END A B-----",
     ] {
         assert_eq!(
-            *blocks(text)[0].to_pem(),
+            *find_blocks(text)[0].to_pem(),
             "-----BEGIN A B-----\nQUI=\n-----END A B-----\n"
         );
     }
-    let cut = &blocks("\n>> -----BEGIN A-----\nQU\nI?")[0];
+    let cut = &find_blocks("\n>> -----BEGIN A-----\nQU\nI?")[0];
     assert_eq!(
-        (cut.is_whole, cut.quoted, cut.damaged_line),
+        (cut.is_complete, cut.quote_depth, cut.damaged_line),
         (false, 2, Some(4))
     );
 }
@@ -72,7 +72,7 @@ fn a_block_is_found_however_it_travelled() {
 #[test]
 fn wrapped_json_gets_its_spaces_back() {
     assert_eq!(
-        unwrapped_json("Hi\n> {\"a\":\"12\n> 345 67\n> 8\"}\nBye").trim(),
+        unwrap_json("Hi\n> {\"a\":\"12\n> 345 67\n> 8\"}\nBye").trim(),
         r#"{"a":"12345 67 8"}"#
     );
 }
@@ -83,7 +83,7 @@ proptest! {
     #[test]
     fn a_block_survives_any_wrapping(body in "[A-Za-z0-9+/]{1,200}={0,2}", width in 1..90_usize, end in "[ \t]{0,2}(\r|\n|\r\n)(> ?){0,3}") {
         let lines: Vec<_> = body.as_bytes().chunks(width).map(String::from_utf8_lossy).collect();
-        let found = blocks(&format!("-----BEGIN X-----{end}{}{end}-----END X-----", lines.join(&end)));
-        prop_assert_eq!((&*found[0].body, found[0].is_whole), (&body, true));
+        let found = find_blocks(&format!("-----BEGIN X-----{end}{}{end}-----END X-----", lines.join(&end)));
+        prop_assert_eq!((&*found[0].body, found[0].is_complete), (&body, true));
     }
 }

@@ -2,16 +2,16 @@
 
 use std::path::{Path, PathBuf};
 
-use base::files::{self, FileError, Privacy};
+use base::files::{self, FileError, FileVisibility};
 use base::text;
 use operator_protocol::holder::HolderName;
 
-use super::key::{self, HolderSecrets, HolderSecretsError};
-use super::pin::{PinError, SharePin};
-use super::{Passphrase, PassphraseError, leaving_no_trace};
+use super::key_file::{self, HolderSecrets, HolderSecretsError};
+use super::share_pin::{SharePin, SharePinError};
+use super::{Passphrase, PassphraseError, with_stack_wipe};
 
-const LONGEST_KEY_FILE: u64 = 256 * 1024;
-const LONGEST_PASSPHRASE_FILE: u64 = 4096;
+const MAX_KEY_FILE_LEN: u64 = 256 * 1024;
+const MAX_PASSPHRASE_FILE_LEN: u64 = 4096;
 
 /// `DIR/NAME.holder`.
 #[must_use]
@@ -35,17 +35,17 @@ impl HolderSecrets {
         dir: &Path,
         passphrase: &Passphrase,
     ) -> Result<(PathBuf, PathBuf), HolderSecretsError> {
-        self.write_with(dir, passphrase, key::work_factor())
+        self.write_with(dir, passphrase, key_file::work_factor())
     }
 
     /// Like [`HolderSecrets::write`], but with scrypt N = 2^2 to keep tests fast. Not in release builds.
     #[cfg(any(test, debug_assertions))]
-    pub fn write_weakly(
+    pub fn write_with_cheap_kdf(
         &self,
         dir: &Path,
         passphrase: &Passphrase,
     ) -> Result<(PathBuf, PathBuf), HolderSecretsError> {
-        self.write_with(dir, passphrase, key::CHEAP_WORK_FACTOR)
+        self.write_with(dir, passphrase, key_file::CHEAP_WORK_FACTOR)
     }
 
     pub(super) fn write_with(
@@ -56,39 +56,43 @@ impl HolderSecrets {
     ) -> Result<(PathBuf, PathBuf), HolderSecretsError> {
         let secret = key_path(dir, self.name());
         let public = public_path(dir, self.name());
-        files::refuse_existing(&public)?;
+        files::ensure_absent(&public)?;
 
         files::create(
             &secret,
             &self.to_file_with(passphrase, work),
-            Privacy::Secret,
+            FileVisibility::Secret,
         )?;
-        files::create(&public, &self.public().to_bytes(), Privacy::Public)?;
+        files::create(&public, &self.public().to_bytes(), FileVisibility::Public)?;
         Ok((secret, public))
     }
 
     /// Atomically re-encrypts the key file at `path` with a new passphrase. A link to the file stays a link.
-    pub fn rewrite(&self, path: &Path, passphrase: &Passphrase) -> Result<(), HolderSecretsError> {
-        let sealed = self.to_file(passphrase);
+    pub fn change_passphrase(
+        &self,
+        path: &Path,
+        passphrase: &Passphrase,
+    ) -> Result<(), HolderSecretsError> {
+        let encrypted = self.to_file(passphrase);
         // This may be the only copy, so check that the new file decrypts before replacing the old one.
-        leaving_no_trace(|| key::unseal(path, &sealed, passphrase.secret()))?;
+        with_stack_wipe(|| key_file::decrypt(path, &encrypted, passphrase.secret()))?;
 
         let target = path.canonicalize().map_err(|source| FileError::Io {
             verb: "write",
             path: path.to_owned(),
             source,
         })?;
-        Ok(files::replace(&target, &sealed, Privacy::Secret)?)
+        Ok(files::replace(&target, &encrypted, FileVisibility::Secret)?)
     }
 
     /// Like [`HolderSecrets::check_file`], for the file at `path`.
-    pub fn look_at(path: &Path) -> Result<(), HolderSecretsError> {
-        Self::check_file(path, &files::read_age(path, LONGEST_KEY_FILE)?)
+    pub fn check_path(path: &Path) -> Result<(), HolderSecretsError> {
+        Self::check_file(path, &files::read_age(path, MAX_KEY_FILE_LEN)?)
     }
 
     /// Like [`HolderSecrets::from_file`], for the file at `path`.
     pub fn open(path: &Path, passphrase: &Passphrase) -> Result<Self, HolderSecretsError> {
-        Self::from_file(path, &files::read_age(path, LONGEST_KEY_FILE)?, passphrase)
+        Self::from_file(path, &files::read_age(path, MAX_KEY_FILE_LEN)?, passphrase)
     }
 }
 
@@ -98,29 +102,29 @@ impl Passphrase {
     /// # Errors
     /// [`PassphraseError::File`] (unreadable, or readable by everybody), `Empty`, `NotText`.
     pub fn from_file(path: &Path) -> Result<Self, PassphraseError> {
-        Self::entered(first_line(path)?)
+        Self::existing(first_line(path)?)
     }
 
-    /// Like [`Passphrase::from_file`], with the checks of [`Passphrase::chosen`].
-    pub fn chosen_from_file(path: &Path, name: &str) -> Result<Self, PassphraseError> {
-        Self::chosen(first_line(path)?, name)
+    /// Like [`Passphrase::from_file`], with the checks of [`Passphrase::validate_new`].
+    pub fn new_from_file(path: &Path, name: &str) -> Result<Self, PassphraseError> {
+        Self::validate_new(first_line(path)?, name)
     }
 }
 
 impl SharePin {
     /// Reads the PIN from the first line of a file.
-    pub fn from_file(path: &Path) -> Result<Self, PinError> {
-        Self::entered(first_line(path)?)
+    pub fn from_file(path: &Path) -> Result<Self, SharePinError> {
+        Self::existing(first_line(path)?)
     }
 
-    /// Like [`SharePin::from_file`], with the checks of [`SharePin::chosen`].
-    pub fn chosen_from_file(path: &Path, name: &str) -> Result<Self, PinError> {
-        Self::chosen(first_line(path)?, name)
+    /// Like [`SharePin::from_file`], with the checks of [`SharePin::validate_new`].
+    pub fn new_from_file(path: &Path, name: &str) -> Result<Self, SharePinError> {
+        Self::validate_new(first_line(path)?, name)
     }
 }
 
 fn first_line(path: &Path) -> Result<String, PassphraseError> {
-    let bytes = files::read_secret(path, LONGEST_PASSPHRASE_FILE)?;
+    let bytes = files::read_secret(path, MAX_PASSPHRASE_FILE_LEN)?;
     let decoded = text::decode(&bytes).map_err(|_| PassphraseError::NotText)?;
 
     // An older key may have been created from this file with its byte order mark included.

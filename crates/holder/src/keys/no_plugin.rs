@@ -2,13 +2,16 @@
 
 use operator_protocol::holder::ShareRecipient;
 
-use super::identity::MissingPlugin;
+use super::age_identity::MissingAgePlugin;
 use super::sharefile::ShareFileError;
 
-pub(super) fn seal(name: &str, _: &ShareRecipient, _: &[u8]) -> Result<String, ShareFileError> {
-    Err(MissingPlugin::called(name).into())
+pub(super) fn encrypt(name: &str, _: &ShareRecipient, _: &[u8]) -> Result<String, ShareFileError> {
+    Err(MissingAgePlugin::named(name).into())
 }
 
-pub(super) fn opener(name: &str, _: &str) -> Result<Box<dyn age::Identity>, MissingPlugin> {
-    Err(MissingPlugin::called(name))
+pub(super) fn age_identity(
+    name: &str,
+    _: &str,
+) -> Result<Box<dyn age::Identity>, MissingAgePlugin> {
+    Err(MissingAgePlugin::named(name))
 }

@@ -3,19 +3,19 @@
 use std::fmt;
 
 use age::secrecy::{ExposeSecret, SecretString};
+use base::bracketed_paste::without_paste_marks;
 #[cfg(unix)]
 use base::files::FileError;
-use base::paste::without_paste_marks;
-use base::words::counted;
-use base::{Exit, text};
+use base::plural::pluralise;
+use base::{ExitKind, text};
 use subtle::ConstantTimeEq;
 use unicode_normalization::UnicodeNormalization;
 use zeroize::Zeroizing;
 
 /// The minimum number of characters in a new passphrase.
-pub const SHORTEST: usize = 12;
+pub const MIN_CHARS: usize = 12;
 /// The minimum number of distinct characters in a new passphrase.
-pub const FEWEST_DIFFERENT: usize = 6;
+pub const MIN_DISTINCT_CHARS: usize = 6;
 
 /// A passphrase. Zeroised on drop; `Debug` prints `Passphrase(..)`.
 pub struct Passphrase(SecretString);
@@ -24,23 +24,23 @@ pub struct Passphrase(SecretString);
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PassphraseError {
-    /// Fewer than [`SHORTEST`] characters.
+    /// Fewer than [`MIN_CHARS`] characters.
     #[error(
-        "the passphrase has {}; at least {SHORTEST} are needed",
-        counted(.0, "character")
+        "the passphrase has {}; at least {MIN_CHARS} are needed",
+        pluralise(.0, "character")
     )]
     Short(usize),
-    /// Fewer than [`FEWEST_DIFFERENT`] different characters.
+    /// Fewer than [`MIN_DISTINCT_CHARS`] different characters.
     #[error(
-        "the passphrase has only {0} different characters; at least {FEWEST_DIFFERENT} are needed"
+        "the passphrase has only {0} different characters; at least {MIN_DISTINCT_CHARS} are needed"
     )]
-    Monotonous(usize),
+    TooFewDistinct(usize),
     #[error("the passphrase is too similar to the holder's name")]
-    Name,
+    SimilarToName,
     #[error("the passphrase is empty")]
     Empty,
     #[error("the two entries differ")]
-    Differ,
+    EntriesDiffer,
     #[error("the passphrase is not UTF-8 text")]
     NotText,
     #[cfg(unix)]
@@ -51,21 +51,21 @@ pub enum PassphraseError {
 base::into_error!(PassphraseError => PassphraseError::exit);
 
 impl PassphraseError {
-    pub fn exit(&self) -> Exit {
+    pub fn exit(&self) -> ExitKind {
         match self {
             #[cfg(unix)]
             Self::File(error) => error.exit(),
-            _ => Exit::Refused,
+            _ => ExitKind::Refused,
         }
     }
 
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
-            Self::Short(_) | Self::Monotonous(_) | Self::Name => {
+            Self::Short(_) | Self::TooFewDistinct(_) | Self::SimilarToName => {
                 Some("five or six unrelated words make a good passphrase")
             }
-            Self::Empty | Self::Differ => Some("enter it again"),
+            Self::Empty | Self::EntriesDiffer => Some("enter it again"),
             Self::NotText => Some("save the file as UTF-8"),
             #[cfg(unix)]
             Self::File(error) => error.remedy(),
@@ -75,7 +75,7 @@ impl PassphraseError {
 
 impl Passphrase {
     /// A passphrase for opening an existing file. Accepts any non-empty text.
-    pub fn entered(text: String) -> Result<Self, PassphraseError> {
+    pub fn existing(text: String) -> Result<Self, PassphraseError> {
         let text = SecretString::from(text);
         if text.expose_secret().is_empty() {
             Err(PassphraseError::Empty)
@@ -85,24 +85,24 @@ impl Passphrase {
     }
 
     /// A new passphrase for the holder `name`. It must be long and varied enough for scrypt to protect it.
-    pub fn chosen(text: String, name: &str) -> Result<Self, PassphraseError> {
-        let passphrase = Self::entered(text)?.normalised();
+    pub fn validate_new(text: String, name: &str) -> Result<Self, PassphraseError> {
+        let passphrase = Self::existing(text)?.normalised();
         let characters = Zeroizing::new(passphrase.expose().chars().collect::<Vec<_>>());
-        if characters.len() < SHORTEST {
+        if characters.len() < MIN_CHARS {
             return Err(PassphraseError::Short(characters.len()));
         }
 
         let mut different = Zeroizing::new(characters.to_vec());
         different.sort_unstable();
         different.dedup();
-        if different.len() < FEWEST_DIFFERENT {
-            return Err(PassphraseError::Monotonous(different.len()));
+        if different.len() < MIN_DISTINCT_CHARS {
+            return Err(PassphraseError::TooFewDistinct(different.len()));
         }
 
         let lower = Zeroizing::new(passphrase.expose().to_lowercase());
         let rest = Zeroizing::new(lower.replace(&name.to_lowercase(), ""));
-        if rest.chars().count() < SHORTEST / 2 {
-            return Err(PassphraseError::Name);
+        if rest.chars().count() < MIN_CHARS / 2 {
+            return Err(PassphraseError::SimilarToName);
         }
 
         Ok(passphrase)
@@ -121,15 +121,15 @@ impl Passphrase {
 
     /// The distinct encodings to try when decrypting a file. Systems encode `ü` differently, and older files used the
     /// passphrase without normalising it, and with a terminal's marks if it was pasted.
-    pub(crate) fn spellings(&self) -> Vec<SecretString> {
-        let mut spellings = vec![self.normalised().0];
+    pub(crate) fn encodings(&self) -> Vec<SecretString> {
+        let mut encodings = vec![self.normalised().0];
         let pasted = collect(without_paste_marks(self.expose()).trim().nfc());
         for other in [pasted, self.secret(), collect(self.visible().nfd())] {
-            if !spellings.iter().any(|known| is_equal(known, &other)) {
-                spellings.push(other);
+            if !encodings.iter().any(|known| is_equal(known, &other)) {
+                encodings.push(other);
             }
         }
-        spellings
+        encodings
     }
 
     fn visible(&self) -> &str {
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     fn refusal(text: &str) -> String {
-        Passphrase::chosen(text.into(), "alice")
+        Passphrase::validate_new(text.into(), "alice")
             .unwrap_err()
             .to_string()
     }
@@ -180,8 +180,8 @@ mod tests {
     #[test]
     fn a_pasted_passphrase_opens_a_file_that_was_made_with_or_without_the_terminals_marks() {
         let pasted = "\x1b[200~nine otters\x1b[201~";
-        let spellings = Passphrase::entered(pasted.into()).unwrap().spellings();
-        let tried = Vec::from_iter(spellings.iter().map(ExposeSecret::expose_secret));
+        let encodings = Passphrase::existing(pasted.into()).unwrap().encodings();
+        let tried = Vec::from_iter(encodings.iter().map(ExposeSecret::expose_secret));
         assert_eq!(tried, [pasted, "nine otters"]);
     }
 
@@ -200,7 +200,7 @@ mod tests {
             "the passphrase is too similar to the holder's name"
         );
         assert_eq!(refusal(""), "the passphrase is empty");
-        assert!(Passphrase::chosen("correct horse battery".into(), "alice").is_ok());
+        assert!(Passphrase::validate_new("correct horse battery".into(), "alice").is_ok());
     }
 
     #[test]
@@ -210,11 +210,11 @@ mod tests {
         files::create(
             &path,
             b"correct horse battery\r\nsecond line",
-            files::Privacy::Secret,
+            files::FileVisibility::Secret,
         )
         .unwrap();
         let read = Passphrase::from_file(&path).unwrap();
-        assert!(read.is_same_as(&Passphrase::entered("correct horse battery".into()).unwrap()));
+        assert!(read.is_same_as(&Passphrase::existing("correct horse battery".into()).unwrap()));
         assert_eq!(format!("{read:?}"), "Passphrase(..)");
     }
 }

@@ -5,13 +5,13 @@ use std::path::Path;
 use age::secrecy::ExposeSecret;
 use operator_protocol::change::reshare::{OneTimeKey, split_new_share};
 use operator_protocol::holder::ShareRecipient;
-use quorum::{ManifestHash, Version1};
+use quorum::{FormatVersion1, ManifestHash};
 
-use crate::keys::sharefile::{self, OpenedShare, ShareFileError, Unsealed};
-use crate::keys::{HolderSecrets, leaving_no_trace};
+use crate::keys::sharefile::{self, DecryptedShare, ShareFileContents, ShareFileError};
+use crate::keys::{HolderSecrets, with_stack_wipe};
 
 /// Generates a key for the reshare that leads to `manifest`, and checks that the hardware key decrypts it.
-pub fn make_one_time_key(
+pub fn generate_one_time_key(
     manifest: ManifestHash,
     holder: &HolderSecrets,
 ) -> Result<OneTimeKey, ShareFileError> {
@@ -19,7 +19,7 @@ pub fn make_one_time_key(
     let secret = identity.to_string();
     let public = holder.public();
 
-    let sealed = sharefile::seal_and_open(
+    let encrypted = sharefile::encrypt_and_verify(
         secret.expose_secret().as_bytes(),
         &public.recipient,
         holder,
@@ -27,11 +27,11 @@ pub fn make_one_time_key(
     )?;
 
     Ok(OneTimeKey {
-        v: Version1,
+        v: FormatVersion1,
         manifest,
         sign_key: public.sign_key,
         recipient: ShareRecipient::from(identity.to_public()).to_recipient(),
-        sealed,
+        sealed: encrypted,
     })
 }
 
@@ -39,16 +39,19 @@ pub fn make_one_time_key(
 ///
 /// # Errors
 /// When it is damaged or another holder's, or the holder's plugin fails.
-pub fn open_new_share(sealed: &str, holder: &HolderSecrets) -> Result<OpenedShare, ShareFileError> {
+pub fn decrypt_new_share(
+    encrypted: &str,
+    holder: &HolderSecrets,
+) -> Result<DecryptedShare, ShareFileError> {
     let name = holder.name();
-    let called = format!("the new share of {name}");
-    let (Some(key), share) = split_new_share(sealed) else {
-        return sharefile::open_text(sealed, &called, holder);
+    let display_name = format!("the new share of {name}");
+    let (Some(key), share) = split_new_share(encrypted) else {
+        return sharefile::decrypt_text(encrypted, &display_name, holder);
     };
 
-    let path = Path::new(&called);
+    let path = Path::new(&display_name);
     let secret = sharefile::decrypt(path, key.as_bytes(), holder)?;
-    let plaintext = leaving_no_trace(|| {
+    let plaintext = with_stack_wipe(|| {
         let identity = str::from_utf8(&secret)
             .ok()
             .and_then(|text| text.parse().ok());
@@ -59,5 +62,5 @@ pub fn open_new_share(sealed: &str, holder: &HolderSecrets) -> Result<OpenedShar
         sharefile::decrypt_with(path, share.as_bytes(), &identity, name)
     })?;
 
-    Unsealed::parse(&plaintext, path)?.without_pin()
+    ShareFileContents::parse(&plaintext, path)?.without_pin()
 }

@@ -1,80 +1,87 @@
 //! What a holder is shown of a session: who asks, for what, and what has changed.
 
-use base::words::counted;
-use operator_protocol::holder::HolderPublic;
+use base::plural::pluralise;
+use operator_protocol::holder::HolderPublicKeys;
 use operator_protocol::session::SessionPurpose;
 
-use super::examine::Voucher;
-use super::seen::Compared;
-use super::{Answerable, Recognised};
-use crate::{Line, Matter, shown};
+use super::checkpoint_file::ManifestComparison;
+use super::verify::ChainEvidence;
+use super::{AnswerableSession, VerifiedSession};
+use crate::{ReviewLine, Signable, review_lines};
 
-const NO_HISTORY: &str = "There is no record that this key has answered this authority before. So this tool cannot \
+const NO_CHECKPOINT_WARNING: &str = "There is no record that this key has answered this authority before. So this tool cannot \
     notice a shortened log, a changed program or an earlier manifest.";
-const NO_SHARE: &str =
+const NO_SHARE_WARNING: &str =
     "No share of yours was checked, so this tool cannot tell the true manifest from a false one.";
-const OLDER_SET: &str = "Your share was dealt by an earlier release, and cannot tell the true manifest from a false \
+const OLDER_SET_WARNING: &str = "Your share was dealt by an earlier release, and cannot tell the true manifest from a false \
     one.";
 /// Two holders who are both warned would read the same false fingerprint out to each other.
-const COMPARE: &str =
+const COMPARE_ADVICE: &str =
     "Compare its words with your notes, or with a holder who does not get this warning.";
 
-impl Recognised<'_> {
+impl VerifiedSession<'_> {
     /// Describes the request, its sender, and the current roster with this holder's place in it.
     #[must_use]
-    pub fn describe(&self, reader: &HolderPublic) -> Vec<Line> {
+    pub fn describe(&self, reader: &HolderPublicKeys) -> Vec<ReviewLine> {
         self.describe_with(Vec::new(), reader)
     }
 
     /// Like [`Self::describe`], with these lines directly under the request's purpose.
-    pub(crate) fn describe_with(&self, at_the_top: Vec<Line>, reader: &HolderPublic) -> Vec<Line> {
+    pub(crate) fn describe_with(
+        &self,
+        at_the_top: Vec<ReviewLine>,
+        reader: &HolderPublicKeys,
+    ) -> Vec<ReviewLine> {
         let session = self.session();
         let mut lines = vec![
-            Line::text(format!(
+            ReviewLine::text(format!(
                 "{} asks for: {}",
                 self.authority(),
                 session.purpose
             )),
-            Line::text(session.purpose.meaning()),
+            ReviewLine::text(session.purpose.effect()),
         ];
         lines.extend(at_the_top);
 
         lines.extend([
-            Line::detail("  authority ", session.authority_id),
-            Line::detail("  manifest  ", session.manifest_hash),
-            Line::detail(
+            ReviewLine::detail("  authority ", session.authority_id),
+            ReviewLine::detail("  manifest  ", session.manifest_hash),
+            ReviewLine::detail(
                 "  set       ",
                 format!("{}, epoch {}", session.set_id, session.epoch),
             ),
-            Line::detail("  node      ", &session.node),
+            ReviewLine::detail("  node      ", &session.node),
         ]);
         if let Some(log) = &session.checkpoint {
-            lines.push(Line::detail("  audit log ", counted(log.size, "entry")));
-            lines.push(Line::detail("  root      ", log.root));
+            lines.push(ReviewLine::detail(
+                "  audit log ",
+                pluralise(log.size, "entry"),
+            ));
+            lines.push(ReviewLine::detail("  root      ", log.root));
         }
         lines.extend([
-            Line::detail("  program   ", session.binary),
-            Line::detail("  config    ", session.config),
-            Line::detail("            ", "both as reported by the node itself"),
-            Line::entry("  until     ", session.expires),
+            ReviewLine::detail("  program   ", session.binary),
+            ReviewLine::detail("  config    ", session.config),
+            ReviewLine::detail("            ", "both as reported by the node itself"),
+            ReviewLine::entry("  until     ", session.expires),
         ]);
 
         let threshold = self.chain().current().unlock.threshold();
-        lines.push(Line::text(format!("It needs {threshold} holders:")));
-        lines.extend(shown::roster(self.roster(), reader));
+        lines.push(ReviewLine::text(format!("It needs {threshold} holders:")));
+        lines.extend(review_lines::roster(self.roster(), reader));
         lines
     }
 
     /// The [notes](Self::notes), and the manifest's fingerprint if only the holder can check it.
     #[must_use]
-    pub fn changes(&self) -> Vec<Line> {
+    pub fn changes(&self) -> Vec<ReviewLine> {
         // A holder whose share pins the manifest needs no checkpoint file, so its lack is no warning.
-        let is_pinned = self.voucher == Voucher::Share && self.chain().is_pinned();
+        let is_pinned = self.evidence == ChainEvidence::Share && self.chain().is_pinned();
         let line = |note: String| {
-            if is_pinned && note == NO_HISTORY {
-                Line::text(note)
+            if is_pinned && note == NO_CHECKPOINT_WARNING {
+                ReviewLine::text(note)
             } else {
-                Line::note(note)
+                ReviewLine::note(note)
             }
         };
         let mut lines = Vec::from_iter(self.notes().into_iter().map(line));
@@ -82,10 +89,12 @@ impl Recognised<'_> {
         // Every other request asks for a change.
         let purpose = self.session().purpose;
         if lines.is_empty() && matches!(purpose, SessionPurpose::Unlock | SessionPurpose::Drill) {
-            lines.push(Line::text("Nothing has changed since your last answer."));
+            lines.push(ReviewLine::text(
+                "Nothing has changed since your last answer.",
+            ));
         }
-        if !self.is_vouched_for() {
-            lines.push(Line::hash(
+        if !self.is_attested() {
+            lines.push(ReviewLine::hash(
                 "manifest ",
                 self.session().manifest_hash.as_bytes(),
             ));
@@ -98,18 +107,23 @@ impl Recognised<'_> {
     #[must_use]
     pub fn notes(&self) -> Vec<String> {
         let session = self.session();
-        let mut notes = Vec::from_iter(self.false_entry.map(|entry| entry.to_string()));
-        match self.compared {
-            Compared::First => notes.push(NO_HISTORY.to_owned()),
-            Compared::Newer => notes.push(format!(
+        let mut notes = Vec::from_iter(self.foreign_recipient.map(|entry| entry.to_string()));
+        match self.comparison {
+            ManifestComparison::First => notes.push(NO_CHECKPOINT_WARNING.to_owned()),
+            ManifestComparison::Newer => notes.push(format!(
                 "The manifest has changed since you last answered: now epoch {}.",
                 session.epoch
             )),
-            Compared::Same | Compared::Older(_) | Compared::Forked => {}
+            ManifestComparison::Same
+            | ManifestComparison::Older(_)
+            | ManifestComparison::Forked => {}
         }
 
         // Former holders could ask for a holder's old share. So does the D-TA after an aborted reshare.
-        let dealt = self.asked.seen.dealt_epoch_of(session.authority_id);
+        let dealt = self
+            .incoming
+            .checkpoint_file
+            .dealt_epoch_of(session.authority_id);
         if let Some(dealt) = dealt.filter(|dealt| *dealt > session.epoch) {
             notes.push(format!(
                 "This request is of epoch {}, but a reshare has dealt you a share of epoch {dealt}. Answer only if that \
@@ -119,10 +133,10 @@ impl Recognised<'_> {
         }
 
         let change = self.roster_change().unwrap_or_default();
-        for name in change.gone {
+        for name in change.left {
             notes.push(format!("Holder removed since your last answer: {name}"));
         }
-        for name in change.new {
+        for name in change.joined {
             notes.push(format!("New holder since your last answer: {name}"));
         }
 
@@ -151,10 +165,14 @@ impl Recognised<'_> {
             None => {}
         }
 
-        if !self.is_vouched_for() {
-            let has_share = self.voucher == Voucher::Share;
-            let why = if has_share { OLDER_SET } else { NO_SHARE };
-            notes.push(format!("{why} {COMPARE}"));
+        if !self.is_attested() {
+            let has_share = self.evidence == ChainEvidence::Share;
+            let why = if has_share {
+                OLDER_SET_WARNING
+            } else {
+                NO_SHARE_WARNING
+            };
+            notes.push(format!("{why} {COMPARE_ADVICE}"));
         }
 
         notes
@@ -162,14 +180,14 @@ impl Recognised<'_> {
 }
 
 /// An unlock or a drill: the request, the other holders, and any changes since this holder's last answer.
-impl Matter for Answerable<'_> {
-    fn lines(&self, holder: &HolderPublic) -> Vec<Line> {
-        let recognised = self.recognised();
-        [recognised.describe(holder), recognised.changes()].concat()
+impl Signable for AnswerableSession<'_> {
+    fn lines(&self, holder: &HolderPublicKeys) -> Vec<ReviewLine> {
+        let verified = self.verified();
+        [verified.describe(holder), verified.changes()].concat()
     }
 
     fn question(&self) -> &'static str {
-        match self.recognised().session().purpose {
+        match self.verified().session().purpose {
             SessionPurpose::Drill => "Give your share for a drill?",
             _ => "Give your share?",
         }

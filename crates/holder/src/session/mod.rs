@@ -1,18 +1,18 @@
 //! What every request has in common: a session, which a node of the D-TA has signed. `operator_protocol::session` has the protocol.
 //!
-//! With [`examine()`], a holder's tool checks a session against the manifest chain, which must start at the genesis
-//! that the share names. [`Seen`] is the holder's record of earlier epochs and logs.
+//! With [`verify()`], a holder's tool checks a session against the manifest chain, which must start at the genesis
+//! that the share names. [`HolderCheckpointFile`] is the holder's record of earlier epochs and logs.
 
+mod checkpoint_file;
 mod describe;
-mod examine;
+mod log_rollback;
 mod refusal;
-mod seen;
-mod shown_log;
+mod verify;
 
-pub use examine::{
-    Answerable, Asked, CLOCK_TOLERANCE, Question, Recognised, RosterChange, examine, recognise,
-    recognise_signer,
+pub use checkpoint_file::{HolderCheckpointFile, NodeSelfReport};
+pub use log_rollback::LogRollbackError;
+pub use refusal::SessionRefusal;
+pub use verify::{
+    AnswerableSession, CLOCK_TOLERANCE, IncomingSession, IncomingSessionWithShare, RosterChange,
+    VerifiedSession, verify_for_signer, verify_session, verify_with_share,
 };
-pub use refusal::AnswerError;
-pub use seen::{Seen, SelfReport};
-pub use shown_log::LogCut;

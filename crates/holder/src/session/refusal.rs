@@ -1,14 +1,14 @@
 //! Why a holder's tool refuses to answer a session, and what the holder can do about it.
 
 use operator_protocol::session::SessionPurpose;
-use quorum::{AuthorityId, Epoch, ManifestHash, NotPinned, Timestamp, Verdict};
+use quorum::{AuthorityId, Epoch, ManifestHash, ManifestNotPinned, ShareVerdict, Timestamp};
 
-use super::shown_log::LogCut;
+use super::log_rollback::LogRollbackError;
 
 /// Why a holder's tool does not answer.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum AnswerError {
+pub enum SessionRefusal {
     /// The share belongs to a different D-TA: either the share is the wrong one, or the D-TA is fake.
     #[error("this share is for authority {share}, but the request comes from authority {asked}")]
     OtherAuthority {
@@ -46,33 +46,33 @@ pub enum AnswerError {
     Forked(Epoch),
     /// The manifest chain does not include the manifest that this holder has seen.
     #[error("the authority's manifest chain does not include {0}, which this holder has seen")]
-    Strayed(ManifestHash),
+    SeenManifestMissing(ManifestHash),
     /// The chain has the holder's new set, but not the manifest that came with the holder's share.
     #[error(
         "the authority's manifest chain does not include {0}, under which this holder took the new share"
     )]
-    DealtElsewhere(ManifestHash),
+    DealtManifestMissing(ManifestHash),
     /// No node of the manifest before it has signed this manifest.
     #[error("the request rests on manifest {0}, a change that the D-TA has never committed")]
     NotCommitted(ManifestHash),
     /// The unlock set's id pins another manifest than the one in the chain.
     #[error(transparent)]
-    NotPinned(#[from] NotPinned),
+    NotPinned(#[from] ManifestNotPinned),
     /// The audit log is not the one that this holder was shown.
     #[error(transparent)]
-    Log(#[from] LogCut),
+    Log(#[from] LogRollbackError),
     #[error("the key of {name} is not in the roster of epoch {epoch}")]
     NotOnRoster { name: String, epoch: Epoch },
     #[error("{0}")]
-    Share(Verdict),
+    Share(ShareVerdict),
     /// The random number generator failed, or the session's key is invalid.
     #[error("cannot seal the share to the session's key")]
-    CannotSeal,
+    CannotEncrypt,
 }
 
-base::into_error!(AnswerError => |_| base::Exit::Refused);
+base::into_error!(SessionRefusal => |_| base::ExitKind::Refused);
 
-impl AnswerError {
+impl SessionRefusal {
     /// What the holder can do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
@@ -88,27 +88,27 @@ impl AnswerError {
             }
             Self::RolledBack { .. }
             | Self::Forked(_)
-            | Self::Strayed(_)
-            | Self::DealtElsewhere(_) => {
+            | Self::SeenManifestMissing(_)
+            | Self::DealtManifestMissing(_) => {
                 Some("do not answer; compare the manifest hash with the other holders")
             }
             Self::NotPinned(_) => Some(
                 "do not answer; former holders may have forged this request, so call the operator and the other holders",
             ),
-            Self::Log(_) => Some(LogCut::REMEDY),
+            Self::Log(_) => Some(LogRollbackError::REMEDY),
             Self::Expired { .. } => Some(
                 "ask the operator for a new request; if the session has not ended, correct this machine's clock",
             ),
             Self::FromTheFuture { .. } => Some("correct this machine's clock, then try again"),
             Self::NotOnRoster { .. } => Some("use the key of a current holder of this authority"),
-            Self::Share(Verdict::OtherSet {
+            Self::Share(ShareVerdict::OtherSet {
                 kind: None, set_id, ..
             }) if set_id.is_marked() => Some(
                 "if this share is from a reshare that was aborted, use your current one; otherwise do not answer, and \
                  call the other holders",
             ),
             Self::Share(verdict) => verdict.remedy(),
-            Self::CannotSeal => Some("ask the operator to open another session"),
+            Self::CannotEncrypt => Some("ask the operator to open another session"),
         }
     }
 

@@ -7,11 +7,11 @@ mod sessions;
 
 use std::path::Path;
 
-use holder::keys::sharefile::OpenedShare;
+use holder::keys::sharefile::DecryptedShare;
 use holder::keys::{HolderSecrets, Passphrase};
 use operator_protocol::holder::encrypt_and_armor;
 use operator_protocol::testing;
-use quorum::Share;
+use quorum::HolderShare;
 
 /// The opened key file of one of the site's people.
 fn secrets(who: &str) -> HolderSecrets {
@@ -23,10 +23,10 @@ fn secrets(who: &str) -> HolderSecrets {
     recipient.set_work_factor(2);
     let file = encrypt_and_armor(&recipient, text.as_bytes()).unwrap();
 
-    let passphrase = Passphrase::entered(who.to_owned()).unwrap();
+    let passphrase = Passphrase::existing(who.to_owned()).unwrap();
     HolderSecrets::from_file(Path::new(who), file.as_bytes(), &passphrase).unwrap()
 }
 
-fn opened(share: &Share) -> OpenedShare {
-    OpenedShare::decode(share.encode(), Path::new("share")).unwrap()
+fn opened(share: &HolderShare) -> DecryptedShare {
+    DecryptedShare::decode(share.encode(), Path::new("share")).unwrap()
 }

@@ -1,40 +1,42 @@
 //! What a holder's tool checks before it signs anything in a reshare.
 
 use base::Result;
-use holder::Agreed;
+use holder::HolderAgreement;
 use holder::keys::HolderSecrets;
-use holder::keys::sharefile::OpenedShare;
-use holder::reshare::{Part, Proposed, UnheardPart, examine, vet};
-use holder::session::Seen;
-use operator_protocol::holder::PLAIN;
+use holder::keys::sharefile::DecryptedShare;
+use holder::reshare::{
+    ProposedReshare, ReshareRole, UnconfirmedReshareRole, review_proposal, verify_reshare_session,
+};
+use holder::session::HolderCheckpointFile;
+use operator_protocol::holder::PLAIN_SHARE_HEADER;
 use operator_protocol::testing::*;
-use quorum::{Epoch, SetId, SetKind, Share, Threshold};
+use quorum::{Epoch, HolderShare, SetId, SetKind, Threshold};
 use test_support::assert_refused;
-use test_support::valid::Valid;
+use test_support::valid_input::ValidInput;
 
 use crate::{opened, secrets};
 
 #[test]
 fn a_new_share_is_taken_and_confirmed_only_if_every_field_fits_the_manifest() {
-    let site = Site::found();
-    let draft = site.draft(site.plan());
+    let instance = InMemoryInstance::initialise();
+    let draft = instance.draft(instance.plan());
 
     for (who, kind, dealt, place) in [
         ("alice", SetKind::Unlock, &draft.unlock, 0),
         ("dora", SetKind::Domain, draft.domain.as_ref().unwrap(), 3),
     ] {
         with_agreement(&draft, who, |agreed| {
-            let take = |share: &Share| {
-                let mut request = agreed.matter().proposed.request.clone();
-                let plaintext = [PLAIN, share.encode().as_slice()].concat();
-                request.shares[place] = recipient(who).seal(&plaintext).unwrap();
-                agreed.new_shares(&request)
+            let take = |share: &HolderShare| {
+                let mut request = agreed.signable().proposed.request.clone();
+                let plaintext = [PLAIN_SHARE_HEADER, share.encode().as_slice()].concat();
+                request.shares[place] = recipient(who).encrypt(&plaintext).unwrap();
+                agreed.decrypt_new_shares(&request)
             };
-            let good = take(&dealt.share(1, &site.chain)).unwrap();
+            let good = take(&dealt.share(1, &instance.chain)).unwrap();
             assert!(!agreed.answer(&good).unwrap().is_empty());
 
-            let differs = |what: &str, change: &dyn Fn(&mut Share)| {
-                let mut share = dealt.share(1, &site.chain);
+            let differs = |what: &str, change: &dyn Fn(&mut HolderShare)| {
+                let mut share = dealt.share(1, &instance.chain);
                 change(&mut share);
                 let reason = format!("its {what} differs");
                 assert_refused(take(&share), &reason);
@@ -46,21 +48,23 @@ fn a_new_share_is_taken_and_confirmed_only_if_every_field_fits_the_manifest() {
             differs("threshold", &|it| {
                 it.threshold = Threshold::new(1, 3).unwrap()
             });
-            differs("index", &|it| it.value = dealt.share(2, &site.chain).value);
+            differs("index", &|it| {
+                it.value = dealt.share(2, &instance.chain).value
+            });
             differs("holder", &|it| it.holder = name("mallory"));
-            differs("value", &|it| it.value = site.share(1).value);
+            differs("value", &|it| it.value = instance.share(1).value);
         });
     }
 }
 
 #[test]
 fn a_share_for_somebody_elses_hardware_is_neither_confirmed_nor_waived() {
-    let site = Site::found();
-    let mut plan = site.plan();
+    let instance = InMemoryInstance::initialise();
+    let mut plan = instance.plan();
     plan.unlock = two_of(&["alice", "yuki"]);
-    let draft = site.draft(plan);
+    let draft = instance.draft(plan);
     let roster = draft.manifest.unlock.roster();
-    let share = opened(&draft.unlock.share(2, &site.chain));
+    let share = opened(&draft.unlock.share(2, &instance.chain));
 
     with_agreement(&draft, "carol", |agreed| {
         agreed.waive(&roster[0]).unwrap();
@@ -69,7 +73,7 @@ fn a_share_for_somebody_elses_hardware_is_neither_confirmed_nor_waived() {
 
         // This key file has yuki's signing key, but not the hardware that the plan names.
         let yuki = secrets("yuki");
-        let agreed = agree(&yuki, agreed.matter());
+        let agreed = agree(&yuki, agreed.signable());
         assert_refused(agreed.confirm(&share), "its recipient differs");
         assert_refused(agreed.waive(&roster[0]), "cannot sign");
         assert_refused(agreed.sign_successor(), "cannot sign");
@@ -84,11 +88,11 @@ fn a_share_for_somebody_elses_hardware_is_neither_confirmed_nor_waived() {
 
 #[test]
 fn an_unlock_share_is_not_confirmed_as_a_domain_share() {
-    let site = Site::found();
-    let mut plan = site.plan();
+    let instance = InMemoryInstance::initialise();
+    let mut plan = instance.plan();
     plan.domain = None;
-    let draft = site.draft(plan);
-    let share = opened(&draft.unlock.share(1, &site.chain));
+    let draft = instance.draft(plan);
+    let share = opened(&draft.unlock.share(1, &instance.chain));
 
     with_agreement(&draft, "alice", |agreed| {
         agreed.confirm(&share).unwrap();
@@ -98,16 +102,16 @@ fn an_unlock_share_is_not_confirmed_as_a_domain_share() {
 
 #[test]
 fn a_holder_takes_no_part_if_her_own_entry_has_a_false_key() {
-    let site = Site::found();
+    let instance = InMemoryInstance::initialise();
     let erin = secrets("erin");
-    let valid = Valid::new(site.plan(), |it| {
-        with_part(&site.draft(it.clone()), &erin, None, &[], |_| Ok(()))
+    let valid = ValidInput::new(instance.plan(), |it| {
+        with_part(&instance.draft(it.clone()), &erin, None, &[], |_| Ok(()))
     });
 
     valid.but("another key under the name erin", |it| {
         it.unlock.holders[2].sign_key = key("mallory").public()
     });
-    for other in [recipient("mallory"), recipient("yuki"), tagged(2)] {
+    for other in [recipient("mallory"), recipient("yuki"), tagged_recipient(2)] {
         valid.but("somebody else's key", |it| {
             it.unlock.holders[2].recipient = other
         });
@@ -116,18 +120,22 @@ fn a_holder_takes_no_part_if_her_own_entry_has_a_false_key() {
 
 #[test]
 fn a_holder_consents_only_after_hearing_every_key_that_is_not_in_force() {
-    let site = Site::found();
+    let instance = InMemoryInstance::initialise();
     let alice = secrets("alice");
-    let share = opened(&site.share(1));
-    let [erin, _] = holder::person::Person::roles_of(secrets("erin").public());
-    let heard = [erin.hear(&erin.words()).unwrap()];
+    let share = opened(&instance.share(1));
+    let [erin, _] = holder::key_fingerprint::ClaimedKeyOwner::roles_of(secrets("erin").public());
+    let confirmed_fingerprints = [erin.confirm_fingerprint(&erin.fingerprint()).unwrap()];
 
-    let mut plan = site.plan();
+    let mut plan = instance.plan();
     plan.domain = None;
-    let valid = Valid::new(plan, |it| {
-        with_part(&site.draft(it.clone()), &alice, Some(&share), &[], |part| {
-            part.heard(&heard).map(drop)
-        })
+    let valid = ValidInput::new(plan, |it| {
+        with_part(
+            &instance.draft(it.clone()),
+            &alice,
+            Some(&share),
+            &[],
+            |role| role.confirm(&confirmed_fingerprints).map(drop),
+        )
     });
 
     let false_key = key("mallory").public();
@@ -153,17 +161,18 @@ fn a_holder_consents_only_after_hearing_every_key_that_is_not_in_force() {
 
 #[test]
 fn a_holder_who_says_no_gives_no_access_to_her_key() {
-    let plan = Site::found().plan();
-    let matter = holder::plan::Approving::Plan(&plan);
+    let plan = InMemoryInstance::initialise().plan();
+    let signable = holder::plan_approval::ApprovalSubject::Plan(&plan);
     assert_refused(
-        Agreed::ask(&secrets("alice"), &matter, |_, _| Err("declined")),
+        HolderAgreement::ask(&secrets("alice"), &signable, |_, _| Err("declined")),
         "declined",
     );
 }
 
 #[test]
 fn a_plan_counts_as_the_same_only_with_the_same_text_and_the_same_values() {
-    let is_same = |other: &str| holder::plan::is_saved_differently("name = \"ab\"\n", other);
+    let is_same =
+        |other: &str| holder::plan_approval::is_same_but_for_formatting("name = \"ab\"\n", other);
 
     assert!(is_same("name = \"ab\"  \r\n"));
     assert!(!is_same("name = \"ab\" # approved\n"));
@@ -172,36 +181,43 @@ fn a_plan_counts_as_the_same_only_with_the_same_text_and_the_same_values() {
 
 /// Makes all the checks that come before a holder hears the others' words.
 fn with_part(
-    draft: &Draft,
+    draft: &ReshareDraft,
     holder: &HolderSecrets,
-    share: Option<&OpenedShare>,
+    share: Option<&DecryptedShare>,
     waived: &[String],
-    then: impl FnOnce(UnheardPart<'_>) -> Result<()>,
+    then: impl FnOnce(UnconfirmedReshareRole<'_>) -> Result<()>,
 ) -> Result<()> {
     let request = &draft.request();
     let plan = &draft.plan;
-    let seen = Seen::default();
+    let seen = HolderCheckpointFile::default();
 
-    let vetted = vet(request, holder, share, &seen, time(0))?;
-    let reviewed = &examine(request.candidate(plan))?;
-    let proposed = Proposed {
+    let vetted = verify_reshare_session(request, holder, share, &seen, time(0))?;
+    let reviewed = &review_proposal(request.unverified_proposal(plan))?;
+    let proposed = ProposedReshare {
         request,
         plan,
         reviewed,
     };
-    then(proposed.part_of(vetted, waived)?)
+    then(proposed.role_of(vetted, waived)?)
 }
 
 /// Lets somebody agree who presents no old share.
-fn with_agreement(draft: &Draft, who: &str, then: impl FnOnce(Agreed<'_, Part<'_>>)) {
+fn with_agreement(
+    draft: &ReshareDraft,
+    who: &str,
+    then: impl FnOnce(HolderAgreement<'_, ReshareRole<'_>>),
+) {
     let holder = secrets(who);
-    let outcome = with_part(draft, &holder, None, &[], |part| {
-        then(agree(&holder, &part.heard(&[])?));
+    let outcome = with_part(draft, &holder, None, &[], |role| {
+        then(agree(&holder, &role.confirm(&[])?));
         Ok(())
     });
     outcome.unwrap();
 }
 
-fn agree<'a, 'p>(holder: &'a HolderSecrets, part: &'a Part<'p>) -> Agreed<'a, Part<'p>> {
-    Agreed::ask(holder, part, |_, _| Ok::<(), ()>(())).unwrap()
+fn agree<'a, 'p>(
+    holder: &'a HolderSecrets,
+    role: &'a ReshareRole<'p>,
+) -> HolderAgreement<'a, ReshareRole<'p>> {
+    HolderAgreement::ask(holder, role, |_, _| Ok::<(), ()>(())).unwrap()
 }

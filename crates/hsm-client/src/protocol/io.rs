@@ -11,11 +11,11 @@ use zeroize::Zeroizing;
 
 use crate::error::HsmError;
 
-use super::{Frame, LENGTH_BYTES, MAX_FRAME_BYTES, encode, parse};
+use super::{HsmFrame, LENGTH_BYTES, MAX_FRAME_BYTES, encode, parse};
 
 /// Why a frame could not be sent or received.
 #[derive(Debug)]
-pub enum Broken {
+pub enum HsmTransportError {
     /// The peer closed the connection between two frames.
     Closed,
     /// The connection closed or broke in the middle of a frame.
@@ -32,16 +32,16 @@ pub fn send<Head: Serialize>(
     head: &Head,
     body: &[u8],
     deadline: Instant,
-) -> Result<(), Broken> {
-    let frame = encode(head, body).map_err(Broken::Invalid)?;
+) -> Result<(), HsmTransportError> {
+    let frame = encode(head, body).map_err(HsmTransportError::Invalid)?;
 
     let mut unsent = frame.as_slice();
     while !unsent.is_empty() {
         stream
             .set_write_timeout(Some(remaining(deadline)?))
-            .map_err(|_| Broken::Lost)?;
+            .map_err(|_| HsmTransportError::Lost)?;
         match (&mut &*stream).write(unsent) {
-            Ok(0) => return Err(Broken::Lost),
+            Ok(0) => return Err(HsmTransportError::Lost),
             Ok(sent) => unsent = &unsent[sent..],
             Err(e) => retry_or_break(&e)?,
         }
@@ -53,16 +53,16 @@ pub fn send<Head: Serialize>(
 pub fn receive<Head: DeserializeOwned>(
     stream: &UnixStream,
     deadline: Instant,
-) -> Result<Frame<Head>, Broken> {
+) -> Result<HsmFrame<Head>, HsmTransportError> {
     let mut length = [0; LENGTH_BYTES];
     fill(stream, &mut length, deadline).map_err(|at| match at {
-        (0, Broken::Lost) => Broken::Closed,
+        (0, HsmTransportError::Lost) => HsmTransportError::Closed,
         (_, broken) => broken,
     })?;
 
     let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
     if length > MAX_FRAME_BYTES {
-        return Err(Broken::Invalid(HsmError::TooLarge {
+        return Err(HsmTransportError::Invalid(HsmError::TooLarge {
             what: "the frame".to_owned(),
             size: length,
             limit: MAX_FRAME_BYTES,
@@ -71,19 +71,23 @@ pub fn receive<Head: DeserializeOwned>(
 
     let mut frame = Zeroizing::new(vec![0; length]);
     fill(stream, &mut frame, deadline).map_err(|(_, broken)| broken)?;
-    parse(&frame).map_err(Broken::Invalid)
+    parse(&frame).map_err(HsmTransportError::Invalid)
 }
 
 /// Fills `buffer`. On failure, also returns how many bytes had arrived.
-fn fill(stream: &UnixStream, buffer: &mut [u8], deadline: Instant) -> Result<(), (usize, Broken)> {
+fn fill(
+    stream: &UnixStream,
+    buffer: &mut [u8],
+    deadline: Instant,
+) -> Result<(), (usize, HsmTransportError)> {
     let mut filled = 0;
     while filled < buffer.len() {
         let wait = remaining(deadline).map_err(|b| (filled, b))?;
         stream
             .set_read_timeout(Some(wait))
-            .map_err(|_| (filled, Broken::Lost))?;
+            .map_err(|_| (filled, HsmTransportError::Lost))?;
         match (&mut &*stream).read(&mut buffer[filled..]) {
-            Ok(0) => return Err((filled, Broken::Lost)),
+            Ok(0) => return Err((filled, HsmTransportError::Lost)),
             Ok(count) => filled += count,
             Err(e) => retry_or_break(&e).map_err(|b| (filled, b))?,
         }
@@ -104,7 +108,7 @@ pub fn wait_for_input(stream: &UnixStream) -> bool {
 }
 
 /// Whether the peer has disconnected or exited. There may still be unread data from it.
-pub fn has_left(stream: &UnixStream) -> bool {
+pub fn has_disconnected(stream: &UnixStream) -> bool {
     let mut fds = [PollFd::new(stream, PollFlags::empty())];
     // Only the peer causes a hang-up. Shutting down our own read side does not.
     let at_once = rustix::event::Timespec::default();
@@ -112,19 +116,19 @@ pub fn has_left(stream: &UnixStream) -> bool {
         && fds[0].revents().intersects(PollFlags::HUP | PollFlags::ERR)
 }
 
-fn remaining(deadline: Instant) -> Result<Duration, Broken> {
+fn remaining(deadline: Instant) -> Result<Duration, HsmTransportError> {
     let left = deadline.saturating_duration_since(Instant::now());
     if left.is_zero() {
-        Err(Broken::TimedOut)
+        Err(HsmTransportError::TimedOut)
     } else {
         Ok(left)
     }
 }
 
-fn retry_or_break(error: &std::io::Error) -> Result<(), Broken> {
+fn retry_or_break(error: &std::io::Error) -> Result<(), HsmTransportError> {
     match error.kind() {
         // A timeout appears as WouldBlock. The caller checks the deadline before the next attempt.
         ErrorKind::Interrupted | ErrorKind::WouldBlock | ErrorKind::TimedOut => Ok(()),
-        _ => Err(Broken::Lost),
+        _ => Err(HsmTransportError::Lost),
     }
 }

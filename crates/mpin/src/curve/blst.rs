@@ -2,8 +2,8 @@
 
 use zeroize::{Zeroize, Zeroizing};
 
-use super::blst_comb::{Comb, GENERATOR};
-use super::{Curve, G1_COFACTOR_LE, PointFault, blst_ffi as ffi, blst_public, sealed};
+use super::blst_comb::{CombTable, GENERATOR};
+use super::{Curve, G1_COFACTOR_LE, PointError, blst_ffi as ffi, blst_vartime, sealed};
 
 /// The default backend: `blst`. A client share takes a third of [`super::Zkcrypto`]'s time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,9 +21,9 @@ pub struct G1(::blst::blst_p1);
 pub struct G2(::blst::blst_p2);
 
 /// The lines of a point's Miller loop. Infinity has none.
-pub struct Lines(Option<Box<ffi::Lines>>);
+pub struct PreparedG2(Option<Box<ffi::MillerLines>>);
 
-impl Zeroize for Lines {
+impl Zeroize for PreparedG2 {
     fn zeroize(&mut self) {
         let lines = self.0.iter_mut().flat_map(|lines| lines.iter_mut());
         for part in lines
@@ -72,8 +72,8 @@ impl Curve for Blst {
     type Scalar = Scalar;
     type G1 = G1;
     type G2 = G2;
-    type Prepared = Lines;
-    type Comb = Comb;
+    type Prepared = PreparedG2;
+    type Comb = CombTable;
 
     fn scalar_from_be_bytes(bytes: &[u8; 32]) -> Option<Scalar> {
         ffi::scalar_from_be(bytes).map(Scalar)
@@ -149,17 +149,17 @@ impl Curve for Blst {
         Self::g1_comb_mul(&GENERATOR, scalar)
     }
 
-    fn g1_comb(a: &G1) -> Comb {
-        Comb::of(&a.0)
+    fn g1_comb(a: &G1) -> CombTable {
+        CombTable::new(&a.0)
     }
 
-    fn g1_comb_mul(a: &Comb, scalar: &Scalar) -> G1 {
-        G1(a.times(&scalar.0))
+    fn g1_comb_mul(a: &CombTable, scalar: &Scalar) -> G1 {
+        G1(a.multiply(&scalar.0))
     }
 
     fn g1_public_sum(terms: &[(&G1, &Scalar)]) -> G1 {
         let terms = Vec::from_iter(terms.iter().map(|(point, scalar)| (&point.0, &scalar.0)));
-        G1(blst_public::sum_of_multiples(&terms))
+        G1(blst_vartime::sum_of_multiples(&terms))
     }
 
     fn g1_normalise<'a>(points: impl IntoIterator<Item = &'a mut G1>) {
@@ -184,11 +184,11 @@ impl Curve for Blst {
         ffi::g1_serialize(&a.0)
     }
 
-    fn g1_from_compressed(bytes: &[u8; 48]) -> Result<G1, PointFault> {
+    fn g1_from_compressed(bytes: &[u8; 48]) -> Result<G1, PointError> {
         ffi::g1_uncompress(bytes).map(G1)
     }
 
-    fn g1_from_uncompressed(bytes: &[u8; 96]) -> Result<G1, PointFault> {
+    fn g1_from_uncompressed(bytes: &[u8; 96]) -> Result<G1, PointError> {
         ffi::g1_deserialize(bytes).map(G1)
     }
 
@@ -224,11 +224,11 @@ impl Curve for Blst {
         ffi::g2_serialize(&a.0)
     }
 
-    fn g2_from_compressed(bytes: &[u8; 96]) -> Result<G2, PointFault> {
+    fn g2_from_compressed(bytes: &[u8; 96]) -> Result<G2, PointError> {
         ffi::g2_uncompress(bytes).map(G2)
     }
 
-    fn g2_from_uncompressed(bytes: &[u8; 192]) -> Result<G2, PointFault> {
+    fn g2_from_uncompressed(bytes: &[u8; 192]) -> Result<G2, PointError> {
         ffi::g2_deserialize(bytes).map(G2)
     }
 
@@ -243,11 +243,11 @@ impl Curve for Blst {
         ffi::pairings_equal((&p1.0, &q1.0), (&ffi::g1_neg(&p2.0), &q2.0))
     }
 
-    fn prepare(a: &G2) -> Lines {
-        Lines((!Self::g2_is_identity(a)).then(|| ffi::lines_of(&a.0)))
+    fn prepare(a: &G2) -> PreparedG2 {
+        PreparedG2((!Self::g2_is_identity(a)).then(|| ffi::precompute_lines(&a.0)))
     }
 
-    fn prepared_cancel(pairs: [(&G1, &Lines); 2]) -> bool {
+    fn prepared_cancel(pairs: [(&G1, &PreparedG2); 2]) -> bool {
         let unless_one = pairs.map(|(point, lines)| {
             let lines = lines
                 .0

@@ -1,7 +1,7 @@
 //! Several multiples of one public point by secret scalars, which share most of their doublings. blst's own tables
 //! are read at addresses that depend on the scalar, so they cannot be used for this.
 //!
-//! This is Hamburg's signed comb (ePrint 2012/309, section 3.3), over both [`halves`] of the scalar. An odd number is a
+//! This is Hamburg's signed comb (ePrint 2012/309, section 3.3), over both [`split_scalar`] of the scalar. An odd number is a
 //! sum of all powers of two below some bound, each with a sign. The comb's *teeth* take every `spacing`th of those
 //! signs, and the table has the point's multiple for each such pattern.
 //!
@@ -14,29 +14,29 @@ use std::sync::LazyLock;
 use ::blst::{blst_p1, blst_p1_affine, blst_scalar, limb_t};
 use subtle::Choice;
 
+use super::blst_endomorphism::{BETA, split_scalar};
 use super::blst_ffi as ffi;
-use super::blst_halves::{BETA, halves};
 
 /// The number of teeth that is fastest for two to four multiples, counting the time to make the table.
 const TEETH: usize = 5;
 /// The number of teeth for the generator, whose table of 6 KiB is made only once.
-const MOST_TEETH: usize = 7;
+const GENERATOR_TEETH: usize = 7;
 
-pub(super) static GENERATOR: LazyLock<Comb> =
-    LazyLock::new(|| Comb::with_teeth(&ffi::g1_generator(), MOST_TEETH));
+pub(super) static GENERATOR: LazyLock<CombTable> =
+    LazyLock::new(|| CombTable::with_teeth(&ffi::g1_generator(), GENERATOR_TEETH));
 
 /// A point of the subgroup, ready to be multiplied. It is not wiped.
-pub struct Comb {
+pub struct CombTable {
     teeth: usize,
     spacing: usize,
     /// The point's multiples. In entry `i`, tooth `j` is positive if `i` has bit `j`. The last tooth is always
     /// positive.
     table: Vec<blst_p1_affine>,
-    opposite: blst_p1_affine,
+    negated_point: blst_p1_affine,
 }
 
-impl Comb {
-    pub(super) fn of(point: &blst_p1) -> Self {
+impl CombTable {
+    pub(super) fn new(point: &blst_p1) -> Self {
         Self::with_teeth(point, TEETH)
     }
 
@@ -44,37 +44,37 @@ impl Comb {
         let spacing = 128_usize.div_ceil(teeth);
         let mut tooth = *point;
         let mut negative = blst_p1::default();
-        let mut turns = Vec::new();
+        let mut flips = Vec::new();
         for _ in 1..teeth {
             negative = ffi::g1_add(&negative, &ffi::g1_neg(&tooth));
             // Adding twice a tooth's value flips that tooth's sign from negative to positive.
             ffi::g1_double(&mut tooth);
-            turns.push(tooth);
+            flips.push(tooth);
             (1..spacing).for_each(|_| ffi::g1_double(&mut tooth));
         }
 
-        let mut points = Vec::with_capacity((1 << turns.len()) + 1);
+        let mut points = Vec::with_capacity((1 << flips.len()) + 1);
         points.push(ffi::g1_add(&tooth, &negative));
-        for turn in &turns {
+        for flip in &flips {
             for at in 0..points.len() {
-                points.push(ffi::g1_add(&points[at], turn));
+                points.push(ffi::g1_add(&points[at], flip));
             }
         }
 
         points.push(ffi::g1_neg(point));
         let mut table = ffi::g1s_to_affine(points.iter());
-        let opposite = table.pop().expect("it was pushed last");
+        let negated_point = table.pop().expect("it was pushed last");
         Self {
             teeth,
             spacing,
             table,
-            opposite,
+            negated_point,
         }
     }
 
     /// `scalar * point`.
-    pub(super) fn times(&self, scalar: &blst_scalar) -> blst_p1 {
-        let [low, high] = &*halves(scalar);
+    pub(super) fn multiply(&self, scalar: &blst_scalar) -> blst_p1 {
+        let [low, high] = &*split_scalar(scalar);
         let mut sum = blst_p1::default();
         for column in (0..self.spacing).rev() {
             ffi::g1_double(&mut sum);
@@ -86,7 +86,7 @@ impl Comb {
         let unless_odd = |half: &u128| {
             let mut excess = blst_p1_affine::default();
             let if_even = mask_of(Choice::from(!*half as u8 & 1));
-            take_in(&mut excess, &self.opposite, if_even);
+            or_masked(&mut excess, &self.negated_point, if_even);
             excess
         };
         ffi::g1_add_affine(&mut sum, &unless_odd(low));
@@ -104,8 +104,8 @@ impl Comb {
         };
 
         // The table has half of the patterns. The other half are their negations.
-        let turned = is_positive(self.teeth - 1) ^ 1;
-        let bits = (0..self.teeth - 1).map(|tooth| (is_positive(tooth) ^ turned) << tooth);
+        let negate = is_positive(self.teeth - 1) ^ 1;
+        let bits = (0..self.teeth - 1).map(|tooth| (is_positive(tooth) ^ negate) << tooth);
         let wanted = bits.fold(0, |index, bit| index | bit);
 
         let mut entry = blst_p1_affine::default();
@@ -115,12 +115,12 @@ impl Comb {
             let mask = (difference.wrapping_sub(1) >> (limb_t::BITS - 1)).wrapping_neg();
             // Behind this barrier, the optimiser cannot know that the mask selects, so it has no reason to branch. Nor
             // can it interleave two entries, which takes twice as long.
-            take_in(&mut entry, candidate, black_box(mask));
+            or_masked(&mut entry, candidate, black_box(mask));
         }
 
         // Only a copy goes to blst, so that the loop can keep the entry in registers.
         let blst_p1_affine { x, y } = entry;
-        let y = ffi::fp_neg_if(&y, Choice::from(turned));
+        let y = ffi::fp_neg_if(&y, Choice::from(negate));
         blst_p1_affine { x, y }
     }
 }
@@ -140,7 +140,7 @@ fn mask_of(choice: Choice) -> limb_t {
 }
 
 /// ORs `other` into `point` under `mask`. A mask of ones thus copies it into a point of zeros.
-fn take_in(point: &mut blst_p1_affine, other: &blst_p1_affine, mask: limb_t) {
+fn or_masked(point: &mut blst_p1_affine, other: &blst_p1_affine, mask: limb_t) {
     for (limbs, others) in [(&mut point.x.l, &other.x.l), (&mut point.y.l, &other.y.l)] {
         for (limb, other) in limbs.iter_mut().zip(others) {
             *limb |= other & mask;

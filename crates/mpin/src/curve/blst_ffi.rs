@@ -26,12 +26,12 @@ use ::blst::{
 };
 use subtle::Choice;
 
-use super::PointFault;
+use super::PointError;
 
 /// Bits of a canonical scalar.
 const SCALAR_BITS: usize = 255;
 /// The curve's parameter, without its sign.
-pub(super) const PARAMETER: u64 = 0xd201_0000_0001_0000;
+pub(super) const CURVE_PARAMETER: u64 = 0xd201_0000_0001_0000;
 
 pub(super) fn fp_mul(a: &blst_fp, b: &blst_fp) -> blst_fp {
     let mut out = blst_fp::default();
@@ -266,35 +266,35 @@ pub(super) fn g1_uncompress_unchecked(bytes: &[u8; 48]) -> Option<blst_p1> {
     (error == BLST_ERROR::BLST_SUCCESS).then(|| g1_from_affine(&affine))
 }
 
-pub(super) fn g1_uncompress(bytes: &[u8; 48]) -> Result<blst_p1, PointFault> {
+pub(super) fn g1_uncompress(bytes: &[u8; 48]) -> Result<blst_p1, PointError> {
     let mut affine = blst_p1_affine::default();
     // SAFETY: reads 48 bytes, writes one point.
     let error = unsafe { blst_p1_uncompress(&mut affine, bytes.as_ptr()) };
     g1_checked(error, &affine)
 }
 
-pub(super) fn g1_deserialize(bytes: &[u8; 96]) -> Result<blst_p1, PointFault> {
+pub(super) fn g1_deserialize(bytes: &[u8; 96]) -> Result<blst_p1, PointError> {
     let mut affine = blst_p1_affine::default();
     // SAFETY: reads at most 96 bytes (it also accepts the 48-byte form), writes one point.
     let error = unsafe { blst_p1_deserialize(&mut affine, bytes.as_ptr()) };
     g1_checked(error, &affine)
 }
 
-fn g1_checked(error: BLST_ERROR, affine: &blst_p1_affine) -> Result<blst_p1, PointFault> {
+fn g1_checked(error: BLST_ERROR, affine: &blst_p1_affine) -> Result<blst_p1, PointError> {
     check(error)?;
     // SAFETY: reads one point, which a successful decode has written.
     if !unsafe { blst_p1_affine_in_g1(affine) } {
-        return Err(PointFault::NotInSubgroup);
+        return Err(PointError::NotInSubgroup);
     }
     Ok(g1_from_affine(affine))
 }
 
 /// blst itself reports the points with `x = 0`, which have order 3, as outside the subgroup.
-fn check(error: BLST_ERROR) -> Result<(), PointFault> {
+fn check(error: BLST_ERROR) -> Result<(), PointError> {
     match error {
         BLST_ERROR::BLST_SUCCESS => Ok(()),
-        BLST_ERROR::BLST_POINT_NOT_IN_GROUP => Err(PointFault::NotInSubgroup),
-        _ => Err(PointFault::NotOnCurve),
+        BLST_ERROR::BLST_POINT_NOT_IN_GROUP => Err(PointError::NotInSubgroup),
+        _ => Err(PointError::NotOnCurve),
     }
 }
 
@@ -351,25 +351,25 @@ pub(super) fn g2_serialize(a: &blst_p2) -> [u8; 192] {
     out
 }
 
-pub(super) fn g2_uncompress(bytes: &[u8; 96]) -> Result<blst_p2, PointFault> {
+pub(super) fn g2_uncompress(bytes: &[u8; 96]) -> Result<blst_p2, PointError> {
     let mut affine = blst_p2_affine::default();
     // SAFETY: reads 96 bytes, writes one point.
     let error = unsafe { blst_p2_uncompress(&mut affine, bytes.as_ptr()) };
     g2_checked(error, &affine)
 }
 
-pub(super) fn g2_deserialize(bytes: &[u8; 192]) -> Result<blst_p2, PointFault> {
+pub(super) fn g2_deserialize(bytes: &[u8; 192]) -> Result<blst_p2, PointError> {
     let mut affine = blst_p2_affine::default();
     // SAFETY: reads at most 192 bytes (it also accepts the 96-byte form), writes one point.
     let error = unsafe { blst_p2_deserialize(&mut affine, bytes.as_ptr()) };
     g2_checked(error, &affine)
 }
 
-fn g2_checked(error: BLST_ERROR, affine: &blst_p2_affine) -> Result<blst_p2, PointFault> {
+fn g2_checked(error: BLST_ERROR, affine: &blst_p2_affine) -> Result<blst_p2, PointError> {
     check(error)?;
     // SAFETY: reads one point, which a successful decode has written.
     if !unsafe { blst_p2_affine_in_g2(affine) } {
-        return Err(PointFault::NotInSubgroup);
+        return Err(PointError::NotInSubgroup);
     }
 
     let mut out = blst_p2::default();
@@ -400,10 +400,10 @@ pub(super) fn pairing_product<'a>(
 }
 
 /// One line for each of the Miller loop's 63 doublings and 5 additions.
-pub(super) type Lines = [blst_fp6; 68];
+pub(super) type MillerLines = [blst_fp6; 68];
 
 /// The lines of `q`'s Miller loop. `q` must not be infinity.
-pub(super) fn lines_of(q: &blst_p2) -> Box<Lines> {
+pub(super) fn precompute_lines(q: &blst_p2) -> Box<MillerLines> {
     let mut lines = Box::new([blst_fp6::default(); 68]);
     // SAFETY: reads one point, writes 68 lines.
     unsafe { blst_precompute_lines(lines.as_mut_ptr(), &g2_to_affine(q)) };
@@ -414,7 +414,7 @@ pub(super) fn lines_of(q: &blst_p2) -> Box<Lines> {
 ///
 /// blst has a loop over stored lines only for one pairing. Running two in one loop saves half of the squarings. No
 /// branch depends on the points or the lines.
-pub(super) fn product_is_one(pairs: [(&blst_p1, &Lines); 2]) -> bool {
+pub(super) fn product_is_one(pairs: [(&blst_p1, &MillerLines); 2]) -> bool {
     let pairs = pairs.map(|(point, lines)| (line_factors(point), lines));
     let mut product = blst_fp12::default();
     let mut next = 0;
@@ -424,7 +424,7 @@ pub(super) fn product_is_one(pairs: [(&blst_p1, &Lines); 2]) -> bool {
         let before = product;
         // SAFETY: reads one element, writes one.
         unsafe { blst_fp12_sqr(&mut product, &before) };
-        for _ in 0..=(PARAMETER >> bit & 1) {
+        for _ in 0..=(CURVE_PARAMETER >> bit & 1) {
             for (factors, lines) in &pairs {
                 multiply_by_line(&mut product, &lines[next], factors);
             }

@@ -14,11 +14,11 @@ mod blst;
 #[cfg(feature = "blst")]
 mod blst_comb;
 #[cfg(feature = "blst")]
+mod blst_endomorphism;
+#[cfg(feature = "blst")]
 mod blst_ffi;
 #[cfg(feature = "blst")]
-mod blst_halves;
-#[cfg(feature = "blst")]
-mod blst_public;
+mod blst_vartime;
 mod zkcrypto;
 
 use zeroize::{Zeroize, Zeroizing};
@@ -35,7 +35,7 @@ pub type DefaultCurve = Blst;
 pub type DefaultCurve = Zkcrypto;
 
 /// Characteristic `p` of the base field, 48 bytes big endian.
-pub(crate) const FIELD: [u8; 48] = [
+pub(crate) const FIELD_MODULUS: [u8; 48] = [
     0x1a, 0x01, 0x11, 0xea, 0x39, 0x7f, 0xe6, 0x9a, 0x4b, 0x1b, 0xa7, 0xb6, 0x43, 0x4b, 0xac, 0xd7,
     0x64, 0x77, 0x4b, 0x84, 0xf3, 0x85, 0x12, 0xbf, 0x67, 0x30, 0xd2, 0xa0, 0xf6, 0xb0, 0xf6, 0x24,
     0x1e, 0xab, 0xff, 0xfe, 0xb1, 0x53, 0xff, 0xff, 0xb9, 0xfe, 0xff, 0xff, 0xff, 0xff, 0xaa, 0xab,
@@ -47,7 +47,7 @@ pub(crate) const G1_COFACTOR_LE: [u8; 16] =
 
 /// Why a backend refused the bytes of a point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PointFault {
+pub enum PointError {
     /// No point of the curve has these coordinates.
     NotOnCurve,
     /// The point is on the curve but outside the subgroup of prime order.
@@ -132,9 +132,9 @@ pub trait Curve:
     fn g1_to_uncompressed(a: &Self::G1) -> [u8; 96];
     /// Decodes with curve and subgroup check. The caller has already refused coordinates that
     /// are not below `p` and the encoding of infinity.
-    fn g1_from_compressed(bytes: &[u8; 48]) -> Result<Self::G1, PointFault>;
+    fn g1_from_compressed(bytes: &[u8; 48]) -> Result<Self::G1, PointError>;
     /// As [`Curve::g1_from_compressed`], for 96 bytes.
-    fn g1_from_uncompressed(bytes: &[u8; 96]) -> Result<Self::G1, PointFault>;
+    fn g1_from_uncompressed(bytes: &[u8; 96]) -> Result<Self::G1, PointError>;
     /// As [`Curve::g1_from_compressed`], without the subgroup check. Arithmetic on the result is right for its part in
     /// the subgroup, and unspecified for the rest. A point of order 3 may be refused.
     fn g1_on_curve(bytes: &[u8; 48]) -> Option<Self::G1>;
@@ -154,9 +154,9 @@ pub trait Curve:
     /// The uncompressed form of a point of G2, 192 bytes.
     fn g2_to_uncompressed(a: &Self::G2) -> [u8; 192];
     /// As [`Curve::g1_from_compressed`], for 96 bytes of G2.
-    fn g2_from_compressed(bytes: &[u8; 96]) -> Result<Self::G2, PointFault>;
+    fn g2_from_compressed(bytes: &[u8; 96]) -> Result<Self::G2, PointError>;
     /// As [`Curve::g1_from_compressed`], for 192 bytes of G2.
-    fn g2_from_uncompressed(bytes: &[u8; 192]) -> Result<Self::G2, PointFault>;
+    fn g2_from_uncompressed(bytes: &[u8; 192]) -> Result<Self::G2, PointError>;
 
     /// Whether `e(p1, q1) * e(p2, q2) = 1`. A pair with infinity in it contributes 1.
     fn pairings_cancel(first: (&Self::G1, &Self::G2), second: (&Self::G1, &Self::G2)) -> bool;

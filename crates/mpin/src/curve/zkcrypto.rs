@@ -8,7 +8,7 @@ use bls12_381::{
 use sha2::Sha256;
 use zeroize::{Zeroize, Zeroizing};
 
-use super::{Curve, G1_COFACTOR_LE, PointFault, sealed};
+use super::{Curve, G1_COFACTOR_LE, PointError, sealed};
 
 /// The pure-Rust backend: zkcrypto's `bls12_381`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -180,11 +180,11 @@ impl Curve for Zkcrypto {
         G1Affine::from(a.0).to_uncompressed()
     }
 
-    fn g1_from_compressed(bytes: &[u8; 48]) -> Result<G1, PointFault> {
+    fn g1_from_compressed(bytes: &[u8; 48]) -> Result<G1, PointError> {
         g1_checked(Option::from(G1Affine::from_compressed_unchecked(bytes)))
     }
 
-    fn g1_from_uncompressed(bytes: &[u8; 96]) -> Result<G1, PointFault> {
+    fn g1_from_uncompressed(bytes: &[u8; 96]) -> Result<G1, PointError> {
         g1_checked(Option::from(G1Affine::from_uncompressed_unchecked(bytes)))
     }
 
@@ -221,11 +221,11 @@ impl Curve for Zkcrypto {
         G2Affine::from(a.0).to_uncompressed()
     }
 
-    fn g2_from_compressed(bytes: &[u8; 96]) -> Result<G2, PointFault> {
+    fn g2_from_compressed(bytes: &[u8; 96]) -> Result<G2, PointError> {
         g2_checked(Option::from(G2Affine::from_compressed_unchecked(bytes)))
     }
 
-    fn g2_from_uncompressed(bytes: &[u8; 192]) -> Result<G2, PointFault> {
+    fn g2_from_uncompressed(bytes: &[u8; 192]) -> Result<G2, PointError> {
         g2_checked(Option::from(G2Affine::from_uncompressed_unchecked(bytes)))
     }
 
@@ -245,22 +245,22 @@ impl Curve for Zkcrypto {
     }
 }
 
-fn g1_checked(point: Option<G1Affine>) -> Result<G1, PointFault> {
+fn g1_checked(point: Option<G1Affine>) -> Result<G1, PointError> {
     let point = point
         .filter(|point| point.is_on_curve().into())
-        .ok_or(PointFault::NotOnCurve)?;
+        .ok_or(PointError::NotOnCurve)?;
     if !bool::from(point.is_torsion_free()) {
-        return Err(PointFault::NotInSubgroup);
+        return Err(PointError::NotInSubgroup);
     }
     Ok(G1(point.into()))
 }
 
-fn g2_checked(point: Option<G2Affine>) -> Result<G2, PointFault> {
+fn g2_checked(point: Option<G2Affine>) -> Result<G2, PointError> {
     let point = point
         .filter(|point| point.is_on_curve().into())
-        .ok_or(PointFault::NotOnCurve)?;
+        .ok_or(PointError::NotOnCurve)?;
     if !bool::from(point.is_torsion_free()) {
-        return Err(PointFault::NotInSubgroup);
+        return Err(PointError::NotInSubgroup);
     }
     Ok(G2(point.into()))
 }

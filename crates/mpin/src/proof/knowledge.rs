@@ -5,14 +5,14 @@ use std::fmt;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
-use super::{ProofError, Response, Transcript, hedged_nonce};
+use super::{ProofError, ProofTranscript, SchnorrResponse, hedged_nonce};
 #[cfg(feature = "login")]
 use crate::LoginPoint;
 use crate::{Commitment, Curve, DefaultCurve, MasterSecret, Suite, random};
 
-const OF_KEY: &[u8] = b"DTA-V1-POK-BLS12381G1-SHA256";
-const OF_LOGIN: &[u8] = b"DTA-V1-LOGIN-BLS12381G1-SHA256";
-const OF_ONE_PASS: &[u8] = b"DTA-V1-ONEPASS-BLS12381G1-SHA256";
+const KEY_CONTEXT_STRING: &[u8] = b"DTA-V1-POK-BLS12381G1-SHA256";
+const LOGIN_CONTEXT_STRING: &[u8] = b"DTA-V1-LOGIN-BLS12381G1-SHA256";
+const ONE_PASS_CONTEXT_STRING: &[u8] = b"DTA-V1-ONEPASS-BLS12381G1-SHA256";
 
 /// A Schnorr proof of knowledge of `w` for `P = w * B`, 64 bytes, public.
 ///
@@ -29,7 +29,7 @@ const OF_ONE_PASS: &[u8] = b"DTA-V1-ONEPASS-BLS12381G1-SHA256";
 /// | a master key | `G1` | `C` | a [`KeyContext`] | `DTA-V1-POK-BLS12381G1-SHA256` |
 /// | a two-pass login | `A` or `A + A_T` | `U` | the login's id | `DTA-V1-LOGIN-BLS12381G1-SHA256` |
 /// | a one-pass login | `A` or `A + A_T` | `U` | `be32(time)`, message | `DTA-V1-ONEPASS-BLS12381G1-SHA256` |
-pub struct KnowledgeProof<C: Curve = DefaultCurve>(Response<C>);
+pub struct KnowledgeProof<C: Curve = DefaultCurve>(SchnorrResponse<C>);
 
 impl<C: Curve> MasterSecret<C> {
     /// Proves knowledge of this secret, bound to `context` (see [`KeyContext`]).
@@ -40,14 +40,14 @@ impl<C: Curve> MasterSecret<C> {
     /// As [`MasterSecret::prove_knowledge`], with the fresh randomness from the caller. The
     /// secret stays safe even if `fresh` is constant.
     pub fn prove_knowledge_with(&self, context: &[u8], fresh: &[u8; 32]) -> KnowledgeProof<C> {
-        Relation::of_key(&self.commitment(), context).prove(&self.scalar, fresh)
+        DiscreteLogRelation::for_key(&self.commitment(), context).prove(&self.scalar, fresh)
     }
 }
 
 impl<C: Curve> KnowledgeProof<C> {
     /// Checks the proof for this commitment and context.
     pub fn verify(&self, commitment: &Commitment<C>, context: &[u8]) -> Result<(), ProofError> {
-        Relation::of_key(commitment, context).verify(self)
+        DiscreteLogRelation::for_key(commitment, context).verify(self)
     }
 
     /// `c || z`.
@@ -57,7 +57,7 @@ impl<C: Curve> KnowledgeProof<C> {
 
     /// Reads `c || z`; refuses scalars that are not below the group order.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, ProofError> {
-        Response::from_bytes(bytes).map(Self)
+        SchnorrResponse::from_bytes(bytes).map(Self)
     }
 }
 
@@ -68,7 +68,7 @@ impl<C: Curve> fmt::Debug for KnowledgeProof<C> {
 }
 
 /// The claim that `image` is a known multiple of `base`.
-pub(crate) struct Relation<C: Curve> {
+pub(crate) struct DiscreteLogRelation<C: Curve> {
     context_string: &'static [u8],
     base: C::G1,
     image: C::G1,
@@ -76,19 +76,29 @@ pub(crate) struct Relation<C: Curve> {
     context: [u8; 32],
 }
 
-impl<C: Curve> Relation<C> {
-    fn of_key(commitment: &Commitment<C>, context: &[u8]) -> Self {
-        Self::new(OF_KEY, C::g1_generator(), commitment.point, &[context])
+impl<C: Curve> DiscreteLogRelation<C> {
+    fn for_key(commitment: &Commitment<C>, context: &[u8]) -> Self {
+        Self::new(
+            KEY_CONTEXT_STRING,
+            C::g1_generator(),
+            commitment.point,
+            &[context],
+        )
     }
 
     #[cfg(feature = "login")]
-    pub(crate) fn of_login(base: C::G1, u: &LoginPoint<C>, login: &[u8]) -> Self {
-        Self::new(OF_LOGIN, base, u.point, &[login])
+    pub(crate) fn for_login(base: C::G1, u: &LoginPoint<C>, login: &[u8]) -> Self {
+        Self::new(LOGIN_CONTEXT_STRING, base, u.point, &[login])
     }
 
     #[cfg(feature = "login")]
-    pub(crate) fn of_one_pass(base: C::G1, u: &LoginPoint<C>, time: u32, message: &[u8]) -> Self {
-        Self::new(OF_ONE_PASS, base, u.point, &[&time.to_be_bytes(), message])
+    pub(crate) fn for_one_pass(base: C::G1, u: &LoginPoint<C>, time: u32, message: &[u8]) -> Self {
+        Self::new(
+            ONE_PASS_CONTEXT_STRING,
+            base,
+            u.point,
+            &[&time.to_be_bytes(), message],
+        )
     }
 
     fn new(context_string: &'static [u8], base: C::G1, image: C::G1, context: &[&[u8]]) -> Self {
@@ -112,11 +122,11 @@ impl<C: Curve> Relation<C> {
         ));
 
         let challenge = self.challenge(&C::g1_mul(&self.base, &nonce));
-        KnowledgeProof(Response::<C>::answer(secret, &nonce, challenge))
+        KnowledgeProof(SchnorrResponse::<C>::answer(secret, &nonce, challenge))
     }
 
     pub(crate) fn verify(&self, proof: &KnowledgeProof<C>) -> Result<(), ProofError> {
-        let Response {
+        let SchnorrResponse {
             challenge,
             response,
         } = &proof.0;
@@ -129,8 +139,8 @@ impl<C: Curve> Relation<C> {
         Ok(())
     }
 
-    fn statement(&self) -> Transcript {
-        Transcript::new()
+    fn statement(&self) -> ProofTranscript {
+        ProofTranscript::new()
             .field(&C::g1_to_compressed(&self.base))
             .field(&C::g1_to_compressed(&self.image))
             .field(&self.context)

@@ -21,9 +21,9 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-pub(crate) use self::knowledge::Relation;
+pub(crate) use self::knowledge::DiscreteLogRelation;
 pub use self::knowledge::{KeyContext, KnowledgeProof};
-pub use self::shares::{MAX_PROOF_STATEMENTS, ProofVersion, ShareProof, Statement};
+pub use self::shares::{MAX_PROOF_STATEMENTS, ProofVersion, ShareProof, ShareStatement};
 use crate::{Curve, RandomError};
 
 /// Why making, parsing or verifying a proof failed.
@@ -77,12 +77,12 @@ impl ProofError {
 }
 
 /// `c` and `z` of a Schnorr-type proof.
-struct Response<C: Curve> {
+struct SchnorrResponse<C: Curve> {
     challenge: C::Scalar,
     response: C::Scalar,
 }
 
-impl<C: Curve> Response<C> {
+impl<C: Curve> SchnorrResponse<C> {
     /// `z = nonce - challenge * s`.
     fn answer(secret: &C::Scalar, nonce: &C::Scalar, challenge: C::Scalar) -> Self {
         let product = C::scalar_mul(&challenge, secret);
@@ -131,9 +131,9 @@ impl<C: Curve> Response<C> {
 }
 
 /// The bytes that a hash covers, each field with its length.
-pub(crate) struct Transcript(Zeroizing<Vec<u8>>);
+pub(crate) struct ProofTranscript(Zeroizing<Vec<u8>>);
 
-impl Transcript {
+impl ProofTranscript {
     pub(crate) fn new() -> Self {
         Self(Zeroizing::new(Vec::with_capacity(512)))
     }

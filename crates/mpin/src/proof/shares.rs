@@ -5,7 +5,7 @@ use std::fmt;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
-use super::{ProofError, Response, Transcript, hedged_nonce};
+use super::{ProofError, ProofTranscript, SchnorrResponse, hedged_nonce};
 use crate::{
     ClientShare, Commitment, Curve, DefaultCurve, IdentityPoint, MasterSecret, PermitPoint,
     TimePermit, UncheckedPermit, random,
@@ -44,13 +44,13 @@ impl ProofVersion {
 }
 
 /// One claim of a [`ShareProof`]: this share is `s` times this point.
-pub struct Statement<'a, C: Curve = DefaultCurve> {
+pub struct ShareStatement<'a, C: Curve = DefaultCurve> {
     base: &'a C::G1,
     share: &'a C::G1,
     is_permit: bool,
 }
 
-impl<'a, C: Curve> Statement<'a, C> {
+impl<'a, C: Curve> ShareStatement<'a, C> {
     /// `share = s * A`.
     pub fn client_share(identity: &'a IdentityPoint<C>, share: &'a ClientShare<C>) -> Self {
         Self {
@@ -100,7 +100,7 @@ impl<'a, C: Curve> Statement<'a, C> {
 /// probability of 2^-128 for each seed that the prover tries.
 pub struct ShareProof<C: Curve = DefaultCurve> {
     version: ProofVersion,
-    response: Response<C>,
+    response: SchnorrResponse<C>,
 }
 
 impl<C: Curve> MasterSecret<C> {
@@ -113,10 +113,10 @@ impl<C: Curve> MasterSecret<C> {
         context: &[u8],
     ) -> Result<(ClientShare<C>, ShareProof<C>), ProofError> {
         let comb = C::g1_comb(&identity.point);
-        let share = ClientShare::new(self.times(&comb));
+        let share = ClientShare::new(self.multiply_comb(&comb));
 
-        let statements = [Statement::client_share(identity, &share)];
-        let batch = Batch::new(version, &self.commitment(), &statements, context)?;
+        let statements = [ShareStatement::client_share(identity, &share)];
+        let batch = StatementBatch::new(version, &self.commitment(), &statements, context)?;
         let proof = self.prove_batch(&batch, Some(&comb), &*random::bytes()?);
         Ok((share, proof))
     }
@@ -131,15 +131,15 @@ impl<C: Curve> MasterSecret<C> {
         let (permits, comb) = match points {
             [only] => {
                 let comb = C::g1_comb(&only.point);
-                (vec![TimePermit::new(self.times(&comb))], Some(comb))
+                (vec![TimePermit::new(self.multiply_comb(&comb))], Some(comb))
             }
             _ => (self.time_permits(points), None),
         };
 
         let pairs = points.iter().zip(&permits);
         let statements =
-            Vec::from_iter(pairs.map(|(at, permit)| Statement::time_permit(at, permit)));
-        let batch = Batch::new(version, &self.commitment(), &statements, context)?;
+            Vec::from_iter(pairs.map(|(at, permit)| ShareStatement::time_permit(at, permit)));
+        let batch = StatementBatch::new(version, &self.commitment(), &statements, context)?;
         let proof = self.prove_batch(&batch, comb.as_ref(), &*random::bytes()?);
         Ok((permits, proof))
     }
@@ -147,7 +147,7 @@ impl<C: Curve> MasterSecret<C> {
     /// Proves in version 1 that these shares were made with this secret, bound to `context`.
     pub fn prove(
         &self,
-        statements: &[Statement<'_, C>],
+        statements: &[ShareStatement<'_, C>],
         context: &[u8],
     ) -> Result<ShareProof<C>, ProofError> {
         self.prove_with(statements, context, &*random::bytes()?)
@@ -157,7 +157,7 @@ impl<C: Curve> MasterSecret<C> {
     /// safe even if `fresh` is constant.
     pub fn prove_with(
         &self,
-        statements: &[Statement<'_, C>],
+        statements: &[ShareStatement<'_, C>],
         context: &[u8],
         fresh: &[u8; 32],
     ) -> Result<ShareProof<C>, ProofError> {
@@ -168,16 +168,16 @@ impl<C: Curve> MasterSecret<C> {
     pub fn prove_in(
         &self,
         version: ProofVersion,
-        statements: &[Statement<'_, C>],
+        statements: &[ShareStatement<'_, C>],
         context: &[u8],
         fresh: &[u8; 32],
     ) -> Result<ShareProof<C>, ProofError> {
-        let batch = Batch::new(version, &self.commitment(), statements, context)?;
+        let batch = StatementBatch::new(version, &self.commitment(), statements, context)?;
         Ok(self.prove_batch(&batch, None, fresh))
     }
 
     /// `s` times the comb's point. The result is normalised, because the proof and the reply both encode it.
-    fn times(&self, comb: &C::Comb) -> C::G1 {
+    fn multiply_comb(&self, comb: &C::Comb) -> C::G1 {
         let mut point = C::g1_comb_mul(comb, &self.scalar);
         C::g1_normalise([&mut point]);
         point
@@ -186,7 +186,7 @@ impl<C: Curve> MasterSecret<C> {
     /// Proves a batch. If the batch has one statement, `comb` may be the comb of that statement's point.
     fn prove_batch(
         &self,
-        batch: &Batch<C>,
+        batch: &StatementBatch<C>,
         comb: Option<&C::Comb>,
         fresh: &[u8; 32],
     ) -> ShareProof<C> {
@@ -207,13 +207,13 @@ impl<C: Curve> MasterSecret<C> {
             }
             // `s * M` equals the weighted sum of the shares, but takes one multiplication instead of n.
             (None, _) => {
-                let base = batch.sum(&batch.bases);
+                let base = batch.weighted_sum(&batch.bases);
                 [base, C::g1_mul(&base, secret), C::g1_mul(&base, &nonce)]
             }
         };
 
         let challenge = batch.challenge([base, image, C::g1_generator_mul(&nonce), t3]);
-        let response = Response::answer(secret, &nonce, challenge);
+        let response = SchnorrResponse::answer(secret, &nonce, challenge);
         ShareProof { version, response }
     }
 }
@@ -225,12 +225,12 @@ impl<C: Curve> ShareProof<C> {
     pub fn verify(
         &self,
         commitment: &Commitment<C>,
-        statements: &[Statement<'_, C>],
+        statements: &[ShareStatement<'_, C>],
         context: &[u8],
     ) -> Result<(), ProofError> {
-        let batch = Batch::new(self.version, commitment, statements, context)?;
-        let base = batch.sum(&batch.bases);
-        let image = batch.sum(&batch.shares);
+        let batch = StatementBatch::new(self.version, commitment, statements, context)?;
+        let base = batch.weighted_sum(&batch.bases);
+        let image = batch.weighted_sum(&batch.shares);
         let t2 = self
             .response
             .first_move(&C::g1_generator(), &commitment.point);
@@ -261,7 +261,7 @@ impl<C: Curve> ShareProof<C> {
         let version = versions.find(|version| version.prefix() == prefix);
         Ok(Self {
             version: version.ok_or(ProofError::Version { found: bytes.len() })?,
-            response: Response::from_bytes(scalars)?,
+            response: SchnorrResponse::from_bytes(scalars)?,
         })
     }
 }
@@ -273,7 +273,7 @@ impl<C: Curve> fmt::Debug for ShareProof<C> {
 }
 
 /// Statements with their weights.
-struct Batch<C: Curve> {
+struct StatementBatch<C: Curve> {
     version: ProofVersion,
     commitment: [u8; 48],
     seed: [u8; 32],
@@ -283,11 +283,11 @@ struct Batch<C: Curve> {
     only_permits: bool,
 }
 
-impl<C: Curve> Batch<C> {
+impl<C: Curve> StatementBatch<C> {
     fn new(
         version: ProofVersion,
         commitment: &Commitment<C>,
-        statements: &[Statement<'_, C>],
+        statements: &[ShareStatement<'_, C>],
         context: &[u8],
     ) -> Result<Self, ProofError> {
         let found = statements.len();
@@ -308,7 +308,7 @@ impl<C: Curve> Batch<C> {
         let pairs = Zeroizing::new(Vec::from_iter(pairs));
 
         // The seed covers all pairs, so that changing one pair changes every hashed weight.
-        let opening = Transcript::new()
+        let opening = ProofTranscript::new()
             .field(&commitment)
             .field(&Sha256::digest(context))
             .number(found);
@@ -319,7 +319,7 @@ impl<C: Curve> Batch<C> {
 
         let weights = pairs.iter().enumerate().map(|(index, [base, share])| {
             let transcript = || {
-                let opening = Transcript::new().field(&seed).number(index);
+                let opening = ProofTranscript::new().field(&seed).number(index);
                 opening.field(base).field(share)
             };
             match (version, index) {
@@ -346,7 +346,7 @@ impl<C: Curve> Batch<C> {
 
     /// The weighted sum of the bases, or of the shares. Weights are hashed from the shares, and a hash of a client
     /// share lets an attacker with a stolen token test PINs. So only for permits may the time depend on them.
-    fn sum(&self, points: &[C::G1]) -> C::G1 {
+    fn weighted_sum(&self, points: &[C::G1]) -> C::G1 {
         let terms = Vec::from_iter(points.iter().zip(&self.weights));
         match (&terms[..], self.version) {
             ([(only, _)], ProofVersion::V2) => **only,
@@ -363,7 +363,9 @@ impl<C: Curve> Batch<C> {
         let mut points = Zeroizing::new(points);
         C::g1_normalise(&mut *points);
 
-        let opening = Transcript::new().field(&self.seed).field(&self.commitment);
+        let opening = ProofTranscript::new()
+            .field(&self.seed)
+            .field(&self.commitment);
         (points.iter())
             .fold(opening, |transcript, point| {
                 transcript.field(&C::g1_to_compressed(point))
@@ -392,17 +394,17 @@ mod tests {
         let point = IdentityPoint::hash(Suite::Ro, &Identity::of_mpin_id(b"alice"));
         let share = master.client_share(&point);
         let commitment = master.commitment();
-        let statements = [Statement::client_share(&point, &share)];
+        let statements = [ShareStatement::client_share(&point, &share)];
         for version in ProofVersion::ALL {
-            let batch = Batch::new(version, &commitment, &statements, b"").unwrap();
-            let base = batch.sum(&batch.bases);
-            let image = batch.sum(&batch.shares);
+            let batch = StatementBatch::new(version, &commitment, &statements, b"").unwrap();
+            let base = batch.weighted_sum(&batch.bases);
+            let image = batch.weighted_sum(&batch.shares);
             let holds_with = |nonce: u8| {
                 let nonce = short_scalar::<C>(&[nonce]);
                 let t2 = C::g1_generator_mul(&nonce);
                 let t3 = C::g1_mul(&base, &nonce);
                 let challenge = batch.challenge([base, image, t2, t3]);
-                let response = Response::<C>::answer(&master.scalar, &nonce, challenge);
+                let response = SchnorrResponse::<C>::answer(&master.scalar, &nonce, challenge);
                 let proof = ShareProof { version, response };
                 proof.verify(&commitment, &statements, b"").is_ok()
             };

@@ -3,13 +3,13 @@
 //! 50 cases each; 1,000 with `DTA_TEST_LONG=1`. A failure prints its inputs and is kept as a
 //! regression.
 
-use mpin::device::{DatedPermit, Device, Ephemeral, Factors};
-use mpin::server::{Login, PermitPolicy, Verifier};
+use mpin::device::{DatedPermit, Device, EphemeralScalar, LoginFactors};
+use mpin::server::{LoginVerdict, MpinVerifier, PermitPolicy};
 use mpin::{
-    Blst, Challenge, Claim, ClientShare, Commitment, Curve, Day, DecodeError, Encoding, Identity,
-    IdentityPoint, KnowledgeProof, LoginPoint, MAX_PROOF_STATEMENTS, MasterSecret, PermitPoint,
-    Pin, ProofVersion, ServerShare, ShareProof, Statement, Suite, TimePermit, Token,
-    UncheckedPermit, Zkcrypto,
+    Blst, ChallengeScalar, ClientShare, Commitment, Curve, Day, DecodeError, DeviceToken, Encoding,
+    Identity, IdentityClaim, IdentityPoint, KnowledgeProof, LoginPoint, MAX_PROOF_STATEMENTS,
+    MasterSecret, PermitPoint, Pin, ProofVersion, ServerShare, ShareProof, ShareStatement, Suite,
+    TimePermit, UncheckedPermit, Zkcrypto,
 };
 use proptest::array::uniform32;
 use proptest::prelude::*;
@@ -127,7 +127,7 @@ fn proofs<C: Curve>(
     let master = MasterSecret::<C>::from_be_bytes(secret).unwrap();
     let point = IdentityPoint::hash(Suite::Ro, identity);
     let share = master.client_share(&point);
-    let statements = [Statement::client_share(&point, &share)];
+    let statements = [ShareStatement::client_share(&point, &share)];
     let proof = master
         .prove_in(version, &statements, b"context", fresh)
         .unwrap();
@@ -155,7 +155,7 @@ fn login_across<D: Curve, S: Curve>(
     suite: Suite,
     pin: u32,
     scalars: (&[u8; 32], &[u8; 32]),
-) -> ([u8; 48], [u8; 48], Login) {
+) -> ([u8; 48], [u8; 48], LoginVerdict) {
     let identity = Identity::of_mpin_id(&secrets[0]);
     let day = Day::new(pin);
     let issuers = secrets
@@ -167,8 +167,8 @@ fn login_across<D: Curve, S: Curve>(
     let permits = issuers.each_ref().map(|m| m.time_permit(&permit_point));
     let permit = TimePermit::combine(&permits).unwrap();
     let pin = Pin::new(pin).unwrap();
-    let token = Token::extract(share, &point, &pin).unwrap();
-    let factors = Factors {
+    let token = DeviceToken::extract(share, &point, &pin).unwrap();
+    let factors = LoginFactors {
         suite,
         identity: &identity,
         token: &token,
@@ -186,18 +186,18 @@ fn login_across<D: Curve, S: Curve>(
     let shares = secrets
         .each_ref()
         .map(|s| MasterSecret::<S>::from_be_bytes(s).unwrap().server_share());
-    let verifier = Verifier::new(
+    let verifier = MpinVerifier::new(
         ServerShare::combine(&shares).unwrap(),
         PermitPolicy::Required,
     );
-    let login = device.begin_with(Ephemeral::from_be_bytes(scalars.0).unwrap());
+    let login = device.begin_with(EphemeralScalar::from_be_bytes(scalars.0).unwrap());
     let u = login.u().to_compressed();
-    let claim = Claim::<S>::with_permit(suite, &identity, day);
-    let y = Challenge::<S>::from_be_bytes(scalars.1).unwrap();
+    let claim = IdentityClaim::<S>::with_permit(suite, &identity, day);
+    let y = ChallengeScalar::<S>::from_be_bytes(scalars.1).unwrap();
     let pending = verifier
         .open_with(&claim, day, LoginPoint::from_compressed(&u).unwrap(), y)
         .unwrap();
-    let y = Challenge::<D>::from_be_bytes(&pending.challenge().to_be_bytes()).unwrap();
+    let y = ChallengeScalar::<D>::from_be_bytes(&pending.challenge().to_be_bytes()).unwrap();
     let v = login.respond(&y).unwrap().to_compressed();
     let outcome = verifier.finish(pending, &LoginPoint::from_compressed(&v).unwrap());
     (u, v, outcome)
@@ -271,7 +271,7 @@ proptest! {
         prop_assert_eq!(point.normalised().to_compressed(), point.to_compressed());
         let share = ClientShare::<Zkcrypto>::from_compressed(&share.to_compressed()[..]).unwrap();
         let point = IdentityPoint::<Zkcrypto>::hash(Suite::Ro, &identity);
-        let statements = [Statement::client_share(&point, &share)];
+        let statements = [ShareStatement::client_share(&point, &share)];
         for proof in [proof, combed.to_bytes(), normalised.to_bytes()] {
             let proof = ShareProof::<Zkcrypto>::from_bytes(&proof).unwrap();
             prop_assert!(proof.verify(&commitment, &statements, b"context").is_ok());
@@ -290,7 +290,7 @@ proptest! {
         let (permits, proof) = master.proven_time_permits(&points(identity, days), version, b"context").unwrap();
         let permits = permits.iter().map(|permit| TimePermit::from_compressed(&*permit.to_compressed()).unwrap());
         let pairs = Vec::from_iter(points::<Zkcrypto>(identity, days).into_iter().zip(permits));
-        let statements = Vec::from_iter(pairs.iter().map(|(point, permit)| Statement::time_permit(point, permit)));
+        let statements = Vec::from_iter(pairs.iter().map(|(point, permit)| ShareStatement::time_permit(point, permit)));
         let proof = ShareProof::from_bytes(&proof.to_bytes()).unwrap();
         prop_assert_eq!(proof.version(), version);
         prop_assert!(proof.verify(&crossed(master.commitment()), &statements, b"context").is_ok());
@@ -303,7 +303,7 @@ proptest! {
         let forth = login_across::<Blst, Zkcrypto>(&secrets, suite, pin, (&x, &y));
         let back = login_across::<Zkcrypto, Blst>(&secrets, suite, pin, (&x, &y));
         prop_assert_eq!(forth, back);
-        prop_assert_eq!(forth.2, Login::Accepted);
+        prop_assert_eq!(forth.2, LoginVerdict::Accepted);
     }
 }
 

@@ -7,10 +7,10 @@
 use std::hint::black_box;
 use std::process::Command;
 
-use mpin::group::Weight;
+use mpin::group::LagrangeWeight;
 use mpin::{
-    Blst, Curve, Day, Identity, IdentityPoint, MasterSecret, PermitPoint, ProofVersion, Statement,
-    Suite,
+    Blst, Curve, Day, Identity, IdentityPoint, MasterSecret, PermitPoint, ProofVersion,
+    ShareStatement, Suite,
 };
 
 const COUNT_ERRORS: usize = 0x1201;
@@ -34,7 +34,7 @@ fn multiply_by_an_undefined_secret() {
     assert!(!leaks(|| master.time_permits(&days)));
     assert!(!leaks(|| master.server_share()));
     assert!(!leaks(|| master.prove_knowledge(b"")));
-    assert!(!leaks(|| master.deal(&Weight::one(), 2, 3)));
+    assert!(!leaks(|| master.deal(&LagrangeWeight::one(), 2, 3)));
     for version in ProofVersion::ALL {
         let share = || master.proven_client_share(&base, version, b"");
         let permit = || master.proven_time_permits(&days[..1], version, b"");
@@ -43,7 +43,7 @@ fn multiply_by_an_undefined_secret() {
 
     // A proof of several permits branches on them and on the commitment, which are public.
     let permits = defined.time_permits(&days);
-    let bulk = [0, 1].map(|at| Statement::time_permit(&days[at], &permits[at]));
+    let bulk = [0, 1].map(|at| ShareStatement::time_permit(&days[at], &permits[at]));
     let prover = MasterSecret::from_be_bytes(&bytes).unwrap();
     let prover = prover.with_commitment(defined.commitment());
     assert!(!leaks(|| prover.prove(&bulk, b"")));
@@ -90,7 +90,7 @@ mod slow {
 
     #[test]
     fn memcheck_sees_no_leak_of_a_master_secret_and_catches_the_controls() {
-        let ran = Command::new("valgrind")
+        let output = Command::new("valgrind")
             .args(["--quiet", "--error-limit=no"])
             .arg("--suppressions=tests/all/constant_time.supp")
             .arg(std::env::current_exe().unwrap())
@@ -99,7 +99,7 @@ mod slow {
             .expect("no valgrind here; packaging/scripts/prerequisites.sh tests installs it");
 
         let [verdict, reports] =
-            [&ran.stdout, &ran.stderr].map(|text| String::from_utf8_lossy(text));
+            [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
         assert!(verdict.contains("ok. 1 passed"), "{verdict}\n{reports}");
     }
 }

@@ -1,8 +1,8 @@
 //! Point encodings, valid and invalid, on both backends.
 
 use mpin::{
-    Blst, ClientShare, Commitment, Curve, DecodeError, Encoding, Identity, IdentityPoint,
-    LoginPoint, ServerShare, Suite, TimePermit, Token, Zkcrypto,
+    Blst, ClientShare, Commitment, Curve, DecodeError, DeviceToken, Encoding, Identity,
+    IdentityPoint, LoginPoint, ServerShare, Suite, TimePermit, Zkcrypto,
 };
 use proptest::prelude::*;
 
@@ -103,7 +103,7 @@ fn another_length_is_refused_with_both_lengths<C: Curve>() {
     for error in [
         TimePermit::<C>::from_compressed(&[0; 47]).unwrap_err(),
         Commitment::<C>::from_compressed(&[0; 47]).unwrap_err(),
-        Token::<C>::from_compressed(&[0; 47]).unwrap_err(),
+        DeviceToken::<C>::from_compressed(&[0; 47]).unwrap_err(),
         LoginPoint::<C>::from_compressed(&[0; 47]).unwrap_err(),
     ] {
         assert_eq!(
@@ -315,8 +315,8 @@ fn every_kind_of_point_is_checked_when_it_is_read<C: Curve>() {
         for refusal in [
             TimePermit::<C>::from_compressed(&bytes).err(),
             Commitment::<C>::from_compressed(&bytes).err(),
-            Token::<C>::from_compressed(&bytes).err(),
-            mpin::pass::Pass::<C>::from_compressed(&bytes).err(),
+            DeviceToken::<C>::from_compressed(&bytes).err(),
+            mpin::pass::MachinePass::<C>::from_compressed(&bytes).err(),
             unchecked.and_then(|permit| permit.check()).err(),
         ] {
             assert_eq!(refusal, expected);

@@ -1,6 +1,6 @@
 //! Any t parties give the shares of the whole secret, on both backends.
 
-use mpin::group::{Combine, GroupError, Polynomial, Weight, check_group};
+use mpin::group::{Combine, GroupError, LagrangeWeight, PolynomialCommitment, check_group};
 use mpin::{
     Blst, ClientShare, CombineError, Commitment, Curve, Day, Identity, IdentityPoint, MasterSecret,
     PermitPoint, ServerShare, Suite, TimePermit, Zkcrypto,
@@ -37,9 +37,11 @@ fn any_t_parties_give_the_whole_and_fewer_do_not<C: Curve>() {
     let point = IdentityPoint::hash(Suite::Ro, &identity);
     let dated = PermitPoint::hash(Suite::Ro, Day::new(20_000), &identity);
     for (threshold, parties) in [(2, 2), (2, 3), (3, 5), (7, 8)] {
-        let dealt = whole.deal(&Weight::one(), threshold, parties).unwrap();
+        let dealt = whole
+            .deal(&LagrangeWeight::one(), threshold, parties)
+            .unwrap();
         let parts = &dealt.values;
-        let polynomial = Polynomial::new(&dealt.commitments);
+        let polynomial = PolynomialCommitment::new(&dealt.commitments);
         let members: Vec<_> = (1..)
             .zip(parts.iter().map(MasterSecret::commitment))
             .collect();
@@ -79,8 +81,9 @@ fn any_t_parties_give_the_whole_and_fewer_do_not_on_both_backends() {
 #[test]
 fn t_parties_deal_the_same_whole_to_a_new_group_whose_parts_do_not_fit_the_old() {
     let whole: MasterSecret = MasterSecret::random().unwrap();
-    let old = whole.deal(&Weight::one(), 2, 3).unwrap().values;
-    let deal = |number: u8| old[usize::from(number) - 1].deal(&Weight::of(number, [1, 3]), 3, 4);
+    let old = whole.deal(&LagrangeWeight::one(), 2, 3).unwrap().values;
+    let deal =
+        |number: u8| old[usize::from(number) - 1].deal(&LagrangeWeight::of(number, [1, 3]), 3, 4);
     let one = deal(1).unwrap();
     let three = deal(3).unwrap();
     let pairs = one.values.into_iter().zip(three.values);
@@ -161,7 +164,7 @@ fn values_that_cancel_give_neither_a_part_nor_a_polynomial() {
     // Among the numbers 1 and 2, the weight of 2 is -1.
     let minus = |value| {
         secret::<Blst>(value)
-            .deal(&Weight::of(2, [1, 2]), 1, 1)
+            .deal(&LagrangeWeight::of(2, [1, 2]), 1, 1)
             .unwrap()
             .values
             .remove(0)
@@ -170,10 +173,13 @@ fn values_that_cancel_give_neither_a_part_nor_a_polynomial() {
     for (value, is_usable) in [(4, true), (5, false)] {
         let values = [secret(5), minus(value)];
         let points = values.each_ref().map(MasterSecret::commitment);
-        let constants = points.map(|point| Polynomial::new(&[point]));
+        let constants = points.map(|point| PolynomialCommitment::new(&[point]));
 
         assert_eq!(MasterSecret::part_from(values).is_some(), is_usable);
-        assert_eq!(Polynomial::new(&points).at(1).is_some(), is_usable);
-        assert_eq!(Polynomial::sum(constants).is_some(), is_usable);
+        assert_eq!(
+            PolynomialCommitment::new(&points).at(1).is_some(),
+            is_usable
+        );
+        assert_eq!(PolynomialCommitment::sum(constants).is_some(), is_usable);
     }
 }

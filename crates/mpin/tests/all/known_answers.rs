@@ -3,11 +3,12 @@
 use std::io::Write;
 use std::path::PathBuf;
 
-use mpin::device::{DatedPermit, Device, Ephemeral, Factors};
-use mpin::server::{Login, PermitPolicy, Verifier};
+use mpin::device::{DatedPermit, Device, EphemeralScalar, LoginFactors};
+use mpin::server::{LoginVerdict, MpinVerifier, PermitPolicy};
 use mpin::{
-    Challenge, Claim, ClientShare, Curve, Day, Encoding, Identity, IdentityPoint, KeyContext,
-    LoginPoint, MasterSecret, PermitPoint, Pin, ServerShare, Statement, Suite, TimePermit, Token,
+    ChallengeScalar, ClientShare, Curve, Day, DeviceToken, Encoding, Identity, IdentityClaim,
+    IdentityPoint, KeyContext, LoginPoint, MasterSecret, PermitPoint, Pin, ServerShare,
+    ShareStatement, Suite, TimePermit,
 };
 use serde::Deserialize;
 
@@ -64,7 +65,7 @@ fn rfc_9380_j_9_1_and_j_9_2_give_the_published_points<C: Curve>() {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
-struct Milagro {
+struct MilagroVector {
     test: u32,
     #[serde(rename = "MPINId")]
     mpin_id: String,
@@ -102,7 +103,7 @@ fn every_milagro_record_is_met_byte_for_byte<C: Curve>() {
     check_milagro_records::<C>(&records_in(&path), 50);
 }
 
-fn check_milagro_records<C: Curve>(records: &[Milagro], count: usize) {
+fn check_milagro_records<C: Curve>(records: &[MilagroVector], count: usize) {
     assert_eq!(records.len(), count);
     let accepted = records
         .iter()
@@ -117,7 +118,7 @@ fn check_milagro_records<C: Curve>(records: &[Milagro], count: usize) {
     }
 }
 
-fn check_milagro_record<C: Curve>(record: &Milagro) {
+fn check_milagro_record<C: Curve>(record: &MilagroVector) {
     let test = record.test;
     let identity = Identity::of_mpin_id(&unhex(&record.mpin_id));
     let point = IdentityPoint::<C>::hash(Suite::Milagro, &identity);
@@ -160,7 +161,7 @@ fn check_milagro_record<C: Curve>(record: &Milagro) {
         "CS of {test}"
     );
 
-    let token = Token::extract(client, &point, &Pin::new(record.pin1).unwrap()).unwrap();
+    let token = DeviceToken::extract(client, &point, &Pin::new(record.pin1).unwrap()).unwrap();
     assert_eq!(
         hex(&token.encode(Encoding::Milagro)),
         record.token,
@@ -168,26 +169,27 @@ fn check_milagro_record<C: Curve>(record: &Milagro) {
     );
 
     let pin = Pin::new(record.pin2).unwrap();
-    let factors = Factors {
+    let factors = LoginFactors {
         suite: Suite::Milagro,
         identity: &identity,
         token: &token,
         pin: &pin,
     };
     let device = Device::without_permit(&factors).unwrap();
-    let login = device.begin_with(Ephemeral::from_be_bytes(&legacy_scalar(&record.x)).unwrap());
+    let login =
+        device.begin_with(EphemeralScalar::from_be_bytes(&legacy_scalar(&record.x)).unwrap());
     let u = LoginPoint::decode(Encoding::Milagro, &login.u().encode(Encoding::Milagro)).unwrap();
     assert_eq!(hex(&u.encode(Encoding::Milagro)), record.u, "U of {test}");
-    let y = || Challenge::from_be_bytes(&legacy_scalar(&record.y)).unwrap();
+    let y = || ChallengeScalar::from_be_bytes(&legacy_scalar(&record.y)).unwrap();
     let v = login.respond(&y()).unwrap();
     assert_eq!(hex(&v.encode(Encoding::Milagro)), record.v, "V of {test}");
 
-    let verifier = Verifier::new(server, PermitPolicy::NotRequired);
-    let claim = Claim::without_permit(Suite::Milagro, &identity);
+    let verifier = MpinVerifier::new(server, PermitPolicy::NotRequired);
+    let claim = IdentityClaim::without_permit(Suite::Milagro, &identity);
     let pending = verifier.open_with(&claim, Day::new(0), u, y()).unwrap();
     let expected = match record.auth_result {
-        0 => Login::Accepted,
-        -19 => Login::BadPin,
+        0 => LoginVerdict::Accepted,
+        -19 => LoginVerdict::BadPin,
         other => panic!("AuthResult {other} of {test}"),
     };
     assert_eq!(
@@ -247,11 +249,11 @@ fn milagro_permits_open_a_login<C: Curve>() {
             .map(|secret| MasterSecret::<C>::from_be_bytes(&legacy_scalar(secret)).unwrap());
         let share = ClientShare::combine(&masters.each_ref().map(|m| m.client_share(&point)));
         let pin = Pin::new(record.pin).unwrap();
-        let token = Token::extract(share.unwrap(), &point, &pin).unwrap();
+        let token = DeviceToken::extract(share.unwrap(), &point, &pin).unwrap();
         let permit = TimePermit::decode(Encoding::Milagro, &unhex(&record.time_permit)).unwrap();
         let day = Day::new(record.date);
 
-        let factors = Factors {
+        let factors = LoginFactors {
             suite: Suite::Milagro,
             identity: &identity,
             token: &token,
@@ -263,13 +265,13 @@ fn milagro_permits_open_a_login<C: Curve>() {
         };
         let device = Device::with_permit(&factors, &dated).unwrap();
         let server = ServerShare::combine(&masters.each_ref().map(MasterSecret::server_share));
-        let verifier = Verifier::new(server.unwrap(), PermitPolicy::Required);
+        let verifier = MpinVerifier::new(server.unwrap(), PermitPolicy::Required);
         let login = device.begin().unwrap();
         let pending = verifier.open(device.claim(), day, *login.u()).unwrap();
         let v = login.respond(pending.challenge()).unwrap();
         assert_eq!(
             verifier.finish(pending, &v),
-            Login::Accepted,
+            LoginVerdict::Accepted,
             "record {}",
             record.test
         );
@@ -278,7 +280,7 @@ fn milagro_permits_open_a_login<C: Curve>() {
 
 /// Points, shares and proofs of one key in our own formats. Never edited.
 #[derive(Deserialize)]
-struct Pinned {
+struct PinnedVector {
     suite: String,
     secret: String,
     commitment: String,
@@ -299,15 +301,15 @@ struct Pinned {
 
 /// Proofs in version 2 for the record of the same suite: of its client share, and of that and its permit.
 #[derive(Deserialize)]
-struct PinnedV2 {
+struct PinnedVectorV2 {
     suite: String,
     client_share: String,
     both: String,
 }
 
 fn our_own_suites_and_proofs_are_pinned<C: Curve>() {
-    let records: Vec<Pinned> = vectors("mpin_pinned.json");
-    let second: Vec<PinnedV2> = vectors("share_proof_v2.json");
+    let records: Vec<PinnedVector> = vectors("mpin_pinned.json");
+    let second: Vec<PinnedVectorV2> = vectors("share_proof_v2.json");
     assert_eq!((records.len(), second.len()), (3, 3));
     for (record, second) in records.iter().zip(&second) {
         assert_eq!(record.suite, second.suite);
@@ -329,8 +331,8 @@ fn our_own_suites_and_proofs_are_pinned<C: Curve>() {
         .to_bytes();
         let fresh: [u8; 32] = unhex(&record.fresh).try_into().unwrap();
         let statements = [
-            Statement::client_share(&point, &share),
-            Statement::time_permit(&permit_point, &permit),
+            ShareStatement::client_share(&point, &share),
+            ShareStatement::time_permit(&permit_point, &permit),
         ];
         let knowledge = master.prove_knowledge_with(&context, &fresh);
         let proof = master.prove_with(&statements, &context, &fresh).unwrap();

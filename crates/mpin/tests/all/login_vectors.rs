@@ -1,10 +1,10 @@
 //! The published logins of `tests/vectors/login_v1.json`, which another implementation has computed.
 
-use mpin::device::{DatedPermit, Device, Ephemeral, Factors};
-use mpin::server::{Login, LoginError, PermitPolicy, Verifier};
+use mpin::device::{DatedPermit, Device, EphemeralScalar, LoginFactors};
+use mpin::server::{LoginError, LoginVerdict, MpinVerifier, PermitPolicy};
 use mpin::{
-    Challenge, Claim, Curve, Day, DecodeError, Identity, IdentityPoint, KnowledgeProof, LoginPoint,
-    MasterSecret, PermitPoint, Pin, ServerShare, Suite, Token,
+    ChallengeScalar, Curve, Day, DecodeError, DeviceToken, Identity, IdentityClaim, IdentityPoint,
+    KnowledgeProof, LoginPoint, MasterSecret, PermitPoint, Pin, ServerShare, Suite,
 };
 use serde::Deserialize;
 
@@ -16,7 +16,7 @@ on_both_backends!(
 );
 
 #[derive(Deserialize)]
-struct Record {
+struct LoginVector {
     name: String,
     result: String,
     suite: String,
@@ -30,11 +30,11 @@ struct Record {
     y: String,
     v: String,
     proof: String,
-    device: Option<Secrets>,
+    device: Option<LoginVectorSecrets>,
 }
 
 #[derive(Deserialize)]
-struct Secrets {
+struct LoginVectorSecrets {
     master_secret: String,
     commitment: String,
     identity_point: String,
@@ -49,7 +49,7 @@ struct Secrets {
 }
 
 fn a_server_gives_each_published_login_its_result<C: Curve>() {
-    let records: Vec<Record> = vectors("login_v1.json");
+    let records: Vec<LoginVector> = vectors("login_v1.json");
     assert_eq!(records.len(), 22);
     for record in &records {
         let result = decide::<C>(record).unwrap_or("bad-point");
@@ -57,16 +57,16 @@ fn a_server_gives_each_published_login_its_result<C: Curve>() {
     }
 }
 
-fn decide<C: Curve>(record: &Record) -> Result<&'static str, DecodeError> {
+fn decide<C: Curve>(record: &LoginVector) -> Result<&'static str, DecodeError> {
     let u = LoginPoint::<C>::from_compressed(&unhex(&record.u))?;
     let v = LoginPoint::<C>::from_compressed(&unhex(&record.v))?;
 
     let share = ServerShare::<C>::from_compressed(&unhex(&record.server_share)).unwrap();
-    let verifier = Verifier::new(share, PermitPolicy::Required);
+    let verifier = MpinVerifier::new(share, PermitPolicy::Required);
     let suite: Suite = record.suite.parse().unwrap();
     let identity = Identity::from_hex(&record.identity).unwrap();
-    let claim = Claim::<C>::with_permit(suite, &identity, Day::new(record.day));
-    let y = Challenge::<C>::from_be_bytes(&scalar(&record.y)).unwrap();
+    let claim = IdentityClaim::<C>::with_permit(suite, &identity, Day::new(record.day));
+    let y = ChallengeScalar::<C>::from_be_bytes(&scalar(&record.y)).unwrap();
     let pending = match verifier.open_with(&claim, Day::new(record.today), u, y) {
         Err(LoginError::WrongDay { .. }) => return Ok("wrong-day"),
         opened => opened.unwrap(),
@@ -79,13 +79,13 @@ fn decide<C: Curve>(record: &Record) -> Result<&'static str, DecodeError> {
     }
 
     Ok(match verifier.finish(pending, &v) {
-        Login::Accepted => "accepted",
-        Login::BadPin => "bad-pin",
+        LoginVerdict::Accepted => "accepted",
+        LoginVerdict::BadPin => "bad-pin",
     })
 }
 
 fn a_device_sends_the_published_messages<C: Curve>() {
-    let mut records: Vec<Record> = vectors("login_v1.json");
+    let mut records: Vec<LoginVector> = vectors("login_v1.json");
     records.retain(|record| record.device.is_some());
     assert_eq!(records.len(), 4);
 
@@ -118,12 +118,12 @@ fn a_device_sends_the_published_messages<C: Curve>() {
 
         // The enrolment.
         let token =
-            Token::extract(share, &point, &Pin::new(secrets.enrolled_pin).unwrap()).unwrap();
+            DeviceToken::extract(share, &point, &Pin::new(secrets.enrolled_pin).unwrap()).unwrap();
         same(&token.to_compressed()[..], &secrets.token);
 
         // The login.
         let pin = Pin::new(secrets.typed_pin).unwrap();
-        let factors = Factors {
+        let factors = LoginFactors {
             suite,
             identity: &identity,
             token: &token,
@@ -134,8 +134,8 @@ fn a_device_sends_the_published_messages<C: Curve>() {
             permit: &permit,
         };
         let device = Device::with_permit(&factors, &dated).unwrap();
-        let login = device.begin_with(Ephemeral::from_be_bytes(&scalar(&secrets.x)).unwrap());
-        let y = Challenge::<C>::from_be_bytes(&scalar(&record.y)).unwrap();
+        let login = device.begin_with(EphemeralScalar::from_be_bytes(&scalar(&secrets.x)).unwrap());
+        let y = ChallengeScalar::<C>::from_be_bytes(&scalar(&record.y)).unwrap();
         same(&login.u().to_compressed(), &record.u);
         same(
             &login.proof(&unhex(&record.context)).to_bytes(),

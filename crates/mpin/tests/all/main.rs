@@ -5,7 +5,7 @@
 mod common;
 
 mod backends;
-mod borrowed_tries;
+mod borrowed_attempts;
 mod constant_time;
 mod encodings;
 mod groups;

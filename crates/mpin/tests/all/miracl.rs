@@ -6,11 +6,11 @@ use miracl_core_bls12381::bls12381::ecp::ECP;
 use miracl_core_bls12381::bls12381::ecp2::ECP2;
 use miracl_core_bls12381::bls12381::{mpin as miracl, pair};
 use miracl_core_bls12381::rand::{RAND, RAND_impl};
-use mpin::device::{Device, Ephemeral, Factors};
-use mpin::server::{Login, PermitPolicy, Verifier};
+use mpin::device::{Device, EphemeralScalar, LoginFactors};
+use mpin::server::{LoginVerdict, MpinVerifier, PermitPolicy};
 use mpin::{
-    Blst, Challenge, Claim, ClientShare, Curve, Day, DecodeError, Encoding, Identity,
-    IdentityPoint, LoginPoint, MasterSecret, Pin, ServerShare, Suite, Token,
+    Blst, ChallengeScalar, ClientShare, Curve, Day, DecodeError, DeviceToken, Encoding, Identity,
+    IdentityClaim, IdentityPoint, LoginPoint, MasterSecret, Pin, ServerShare, Suite,
 };
 use proptest::prelude::*;
 
@@ -80,14 +80,14 @@ fn miracl_server(hashed_id: &[u8], y: &[u8; 32], share: &ServerShare, u: &[u8], 
 }
 
 /// Two D-TAs and one user in one suite.
-struct World {
+struct MiraclFixture {
     suite: Suite,
     identity: Identity,
     clients: [ClientShare; 2],
     servers: [ServerShare; 2],
 }
 
-impl World {
+impl MiraclFixture {
     fn new(suite: Suite) -> Self {
         let identity = Identity::of_mpin_id(b"bob@example.com and a salt");
         let point = IdentityPoint::hash(suite, &identity);
@@ -118,53 +118,53 @@ impl World {
 
 #[test]
 fn suite_nu_is_the_stock_encode_to_curve_of_miracl() {
-    let world = World::new(Suite::Nu);
+    let fixture = MiraclFixture::new(Suite::Nu);
     let mut hashed = vec![0; 97];
-    miracl::encode_to_curve(MIRACL_DST, world.identity.as_bytes(), &mut hashed);
-    assert_eq!(hashed, world.hashed_id());
+    miracl::encode_to_curve(MIRACL_DST, fixture.identity.as_bytes(), &mut hashed);
+    assert_eq!(hashed, fixture.hashed_id());
 }
 
 #[test]
 fn miracl_device_and_server_accept_the_right_pin_with_our_shares() {
     for suite in Suite::ALL {
-        let world = World::new(suite);
-        let device = MiraclDevice::enrol(&world.hashed_id(), &world.client(), PIN);
+        let fixture = MiraclFixture::new(suite);
+        let device = MiraclDevice::enrol(&fixture.hashed_id(), &fixture.client(), PIN);
         let (u, v) = device.log_in(PIN, &X, &Y);
-        let outcome = miracl_server(&world.hashed_id(), &Y, &world.server(), &u, &v);
+        let outcome = miracl_server(&fixture.hashed_id(), &Y, &fixture.server(), &u, &v);
         assert_eq!(outcome, ACCEPTED, "{suite}");
     }
 }
 
 #[test]
 fn miracl_refuses_a_wrong_pin() {
-    let world = World::new(Suite::Nu);
-    let device = MiraclDevice::enrol(&world.hashed_id(), &world.client(), PIN);
+    let fixture = MiraclFixture::new(Suite::Nu);
+    let device = MiraclDevice::enrol(&fixture.hashed_id(), &fixture.client(), PIN);
     let (u, v) = device.log_in(PIN + 1, &X, &Y);
-    let outcome = miracl_server(&world.hashed_id(), &Y, &world.server(), &u, &v);
+    let outcome = miracl_server(&fixture.hashed_id(), &Y, &fixture.server(), &u, &v);
     assert_eq!(outcome, miracl::BAD_PIN);
 }
 
 #[test]
 fn miracl_refuses_when_a_share_is_missing_on_either_side() {
-    let world = World::new(Suite::Nu);
-    let id = world.hashed_id();
+    let fixture = MiraclFixture::new(Suite::Nu);
+    let id = fixture.hashed_id();
     for held in 0..2 {
-        let device = MiraclDevice::enrol(&id, &world.clients[held], PIN);
+        let device = MiraclDevice::enrol(&id, &fixture.clients[held], PIN);
         let (u, v) = device.log_in(PIN, &X, &Y);
         assert_eq!(
-            miracl_server(&id, &Y, &world.server(), &u, &v),
+            miracl_server(&id, &Y, &fixture.server(), &u, &v),
             miracl::BAD_PIN
         );
         // One D-TA's client and server shares match each other. Only the sum needs both D-TAs.
         assert_eq!(
-            miracl_server(&id, &Y, &world.servers[held], &u, &v),
+            miracl_server(&id, &Y, &fixture.servers[held], &u, &v),
             ACCEPTED
         );
 
-        let device = MiraclDevice::enrol(&id, &world.client(), PIN);
+        let device = MiraclDevice::enrol(&id, &fixture.client(), PIN);
         let (u, v) = device.log_in(PIN, &X, &Y);
         assert_eq!(
-            miracl_server(&id, &Y, &world.servers[held], &u, &v),
+            miracl_server(&id, &Y, &fixture.servers[held], &u, &v),
             miracl::BAD_PIN
         );
     }
@@ -173,14 +173,17 @@ fn miracl_refuses_when_a_share_is_missing_on_either_side() {
 #[test]
 fn a_miracl_device_logs_in_to_our_server() {
     for suite in Suite::ALL {
-        let world = World::new(suite);
-        let device = MiraclDevice::enrol(&world.hashed_id(), &world.client(), PIN);
-        let verifier = Verifier::new(world.server(), PermitPolicy::NotRequired);
-        for (pin, expected) in [(PIN, Login::Accepted), (PIN + 1, Login::BadPin)] {
+        let fixture = MiraclFixture::new(suite);
+        let device = MiraclDevice::enrol(&fixture.hashed_id(), &fixture.client(), PIN);
+        let verifier = MpinVerifier::new(fixture.server(), PermitPolicy::NotRequired);
+        for (pin, expected) in [
+            (PIN, LoginVerdict::Accepted),
+            (PIN + 1, LoginVerdict::BadPin),
+        ] {
             let (u, v) = device.log_in(pin, &X, &Y);
             let point = |bytes| LoginPoint::decode(Encoding::Miracl, bytes).unwrap();
-            let claim = Claim::without_permit(suite, &world.identity);
-            let y = Challenge::from_be_bytes(&Y).unwrap();
+            let claim = IdentityClaim::without_permit(suite, &fixture.identity);
+            let y = ChallengeScalar::from_be_bytes(&Y).unwrap();
             let pending = verifier
                 .open_with(&claim, Day::new(0), point(&u), y)
                 .unwrap();
@@ -192,14 +195,15 @@ fn a_miracl_device_logs_in_to_our_server() {
 #[test]
 fn our_device_logs_in_to_a_miracl_server() {
     for suite in Suite::ALL {
-        let world = World::new(suite);
-        let point = IdentityPoint::hash(suite, &world.identity);
-        let token = Token::extract(world.client(), &point, &Pin::new(PIN).unwrap()).unwrap();
+        let fixture = MiraclFixture::new(suite);
+        let point = IdentityPoint::hash(suite, &fixture.identity);
+        let token =
+            DeviceToken::extract(fixture.client(), &point, &Pin::new(PIN).unwrap()).unwrap();
         for (pin, expected) in [(PIN, ACCEPTED), (PIN + 1, miracl::BAD_PIN)] {
             let pin = Pin::new(pin).unwrap();
-            let factors = Factors {
+            let factors = LoginFactors {
                 suite,
-                identity: &world.identity,
+                identity: &fixture.identity,
                 token: &token,
                 pin: &pin,
             };
@@ -207,10 +211,10 @@ fn our_device_logs_in_to_a_miracl_server() {
             let login = device.begin().unwrap();
             let u = login.u().encode(Encoding::Miracl);
             let v = login
-                .respond(&Challenge::from_be_bytes(&Y).unwrap())
+                .respond(&ChallengeScalar::from_be_bytes(&Y).unwrap())
                 .unwrap();
             let v = v.encode(Encoding::Miracl);
-            let outcome = miracl_server(&world.hashed_id(), &Y, &world.server(), &u, &v);
+            let outcome = miracl_server(&fixture.hashed_id(), &Y, &fixture.server(), &u, &v);
             assert_eq!(outcome, expected, "{suite}");
         }
     }
@@ -218,31 +222,31 @@ fn our_device_logs_in_to_a_miracl_server() {
 
 #[test]
 fn both_sides_write_the_same_messages() {
-    let world = World::new(Suite::Nu);
-    let theirs = MiraclDevice::enrol(&world.hashed_id(), &world.client(), PIN);
+    let fixture = MiraclFixture::new(Suite::Nu);
+    let theirs = MiraclDevice::enrol(&fixture.hashed_id(), &fixture.client(), PIN);
     let pin = Pin::new(PIN).unwrap();
-    let point = IdentityPoint::hash(Suite::Nu, &world.identity);
-    let token = Token::extract(world.client(), &point, &pin).unwrap();
+    let point = IdentityPoint::hash(Suite::Nu, &fixture.identity);
+    let token = DeviceToken::extract(fixture.client(), &point, &pin).unwrap();
     assert_eq!(token.encode(Encoding::Miracl)[..], theirs.token);
-    let factors = Factors {
+    let factors = LoginFactors {
         suite: Suite::Nu,
-        identity: &world.identity,
+        identity: &fixture.identity,
         token: &token,
         pin: &pin,
     };
     let ours = Device::without_permit(&factors).unwrap();
-    let login = ours.begin_with(Ephemeral::from_be_bytes(&X).unwrap());
+    let login = ours.begin_with(EphemeralScalar::from_be_bytes(&X).unwrap());
     let u = login.u().encode(Encoding::Miracl);
     let v = login
-        .respond(&Challenge::from_be_bytes(&Y).unwrap())
+        .respond(&ChallengeScalar::from_be_bytes(&Y).unwrap())
         .unwrap();
     assert_eq!((u, v.encode(Encoding::Miracl)), theirs.log_in(PIN, &X, &Y));
 }
 
 #[test]
 fn points_plus_a_small_order_point_are_accepted_by_miracl_and_refused_by_us() {
-    let world = World::new(Suite::Nu);
-    let device = MiraclDevice::enrol(&world.hashed_id(), &world.client(), PIN);
+    let fixture = MiraclFixture::new(Suite::Nu);
+    let device = MiraclDevice::enrol(&fixture.hashed_id(), &fixture.client(), PIN);
     let (u, v) = device.log_in(PIN, &X, &Y);
     let moved = |bytes: &[u8]| {
         let point = LoginPoint::<Blst>::decode(Encoding::Miracl, bytes).unwrap();
@@ -252,13 +256,13 @@ fn points_plus_a_small_order_point_are_accepted_by_miracl_and_refused_by_us() {
     };
     let moved_u = moved(&u);
     let moved_v = moved(&v);
-    let id = world.hashed_id();
+    let id = fixture.hashed_id();
     assert_eq!(
-        miracl_server(&id, &Y, &world.server(), &moved_u, &v),
+        miracl_server(&id, &Y, &fixture.server(), &moved_u, &v),
         ACCEPTED
     );
     assert_eq!(
-        miracl_server(&id, &Y, &world.server(), &u, &moved_v),
+        miracl_server(&id, &Y, &fixture.server(), &u, &moved_v),
         ACCEPTED
     );
     for bytes in [moved_u, moved_v] {

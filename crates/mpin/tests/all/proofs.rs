@@ -3,7 +3,7 @@
 use mpin::{
     ClientShare, Commitment, Curve, Day, Identity, IdentityPoint, KeyContext, KnowledgeProof,
     MAX_PROOF_STATEMENTS, MasterSecret, PermitPoint, ProofError, ProofVersion, ShareProof,
-    Statement, Suite, TimePermit,
+    ShareStatement, Suite, TimePermit,
 };
 
 use crate::common::{ORDER, secret, unhex};
@@ -40,17 +40,19 @@ fn shares<C: Curve>(
         .collect()
 }
 
-fn statements<C: Curve>(shares: &[(IdentityPoint<C>, ClientShare<C>)]) -> Vec<Statement<'_, C>> {
+fn statements<C: Curve>(
+    shares: &[(IdentityPoint<C>, ClientShare<C>)],
+) -> Vec<ShareStatement<'_, C>> {
     shares
         .iter()
-        .map(|(point, share)| Statement::client_share(point, share))
+        .map(|(point, share)| ShareStatement::client_share(point, share))
         .collect()
 }
 
 /// A proof in each version, as it arrives.
 fn proofs<C: Curve>(
     master: &MasterSecret<C>,
-    statements: &[Statement<'_, C>],
+    statements: &[ShareStatement<'_, C>],
 ) -> [ShareProof<C>; 2] {
     ProofVersion::ALL.map(|version| {
         let proof = master
@@ -152,7 +154,7 @@ fn one_proof_covers_a_chunk_of_shares_and_permits<C: Curve>() {
     all.extend(
         permits
             .iter()
-            .map(|(point, permit)| Statement::time_permit(point, permit)),
+            .map(|(point, permit)| ShareStatement::time_permit(point, permit)),
     );
     for proof in proofs(&master, &all) {
         proof.verify(&master.commitment(), &all, CONTEXT).unwrap();
@@ -187,7 +189,7 @@ fn a_wrong_permit_is_refused_at_every_place<C: Curve>() {
         permits[wrong] = stale.time_permit(&points[wrong]);
         let pairs = points.iter().zip(&permits);
         let all =
-            Vec::from_iter(pairs.map(|(point, permit)| Statement::time_permit(point, permit)));
+            Vec::from_iter(pairs.map(|(point, permit)| ShareStatement::time_permit(point, permit)));
         for proof in proofs(&master, &all) {
             assert_refused(proof.verify(&master.commitment(), &all, CONTEXT));
         }
@@ -224,7 +226,7 @@ fn a_share_proof_holds_for_its_own_commitment_context_and_order_only<C: Curve>()
         swapped.swap(0, 1);
         assert_refused(proof.verify(&commitment, &swapped, CONTEXT));
         // One user's share does not verify for another user.
-        let crossed = [Statement::client_share(&shares[0].0, &shares[1].1)];
+        let crossed = [ShareStatement::client_share(&shares[0].0, &shares[1].1)];
         assert_refused(proof.verify(&commitment, &crossed, CONTEXT));
     }
 }
@@ -252,7 +254,7 @@ fn a_proof_about_nothing_or_too_much_is_refused<C: Curve>() {
     assert_eq!(error.to_string(), "there is no share to prove");
     let (point, share) = shares(&master, 1).remove(0);
     let many: Vec<_> = (0..=MAX_PROOF_STATEMENTS)
-        .map(|_| Statement::client_share(&point, &share))
+        .map(|_| ShareStatement::client_share(&point, &share))
         .collect();
     let error = master.prove(&many, CONTEXT).unwrap_err();
     assert_eq!(

@@ -16,7 +16,7 @@ type Scalar = <Blst as Curve>::Scalar;
 
 const SAMPLES: usize = 60_000;
 /// Chance alone gets this far less than once in a hundred million comparisons.
-const LEAK: f64 = 6.0;
+const LEAK_THRESHOLD: f64 = 6.0;
 
 /// The extremes of a comb: even halves and the same entry at every step, and the largest scalar.
 fn fixed_secrets() -> [[u8; 32]; 2] {
@@ -80,8 +80,8 @@ fn scalar(bytes: &[u8; 32]) -> Scalar {
 fn no_multiplication_by_a_secret_leaks_and_one_that_leaks_is_caught() {
     let point = Blst::hash_to_g1(b"timing", b"test");
     let comb = Blst::g1_comb(&point);
-    assert!(leak("the generator's comb", scalar, Blst::g1_generator_mul) < LEAK);
-    assert!(leak("a point's comb", scalar, |by| Blst::g1_comb_mul(&comb, by)) < LEAK);
+    assert!(leak("the generator's comb", scalar, Blst::g1_generator_mul) < LEAK_THRESHOLD);
+    assert!(leak("a point's comb", scalar, |by| Blst::g1_comb_mul(&comb, by)) < LEAK_THRESHOLD);
 
     // The shares of different secrets must not differ in the time to normalise and encode them either.
     let master = |bytes: &[u8; 32]| {
@@ -103,11 +103,11 @@ fn no_multiplication_by_a_secret_leaks_and_one_that_leaks_is_caught() {
                 &format!("a client share with proof {version:?}"),
                 master,
                 issue
-            ) < LEAK
+            ) < LEAK_THRESHOLD
         );
     }
     let days = [0, 1].map(|day| PermitPoint::hash(Suite::Ro, Day::new(day), &identity));
-    assert!(leak("two permits", master, |master| master.time_permits(&days)) < LEAK);
+    assert!(leak("two permits", master, |master| master.time_permits(&days)) < LEAK_THRESHOLD);
 
     // The mistake that this comb invites: to correct an even scalar only when it is one. That is one addition in fifty.
     let careless = |by: &Scalar| {
@@ -117,5 +117,5 @@ fn no_multiplication_by_a_secret_leaks_and_one_that_leaks_is_caught() {
             _ => multiple,
         }
     };
-    assert!(leak("a comb that skips an addition", scalar, careless) > LEAK);
+    assert!(leak("a comb that skips an addition", scalar, careless) > LEAK_THRESHOLD);
 }

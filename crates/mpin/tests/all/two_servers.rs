@@ -2,35 +2,41 @@
 
 use std::cell::Cell;
 
-use mpin::device::{DatedPermit, Device, Factors};
-use mpin::group::Weight;
-use mpin::server::{Login, LoginError, PermitPolicy};
-use mpin::two_servers::{Challenged, Counted, Place, Server, Uncounted};
+use mpin::device::{DatedPermit, Device, LoginFactors};
+use mpin::group::LagrangeWeight;
+use mpin::server::{LoginError, LoginVerdict, PermitPolicy};
+use mpin::two_servers::{
+    ChallengedLogin, CountedLogin, ServerPosition, TwoServerVerifier, UncountedLogin,
+};
 use mpin::{
-    Blst, Challenge, Curve, Day, DecodeError, Identity, KnowledgeProof, LoginPoint, MasterSecret,
-    Pin, Suite,
+    Blst, ChallengeScalar, Curve, Day, DecodeError, Identity, KnowledgeProof, LoginPoint,
+    MasterSecret, Pin, Suite,
 };
 
-use crate::common::world::{PIN, World, device, permit, today, token};
+use crate::common::fixture::{MpinFixture, PIN, device, permit, today, token};
 use crate::common::{plus_small_order, secret};
 
-const PLACES: [Place; 2] = [Place::First, Place::Second];
+const PLACES: [ServerPosition; 2] = [ServerPosition::First, ServerPosition::Second];
 
-fn servers(world: &World<Blst>) -> [Server; 2] {
+fn servers(fixture: &MpinFixture<Blst>) -> [TwoServerVerifier; 2] {
     [0, 1].map(|at| {
-        let share = world.issuers[at].server_share();
-        Server::new(PLACES[at], share, PermitPolicy::NotRequired)
+        let share = fixture.issuers[at].server_share();
+        TwoServerVerifier::new(PLACES[at], share, PermitPolicy::NotRequired)
     })
 }
 
-fn challenged<'s>(servers: [&'s Server; 2], device: &Device, u: LoginPoint) -> [Challenged<'s>; 2] {
+fn challenged<'s>(
+    servers: [&'s TwoServerVerifier; 2],
+    device: &Device,
+    u: LoginPoint,
+) -> [ChallengedLogin<'s>; 2] {
     let [(one, ones), (two, twos)] =
         servers.map(|server| server.open(device.claim(), today(), u).unwrap());
     [one.join(&twos), two.join(&ones)]
 }
 
 /// The device answers the first server's challenge.
-fn answered<'s>(servers: [&'s Server; 2], device: &Device) -> [Uncounted<'s>; 2] {
+fn answered<'s>(servers: [&'s TwoServerVerifier; 2], device: &Device) -> [UncountedLogin<'s>; 2] {
     let pass = device.begin().unwrap();
     let logins = challenged(servers, device, *pass.u());
     let y = logins[0].challenge().to_be_bytes();
@@ -39,47 +45,49 @@ fn answered<'s>(servers: [&'s Server; 2], device: &Device) -> [Uncounted<'s>; 2]
     logins.map(|login| login.check(v, &proof, &y).unwrap())
 }
 
-fn count(login: Uncounted<'_>) -> (Counted, [u8; 48]) {
+fn count(login: UncountedLogin<'_>) -> (CountedLogin, [u8; 48]) {
     login.count(|| Ok::<_, LoginError>(())).unwrap()
 }
 
-fn verdicts_of([one, two]: [Uncounted<'_>; 2]) -> [Login; 2] {
+fn verdicts_of([one, two]: [UncountedLogin<'_>; 2]) -> [LoginVerdict; 2] {
     let [(one, ones), (two, twos)] = [one, two].map(count);
     let [(one, ones), (two, twos)] = [one.confirm(&twos), two.confirm(&ones)].map(Result::unwrap);
     [one.finish(&twos), two.finish(&ones)]
 }
 
-fn verdicts(servers: [&Server; 2], device: &Device) -> [Login; 2] {
+fn verdicts(servers: [&TwoServerVerifier; 2], device: &Device) -> [LoginVerdict; 2] {
     verdicts_of(answered(servers, device))
 }
 
 /// Alice with her PIN, and the login at the honest server, which is each of the two in turn.
-fn against_each_honest_server(attack: impl Fn(&World<Blst>, &Server, Place)) {
-    let alice = World::new(Suite::Ro);
+fn against_each_honest_server(
+    attack: impl Fn(&MpinFixture<Blst>, &TwoServerVerifier, ServerPosition),
+) {
+    let alice = MpinFixture::new(Suite::Ro);
     let [first, second] = servers(&alice);
-    attack(&alice, &first, Place::Second);
-    attack(&alice, &second, Place::First);
+    attack(&alice, &first, ServerPosition::Second);
+    attack(&alice, &second, ServerPosition::First);
 }
 
 /// The real share of the dishonest server.
-fn own_server(alice: &World<Blst>, place: Place) -> Server {
+fn own_server(alice: &MpinFixture<Blst>, place: ServerPosition) -> TwoServerVerifier {
     let [first, second] = servers(alice);
     match place {
-        Place::First => first,
-        Place::Second => second,
+        ServerPosition::First => first,
+        ServerPosition::Second => second,
     }
 }
 
 #[test]
 fn both_servers_accept_the_right_pin_and_no_other() {
     for suite in Suite::ALL {
-        let alice = World::new(suite);
+        let alice = MpinFixture::new(suite);
         let servers = servers(&alice);
         for (device, verdict) in [
-            (alice.device(PIN), Login::Accepted),
-            (alice.permitted(PIN), Login::Accepted),
-            (alice.device(PIN + 1), Login::BadPin),
-            (alice.permitted(PIN - 1), Login::BadPin),
+            (alice.device(PIN), LoginVerdict::Accepted),
+            (alice.device_with_permit(PIN), LoginVerdict::Accepted),
+            (alice.device(PIN + 1), LoginVerdict::BadPin),
+            (alice.device_with_permit(PIN - 1), LoginVerdict::BadPin),
         ] {
             assert_eq!(verdicts(servers.each_ref(), &device), [verdict; 2]);
         }
@@ -90,15 +98,18 @@ fn both_servers_accept_the_right_pin_and_no_other() {
 fn any_two_parties_of_three_decide_a_login() {
     let master = secret::<Blst>(7);
     let identity = Identity::of_mpin_id(b"alice");
-    let parts = master.deal(&Weight::one(), 2, 3).unwrap().values;
+    let parts = master.deal(&LagrangeWeight::one(), 2, 3).unwrap().values;
     let token = token(Suite::Ro, &identity, &[master], PIN);
     let server = |own: u8, other| {
         let share = parts[usize::from(own.max(1)) - 1].server_share();
-        Server::in_group(own, other, &share, PermitPolicy::NotRequired)
+        TwoServerVerifier::in_group(own, other, &share, PermitPolicy::NotRequired)
     };
     for (one, two) in [(1, 2), (3, 1), (2, 3)] {
         let servers = [server(one, two), server(two, one)].map(Option::unwrap);
-        for (pin, verdict) in [(PIN, Login::Accepted), (PIN + 1, Login::BadPin)] {
+        for (pin, verdict) in [
+            (PIN, LoginVerdict::Accepted),
+            (PIN + 1, LoginVerdict::BadPin),
+        ] {
             let device = device(Suite::Ro, &identity, &token, pin);
             assert_eq!(verdicts(servers.each_ref(), &device), [verdict; 2]);
         }
@@ -108,11 +119,11 @@ fn any_two_parties_of_three_decide_a_login() {
 
 #[test]
 fn each_server_holds_a_login_to_its_own_policy_and_day() {
-    let alice = World::<Blst>::new(Suite::Ro);
+    let alice = MpinFixture::<Blst>::new(Suite::Ro);
     let share = alice.issuers[1].server_share();
-    let strict = Server::new(Place::Second, share, PermitPolicy::Required);
+    let strict = TwoServerVerifier::new(ServerPosition::Second, share, PermitPolicy::Required);
     let day = Day::new(today().number() - 1);
-    let factors = Factors {
+    let factors = LoginFactors {
         suite: alice.suite,
         identity: &alice.identity,
         token: &alice.token,
@@ -131,7 +142,7 @@ fn each_server_holds_a_login_to_its_own_policy_and_day() {
 
 #[test]
 fn a_server_says_nothing_about_a_pin_until_it_has_stored_the_try() {
-    let alice = World::new(Suite::Ro);
+    let alice = MpinFixture::new(Suite::Ro);
     let servers = servers(&alice);
     let asked = Cell::new(0);
     for login in answered(servers.each_ref(), &alice.device(PIN)) {
@@ -148,12 +159,12 @@ fn a_server_says_nothing_about_a_pin_until_it_has_stored_the_try() {
 fn a_server_without_its_share_or_in_the_wrong_place_is_not_believed() {
     against_each_honest_server(|alice, honest, place| {
         let share = MasterSecret::random().unwrap().server_share();
-        let without = Server::new(place, share, PermitPolicy::NotRequired);
+        let without = TwoServerVerifier::new(place, share, PermitPolicy::NotRequired);
         let verdict = verdicts([honest, &without], &alice.device(PIN));
-        assert_eq!(verdict, [Login::BadPin; 2]);
+        assert_eq!(verdict, [LoginVerdict::BadPin; 2]);
         assert_eq!(
             verdicts([honest, honest], &alice.device(PIN)),
-            [Login::BadPin; 2]
+            [LoginVerdict::BadPin; 2]
         );
     });
 }
@@ -183,7 +194,7 @@ fn a_dishonest_server_gains_nothing_by_echoing_or_replaying() {
         let counted = |pin| answered([honest, &own], &alice.device(pin)).map(count);
         let [(login, point), _] = counted(PIN + 1);
         let (login, mac) = login.confirm(&point).unwrap();
-        assert_eq!(login.finish(&mac), Login::BadPin);
+        assert_eq!(login.finish(&mac), LoginVerdict::BadPin);
 
         // What it sent when Alice logged in, and her own answer with it.
         let device = alice.device(PIN);
@@ -198,12 +209,12 @@ fn a_dishonest_server_gains_nothing_by_echoing_or_replaying() {
             logins.map(|login| count(login.check(v, &proof, b"id").unwrap()));
         let own_mac = second.confirm(&point).unwrap().1;
         let verdict = first.confirm(&own_point).unwrap().0.finish(&own_mac);
-        assert_eq!(verdict, Login::Accepted);
+        assert_eq!(verdict, LoginVerdict::Accepted);
 
         let again = honest.open(device.claim(), today(), u).unwrap().0;
         let again = count(again.join(&own_nonce).check(v, &proof, b"id").unwrap()).0;
         let verdict = again.confirm(&own_point).unwrap().0.finish(&own_mac);
-        assert_eq!(verdict, Login::BadPin);
+        assert_eq!(verdict, LoginVerdict::BadPin);
     });
 }
 
@@ -214,7 +225,7 @@ fn a_dishonest_server_with_a_stolen_token_learns_one_verdict_for_each_try() {
         let own = own_server(alice, place);
         let wrong = alice.device(PIN + 1);
         let right = alice.device(PIN);
-        let x = || mpin::device::Ephemeral::from_be_bytes(&[7; 32]).unwrap();
+        let x = || mpin::device::EphemeralScalar::from_be_bytes(&[7; 32]).unwrap();
         let guess = wrong.begin_with(x());
         let second_guess = right.begin_with(x());
         let proof = guess.proof(b"id");
@@ -222,7 +233,7 @@ fn a_dishonest_server_with_a_stolen_token_learns_one_verdict_for_each_try() {
         let [v, better] = [guess, second_guess].map(|one| one.respond(login.challenge()).unwrap());
         let logins = [(login, v), (owns, better)];
         let logins = logins.map(|(login, v)| login.check(v, &proof, b"id").unwrap());
-        assert_eq!(verdicts_of(logins), [Login::BadPin; 2]);
+        assert_eq!(verdicts_of(logins), [LoginVerdict::BadPin; 2]);
     });
 }
 
@@ -233,9 +244,9 @@ fn a_dishonest_server_cannot_guess_under_another_name() {
         let identity = Identity::of_mpin_id(b"bob");
         let bob = token(alice.suite, &identity, &alice.issuers, 7);
         let bob = device(alice.suite, &identity, &bob, 7);
-        let thief = alice.device(PIN);
+        let attacker = alice.device(PIN);
         // `U` and the proof are made for Alice's base, and the honest server would count for Bob.
-        let pass = thief.begin().unwrap();
+        let pass = attacker.begin().unwrap();
         let [login, _] = challenged([honest, &own], &bob, *pass.u());
         let proof: KnowledgeProof = pass.proof(b"id");
         let v = pass.respond(login.challenge()).unwrap();
@@ -260,11 +271,12 @@ fn a_dishonest_server_cannot_choose_the_challenge() {
             &Blst::scalar_from_be_bytes(&[0; 32]).unwrap(),
             &Blst::scalar_from_be_bytes(&seen).unwrap(),
         );
-        let x = mpin::device::Ephemeral::from_be_bytes(&Blst::scalar_to_be_bytes(&minus)).unwrap();
+        let x = mpin::device::EphemeralScalar::from_be_bytes(&Blst::scalar_to_be_bytes(&minus))
+            .unwrap();
         let pass = device.begin_with(x);
         assert_ne!(y(*pass.u()), seen);
         assert!(
-            pass.respond(&Challenge::from_be_bytes(&seen).unwrap())
+            pass.respond(&ChallengeScalar::from_be_bytes(&seen).unwrap())
                 .is_err()
         );
     });

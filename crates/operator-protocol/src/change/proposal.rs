@@ -7,20 +7,20 @@
 //! ```
 
 use base::{Hex, json};
-use quorum::{HolderSignature, Manifest, NodeKey, NodeSignature, Purpose, Version1};
+use quorum::{FormatVersion1, HolderSignature, Manifest, NodeKey, NodeSignature, SignaturePurpose};
 use serde::{Deserialize, Serialize};
 
 use crate::plan::PlanHash;
 use crate::session::QuorumSession;
 
 /// The domain separator for the node key's signature on a proposal.
-pub const PROPOSAL: Purpose = Purpose::new("dta reshare proposal v1");
+pub const PROPOSAL_PURPOSE: SignaturePurpose = SignaturePurpose::new("dta reshare proposal v1");
 
 /// What an authority proposes to its holders.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Proposal {
-    pub v: Version1,
+pub struct ManifestProposal {
+    pub v: FormatVersion1,
     /// The hash of the proposal's session.
     pub session: Hex<32>,
     /// SHA-256 of the plan file.
@@ -29,11 +29,11 @@ pub struct Proposal {
     pub manifest: Manifest,
 }
 
-impl Proposal {
-    /// What the node key signs: the [`PROPOSAL`] line and the canonical JSON.
+impl ManifestProposal {
+    /// What the node key signs: the [`PROPOSAL_PURPOSE`] line and the canonical JSON.
     #[must_use]
     pub fn signed_bytes(&self) -> Vec<u8> {
-        PROPOSAL.frame(&json::canonical(self))
+        PROPOSAL_PURPOSE.frame(&json::canonical(self))
     }
 }
 
@@ -41,7 +41,7 @@ impl Proposal {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignedProposal {
-    pub proposal: Proposal,
+    pub proposal: ManifestProposal,
     /// Ed25519, or ECDSA P-256 as `r || s`: 64 bytes.
     pub signature: Hex<64>,
 }
@@ -60,8 +60,8 @@ impl SignedProposal {
             signature: HolderSignature::from_bytes(sign(&manifest.signed_bytes())?),
         };
 
-        let proposal = Proposal {
-            v: Version1,
+        let proposal = ManifestProposal {
+            v: FormatVersion1,
             session: Hex(*session.hash().as_bytes()),
             plan: plan.0,
             manifest,

@@ -1,4 +1,4 @@
-//! The request for holders who cannot reach the authority. It is public: canonical JSON in [armour](Armoured).
+//! The request for holders who cannot reach the authority. It is public: canonical JSON in [armour](ArmourKind).
 //!
 //! ```text
 //! request  {"approvals":[SIGNED APPROVAL,...],"chain":[SIGNED MANIFEST,...],"plan":TEXT,"proposal":SIGNED PROPOSAL,
@@ -6,20 +6,20 @@
 //! ```
 
 use base::json;
-use base::words::counted;
-use quorum::{ChainError, Holder, ManifestChain, SetKind, SignedManifest, Version1};
+use base::plural::pluralise;
+use quorum::{FormatVersion1, Holder, ManifestChain, ManifestChainError, SetKind, SignedManifest};
 use serde::{Deserialize, Serialize};
 
-use super::reshare::dealt;
-use super::{Candidate, SignedProposal};
+use super::reshare::newly_dealt_sets;
+use super::{SignedProposal, UnverifiedProposal};
 use crate::approval::SignedApproval;
-use crate::armour::{ArmourError, Armoured};
+use crate::armour::{ArmourError, ArmourKind};
 use crate::session::SignedSession;
 
 /// The authority's request to old and new holders, with proof that it is authorised. An HSM change uses the same
 /// request, without new shares.
 #[derive(Clone, Debug)]
-pub struct ChangeRequest {
+pub struct ManifestChangeRequest {
     /// The session that collects the old holders' shares.
     pub session: SignedSession,
     pub proposal: SignedProposal,
@@ -35,8 +35,8 @@ pub struct ChangeRequest {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RequestFields {
-    v: Version1,
+struct ChangeRequestFields {
+    v: FormatVersion1,
     session: SignedSession,
     proposal: SignedProposal,
     chain: Vec<SignedManifest>,
@@ -48,22 +48,22 @@ struct RequestFields {
 /// Why a text is not a valid request.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum RequestFault {
+pub enum ChangeRequestError {
     #[error(transparent)]
     Armour(#[from] ArmourError),
     #[error("not a request for a reshare or an HSM change")]
     NotJson(#[from] serde_json::Error),
     #[error("the request's manifest chain does not verify")]
-    Chain(#[from] ChainError),
+    Chain(#[from] ManifestChainError),
     #[error(
         "the request has {} for {}",
-        counted(found, "share"),
-        counted(holders, "new holder")
+        pluralise(found, "share"),
+        pluralise(holders, "new holder")
     )]
     Shares { found: usize, holders: usize },
 }
 
-impl RequestFault {
+impl ChangeRequestError {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -79,12 +79,12 @@ impl RequestFault {
 /// The authority's plan differs from the reviewed plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the authority has a different plan: the first difference is on line {line}")]
-pub struct OtherPlan {
+pub struct PlanTextMismatch {
     /// The first line that differs, from 1.
     pub line: usize,
 }
 
-impl OtherPlan {
+impl PlanTextMismatch {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some(
@@ -93,12 +93,12 @@ impl OtherPlan {
     }
 }
 
-impl ChangeRequest {
+impl ManifestChangeRequest {
     /// The request as text that can be sent over any channel. `kind` tells a reshare from a change of HSMs.
     #[must_use]
-    pub fn write(&self, kind: Armoured) -> String {
-        let fields = RequestFields {
-            v: Version1,
+    pub fn to_armour(&self, kind: ArmourKind) -> String {
+        let fields = ChangeRequestFields {
+            v: FormatVersion1,
             session: self.session.clone(),
             proposal: self.proposal.clone(),
             chain: self.chain.manifests().to_vec(),
@@ -115,9 +115,9 @@ impl ChangeRequest {
     }
 
     /// Extracts a request from a text and verifies its manifest chain.
-    pub fn read(kind: Armoured, text: &[u8]) -> Result<Self, RequestFault> {
+    pub fn from_armour(kind: ArmourKind, text: &[u8]) -> Result<Self, ChangeRequestError> {
         let document = kind.read(text)?;
-        let fields: RequestFields = serde_json::from_slice(&document)?;
+        let fields: ChangeRequestFields = serde_json::from_slice(&document)?;
         let request = Self {
             session: fields.session,
             proposal: fields.proposal,
@@ -132,36 +132,36 @@ impl ChangeRequest {
         if found == holders {
             Ok(request)
         } else {
-            Err(RequestFault::Shares { found, holders })
+            Err(ChangeRequestError::Shares { found, holders })
         }
     }
 
     /// Compares the plan in the request with the one that was reviewed.
     ///
     /// # Errors
-    /// [`OtherPlan`] names the first line that differs.
-    pub fn compare_plan(&self, reviewed: &str) -> Result<(), OtherPlan> {
+    /// [`PlanTextMismatch`] names the first line that differs.
+    pub fn compare_plan(&self, reviewed: &str) -> Result<(), PlanTextMismatch> {
         if self.plan == reviewed {
             return Ok(());
         }
 
         let mut pairs = self.plan.split('\n').zip(reviewed.split('\n'));
-        let same = pairs.position(|(theirs, ours)| theirs != ours);
+        let first_difference = pairs.position(|(theirs, ours)| theirs != ours);
         let shorter = self
             .plan
             .split('\n')
             .count()
             .min(reviewed.split('\n').count());
 
-        Err(OtherPlan {
-            line: same.unwrap_or(shorter) + 1,
+        Err(PlanTextMismatch {
+            line: first_difference.unwrap_or(shorter) + 1,
         })
     }
 
-    /// Pairs the request with the plan that a holder has reviewed, for [`examine`](super::examine()).
+    /// Pairs the request with the plan that a holder has reviewed, for [`verify_proposal`](super::verify_proposal()).
     #[must_use]
-    pub fn candidate<'a, P>(&'a self, plan: &'a P) -> Candidate<'a, P> {
-        Candidate {
+    pub fn unverified_proposal<'a, P>(&'a self, plan: &'a P) -> UnverifiedProposal<'a, P> {
+        UnverifiedProposal {
             proposal: &self.proposal,
             session: &self.session,
             chain: &self.chain,
@@ -171,14 +171,14 @@ impl ChangeRequest {
     }
 
     /// Every slot of every new set, with the share encrypted to its holder.
-    pub fn sealed(&self) -> impl Iterator<Item = (SetKind, &Holder, &str)> {
+    pub fn encrypted_shares(&self) -> impl Iterator<Item = (SetKind, &Holder, &str)> {
         let shares = self.shares.iter().map(String::as_str);
         let slots = self.slots().zip(shares);
-        slots.map(|((kind, holder), sealed)| (kind, holder, sealed))
+        slots.map(|((kind, holder), encrypted)| (kind, holder, encrypted))
     }
 
     fn slots(&self) -> impl Iterator<Item = (SetKind, &Holder)> {
-        let sets = dealt(&self.proposal.proposal.manifest, self.chain.current());
+        let sets = newly_dealt_sets(&self.proposal.proposal.manifest, self.chain.current());
         sets.into_iter()
             .flat_map(|(kind, set)| set.roster().iter().map(move |holder| (kind, holder)))
     }

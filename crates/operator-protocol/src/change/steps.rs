@@ -2,21 +2,21 @@
 
 use std::fmt::Display;
 
-use crate::approval::approved_by;
+use crate::approval::plan_approval_line;
 use crate::plan::Approvable;
-use crate::steps::Step;
-use crate::transcript::TranscriptToken;
+use crate::steps::CeremonyStep;
+use crate::transcript::TranscriptHsmToken;
 
-pub fn approvals(plan: &impl Approvable, names: &dyn Display) -> Step {
-    Step::new("approvals", approved_by(names, plan))
+pub fn approvals(plan: &impl Approvable, names: &dyn Display) -> CeremonyStep {
+    CeremonyStep::new("approvals", plan_approval_line(names, plan))
 }
 
 /// A token was reached, and has described itself.
-pub fn token(token: &TranscriptToken) -> Step {
-    Step::new("token", token.to_string())
+pub fn token(token: &TranscriptHsmToken) -> CeremonyStep {
+    CeremonyStep::new("token", token.to_string())
 }
 
-pub fn manifest(hash: impl Display, predecessor: impl Display) -> Step {
+pub fn manifest(hash: impl Display, predecessor: impl Display) -> CeremonyStep {
     let line = format!("successor manifest written: {hash}; it succeeds {predecessor}");
-    Step::new("manifest", line)
+    CeremonyStep::new("manifest", line)
 }

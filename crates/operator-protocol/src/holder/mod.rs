@@ -1,15 +1,16 @@
 //! Holders as others know them: a name, a recipient for their shares, and a key that signs for them.
 //!
-//! All three are in the public file `NAME.holder.pub` ([`HolderPublic`]), which goes into plans.
+//! All three are in the public file `NAME.holder.pub` ([`HolderPublicKeys`]), which goes into plans.
 
 mod name;
 #[cfg(feature = "texts")]
-mod public;
+mod public_file;
 mod recipient;
 
-pub use name::{BadName, HolderName};
+pub use name::{HolderName, HolderNameError};
 #[cfg(feature = "texts")]
-pub use public::{HolderPublic, HolderPublicError, LONGEST_PUBLIC_FILE};
+pub use public_file::{HolderPublicFileError, HolderPublicKeys, MAX_PUBLIC_FILE_LEN};
 pub use recipient::{
-    ARMOR_BEGINS, BadRecipient, PLAIN, ShareRecipient, encrypt_and_armor, plugin_name,
+    AGE_ARMOUR_HEADER, PLAIN_SHARE_HEADER, ShareRecipient, ShareRecipientError, encrypt_and_armor,
+    plugin_name,
 };

@@ -16,7 +16,7 @@ pub struct HolderName(String);
 /// Why a string is not a valid holder name.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[error("{text:?} is not a valid holder name: {why}")]
-pub struct BadName {
+pub struct HolderNameError {
     text: String,
     why: String,
 }
@@ -44,15 +44,15 @@ impl HolderName {
     }
 
     /// The name's visual form, which is the same for look-alike names.
-    pub(crate) fn looks(&self) -> String {
+    pub(crate) fn confusable_skeleton(&self) -> String {
         skeleton(&self.0).flat_map(char::to_lowercase).collect()
     }
 }
 
 impl FromStr for HolderName {
-    type Err = BadName;
+    type Err = HolderNameError;
 
-    fn from_str(text: &str) -> Result<Self, BadName> {
+    fn from_str(text: &str) -> Result<Self, HolderNameError> {
         let name: String = text
             .nfc()
             .map(|c| if c == '’' { '\'' } else { c })
@@ -79,7 +79,7 @@ impl FromStr for HolderName {
             return Ok(Self(name));
         };
 
-        Err(BadName {
+        Err(HolderNameError {
             text: text.chars().take(80).collect(),
             why,
         })

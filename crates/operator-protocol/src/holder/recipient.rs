@@ -8,17 +8,17 @@ use age::armor::{ArmoredWriter, Format};
 use age::{EncryptError, Encryptor};
 
 /// The first line of the plaintext of a share file without a PIN.
-pub const PLAIN: &[u8] = b"dta share file v1 plain\n";
+pub const PLAIN_SHARE_HEADER: &[u8] = b"dta share file v1 plain\n";
 /// The first line of an armoured age file.
-pub const ARMOR_BEGINS: &str = "-----BEGIN AGE ENCRYPTED FILE-----";
+pub const AGE_ARMOUR_HEADER: &str = "-----BEGIN AGE ENCRYPTED FILE-----";
 
 /// An age recipient, in Bech32: `age1...` (X25519), `age1tag1...` or `age1tagpq1...` (a hardware key that age encrypts
 /// to without a plugin), or `age1PLUGIN1...` (needs `age-plugin-PLUGIN` on the PATH).
 #[derive(Clone)]
-pub struct ShareRecipient(Kind);
+pub struct ShareRecipient(RecipientKind);
 
 #[derive(Clone)]
-enum Kind {
+enum RecipientKind {
     X25519(age::x25519::Recipient),
     Tag(Box<age::tag::Recipient>),
     TagPq(Box<age::tagpq::Recipient>),
@@ -30,12 +30,12 @@ enum Kind {
 #[error(
     "neither an age X25519 recipient (age1...) nor an age plugin recipient (age1PLUGIN1...): {0}"
 )]
-pub struct BadRecipient(&'static str);
+pub struct ShareRecipientError(&'static str);
 
 impl ShareRecipient {
     /// The recipient as a manifest stores it.
     #[must_use]
-    pub fn to_recipient(&self) -> quorum::Recipient {
+    pub fn to_recipient(&self) -> quorum::AgeRecipient {
         self.to_string().parse().expect(
             "a recipient is lower-case Bech32 that begins with age1 and was checked for its length",
         )
@@ -44,13 +44,13 @@ impl ShareRecipient {
     /// Whether decryption needs a hardware key.
     #[must_use]
     pub fn is_hardware(&self) -> bool {
-        !matches!(self.0, Kind::X25519(_))
+        !matches!(self.0, RecipientKind::X25519(_))
     }
 
     /// Whether this is a hardware key that age encrypts to without a plugin.
     #[must_use]
     pub fn is_tagged(&self) -> bool {
-        matches!(self.0, Kind::Tag(_) | Kind::TagPq(_))
+        matches!(self.0, RecipientKind::Tag(_) | RecipientKind::TagPq(_))
     }
 
     /// Whether this is the tagged form of a plugin's recipient, as far as that shows without the hardware.
@@ -64,8 +64,8 @@ impl ShareRecipient {
     #[must_use]
     pub fn plugin(&self) -> Option<&str> {
         match &self.0 {
-            Kind::X25519(_) | Kind::Tag(_) | Kind::TagPq(_) => None,
-            Kind::Plugin { name, .. } => Some(name),
+            RecipientKind::X25519(_) | RecipientKind::Tag(_) | RecipientKind::TagPq(_) => None,
+            RecipientKind::Plugin { name, .. } => Some(name),
         }
     }
 
@@ -73,12 +73,12 @@ impl ShareRecipient {
     ///
     /// # Errors
     /// [`EncryptError::MissingRecipients`] if a plugin is needed.
-    pub fn seal(&self, plaintext: &[u8]) -> Result<String, EncryptError> {
+    pub fn encrypt(&self, plaintext: &[u8]) -> Result<String, EncryptError> {
         match &self.0 {
-            Kind::X25519(recipient) => encrypt_and_armor(recipient, plaintext),
-            Kind::Tag(recipient) => encrypt_and_armor(&**recipient, plaintext),
-            Kind::TagPq(recipient) => encrypt_and_armor(&**recipient, plaintext),
-            Kind::Plugin { .. } => Err(EncryptError::MissingRecipients),
+            RecipientKind::X25519(recipient) => encrypt_and_armor(recipient, plaintext),
+            RecipientKind::Tag(recipient) => encrypt_and_armor(&**recipient, plaintext),
+            RecipientKind::TagPq(recipient) => encrypt_and_armor(&**recipient, plaintext),
+            RecipientKind::Plugin { .. } => Err(EncryptError::MissingRecipients),
         }
     }
 }
@@ -99,32 +99,38 @@ pub fn encrypt_and_armor(
 
 impl From<age::x25519::Recipient> for ShareRecipient {
     fn from(recipient: age::x25519::Recipient) -> Self {
-        Self(Kind::X25519(recipient))
+        Self(RecipientKind::X25519(recipient))
     }
 }
 
 impl FromStr for ShareRecipient {
-    type Err = BadRecipient;
+    type Err = ShareRecipientError;
 
-    fn from_str(text: &str) -> Result<Self, BadRecipient> {
+    fn from_str(text: &str) -> Result<Self, ShareRecipientError> {
         let plugin = |why| match plugin_name(text, "age1", "") {
             // Refuse a recipient that a manifest cannot store here, where the error can name it.
-            Some(name) if text.parse::<quorum::Recipient>().is_ok() => Ok(Kind::Plugin {
-                name,
-                text: text.to_owned(),
-            }),
-            Some(_) => Err(BadRecipient("too long, or not lower-case")),
-            None => Err(BadRecipient(why)),
+            Some(name) if text.parse::<quorum::AgeRecipient>().is_ok() => {
+                Ok(RecipientKind::Plugin {
+                    name,
+                    text: text.to_owned(),
+                })
+            }
+            Some(_) => Err(ShareRecipientError("too long, or not lower-case")),
+            None => Err(ShareRecipientError(why)),
         };
 
         let kind = match text.rsplit_once('1') {
-            Some(("age1tag", _)) => Kind::Tag(Box::new(text.parse().map_err(BadRecipient)?)),
-            Some(("age1tagpq", _)) => Kind::TagPq(Box::new(text.parse().map_err(BadRecipient)?)),
-            _ => text.parse().map(Kind::X25519).or_else(plugin)?,
+            Some(("age1tag", _)) => {
+                RecipientKind::Tag(Box::new(text.parse().map_err(ShareRecipientError)?))
+            }
+            Some(("age1tagpq", _)) => {
+                RecipientKind::TagPq(Box::new(text.parse().map_err(ShareRecipientError)?))
+            }
+            _ => text.parse().map(RecipientKind::X25519).or_else(plugin)?,
         };
 
-        if matches!(kind, Kind::X25519(_)) && has_small_order(text) {
-            return Err(BadRecipient("its key is a point of small order"));
+        if matches!(kind, RecipientKind::X25519(_)) && has_small_order(text) {
+            return Err(ShareRecipientError("its key is a point of small order"));
         }
         Ok(Self(kind))
     }
@@ -152,10 +158,10 @@ fn has_small_order(recipient: &str) -> bool {
 impl fmt::Display for ShareRecipient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            Kind::X25519(recipient) => recipient.fmt(f),
-            Kind::Tag(recipient) => recipient.fmt(f),
-            Kind::TagPq(recipient) => recipient.fmt(f),
-            Kind::Plugin { text, .. } => text.fmt(f),
+            RecipientKind::X25519(recipient) => recipient.fmt(f),
+            RecipientKind::Tag(recipient) => recipient.fmt(f),
+            RecipientKind::TagPq(recipient) => recipient.fmt(f),
+            RecipientKind::Plugin { text, .. } => text.fmt(f),
         }
     }
 }
@@ -234,7 +240,7 @@ mod tests {
     #[test]
     fn no_plugin_is_ever_run() {
         let recipient: ShareRecipient = YUBIKEY.parse().unwrap();
-        let sealed = recipient.seal(b"x");
+        let sealed = recipient.encrypt(b"x");
         assert!(matches!(sealed, Err(EncryptError::MissingRecipients)));
     }
 }

@@ -7,11 +7,11 @@ use super::AcceptedShare;
 use crate::session::SignedSession;
 
 /// The largest piece of a backup or report in one request, in bytes. It fits on a line even if every byte is escaped.
-pub const PIECE: usize = 400 * 1024;
+pub const MAX_CHUNK_LEN: usize = 400 * 1024;
 
 /// The reply to `drill-load`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DrillLoaded {
+pub struct DrillLoadReply {
     /// How many bytes have been received so far.
     pub bytes: u64,
 }

@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 use crate::approval::SignedApproval;
 use crate::change::SignedProposal;
 use crate::session::SignedSession;
-use crate::transcript::Signed;
+use crate::transcript::NodeSignedTranscript;
 
 /// The open change, with everything that a holder's tool needs to check it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ChangeReply<Progress> {
+pub struct OpenChangeReply<Progress> {
     pub session: SignedSession,
     pub proposal: SignedProposal,
     /// A reshare's new shares, each encrypted to its holder, in index order. The unlock set's come first, then those of
@@ -28,21 +28,21 @@ pub struct ChangeReply<Progress> {
 /// The public record of a change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(bound(deserialize = "Transcript: DeserializeOwned"))]
-pub struct Papers<Transcript> {
+pub struct ChangeDocuments<Transcript> {
     /// The signed manifests, genesis first.
     pub chain: Vec<SignedManifest>,
     /// The content of `authority.vkey`, after a change of HSMs: the keys of all nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verifier_key: Option<String>,
-    pub transcript: Signed<Transcript>,
+    pub transcript: NodeSignedTranscript<Transcript>,
 }
 
 /// A committed change. Its manifest is the last in the chain.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(bound(deserialize = "Transcript: DeserializeOwned"))]
-pub struct ChangeDone<Transcript> {
+pub struct ChangeCommitReply<Transcript> {
     #[serde(flatten)]
-    pub papers: Papers<Transcript>,
+    pub papers: ChangeDocuments<Transcript>,
     /// The seal keys that were destroyed, each verified to be gone.
     pub destroyed: Vec<DestroyedKey>,
     /// Why a final step, such as destroying an old seal key, is not done yet. The authority keeps retrying.
@@ -68,7 +68,7 @@ pub struct ManifestChainReply {
 
 /// The reply to `hsm-abort` and `reshare-abort`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Aborted {
+pub struct ChangeAbortReply {
     #[serde(flatten)]
     pub status: super::StatusReport,
     /// Which keys of an aborted addition are still on their token, and why.

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use state::Policy;
-use wire::api::{CustomerStatus, PermitDate, Role};
+use state::CustomerPolicy;
+use wire::api::{CustomerStatus, KeyRole, PermitDate};
 
 /// The reply to `customer-list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,13 +25,13 @@ pub struct CustomerReport {
     pub signing_keys: Vec<SigningKeyReport>,
     /// The customer's policy. Omitted in lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub policy: Option<Policy>,
+    pub policy: Option<CustomerPolicy>,
     /// How many identities the customer has revoked. Omitted in lists.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub revocations: u64,
     /// Daily issuance over the last few days according to the audit log, latest first. Omitted in lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub issued: Vec<DayReport>,
+    pub issued: Vec<DailyIssuanceReport>,
     /// When each master key last issued anything, in Unix seconds, by its version. A key that has been idle for 32 days
     /// may be missing. Omitted in lists, and by releases up to 0.6.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -47,7 +47,7 @@ pub struct CustomerReport {
 
 /// What one customer got on one day.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DayReport {
+pub struct DailyIssuanceReport {
     /// The day, in UTC.
     pub day: PermitDate,
     pub client_shares: u64,
@@ -72,7 +72,7 @@ pub struct MasterKeyReport {
     pub state: MasterKeyState,
     /// Set if the key is this D-TA's threshold share of a group's key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub part: Option<split::Part>,
+    pub part: Option<split::ThresholdShareRecord>,
 }
 
 /// A master key's stage in its life cycle.
@@ -105,7 +105,7 @@ pub struct SigningKeyReport {
     /// `ed25519` or `ecdsa-p256-sha256`.
     pub alg: String,
     /// What the key may ask for.
-    pub roles: Vec<Role>,
+    pub roles: Vec<KeyRole>,
     pub revoked: bool,
     /// The key is not valid before this time, in Unix seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{AcceptedShare, ChangeDone, ChangeReply, DestroyedKey, Papers, SessionReport};
+use super::{
+    AcceptedShare, ChangeCommitReply, ChangeDocuments, DestroyedKey, OpenChangeReply,
+    QuorumSessionReport,
+};
 use crate::change::hsms::HsmTranscript;
 
 /// The reply to `hsm-gone`.
@@ -41,26 +44,26 @@ pub struct HsmReport {
 }
 
 /// The reply to `hsm-open` and `hsm-get`.
-pub type HsmChangeReply = ChangeReply<HsmProgress>;
+pub type HsmChangeReply = OpenChangeReply<HsmChangeProgress>;
 /// The reply to `hsm-commit`.
-pub type HsmDone = ChangeDone<HsmTranscript>;
+pub type HsmCommitReply = ChangeCommitReply<HsmTranscript>;
 /// The reply to `hsm-papers`.
-pub type HsmPapersReply = Papers<HsmTranscript>;
+pub type HsmDocumentsReply = ChangeDocuments<HsmTranscript>;
 
 /// The progress of a change of HSMs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HsmProgress {
+pub struct HsmChangeProgress {
     /// How many holders must still sign.
     pub missing: u8,
     pub signed: Vec<AcceptedShare>,
     /// The session that collects the signatures.
-    pub session: SessionReport,
+    pub session: QuorumSessionReport,
 }
 
-impl HsmProgress {
+impl HsmChangeProgress {
     /// Describes what is missing. `None` if the change can be committed.
     #[must_use]
-    pub fn missing_in_words(&self) -> Option<String> {
+    pub fn describe_missing(&self) -> Option<String> {
         match self.missing {
             0 => None,
             1 => Some("one more current holder must sign".to_owned()),
@@ -71,7 +74,7 @@ impl HsmProgress {
 
 /// The reply to `hsm-finish`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HsmFinished {
+pub struct HsmFinishReply {
     /// The seal keys that were destroyed, each verified to be gone.
     pub destroyed: Vec<DestroyedKey>,
     /// Why any other keys are still pending destruction.
@@ -80,7 +83,7 @@ pub struct HsmFinished {
 
 /// The reply to `hsm-reclaim`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HsmReclaimed {
+pub struct HsmOwnershipReclaimReply {
     /// The serial numbers of the HSMs that now belong to this machine.
     pub hsms: Vec<String>,
     /// Why each of the other HSMs could not be reached.

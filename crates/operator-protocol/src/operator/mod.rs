@@ -7,9 +7,9 @@
 mod backup;
 mod change;
 mod customer;
-mod hindrance;
 mod hsm;
-mod op;
+mod not_issuing;
+mod operation;
 mod reshare;
 mod splits;
 mod status;
@@ -17,62 +17,69 @@ mod status;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use wire::api::{Fields, RevocationList};
+use wire::api::{JsonFields, RevocationList};
 use wire::problem::{Problem, ProblemType};
 use wire::sealed::SealedReply;
 
-use crate::session::Envelope;
+use crate::session::ShareEnvelope;
 
 pub use backup::{
-    BackupReply, DrillLoaded, DrillOutcome, DrillProgress, DrillReply, DrillStatus, PIECE,
+    BackupReply, DrillLoadReply, DrillOutcome, DrillProgress, DrillReply, DrillStatus,
+    MAX_CHUNK_LEN,
 };
-pub use change::{Aborted, ChangeDone, ChangeReply, DestroyedKey, ManifestChainReply, Papers};
+pub use change::{
+    ChangeAbortReply, ChangeCommitReply, ChangeDocuments, DestroyedKey, ManifestChainReply,
+    OpenChangeReply,
+};
 pub use customer::{
-    CustomerListReply, CustomerReport, DayReport, MasterKeyReport, MasterKeyState, SigningKeyReport,
+    CustomerListReply, CustomerReport, DailyIssuanceReport, MasterKeyReport, MasterKeyState,
+    SigningKeyReport,
 };
-pub use hindrance::Hindrance;
 pub use hsm::{
-    HsmChangeReply, HsmDone, HsmFinished, HsmGoneReply, HsmListReply, HsmPapersReply, HsmProgress,
-    HsmReclaimed, HsmReport,
+    HsmChangeProgress, HsmChangeReply, HsmCommitReply, HsmDocumentsReply, HsmFinishReply,
+    HsmGoneReply, HsmListReply, HsmOwnershipReclaimReply, HsmReport,
 };
-pub use op::{Op, OrderApproval};
-pub use reshare::{ReshareDone, ResharePapersReply, ReshareProgress, ReshareReply, WaiverReport};
-pub use splits::{ConsentReport, JoinedSplit, SplitReport};
+pub use not_issuing::NotIssuingReason;
+pub use operation::{KeyRequestApproval, OperatorOp};
+pub use reshare::{
+    ReshareCommitReply, ReshareDocumentsReply, ReshareProgress, ReshareReply, WaiverReport,
+};
+pub use splits::{JoinedSplit, SplitConsentReport, SplitReport};
 pub use status::{
-    AcceptedShare, AuditReport, AuditState, AuthorityState, ClockReply, HsmCheckpoint, HsmHealth,
-    HsmState, HsmStatus, OpenDrill, OwedKey, SessionReply, SessionReport, SetReport, ShareReply,
-    StatusReport,
+    AcceptedShare, AuditLogReport, AuditLogState, AuthorityState, ClockReply, HsmCheckpointStatus,
+    HsmHealth, HsmState, HsmStatus, KeyPendingDestruction, OpenDrillReport, QuorumSessionReport,
+    SessionReply, ShareSubmitReply, StatusReport, UnlockSetReport,
 };
 
 /// The version of this protocol.
 pub const VERSION: u64 = 1;
 
 /// The longest request in bytes, excluding its line feed.
-pub const MAX_LINE: usize = 1024 * 1024;
+pub const MAX_REQUEST_LEN: usize = 1024 * 1024;
 
 /// The most revocations in one reply.
-pub const REVOCATIONS_AT_ONCE: usize = 10_000;
+pub const MAX_REVOCATIONS_PER_REPLY: usize = 10_000;
 
 /// The longest reply in bytes, excluding its line feed. Enough for a list of 40,000 customers.
-pub const MAX_REPLY: usize = 64 * 1024 * 1024;
+pub const MAX_REPLY_LEN: usize = 64 * 1024 * 1024;
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Request {
+pub struct OperatorSocketRequest {
     /// Chosen by the caller, and echoed in the reply.
     pub id: u64,
-    pub op: Op,
+    pub op: OperatorOp,
     /// The user id with which the caller claims to have logged in. It goes into the audit log, and grants nothing.
     pub login_uid: Option<u32>,
 }
 
-impl Request {
+impl OperatorSocketRequest {
     /// Reads one line, with or without its line feed.
     ///
     /// # Errors
     /// A `malformed` problem that names the fault.
-    pub fn parse(line: &[u8]) -> Result<Request, Problem> {
+    pub fn parse(line: &[u8]) -> Result<OperatorSocketRequest, Problem> {
         // Parse twice: once to detect duplicate members, and once for the values.
-        Fields::parse(line)?;
+        JsonFields::parse(line)?;
         let mut members: Map<String, Value> = serde_json::from_slice(line).map_err(malformed)?;
 
         match members.remove("v") {
@@ -91,11 +98,11 @@ impl Request {
 
         // An envelope has a tighter limit than a line.
         if let Some(envelope) = members.get("envelope") {
-            Envelope::parse(envelope.to_string().as_bytes()).map_err(malformed)?;
+            ShareEnvelope::parse(envelope.to_string().as_bytes()).map_err(malformed)?;
         }
 
-        let op = Op::deserialize(Value::Object(members)).map_err(malformed)?;
-        Ok(Request { id, op, login_uid })
+        let op = OperatorOp::deserialize(Value::Object(members)).map_err(malformed)?;
+        Ok(OperatorSocketRequest { id, op, login_uid })
     }
 
     /// Whether this problem is how release 0.5.0 and earlier ones refuse a `login_uid`. They have then done nothing.
@@ -118,20 +125,20 @@ impl Request {
         if let Some(uid) = self.login_uid {
             value["login_uid"] = uid.into();
         }
-        line_of(&value)
+        json_line(&value)
     }
 }
 
 macro_rules! answers {
     ($($kind:ident),* $(,)?) => {
-        /// An authority's answer. The line does not name its kind, which the caller infers from the [`Op`] it sent.
+        /// An authority's answer. The line does not name its kind, which the caller infers from the [`OperatorOp`] it sent.
         #[derive(Debug, Serialize)]
         #[serde(untagged)]
-        pub enum Answer {
+        pub enum OperatorReplyBody {
             $($kind(Box<$kind>)),*
         }
 
-        $(impl From<$kind> for Answer {
+        $(impl From<$kind> for OperatorReplyBody {
             fn from(answer: $kind) -> Self {
                 Self::$kind(Box::new(answer))
             }
@@ -140,43 +147,43 @@ macro_rules! answers {
 }
 
 answers!(
-    Aborted,
-    ClockReply,
     BackupReply,
+    ChangeAbortReply,
+    ClockReply,
     CustomerListReply,
     CustomerReport,
-    DrillLoaded,
+    DrillLoadReply,
     DrillProgress,
     DrillReply,
+    HsmChangeProgress,
     HsmChangeReply,
-    HsmDone,
-    HsmFinished,
+    HsmCommitReply,
+    HsmDocumentsReply,
+    HsmFinishReply,
     HsmGoneReply,
     HsmListReply,
-    HsmPapersReply,
-    HsmProgress,
-    HsmReclaimed,
+    HsmOwnershipReclaimReply,
     ManifestChainReply,
-    ReshareDone,
-    ResharePapersReply,
+    ReshareCommitReply,
+    ReshareDocumentsReply,
     ReshareProgress,
     ReshareReply,
     RevocationList,
     SealedReply,
     SessionReply,
-    ShareReply,
+    ShareSubmitReply,
     SplitReport,
-    StatusReport
+    StatusReport,
 );
 
 #[derive(Debug)]
-pub struct Reply<T> {
+pub struct OperatorSocketReply<T> {
     /// The id of the request.
     pub id: u64,
     pub result: Result<T, Problem>,
 }
 
-impl<T: DeserializeOwned> Reply<T> {
+impl<T: DeserializeOwned> OperatorSocketReply<T> {
     /// Reads one line, with or without its line feed.
     ///
     /// # Errors
@@ -184,13 +191,13 @@ impl<T: DeserializeOwned> Reply<T> {
     pub fn parse(line: &[u8]) -> Result<Self, Problem> {
         #[derive(Deserialize)]
         #[serde(deny_unknown_fields)]
-        struct Members<T> {
+        struct ReplyFields<T> {
             id: u64,
             ok: Option<T>,
             problem: Option<Problem>,
         }
 
-        let Members { id, ok, problem } = serde_json::from_slice(line).map_err(malformed)?;
+        let ReplyFields { id, ok, problem } = serde_json::from_slice(line).map_err(malformed)?;
         let result = match (ok, problem) {
             (Some(answer), None) => Ok(answer),
             (None, Some(problem)) => Err(problem),
@@ -200,10 +207,10 @@ impl<T: DeserializeOwned> Reply<T> {
     }
 }
 
-impl<T: Serialize> Reply<T> {
+impl<T: Serialize> OperatorSocketReply<T> {
     /// The reply as one line, with its line feed.
     pub fn to_line(&self) -> Vec<u8> {
-        line_of(&match &self.result {
+        json_line(&match &self.result {
             Ok(answer) => serde_json::json!({"id": self.id, "ok": answer}),
             Err(problem) => serde_json::json!({"id": self.id, "problem": problem}),
         })
@@ -214,7 +221,7 @@ pub fn malformed(why: impl ToString) -> Problem {
     Problem::new(ProblemType::Malformed, why.to_string())
 }
 
-fn line_of(value: &Value) -> Vec<u8> {
+fn json_line(value: &Value) -> Vec<u8> {
     let mut line = value.to_string().into_bytes();
     line.push(b'\n');
     line

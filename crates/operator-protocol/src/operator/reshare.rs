@@ -2,15 +2,17 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{AcceptedShare, ChangeDone, ChangeReply, Papers, SessionReport};
+use super::{
+    AcceptedShare, ChangeCommitReply, ChangeDocuments, OpenChangeReply, QuorumSessionReport,
+};
 use crate::change::reshare::ReshareTranscript;
 
 /// The reply to `reshare-open` and `reshare-get`.
-pub type ReshareReply = ChangeReply<ReshareProgress>;
+pub type ReshareReply = OpenChangeReply<ReshareProgress>;
 /// The reply to `reshare-commit`. From now on, only the new set can unlock.
-pub type ReshareDone = ChangeDone<ReshareTranscript>;
+pub type ReshareCommitReply = ChangeCommitReply<ReshareTranscript>;
 /// The reply to `reshare-papers`.
-pub type ResharePapersReply = Papers<ReshareTranscript>;
+pub type ReshareDocumentsReply = ChangeDocuments<ReshareTranscript>;
 
 /// The reply to any operation that advances a reshare.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +33,7 @@ pub struct ReshareProgress {
     /// Waivers, by which old holders excuse a new holder from confirming.
     pub waivers: Vec<WaiverReport>,
     /// When the session ends, and how many seconds are left.
-    pub session: SessionReport,
+    pub session: QuorumSessionReport,
 }
 
 /// An old holder's signed statement that a new holder need not confirm.

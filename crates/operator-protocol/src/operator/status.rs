@@ -4,7 +4,7 @@ use base::time::Timestamp;
 use quorum::{Name, ShareIndex};
 use serde::{Deserialize, Serialize};
 
-use super::{DrillStatus, Hindrance};
+use super::{DrillStatus, NotIssuingReason};
 use crate::session::SignedSession;
 
 /// `dta status --json`, and the reply to `status` and `lock`.
@@ -13,12 +13,12 @@ pub struct StatusReport {
     /// Sealed, unlocking or unlocked.
     pub state: AuthorityState,
     /// The unlock set.
-    pub set: SetReport,
+    pub set: UnlockSetReport,
     /// The shares that the open session has accepted, by index.
     pub accepted: Vec<AcceptedShare>,
     /// The open unlock session.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub session: Option<SessionReport>,
+    pub session: Option<QuorumSessionReport>,
     /// Whether the HSM answers with the right key.
     pub hsm: HsmState,
     /// Why the HSM is unavailable.
@@ -29,7 +29,7 @@ pub struct StatusReport {
     pub hsm_remedy: Option<String>,
     /// Whether the HSM stores the log's checkpoint. Releases up to 0.6.0 do not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hsm_checkpoint: Option<HsmCheckpoint>,
+    pub hsm_checkpoint: Option<HsmCheckpointStatus>,
     /// Every HSM of the manifest, in its order. Releases up to 0.7.0 do not say.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hsms: Vec<HsmStatus>,
@@ -40,16 +40,16 @@ pub struct StatusReport {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_from: Option<u64>,
     /// The audit log.
-    pub audit: AuditReport,
+    pub audit: AuditLogReport,
     /// The drill status of each set that opens backups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub drills: Vec<DrillStatus>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub drilling: Option<OpenDrill>,
+    pub drilling: Option<OpenDrillReport>,
     /// Retired seal keys that are not destroyed yet. While one exists, its HSM and M shares of its epoch can open an
     /// old copy of the state directory.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub owed: Vec<OwedKey>,
+    pub owed: Vec<KeyPendingDestruction>,
     /// The serial numbers of removed HSMs that may still have this epoch's keys, even if they were declared gone.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removed_with_keys: Vec<String>,
@@ -72,7 +72,7 @@ pub struct StatusReport {
 
 impl StatusReport {
     /// The caveat that ends any advice to unlock. It is empty unless this machine was just restored.
-    pub fn unless_practice(&self) -> &'static str {
+    pub fn practice_restore_caveat(&self) -> &'static str {
         self.restored_from
             .map_or("", |_| ", unless this restore is a practice")
     }
@@ -86,17 +86,17 @@ impl StatusReport {
     }
 
     /// Why the authority is not issuing.
-    pub fn hindrance(&self) -> Option<Hindrance> {
+    pub fn not_issuing_reason(&self) -> Option<NotIssuingReason> {
         match self.audit.state {
-            AuditState::Blocked => Some(
+            AuditLogState::Blocked => Some(
                 self.audit
                     .reason
                     .as_deref()
-                    .and_then(Hindrance::named)
-                    .unwrap_or(Hindrance::Failed),
+                    .and_then(NotIssuingReason::from_name)
+                    .unwrap_or(NotIssuingReason::Failed),
             ),
-            AuditState::Ready => {
-                (self.state != AuthorityState::Unlocked).then_some(Hindrance::Sealed)
+            AuditLogState::Ready => {
+                (self.state != AuthorityState::Unlocked).then_some(NotIssuingReason::Sealed)
             }
         }
     }
@@ -112,7 +112,7 @@ pub struct ClockReply {
 
 /// A seal key that is still to be destroyed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OwedKey {
+pub struct KeyPendingDestruction {
     /// The serial number of the key's HSM.
     pub hsm: String,
     /// The label of the token.
@@ -137,7 +137,7 @@ pub enum AuthorityState {
 
 /// An unlock set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SetReport {
+pub struct UnlockSetReport {
     /// The set id, 16 bytes in hex.
     pub id: String,
     pub epoch: u32,
@@ -166,15 +166,15 @@ impl AcceptedShare {
 
 /// An open drill of the unlock set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OpenDrill {
-    pub session: SessionReport,
+pub struct OpenDrillReport {
+    pub session: QuorumSessionReport,
     /// The shares that the drill has accepted, by index.
     pub accepted: Vec<AcceptedShare>,
 }
 
 /// An open unlock or drill session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SessionReport {
+pub struct QuorumSessionReport {
     pub id: String,
     /// When the session ends, in Unix seconds by the authority's clock.
     pub expires: u64,
@@ -229,7 +229,7 @@ impl HsmStatus {
     }
 
     /// What to do about a spare HSM that is not ready.
-    pub fn remedy_for_a_spare(&self) -> &'static str {
+    pub fn spare_remedy(&self) -> &'static str {
         match self.state {
             HsmHealth::Ready => "",
             HsmHealth::NoSocket => {
@@ -266,7 +266,7 @@ pub enum HsmHealth {
 /// The outcome of the last attempt to store a checkpoint on the HSM. That checkpoint reveals an older snapshot of the machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "kebab-case")]
-pub enum HsmCheckpoint {
+pub enum HsmCheckpointStatus {
     /// The attempt succeeded, or none was due yet.
     #[default]
     Ready,
@@ -279,12 +279,12 @@ pub enum HsmCheckpoint {
 
 /// The audit log's state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AuditReport {
+pub struct AuditLogReport {
     /// The number of entries.
     pub size: u64,
     /// Whether entries can be written.
-    pub state: AuditState,
-    /// Why entries cannot be written: the name of a [`Hindrance`].
+    pub state: AuditLogState,
+    /// Why entries cannot be written: the name of a [`NotIssuingReason`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
@@ -292,7 +292,7 @@ pub struct AuditReport {
 /// Whether entries can be written to the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum AuditState {
+pub enum AuditLogState {
     /// Entries can be written.
     Ready,
     /// Entries cannot be written, so nothing is issued.
@@ -308,7 +308,7 @@ pub struct SessionReply {
 /// The reply to `share-submit` when the share was accepted; otherwise the problem `share-refused`
 /// with its `verdict`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ShareReply {
+pub struct ShareSubmitReply {
     /// `accepted`.
     pub verdict: String,
     pub share: AcceptedShare,

@@ -1,12 +1,12 @@
 #![allow(clippy::unwrap_used)]
 
 use serde_json::json;
-use wire::api::{KeyVersion, Role, Suite};
+use wire::api::{KeyRole, KeyVersion, Suite};
 
 use super::*;
 
-fn parse(text: &str) -> Result<Request, String> {
-    Request::parse(text.as_bytes()).map_err(|problem| problem.to_string())
+fn parse(text: &str) -> Result<OperatorSocketRequest, String> {
+    OperatorSocketRequest::parse(text.as_bytes()).map_err(|problem| problem.to_string())
 }
 
 fn session() -> crate::session::SignedSession {
@@ -16,8 +16,8 @@ fn session() -> crate::session::SignedSession {
     .unwrap()
 }
 
-fn envelope() -> Envelope {
-    Envelope::parse(include_bytes!(
+fn envelope() -> ShareEnvelope {
+    ShareEnvelope::parse(include_bytes!(
         "../../../../tests/fuzz/seeds/ceremony_envelope/envelope"
     ))
     .unwrap()
@@ -26,67 +26,67 @@ fn envelope() -> Envelope {
 #[test]
 fn a_request_is_one_line_and_comes_back() {
     let ops = [
-        Op::Status {},
-        Op::SessionOpen {
+        OperatorOp::Status {},
+        OperatorOp::SessionOpen {
             purpose: "unlock".into(),
             minutes: None,
         },
-        Op::SessionOpen {
+        OperatorOp::SessionOpen {
             purpose: "unlock".into(),
             minutes: Some(30),
         },
-        Op::SessionClose {},
-        Op::ShareSubmit {
+        OperatorOp::SessionClose {},
+        OperatorOp::ShareSubmit {
             session: Box::new(session()),
             envelope: envelope(),
         },
-        Op::CustomerAdd {
+        OperatorOp::CustomerAdd {
             name: "acme".into(),
             key_pem: "-----BEGIN".into(),
             suite: Suite::Ro,
-            roles: vec![Role::Enrol, Role::Permit],
+            roles: vec![KeyRole::Enrol, KeyRole::Permit],
             lift_key_pem: None,
         },
-        Op::CustomerRotate {
+        OperatorOp::CustomerRotate {
             name: "acme".into(),
             suite: None,
         },
-        Op::CustomerRotate {
+        OperatorOp::CustomerRotate {
             name: "acme".into(),
             suite: Some(Suite::Nu),
         },
-        Op::CustomerRetire {
+        OperatorOp::CustomerRetire {
             name: "acme".into(),
             key: KeyVersion::new(1).unwrap(),
             force: true,
         },
-        Op::SplitJoin {
+        OperatorOp::SplitJoin {
             name: "acme".into(),
             split: base::sha256(b"an order"),
             parties: vec![Vec::new()],
             minutes: None,
         },
-        Op::Backup {},
-        Op::LogKey {
+        OperatorOp::Backup {},
+        OperatorOp::LogKey {
             recipient: wire::sealed::RecipientKey::from_bytes(&[7; 32]).public(),
         },
-        Op::DrillLoad {
+        OperatorOp::DrillLoad {
             offset: 7,
             text: "dta backup v1\n".into(),
         },
-        Op::DrillOpen { minutes: None },
-        Op::DrillShare {
+        OperatorOp::DrillOpen { minutes: None },
+        OperatorOp::DrillShare {
             session: Box::new(session()),
             envelope: envelope(),
         },
-        Op::DrillRecord {},
-        Op::KeyRevoke {
+        OperatorOp::DrillRecord {},
+        OperatorOp::KeyRevoke {
             name: "acme".into(),
             keyid: "k".into(),
         },
     ];
     for op in ops {
-        let request = Request {
+        let request = OperatorSocketRequest {
             id: 7,
             op,
             login_uid: Some(1001),
@@ -94,11 +94,11 @@ fn a_request_is_one_line_and_comes_back() {
         let line = request.to_line();
         assert_eq!(line.iter().filter(|byte| **byte == b'\n').count(), 1);
         assert_eq!(line.last(), Some(&b'\n'));
-        assert_eq!(Request::parse(&line).unwrap(), request);
+        assert_eq!(OperatorSocketRequest::parse(&line).unwrap(), request);
     }
-    let line = Request {
+    let line = OperatorSocketRequest {
         id: 7,
-        op: Op::Status {},
+        op: OperatorOp::Status {},
         login_uid: None,
     }
     .to_line();
@@ -152,7 +152,7 @@ fn a_malformed_request_is_refused_and_the_member_named() {
 fn a_reply_carries_either_a_value_or_a_problem() {
     let status = StatusReport {
         state: AuthorityState::Unlocking,
-        set: SetReport {
+        set: UnlockSetReport {
             id: "00".repeat(16),
             epoch: 1,
             m: 3,
@@ -163,7 +163,7 @@ fn a_reply_carries_either_a_value_or_a_problem() {
             index: 2,
             holder: "bob".into(),
         }],
-        session: Some(SessionReport {
+        session: Some(QuorumSessionReport {
             id: "s".into(),
             expires: 1_795_200_000,
             left: 598,
@@ -175,9 +175,9 @@ fn a_reply_carries_either_a_value_or_a_problem() {
         restored_from: None,
         removed_with_keys: Vec::new(),
         hsms: Vec::new(),
-        audit: AuditReport {
+        audit: AuditLogReport {
             size: 12,
-            state: AuditState::Ready,
+            state: AuditLogState::Ready,
             reason: None,
         },
         drills: Vec::new(),
@@ -190,17 +190,17 @@ fn a_reply_carries_either_a_value_or_a_problem() {
         binary: None,
         version: "0.1.0".into(),
     };
-    let reply = Reply {
+    let reply = OperatorSocketReply {
         id: 7,
-        result: Ok(Answer::from(status.clone())),
+        result: Ok(OperatorReplyBody::from(status.clone())),
     };
-    let back = Reply::<StatusReport>::parse(&reply.to_line()).unwrap();
+    let back = OperatorSocketReply::<StatusReport>::parse(&reply.to_line()).unwrap();
     assert_eq!(back.result.unwrap(), status);
 
     let problem = Problem::new(ProblemType::ShareRefused, "share 2 was offered before")
         .with_verdict("duplicate");
-    let back = Reply::<StatusReport>::parse(
-        &Reply::<Answer> {
+    let back = OperatorSocketReply::<StatusReport>::parse(
+        &OperatorSocketReply::<OperatorReplyBody> {
             id: 8,
             result: Err(problem.clone()),
         }
@@ -215,7 +215,10 @@ fn a_reply_carries_either_a_value_or_a_problem() {
         r#"{"id":1,"ok":1,"problem":{}}"#,
         r#"{"id":1,"ok":1,"x":2}"#,
     ] {
-        assert!(Reply::<u8>::parse(text.as_bytes()).is_err(), "{text}");
+        assert!(
+            OperatorSocketReply::<u8>::parse(text.as_bytes()).is_err(),
+            "{text}"
+        );
     }
 }
 
@@ -223,7 +226,7 @@ fn a_reply_carries_either_a_value_or_a_problem() {
 fn the_status_report_has_the_documented_members() {
     let report = StatusReport {
         state: AuthorityState::Sealed,
-        set: SetReport {
+        set: UnlockSetReport {
             id: "ab".repeat(16),
             epoch: 1,
             m: 2,
@@ -239,9 +242,9 @@ fn the_status_report_has_the_documented_members() {
         restored_from: None,
         removed_with_keys: Vec::new(),
         hsms: Vec::new(),
-        audit: AuditReport {
+        audit: AuditLogReport {
             size: 0,
-            state: AuditState::Blocked,
+            state: AuditLogState::Blocked,
             reason: Some("disk-full".into()),
         },
         drills: Vec::new(),
@@ -271,7 +274,9 @@ fn the_status_report_has_the_documented_members() {
 
 #[test]
 fn a_reply_of_another_type_is_refused() {
-    let problem = Reply::<StatusReport>::parse(br#"{"id":1,"ok":{"state":"melted"}}"#).unwrap_err();
+    let problem =
+        OperatorSocketReply::<StatusReport>::parse(br#"{"id":1,"ok":{"state":"melted"}}"#)
+            .unwrap_err();
     assert!(
         problem.detail().contains("unknown variant `melted`"),
         "{problem}"

@@ -2,33 +2,33 @@
 
 use std::collections::HashMap;
 
-use base::words::counted;
+use base::plural::pluralise;
 use quorum::HolderKey;
 
-use super::reader::{At, Reader, Section, read_parsed};
-use super::sets::{Sets, holder_of};
-use super::{ApprovalPlan, Approver, HOLDERS_APPROVE};
+use super::holder_sets::{ParsedSets, holder_label};
+use super::toml_reader::{PlanReader, PlanSection, ValueAtLine, read_parsed};
+use super::{ApprovalPlan, Approver, HOLDERS_APPROVE_PHRASE};
 use crate::holder::HolderName;
 
 /// More approvers would not fit on one page of a printed script.
-const MOST_APPROVERS: usize = 16;
+const MAX_APPROVERS: usize = 16;
 
 /// Reads `[approval]`. The outer `None` means that a mistake was recorded. The inner one means that the plan has no
 /// approvers.
 pub(super) fn read(
-    reader: &mut Reader<'_>,
-    root: &Section<'_>,
-    sets: &Sets,
+    reader: &mut PlanReader<'_>,
+    root: &PlanSection<'_>,
+    sets: &ParsedSets,
 ) -> Option<Option<ApprovalPlan>> {
-    if reader.present(root, "approval").is_none() {
+    if reader.line_of_key(root, "approval").is_none() {
         return Some(None);
     }
 
     let section = reader.optional_table(root, "approval")?;
-    reader.only(&section, &["m", "holders_approve", "approvers"]);
+    reader.report_unknown_keys(&section, &["m", "holders_approve", "approvers"]);
 
     let m = reader.integer(&section, "m");
-    let said = reader.optional_string(&section, "holders_approve");
+    let phrase = reader.optional_string(&section, "holders_approve");
     let tables = reader.tables(&section, "approvers");
     let approvers: Option<Vec<_>> = tables.map(|tables| {
         let read = |table| (read_approver(reader, &table), table);
@@ -36,20 +36,22 @@ pub(super) fn read(
     });
 
     if let Some(approvers) = &approvers {
-        refuse_twins(reader, approvers);
+        report_duplicates(reader, approvers);
         if sets.unlock.is_some() {
             // Such a plan does not list the current holders. They are in the manifest that it succeeds.
             let later = ["succeeds", "follows"];
-            let succeeds = later.iter().any(|key| reader.present(root, key).is_some());
-            check_rosters(reader, &section, (approvers, sets), (said, succeeds));
+            let succeeds = later
+                .iter()
+                .any(|key| reader.line_of_key(root, key).is_some());
+            check_rosters(reader, &section, (approvers, sets), (phrase, succeeds));
         }
 
-        if approvers.len() > MOST_APPROVERS {
+        if approvers.len() > MAX_APPROVERS {
             let message = format!(
-                "has {} entries; the maximum is {MOST_APPROVERS}",
+                "has {} entries; the maximum is {MAX_APPROVERS}",
                 approvers.len()
             );
-            reader.mistake(section.line(), section.field("approvers"), message);
+            reader.record_mistake(section.line(), section.field_path("approvers"), message);
         }
 
         if let Some(m) = m {
@@ -57,7 +59,7 @@ pub(super) fn read(
         }
     }
 
-    let holders_approve = said.is_some();
+    let holders_approve = phrase.is_some();
     Some(Some(ApprovalPlan {
         holders_approve,
         m: u8::try_from(m?.value).ok()?,
@@ -68,8 +70,8 @@ pub(super) fn read(
     }))
 }
 
-fn read_approver(reader: &mut Reader<'_>, section: &Section<'_>) -> Option<Approver> {
-    reader.only(section, &["name", "sign_key"]);
+fn read_approver(reader: &mut PlanReader<'_>, section: &PlanSection<'_>) -> Option<Approver> {
+    reader.report_unknown_keys(section, &["name", "sign_key"]);
     let name = read_parsed::<HolderName>(reader, section, "name");
     let sign_key = read_parsed::<HolderKey>(reader, section, "sign_key");
     Some(Approver {
@@ -78,7 +80,12 @@ fn read_approver(reader: &mut Reader<'_>, section: &Section<'_>) -> Option<Appro
     })
 }
 
-fn check_count(reader: &mut Reader<'_>, section: &Section<'_>, m: At<u64>, count: usize) {
+fn check_count(
+    reader: &mut PlanReader<'_>,
+    section: &PlanSection<'_>,
+    m: ValueAtLine<u64>,
+    count: usize,
+) {
     let message = if m.value < 2 {
         format!(
             "is {}; nobody may approve alone, so M must be at least 2",
@@ -88,33 +95,36 @@ fn check_count(reader: &mut Reader<'_>, section: &Section<'_>, m: At<u64>, count
         format!(
             "is {}, more than the {} listed",
             m.value,
-            counted(count, "approver")
+            pluralise(count, "approver")
         )
     } else {
         return;
     };
 
-    reader.mistake(m.line, section.field("m"), message);
+    reader.record_mistake(m.line, section.field_path("m"), message);
 }
 
 /// A person's name and key, normalised for comparison.
-fn traits(name: &HolderName, key: &HolderKey) -> [(&'static str, String); 2] {
+fn identity_fields(name: &HolderName, key: &HolderKey) -> [(&'static str, String); 2] {
     [
         ("name", name.as_str().to_lowercase()),
         ("sign_key", key.to_string()),
     ]
 }
 
-fn refuse_twins(reader: &mut Reader<'_>, approvers: &[(Option<Approver>, Section<'_>)]) {
+fn report_duplicates(
+    reader: &mut PlanReader<'_>,
+    approvers: &[(Option<Approver>, PlanSection<'_>)],
+) {
     let mut seen = HashMap::new();
     for (at, (approver, section)) in approvers.iter().enumerate() {
         let Some(approver) = approver else { continue };
-        for (key, value) in traits(&approver.name, &approver.sign_key) {
+        for (key, value) in identity_fields(&approver.name, &approver.sign_key) {
             if let Some((first, name)) = seen.get(&(key, value.clone())) {
                 let message = format!(
                     "is the same as for approver {first} ({name}); each approver needs their own"
                 );
-                reader.mistake(section.line(), section.field(key), message);
+                reader.record_mistake(section.line(), section.field_path(key), message);
             } else {
                 seen.insert((key, value), (at + 1, &approver.name));
             }
@@ -124,16 +134,16 @@ fn refuse_twins(reader: &mut Reader<'_>, approvers: &[(Option<Approver>, Section
 
 /// A person may be in both rosters only if the plan explicitly allows it.
 fn check_rosters(
-    reader: &mut Reader<'_>,
-    section: &Section<'_>,
-    (approvers, sets): (&[(Option<Approver>, Section<'_>)], &Sets),
-    (said, succeeds): (Option<At<&str>>, bool),
+    reader: &mut PlanReader<'_>,
+    section: &PlanSection<'_>,
+    (approvers, sets): (&[(Option<Approver>, PlanSection<'_>)], &ParsedSets),
+    (phrase, succeeds): (Option<ValueAtLine<&str>>, bool),
 ) {
     let mut holders = HashMap::new();
     for (kind, set) in sets.iter() {
         for (holder, number) in set.holders.iter().zip(1..) {
-            for key in traits(&holder.name, &holder.sign_key) {
-                let holder = (holder_of(kind, number), &holder.name);
+            for key in identity_fields(&holder.name, &holder.sign_key) {
+                let holder = (holder_label(kind, number), &holder.name);
                 holders.entry(key).or_insert(holder);
             }
         }
@@ -142,30 +152,30 @@ fn check_rosters(
     let mut both = Vec::new();
     for (approver, table) in approvers {
         let Some(approver) = approver else { continue };
-        for key in traits(&approver.name, &approver.sign_key) {
+        for key in identity_fields(&approver.name, &approver.sign_key) {
             if let Some((holder, name)) = holders.get(&key) {
                 both.push((table, key.0, holder.clone(), *name));
             }
         }
     }
 
-    match said {
-        Some(said) if said.value != HOLDERS_APPROVE => {
-            let message = format!("must read exactly {HOLDERS_APPROVE:?}");
-            reader.mistake(said.line, section.field("holders_approve"), message);
+    match phrase {
+        Some(phrase) if phrase.value != HOLDERS_APPROVE_PHRASE => {
+            let message = format!("must read exactly {HOLDERS_APPROVE_PHRASE:?}");
+            reader.record_mistake(phrase.line, section.field_path("holders_approve"), message);
         }
-        Some(said) if both.is_empty() && !succeeds => {
+        Some(phrase) if both.is_empty() && !succeeds => {
             let message = "is allowed only if a holder is also an approver; remove it";
-            reader.mistake(said.line, section.field("holders_approve"), message);
+            reader.record_mistake(phrase.line, section.field_path("holders_approve"), message);
         }
         Some(_) => {}
         None => {
             for (table, key, holder, name) in both {
                 let message = format!(
                     "is the same as for {holder} ({name}), so one person is in two rosters; name somebody else, or \
-                     add holders_approve = {HOLDERS_APPROVE:?} to [approval]"
+                     add holders_approve = {HOLDERS_APPROVE_PHRASE:?} to [approval]"
                 );
-                reader.mistake(table.line(), table.field(key), message);
+                reader.record_mistake(table.line(), table.field_path(key), message);
             }
         }
     }
@@ -174,14 +184,15 @@ fn check_rosters(
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use crate::holder::HolderPublic;
-    use crate::person::Person;
+    use crate::holder::HolderPublicKeys;
     use crate::plan::{
-        HOLDERS_APPROVE, TemplateError, TemplateInput, TokenChoice, check, template,
+        HOLDERS_APPROVE_PHRASE, PlanTemplateError, PlanTemplateInput, PlannedHsmToken, parse_plan,
+        template,
     };
+    use crate::test_holder::TestHolder;
 
-    fn people(names: &[&str]) -> Vec<HolderPublic> {
-        let make = |name: &&str| Person::called(name);
+    fn people(names: &[&str]) -> Vec<HolderPublicKeys> {
+        let make = |name: &&str| TestHolder::named(name);
         names
             .iter()
             .map(|name| make(name).public().clone())
@@ -189,17 +200,17 @@ mod tests {
     }
 
     fn try_written(
-        holders: &[HolderPublic],
-        approvers: &[HolderPublic],
-    ) -> Result<String, TemplateError> {
-        template(TemplateInput {
+        holders: &[HolderPublicKeys],
+        approvers: &[HolderPublicKeys],
+    ) -> Result<String, PlanTemplateError> {
+        template(PlanTemplateInput {
             authority: &"east".parse().unwrap(),
             m: 2,
             holders,
             admin: None,
             domain: None,
             approvers,
-            token: &TokenChoice {
+            token: &PlannedHsmToken {
                 label: "l".into(),
                 serial: "s".into(),
                 seal: Default::default(),
@@ -207,12 +218,12 @@ mod tests {
         })
     }
 
-    fn written(holders: &[HolderPublic], approvers: &[HolderPublic]) -> String {
+    fn written(holders: &[HolderPublicKeys], approvers: &[HolderPublicKeys]) -> String {
         try_written(holders, approvers).unwrap()
     }
 
     fn mistakes(text: &str) -> Vec<String> {
-        check(text)
+        parse_plan(text)
             .unwrap_err()
             .0
             .iter()
@@ -222,7 +233,7 @@ mod tests {
 
     #[test]
     fn a_template_with_approvers_is_a_plan_without_mistakes() {
-        let plan = check(&written(&people(&["a", "b"]), &people(&["x", "y", "z"]))).unwrap();
+        let plan = parse_plan(&written(&people(&["a", "b"]), &people(&["x", "y", "z"]))).unwrap();
         let approval = plan.approval.unwrap();
         assert_eq!(approval.m, 2);
         assert_eq!(approval.approvers[2].name.as_str(), "z");
@@ -267,11 +278,11 @@ mod tests {
         assert!(
             found[1].contains("`approval.approvers[2].name` is the same as for holder 2 (bob)")
         );
-        let said = format!("[approval]\nholders_approve = {HOLDERS_APPROVE:?}");
-        check(&text.replace("[approval]", &said)).unwrap();
+        let phrase = format!("[approval]\nholders_approve = {HOLDERS_APPROVE_PHRASE:?}");
+        parse_plan(&text.replace("[approval]", &phrase)).unwrap();
         let wrong = text.replace("[approval]", "[approval]\nholders_approve = \"yes\"");
         assert!(mistakes(&wrong)[0].contains("`approval.holders_approve` must read exactly"));
-        let needless = written(&holders, &people(&["x", "y"])).replace("[approval]", &said);
+        let needless = written(&holders, &people(&["x", "y"])).replace("[approval]", &phrase);
         assert!(mistakes(&needless)[0].contains("is allowed only if a holder is also an approver"));
     }
 

@@ -8,19 +8,19 @@ use std::fmt;
 
 use quorum::{HolderKey, ManifestHash, Name};
 
-use super::check::{Mistakes, check_with, read_token, read_version};
-use super::reader::{Reader, Section, parsed, read_parsed};
-use super::sets::Sets;
+use super::holder_sets::ParsedSets;
+use super::parse::{PlanMistakes, parse_with, read_token, read_version};
+use super::toml_reader::{PlanReader, PlanSection, parse_value, read_parsed};
 use super::{
-    Approvable, ApprovalPlan, HOLDERS_APPROVE, PlanHash, TokenChoice, approvers,
-    notice_of_approvers,
+    Approvable, ApprovalPlan, HOLDERS_APPROVE_PHRASE, PlanHash, PlannedHsmToken, approvers,
+    approvers_notice,
 };
 use crate::holder::HolderName;
 use crate::session::SessionPurpose;
 
 /// What to do with the HSM that a plan names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PlannedChange {
+pub enum HsmChangeKind {
     /// Add it to the D-TA.
     Add,
     /// Remove it from the D-TA.
@@ -29,21 +29,21 @@ pub enum PlannedChange {
 
 /// A valid plan for an HSM change.
 #[derive(Clone, Debug)]
-pub struct HsmPlan {
+pub struct HsmChangePlan {
     pub authority: Name,
     /// The manifest that the change succeeds.
     pub succeeds: ManifestHash,
     /// Whether to add or remove the HSM.
-    pub change: PlannedChange,
+    pub change: HsmChangeKind,
     /// The HSM's label and serial number.
-    pub token: TokenChoice,
+    pub token: PlannedHsmToken,
     /// Who must sign this plan before it is carried out. `None` if it needs no approval.
     pub approval: Option<ApprovalPlan>,
     /// SHA-256 of the file.
     pub hash: PlanHash,
 }
 
-impl PlannedChange {
+impl HsmChangeKind {
     /// The keyword used in a plan and on the command line.
     #[must_use]
     pub fn as_str(self) -> &'static str {
@@ -63,17 +63,17 @@ impl PlannedChange {
     }
 }
 
-impl fmt::Display for PlannedChange {
+impl fmt::Display for HsmChangeKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.as_str())
     }
 }
 
-impl HsmPlan {
+impl HsmChangePlan {
     /// Warnings to show even though the plan is valid.
     #[must_use]
     pub fn notices(&self) -> Vec<String> {
-        notice_of_approvers(self.approval.as_ref(), None)
+        approvers_notice(self.approval.as_ref(), None)
             .into_iter()
             .chain(self.token.notice())
             .collect()
@@ -87,7 +87,7 @@ impl HsmPlan {
     }
 }
 
-impl Approvable for HsmPlan {
+impl Approvable for HsmChangePlan {
     fn hash(&self) -> PlanHash {
         self.hash
     }
@@ -105,28 +105,28 @@ impl Approvable for HsmPlan {
 ///
 /// # Errors
 /// Every mistake in it, not only the first.
-pub fn check_hsm(text: &str) -> Result<HsmPlan, Mistakes> {
-    check_with(text, read)
+pub fn parse_hsm_plan(text: &str) -> Result<HsmChangePlan, PlanMistakes> {
+    parse_with(text, read)
 }
 
-fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<HsmPlan> {
+fn read(reader: &mut PlanReader<'_>, root: &PlanSection<'_>, text: &str) -> Option<HsmChangePlan> {
     let known = ["plan", "authority", "succeeds", "change", "hsm", "approval"];
-    reader.only(root, &known);
+    reader.report_unknown_keys(root, &known);
 
     let version = read_version(reader, root);
     let authority = read_parsed::<Name>(reader, root, "authority");
     let succeeds = reader
         .string(root, "succeeds")
-        .and_then(|hash| parsed::<ManifestHash>(reader, root.field("succeeds"), hash));
+        .and_then(|hash| parse_value::<ManifestHash>(reader, root.field_path("succeeds"), hash));
 
     let change = reader
         .string(root, "change")
         .and_then(|word| match word.value {
-            "add" => Some(PlannedChange::Add),
-            "remove" => Some(PlannedChange::Remove),
+            "add" => Some(HsmChangeKind::Add),
+            "remove" => Some(HsmChangeKind::Remove),
             other => {
                 let message = format!("is {other:?}; expected \"add\" or \"remove\"");
-                reader.mistake(word.line, "change", message);
+                reader.record_mistake(word.line, "change", message);
                 None
             }
         });
@@ -136,7 +136,7 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<HsmPl
         .and_then(|section| read_token(reader, &section));
 
     // The holders are in the manifest, not here. The caller that has it checks whether one is an approver.
-    let no_sets = Sets {
+    let no_sets = ParsedSets {
         unlock: None,
         admin: Some(None),
         domain: Some(None),
@@ -144,21 +144,21 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<HsmPl
     };
     let approval = approvers::read(reader, root, &no_sets);
 
-    let said = reader.optional_table(root, "approval").and_then(|section| {
+    let phrase = reader.optional_table(root, "approval").and_then(|section| {
         Some((
             reader.optional_string(&section, "holders_approve")?,
             section,
         ))
     });
-    if let Some((said, section)) = &said
-        && said.value != HOLDERS_APPROVE
+    if let Some((phrase, section)) = &phrase
+        && phrase.value != HOLDERS_APPROVE_PHRASE
     {
-        let message = format!("must read exactly {HOLDERS_APPROVE:?}");
-        reader.mistake(said.line, section.field("holders_approve"), message);
+        let message = format!("must read exactly {HOLDERS_APPROVE_PHRASE:?}");
+        reader.record_mistake(phrase.line, section.field_path("holders_approve"), message);
     }
 
     version?;
-    Some(HsmPlan {
+    Some(HsmChangePlan {
         authority: authority?,
         succeeds: succeeds?,
         change: change?,

@@ -1,69 +1,70 @@
 //! The plan of a ceremony: one reviewed TOML file with everything except secrets.
 //!
-//! [`check()`] reads it and reports all mistakes at once, by line and field. That is the only way to get a [`Plan`], so
-//! every `Plan` is valid. [`template()`] writes a commented plan from holders' public files. A plan has no PKCS#11
+//! [`parse()`] reads it and reports all mistakes at once, by line and field. That is the only way to get a [`CeremonyPlan`], so
+//! every `CeremonyPlan` is valid. [`template()`] writes a commented plan from holders' public files. A plan has no PKCS#11
 //! slot, module path or PIN: those belong to the machine, not to what people review.
 
 mod approvers;
-pub mod check;
+mod holder_sets;
 mod hsm_change;
-mod reader;
-mod sets;
+pub mod parse;
 #[cfg(feature = "texts")]
 pub mod template;
+mod toml_reader;
 
 use std::collections::HashSet;
 use std::fmt;
 
 use base::Hex;
-use base::seal::SealWay;
+use base::hsm_seal::SealMechanism;
 use mpin::Suite;
 use quorum::{
-    Commitments, Epoch, Holder, HolderKey, ManifestHash, Name, SetDescription, SetError, SetId,
-    SetKind, Threshold,
+    Epoch, FeldmanCommitments, Holder, HolderKey, HolderSet, HolderSetError, ManifestHash, Name,
+    SetId, SetKind, Threshold,
 };
 
 use crate::holder::{HolderName, ShareRecipient};
 
-pub use check::{Mistakes, check, check_any};
-pub use hsm_change::{HsmPlan, PlannedChange, check_hsm};
-pub use reader::Mistake;
-pub use sets::HoldsTwo;
+pub use holder_sets::HolderInTwoSets;
 #[cfg(unix)]
-pub(crate) use sets::who_open_both;
+pub(crate) use holder_sets::shared_quorum_size;
+pub use hsm_change::{HsmChangeKind, HsmChangePlan, parse_hsm_plan};
+pub use parse::{PlanMistakes, parse_any_plan, parse_plan};
 #[cfg(feature = "texts")]
 pub use template::{
-    HsmTemplate, Predecessor, TemplateError, TemplateInput, TemplateSet, hsm_template, template,
+    HsmTemplateInput, PlanPredecessor, PlanTemplateError, PlanTemplateInput, TemplateHolderSet,
+    hsm_template, template,
 };
+pub use toml_reader::PlanMistake;
 
 /// The phrase that a plan must contain to let any one of several holders open a set alone (`[unlock] one_alone`).
-pub const ONE_ALONE: &str = "any one holder opens this alone";
+pub const ONE_ALONE_PHRASE: &str = "any one holder opens this alone";
 /// The phrase that a plan must contain to let a holder also be an approver (`[approval] holders_approve`).
-pub const HOLDERS_APPROVE: &str = "a holder may approve this plan too";
+pub const HOLDERS_APPROVE_PHRASE: &str = "a holder may approve this plan too";
 /// The phrase that a plan must contain to let a person hold shares of two sets (`some_hold_two`).
-pub const SOME_HOLD_TWO: &str = "some people hold shares of two sets";
+pub const SOME_HOLD_TWO_PHRASE: &str = "some people hold shares of two sets";
 /// The maximum size of a plan, in bytes.
-pub const LONGEST_PLAN: u64 = 256 * 1024;
+pub const MAX_PLAN_LEN: u64 = 256 * 1024;
 
 /// A valid plan for a ceremony that deals shares.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct CeremonyPlan {
     /// The D-TA's name, on screens and in the manifest.
     pub authority: Name,
     /// The hash-to-curve suites that its customer keys may have.
     pub suites: Vec<Suite>,
-    pub unlock: SetPlan,
+    pub unlock: HolderSetPlan,
     /// The holders of the HSM's SO PIN. `None` if the PIN is not split.
-    pub admin: Option<SetPlan>,
+    pub admin: Option<HolderSetPlan>,
     /// The holders who can recover the D-TA without its HSM. `None` if there are none, or if a later plan leaves the
     /// set unchanged.
-    pub domain: Option<SetPlan>,
+    pub domain: Option<HolderSetPlan>,
     /// Whether the plan explicitly allows a person to hold shares of two sets.
     pub some_hold_two: bool,
     /// Who must sign this plan before it is carried out. `None` if it needs no approval.
     pub approval: Option<ApprovalPlan>,
     /// The token that holds the D-TA's keys.
-    pub token: TokenChoice,
+    pub token: PlannedHsmToken,
     /// The manifest that a reshare succeeds. A plan without it initialises a D-TA or deals a later admin set.
     pub succeeds: Option<ManifestHash>,
     /// The admin set that this plan replaces. Only a plan for `dta ceremony admin` has it.
@@ -76,9 +77,9 @@ pub struct Plan {
 #[derive(Clone, Debug)]
 pub enum AnyPlan {
     /// The plan of an initial key ceremony, a recovery or a reshare.
-    Ceremony(Box<Plan>),
+    Ceremony(Box<CeremonyPlan>),
     /// The plan of an HSM change.
-    Hsm(HsmPlan),
+    Hsm(HsmChangePlan),
 }
 
 /// A document whose hash approvers sign.
@@ -92,7 +93,7 @@ pub trait Approvable {
     fn approval(&self) -> Option<&ApprovalPlan>;
 }
 
-impl Approvable for Plan {
+impl Approvable for CeremonyPlan {
     fn hash(&self) -> PlanHash {
         self.hash
     }
@@ -131,7 +132,7 @@ impl Approvable for AnyPlan {
 
 /// One set of holders.
 #[derive(Clone, Debug)]
-pub struct SetPlan {
+pub struct HolderSetPlan {
     /// M and N; N is the number of `holders`.
     pub threshold: Threshold,
     /// In order of their share index, from 1.
@@ -140,7 +141,7 @@ pub struct SetPlan {
     pub copies: u8,
 }
 
-impl SetPlan {
+impl HolderSetPlan {
     /// Whether this holder's key is in hardware. Such a key cannot open a page.
     #[must_use]
     pub fn has_hardware_key(&self, name: &HolderName) -> bool {
@@ -152,12 +153,12 @@ impl SetPlan {
     ///
     /// # Errors
     /// When the number of commitments is not M.
-    pub fn describe(
+    pub fn to_holder_set(
         &self,
         set_id: SetId,
         epoch: Epoch,
-        commitments: Commitments,
-    ) -> Result<SetDescription, SetError> {
+        commitments: FeldmanCommitments,
+    ) -> Result<HolderSet, HolderSetError> {
         let slots = self.threshold.indexes().zip(&self.holders);
         let roster = slots.map(|(index, planned)| Holder {
             index,
@@ -165,7 +166,7 @@ impl SetPlan {
             sign_key: planned.sign_key,
             recipient: planned.recipient.to_recipient(),
         });
-        SetDescription::new(set_id, epoch, self.threshold, roster.collect(), commitments)
+        HolderSet::new(set_id, epoch, self.threshold, roster.collect(), commitments)
     }
 }
 
@@ -207,23 +208,23 @@ pub struct PlannedHolder {
 
 /// Identifies a token by label and serial number, because PKCS#11 slot numbers can change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TokenChoice {
+pub struct PlannedHsmToken {
     /// `CKA_LABEL` of the token.
     pub label: String,
     /// The token's serial number.
     pub serial: String,
     /// How the token's seal key decrypts `k_hsm`.
-    pub seal: SealWay,
+    pub seal: SealMechanism,
 }
 
-impl TokenChoice {
+impl PlannedHsmToken {
     /// A notice for holders if the seal key does not use AES-GCM.
     #[must_use]
     pub fn notice(&self) -> Option<String> {
         let hash = match self.seal {
-            SealWay::AesGcm => return None,
-            SealWay::RsaOaepSha256 => "SHA-256",
-            SealWay::RsaOaepSha1 => "SHA-1, because it supports nothing better",
+            SealMechanism::AesGcm => return None,
+            SealMechanism::RsaOaepSha256 => "SHA-256",
+            SealMechanism::RsaOaepSha1 => "SHA-1, because it supports nothing better",
         };
 
         Some(format!(
@@ -250,22 +251,22 @@ impl PlanHash {
     }
 }
 
-impl Plan {
+impl CeremonyPlan {
     /// The planned sets, in the order in which they are dealt.
-    pub fn sets(&self) -> impl Iterator<Item = (SetKind, &SetPlan)> {
+    pub fn sets(&self) -> impl Iterator<Item = (SetKind, &HolderSetPlan)> {
         SetKind::ALL
             .into_iter()
             .filter_map(|kind| Some((kind, self.set(kind)?)))
     }
 
     /// The planned sets other than the unlock set.
-    pub fn further(&self) -> impl Iterator<Item = (SetKind, &SetPlan)> {
+    pub fn additional_sets(&self) -> impl Iterator<Item = (SetKind, &HolderSetPlan)> {
         self.sets().filter(|(kind, _)| *kind != SetKind::Unlock)
     }
 
     /// The planned set of this kind, if any.
     #[must_use]
-    pub fn set(&self, kind: SetKind) -> Option<&SetPlan> {
+    pub fn set(&self, kind: SetKind) -> Option<&HolderSetPlan> {
         match kind {
             SetKind::Unlock => Some(&self.unlock),
             SetKind::Admin => self.admin.as_ref(),
@@ -278,15 +279,15 @@ impl Plan {
     ///
     /// # Errors
     /// Names the first person who would hold shares of both.
-    pub fn check_apart(
+    pub fn ensure_no_shared_holder(
         &self,
         kind: SetKind,
-        (other, in_force): (SetKind, &SetDescription),
-    ) -> Result<(), HoldsTwo> {
+        (other, in_force): (SetKind, &HolderSet),
+    ) -> Result<(), HolderInTwoSets> {
         let planned = self.set(kind).filter(|_| !self.some_hold_two);
-        match planned.and_then(|planned| sets::first_in_both(planned, in_force)) {
+        match planned.and_then(|planned| holder_sets::first_in_both(planned, in_force)) {
             None => Ok(()),
-            Some(holder) => Err(HoldsTwo {
+            Some(holder) => Err(HolderInTwoSets {
                 holder: holder.clone(),
                 planned: kind,
                 in_force: other,
@@ -327,7 +328,7 @@ impl Plan {
     pub fn notices(&self) -> Vec<String> {
         let mut notices: Vec<String> = self
             .sets()
-            .filter_map(|(kind, set)| sets::notice(kind, set))
+            .filter_map(|(kind, set)| holder_sets::threshold_notice(kind, set))
             .collect();
 
         if self.domain.is_none() && self.succeeds.is_none() && self.follows.is_none() {
@@ -336,8 +337,8 @@ impl Plan {
             );
         }
 
-        notices.extend(notice_of_approvers(self.approval.as_ref(), self.succeeds));
-        notices.extend(self.notices_of_software());
+        notices.extend(approvers_notice(self.approval.as_ref(), self.succeeds));
+        notices.extend(self.software_notices());
         if self.suites.contains(&Suite::Milagro) {
             notices.push(
                 "Suite MILAGRO: revocation cannot be enforced against a customer who may enrol under it.".to_owned(),
@@ -349,17 +350,17 @@ impl Plan {
 
     /// The [notices](Self::notices) that only say which software people need.
     #[must_use]
-    pub fn notices_of_software(&self) -> Vec<String> {
-        let mut notices = Vec::from_iter(notice_of_names(self.names()));
+    pub fn software_notices(&self) -> Vec<String> {
+        let mut notices = Vec::from_iter(names_notice(self.names()));
         notices.extend(
             self.holders()
-                .filter_map(|holder| self.notice_of_plugin(holder)),
+                .filter_map(|holder| self.plugin_notice(holder)),
         );
         notices.extend(self.token.notice());
         notices
     }
 
-    fn notice_of_plugin(&self, holder: &PlannedHolder) -> Option<String> {
+    fn plugin_notice(&self, holder: &PlannedHolder) -> Option<String> {
         let name = &holder.name;
         let plugin = holder.recipient.plugin()?;
         let mut notice = format!(
@@ -374,7 +375,7 @@ impl Plan {
 }
 
 /// A notice that lists the names which an older `dta` cannot read.
-pub fn notice_of_names<'a>(names: impl Iterator<Item = &'a HolderName>) -> Option<String> {
+pub fn names_notice<'a>(names: impl Iterator<Item = &'a HolderName>) -> Option<String> {
     let new: Vec<_> = names
         .filter(|name| !name.is_plain())
         .map(HolderName::as_str)
@@ -391,7 +392,7 @@ pub fn notice_of_names<'a>(names: impl Iterator<Item = &'a HolderName>) -> Optio
 }
 
 /// A notice about the plan's approvers, if one is needed.
-fn notice_of_approvers(
+fn approvers_notice(
     approval: Option<&ApprovalPlan>,
     succeeds: Option<ManifestHash>,
 ) -> Option<String> {

@@ -2,46 +2,46 @@
 
 use std::fmt::Write as _;
 
-use base::seal::SealWay;
+use base::hsm_seal::SealMechanism;
 use quorum::{Manifest, ManifestHash, Name, SetId, SetKind, Threshold, ThresholdError};
 
 use super::{
-    ApprovalPlan, Approver, HOLDERS_APPROVE, ONE_ALONE, PlannedChange, PlannedHolder,
-    SOME_HOLD_TWO, TokenChoice,
+    ApprovalPlan, Approver, HOLDERS_APPROVE_PHRASE, HsmChangeKind, ONE_ALONE_PHRASE, PlannedHolder,
+    PlannedHsmToken, SOME_HOLD_TWO_PHRASE,
 };
-use crate::holder::HolderPublic;
+use crate::holder::HolderPublicKeys;
 
-const USUAL_SUITES: [&str; 2] = ["RO", "NU"];
+const DEFAULT_SUITES: [&str; 2] = ["RO", "NU"];
 
 /// The values for a plan template.
 #[derive(Clone, Copy, Debug)]
-pub struct TemplateInput<'a> {
+pub struct PlanTemplateInput<'a> {
     pub authority: &'a Name,
     /// How many holders are needed.
     pub m: u8,
     /// All holders, in the order of their share indexes.
-    pub holders: &'a [HolderPublic],
+    pub holders: &'a [HolderPublicKeys],
     /// The holders of the HSM's SO PIN. `None` if the PIN is not split.
-    pub admin: Option<TemplateSet<'a>>,
+    pub admin: Option<TemplateHolderSet<'a>>,
     /// The holders who can recover the D-TA without its HSM, if any.
-    pub domain: Option<TemplateSet<'a>>,
+    pub domain: Option<TemplateHolderSet<'a>>,
     /// The plan's approvers: at least two, or empty if it needs no approval.
-    pub approvers: &'a [HolderPublic],
+    pub approvers: &'a [HolderPublicKeys],
     /// The token to use.
-    pub token: &'a TokenChoice,
+    pub token: &'a PlannedHsmToken,
 }
 
 /// What a later plan replaces.
 #[derive(Clone, Copy, Debug)]
-pub enum Predecessor {
+pub enum PlanPredecessor {
     Manifest(ManifestHash),
     AdminSet(SetId),
 }
 
-impl Predecessor {
+impl PlanPredecessor {
     /// Adds the line that names this predecessor to a [`template()`].
     #[must_use]
-    pub fn named_in(self, template: &str) -> String {
+    pub fn add_to_template(self, template: &str) -> String {
         let line = match self {
             Self::Manifest(hash) => format!("succeeds = \"{hash}\""),
             Self::AdminSet(id) => format!("follows = \"{id}\""),
@@ -52,17 +52,17 @@ impl Predecessor {
 
 /// The admin or domain set of a template.
 #[derive(Clone, Copy, Debug)]
-pub struct TemplateSet<'a> {
+pub struct TemplateHolderSet<'a> {
     /// How many holders are needed.
     pub m: u8,
     /// All holders, in the order of their share indexes.
-    pub holders: &'a [HolderPublic],
+    pub holders: &'a [HolderPublicKeys],
 }
 
 /// Why a template cannot be written.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum TemplateError {
+pub enum PlanTemplateError {
     /// M is not valid for the number of public files.
     #[error("the {kind} set: {source}")]
     Threshold {
@@ -73,7 +73,7 @@ pub enum TemplateError {
     LoneApprover,
 }
 
-impl TemplateError {
+impl PlanTemplateError {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -101,21 +101,21 @@ impl TemplateError {
 }
 
 /// Writes a commented plan. [`super::check()`] may still find mistakes in it, such as duplicate holders.
-pub fn template(input: TemplateInput<'_>) -> Result<String, TemplateError> {
-    write_plan(input, &planned(input.holders), &USUAL_SUITES)
+pub fn template(input: PlanTemplateInput<'_>) -> Result<String, PlanTemplateError> {
+    write_plan(input, &planned_holders(input.holders), &DEFAULT_SUITES)
 }
 
 /// Writes the plan that recovers the D-TA of the manifest `before`, with the same suites. The `staying` holders come
 /// before those of `input`.
 pub fn recovery_template(
-    input: TemplateInput<'_>,
+    input: PlanTemplateInput<'_>,
     before: &Manifest,
     staying: &[PlannedHolder],
-) -> Result<String, TemplateError> {
-    let holders = [staying, &planned(input.holders)].concat();
+) -> Result<String, PlanTemplateError> {
+    let holders = [staying, &planned_holders(input.holders)].concat();
     let suites = match &before.suites {
         Some(suites) => suites.iter().map(Name::as_str).collect(),
-        None => USUAL_SUITES.to_vec(),
+        None => DEFAULT_SUITES.to_vec(),
     };
     let mut text = write_plan(input, &holders, &suites)?.replacen(
         "dta found NAME",
@@ -125,21 +125,24 @@ pub fn recovery_template(
 
     // An earlier plan has allowed these people two sets.
     let holds_two = |holder: &PlannedHolder| {
-        let seats = before.sets().flat_map(|(_, set)| set.roster());
-        seats
-            .filter(|seat| seat.sign_key == holder.sign_key)
+        let slots = before.sets().flat_map(|(_, set)| set.roster());
+        slots
+            .filter(|slot| slot.sign_key == holder.sign_key)
             .count()
             > 1
     };
     if holders.iter().any(holds_two) {
-        text = with_line(&text, &format!("some_hold_two = {}", quoted(SOME_HOLD_TWO)));
+        text = with_line(
+            &text,
+            &format!("some_hold_two = {}", quoted(SOME_HOLD_TWO_PHRASE)),
+        );
     }
 
-    Ok(Predecessor::Manifest(before.hash()).named_in(&text))
+    Ok(PlanPredecessor::Manifest(before.hash()).add_to_template(&text))
 }
 
-fn planned(holders: &[HolderPublic]) -> Vec<PlannedHolder> {
-    holders.iter().map(PlannedHolder::of).collect()
+fn planned_holders(holders: &[HolderPublicKeys]) -> Vec<PlannedHolder> {
+    holders.iter().map(PlannedHolder::from_public).collect()
 }
 
 /// Adds a key above the template's first table.
@@ -148,12 +151,12 @@ fn with_line(template: &str, line: &str) -> String {
 }
 
 fn write_plan(
-    input: TemplateInput<'_>,
+    input: PlanTemplateInput<'_>,
     unlock: &[PlannedHolder],
     suites: &[&str],
-) -> Result<String, TemplateError> {
+) -> Result<String, PlanTemplateError> {
     if input.approvers.len() == 1 {
-        return Err(TemplateError::LoneApprover);
+        return Err(PlanTemplateError::LoneApprover);
     }
 
     let mut text = String::new();
@@ -174,7 +177,7 @@ authority = {authority}
 suites = {suites:?}",
         authority = quoted(input.authority.as_str()),
     )
-    .expect(INTO_A_STRING);
+    .expect(STRING_WRITE_SUCCEEDS);
 
     write_set(&mut text, SetKind::Unlock, input.m, unlock)?;
     for (kind, set) in [
@@ -182,7 +185,7 @@ suites = {suites:?}",
         (SetKind::Domain, input.domain),
     ] {
         if let Some(set) = set {
-            write_set(&mut text, kind, set.m, &planned(set.holders))?;
+            write_set(&mut text, kind, set.m, &planned_holders(set.holders))?;
         }
     }
     write_approvers(&mut text, input.approvers);
@@ -193,20 +196,20 @@ suites = {suites:?}",
         quoted(&input.token.label),
         quoted(&input.token.serial),
     )
-    .expect(INTO_A_STRING);
+    .expect(STRING_WRITE_SUCCEEDS);
     write_seal(&mut text, input.token);
     Ok(text)
 }
 
 /// Writes nothing for AES-GCM, so that an older `dta` can still read the plan.
-fn write_seal(text: &mut String, token: &TokenChoice) {
-    if token.seal != SealWay::AesGcm {
+fn write_seal(text: &mut String, token: &PlannedHsmToken) {
+    if token.seal != SealMechanism::AesGcm {
         writeln!(
             text,
             "# The token has no usable AES-GCM. An older dta cannot read this line.\nseal = \"{}\"",
             token.seal
         )
-        .expect(INTO_A_STRING);
+        .expect(STRING_WRITE_SUCCEEDS);
     }
 }
 
@@ -215,10 +218,10 @@ fn write_set(
     kind: SetKind,
     m: u8,
     holders: &[PlannedHolder],
-) -> Result<(), TemplateError> {
+) -> Result<(), PlanTemplateError> {
     let count = u8::try_from(holders.len()).unwrap_or(u8::MAX);
     let threshold =
-        Threshold::new(m, count).map_err(|source| TemplateError::Threshold { kind, source })?;
+        Threshold::new(m, count).map_err(|source| PlanTemplateError::Threshold { kind, source })?;
 
     let purpose = match kind {
         SetKind::Unlock => {
@@ -235,14 +238,14 @@ fn write_set(
 
     let m = threshold.m();
     let n = threshold.n();
-    writeln!(text, "\n# {purpose}\n[{kind}]\nm = {m}\nn = {n}").expect(INTO_A_STRING);
+    writeln!(text, "\n# {purpose}\n[{kind}]\nm = {m}\nn = {n}").expect(STRING_WRITE_SUCCEEDS);
     if threshold.m() == 1 && threshold.n() > 1 {
         writeln!(
             text,
             "# With m = 1 this line is required. It is safer to raise m.\none_alone = {}",
-            quoted(ONE_ALONE)
+            quoted(ONE_ALONE_PHRASE)
         )
-        .expect(INTO_A_STRING);
+        .expect(STRING_WRITE_SUCCEEDS);
     }
 
     for (holder, index) in holders.iter().zip(1..) {
@@ -257,18 +260,18 @@ fn write_set(
             sign_key = quoted(&holder.sign_key.to_string()),
             recipient = quoted(&holder.recipient.to_string()),
         )
-        .expect(INTO_A_STRING);
+        .expect(STRING_WRITE_SUCCEEDS);
     }
 
     Ok(())
 }
 
-fn write_approvers(text: &mut String, approvers: &[HolderPublic]) {
+fn write_approvers(text: &mut String, approvers: &[HolderPublicKeys]) {
     if approvers.is_empty() {
         return;
     }
 
-    let approver = |public: &HolderPublic| Approver {
+    let approver = |public: &HolderPublicKeys| Approver {
         name: public.name.clone(),
         sign_key: public.sign_key,
     };
@@ -291,9 +294,10 @@ pub fn write_approval(text: &mut String, approval: &ApprovalPlan) {
          m = {}",
         approval.m
     )
-    .expect(INTO_A_STRING);
+    .expect(STRING_WRITE_SUCCEEDS);
     if approval.holders_approve {
-        writeln!(text, "holders_approve = {}", quoted(HOLDERS_APPROVE)).expect(INTO_A_STRING);
+        writeln!(text, "holders_approve = {}", quoted(HOLDERS_APPROVE_PHRASE))
+            .expect(STRING_WRITE_SUCCEEDS);
     }
 
     for approver in &approval.approvers {
@@ -303,11 +307,11 @@ pub fn write_approval(text: &mut String, approval: &ApprovalPlan) {
             quoted(approver.name.as_str()),
             quoted(&approver.sign_key.to_string()),
         )
-        .expect(INTO_A_STRING);
+        .expect(STRING_WRITE_SUCCEEDS);
     }
 }
 
-const INTO_A_STRING: &str = "writing into a string does not fail";
+const STRING_WRITE_SUCCEEDS: &str = "writing into a string does not fail";
 
 /// Quotes `text` as a TOML string.
 fn quoted(text: &str) -> String {
@@ -316,21 +320,21 @@ fn quoted(text: &str) -> String {
 
 /// The values for an HSM change plan template.
 #[derive(Clone, Copy, Debug)]
-pub struct HsmTemplate<'a> {
+pub struct HsmTemplateInput<'a> {
     pub authority: &'a Name,
     /// The current manifest.
     pub succeeds: &'a ManifestHash,
     /// Whether to add or remove the HSM.
-    pub change: PlannedChange,
-    pub token: &'a TokenChoice,
+    pub change: HsmChangeKind,
+    pub token: &'a PlannedHsmToken,
     /// The plan's approvers: at least two, or empty if it needs no approval.
-    pub approvers: &'a [HolderPublic],
+    pub approvers: &'a [HolderPublicKeys],
 }
 
 /// Writes a commented plan for an HSM change.
-pub fn hsm_template(input: HsmTemplate<'_>) -> Result<String, TemplateError> {
+pub fn hsm_template(input: HsmTemplateInput<'_>) -> Result<String, PlanTemplateError> {
     if input.approvers.len() == 1 {
-        return Err(TemplateError::LoneApprover);
+        return Err(PlanTemplateError::LoneApprover);
     }
 
     let mut text = String::new();
@@ -362,7 +366,7 @@ pub fn hsm_template(input: HsmTemplate<'_>) -> Result<String, TemplateError> {
         label = quoted(&input.token.label),
         serial = quoted(&input.token.serial),
     )
-    .expect(INTO_A_STRING);
+    .expect(STRING_WRITE_SUCCEEDS);
 
     write_seal(&mut text, input.token);
     write_approvers(&mut text, input.approvers);
@@ -371,7 +375,7 @@ pub fn hsm_template(input: HsmTemplate<'_>) -> Result<String, TemplateError> {
 
 impl PlannedHolder {
     #[must_use]
-    pub fn of(public: &HolderPublic) -> Self {
+    pub fn from_public(public: &HolderPublicKeys) -> Self {
         Self {
             name: public.name.clone(),
             sign_key: public.sign_key,

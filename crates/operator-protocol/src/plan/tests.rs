@@ -2,24 +2,24 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
-use crate::holder::HolderPublic;
-use crate::person::Person;
+use crate::holder::HolderPublicKeys;
+use crate::test_holder::TestHolder;
 
-fn holders(count: usize) -> Vec<HolderPublic> {
-    let make = |number| Person::called(&format!("holder-{number}"));
+fn holders(count: usize) -> Vec<HolderPublicKeys> {
+    let make = |number| TestHolder::named(&format!("holder-{number}"));
     (1..=count)
         .map(|number| make(number).public().clone())
         .collect()
 }
 
 fn written(m: u8, n: usize) -> String {
-    let token = TokenChoice {
+    let token = PlannedHsmToken {
         label: "dta east".into(),
         serial: "7f3a\"9b2c".into(),
         seal: Default::default(),
     };
     let authority = "D-TA \"East\"".parse().unwrap();
-    template(TemplateInput {
+    template(PlanTemplateInput {
         authority: &authority,
         m,
         holders: &holders(n),
@@ -32,11 +32,11 @@ fn written(m: u8, n: usize) -> String {
 }
 
 fn mistakes(text: &str) -> Vec<String> {
-    check(text)
+    parse_plan(text)
         .unwrap_err()
         .0
         .iter()
-        .map(Mistake::to_string)
+        .map(PlanMistake::to_string)
         .collect()
 }
 
@@ -48,7 +48,7 @@ fn line(text: &str, part: &str) -> usize {
 #[test]
 fn a_template_is_a_plan_without_mistakes() {
     let text = written(3, 5);
-    let plan = check(&text).unwrap();
+    let plan = parse_plan(&text).unwrap();
     assert_eq!(plan.authority.as_str(), "D-TA \"East\"");
     assert_eq!(plan.unlock.threshold.to_string(), "3 of 5");
     assert_eq!(plan.unlock.holders[4].name.as_str(), "holder-5");
@@ -108,7 +108,7 @@ fn every_mistake_is_named_at_once_by_line_and_field() {
 #[test]
 fn two_holders_with_one_name_key_or_recipient_are_named() {
     let text = written(2, 3);
-    let plan = check(&text).unwrap();
+    let plan = parse_plan(&text).unwrap();
     let [first, second, third] = &plan.unlock.holders[..] else {
         unreachable!()
     };
@@ -126,7 +126,7 @@ fn two_holders_with_one_name_key_or_recipient_are_named() {
 #[test]
 fn one_of_several_needs_an_explicit_word() {
     let text = written(1, 3);
-    let plan = check(&text).unwrap();
+    let plan = parse_plan(&text).unwrap();
     assert_eq!(
         plan.notices()[0],
         "M = 1: any one of the 3 holders can open this authority alone."
@@ -139,7 +139,7 @@ fn one_of_several_needs_an_explicit_word() {
     let found = mistakes(&without);
     assert_eq!(found.len(), 1);
     assert!(found[0].ends_with("`unlock.m` is 1 of 3: confirm this with one_alone = \"any one holder opens this alone\", or raise m"));
-    let wrong = text.replace(ONE_ALONE, "yes");
+    let wrong = text.replace(ONE_ALONE_PHRASE, "yes");
     assert!(mistakes(&wrong)[0].contains("`unlock.one_alone` must read exactly"));
     let needless = written(2, 3).replace(
         "n = 3",
@@ -152,7 +152,7 @@ fn one_of_several_needs_an_explicit_word() {
 
 #[test]
 fn one_of_one_is_a_plan_and_is_said_plainly() {
-    let plan = check(&written(1, 1)).unwrap();
+    let plan = parse_plan(&written(1, 1)).unwrap();
     assert!(
         plan.notices()[0]
             .starts_with("M = N = 1: the unlock secret is not split. holder-1 alone can open")
@@ -181,12 +181,12 @@ fn thresholds_out_of_bounds_are_named() {
         mistakes(&negative)[0].ends_with("`unlock.m` is -2; expected a whole number, 0 or more")
     );
     let authority = "x".parse().unwrap();
-    let token = TokenChoice {
+    let token = PlannedHsmToken {
         label: "l".into(),
         serial: "s".into(),
         seal: Default::default(),
     };
-    let error = template(TemplateInput {
+    let error = template(PlanTemplateInput {
         authority: &authority,
         m: 4,
         holders: &holders(3),
@@ -241,16 +241,16 @@ fn what_is_not_toml_is_named_by_line() {
 fn a_plan_for_a_later_admin_set_names_the_one_in_force() {
     let people = holders(4);
     let (unlock, admin) = people.split_at(2);
-    let token = TokenChoice {
+    let token = PlannedHsmToken {
         label: "dta".into(),
         serial: "7f3a".into(),
         seal: Default::default(),
     };
-    let founding = template(TemplateInput {
+    let founding = template(PlanTemplateInput {
         authority: &"east".parse().unwrap(),
         m: 2,
         holders: unlock,
-        admin: Some(TemplateSet {
+        admin: Some(TemplateHolderSet {
             m: 2,
             holders: admin,
         }),
@@ -259,15 +259,15 @@ fn a_plan_for_a_later_admin_set_names_the_one_in_force() {
         token: &token,
     })
     .unwrap();
-    assert_eq!(check(&founding).unwrap().follows, None);
+    assert_eq!(parse_plan(&founding).unwrap().follows, None);
     let with =
         |line: &str, text: &str| text.replacen("plan = 1\n", &format!("plan = 1\n{line}\n"), 1);
     let follows = format!("follows = \"{}\"", "5e".repeat(16));
-    let plan = check(&with(&follows, &founding)).unwrap();
+    let plan = parse_plan(&with(&follows, &founding)).unwrap();
     assert_eq!(plan.follows, Some(SetId::from_bytes([0x5e; 16])));
-    let said = mistakes(&with("follows = \"5eed\"", &founding));
-    assert!(said[0].contains("`follows` "), "{said:?}");
-    let said = mistakes(&with(&follows, &written(2, 2)));
+    let message = mistakes(&with("follows = \"5eed\"", &founding));
+    assert!(message[0].contains("`follows` "), "{message:?}");
+    let message = mistakes(&with(&follows, &written(2, 2)));
     let wanted = "`follows` names the admin set that [admin] follows, but the plan has no [admin]";
-    assert!(said[0].ends_with(wanted), "{said:?}");
+    assert!(message[0].ends_with(wanted), "{message:?}");
 }

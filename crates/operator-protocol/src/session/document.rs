@@ -8,13 +8,15 @@ use std::fmt;
 use std::str::FromStr;
 
 use base::{Hex, json};
-use quorum::{AuthorityId, Epoch, ManifestHash, Name, Purpose, SetId, Timestamp, Version1};
+use quorum::{
+    AuthorityId, Epoch, FormatVersion1, ManifestHash, Name, SetId, SignaturePurpose, Timestamp,
+};
 use serde::{Deserialize, Serialize};
 
 /// The domain separator for the node key's signature on a session.
-pub const SESSION: Purpose = Purpose::new("dta unlock session v1");
+pub const SESSION_PURPOSE: SignaturePurpose = SignaturePurpose::new("dta unlock session v1");
 /// The maximum size of a session, in bytes of JSON.
-pub const LONGEST_SESSION: usize = 16 * 1024;
+pub const MAX_SESSION_LEN: usize = 16 * 1024;
 
 /// A session's id: 16 random bytes.
 pub type SessionId = Hex<16>;
@@ -24,7 +26,7 @@ pub type SessionId = Hex<16>;
 pub struct SessionHash(Hex<32>);
 
 impl SessionHash {
-    pub(super) fn of(signed: &[u8]) -> Self {
+    pub(super) fn from_signed_bytes(signed: &[u8]) -> Self {
         Self(base::sha256(signed))
     }
 
@@ -71,7 +73,7 @@ impl SessionPurpose {
 
     /// The effect of a holder's answer, in one sentence.
     #[must_use]
-    pub fn meaning(self) -> &'static str {
+    pub fn effect(self) -> &'static str {
         match self {
             Self::Unlock => "The D-TA opens its keys and starts issuing.",
             Self::Reshare => "The D-TA gets new shares, and perhaps new holders.",
@@ -84,7 +86,7 @@ impl SessionPurpose {
 
     /// What the D-TA asks a holder to do, as the end of a sentence.
     #[must_use]
-    pub fn deed(self) -> &'static str {
+    pub fn requested_action(self) -> &'static str {
         match self {
             Self::Unlock => "to unlock it",
             Self::Reshare => "to take part in a reshare",
@@ -120,23 +122,23 @@ impl fmt::Display for SessionPurpose {
 #[error(
     "{0:?} is not a session purpose; expected `unlock`, `reshare`, `drill`, `hsm-add`, `hsm-remove` or `split`"
 )]
-pub struct UnknownPurpose(String);
+pub struct UnknownSessionPurpose(String);
 
 impl FromStr for SessionPurpose {
-    type Err = UnknownPurpose;
+    type Err = UnknownSessionPurpose;
 
-    fn from_str(word: &str) -> Result<Self, UnknownPurpose> {
+    fn from_str(word: &str) -> Result<Self, UnknownSessionPurpose> {
         Self::ALL
             .into_iter()
             .find(|purpose| purpose.as_str() == word)
-            .ok_or_else(|| UnknownPurpose(word.chars().take(64).collect()))
+            .ok_or_else(|| UnknownSessionPurpose(word.chars().take(64).collect()))
     }
 }
 
 /// The audit log as the authority sees it, so that holders can notice a shorter one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Checkpoint {
+pub struct SessionLogCheckpoint {
     /// Number of entries.
     pub size: u64,
     /// Root of the RFC 6962 tree over them.
@@ -147,7 +149,7 @@ pub struct Checkpoint {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SessionDocument {
-    pub v: Version1,
+    pub v: FormatVersion1,
     /// The D-TA: hash of its genesis manifest.
     pub authority_id: AuthorityId,
     pub session: SessionId,
@@ -164,7 +166,7 @@ pub struct SessionDocument {
     pub hpke_key: Hex<32>,
     /// The audit log, once it has a checkpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub checkpoint: Option<Checkpoint>,
+    pub checkpoint: Option<SessionLogCheckpoint>,
     /// The checkpoint as a signed note (c2sp.org/tlog-checkpoint), which a holder can keep as evidence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
@@ -179,15 +181,15 @@ pub struct SessionDocument {
 }
 
 impl SessionDocument {
-    /// What the node key signs: the [`SESSION`] line and the canonical JSON.
+    /// What the node key signs: the [`SESSION_PURPOSE`] line and the canonical JSON.
     #[must_use]
     pub fn signed_bytes(&self) -> Vec<u8> {
-        SESSION.frame(&json::canonical(self))
+        SESSION_PURPOSE.frame(&json::canonical(self))
     }
 
     #[must_use]
     pub fn hash(&self) -> SessionHash {
-        SessionHash::of(&self.signed_bytes())
+        SessionHash::from_signed_bytes(&self.signed_bytes())
     }
 }
 
@@ -203,9 +205,9 @@ pub struct SignedSession {
 /// Why the input is not a valid session document.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum SessionError {
-    /// More than [`LONGEST_SESSION`] bytes.
-    #[error("the session is {0} bytes long; the limit is {LONGEST_SESSION}")]
+pub enum ParseSessionError {
+    /// More than [`MAX_SESSION_LEN`] bytes.
+    #[error("the session is {0} bytes long; the limit is {MAX_SESSION_LEN}")]
     TooLong(usize),
     #[error("not an unlock session")]
     NotJson(#[from] serde_json::Error),
@@ -213,9 +215,9 @@ pub enum SessionError {
 
 impl SignedSession {
     /// Parses the JSON of a signed session. The holder's tool checks the signature before it answers.
-    pub fn parse(bytes: &[u8]) -> Result<Self, SessionError> {
-        if bytes.len() > LONGEST_SESSION {
-            return Err(SessionError::TooLong(bytes.len()));
+    pub fn parse(bytes: &[u8]) -> Result<Self, ParseSessionError> {
+        if bytes.len() > MAX_SESSION_LEN {
+            return Err(ParseSessionError::TooLong(bytes.len()));
         }
         Ok(serde_json::from_slice(bytes)?)
     }

@@ -13,21 +13,21 @@
 //! ```
 
 use base::{Hex, json};
-use quorum::{HolderKey, HolderSignature, Name, Purpose, ShareIndex, Version1};
+use quorum::{FormatVersion1, HolderKey, HolderSignature, Name, ShareIndex, SignaturePurpose};
 use serde::{Deserialize, Serialize};
 
 use super::document::{SessionHash, SessionId};
 
 /// The domain separator for a holder's signature on an envelope.
-pub const ENVELOPE: Purpose = Purpose::new("dta unlock envelope v1");
+pub const ENVELOPE_PURPOSE: SignaturePurpose = SignaturePurpose::new("dta unlock envelope v1");
 /// The maximum size of an envelope, in bytes of JSON.
-pub const LONGEST_ENVELOPE: usize = 16 * 1024;
+pub const MAX_ENVELOPE_LEN: usize = 16 * 1024;
 
 /// One holder's answer to a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Envelope {
-    pub v: Version1,
+pub struct ShareEnvelope {
+    pub v: FormatVersion1,
     /// The session that it answers.
     pub session: SessionId,
     /// The holder's slot in the roster.
@@ -45,19 +45,19 @@ pub struct Envelope {
 /// Why the input is not a valid envelope.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum EnvelopeError {
-    /// More than [`LONGEST_ENVELOPE`] bytes.
-    #[error("the envelope is {0} bytes long; the limit is {LONGEST_ENVELOPE}")]
+pub enum ParseEnvelopeError {
+    /// More than [`MAX_ENVELOPE_LEN`] bytes.
+    #[error("the envelope is {0} bytes long; the limit is {MAX_ENVELOPE_LEN}")]
     TooLong(usize),
     #[error("not an unlock envelope")]
     NotJson(#[from] serde_json::Error),
 }
 
-impl Envelope {
-    /// Parses the JSON of an envelope. Check its signature with [`Envelope::is_signed_by`].
-    pub fn parse(bytes: &[u8]) -> Result<Self, EnvelopeError> {
-        if bytes.len() > LONGEST_ENVELOPE {
-            return Err(EnvelopeError::TooLong(bytes.len()));
+impl ShareEnvelope {
+    /// Parses the JSON of an envelope. Check its signature with [`ShareEnvelope::is_signed_by`].
+    pub fn parse(bytes: &[u8]) -> Result<Self, ParseEnvelopeError> {
+        if bytes.len() > MAX_ENVELOPE_LEN {
+            return Err(ParseEnvelopeError::TooLong(bytes.len()));
         }
         Ok(serde_json::from_slice(bytes)?)
     }
@@ -87,6 +87,7 @@ impl Envelope {
     #[must_use]
     pub fn is_signed_by(&self, key: &HolderKey, session: &SessionHash) -> bool {
         let message = Self::signed_message(session, self.index, &self.enc, &self.ciphertext);
-        key.verify(ENVELOPE, &message, &self.signature).is_ok()
+        key.verify(ENVELOPE_PURPOSE, &message, &self.signature)
+            .is_ok()
     }
 }

@@ -1,15 +1,15 @@
 //! The request for holders who cannot reach the authority: the signed session with its manifest chain.
 //!
-//! The format is canonical JSON in [`Armoured::Request`]: `{"v":1,"session":SIGNED SESSION,"chain":[SIGNED MANIFEST,
+//! The format is canonical JSON in [`ArmourKind::SessionRequest`]: `{"v":1,"session":SIGNED SESSION,"chain":[SIGNED MANIFEST,
 //! ...]}`, genesis first. Parsing verifies the chain. The holder's tool decides whether the holder should answer.
 
 use base::json;
-use quorum::{ChainError, ManifestChain, SignedManifest, Version1};
+use quorum::{FormatVersion1, ManifestChain, ManifestChainError, SignedManifest};
 use serde::{Deserialize, Serialize};
 
 use super::document::SignedSession;
-use super::envelope::{Envelope, EnvelopeError};
-use crate::armour::{ArmourError, Armoured};
+use super::envelope::{ParseEnvelopeError, ShareEnvelope};
+use crate::armour::{ArmourError, ArmourKind};
 
 /// An authority's request, with proof that it is authorised.
 #[derive(Clone, Debug)]
@@ -21,8 +21,8 @@ pub struct SessionRequest {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RequestFields {
-    v: Version1,
+struct SessionRequestFields {
+    v: FormatVersion1,
     session: SignedSession,
     chain: Vec<SignedManifest>,
 }
@@ -30,16 +30,16 @@ struct RequestFields {
 /// Why a text is not a valid request.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum RequestError {
+pub enum SessionRequestError {
     #[error(transparent)]
     Armour(#[from] ArmourError),
     #[error("not a session request")]
     NotJson(#[from] serde_json::Error),
     #[error("the request's manifest chain does not verify")]
-    Chain(#[from] ChainError),
+    Chain(#[from] ManifestChainError),
 }
 
-impl RequestError {
+impl SessionRequestError {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -56,12 +56,12 @@ impl SessionRequest {
     /// The request as text that can be sent over any channel.
     #[must_use]
     pub fn to_armour(&self) -> String {
-        let fields = RequestFields {
-            v: Version1,
+        let fields = SessionRequestFields {
+            v: FormatVersion1,
             session: self.session.clone(),
             chain: self.chain.manifests().to_vec(),
         };
-        Armoured::Request.write_request(
+        ArmourKind::SessionRequest.write_request(
             &json::canonical(&fields),
             &self.session.session,
             &self.chain,
@@ -69,9 +69,9 @@ impl SessionRequest {
     }
 
     /// Extracts a request from a text and verifies its manifest chain.
-    pub fn from_armour(text: &[u8]) -> Result<Self, RequestError> {
-        let document = Armoured::Request.read(text)?;
-        let fields: RequestFields = serde_json::from_slice(&document)?;
+    pub fn from_armour(text: &[u8]) -> Result<Self, SessionRequestError> {
+        let document = ArmourKind::SessionRequest.read(text)?;
+        let fields: SessionRequestFields = serde_json::from_slice(&document)?;
         Ok(Self {
             session: fields.session,
             chain: ManifestChain::verify(fields.chain)?,
@@ -82,14 +82,14 @@ impl SessionRequest {
 /// Why a text is not a valid answer.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum AnswerTextError {
+pub enum SessionAnswerError {
     #[error(transparent)]
     Armour(#[from] ArmourError),
     #[error(transparent)]
-    Envelope(#[from] EnvelopeError),
+    Envelope(#[from] ParseEnvelopeError),
 }
 
-impl AnswerTextError {
+impl SessionAnswerError {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -99,15 +99,15 @@ impl AnswerTextError {
     }
 }
 
-impl Envelope {
+impl ShareEnvelope {
     /// The answer as text that can be sent over any channel.
     #[must_use]
     pub fn to_armour(&self) -> String {
-        Armoured::Answer.write(&json::canonical(self))
+        ArmourKind::SessionAnswer.write(&json::canonical(self))
     }
 
     /// Extracts an answer from a text.
-    pub fn from_armour(text: &[u8]) -> Result<Self, AnswerTextError> {
-        Ok(Self::parse(&Armoured::Answer.read(text)?)?)
+    pub fn from_armour(text: &[u8]) -> Result<Self, SessionAnswerError> {
+        Ok(Self::parse(&ArmourKind::SessionAnswer.read(text)?)?)
     }
 }

@@ -1,26 +1,26 @@
 //! What is examined before anybody signs a new manifest.
 
 use base::Hex;
-use base::seal::{Seal, SealWay};
-use operator_protocol::armour::Armoured;
+use base::hsm_seal::{SealKeyParams, SealMechanism};
+use operator_protocol::armour::ArmourKind;
 use operator_protocol::change::hsms::change_between;
-use operator_protocol::change::{ChangePlan, ChangeRequest, examine};
-use operator_protocol::plan::{HsmPlan, PlannedChange};
+use operator_protocol::change::{ChangePlan, ManifestChangeRequest, verify_proposal};
+use operator_protocol::plan::{HsmChangeKind, HsmChangePlan};
 use operator_protocol::session::SessionPurpose;
 use operator_protocol::testing::*;
 use quorum::{CheckValue, Manifest, ManifestHash, SetKind, Threshold};
 use test_support::assert_refused;
-use test_support::valid::{Valid, put};
+use test_support::valid_input::{ValidInput, set_field};
 
 #[test]
 fn a_proposal_is_bound_to_its_node_session_plan_and_approvals() {
-    let site = Site::found();
-    let mut draft = site.draft(site.plan());
+    let instance = InMemoryInstance::initialise();
+    let mut draft = instance.draft(instance.plan());
     draft.plan.approval = approved_by(["xena", "yara"]);
     let request = draft.request();
 
-    let valid = Valid::new(request.clone(), |it| {
-        examine(it.candidate(&draft.plan)).map(drop)
+    let valid = ValidInput::new(request.clone(), |it| {
+        verify_proposal(it.unverified_proposal(&draft.plan)).map(drop)
     });
     for who in ["mallory", "dta-node-two"] {
         valid.but("not signed by a node", |it| {
@@ -37,8 +37,8 @@ fn a_proposal_is_bound_to_its_node_session_plan_and_approvals() {
     });
     valid.but("needs 2 approvals", |it| it.approvals.truncate(1));
 
-    let valid = Valid::new(draft.plan.clone(), |it| {
-        examine(request.candidate(it)).map(drop)
+    let valid = ValidInput::new(draft.plan.clone(), |it| {
+        verify_proposal(request.unverified_proposal(it)).map(drop)
     });
     valid.but("plan differs", |it| it.hash.0 = Hex([9; 32]));
     valid.but("does not succeed", |it| it.succeeds = None);
@@ -47,14 +47,14 @@ fn a_proposal_is_bound_to_its_node_session_plan_and_approvals() {
 
 #[test]
 fn a_request_carries_the_reviewed_plan_and_one_share_for_each_new_holder() {
-    let site = Site::found();
-    let request = site.draft(site.plan()).request();
+    let instance = InMemoryInstance::initialise();
+    let request = instance.draft(instance.plan()).request();
     request.compare_plan("the plan").unwrap();
     assert_refused(request.compare_plan("the plan\nand more"), "on line 2");
 
-    let kind = Armoured::ChangeRequest;
-    let valid = Valid::new(request, |it| {
-        ChangeRequest::read(kind, it.write(kind).as_bytes())
+    let kind = ArmourKind::ReshareRequest;
+    let valid = ValidInput::new(request, |it| {
+        ManifestChangeRequest::from_armour(kind, it.to_armour(kind).as_bytes())
     });
     valid.but("4 shares for 5", |it| it.shares.truncate(4));
     valid.but("6 shares for 5", |it| it.shares.push(String::new()));
@@ -62,12 +62,14 @@ fn a_request_carries_the_reviewed_plan_and_one_share_for_each_new_holder() {
 
 #[test]
 fn the_plan_of_a_reshare_must_fit_the_current_manifest() {
-    let site = Site::found();
-    let valid = Valid::new(site.plan(), |it| it.check_against(site.chain.current()));
+    let instance = InMemoryInstance::initialise();
+    let valid = ValidInput::new(instance.plan(), |it| {
+        it.check_against(instance.chain.current())
+    });
 
     valid.but("authority differs", |it| it.authority = name("west"));
     valid.but("sealing method", |it| {
-        it.token.seal = SealWay::RsaOaepSha256
+        it.token.seal = SealMechanism::RsaOaepSha256
     });
     valid.but("deals an admin set", |it| it.admin = it.domain.take());
     valid.but("does not succeed", |it| {
@@ -86,10 +88,10 @@ fn the_plan_of_a_reshare_must_fit_the_current_manifest() {
 
 #[test]
 fn the_manifest_of_a_reshare_renews_every_secret_and_keeps_the_machines() {
-    let site = Site::found();
-    let old = site.chain.current();
-    let Draft { plan, manifest, .. } = site.draft(site.plan());
-    let valid = Valid::new(manifest, |it| plan.check_successor(it, old));
+    let instance = InMemoryInstance::initialise();
+    let old = instance.chain.current();
+    let ReshareDraft { plan, manifest, .. } = instance.draft(instance.plan());
+    let valid = ValidInput::new(manifest, |it| plan.check_successor(it, old));
 
     valid.but("predecessor", |it| it.predecessor = Some(other_manifest()));
     valid.but("authority differs", |it| it.authority = name("west"));
@@ -97,13 +99,13 @@ fn the_manifest_of_a_reshare_renews_every_secret_and_keeps_the_machines() {
     valid.but("authorisation", |it| {
         it.authorised_by = Some(SetKind::Domain)
     });
-    valid.but("epoch differs", |it| put(it, "/unlock/epoch", 3));
+    valid.but("epoch differs", |it| set_field(it, "/unlock/epoch", 3));
     valid.but("set id", |it| {
-        put(it, "/unlock/set_id", old.unlock.set_id())
+        set_field(it, "/unlock/set_id", old.unlock.set_id())
     });
     valid.but("HSMs", |it| it.hsm_keys[1].hsm = name("three"));
     valid.but("HSMs", |it| it.hsm_keys[1].token_label = name("other"));
-    valid.but("HSMs", |it| it.hsm_keys[1].seal = Seal::AesGcm);
+    valid.but("HSMs", |it| it.hsm_keys[1].seal = SealKeyParams::AesGcm);
     valid.but("seal key", |it| it.hsm_keys[0].key_label = name("seal 1"));
     valid.but("seal key", |it| {
         it.hsm_keys[1].seal = old.hsm_keys[1].seal.clone()
@@ -111,15 +113,15 @@ fn the_manifest_of_a_reshare_renews_every_secret_and_keeps_the_machines() {
     valid.but("node keys", |it| it.node_keys.push(node("mallory")));
     valid.but("check value", |it| it.check_value = old.check_value);
     valid.but("was dealt for", |it| {
-        put(it, "/domain/public_key", Hex([9; 32]))
+        set_field(it, "/domain/public_key", Hex([9; 32]))
     });
 }
 
 #[test]
 fn the_manifest_of_a_reshare_has_exactly_the_planned_sets() {
-    let site = Site::found();
-    let old = site.chain.current();
-    let valid = Valid::new(site.draft(site.plan()), |it| {
+    let instance = InMemoryInstance::initialise();
+    let old = instance.chain.current();
+    let valid = ValidInput::new(instance.draft(instance.plan()), |it| {
         it.plan.check_successor(&it.manifest, old)
     });
 
@@ -143,20 +145,20 @@ fn the_manifest_of_a_reshare_has_exactly_the_planned_sets() {
     ] {
         for set in ["unlock", "domain/set"] {
             let pointer = format!("/{set}/roster/1/{field}");
-            valid.but("roster", |it| put(&mut it.manifest, &pointer, &value));
+            valid.but("roster", |it| set_field(&mut it.manifest, &pointer, &value));
         }
     }
 }
 
 #[test]
 fn an_hsm_change_adds_one_new_hsm_with_its_node_and_nothing_else() {
-    let site = Site::found();
-    let old = site.chain.current();
-    let valid = Valid::new(with_third_hsm(old), |it| change_between(it, old).map(drop));
+    let instance = InMemoryInstance::initialise();
+    let old = instance.chain.current();
+    let valid = ValidInput::new(with_third_hsm(old), |it| change_between(it, old).map(drop));
 
     valid.but("follows 0909", |it| it.predecessor = Some(other_manifest()));
     valid.but("authority differs", |it| it.authority = name("west"));
-    valid.but("unlock set", |it| put(it, "/unlock/epoch", 2));
+    valid.but("unlock set", |it| set_field(it, "/unlock/epoch", 2));
     valid.but("admin set", |it| it.admin = None);
     valid.but("domain set", |it| it.domain = None);
     valid.but("authorisation", |it| {
@@ -196,27 +198,29 @@ fn an_hsm_change_adds_one_new_hsm_with_its_node_and_nothing_else() {
 
 #[test]
 fn the_plan_of_an_hsm_change_must_fit_both_manifests() {
-    let site = Site::found();
-    let old = site.chain.current();
-    let plan = HsmPlan {
+    let instance = InMemoryInstance::initialise();
+    let old = instance.chain.current();
+    let plan = HsmChangePlan {
         authority: name("east"),
         succeeds: old.hash(),
-        change: PlannedChange::Add,
+        change: HsmChangeKind::Add,
         token: token("three"),
         approval: approved_by(["xena", "yara"]),
-        hash: site.plan().hash,
+        hash: instance.plan().hash,
     };
-    let valid = Valid::new(plan, |it| {
+    let valid = ValidInput::new(plan, |it| {
         it.check_against(old)?;
         it.check_successor(&with_third_hsm(old), old)
     });
 
     valid.but("authority differs", |it| it.authority = name("west"));
     valid.but("does not succeed", |it| it.succeeds = other_manifest());
-    valid.but("change differs", |it| it.change = PlannedChange::Remove);
+    valid.but("change differs", |it| it.change = HsmChangeKind::Remove);
     valid.but("token serial", |it| it.token.serial.push('x'));
     valid.but("token label", |it| it.token.label.push('x'));
-    valid.but("sealing method", |it| it.token.seal = SealWay::RsaOaepSha1);
+    valid.but("sealing method", |it| {
+        it.token.seal = SealMechanism::RsaOaepSha1
+    });
     for holder in ["carol", "ann", "dan"] {
         valid.but("is both an approver", |it| {
             it.approval = approved_by(["xena", holder])

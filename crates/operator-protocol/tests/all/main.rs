@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod changes;
-mod papers;
-mod people;
+mod documents;
 mod reshares;
+mod role_separation;
 mod sessions;

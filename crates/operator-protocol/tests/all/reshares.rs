@@ -3,43 +3,45 @@
 use base::Hex;
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
-use operator_protocol::approval::Approved;
-use operator_protocol::change::reshare::papers::slot_of;
+use operator_protocol::approval::VerifiedApprovals;
+use operator_protocol::change::reshare::confirmations::slot_message;
 use operator_protocol::change::reshare::{
-    CONFIRMATION, Confirmation, Dealing, LONGEST_SEALED_KEY, OneTimeKey, Reshare, ReshareError,
-    Successor, Taken, WAIVER, Waiver,
+    AcceptedHolderMessage, CONFIRMATION_PURPOSE, CompletedReshare, ConfirmationWaiver,
+    MAX_ENCRYPTED_KEY_LEN, NewShareConfirmation, OneTimeKey, ReshareDealing, ReshareError,
+    ReshareStateMachine, WAIVER_PURPOSE,
 };
-use operator_protocol::confirmation::SetConfirmation;
+use operator_protocol::share_confirmation::SetConfirmation;
 use operator_protocol::testing::*;
-use quorum::{Manifest, ManifestSignature, SetKind, Share, Version1};
+use quorum::{FormatVersion1, HolderShare, Manifest, ManifestSignature, SetKind};
 use test_support::assert_refused;
-use test_support::valid::{Valid, put};
+use test_support::valid_input::{ValidInput, set_field};
 
 use crate::changes::other_manifest;
 use crate::sessions::{SECOND, envelope};
 
 #[test]
 fn nothing_is_dealt_on_the_approvals_of_another_plan() {
-    let site = Site::found();
-    let mut draft = site.draft(site.plan());
+    let instance = InMemoryInstance::initialise();
+    let mut draft = instance.draft(instance.plan());
     draft.plan.approval = approved_by(["xena", "yara"]);
-    let approved = Approved::check_numbered(&draft.plan, &draft.request().approvals).unwrap();
+    let approved =
+        VerifiedApprovals::check_numbered(&draft.plan, &draft.request().approvals).unwrap();
 
-    let valid = Valid::new(draft.plan, |it| {
-        Dealing::deal(it, &approved, &site.chain, &mut UnwrapErr(SysRng)).map(drop)
+    let valid = ValidInput::new(draft.plan, |it| {
+        ReshareDealing::deal(it, &approved, &instance.chain, &mut UnwrapErr(SysRng)).map(drop)
     });
     valid.but("approved a different plan", |it| it.hash.0 = Hex([9; 32]));
 }
 
 #[test]
 fn a_consent_needs_the_share_and_the_signature_of_one_holder() {
-    let site = Site::found();
-    let draft = site.draft(site.plan());
-    let old = site.chain.current();
+    let instance = InMemoryInstance::initialise();
+    let draft = instance.draft(instance.plan());
+    let old = instance.chain.current();
     let good = draft.manifest.sign(&old.unlock, &key("alice")).unwrap();
 
-    let valid = Valid::new(good.clone(), |it| {
-        consent(&mut draft.begin(), &site.share(1), it)
+    let valid = ValidInput::new(good.clone(), |it| {
+        consent(&mut draft.begin(), &instance.share(1), it)
     });
     let invalid = "the consent of alice is not a valid signature";
     valid.but(invalid, |it| it.index = index(2));
@@ -48,14 +50,14 @@ fn a_consent_needs_the_share_and_the_signature_of_one_holder() {
         *it = old.sign(&old.unlock, &key("alice")).unwrap()
     });
 
-    let new_share = draft.unlock.share(1, &site.chain);
+    let new_share = draft.unlock.share(1, &instance.chain);
     assert_refused(
         consent(&mut draft.begin(), &new_share, &good),
         "belongs to another set",
     );
-    let misnamed = Share {
+    let misnamed = HolderShare {
         holder: name("bob"),
-        ..site.share(1)
+        ..instance.share(1)
     };
     assert_refused(
         consent(&mut draft.begin(), &misnamed, &good),
@@ -65,12 +67,12 @@ fn a_consent_needs_the_share_and_the_signature_of_one_holder() {
 
 #[test]
 fn a_confirmation_is_bound_to_its_manifest_set_and_holder() {
-    let site = Site::found();
-    let draft = site.draft(site.plan());
-    let old = site.chain.current();
+    let instance = InMemoryInstance::initialise();
+    let draft = instance.draft(instance.plan());
+    let old = instance.chain.current();
     let new = &draft.manifest;
 
-    let valid = Valid::new(confirmation(new, "alice"), |it| draft.begin().confirm(it));
+    let valid = ValidInput::new(confirmation(new, "alice"), |it| draft.begin().confirm(it));
     valid.but("not for the open proposal", |it| {
         *it = confirmation(old, "alice")
     });
@@ -82,15 +84,15 @@ fn a_confirmation_is_bound_to_its_manifest_set_and_holder() {
         it.signature = waiver(new, 1, 1).signature
     });
 
-    let valid = Valid::new(domain_confirmation(new, "dora"), |it| {
+    let valid = ValidInput::new(domain_confirmation(new, "dora"), |it| {
         draft.begin().confirm_domain(it)
     });
     valid.but("no holder fay", |it| it.name = name("fay"));
     valid.but("not signed", |it| *it = domain_confirmation(old, "dora"));
 
-    let mut plan = site.plan();
+    let mut plan = instance.plan();
     plan.domain = None;
-    let kept = site.draft(plan);
+    let kept = instance.draft(plan);
     let needless = domain_confirmation(&kept.manifest, "dora");
     assert_refused(
         kept.begin().confirm_domain(&needless),
@@ -100,13 +102,13 @@ fn a_confirmation_is_bound_to_its_manifest_set_and_holder() {
 
 #[test]
 fn a_waiver_is_bound_to_its_manifest_its_signer_and_the_absent_holder() {
-    let site = Site::found();
-    let draft = site.draft(site.plan());
+    let instance = InMemoryInstance::initialise();
+    let draft = instance.draft(instance.plan());
     let new = &draft.manifest;
-    let valid = Valid::new(waiver(new, 2, 1), |it| draft.begin().waive(it));
+    let valid = ValidInput::new(waiver(new, 2, 1), |it| draft.begin().waive(it));
 
     valid.but("not for the open proposal", |it| {
-        *it = waiver(site.chain.current(), 2, 1)
+        *it = waiver(instance.chain.current(), 2, 1)
     });
     valid.but("no holder erin", |it| it.holder = name("erin"));
     valid.but("not signed", |it| it.signer = index(2));
@@ -119,22 +121,24 @@ fn a_waiver_is_bound_to_its_manifest_its_signer_and_the_absent_holder() {
 
 #[test]
 fn a_share_for_hardware_waits_for_one_well_formed_key_of_its_holder() {
-    let site = Site::found();
-    let mut plan = site.plan();
+    let instance = InMemoryInstance::initialise();
+    let mut plan = instance.plan();
     plan.unlock = two_of(&["alice", "yuki"]);
     plan.domain = Some(two_of(&["dora", "yuki"]));
-    let draft = site.draft(plan);
+    let draft = instance.draft(plan);
     let new = &draft.manifest;
     let good = OneTimeKey {
-        v: Version1,
+        v: FormatVersion1,
         manifest: new.hash(),
         sign_key: key("yuki").public(),
         recipient: recipient("once").to_recipient(),
-        sealed: recipient("hardware").seal(b"the secret half").unwrap(),
+        sealed: recipient("hardware").encrypt(b"the secret half").unwrap(),
     };
     let sign = |it: &OneTimeKey, who: &str| it.clone().sign(&key(who));
 
-    let valid = Valid::new(good.clone(), |it| draft.begin().take_key(&sign(it, "yuki")));
+    let valid = ValidInput::new(good.clone(), |it| {
+        draft.begin().accept_one_time_key(&sign(it, "yuki"))
+    });
     valid.but("not for the open proposal", |it| {
         it.manifest = other_manifest()
     });
@@ -147,21 +151,21 @@ fn a_share_for_hardware_waits_for_one_well_formed_key_of_its_holder() {
     valid.but("secret half", |it| it.sealed.insert(0, 'x'));
     valid.but("secret half", |it| it.sealed.push('\u{1b}'));
     valid.but("secret half", |it| {
-        it.sealed.push_str(&"x".repeat(LONGEST_SEALED_KEY))
+        it.sealed.push_str(&"x".repeat(MAX_ENCRYPTED_KEY_LEN))
     });
 
     let mut reshare = draft.begin();
     let of_unlock = confirmation(new, "yuki");
     let of_domain = domain_confirmation(new, "yuki");
     assert_refused(
-        reshare.take_key(&sign(&good, "alice")),
+        reshare.accept_one_time_key(&sign(&good, "alice")),
         "not signed by yuki",
     );
     assert_refused(reshare.confirm(&of_unlock), "no one-time key");
     assert_refused(reshare.confirm_domain(&of_domain), "no one-time key");
     assert_refused(reshare.waive(&waiver(new, 2, 1)), "cannot be waived");
 
-    reshare.take_key(&sign(&good, "yuki")).unwrap();
+    reshare.accept_one_time_key(&sign(&good, "yuki")).unwrap();
     reshare.confirm(&of_unlock).unwrap();
     reshare.confirm_domain(&of_domain).unwrap();
 
@@ -169,14 +173,17 @@ fn a_share_for_hardware_waits_for_one_well_formed_key_of_its_holder() {
         recipient: recipient("twice").to_recipient(),
         ..good
     };
-    assert_refused(reshare.take_key(&sign(&second, "yuki")), "already brought");
+    assert_refused(
+        reshare.accept_one_time_key(&sign(&second, "yuki")),
+        "already brought",
+    );
 }
 
 #[test]
 fn a_reshare_finishes_only_in_time_with_all_answers_and_with_shares_that_open() {
-    let site = Site::found();
-    let course = Course {
-        draft: site.draft(site.plan()),
+    let instance = InMemoryInstance::initialise();
+    let course = ReshareScenario {
+        draft: instance.draft(instance.plan()),
         consents: vec![1, 3],
         confirmed: vec!["alice", "bob"],
         domain_confirmed: vec!["dora", "fay"],
@@ -184,7 +191,7 @@ fn a_reshare_finishes_only_in_time_with_all_answers_and_with_shares_that_open() 
         waived_by: vec![1, 2],
         is_late: false,
     };
-    let valid = Valid::new(course, |it| it.finish(&site));
+    let valid = ValidInput::new(course, |it| it.finish(&instance));
 
     valid.but("expired", |it| it.is_late = true);
     valid.but("must consent", |it| it.consents = vec![1, 1]);
@@ -200,20 +207,20 @@ fn a_reshare_finishes_only_in_time_with_all_answers_and_with_shares_that_open() 
     // All answers are there, but the dealer has gone wrong.
     valid.but("does not verify", |it| it.draft.manifest.admin = None);
     valid.but("new share 3 does not open", |it| {
-        it.draft.unlock.shares[2] = site.share(3).encode()
+        it.draft.unlock.shares[2] = instance.share(3).encode()
     });
     valid.but("new share 1 does not open", |it| {
         it.draft.domain.as_mut().unwrap().shares.reverse()
     });
     valid.but("do not match the domain key", |it| {
-        put(&mut it.draft.manifest, "/domain/public_key", Hex([9; 32]))
+        set_field(&mut it.draft.manifest, "/domain/public_key", Hex([9; 32]))
     });
 }
 
 /// Who answers a reshare before it is finished. The numbers are indexes of shares.
 #[derive(Clone)]
-struct Course {
-    draft: Draft,
+struct ReshareScenario {
+    draft: ReshareDraft,
     consents: Vec<u8>,
     confirmed: Vec<&'static str>,
     domain_confirmed: Vec<&'static str>,
@@ -222,14 +229,14 @@ struct Course {
     is_late: bool,
 }
 
-impl Course {
-    fn finish(&self, site: &Site) -> Result<Successor, ReshareError> {
+impl ReshareScenario {
+    fn finish(&self, instance: &InMemoryInstance) -> Result<CompletedReshare, ReshareError> {
         let new = &self.draft.manifest;
         let mut reshare = self.draft.begin();
 
         for &number in &self.consents {
-            let share = site.share(number);
-            let signature = new.sign(&site.unlock.set, &key(share.holder.as_str()));
+            let share = instance.share(number);
+            let signature = new.sign(&instance.unlock.set, &key(share.holder.as_str()));
             consent(&mut reshare, &share, &signature.unwrap()).unwrap();
         }
         for who in &self.confirmed {
@@ -252,23 +259,26 @@ impl Course {
 }
 
 fn consent(
-    reshare: &mut Reshare,
-    share: &Share,
+    reshare: &mut ReshareStateMachine,
+    share: &HolderShare,
     signature: &ManifestSignature,
-) -> Result<Taken, ReshareError> {
+) -> Result<AcceptedHolderMessage, ReshareError> {
     let envelope = envelope(reshare.session(), share);
     let now = reshare.deadline() - SECOND;
     reshare.consent(&envelope, signature, now)
 }
 
-fn confirmation(manifest: &Manifest, who: &str) -> Confirmation {
+fn confirmation(manifest: &Manifest, who: &str) -> NewShareConfirmation {
     let holder = manifest.unlock.holder_by_key(&key(who).public()).unwrap();
-    Confirmation {
-        v: Version1,
+    NewShareConfirmation {
+        v: FormatVersion1,
         manifest: manifest.hash(),
         index: holder.index,
         holder: name(who),
-        signature: key(who).sign(CONFIRMATION, &slot_of(&manifest.hash(), holder.index)),
+        signature: key(who).sign(
+            CONFIRMATION_PURPOSE,
+            &slot_message(&manifest.hash(), holder.index),
+        ),
     }
 }
 
@@ -278,15 +288,18 @@ fn domain_confirmation(manifest: &Manifest, who: &str) -> SetConfirmation {
 }
 
 /// Both indexes are looked up in `manifest`.
-fn waiver(manifest: &Manifest, absent: u8, signer: u8) -> Waiver {
+fn waiver(manifest: &Manifest, absent: u8, signer: u8) -> ConfirmationWaiver {
     let absent = manifest.unlock.holder(index(absent)).unwrap();
     let signer = manifest.unlock.holder(index(signer)).unwrap();
-    Waiver {
-        v: Version1,
+    ConfirmationWaiver {
+        v: FormatVersion1,
         manifest: manifest.hash(),
         index: absent.index,
         holder: absent.name.clone(),
         signer: signer.index,
-        signature: key(signer.name.as_str()).sign(WAIVER, &slot_of(&manifest.hash(), absent.index)),
+        signature: key(signer.name.as_str()).sign(
+            WAIVER_PURPOSE,
+            &slot_message(&manifest.hash(), absent.index),
+        ),
     }
 }

@@ -4,7 +4,9 @@
 
 #![allow(clippy::unwrap_used)]
 
-use quorum::{AdminChain, Collector, ManifestChain, Share, SignedAdminRecord, SignedManifest};
+use quorum::{
+    AdminChain, HolderShare, ManifestChain, ShareCollector, SignedAdminRecord, SignedManifest,
+};
 use serde_json::Value;
 
 fn vector() -> Value {
@@ -37,7 +39,7 @@ fn the_manifest_hash_is_what_it_always_was() {
 #[test]
 fn the_share_encoding_is_what_it_always_was() {
     for (encoded, at) in shares().into_iter().zip(1u8..) {
-        let share = Share::decode(&encoded).unwrap();
+        let share = HolderShare::decode(&encoded).unwrap();
         assert_eq!(share.index().get(), at);
         assert_eq!(share.genesis, chain().authority_id());
         assert_eq!(share.set_id, chain().current().unlock.set_id());
@@ -50,7 +52,7 @@ fn any_two_shares_give_the_key_they_always_gave() {
     let chain = chain();
     let shares = shares();
     for left_out in 0..3 {
-        let mut collector = Collector::new(&chain);
+        let mut collector = ShareCollector::new(&chain);
         for (at, encoded) in shares.iter().enumerate().filter(|(at, _)| *at != left_out) {
             let signer = chain.current().unlock.roster()[at].index;
             assert!(collector.offer(signer, encoded).is_accepted());
@@ -80,7 +82,7 @@ fn admin_records_have_the_hashes_and_their_sets_the_so_pins_that_they_always_had
     let vector = admin_vector();
     let manifests = serde_json::to_vec(&vector["chain"]).unwrap();
     let manifests = ManifestChain::from_json(&manifests).unwrap();
-    let mut chain = AdminChain::begin(&manifests).unwrap();
+    let mut chain = AdminChain::from_genesis(&manifests).unwrap();
     let records = vector["records"].as_array().unwrap();
     for (record, hash) in records
         .iter()

@@ -9,7 +9,7 @@ use rcgen::{
 use super::*;
 
 /// A certificate with its key.
-struct Made {
+struct GeneratedCertificate {
     pem: String,
     der: Vec<u8>,
     key_pem: String,
@@ -20,11 +20,11 @@ struct Made {
 fn make(
     name: &str,
     days: i32,
-    by: Option<&Made>,
-    key: Option<&Made>,
+    by: Option<&GeneratedCertificate>,
+    key: Option<&GeneratedCertificate>,
     change: impl FnOnce(&mut CertificateParams),
-) -> Made {
-    let key_of = |made: &Made| KeyPair::from_pem(&made.key_pem).unwrap();
+) -> GeneratedCertificate {
+    let key_of = |made: &GeneratedCertificate| KeyPair::from_pem(&made.key_pem).unwrap();
     let key = key.map_or_else(|| KeyPair::generate().unwrap(), key_of);
     let mut params = CertificateParams::new([name.to_owned()]).unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
@@ -38,7 +38,7 @@ fn make(
         None => params.self_signed(&key),
     };
     let made = made.unwrap();
-    Made {
+    GeneratedCertificate {
         pem: made.pem(),
         der: made.der().to_vec(),
         key_pem: key.serialize_pem(),
@@ -47,33 +47,38 @@ fn make(
     }
 }
 
-fn ca(name: &str, days: i32, by: Option<&Made>, key: Option<&Made>) -> Made {
+fn ca(
+    name: &str,
+    days: i32,
+    by: Option<&GeneratedCertificate>,
+    key: Option<&GeneratedCertificate>,
+) -> GeneratedCertificate {
     make(name, days, by, key, |params| {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained)
     })
 }
 
-fn leaf(days: i32, by: &Made) -> Made {
+fn leaf(days: i32, by: &GeneratedCertificate) -> GeneratedCertificate {
     make("localhost", days, Some(by), None, |_| {})
 }
 
 /// A root, its issuing CA, and a leaf for 90 days.
-fn usual() -> [Made; 3] {
+fn usual() -> [GeneratedCertificate; 3] {
     let root = ca("root", 800, None, None);
     let issuing = ca("issuing", 400, Some(&root), None);
     let leaf = leaf(90, &issuing);
     [root, issuing, leaf]
 }
 
-fn read_with(chain: &[u8], key: &[u8], mode: u32) -> Result<Certificate, base::Error> {
+fn read_with(chain: &[u8], key: &[u8], mode: u32) -> Result<ConfiguredCertificate, base::Error> {
     let directory = tempfile::tempdir().unwrap();
     let [chain_file, key_file] = ["tls.pem", "tls.key"].map(|name| directory.path().join(name));
     fs::write(&chain_file, chain).unwrap();
     fs::write(&key_file, key).unwrap();
     fs::set_permissions(&key_file, fs::Permissions::from_mode(mode)).unwrap();
-    let pem = |key, path| Pem { key, path };
-    let identity = Identity::read(pem("tls_cert", &chain_file), pem("tls_key", &key_file))?;
-    Ok(Certificate::of_server(
+    let pem = |key, path| PemFileSetting { key, path };
+    let identity = TlsIdentity::read(pem("tls_cert", &chain_file), pem("tls_key", &key_file))?;
+    Ok(ConfiguredCertificate::for_server(
         identity.chain,
         Some("localhost"),
         &[],
@@ -81,7 +86,7 @@ fn read_with(chain: &[u8], key: &[u8], mode: u32) -> Result<Certificate, base::E
 }
 
 /// The first is the leaf.
-fn served(all: &[&Made]) -> Certificate {
+fn served(all: &[&GeneratedCertificate]) -> ConfiguredCertificate {
     let chain = String::from_iter(all.iter().map(|one| one.pem.as_str()));
     read_with(chain.as_bytes(), all[0].key_pem.as_bytes(), 0o600).unwrap()
 }
@@ -131,7 +136,10 @@ fn a_chain_as_people_save_it_is_the_clean_chain() {
                 "{}",
                 String::from_utf8_lossy(chain)
             );
-            assert_eq!((read.concern(), read.surplus()), (None, None));
+            assert_eq!(
+                (read.warning(), read.unused_certificates_warning()),
+                (None, None)
+            );
         }
     }
 }
@@ -216,7 +224,7 @@ fn a_chain_ends_with_its_first_certificate_that_has_no_successor_in_the_file() {
     let soon = served(&[&leaf, &ending]);
     assert_eq!((soon.days_left(), soon.fault()), (2, None));
     assert_eq!(
-        soon.concern().unwrap(),
+        soon.warning().unwrap(),
         "has an issuer, CN=issuing, that expires within 3 days"
     );
     assert_eq!(
@@ -236,7 +244,7 @@ fn a_renewal_that_callers_would_refuse_is_worse() {
         |change: fn(&mut CertificateParams)| make("localhost", 90, Some(&issuing), None, change);
     let for_clients = with(|it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]);
     let early = with(|it| it.not_before = it.not_after - Duration::from_secs(60));
-    let chains: [(&[&Made], &str); 13] = [
+    let chains: [(&[&GeneratedCertificate], &str); 13] = [
         (&[&new, &issuing], ""),
         (&[&new, &issuing, &root], ""),
         (&[&leaf(90, &next), &next], ""),
@@ -268,7 +276,7 @@ fn a_renewal_that_callers_would_refuse_is_worse() {
     ];
     for (chain, said) in chains {
         let worse = served(chain)
-            .worse_than(&before)
+            .regression_from(&before)
             .map(|it| it.to_string())
             .unwrap_or_default();
         assert!(
@@ -279,13 +287,21 @@ fn a_renewal_that_callers_would_refuse_is_worse() {
 
     // Any whole chain is better than one that has expired.
     let expired = served(&[&leaf(-1, &issuing), &issuing]);
-    assert_eq!(served(&[&other, &other_issuing]).worse_than(&expired), None);
     assert_eq!(
-        served(&[&new]).worse_than(&expired).unwrap().to_string(),
+        served(&[&other, &other_issuing]).regression_from(&expired),
+        None
+    );
+    assert_eq!(
+        served(&[&new])
+            .regression_from(&expired)
+            .unwrap()
+            .to_string(),
         "lacks the certificate of its issuer CN=issuing"
     );
 
-    let surplus = served(&[&new, &issuing, &next]).surplus().unwrap();
+    let surplus = served(&[&new, &issuing, &next])
+        .unused_certificates_warning()
+        .unwrap();
     assert!(surplus.ends_with("is not served: CN=next"), "{surplus}");
 }
 
@@ -298,8 +314,8 @@ fn an_issuer_that_is_not_valid_yet_is_a_fault_unless_its_ca_has_a_current_certif
     });
     let fault = "has an issuer, CN=issuing, that is not valid yet".to_owned();
     assert_eq!(
-        served(&[&leaf, &early]).worse_than(&served(&[&leaf, &issuing])),
-        Some(Worse::Faulty(fault))
+        served(&[&leaf, &early]).regression_from(&served(&[&leaf, &issuing])),
+        Some(RenewalRegression::Faulty(fault))
     );
     assert_eq!(served(&[&leaf, &early, &issuing]).fault(), None);
 }
@@ -319,7 +335,7 @@ fn a_renewal_is_late_in_the_last_quarter_of_a_life_and_at_most_for_two_weeks() {
             params.not_before = params.not_after - Duration::from_secs(life * 86_400);
         });
         assert_eq!(
-            served(&[&leaf, &issuing]).concern().is_some(),
+            served(&[&leaf, &issuing]).warning().is_some(),
             is_late,
             "{left} of {life} days"
         );
@@ -335,13 +351,30 @@ fn a_chain_is_trusted_only_if_a_named_ca_has_signed_it_through_cas() {
     *unsigned.last_mut().unwrap() ^= 1;
 
     for (first, second, named, trust, said) in [
-        (&leaf.der, &issuing, &root, Trust::Named, ""),
-        (&leaf.der, &issuing, &other_root, Trust::Unknown, ""),
-        (&leaf.der, &no_ca, &root, Trust::Unknown, "that is no CA"),
-        (&unsigned, &issuing, &root, Trust::Unknown, "has not signed"),
+        (&leaf.der, &issuing, &root, ChainTrust::PrivateCa, ""),
+        (&leaf.der, &issuing, &other_root, ChainTrust::Unknown, ""),
+        (
+            &leaf.der,
+            &no_ca,
+            &root,
+            ChainTrust::Unknown,
+            "that is no CA",
+        ),
+        (
+            &unsigned,
+            &issuing,
+            &root,
+            ChainTrust::Unknown,
+            "has not signed",
+        ),
     ] {
-        let chain = Chain::as_sent(&[first.clone().into(), second.der.clone().into()]).unwrap();
-        let judged = Certificate::of_server(chain, Some("localhost"), &[named.der.clone().into()]);
+        let chain = CertificateChain::from_peer(&[first.clone().into(), second.der.clone().into()])
+            .unwrap();
+        let judged = ConfiguredCertificate::for_server(
+            chain,
+            Some("localhost"),
+            &[named.der.clone().into()],
+        );
 
         let fault = judged.fault().unwrap_or_default();
         assert_eq!((judged.trust, fault.is_empty()), (trust, said.is_empty()));
@@ -360,18 +393,21 @@ fn a_reload_takes_no_faulty_certificate_and_a_renewal_none_from_an_unnamed_ca() 
             let path = folders.next().unwrap().path().join("both.pem");
             fs::write(&path, made.pem + &made.key_pem).unwrap();
             fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
-            let callers = Callers::of("proxy", &path, None);
+            let callers = CertificateRequirements::for_role("proxy", &path, None);
             fs::write(&callers.ca_file, &named.pem).unwrap();
 
-            let files = ["tls_cert", "tls_key"].map(|key| Pem { key, path: &path });
-            Renewed::read(&files, Some(callers), |_, _| Ok(())).unwrap()
+            let files = ["tls_cert", "tls_key"].map(|key| PemFileSetting { key, path: &path });
+            ReloadingTlsConfig::load_and_watch(&files, Some(callers), |_, _| Ok(())).unwrap()
         });
 
-    good.may_replace(&old).unwrap();
+    good.ensure_may_replace(&old).unwrap();
     assert_eq!(
-        expired.may_replace(&old).unwrap_err().to_string(),
+        expired.ensure_may_replace(&old).unwrap_err().to_string(),
         "the new certificate has expired"
     );
-    let worse = foreign.certificates()[0].worse_than(&old.certificates()[0]);
-    assert!(matches!(worse, Some(Worse::OtherCa { .. })), "{worse:?}");
+    let worse = foreign.certificates()[0].regression_from(&old.certificates()[0]);
+    assert!(
+        matches!(worse, Some(RenewalRegression::OtherCa { .. })),
+        "{worse:?}"
+    );
 }

@@ -24,7 +24,7 @@ fn known_keys_are_read_and_optional_ones_may_be_absent() {
 
 #[test]
 fn a_public_authority_has_the_one_spelling_that_customers_sign() {
-    let read = |text: &str| PublicAuthority::try_from(text.to_owned());
+    let read = |text: &str| PublicUrlAuthority::try_from(text.to_owned());
     for good in [
         "dta.example",
         "dta.example:8443",
@@ -118,7 +118,7 @@ fn a_missing_key_and_a_wrong_type_are_named() {
 
 #[test]
 fn a_port_without_access_control_stays_on_loopback() {
-    let read = |text: &str| Loopback::try_from(text.parse::<SocketAddr>().unwrap());
+    let read = |text: &str| LoopbackAddr::try_from(text.parse::<SocketAddr>().unwrap());
     read("127.0.0.1:9100").unwrap();
 
     for open in ["0.0.0.0:9100", "[::]:9100", "192.0.2.1:9100"] {

@@ -1,25 +1,32 @@
 //! Each check fails once, by a hostile tool or D-TA. The refusal names it and the member, and changes nothing.
 
 use base::{Hex, hpke, sha256};
-use mpin::group::Weight;
+use mpin::group::LagrangeWeight;
 use mpin::{Commitment, MasterSecret};
 use wire::api::{CommitmentHex, KeyVersion, Suite};
 
-use super::world::{NOW, World, hex};
-use crate::rounds::{proof_context, value_info};
+use super::fixture::{NOW, SplitFixture, hex};
+use crate::round_checks::{proof_context, value_info};
 use crate::{
-    Answer, Awaited, Dealing, Kept, LIFE_SECONDS, NodeKey, Opening, Order, Part, Pending, Ready,
-    Request, SealedValue, Vouched, check_names,
+    AttestedMember, DealingMessage, EncryptedDealtValue, MAX_ORDER_LIFETIME_SECONDS, MemberNodeKey,
+    OpeningMessage, PendingSplit, ShareBackedUpMessage, ShareReadyMessage, SplitAnswer, SplitOrder,
+    SplitRoundRequest, SplitWaitReason, ThresholdShareRecord, check_names,
 };
 
 type Change<T> = fn(&mut T);
 
 /// The D-TA `at` must refuse by this check, and blame the D-TA `blamed`.
 #[track_caller]
-fn refused(world: &mut World, at: usize, request: &Request, check: &str, blamed: Option<usize>) {
-    let before = world.versions();
-    let refusal = world.dtas[at].ask(request).unwrap_err();
-    let blamed = blamed.map(|blamed| world.dtas[blamed].id);
+fn refused(
+    fixture: &mut SplitFixture,
+    at: usize,
+    request: &SplitRoundRequest,
+    check: &str,
+    blamed: Option<usize>,
+) {
+    let before = fixture.versions();
+    let refusal = fixture.dtas[at].ask(request).unwrap_err();
+    let blamed = blamed.map(|blamed| fixture.dtas[blamed].id);
     assert_eq!(
         (refusal.check, refusal.member),
         (check, blamed),
@@ -30,7 +37,7 @@ fn refused(world: &mut World, at: usize, request: &Request, check: &str, blamed:
             .to_string()
             .starts_with(&format!("the check `{check}` failed"))
     );
-    assert_eq!(world.versions(), before);
+    assert_eq!(fixture.versions(), before);
 }
 
 fn some_point() -> CommitmentHex {
@@ -48,7 +55,7 @@ fn outside_the_subgroup() -> CommitmentHex {
 
 #[test]
 fn a_false_order_is_not_even_offered_to_the_operator() {
-    let cases: [(Change<Order>, &str, Option<usize>); 24] = [
+    let cases: [(Change<SplitOrder>, &str, Option<usize>); 24] = [
         (
             |order| order.members[2].node_keys = vec![order.members[2].node_keys[0].clone(); 17],
             "members",
@@ -60,7 +67,7 @@ fn a_false_order_is_not_even_offered_to_the_operator() {
             Some(0),
         ),
         (
-            |order| order.expires = order.created + LIFE_SECONDS + 1,
+            |order| order.expires = order.created + MAX_ORDER_LIFETIME_SECONDS + 1,
             "time",
             None,
         ),
@@ -130,41 +137,59 @@ fn a_false_order_is_not_even_offered_to_the_operator() {
         (|order| order.suite = Suite::Nu, "own-key", Some(0)),
         (|order| order.suite = Suite::Milagro, "suite", Some(0)),
     ];
-    let mut world = World::new();
+    let mut fixture = SplitFixture::new();
     for (change, check, blamed) in cases {
-        let mut order = world.first_order();
+        let mut order = fixture.first_order();
         change(&mut order);
-        refused(&mut world, 0, &Request::of(order), check, blamed);
-        assert!(world.dtas[0].pending.offered().is_none());
+        refused(
+            &mut fixture,
+            0,
+            &SplitRoundRequest::first_round(order),
+            check,
+            blamed,
+        );
+        assert!(fixture.dtas[0].pending.offered().is_none());
     }
-    let order = world.first_order();
-    refused(&mut world, 3, &Request::of(order), "own-entry", Some(3));
-    let order = world.order(2, &[(0, 1), (2, 2)], &[0, 1]);
-    refused(&mut world, 0, &Request::of(order), "dealers", Some(1));
+    let order = fixture.first_order();
+    refused(
+        &mut fixture,
+        3,
+        &SplitRoundRequest::first_round(order),
+        "own-entry",
+        Some(3),
+    );
+    let order = fixture.order(2, &[(0, 1), (2, 2)], &[0, 1]);
+    refused(
+        &mut fixture,
+        0,
+        &SplitRoundRequest::first_round(order),
+        "dealers",
+        Some(1),
+    );
 }
 
 #[test]
 fn an_order_must_fit_the_parts_that_a_member_has() {
-    let mut world = World::new();
-    let first = world.first_order();
-    world.ready(&first);
-    let good = world.order(2, &[(0, 1), (1, 2), (2, 3)], &[0, 1]);
-    let with = |change: &dyn Fn(&mut Order)| {
+    let mut fixture = SplitFixture::new();
+    let first = fixture.first_order();
+    fixture.collect_readies(&first);
+    let good = fixture.order(2, &[(0, 1), (1, 2), (2, 3)], &[0, 1]);
+    let with = |change: &dyn Fn(&mut SplitOrder)| {
         let mut order = good.clone();
         change(&mut order);
-        Request::of(order)
+        SplitRoundRequest::first_round(order)
     };
     let old = with(&|order| (order.created, order.expires) = (first.created, first.expires));
-    refused(&mut world, 2, &old, "time", Some(2));
+    refused(&mut fixture, 2, &old, "time", Some(2));
     refused(
-        &mut world,
+        &mut fixture,
         2,
         &with(&|order| order.suite = Suite::Nu),
         "suite",
         Some(2),
     );
     refused(
-        &mut world,
+        &mut fixture,
         2,
         &with(&|order| order.dealers[1].number = Some(1)),
         "dealers",
@@ -175,22 +200,22 @@ fn an_order_must_fit_the_parts_that_a_member_has() {
         order.dealers.truncate(1);
         order.commitment = order.dealers[0].commitment;
     });
-    refused(&mut world, 0, &alone, "own-key", Some(0));
+    refused(&mut fixture, 0, &alone, "own-key", Some(0));
     let mut ordinary = alone;
     ordinary.order.dealers[0].number = None;
-    refused(&mut world, 0, &ordinary, "own-key", Some(0));
+    refused(&mut fixture, 0, &ordinary, "own-key", Some(0));
 
     // Doubled numbers have the same weights, so the sum still fits.
     let renumbered = with(&|order| {
         order.dealers[0].number = Some(2);
         order.dealers[1].number = Some(4);
     });
-    refused(&mut world, 0, &renumbered, "own-key", Some(0));
+    refused(&mut fixture, 0, &renumbered, "own-key", Some(0));
 }
 
 #[test]
 fn an_operator_joins_only_the_order_and_the_parties_that_were_agreed() {
-    let cases: [(Change<Vec<Vec<Vouched>>>, &str); 8] = [
+    let cases: [(Change<Vec<Vec<AttestedMember>>>, &str); 8] = [
         (|parties| drop(parties.pop()), "no party has it"),
         (|parties| parties.push(parties[1].clone()), "is named twice"),
         (
@@ -218,12 +243,13 @@ fn an_operator_joins_only_the_order_and_the_parties_that_were_agreed() {
             "a name of its own",
         ),
     ];
-    let mut world = World::new();
-    let order = world.order(2, &[(0, 1), (3, 1), (1, 2), (2, 3)], &[0, 1]);
-    let good = world.parties(&order);
-    let dta = &mut world.dtas[0];
+    let mut fixture = SplitFixture::new();
+    let order = fixture.order(2, &[(0, 1), (3, 1), (1, 2), (2, 3)], &[0, 1]);
+    let good = fixture.parties(&order);
+    let dta = &mut fixture.dtas[0];
     assert_eq!(dta.join(order.hash(), &good).unwrap_err().check, "words");
-    dta.ask(&Request::of(order.clone())).unwrap();
+    dta.ask(&SplitRoundRequest::first_round(order.clone()))
+        .unwrap();
     assert_eq!(
         dta.join(sha256(b"another"), &good).unwrap_err().check,
         "words"
@@ -243,10 +269,10 @@ fn an_operator_joins_only_the_order_and_the_parties_that_were_agreed() {
 
 #[test]
 fn a_dealer_deals_only_to_the_signed_openings_of_all_members_and_only_once() {
-    let mut world = World::new();
-    let order = world.first_order();
-    let good = world.opened(&order);
-    let cases: [(Change<Request>, &str, usize); 5] = [
+    let mut fixture = SplitFixture::new();
+    let order = fixture.first_order();
+    let good = fixture.collect_openings(&order);
+    let cases: [(Change<SplitRoundRequest>, &str, usize); 5] = [
         (|request| request.openings.truncate(2), "complete", 2),
         (|request| request.openings.swap(1, 2), "complete", 1),
         (
@@ -268,37 +294,45 @@ fn a_dealer_deals_only_to_the_signed_openings_of_all_members_and_only_once() {
     for (change, check, blamed) in cases {
         let mut request = good.clone();
         change(&mut request);
-        refused(&mut world, 0, &request, check, Some(blamed));
+        refused(&mut fixture, 0, &request, check, Some(blamed));
     }
-    let with = |world: &World, at: usize, key| {
+    let with = |fixture: &SplitFixture, at: usize, key| {
         let mut request = good.clone();
-        request.openings[at] = world.dtas[at].sign(
+        request.openings[at] = fixture.dtas[at].sign(
             &order,
-            Opening {
+            OpeningMessage {
                 key: Hex([key; 32]),
             },
         );
         request
     };
-    let [own, weak, other] = [with(&world, 0, 9), with(&world, 2, 0), with(&world, 2, 9)];
-    refused(&mut world, 0, &own, "own-opening", Some(0));
-    refused(&mut world, 0, &weak, "opening", Some(2));
-    refused(&mut world, 2, &good, "dealers", Some(2));
-    assert!(!world.dtas[0].pending.has_dealt());
+    let [own, weak, other] = [
+        with(&fixture, 0, 9),
+        with(&fixture, 2, 0),
+        with(&fixture, 2, 9),
+    ];
+    refused(&mut fixture, 0, &own, "own-opening", Some(0));
+    refused(&mut fixture, 0, &weak, "opening", Some(2));
+    refused(&mut fixture, 2, &good, "dealers", Some(2));
+    assert!(!fixture.dtas[0].pending.has_dealt());
 
-    world.dtas[0].ask(&good).unwrap();
-    world.dtas[0].consent = Some(order.hash());
-    refused(&mut world, 0, &other, "dealt-once", Some(0));
-    world.dtas[1].pending = Pending::default();
-    refused(&mut world, 1, &good, "joined", Some(1));
+    fixture.dtas[0].ask(&good).unwrap();
+    fixture.dtas[0].consent = Some(order.hash());
+    refused(&mut fixture, 0, &other, "dealt-once", Some(0));
+    fixture.dtas[1].pending = PendingSplit::default();
+    refused(&mut fixture, 1, &good, "joined", Some(1));
 }
 
 /// The request with the second dealer's dealing changed, and signed again.
-fn forged(world: &World, good: &Request, change: impl FnOnce(&mut Dealing)) -> Request {
+fn forged(
+    fixture: &SplitFixture,
+    good: &SplitRoundRequest,
+    change: impl FnOnce(&mut DealingMessage),
+) -> SplitRoundRequest {
     let mut request = good.clone();
     let mut dealing = request.dealings[1].says.clone();
     change(&mut dealing);
-    request.dealings[1] = world.dtas[1].sign(&good.order, dealing);
+    request.dealings[1] = fixture.dtas[1].sign(&good.order, dealing);
     request
 }
 
@@ -311,10 +345,10 @@ fn negated(point: CommitmentHex) -> CommitmentHex {
 
 #[test]
 fn a_false_dealing_gives_no_part() {
-    let mut world = World::new();
-    let order = world.first_order();
-    let good = world.dealt(&order);
-    let cases: [(Change<Dealing>, &str); 10] = [
+    let mut fixture = SplitFixture::new();
+    let order = fixture.first_order();
+    let good = fixture.collect_dealings(&order);
+    let cases: [(Change<DealingMessage>, &str); 10] = [
         (
             |dealing| dealing.openings = sha256(b"others"),
             "same-openings",
@@ -339,117 +373,119 @@ fn a_false_dealing_gives_no_part() {
         (|dealing| dealing.commitments[1] = some_point(), "value"),
     ];
     for (change, check) in cases {
-        let request = forged(&world, &good, change);
-        refused(&mut world, 2, &request, check, Some(1));
+        let request = forged(&fixture, &good, change);
+        refused(&mut fixture, 2, &request, check, Some(1));
     }
-    let request = Request {
+    let request = SplitRoundRequest {
         dealings: good.dealings[..1].to_vec(),
         ..good.clone()
     };
-    refused(&mut world, 2, &request, "complete", Some(1));
-    let request = forged(&world, &good, |dealing| dealing.values.swap(0, 2));
-    refused(&mut world, 1, &request, "own-dealing", Some(1));
+    refused(&mut fixture, 2, &request, "complete", Some(1));
+    let request = forged(&fixture, &good, |dealing| dealing.values.swap(0, 2));
+    refused(&mut fixture, 1, &request, "own-dealing", Some(1));
 
     // The last dealer sees the others' commitments, and chooses the sum's slope.
     let cancelling = negated(good.dealings[0].says.commitments[1]);
-    let request = forged(&world, &good, |dealing| dealing.commitments[1] = cancelling);
-    refused(&mut world, 2, &request, "degree", None);
+    let request = forged(&fixture, &good, |dealing| {
+        dealing.commitments[1] = cancelling
+    });
+    refused(&mut fixture, 2, &request, "degree", None);
     let points = [cancelling, negated(order.commitment)];
     let slope = Commitment::combine(
         &points.map(|point| Commitment::from_compressed(point.as_bytes()).unwrap()),
     );
-    let request = forged(&world, &good, |dealing| {
+    let request = forged(&fixture, &good, |dealing| {
         dealing.commitments[1] = hex(slope.unwrap())
     });
-    refused(&mut world, 2, &request, "group", Some(0));
+    refused(&mut fixture, 2, &request, "group", Some(0));
 }
 
 #[test]
 fn a_dealer_who_tells_members_different_things_gets_nothing_wiped() {
-    let mut world = World::new();
-    let order = world.first_order();
-    let good = world.dealt(&order);
-    let other = world.dtas[1].keys[0]
+    let mut fixture = SplitFixture::new();
+    let order = fixture.first_order();
+    let good = fixture.collect_dealings(&order);
+    let other = fixture.dtas[1].keys[0]
         .secret
-        .deal(&Weight::one(), 2, 3)
+        .deal(&LagrangeWeight::one(), 2, 3)
         .unwrap();
-    let two_faced = forged(&world, &good, |dealing| {
+    let two_faced = forged(&fixture, &good, |dealing| {
         let info = value_info(
             order.hash(),
             dealing.openings,
-            world.dtas[1].id,
-            world.dtas[2].id,
+            fixture.dtas[1].id,
+            fixture.dtas[2].id,
         );
         let value = other.values[2].to_be_bytes();
         let sealed =
             hpke::seal(&good.openings[2].says.key.0, &info, value.as_slice(), &[]).unwrap();
         let ciphertext = Hex(sealed.ciphertext.try_into().unwrap());
-        dealing.values[2] = SealedValue {
+        dealing.values[2] = EncryptedDealtValue {
             enc: Hex(sealed.enc),
             ciphertext,
         };
         dealing.commitments = other.commitments.iter().copied().map(hex).collect();
     });
-    let mut request = Request::of(order);
+    let mut request = SplitRoundRequest::first_round(order);
     for (at, shown) in [&good, &good, &two_faced].into_iter().enumerate() {
-        let Ok(Answer::Ready(ready)) = world.dtas[at].ask(shown) else {
+        let Ok(SplitAnswer::Ready(ready)) = fixture.dtas[at].ask(shown) else {
             panic!("no part")
         };
         request.readies.push(ready);
     }
-    refused(&mut world, 0, &request, "transcript", Some(2));
-    refused(&mut world, 2, &good, "transcript", Some(2));
+    refused(&mut fixture, 0, &request, "transcript", Some(2));
+    refused(&mut fixture, 2, &good, "transcript", Some(2));
 }
 
 #[test]
 fn nobody_keeps_a_part_until_all_have_proven_theirs() {
-    let mut world = World::new();
-    let order = world.first_order();
-    let good = world.ready(&order);
+    let mut fixture = SplitFixture::new();
+    let order = fixture.first_order();
+    let good = fixture.collect_readies(&order);
     let honest = good.readies[2].says;
-    let with = |world: &World, ready| {
+    let with = |fixture: &SplitFixture, ready| {
         let mut request = good.clone();
-        request.readies[2] = world.dtas[2].sign(&order, ready);
+        request.readies[2] = fixture.dtas[2].sign(&order, ready);
         request
     };
-    let request = Request {
+    let request = SplitRoundRequest {
         readies: good.readies[..2].to_vec(),
         ..good.clone()
     };
-    refused(&mut world, 0, &request, "complete", Some(2));
+    refused(&mut fixture, 0, &request, "complete", Some(2));
     let request = with(
-        &world,
-        Ready {
+        &fixture,
+        ShareReadyMessage {
             proof: good.readies[1].says.proof,
             ..honest
         },
     );
-    refused(&mut world, 0, &request, "knowledge", Some(2));
-    let request = with(&world, good.readies[1].says);
-    refused(&mut world, 0, &request, "knowledge", Some(2));
+    refused(&mut fixture, 0, &request, "knowledge", Some(2));
+    let request = with(&fixture, good.readies[1].says);
+    refused(&mut fixture, 0, &request, "knowledge", Some(2));
 
     let own: MasterSecret = MasterSecret::random().unwrap();
     let proof = own.prove_knowledge(&proof_context(
         order.hash(),
         honest.transcript,
-        world.dtas[2].id,
+        fixture.dtas[2].id,
     ));
     let commitment = hex(own.commitment());
     let proof = Hex(proof.unwrap().to_bytes());
     let request = with(
-        &world,
-        Ready {
+        &fixture,
+        ShareReadyMessage {
             commitment,
             proof,
             ..honest
         },
     );
-    refused(&mut world, 0, &request, "group", None);
-    refused(&mut world, 3, &good, "part", Some(3));
+    refused(&mut fixture, 0, &request, "group", None);
+    refused(&mut fixture, 3, &good, "part", Some(3));
     refused(
-        &mut world,
+        &mut fixture,
         0,
-        &Request::of(order.clone()),
+        &SplitRoundRequest::first_round(order.clone()),
         "dealt-once",
         Some(0),
     );
@@ -457,33 +493,33 @@ fn nobody_keeps_a_part_until_all_have_proven_theirs() {
 
 #[test]
 fn nothing_is_wiped_unless_all_have_kept_their_parts_within_the_hour() {
-    let mut world = World::new();
-    let order = world.first_order();
-    let ready = world.ready(&order);
-    let good = world.kept(&ready);
+    let mut fixture = SplitFixture::new();
+    let order = fixture.first_order();
+    let ready = fixture.collect_readies(&order);
+    let good = fixture.back_up_all(&ready);
     let honest = good.kepts[2].says;
-    let request = Request {
+    let request = SplitRoundRequest {
         kepts: good.kepts[..2].to_vec(),
         ..good.clone()
     };
-    refused(&mut world, 0, &request, "complete", Some(2));
+    refused(&mut fixture, 0, &request, "complete", Some(2));
     for (kept, check) in [
         (
-            Kept {
+            ShareBackedUpMessage {
                 transcript: sha256(b"others"),
                 ..honest
             },
             "transcript",
         ),
         (
-            Kept {
+            ShareBackedUpMessage {
                 at: NOW - 3_601,
                 ..honest
             },
             "fresh",
         ),
         (
-            Kept {
+            ShareBackedUpMessage {
                 at: NOW + 61,
                 ..honest
             },
@@ -491,20 +527,20 @@ fn nothing_is_wiped_unless_all_have_kept_their_parts_within_the_hour() {
         ),
     ] {
         let mut request = good.clone();
-        request.kepts[2] = world.dtas[2].sign(&order, kept);
-        refused(&mut world, 0, &request, check, Some(2));
+        request.kepts[2] = fixture.dtas[2].sign(&order, kept);
+        refused(&mut fixture, 0, &request, check, Some(2));
     }
-    refused(&mut world, 3, &good, "part", Some(3));
-    world.dtas[0].now += 3_600;
-    world.dtas[0].ask(&good).unwrap();
-    assert_eq!(world.versions()[0], [2]);
+    refused(&mut fixture, 3, &good, "part", Some(3));
+    fixture.dtas[0].now += 3_600;
+    fixture.dtas[0].ask(&good).unwrap();
+    assert_eq!(fixture.versions()[0], [2]);
 }
 
 #[test]
 fn a_body_that_is_no_request_is_refused_with_what_was_expected() {
-    let mut world = World::new();
-    let order = world.first_order();
-    let good = serde_json::to_string(&world.dealt(&order)).unwrap();
+    let mut fixture = SplitFixture::new();
+    let order = fixture.first_order();
+    let good = serde_json::to_string(&fixture.collect_dealings(&order)).unwrap();
     for (body, reason) in [
         (String::new(), "expected a JSON object"),
         ("[]".to_owned(), "expected a JSON object"),
@@ -531,14 +567,14 @@ fn a_body_that_is_no_request_is_refused_with_what_was_expected() {
             "key",
         ),
     ] {
-        let error = Request::parse(body.as_bytes()).unwrap_err();
+        let error = SplitRoundRequest::parse(body.as_bytes()).unwrap_err();
         assert!(error.reason.contains(reason), "{error}");
     }
-    let mixed = Request {
+    let mixed = SplitRoundRequest {
         openings: Vec::new(),
         ..serde_json::from_str(&good).unwrap()
     };
-    let error = Request::parse(&serde_json::to_vec(&mixed).unwrap()).unwrap_err();
+    let error = SplitRoundRequest::parse(&serde_json::to_vec(&mixed).unwrap()).unwrap_err();
     assert!(
         error.reason.starts_with("expected the order alone"),
         "{error}"
@@ -547,37 +583,40 @@ fn a_body_that_is_no_request_is_refused_with_what_was_expected() {
 
 #[test]
 fn an_order_has_the_node_key_that_signs_and_none_that_is_unknown() {
-    let mut world = World::new();
+    let mut fixture = SplitFixture::new();
     let [signer, spare, foreign] =
-        [0, 3, 4].map(|at| NodeKey(world.dtas[at].node.verifying_key().clone()));
-    world.dtas[0].other_nodes.push(spare.0.clone());
-    let order = world.first_order();
+        [0, 3, 4].map(|at| MemberNodeKey(fixture.dtas[at].node.verifying_key().clone()));
+    fixture.dtas[0].other_nodes.push(spare.0.clone());
+    let order = fixture.first_order();
     let with = |node_keys| {
         let mut order = order.clone();
         order.members[0].node_keys = node_keys;
-        Request::of(order)
+        SplitRoundRequest::first_round(order)
     };
 
     let both = with(vec![signer.clone(), spare.clone()]);
-    world.dtas[0].ask(&both).unwrap();
+    fixture.dtas[0].ask(&both).unwrap();
     for keys in [vec![spare], vec![signer, foreign]] {
-        refused(&mut world, 0, &with(keys), "own-entry", Some(0));
+        refused(&mut fixture, 0, &with(keys), "own-entry", Some(0));
     }
 
     // The operators' file has only the first of the two keys.
-    let refusal = both.order.name_members(&world.parties(&order)).unwrap_err();
+    let refusal = both
+        .order
+        .verify_parties(&fixture.parties(&order))
+        .unwrap_err();
     assert!(refusal.reason.contains("has a node key that"), "{refusal}");
 }
 
 #[test]
 fn parties_of_equal_size_cannot_exchange_machines_and_each_machine_needs_a_name() {
-    let mut world = World::new();
-    let agreed = world.order(2, &[(0, 1), (1, 1), (2, 2), (3, 2)], &[0, 1]);
-    let mixed = world.order(2, &[(0, 1), (1, 2), (2, 1), (3, 2)], &[0, 1]);
-    let parties = world.parties(&agreed);
-    let names = agreed.name_members(&parties).unwrap();
+    let mut fixture = SplitFixture::new();
+    let agreed = fixture.order(2, &[(0, 1), (1, 1), (2, 2), (3, 2)], &[0, 1]);
+    let mixed = fixture.order(2, &[(0, 1), (1, 2), (2, 1), (3, 2)], &[0, 1]);
+    let parties = fixture.parties(&agreed);
+    let names = agreed.verify_parties(&parties).unwrap();
 
-    let refusal = mixed.name_members(&parties).unwrap_err();
+    let refusal = mixed.verify_parties(&parties).unwrap_err();
     assert!(refusal.reason.contains("with other machines"), "{refusal}");
     let refusal = check_names(&agreed, &names[..3]).unwrap_err();
     assert_eq!(refusal.reason, "there is not one name for each member");
@@ -592,11 +631,12 @@ fn parties_of_equal_size_cannot_exchange_machines_and_each_machine_needs_a_name(
 
 #[test]
 fn an_offer_that_has_expired_cannot_be_joined() {
-    let mut world = World::new();
-    let order = world.first_order();
-    let parties = world.parties(&order);
-    let dta = &mut world.dtas[0];
-    dta.ask(&Request::of(order.clone())).unwrap();
+    let mut fixture = SplitFixture::new();
+    let order = fixture.first_order();
+    let parties = fixture.parties(&order);
+    let dta = &mut fixture.dtas[0];
+    dta.ask(&SplitRoundRequest::first_round(order.clone()))
+        .unwrap();
 
     dta.now = order.expires;
     let refusal = dta.join(order.hash(), &parties).unwrap_err();
@@ -610,86 +650,90 @@ fn an_offer_that_has_expired_cannot_be_joined() {
 
 #[test]
 fn joining_and_opening_count_for_one_order_only() {
-    let mut world = World::new();
-    let [earlier, order] = [(); 2].map(|()| world.first_order());
-    let stale = world.opened(&earlier);
-    let good = world.opened(&order);
+    let mut fixture = SplitFixture::new();
+    let [earlier, order] = [(); 2].map(|()| fixture.first_order());
+    let stale = fixture.collect_openings(&earlier);
+    let good = fixture.collect_openings(&order);
     assert_ne!(stale.openings[0].says, good.openings[0].says);
 
     assert_eq!(
-        world.dtas[0].ask(&Request::of(earlier)),
-        Ok(Answer::Waiting(Awaited::Operator))
+        fixture.dtas[0].ask(&SplitRoundRequest::first_round(earlier)),
+        Ok(SplitAnswer::Waiting(SplitWaitReason::Operator))
     );
-    refused(&mut world, 0, &stale, "joined", Some(0));
+    refused(&mut fixture, 0, &stale, "joined", Some(0));
 
     let mut replayed = good.clone();
     replayed.openings[2] = stale.openings[2].clone();
-    refused(&mut world, 0, &replayed, "signature", Some(2));
+    refused(&mut fixture, 0, &replayed, "signature", Some(2));
     replayed.openings[2].split = order.hash();
-    refused(&mut world, 0, &replayed, "signature", Some(2));
+    refused(&mut fixture, 0, &replayed, "signature", Some(2));
 
-    world.dtas[0].ask(&good).unwrap();
+    fixture.dtas[0].ask(&good).unwrap();
 }
 
 #[test]
 fn a_member_that_has_joined_again_takes_no_dealing_to_its_earlier_opening() {
-    let mut world = World::new();
-    let order = world.first_order();
-    let dealt = world.dealt(&order);
+    let mut fixture = SplitFixture::new();
+    let order = fixture.first_order();
+    let dealt = fixture.collect_dealings(&order);
 
-    world.dtas[2].pending.leave();
-    refused(&mut world, 2, &dealt, "joined", Some(2));
-    world.opened(&order);
-    refused(&mut world, 2, &dealt, "own-opening", Some(2));
+    fixture.dtas[2].pending.leave();
+    refused(&mut fixture, 2, &dealt, "joined", Some(2));
+    fixture.collect_openings(&order);
+    refused(&mut fixture, 2, &dealt, "own-opening", Some(2));
 }
 
 #[test]
 fn every_round_checks_the_signatures_of_its_messages() {
-    fn only_unaltered(world: &mut World, good: &Request, alter: Change<Request>) {
+    fn only_unaltered(
+        fixture: &mut SplitFixture,
+        good: &SplitRoundRequest,
+        alter: Change<SplitRoundRequest>,
+    ) {
         let mut altered = good.clone();
         alter(&mut altered);
-        refused(world, 0, &altered, "signature", Some(1));
-        world.dtas[0].ask(good).unwrap();
+        refused(fixture, 0, &altered, "signature", Some(1));
+        fixture.dtas[0].ask(good).unwrap();
     }
-    let alterations: [Change<Request>; 2] = [
+    let alterations: [Change<SplitRoundRequest>; 2] = [
         |request| request.openings[1].signature.0[0] ^= 1,
         |request| request.dealings[1].signature.0[0] ^= 1,
     ];
     for alter in alterations {
-        let mut world = World::new();
-        let order = world.first_order();
-        let dealt = world.dealt(&order);
+        let mut fixture = SplitFixture::new();
+        let order = fixture.first_order();
+        let dealt = fixture.collect_dealings(&order);
 
         // The second time, the member already has its part.
-        only_unaltered(&mut world, &dealt, alter);
-        only_unaltered(&mut world, &dealt, alter);
+        only_unaltered(&mut fixture, &dealt, alter);
+        only_unaltered(&mut fixture, &dealt, alter);
     }
 
-    let mut world = World::new();
-    let order = world.first_order();
-    let ready = world.ready(&order);
-    only_unaltered(&mut world, &ready, |request| {
+    let mut fixture = SplitFixture::new();
+    let order = fixture.first_order();
+    let ready = fixture.collect_readies(&order);
+    only_unaltered(&mut fixture, &ready, |request| {
         request.readies[1].signature.0[0] ^= 1
     });
-    let kept = world.kept(&ready);
-    only_unaltered(&mut world, &kept, |request| {
+    let kept = fixture.back_up_all(&ready);
+    only_unaltered(&mut fixture, &kept, |request| {
         request.kepts[1].signature.0[0] ^= 1
     });
 
-    // `Request::parse` refuses a mixture of rounds too, so this asks the member directly.
-    let mixed = Request {
+    // `SplitRoundRequest::parse` refuses a mixture of rounds too, so this asks the member directly.
+    let mixed = SplitRoundRequest {
         kepts: kept.kepts,
         ..ready
     };
-    let answer = world.dtas[0].with(|pending, this| pending.answer(this, &mixed));
+    let answer = fixture.dtas[0].with(|pending, this| pending.answer(this, &mixed));
     assert_eq!(answer.unwrap_err().check, "complete");
 }
 
 #[test]
 fn dealings_that_make_one_part_the_whole_key_are_refused() {
-    let mut world = World::new();
-    let order = world.order(3, &[(0, 1), (1, 2), (2, 3)], &[0, 1]);
-    let good = world.dealt(&order);
+    let mut fixture = SplitFixture::new();
+    let order = fixture.order(3, &[(0, 1), (1, 2), (2, 3)], &[0, 1]);
+    let good = fixture.collect_dealings(&order);
 
     // If the higher coefficients add up to zero, then f(1) = f(0).
     let others = [(0, 1), (0, 2), (1, 2)].map(|(dealer, power): (usize, usize)| {
@@ -697,10 +741,12 @@ fn dealings_that_make_one_part_the_whole_key_are_refused() {
         Commitment::from_compressed(point.as_bytes()).unwrap()
     });
     let cancelling = negated(hex(Commitment::combine(&others).unwrap()));
-    let request = forged(&world, &good, |dealing| dealing.commitments[1] = cancelling);
+    let request = forged(&fixture, &good, |dealing| {
+        dealing.commitments[1] = cancelling
+    });
 
-    refused(&mut world, 2, &request, "group", None);
-    world.dtas[2].ask(&good).unwrap();
+    refused(&mut fixture, 2, &request, "group", None);
+    fixture.dtas[2].ask(&good).unwrap();
 }
 
 #[test]
@@ -716,10 +762,10 @@ fn signatures_sealed_values_and_proofs_name_all_that_they_are_for() {
         [&b"dta part proof v1"[..], &[1; 32], &[2; 32], &[4; 32]].concat()
     );
 
-    let opening = crate::Signed {
+    let opening = crate::SignedSplitMessage {
         split,
         authority: member,
-        says: Opening { key: round },
+        says: OpeningMessage { key: round },
         signature: Hex([0; 64]),
     };
     let content =
@@ -732,21 +778,21 @@ fn signatures_sealed_values_and_proofs_name_all_that_they_are_for() {
 
 #[test]
 fn a_part_is_recalled_by_its_own_version_and_wipes_no_part_of_another_key() {
-    let mut world = World::new();
-    let order = world.first_order();
-    world.ready(&order);
+    let mut fixture = SplitFixture::new();
+    let order = fixture.first_order();
+    fixture.collect_readies(&order);
     let [first, second] = [1, 2].map(|number| KeyVersion::new(number).unwrap());
 
-    let mut recall = |key| world.dtas[2].with(|_, this| this.recall(key));
+    let mut recall = |key| fixture.dtas[2].with(|_, this| this.recall(key));
     assert_eq!(recall(first).unwrap_err().reason, "it serves no part k1");
-    let (part, ..) = recall(second).unwrap();
+    let (share, ..) = recall(second).unwrap();
 
-    for (commitment, wiped) in [(part.commitment, vec![first]), (some_point(), Vec::new())] {
-        let older = Part {
-            created: part.created - 1,
+    for (commitment, wiped) in [(share.commitment, vec![first]), (some_point(), Vec::new())] {
+        let older = ThresholdShareRecord {
+            created: share.created - 1,
             commitment,
-            ..part
+            ..share
         };
-        assert_eq!(part.supersedes(&[(first, Some(older))]), wiped);
+        assert_eq!(share.supersedes(&[(first, Some(older))]), wiped);
     }
 }

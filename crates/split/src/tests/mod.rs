@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod checks;
-mod lives;
+mod fixture;
+mod lifecycle;
 mod model;
-mod thieves;
-mod world;
+mod stolen_key;

@@ -1,7 +1,7 @@
 //! Two splits at once, in every order of events, with restarts, restores, and lost, old and mixed messages.
 //!
 //! Three D-TAs `a`, `b` and `c` are the parties. `a` and `b` begin with ordinary keys. Secrets and signatures are left
-//! out, but which keys a finish wipes is decided by the real [`Part::supersedes`]. Every message that was ever sent may
+//! out, but which keys a finish wipes is decided by the real [`ThresholdShareRecord::supersedes`]. Every message that was ever sent may
 //! be delivered to anybody, at any time or never. A `kept` never grows old here, which is worse than in the product.
 
 use std::collections::BTreeSet;
@@ -10,7 +10,7 @@ use base::Hex;
 use stateright::{Checker, Model, Property};
 use wire::api::{CommitmentHex, KeyVersion};
 
-use crate::Part;
+use crate::ThresholdShareRecord;
 
 const DTAS: [usize; 3] = [0, 1, 2];
 /// The splits, by age. The key 0 is the ordinary one, and each other key is the part of the split with that number.
@@ -19,26 +19,26 @@ const SPLITS: [u8; 2] = [1, 2];
 /// An opening is told from an earlier one of the same member by the life of the process that made it.
 type Openings = [u8; 3];
 
-struct Rules {
+struct SplitModel {
     /// The numbers of `a`, `b` and `c` in the second split. In the first they are 1, 2 and 3.
     numbers: [u8; 3],
     /// The key that the second split deals, and who deals it. The first deals the ordinary keys of `a` and `b`.
     second: (u8, [usize; 2]),
     /// How many restarts and restores there are in all.
     accidents: u8,
-    flaw: Option<Flaw>,
+    flaw: Option<ProtocolFlaw>,
 }
 
 /// What the model must catch.
 #[derive(Clone, Copy, PartialEq)]
-enum Flaw {
+enum ProtocolFlaw {
     WipesNewerParts,
     KeepsWithoutBackup,
     TakesUnsignedOpenings,
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Hash, Debug)]
-struct Dta {
+struct ModelDta {
     /// Each key with the openings that it was dealt to, which stand for its transcript.
     keys: BTreeSet<(u8, Openings)>,
     backup: BTreeSet<(u8, Openings)>,
@@ -48,7 +48,7 @@ struct Dta {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-enum Sent {
+enum ModelMessage {
     Opening { split: u8, by: usize, life: u8 },
     Dealing { split: u8, by: usize, to: Openings },
     Ready { split: u8, by: usize, of: Openings },
@@ -57,8 +57,8 @@ enum Sent {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct State {
-    dtas: [Dta; 3],
-    sent: BTreeSet<Sent>,
+    dtas: [ModelDta; 3],
+    sent: BTreeSet<ModelMessage>,
     accidents: u8,
 }
 
@@ -74,7 +74,7 @@ enum Action {
     Restore,
 }
 
-impl Rules {
+impl SplitModel {
     fn dealt(&self, split: u8) -> (u8, [usize; 2]) {
         if split == 1 { (0, [0, 1]) } else { self.second }
     }
@@ -87,9 +87,9 @@ impl Rules {
         }
     }
 
-    fn part(&self, split: u8, at: usize) -> Option<Part> {
+    fn part(&self, split: u8, at: usize) -> Option<ThresholdShareRecord> {
         let (key, dealers) = self.dealt(split);
-        (split > 0).then(|| Part {
+        (split > 0).then(|| ThresholdShareRecord {
             split: Hex([split; 32]),
             transcript: Hex([split; 32]),
             created: split.into(),
@@ -102,14 +102,14 @@ impl Rules {
         })
     }
 
-    fn finish(&self, dta: &mut Dta, split: u8, at: usize) {
+    fn finish(&self, dta: &mut ModelDta, split: u8, at: usize) {
         let served: Vec<_> = dta
             .keys
             .iter()
             .map(|(key, _)| (version(*key), self.part(*key, at)))
             .collect();
         let wipe = self.part(split, at).unwrap().supersedes(&served);
-        let is_needless = |key: u8| self.flaw == Some(Flaw::WipesNewerParts) && key > split;
+        let is_needless = |key: u8| self.flaw == Some(ProtocolFlaw::WipesNewerParts) && key > split;
         dta.keys
             .retain(|(key, _)| !wipe.contains(&version(*key)) && !is_needless(*key));
     }
@@ -124,10 +124,10 @@ impl Rules {
 
     /// Whether no party can have opened the values for two numbers of one dealing.
     fn is_secret(&self, state: &State) -> bool {
-        let is_safe = |sent: &Sent| match *sent {
-            Sent::Dealing { split, to, .. } => DTAS.iter().all(|at| {
+        let is_safe = |sent: &ModelMessage| match *sent {
+            ModelMessage::Dealing { split, to, .. } => DTAS.iter().all(|at| {
                 let made = |by: &usize| {
-                    state.sent.contains(&Sent::Opening {
+                    state.sent.contains(&ModelMessage::Opening {
                         split,
                         by: *by,
                         life: to[*by],
@@ -149,18 +149,18 @@ fn version(key: u8) -> KeyVersion {
     KeyVersion::new(u32::from(key) + 1).unwrap()
 }
 
-impl Model for Rules {
+impl Model for SplitModel {
     type State = State;
     type Action = (usize, Action);
 
     fn init_states(&self) -> Vec<State> {
         let keys = BTreeSet::from([(0, [0; 3])]);
-        let old = Dta {
+        let old = ModelDta {
             backup: keys.clone(),
             keys,
-            ..Dta::default()
+            ..ModelDta::default()
         };
-        let dtas = [old.clone(), old, Dta::default()];
+        let dtas = [old.clone(), old, ModelDta::default()];
         vec![State {
             dtas,
             sent: BTreeSet::new(),
@@ -194,13 +194,13 @@ impl Model for Rules {
         let is_new = |split| dta.keys.iter().all(|(key, _)| *key < split);
         let has_opened = |split, to: Openings| {
             let all = DTAS.iter().all(|&by| {
-                was_sent(Sent::Opening {
+                was_sent(ModelMessage::Opening {
                     split,
                     by,
                     life: to[by],
                 })
             });
-            (all || self.flaw == Some(Flaw::TakesUnsignedOpenings))
+            (all || self.flaw == Some(ProtocolFlaw::TakesUnsignedOpenings))
                 && dta.joined == Some(split)
                 && to[at] == dta.life
         };
@@ -208,7 +208,7 @@ impl Model for Rules {
             // Leaving a split and joining it again makes another opening, as a restart does.
             Action::Join(split) => {
                 is_new(split)
-                    && !was_sent(Sent::Opening {
+                    && !was_sent(ModelMessage::Opening {
                         split,
                         by: at,
                         life: dta.life,
@@ -219,28 +219,28 @@ impl Model for Rules {
                 has_opened(split, to)
                     && dealers.contains(&at)
                     && dta.keys.iter().any(|(held, _)| *held == key)
-                    && !was_sent(Sent::Dealing { split, by: at, to })
+                    && !was_sent(ModelMessage::Dealing { split, by: at, to })
                     && !dta.has_dealt
             }
             Action::Store(split, to) => {
-                let has_dealt = |&by: &usize| was_sent(Sent::Dealing { split, by, to });
+                let has_dealt = |&by: &usize| was_sent(ModelMessage::Dealing { split, by, to });
                 has_opened(split, to) && self.dealt(split).1.iter().all(has_dealt)
             }
             Action::Backup => dta.backup != dta.keys,
             Action::Keep(split, of) => {
                 let is_saved = dta.backup.contains(&(split, of))
-                    || self.flaw == Some(Flaw::KeepsWithoutBackup);
+                    || self.flaw == Some(ProtocolFlaw::KeepsWithoutBackup);
                 dta.keys.contains(&(split, of))
                     && is_saved
                     && DTAS
                         .iter()
-                        .all(|&by| was_sent(Sent::Ready { split, by, of }))
+                        .all(|&by| was_sent(ModelMessage::Ready { split, by, of }))
             }
             Action::Finish(split, of) => {
                 dta.keys.contains(&(split, of))
                     && DTAS
                         .iter()
-                        .all(|&by| was_sent(Sent::Kept { split, by, of }))
+                        .all(|&by| was_sent(ModelMessage::Kept { split, by, of }))
             }
             Action::Restart | Action::Restore => before.accidents < self.accidents,
         };
@@ -249,7 +249,7 @@ impl Model for Rules {
         match action {
             Action::Join(split) => {
                 (dta.joined, dta.has_dealt) = (Some(split), false);
-                state.sent.insert(Sent::Opening {
+                state.sent.insert(ModelMessage::Opening {
                     split,
                     by: at,
                     life: dta.life,
@@ -257,16 +257,18 @@ impl Model for Rules {
             }
             Action::Deal(split, to) => {
                 dta.has_dealt = true;
-                state.sent.insert(Sent::Dealing { split, by: at, to });
+                state
+                    .sent
+                    .insert(ModelMessage::Dealing { split, by: at, to });
             }
             Action::Store(split, of) => {
                 dta.keys.insert((split, of));
                 (dta.joined, dta.has_dealt) = (None, false);
-                state.sent.insert(Sent::Ready { split, by: at, of });
+                state.sent.insert(ModelMessage::Ready { split, by: at, of });
             }
             Action::Backup => dta.backup = dta.keys.clone(),
             Action::Keep(split, of) => {
-                state.sent.insert(Sent::Kept { split, by: at, of });
+                state.sent.insert(ModelMessage::Kept { split, by: at, of });
             }
             Action::Finish(split, _) => self.finish(dta, split, at),
             Action::Restart | Action::Restore => {
@@ -290,17 +292,18 @@ impl Model for Rules {
                 |rules: &Self, state| rules.is_secret(state),
             ),
             Property::sometimes("both splits finish", |_, state: &State| {
-                let is_done = |dta: &Dta| dta.keys.iter().map(|(key, _)| *key).eq([2]);
-                let has_kept = |sent: &Sent| matches!(sent, Sent::Kept { split: 1, .. });
+                let is_done = |dta: &ModelDta| dta.keys.iter().map(|(key, _)| *key).eq([2]);
+                let has_kept =
+                    |sent: &ModelMessage| matches!(sent, ModelMessage::Kept { split: 1, .. });
                 state.dtas.iter().all(is_done) && state.sent.iter().any(has_kept)
             }),
         ]
     }
 }
 
-fn rules(flaw: Option<Flaw>) -> Rules {
+fn rules(flaw: Option<ProtocolFlaw>) -> SplitModel {
     let accidents = 1 + u8::from(std::env::var_os("DTA_TEST_LONG").is_some());
-    Rules {
+    SplitModel {
         numbers: [1, 2, 3],
         second: (0, [0, 1]),
         accidents,
@@ -311,10 +314,10 @@ fn rules(flaw: Option<Flaw>) -> Rules {
 #[test]
 fn the_model_catches_each_flaw() {
     for (flaw, property) in [
-        (Flaw::WipesNewerParts, "some group is whole"),
-        (Flaw::KeepsWithoutBackup, "some group is whole"),
+        (ProtocolFlaw::WipesNewerParts, "some group is whole"),
+        (ProtocolFlaw::KeepsWithoutBackup, "some group is whole"),
         (
-            Flaw::TakesUnsignedOpenings,
+            ProtocolFlaw::TakesUnsignedOpenings,
             "t - 1 parties never hold t points",
         ),
     ] {
@@ -334,7 +337,7 @@ mod slow {
     #[test]
     fn with_two_splits_at_once_some_group_is_always_whole_and_no_party_learns_the_key() {
         let side_by_side = rules(None);
-        let from_the_first = Rules {
+        let from_the_first = SplitModel {
             numbers: [1, 2, 1],
             second: (1, [0, 2]),
             ..rules(None)

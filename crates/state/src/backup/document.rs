@@ -1,23 +1,24 @@
 //! A backup's document and trailer as JSON. Parsing accepts only exactly what we would write.
 
 use quorum::{
-    AdminChain, HsmKey, ManifestChain, Name, SignedAdminRecord, SignedManifest, Timestamp, Version1,
+    AdminChain, FormatVersion1, HsmKey, ManifestChain, Name, SignedAdminRecord, SignedManifest,
+    Timestamp,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::error::BackupError;
-use crate::dir::check_wraps;
 use crate::escrow::EscrowedSecret;
-use crate::khsm::Wrap;
-use crate::mac::{Row, Rows, Stored, Table};
-use crate::seal::{SealedKey, SealedSecret};
+use crate::hsm_secret::WrappedHsmSecret;
+use crate::registry_mac::{RegistryRow, RegistryRows, RegistryTable, StoredRegistry};
+use crate::sealing_key::{SealedKey, SealedSecret};
+use crate::state_dir::check_wraps;
 
 /// The backup's second line.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Document {
-    pub(super) v: Version1,
+pub(super) struct BackupDocument {
+    pub(super) v: FormatVersion1,
     pub(super) created: Timestamp,
     /// The program that made the backup.
     pub(super) tool: String,
@@ -38,7 +39,7 @@ pub(super) struct Document {
 /// The backup's third line.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Trailer {
+pub(super) struct BackupTrailer {
     /// Covers the first two lines.
     #[serde(with = "hex::serde")]
     pub(super) sha256: [u8; 32],
@@ -99,22 +100,22 @@ struct RowJson {
 }
 
 /// The inputs for a document.
-pub(super) struct Parts<'a> {
+pub(super) struct BackupContents<'a> {
     pub(super) created: Timestamp,
     pub(super) tool: &'a str,
     pub(super) node: &'a Name,
     pub(super) chain: &'a ManifestChain,
     pub(super) admin: &'a [SignedAdminRecord],
-    pub(super) wraps: &'a [Wrap],
+    pub(super) wraps: &'a [WrappedHsmSecret],
     pub(super) log_key: &'a SealedKey,
     pub(super) backup_key: &'a SealedKey,
-    pub(super) stored: &'a Stored,
+    pub(super) stored: &'a StoredRegistry,
     pub(super) checkpoint: &'a str,
 }
 
-impl Document {
-    pub(super) fn new(parts: &Parts<'_>) -> Self {
-        let wrap = |wrap: &Wrap| WrapJson {
+impl BackupDocument {
+    pub(super) fn new(contents: &BackupContents<'_>) -> Self {
+        let wrap = |wrap: &WrappedHsmSecret| WrapJson {
             key: wrap.key.clone(),
             iv: wrap.sealed.iv.clone(),
             ciphertext: wrap.sealed.ciphertext.clone(),
@@ -125,17 +126,17 @@ impl Document {
         };
 
         Self {
-            v: Version1,
-            created: parts.created,
-            tool: parts.tool.to_owned(),
-            node: parts.node.clone(),
-            chain: parts.chain.manifests().to_vec(),
-            admin: parts.admin.to_vec(),
-            wraps: parts.wraps.iter().map(wrap).collect(),
-            log_key: key(parts.log_key),
-            backup_key: key(parts.backup_key),
-            registry: RegistryJson::new(parts.stored),
-            checkpoint: parts.checkpoint.to_owned(),
+            v: FormatVersion1,
+            created: contents.created,
+            tool: contents.tool.to_owned(),
+            node: contents.node.clone(),
+            chain: contents.chain.manifests().to_vec(),
+            admin: contents.admin.to_vec(),
+            wraps: contents.wraps.iter().map(wrap).collect(),
+            log_key: key(contents.log_key),
+            backup_key: key(contents.backup_key),
+            registry: RegistryJson::new(contents.stored),
+            checkpoint: contents.checkpoint.to_owned(),
         }
     }
 
@@ -149,7 +150,7 @@ impl Document {
 
     /// The admin records, verified from genesis on.
     pub(super) fn admin(&self, chain: &ManifestChain) -> Result<&[SignedAdminRecord], BackupError> {
-        if let Some(mut sets) = AdminChain::begin(chain) {
+        if let Some(mut sets) = AdminChain::from_genesis(chain) {
             for record in &self.admin {
                 sets.append(record.clone())?;
             }
@@ -160,10 +161,13 @@ impl Document {
     }
 
     /// Exactly one wrap for each HSM key in the current manifest.
-    pub(super) fn wraps(&self, chain: &ManifestChain) -> Result<Vec<Wrap>, BackupError> {
-        let wrap = |wrap: &WrapJson| Wrap {
+    pub(super) fn wraps(
+        &self,
+        chain: &ManifestChain,
+    ) -> Result<Vec<WrappedHsmSecret>, BackupError> {
+        let wrap = |wrap: &WrapJson| WrappedHsmSecret {
             key: wrap.key.clone(),
-            sealed: hsm_client::Sealed {
+            sealed: hsm_client::HsmCiphertext {
                 iv: wrap.iv.clone(),
                 ciphertext: wrap.ciphertext.clone(),
             },
@@ -175,33 +179,33 @@ impl Document {
     }
 
     /// All four protected tables in order, each with its rows sorted by key.
-    pub(super) fn stored(&self) -> Result<Stored, BackupError> {
+    pub(super) fn stored(&self) -> Result<StoredRegistry, BackupError> {
         let RegistryJson {
             generation,
             mac,
             tables,
         } = &self.registry;
         let names = tables.iter().map(|table| table.name.as_str());
-        if !names.eq(Table::ALL.map(Table::name)) {
+        if !names.eq(RegistryTable::ALL.map(RegistryTable::name)) {
             return Err(BackupError::Tables);
         }
 
-        let mut rows = Rows::default();
+        let mut rows = RegistryRows::default();
         let mut macs = std::collections::BTreeMap::new();
-        for (table, json) in Table::ALL.into_iter().zip(tables) {
+        for (table, json) in RegistryTable::ALL.into_iter().zip(tables) {
             if !json.rows.is_sorted_by(|a, b| a.key < b.key) {
                 return Err(BackupError::RowOrder(table.name()));
             }
             for row in &json.rows {
                 let body = row.body.clone();
                 let mac = row.mac;
-                rows.put(table, row.key.clone(), Row { body, mac });
+                rows.put(table, row.key.clone(), RegistryRow { body, mac });
             }
             let count = i64::try_from(json.rows.len()).expect("rows fit into 63 bits");
             macs.insert(table, (count, json.mac));
         }
 
-        Ok(Stored {
+        Ok(StoredRegistry {
             generation: *generation,
             root: *mac,
             rows,
@@ -211,13 +215,13 @@ impl Document {
 }
 
 impl RegistryJson {
-    fn new(stored: &Stored) -> Self {
-        let row = |(key, row): (&String, &Row)| RowJson {
+    fn new(stored: &StoredRegistry) -> Self {
+        let row = |(key, row): (&String, &RegistryRow)| RowJson {
             key: key.clone(),
             body: row.body.clone(),
             mac: row.mac,
         };
-        let table = |table: Table| TableJson {
+        let table = |table: RegistryTable| TableJson {
             name: table.name().to_owned(),
             mac: stored.tables.get(&table).map_or([0; 32], |(_, mac)| *mac),
             rows: stored.rows.table(table).iter().map(row).collect(),
@@ -226,7 +230,7 @@ impl RegistryJson {
         Self {
             generation: stored.generation,
             mac: stored.root,
-            tables: Table::ALL.into_iter().map(table).collect(),
+            tables: RegistryTable::ALL.into_iter().map(table).collect(),
         }
     }
 }
@@ -240,7 +244,7 @@ impl KeyJson {
     }
 }
 
-impl Trailer {
+impl BackupTrailer {
     pub(super) fn read(line: &[u8]) -> Result<Self, BackupError> {
         read_canonical(line, "trailer")
     }

@@ -1,16 +1,16 @@
 //! Errors from reading or creating a backup.
 
-use quorum::{AdminChainError, ChainError, Name};
+use quorum::{AdminChainError, ManifestChainError, Name};
 
-use super::LONGEST_BACKUP;
+use super::MAX_BACKUP_LEN;
 use crate::error::StateError;
-use crate::seal::SealError;
+use crate::sealing_key::SealError;
 
 /// Why a backup is refused. Carries no secret.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
-    #[error("it is {0} bytes long; the limit is {LONGEST_BACKUP}")]
+    #[error("it is {0} bytes long; the limit is {MAX_BACKUP_LEN}")]
     TooLong(usize),
     #[error("it is not a D-TA backup: expected the line `dta backup v1` and two more lines")]
     NotABackup,
@@ -29,7 +29,7 @@ pub enum BackupError {
     #[error("its {0} is not canonical JSON")]
     NotCanonical(&'static str),
     #[error("its manifest chain does not verify")]
-    Chain(#[from] ChainError),
+    Chain(#[from] ManifestChainError),
     #[error("its admin records do not verify")]
     AdminChain(#[from] AdminChainError),
     #[error("it has admin records, but its manifest has no admin set")]
@@ -60,7 +60,7 @@ pub enum BackupError {
     Seal(#[from] SealError),
 }
 
-base::into_error!(BackupError => |_| base::Exit::Refused);
+base::into_error!(BackupError => |_| base::ExitKind::Refused);
 
 impl BackupError {
     /// What the operator can do about it; printed after `try:`.
@@ -80,7 +80,7 @@ impl BackupError {
 
 /// Why no backup was made.
 #[derive(Debug, thiserror::Error)]
-pub enum MakeBackupError<E: std::error::Error + 'static> {
+pub enum CreateBackupError<E: std::error::Error + 'static> {
     #[error("the node key did not sign the backup")]
     Sign(#[source] E),
     #[error(transparent)]

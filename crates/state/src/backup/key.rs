@@ -13,7 +13,7 @@ use mpin::MasterSecret;
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-use crate::seal::SealError;
+use crate::sealing_key::SealError;
 
 /// 32 random bytes, created with the D-TA. Stored sealed under K and escrowed to the domain set. Wiped when dropped,
 /// and never cloned or printed.
@@ -40,7 +40,7 @@ impl BackupKey {
     }
 
     /// Derives the MAC key for a backup with these master secrets, which must be in row order.
-    pub(crate) fn with<'a>(
+    pub(crate) fn derive_mac_key<'a>(
         &self,
         masters: impl IntoIterator<Item = &'a MasterSecret>,
     ) -> BackupMacKey {
@@ -64,15 +64,15 @@ pub(crate) struct BackupMacKey(Zeroizing<[u8; 32]>);
 impl BackupMacKey {
     /// HMAC-SHA256 over `dta backup mac v1`, a line feed and the hash.
     pub(super) fn mac(&self, hash: &[u8; 32]) -> [u8; 32] {
-        self.over(hash).finalize().into_bytes().into()
+        self.hmac_over(hash).finalize().into_bytes().into()
     }
 
     /// Checks in constant time that `mac` is the MAC of `hash`.
-    pub(super) fn vouches(&self, hash: &[u8; 32], mac: &[u8; 32]) -> bool {
-        self.over(hash).verify_slice(mac).is_ok()
+    pub(super) fn verify(&self, hash: &[u8; 32], mac: &[u8; 32]) -> bool {
+        self.hmac_over(hash).verify_slice(mac).is_ok()
     }
 
-    fn over(&self, hash: &[u8; 32]) -> Hmac<Sha256> {
+    fn hmac_over(&self, hash: &[u8; 32]) -> Hmac<Sha256> {
         Hmac::<Sha256>::new_from_slice(&*self.0)
             .expect("HMAC takes a key of any length")
             .chain_update(b"dta backup mac v1\n")

@@ -8,73 +8,73 @@
 //! which D-TA the backup belongs to. The MAC key derives from the **backup key** and the master secrets. So the MAC
 //! proves that an unlocked D-TA made the file, not just somebody who could write files or sign with the HSM.
 //!
-//! [`Backup::parse`] runs every check that needs no secret. [`Backup::open`] decrypts a backup with both locks, and
-//! [`Backup::open_with_domain`] with the domain set.
+//! [`StateBackup::parse`] runs every check that needs no secret. [`StateBackup::decrypt`] decrypts a backup with both locks, and
+//! [`StateBackup::decrypt_with_domain`] with the domain set.
 
+mod create;
 mod document;
 mod error;
 mod key;
-mod make;
 #[cfg(feature = "restore")]
 mod restore;
 
 use mpin::MasterSecret;
-use quorum::{ManifestChain, Name, NodeKey, Purpose, SignedAdminRecord, Timestamp};
+use quorum::{ManifestChain, Name, NodeKey, SignaturePurpose, SignedAdminRecord, Timestamp};
 use sha2::{Digest, Sha256};
 
-use self::document::{Document, Trailer};
-pub use self::error::{BackupError, MakeBackupError};
+pub use self::create::BackupMetadata;
+use self::document::{BackupDocument, BackupTrailer};
+pub use self::error::{BackupError, CreateBackupError};
 pub use self::key::BackupKey;
-pub use self::make::BackupFacts;
 #[cfg(feature = "restore")]
 pub use self::restore::RestoreError;
-use crate::customer::MasterKey;
-use crate::khsm::Wrap;
-use crate::mac::{Macs, Stored};
-use crate::registry::Registry;
-use crate::seal::{SealContext, SealedKey, SealingKey};
+use crate::customer::MasterKeyRecord;
+use crate::hsm_secret::WrappedHsmSecret;
+use crate::registry::CustomerRegistry;
+use crate::registry_mac::{RegistryMacKey, StoredRegistry};
+use crate::sealing_key::{SealContext, SealedKey, SealingKey};
 
 /// The purpose of the node key's signature on a backup. The message is the hash.
-pub const BACKUP: Purpose = Purpose::new("dta backup v1");
-const FIRST_LINES: [&[u8]; 4] = [
+pub const BACKUP: SignaturePurpose = SignaturePurpose::new("dta backup v1");
+const VERSION_LINES: [&[u8]; 4] = [
     b"dta backup v1",
     b"dta backup v2",
     b"dta backup v3",
     b"dta backup v4",
 ];
 /// The maximum size of a backup file.
-pub const LONGEST_BACKUP: usize = 62 * 1024 * 1024;
+pub const MAX_BACKUP_LEN: usize = 62 * 1024 * 1024;
 
 /// A backup whose format, hash, manifest chain and signature have been checked.
 #[derive(Clone, Debug)]
-pub struct Backup {
+pub struct StateBackup {
     bytes: Vec<u8>,
-    document: Document,
-    trailer: Trailer,
+    document: BackupDocument,
+    trailer: BackupTrailer,
     chain: ManifestChain,
     admin: Vec<SignedAdminRecord>,
-    wraps: Vec<Wrap>,
-    stored: Stored,
+    wraps: Vec<WrappedHsmSecret>,
+    stored: StoredRegistry,
 }
 
-impl Backup {
+impl StateBackup {
     /// Parses a backup and runs every check that needs no secret: format, hash, manifest chain, wraps, and the
     /// signature by the current manifest's node key.
     ///
     /// # Errors
     /// [`BackupError`] says what is wrong, and where.
     pub fn parse(bytes: &[u8]) -> Result<Self, BackupError> {
-        if bytes.len() > LONGEST_BACKUP {
+        if bytes.len() > MAX_BACKUP_LEN {
             return Err(BackupError::TooLong(bytes.len()));
         }
 
-        let [first, document, trailer] = split(bytes)?;
-        let trailer = Trailer::read(trailer)?;
+        let [first, document, trailer] = split_lines(bytes)?;
+        let trailer = BackupTrailer::read(trailer)?;
         if trailer.sha256 != hash(first, document) {
             return Err(BackupError::Damaged);
         }
 
-        let parsed = Document::read(document)?;
+        let parsed = BackupDocument::read(document)?;
         let chain = ManifestChain::verify(parsed.chain.clone())?;
         let signed = chain
             .current()
@@ -110,14 +110,15 @@ impl Backup {
 
     /// The second and the third line: document and trailer.
     pub fn lines(&self) -> (&[u8], &[u8]) {
-        let [_, document, trailer] = split(&self.bytes).expect("it was split when it was read");
+        let [_, document, trailer] =
+            split_lines(&self.bytes).expect("it was split when it was read");
         (document, trailer)
     }
 
     /// Builds the file from these two lines, without checking them.
-    pub fn join(document: &[u8], trailer: &[u8]) -> Vec<u8> {
-        let lines = first_lines(document);
-        let sha256 = Trailer::read(trailer).ok().map(|it| it.sha256);
+    pub fn join_lines(document: &[u8], trailer: &[u8]) -> Vec<u8> {
+        let lines = version_lines(document);
+        let sha256 = BackupTrailer::read(trailer).ok().map(|it| it.sha256);
         let first = lines
             .iter()
             .find(|first| Some(hash(first, document)) == sha256);
@@ -186,23 +187,23 @@ impl Backup {
     }
 
     /// The wraps of `k_hsm`, one for each HSM key in the current manifest.
-    pub fn wraps(&self) -> &[Wrap] {
+    pub fn wraps(&self) -> &[WrappedHsmSecret] {
         &self.wraps
     }
 
-    /// The registry, unverified. Use it only for display, unless [`Backup::open`] or [`Backup::open_with_domain`] has
+    /// The registry, unverified. Use it only for display, unless [`StateBackup::decrypt`] or [`StateBackup::decrypt_with_domain`] has
     /// succeeded.
     ///
     /// # Errors
     /// When a row cannot be read.
-    pub fn registry(&self) -> Result<Registry, BackupError> {
-        Ok(Registry::from_rows(
+    pub fn registry(&self) -> Result<CustomerRegistry, BackupError> {
+        Ok(CustomerRegistry::from_rows(
             self.stored.generation,
             &self.stored.rows,
         )?)
     }
 
-    pub(crate) fn stored(&self) -> &Stored {
+    pub(crate) fn stored(&self) -> &StoredRegistry {
         &self.stored
     }
 
@@ -220,8 +221,8 @@ impl Backup {
         key: &BackupKey,
         masters: impl IntoIterator<Item = &'a MasterSecret>,
     ) -> Result<(), BackupError> {
-        let key = key.with(masters);
-        if key.vouches(&self.trailer.sha256, &self.trailer.mac) {
+        let key = key.derive_mac_key(masters);
+        if key.verify(&self.trailer.sha256, &self.trailer.mac) {
             Ok(())
         } else {
             Err(BackupError::Forged)
@@ -233,14 +234,14 @@ impl Backup {
     ///
     /// # Errors
     /// The first check that fails.
-    pub fn open(&self, key: &SealingKey) -> Result<Registry, BackupError> {
-        if *key.context() != SealContext::of(&self.chain) {
+    pub fn decrypt(&self, key: &SealingKey) -> Result<CustomerRegistry, BackupError> {
+        if *key.context() != SealContext::from_chain(&self.chain) {
             return Err(BackupError::OtherKey);
         }
 
-        let rows = Macs::new(key).check(&self.stored)?;
+        let rows = RegistryMacKey::new(key).check(&self.stored)?;
         let backup_key = key.open_backup_key(&self.document.backup_key.sealed()?)?;
-        let registry = Registry::from_rows(self.stored.generation, &rows)?;
+        let registry = CustomerRegistry::from_rows(self.stored.generation, &rows)?;
 
         let masters = open_masters(&registry, |master| key.open_master(master))?;
         self.check_mac(&backup_key, &masters)?;
@@ -251,8 +252,8 @@ impl Backup {
 
 /// The secrets of all master keys in service, in row order.
 pub(crate) fn open_masters<E>(
-    registry: &Registry,
-    open: impl FnMut(&MasterKey) -> Result<MasterSecret, E>,
+    registry: &CustomerRegistry,
+    open: impl FnMut(&MasterKeyRecord) -> Result<MasterSecret, E>,
 ) -> Result<Vec<MasterSecret>, E> {
     let served = registry.master_keys().filter(|master| master.is_served());
     served.map(open).collect()
@@ -263,14 +264,14 @@ pub(crate) fn open_masters<E>(
 /// A backup has the lowest version that can hold it, so that earlier releases read most backups. Version 2 allows
 /// threshold shares, version 3 their split orders, and version 4 a revocation's requested day. Release 0.4.0 wrote
 /// split orders into version 2.
-fn first_lines(document: &[u8]) -> &'static [&'static [u8]] {
+fn version_lines(document: &[u8]) -> &'static [&'static [u8]] {
     // Rows are JSON inside JSON strings, and no other row has members of these names.
     let has = |member: &[u8]| document.windows(member.len()).any(|bytes| bytes == member);
     match has(br#",\"part\":{"#) {
-        _ if has(br#",\"requested\":"#) => &FIRST_LINES[3..],
-        false => &FIRST_LINES[..1],
-        true if has(br#",\"order\":{"#) => &FIRST_LINES[1..3],
-        true => &FIRST_LINES[1..2],
+        _ if has(br#",\"requested\":"#) => &VERSION_LINES[3..],
+        false => &VERSION_LINES[..1],
+        true if has(br#",\"order\":{"#) => &VERSION_LINES[1..3],
+        true => &VERSION_LINES[1..2],
     }
 }
 
@@ -286,14 +287,14 @@ fn hash(first: &[u8], document: &[u8]) -> [u8; 32] {
 }
 
 /// The three lines, without their line ends.
-fn split(bytes: &[u8]) -> Result<[&[u8]; 3], BackupError> {
+fn split_lines(bytes: &[u8]) -> Result<[&[u8]; 3], BackupError> {
     let lines: Vec<&[u8]> = bytes.split(|byte| *byte == b'\n').collect();
     match lines.as_slice() {
-        [first, document, trailer, b""] if first_lines(document).contains(first) => {
+        [first, document, trailer, b""] if version_lines(document).contains(first) => {
             Ok([first, document, trailer])
         }
-        [[first @ .., b'\r'], ..] if FIRST_LINES.contains(&first) => Err(BackupError::LineEnds),
-        [first, ..] if first.starts_with(b"dta backup v") && !FIRST_LINES.contains(first) => {
+        [[first @ .., b'\r'], ..] if VERSION_LINES.contains(&first) => Err(BackupError::LineEnds),
+        [first, ..] if first.starts_with(b"dta backup v") && !VERSION_LINES.contains(first) => {
             Err(BackupError::Newer)
         }
         _ => Err(BackupError::NotABackup),

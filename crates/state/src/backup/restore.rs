@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use base::Exit;
+use base::ExitKind;
 
-use super::{Backup, BackupError};
-use crate::admin::insert_admin;
-use crate::dir::{StateDir, insert_chain, insert_sealed, insert_wraps};
+use super::{BackupError, StateBackup};
+use crate::admin_records::insert_admin;
 use crate::error::StateError;
+use crate::state_dir::{StateDir, insert_chain, insert_sealed, insert_wraps};
 
 impl StateDir {
     /// Restores the state directory into `path`, atomically. This needs no K: the content is copied byte for byte, and
@@ -16,12 +16,12 @@ impl StateDir {
     /// # Errors
     /// [`StateError::Exists`] if the directory already holds a D-TA. Also fails if the directory is in use or
     /// accessible to other users, or writing fails.
-    pub fn restore(path: &Path, backup: &Backup) -> Result<Self, RestoreError> {
+    pub fn restore(path: &Path, backup: &StateBackup) -> Result<Self, RestoreError> {
         let document = &backup.document;
         let log_key = document.log_key.sealed()?;
         let backup_key = document.backup_key.sealed()?;
 
-        let state = Self::make(path, |db| {
+        let state = Self::create_with(path, |db| {
             insert_chain(db, &backup.chain)?;
             insert_admin(db, &backup.admin)?;
             insert_wraps(db, &backup.wraps)?;
@@ -45,9 +45,9 @@ pub enum RestoreError {
 base::into_error!(RestoreError => RestoreError::exit);
 
 impl RestoreError {
-    fn exit(&self) -> Exit {
+    fn exit(&self) -> ExitKind {
         match self {
-            Self::Backup(_) => Exit::Refused,
+            Self::Backup(_) => ExitKind::Refused,
             Self::State(error) => error.exit(),
         }
     }

@@ -6,20 +6,22 @@ use quorum::HolderSigningKey;
 use zeroize::Zeroizing;
 
 use super::*;
-use crate::dir::StateDir;
-use crate::escrow::{Escrowed, EscrowedSecret};
-use crate::testing::{World, customer, node_key, now, part, signing_key};
+use crate::escrow::{EscrowSubject, EscrowedSecret};
+use crate::state_dir::StateDir;
+use crate::testing::{
+    TestKeyMaterial, customer, node_key, now, signing_key, threshold_share_record,
+};
 
-struct Backed {
-    world: World,
+struct BackupFixture {
+    world: TestKeyMaterial,
     state: StateDir,
-    backup: Backup,
+    backup: StateBackup,
     directory: tempfile::TempDir,
 }
 
 const NOTE: &str = "dta/origin\n7\nroot\n\n\u{2014} dta/origin signature\n";
 
-fn make(world: &World, state: &StateDir) -> Backup {
+fn make(world: &TestKeyMaterial, state: &StateDir) -> StateBackup {
     try_make(state, &world.key(), &node_key()).unwrap()
 }
 
@@ -27,8 +29,8 @@ fn try_make(
     state: &StateDir,
     key: &SealingKey,
     signer: &HolderSigningKey,
-) -> Result<Backup, MakeBackupError<Infallible>> {
-    let facts = BackupFacts {
+) -> Result<StateBackup, CreateBackupError<Infallible>> {
+    let facts = BackupMetadata {
         node: &state.chain().current().node_keys[0].node,
         tool: "dta 0.1.0",
         checkpoint: NOTE,
@@ -43,8 +45,8 @@ fn sign(bytes: &[u8], key: &HolderSigningKey) -> Result<Vec<u8>, Infallible> {
     Ok(key.sign(BACKUP, message).as_bytes().to_vec())
 }
 
-fn backed() -> Backed {
-    let world = World::new();
+fn backed() -> BackupFixture {
+    let world = TestKeyMaterial::new();
     let directory = tempfile::tempdir().unwrap();
     let mut state = world.create(&directory.path().join("dta")).unwrap();
     let key = world.key();
@@ -60,7 +62,7 @@ fn backed() -> Backed {
         .retire_master_key(&key, &bank, "k1".parse().unwrap(), now())
         .unwrap();
     let backup = make(&world, &state);
-    Backed {
+    BackupFixture {
         world,
         state,
         backup,
@@ -69,44 +71,44 @@ fn backed() -> Backed {
 }
 
 /// Changes a backup's document, then hashes and signs it again, as an attacker with file access and the node key could.
-fn forged(backup: &Backup, change: impl FnOnce(&mut serde_json::Value)) -> Vec<u8> {
+fn forged(backup: &StateBackup, change: impl FnOnce(&mut serde_json::Value)) -> Vec<u8> {
     let text = std::str::from_utf8(backup.to_bytes()).unwrap();
     let lines: Vec<_> = text.lines().collect();
     let mut document = serde_json::from_str(lines[1]).unwrap();
     change(&mut document);
     let document = base::json::canonical(&document);
-    let sha256 = hash(FIRST_LINES[0], &document);
-    let trailer = Trailer {
+    let sha256 = hash(VERSION_LINES[0], &document);
+    let trailer = BackupTrailer {
         sha256,
         mac: backup.trailer.mac,
         signature: sign(&BACKUP.frame(&sha256), &node_key()).unwrap(),
     };
-    Backup::join(&document, &trailer.to_bytes())
+    StateBackup::join_lines(&document, &trailer.to_bytes())
 }
 
 #[test]
 fn a_backup_says_what_it_is_and_opens_with_both_locks_only() {
-    let Backed {
+    let BackupFixture {
         world,
         state,
         backup,
         directory: _directory,
     } = backed();
-    let again = Backup::parse(backup.to_bytes()).unwrap();
+    let again = StateBackup::parse(backup.to_bytes()).unwrap();
     assert_eq!(again.sha256(), backup.sha256());
     assert_eq!(again.chain().authority_id(), world.chain().authority_id());
     assert_eq!(again.created(), now());
     assert_eq!((again.tool(), again.checkpoint()), ("dta 0.1.0", NOTE));
     assert_eq!(again.generation(), state.generation().unwrap());
-    let registry = again.open(&world.key()).unwrap();
+    let registry = again.decrypt(&world.key()).unwrap();
     assert_eq!(registry, state.unlock(&world.key()).unwrap());
     assert_eq!(registry, again.registry().unwrap());
-    let error = again.open(&world.wrong_key()).unwrap_err();
+    let error = again.decrypt(&world.wrong_key()).unwrap_err();
     assert!(
         error.to_string().starts_with("its content is inconsistent"),
         "{error}"
     );
-    let error = again.open(&World::new().key()).unwrap_err();
+    let error = again.decrypt(&TestKeyMaterial::new().key()).unwrap_err();
     assert_eq!(
         error.to_string(),
         "the sealing key belongs to a different D-TA or epoch than the backup"
@@ -115,7 +117,7 @@ fn a_backup_says_what_it_is_and_opens_with_both_locks_only() {
 
 #[test]
 fn only_a_backup_with_a_part_has_version_2_and_it_opens_and_restores() {
-    let Backed {
+    let BackupFixture {
         world,
         mut state,
         backup,
@@ -124,23 +126,26 @@ fn only_a_backup_with_a_part_has_version_2_and_it_opens_and_restores() {
     assert!(backup.to_bytes().starts_with(b"dta backup v1\n"));
     let key = world.key();
     let bank = "bank".parse().unwrap();
-    let given = (part(Some(2)), mpin::MasterSecret::random().unwrap());
-    let added = state.add_part(&key, &bank, mpin::Suite::Ro, given, None, now());
+    let given = (
+        threshold_share_record(Some(2)),
+        mpin::MasterSecret::random().unwrap(),
+    );
+    let added = state.add_threshold_share(&key, &bank, mpin::Suite::Ro, given, None, now());
     let registry = added.unwrap().registry;
     let text = String::from_utf8(make(&world, &state).to_bytes().to_vec()).unwrap();
     assert!(text.starts_with("dta backup v2\n"));
 
-    let read = Backup::parse(text.as_bytes()).unwrap();
-    assert_eq!(read.open(&key).unwrap(), registry);
+    let read = StateBackup::parse(text.as_bytes()).unwrap();
+    assert_eq!(read.decrypt(&key).unwrap(), registry);
     let restored = StateDir::restore(&directory.path().join("restored"), &read).unwrap();
     assert_eq!(restored.unlock(&key).unwrap(), registry);
-    let relabelled = Backup::parse(text.replacen("v2", "v1", 1).as_bytes());
+    let relabelled = StateBackup::parse(text.replacen("v2", "v1", 1).as_bytes());
     assert!(matches!(relabelled, Err(BackupError::NotABackup)));
 }
 
 #[test]
 fn a_part_with_its_order_raises_the_versions_of_the_database_and_its_backups() {
-    let Backed {
+    let BackupFixture {
         world,
         mut state,
         directory,
@@ -154,31 +159,37 @@ fn a_part_with_its_order_raises_the_versions_of_the_database_and_its_backups() {
     };
     let key = world.key();
     let bank = "bank".parse().unwrap();
-    let order = split::Order {
+    let order = split::SplitOrder {
         id: base::Hex([1; 16]),
         created: 1,
         expires: 2,
         suite: wire::api::Suite::Ro,
         threshold: 2,
-        commitment: part(None).commitment,
+        commitment: threshold_share_record(None).commitment,
         members: Vec::new(),
         dealers: Vec::new(),
     };
     for (order, expected) in [(None, 4), (Some(order), 5)] {
-        let given = (part(None), mpin::MasterSecret::random().unwrap());
+        let given = (
+            threshold_share_record(None),
+            mpin::MasterSecret::random().unwrap(),
+        );
         state
-            .add_part(&key, &bank, mpin::Suite::Ro, given, order.as_ref(), now())
+            .add_threshold_share(&key, &bank, mpin::Suite::Ro, given, order.as_ref(), now())
             .unwrap();
         assert_eq!(version(&state), expected);
     }
     let backup = make(&world, &state);
     assert!(backup.to_bytes().starts_with(b"dta backup v3\n"));
     let (document, trailer) = backup.lines();
-    assert_eq!(Backup::join(document, trailer), backup.to_bytes());
+    assert_eq!(
+        StateBackup::join_lines(document, trailer),
+        backup.to_bytes()
+    );
     let restored = StateDir::restore(&directory.path().join("restored"), &backup).unwrap();
     assert_eq!(version(&restored), 5);
 
-    let dated = crate::Revocation {
+    let dated = crate::RevocationRecord {
         from: 9,
         requested: Some(7),
         at: 1,
@@ -207,14 +218,14 @@ fn the_members_of_all_that_is_stored_are_those_of_its_version() {
         Vec::from_iter(refusal.split('`').skip(3).step_by(2)).join(" ")
     }
     let stored = [
-        members::<crate::Customer>(),
-        members::<crate::Policy>(),
-        members::<crate::SigningKey>(),
-        members::<crate::MasterKey>(),
-        members::<crate::Revocation>(),
-        members::<split::Part>(),
-        members::<split::Order>(),
-        members::<Document>(),
+        members::<crate::CustomerRecord>(),
+        members::<crate::CustomerPolicy>(),
+        members::<crate::SigningKeyRecord>(),
+        members::<crate::MasterKeyRecord>(),
+        members::<crate::RevocationRecord>(),
+        members::<split::ThresholdShareRecord>(),
+        members::<split::SplitOrder>(),
+        members::<BackupDocument>(),
     ];
     let known = [
         "id status policy created",
@@ -229,7 +240,7 @@ fn the_members_of_all_that_is_stored_are_those_of_its_version() {
     assert_eq!(
         (
             crate::db::NEWEST_VERSION,
-            FIRST_LINES.len(),
+            VERSION_LINES.len(),
             stored.join("\n")
         ),
         (6, 4, known.join("\n"))
@@ -238,7 +249,7 @@ fn the_members_of_all_that_is_stored_are_those_of_its_version() {
 
 #[test]
 fn a_backup_is_said_to_be_forged_under_another_backup_key() {
-    let Backed {
+    let BackupFixture {
         world,
         state,
         backup,
@@ -268,18 +279,19 @@ fn a_backup_is_said_to_be_forged_under_another_backup_key() {
 /// An attacker with the HSM's PIN and file access can sign anything with the node key, and anybody can escrow a key.
 #[test]
 fn a_forger_with_the_node_key_and_a_backup_key_of_their_own_gets_no_row_in() {
-    let world = World::with_domain();
+    let world = TestKeyMaterial::with_domain();
     let directory = tempfile::tempdir().unwrap();
     let mut state = world.create(&directory.path().join("dta")).unwrap();
     state.add_customer(&world.key(), customer("bank")).unwrap();
     let backup = make(&world, &state);
     let domain_key = world.domain_key(backup.chain());
-    backup.open_with_domain(&domain_key).unwrap();
+    backup.decrypt_with_domain(&domain_key).unwrap();
 
     let own = BackupKey::from_bytes(Zeroizing::new([7; 32]));
     let domain = state.domain().unwrap();
     let authority = state.chain().authority_id();
-    let escrow = EscrowedSecret::seal(domain, authority, Escrowed::BackupKey, own.bytes()).unwrap();
+    let escrow =
+        EscrowedSecret::encrypt(domain, authority, EscrowSubject::BackupKey, own.bytes()).unwrap();
     let bytes = forged(&backup, |document| {
         document["backup_key"]["escrow"] = serde_json::to_value(&escrow).unwrap();
         let row = &mut document["registry"]["tables"][0]["rows"][0]["body"];
@@ -288,16 +300,16 @@ fn a_forger_with_the_node_key_and_a_backup_key_of_their_own_gets_no_row_in() {
     });
     let text = String::from_utf8(bytes).unwrap();
     let document = text.lines().nth(1).unwrap();
-    let sha256 = hash(FIRST_LINES[0], document.as_bytes());
-    let trailer = Trailer {
+    let sha256 = hash(VERSION_LINES[0], document.as_bytes());
+    let trailer = BackupTrailer {
         sha256,
-        mac: own.with([]).mac(&sha256),
+        mac: own.derive_mac_key([]).mac(&sha256),
         signature: sign(&BACKUP.frame(&sha256), &node_key()).unwrap(),
     };
-    let forged = Backup::join(document.as_bytes(), &trailer.to_bytes());
-    let error = Backup::parse(&forged)
+    let forged = StateBackup::join_lines(document.as_bytes(), &trailer.to_bytes());
+    let error = StateBackup::parse(&forged)
         .unwrap()
-        .open_with_domain(&domain_key)
+        .decrypt_with_domain(&domain_key)
         .unwrap_err();
     assert_eq!(
         error.to_string(),
@@ -307,7 +319,7 @@ fn a_forger_with_the_node_key_and_a_backup_key_of_their_own_gets_no_row_in() {
 
 #[test]
 fn a_bit_changed_anywhere_is_noticed_without_any_secret() {
-    let Backed { backup, .. } = backed();
+    let BackupFixture { backup, .. } = backed();
     let bytes = backup.to_bytes();
     let step = (bytes.len() / 400).max(1);
     for at in (0..bytes.len())
@@ -317,7 +329,7 @@ fn a_bit_changed_anywhere_is_noticed_without_any_secret() {
         for bit in [0, 4] {
             let mut changed = bytes.to_vec();
             changed[at] ^= 1 << bit;
-            match Backup::parse(&changed) {
+            match StateBackup::parse(&changed) {
                 Err(_) => {}
                 // The MAC is the only part that needs a secret to check.
                 Ok(parsed) => assert_ne!(parsed.trailer.mac, backup.trailer.mac, "byte {at}"),
@@ -328,7 +340,7 @@ fn a_bit_changed_anywhere_is_noticed_without_any_secret() {
 
 #[test]
 fn what_is_no_backup_is_refused_and_the_reason_said() {
-    let Backed { backup, .. } = backed();
+    let BackupFixture { backup, .. } = backed();
     let text = std::str::from_utf8(backup.to_bytes()).unwrap();
     let document = text.lines().nth(1).unwrap();
     let cases = [
@@ -362,20 +374,20 @@ fn what_is_no_backup_is_refused_and_the_reason_said() {
         ),
     ];
     for (text, expected) in cases {
-        let error = Backup::parse(text.as_bytes()).unwrap_err();
+        let error = StateBackup::parse(text.as_bytes()).unwrap_err();
         assert_eq!(error.to_string(), expected);
         assert!(error.remedy().is_some());
     }
-    let long = vec![b'x'; LONGEST_BACKUP + 1];
+    let long = vec![b'x'; MAX_BACKUP_LEN + 1];
     assert!(matches!(
-        Backup::parse(&long).unwrap_err(),
+        StateBackup::parse(&long).unwrap_err(),
         BackupError::TooLong(_)
     ));
 }
 
 #[test]
 fn a_document_that_was_put_together_is_refused_even_with_a_good_signature() {
-    let Backed { backup, .. } = backed();
+    let BackupFixture { backup, .. } = backed();
     type Change = fn(&mut serde_json::Value);
     let cases: [(Change, &str); 9] = [
         (
@@ -428,14 +440,14 @@ fn a_document_that_was_put_together_is_refused_even_with_a_good_signature() {
         ),
     ];
     for (change, expected) in cases {
-        let error = Backup::parse(&forged(&backup, change)).unwrap_err();
+        let error = StateBackup::parse(&forged(&backup, change)).unwrap_err();
         assert!(error.to_string().starts_with(expected), "{error}");
     }
 }
 
 #[test]
 fn what_only_the_keys_tell_is_told_when_it_is_opened() {
-    let Backed { world, backup, .. } = backed();
+    let BackupFixture { world, backup, .. } = backed();
     type Change = fn(&mut serde_json::Value);
     let cases: [(Change, &str); 4] = [
         (
@@ -459,15 +471,15 @@ fn what_only_the_keys_tell_is_told_when_it_is_opened() {
         ),
     ];
     for (change, expected) in cases {
-        let forged = Backup::parse(&forged(&backup, change)).unwrap();
-        let error = forged.open(&world.key()).unwrap_err();
+        let forged = StateBackup::parse(&forged(&backup, change)).unwrap();
+        let error = forged.decrypt(&world.key()).unwrap_err();
         assert!(error.to_string().starts_with(expected), "{error}");
     }
 }
 
 #[test]
 fn a_state_directory_out_of_a_backup_is_the_one_that_was_backed_up() {
-    let Backed {
+    let BackupFixture {
         world,
         state,
         backup,
@@ -495,7 +507,7 @@ fn a_state_directory_out_of_a_backup_is_the_one_that_was_backed_up() {
 
 #[test]
 fn a_backup_after_a_reshare_opens_under_the_new_key_and_has_the_same_backup_key() {
-    let Backed {
+    let BackupFixture {
         world,
         mut state,
         backup,
@@ -505,9 +517,9 @@ fn a_backup_after_a_reshare_opens_under_the_new_key_and_has_the_same_backup_key(
     world.reshare(&mut state, &next).unwrap();
     let key = world.key_of(&next);
     let later = try_make(&state, &key, &node_key()).unwrap();
-    later.open(&key).unwrap();
-    assert!(later.open(&world.key()).is_err());
-    assert!(backup.open(&key).is_err());
+    later.decrypt(&key).unwrap();
+    assert!(later.decrypt(&world.key()).is_err());
+    assert!(backup.decrypt(&key).is_err());
     let registry = state.unlock(&key).unwrap();
     let masters = open_masters(&registry, |master| key.open_master(master)).unwrap();
     let backup_key = state.backup_key(&key).unwrap();
@@ -516,7 +528,7 @@ fn a_backup_after_a_reshare_opens_under_the_new_key_and_has_the_same_backup_key(
 
 #[test]
 fn no_backup_is_made_of_a_registry_that_was_changed_by_hand() {
-    let Backed { world, state, .. } = backed();
+    let BackupFixture { world, state, .. } = backed();
     state
         .db
         .execute(
@@ -533,12 +545,12 @@ fn no_backup_is_made_of_a_registry_that_was_changed_by_hand() {
 
 #[test]
 fn a_backup_carries_the_admin_records_and_a_restored_directory_has_them() {
-    let world = World::with_admin();
+    let world = TestKeyMaterial::with_admin();
     let directory = tempfile::tempdir().unwrap();
     let mut state = world.create(&directory.path().join("dta")).unwrap();
     let mut chain = state.admin_chain().unwrap().unwrap();
-    chain.append(World::next_admin(&chain)).unwrap();
-    state.keep_admin_records(&chain).unwrap();
+    chain.append(TestKeyMaterial::next_admin(&chain)).unwrap();
+    state.store_admin_records(&chain).unwrap();
     let backup = make(&world, &state);
     assert_eq!(backup.admin_records(), chain.records());
     let restored = StateDir::restore(&directory.path().join("restored"), &backup).unwrap();
@@ -552,7 +564,7 @@ fn a_backup_carries_the_admin_records_and_a_restored_directory_has_them() {
 #[test]
 fn a_backup_of_version_1_is_read_as_it_was_written() {
     let bytes = include_bytes!("../../tests/vectors/backup_v1.backup");
-    let backup = Backup::parse(bytes).unwrap();
+    let backup = StateBackup::parse(bytes).unwrap();
     assert_eq!(
         hex::encode(backup.sha256()),
         "8dc45823a9c8af714b108d4e03bbc5876a34b6dd7741b80ad9cbe7ac6e776436"
@@ -568,13 +580,13 @@ fn a_backup_of_version_1_is_read_as_it_was_written() {
 
 #[test]
 fn no_backup_is_made_with_another_epochs_key_another_signer_or_a_damaged_log_key() {
-    let Backed { world, state, .. } = &backed();
+    let BackupFixture { world, state, .. } = &backed();
 
     let error = try_make(state, &world.key_of(&world.next()), &node_key()).unwrap_err();
     assert!(
         matches!(
             error,
-            MakeBackupError::State(crate::StateError::OtherSealingKey)
+            CreateBackupError::State(crate::StateError::OtherSealingKey)
         ),
         "{error:?}"
     );
@@ -582,7 +594,7 @@ fn no_backup_is_made_with_another_epochs_key_another_signer_or_a_damaged_log_key
     let stranger = HolderSigningKey::from_seed(Zeroizing::new([9; 32]));
     let error = try_make(state, &world.key(), &stranger).unwrap_err();
     assert!(
-        matches!(error, MakeBackupError::Refused(BackupError::NotSigned(_))),
+        matches!(error, CreateBackupError::Refused(BackupError::NotSigned(_))),
         "{error:?}"
     );
 
@@ -590,22 +602,22 @@ fn no_backup_is_made_with_another_epochs_key_another_signer_or_a_damaged_log_key
     state.db.execute_batch(damage).unwrap();
     let error = try_make(state, &world.key(), &node_key()).unwrap_err();
     assert!(
-        matches!(error, MakeBackupError::Refused(BackupError::Seal(_))),
+        matches!(error, CreateBackupError::Refused(BackupError::Seal(_))),
         "{error:?}"
     );
 }
 
 #[test]
 fn an_admin_record_in_a_backup_needs_the_signatures_of_an_admin_set() {
-    let world = World::with_admin();
+    let world = TestKeyMaterial::with_admin();
     let directory = tempfile::tempdir().unwrap();
     let state = world.create(&directory.path().join("dta")).unwrap();
     let backup = make(&world, &state);
-    let parse_with = |backup: &Backup, record: &SignedAdminRecord| {
+    let parse_with = |backup: &StateBackup, record: &SignedAdminRecord| {
         let records = serde_json::json!([record]);
-        Backup::parse(&forged(backup, |document| document["admin"] = records))
+        StateBackup::parse(&forged(backup, |document| document["admin"] = records))
     };
-    let mut record = World::next_admin(&state.admin_chain().unwrap().unwrap());
+    let mut record = TestKeyMaterial::next_admin(&state.admin_chain().unwrap().unwrap());
     parse_with(&backup, &record).unwrap();
 
     let error = parse_with(&backed().backup, &record).unwrap_err();

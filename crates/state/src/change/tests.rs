@@ -4,20 +4,20 @@
 
 use super::*;
 use crate::policy::PermitWindow;
-use crate::testing::{World, customer, now, signing_key};
+use crate::testing::{TestKeyMaterial, customer, now, signing_key};
 
 /// An open, unlocked D-TA.
-struct Open {
+struct RegistryChangeFixture {
     state: StateDir,
     key: SealingKey,
     _directory: tempfile::TempDir,
 }
 
-fn open() -> Open {
-    let world = World::new();
+fn open() -> RegistryChangeFixture {
+    let world = TestKeyMaterial::new();
     let directory = tempfile::tempdir().unwrap();
     let state = world.create(&directory.path().join("dta")).unwrap();
-    Open {
+    RegistryChangeFixture {
         state,
         key: world.key(),
         _directory: directory,
@@ -30,7 +30,7 @@ fn bank() -> CustomerId {
 
 #[test]
 fn each_change_is_the_next_generation_and_is_there_after_reopening() {
-    let Open {
+    let RegistryChangeFixture {
         mut state,
         key,
         _directory,
@@ -41,19 +41,19 @@ fn each_change_is_the_next_generation_and_is_there_after_reopening() {
         .add_signing_key(&key, &bank(), signing_key(1), now())
         .unwrap();
     assert_eq!(added.generation, 2);
-    let keyid = added.made.keyid.clone();
+    let keyid = added.output.keyid.clone();
     let revoked = state.revoke_signing_key(&key, &keyid, now()).unwrap();
     assert_eq!(
-        (revoked.generation, revoked.made.revoked_at),
+        (revoked.generation, revoked.output.revoked_at),
         (3, Some(now()))
     );
     let suspended = state
         .set_status(&key, &bank(), CustomerStatus::Suspended)
         .unwrap();
     assert_eq!(suspended.generation, 4);
-    let policy = Policy {
+    let policy = CustomerPolicy {
         permit_window_days: PermitWindow::new(31).unwrap(),
-        ..Policy::default()
+        ..CustomerPolicy::default()
     };
     let changed = state.set_policy(&key, &bank(), policy.clone()).unwrap();
     assert_eq!(changed.generation, 5);
@@ -72,22 +72,25 @@ fn each_change_is_the_next_generation_and_is_there_after_reopening() {
     assert_eq!(registry.signing_keys_of(&bank()).count(), 1);
     let served: Vec<_> = registry.served_keys_of(&bank()).collect();
     assert_eq!(served.len(), 1);
-    assert_eq!(served[0].version, KeyVersion::FIRST);
+    assert_eq!(served[0].version, MasterKeyVersion::FIRST);
 }
 
 #[test]
 fn every_customer_gets_a_master_secret_of_its_own() {
-    let Open {
+    let RegistryChangeFixture {
         mut state,
         key,
         _directory,
     } = open();
     let one = state.add_customer(&key, customer("one")).unwrap();
     let two = state.add_customer(&key, customer("two")).unwrap();
-    assert_ne!(one.made.secret.to_be_bytes(), two.made.secret.to_be_bytes());
+    assert_ne!(
+        one.output.secret.to_be_bytes(),
+        two.output.secret.to_be_bytes()
+    );
     assert_eq!(
-        one.made.key.commitment,
-        one.made.secret.commitment().to_compressed()
+        one.output.key.commitment,
+        one.output.secret.commitment().to_compressed()
     );
     for key_row in two.registry.master_keys() {
         let opened = key.open_master(key_row).unwrap();
@@ -97,7 +100,7 @@ fn every_customer_gets_a_master_secret_of_its_own() {
 
 #[test]
 fn conflicting_changes_are_refused_and_change_nothing() {
-    let Open {
+    let RegistryChangeFixture {
         mut state,
         key,
         _directory,
@@ -106,7 +109,7 @@ fn conflicting_changes_are_refused_and_change_nothing() {
     first.signing_keys = vec![signing_key(1)];
     state.add_customer(&key, first).unwrap();
     let keyid = signing_key(1).keyid;
-    let refused: [(ChangeError, &str, u8); 7] = [
+    let refused: [(RegistryChangeError, &str, u8); 7] = [
         (
             state.add_customer(&key, customer("bank")).unwrap_err(),
             "customer bank already exists",
@@ -121,7 +124,7 @@ fn conflicting_changes_are_refused_and_change_nothing() {
         ),
         (
             state
-                .set_policy(&key, &"shop".parse().unwrap(), Policy::default())
+                .set_policy(&key, &"shop".parse().unwrap(), CustomerPolicy::default())
                 .unwrap_err(),
             "there is no customer shop",
             1,
@@ -185,7 +188,7 @@ fn conflicting_changes_are_refused_and_change_nothing() {
 
 #[test]
 fn keys_and_policies_that_make_no_sense_are_refused() {
-    let Open {
+    let RegistryChangeFixture {
         mut state,
         key,
         _directory,
@@ -227,20 +230,20 @@ fn keys_and_policies_that_make_no_sense_are_refused() {
     let mut legacy = customer("old");
     legacy.suite = Suite::Milagro;
     legacy.policy.suites = vec![Suite::Milagro];
-    let made = state.add_customer(&key, legacy).unwrap().made;
+    let made = state.add_customer(&key, legacy).unwrap().output;
     assert_eq!(made.key.suite, Suite::Milagro);
 }
 
 #[test]
 fn without_the_right_sealing_key_nothing_changes() {
-    let Open {
+    let RegistryChangeFixture {
         mut state,
         key,
         _directory,
     } = open();
     assert_eq!(
         state
-            .add_customer(&World::new().key(), customer("bank"))
+            .add_customer(&TestKeyMaterial::new().key(), customer("bank"))
             .unwrap_err()
             .to_string(),
         "the sealing key does not belong to this directory's current epoch"
@@ -251,7 +254,7 @@ fn without_the_right_sealing_key_nothing_changes() {
 
 #[test]
 fn a_full_disk_is_said_and_leaves_the_registry_as_it_was() {
-    let Open {
+    let RegistryChangeFixture {
         mut state,
         key,
         _directory,
@@ -299,7 +302,7 @@ fn a_full_disk_is_said_and_leaves_the_registry_as_it_was() {
 
 #[test]
 fn one_change_does_not_add_a_customer_twice() {
-    let Open { state, key, .. } = &mut open();
+    let RegistryChangeFixture { state, key, .. } = &mut open();
     let twice = state.add_customers(key, ["bank", "bank"].map(customer));
     assert_eq!(
         twice.unwrap_err().to_string(),
@@ -312,20 +315,24 @@ fn one_change_does_not_add_a_customer_twice() {
 
 #[test]
 fn no_key_is_stored_for_a_customer_who_does_not_exist() {
-    let Open { state, key, .. } = &mut open();
+    let RegistryChangeFixture { state, key, .. } = &mut open();
     let early = state.add_signing_key(key, &bank(), signing_key(1), now());
     assert_eq!(early.unwrap_err().to_string(), "there is no customer bank");
 
     // The registry checks the owners again, behind every kind of change.
-    let mut master = state.add_customer(key, customer("bank")).unwrap().made.key;
+    let mut master = state
+        .add_customer(key, customer("bank"))
+        .unwrap()
+        .output
+        .key;
     let added = state.add_signing_key(key, &bank(), signing_key(1), now());
-    let mut signing = added.unwrap().made;
+    let mut signing = added.unwrap().output;
     master.customer = "shop".parse().unwrap();
     signing.customer = "shop".parse().unwrap();
     for outcome in [
-        state.change(key, |_, puts| puts.signing_key(&signing)),
-        state.change(key, |_, puts| {
-            puts.master_key(&master);
+        state.change_registry(key, |_, writes| writes.put_new_signing_key(&signing)),
+        state.change_registry(key, |_, writes| {
+            writes.put_master_key(&master);
             Ok(())
         }),
     ] {

@@ -2,23 +2,23 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
-use crate::dir::StateDir;
-use crate::testing::{World, customer, now};
+use crate::state_dir::StateDir;
+use crate::testing::{TestKeyMaterial, customer, now};
 
-struct Escrowing {
-    world: World,
+struct EscrowFixture {
+    world: TestKeyMaterial,
     state: StateDir,
     directory: tempfile::TempDir,
 }
 
-fn escrowing() -> Escrowing {
-    let world = World::with_domain();
+fn escrowing() -> EscrowFixture {
+    let world = TestKeyMaterial::with_domain();
     let directory = tempfile::tempdir().unwrap();
     let mut state = world.create(&directory.path().join("dta")).unwrap();
     for name in ["bank", "shop"] {
         state.add_customer(&world.key(), customer(name)).unwrap();
     }
-    Escrowing {
+    EscrowFixture {
         world,
         state,
         directory,
@@ -27,7 +27,7 @@ fn escrowing() -> Escrowing {
 
 #[test]
 fn every_master_secret_is_escrowed_with_its_making_and_opens_with_the_domain_key() {
-    let Escrowing {
+    let EscrowFixture {
         world,
         mut state,
         directory: _directory,
@@ -40,7 +40,7 @@ fn every_master_secret_is_escrowed_with_its_making_and_opens_with_the_domain_key
     let registry = state.unlock(&key).unwrap();
     assert_eq!(registry.master_keys().count(), 3);
     for master in registry.master_keys() {
-        let escrowed = open_escrow(&domain, authority, master).unwrap();
+        let escrowed = decrypt_escrow(&domain, authority, master).unwrap();
         let sealed = key.open_master(master).unwrap();
         assert_eq!(*escrowed.to_be_bytes(), *sealed.to_be_bytes());
         assert!(master.escrow_header_hash(authority).is_some());
@@ -48,8 +48,8 @@ fn every_master_secret_is_escrowed_with_its_making_and_opens_with_the_domain_key
     let retired = state
         .retire_master_key(&key, &bank, "k1".parse().unwrap(), now())
         .unwrap()
-        .made;
-    let error = open_escrow(&domain, authority, &retired).unwrap_err();
+        .output;
+    let error = decrypt_escrow(&domain, authority, &retired).unwrap_err();
     assert_eq!(
         error.to_string(),
         "master key k1 of customer bank is not escrowed to a domain set"
@@ -58,7 +58,7 @@ fn every_master_secret_is_escrowed_with_its_making_and_opens_with_the_domain_key
 
 #[test]
 fn an_escrow_in_the_place_of_another_or_changed_does_not_open() {
-    let Escrowing {
+    let EscrowFixture {
         world,
         state,
         directory: _directory,
@@ -69,8 +69,9 @@ fn an_escrow_in_the_place_of_another_or_changed_does_not_open() {
     let [bank, shop] = &registry.master_keys().cloned().collect::<Vec<_>>()[..] else {
         unreachable!("there are two customers")
     };
-    let refused = |master: &MasterKey| open_escrow(&domain, authority, master).unwrap_err();
-    let swapped = MasterKey {
+    let refused =
+        |master: &MasterKeyRecord| decrypt_escrow(&domain, authority, master).unwrap_err();
+    let swapped = MasterKeyRecord {
         escrow: shop.escrow.clone(),
         ..bank.clone()
     };
@@ -99,25 +100,25 @@ fn an_escrow_in_the_place_of_another_or_changed_does_not_open() {
         refused(&other_commitment),
         SealError::EscrowDoesNotOpen { .. }
     ));
-    let another = World::with_domain();
+    let another = TestKeyMaterial::with_domain();
     let other_key = another.domain_key(&another.chain());
-    assert!(open_escrow(&other_key, authority, bank).is_err());
+    assert!(decrypt_escrow(&other_key, authority, bank).is_err());
     let other_authority = another.chain().authority_id();
-    assert!(open_escrow(&domain, other_authority, bank).is_err());
+    assert!(decrypt_escrow(&domain, other_authority, bank).is_err());
 }
 
 #[test]
 fn the_header_of_an_escrow_is_byte_for_byte_as_documented() {
     let customer = "bank".parse().unwrap();
-    let of = Escrowed::Master(MasterHeader {
+    let of = EscrowSubject::Master(MasterKeyHeader {
         customer: &customer,
-        version: crate::KeyVersion::FIRST,
+        version: crate::MasterKeyVersion::FIRST,
         suite: mpin::Suite::Ro,
         commitment: &[0x0c; 48],
     });
     let authority = AuthorityId::from_bytes([0xaa; 32]);
     let set = SetId::from_bytes([0x55; 16]);
-    let text = |of: Escrowed<'_>| String::from_utf8(of.info(authority, set)).unwrap();
+    let text = |of: EscrowSubject<'_>| String::from_utf8(of.info(authority, set)).unwrap();
     assert_eq!(
         text(of),
         format!(
@@ -134,25 +135,26 @@ fn the_header_of_an_escrow_is_byte_for_byte_as_documented() {
         "55".repeat(16)
     );
     assert_eq!(
-        text(Escrowed::LogKey),
+        text(EscrowSubject::LogKey),
         format!("dta log key escrow v1\n{keys}")
     );
     assert_eq!(
-        text(Escrowed::BackupKey),
+        text(EscrowSubject::BackupKey),
         format!("dta backup key escrow v1\n{keys}")
     );
 }
 
 #[test]
 fn the_escrow_of_the_log_key_cannot_be_exchanged_unnoticed() {
-    let Escrowing {
+    let EscrowFixture {
         world,
         state,
         directory: _directory,
     } = escrowing();
     let domain = state.domain().unwrap();
     let authority = state.chain().authority_id();
-    let forged = EscrowedSecret::seal(domain, authority, Escrowed::LogKey, &[7; 32]).unwrap();
+    let forged =
+        EscrowedSecret::encrypt(domain, authority, EscrowSubject::LogKey, &[7; 32]).unwrap();
     let json = String::from_utf8(base::json::canonical(&forged)).unwrap();
     state
         .db
@@ -172,7 +174,7 @@ fn the_escrow_of_the_log_key_cannot_be_exchanged_unnoticed() {
 
 #[test]
 fn a_reshare_keeps_the_escrows_and_one_with_a_new_domain_set_makes_every_one_anew() {
-    let Escrowing {
+    let EscrowFixture {
         world,
         mut state,
         directory: _directory,
@@ -183,13 +185,13 @@ fn a_reshare_keeps_the_escrows_and_one_with_a_new_domain_set_makes_every_one_ane
     let log_key = state.log_key(&world.key()).unwrap();
     {
         let directory = tempfile::tempdir().unwrap();
-        let mut kept = World::create(&world, &directory.path().join("dta")).unwrap();
+        let mut kept = TestKeyMaterial::create(&world, &directory.path().join("dta")).unwrap();
         kept.add_customer(&world.key(), customer("bank")).unwrap();
         let escrow_before = kept.unlock(&world.key()).unwrap();
         let next = world.next();
         world.reshare(&mut kept, &next).unwrap();
         let after = kept.unlock(&world.key_of(&next)).unwrap();
-        let escrows = |registry: &crate::Registry| {
+        let escrows = |registry: &crate::CustomerRegistry| {
             let escrows = registry.master_keys().map(|key| key.escrow.clone());
             escrows.collect::<Vec<_>>()
         };
@@ -202,42 +204,47 @@ fn a_reshare_keeps_the_escrows_and_one_with_a_new_domain_set_makes_every_one_ane
     let after = state.unlock(&to).unwrap();
     let new_domain = next.domain_key(state.chain());
     for (old, new) in before.master_keys().zip(after.master_keys()) {
-        let secret = open_escrow(&new_domain, authority, new).unwrap();
+        let secret = decrypt_escrow(&new_domain, authority, new).unwrap();
         assert_eq!(secret.commitment().to_compressed(), old.commitment);
-        assert!(open_escrow(&old_domain, authority, new).is_err());
+        assert!(decrypt_escrow(&old_domain, authority, new).is_err());
     }
     let escrowed = state.sealed_log_key().unwrap();
     let opened = escrowed
-        .open_escrow(&new_domain, authority, Escrowed::LogKey)
+        .decrypt_escrow(&new_domain, authority, EscrowSubject::LogKey)
         .unwrap();
     assert_eq!(*opened, *log_key);
     assert_eq!(*state.log_key(&to).unwrap(), *log_key);
     let backup = state.sealed_backup_key().unwrap();
     let opened = backup
-        .open_escrow(&new_domain, authority, Escrowed::BackupKey)
+        .decrypt_escrow(&new_domain, authority, EscrowSubject::BackupKey)
         .unwrap();
     assert_eq!(&*opened, state.backup_key(&to).unwrap().bytes());
 }
 
 #[test]
 fn without_a_domain_set_nothing_is_escrowed_and_an_impossible_domain_key_is_refused() {
-    let world = World::new();
+    let world = TestKeyMaterial::new();
     let directory = tempfile::tempdir().unwrap();
     let mut state = world.create(&directory.path().join("dta")).unwrap();
     let made = state
         .add_customer(&world.key(), customer("bank"))
         .unwrap()
-        .made;
+        .output;
     assert!(made.key.escrow().is_none());
     assert_eq!(
         made.key.escrow_header_hash(state.chain().authority_id()),
         None
     );
 
-    let mut domain = World::with_domain().manifest.manifest.domain.unwrap();
+    let mut domain = TestKeyMaterial::with_domain()
+        .manifest
+        .manifest
+        .domain
+        .unwrap();
     domain.public_key = quorum::DomainPublicKey::from_bytes([0; 32]);
     let authority = state.chain().authority_id();
-    let error = EscrowedSecret::seal(&domain, authority, Escrowed::LogKey, &[1; 32]).unwrap_err();
+    let error =
+        EscrowedSecret::encrypt(&domain, authority, EscrowSubject::LogKey, &[1; 32]).unwrap_err();
     assert_eq!(
         error.to_string(),
         "nothing can be sealed to the domain set's public key"
@@ -246,14 +253,15 @@ fn without_a_domain_set_nothing_is_escrowed_and_an_impossible_domain_key_is_refu
 
 #[test]
 fn an_escrow_that_was_exchanged_or_removed_shows_at_the_next_unlock() {
-    let world = World::with_domain();
+    let world = TestKeyMaterial::with_domain();
     let key = world.key();
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("dta");
     let state = world.create(&path).unwrap();
     let domain = state.domain().unwrap().clone();
     let authority = state.chain().authority_id();
-    let other = EscrowedSecret::seal(&domain, authority, Escrowed::BackupKey, &[1; 32]).unwrap();
+    let other =
+        EscrowedSecret::encrypt(&domain, authority, EscrowSubject::BackupKey, &[1; 32]).unwrap();
     let other = String::from_utf8(base::json::canonical(&other)).unwrap();
     let by_hand = |sql: &str, values: &[&str]| {
         state
@@ -267,20 +275,20 @@ fn an_escrow_that_was_exchanged_or_removed_shows_at_the_next_unlock() {
         "DELETE FROM key_escrow WHERE name = 'backup_key'",
     ];
     let own: String = state.db.query_row(read, [], |row| row.get(0)).unwrap();
-    let said = || state.unlock(&key).unwrap_err().to_string();
+    let message = || state.unlock(&key).unwrap_err().to_string();
     let expected =
         "the backup key does not open: it was changed, or sealed under another key or epoch";
     by_hand(write, &[&other]);
-    assert_eq!(said(), expected);
+    assert_eq!(message(), expected);
     by_hand(remove, &[]);
-    assert_eq!(said(), expected);
+    assert_eq!(message(), expected);
     by_hand(write, &[&own]);
     state.unlock(&key).unwrap();
 }
 
 #[test]
 fn no_file_holds_an_escrow_to_a_dismissed_domain_set() {
-    let Escrowing {
+    let EscrowFixture {
         world,
         mut state,
         directory: _directory,
@@ -319,17 +327,17 @@ fn no_file_holds_an_escrow_to_a_dismissed_domain_set() {
 /// Anybody can seal to the domain set's public key, so only the commitment vouches for the secret.
 #[test]
 fn another_secret_that_was_escrowed_under_the_right_header_is_refused() {
-    let Escrowing { world, state, .. } = &escrowing();
+    let EscrowFixture { world, state, .. } = &escrowing();
     let domain_key = world.domain_key(state.chain());
     let authority = state.chain().authority_id();
     let registry = state.unlock(&world.key()).unwrap();
     let mut master = registry.master_keys().next().unwrap().clone();
-    open_escrow(&domain_key, authority, &master).unwrap();
+    decrypt_escrow(&domain_key, authority, &master).unwrap();
 
-    let of = Escrowed::Master(master.header());
-    let forged = EscrowedSecret::seal(state.domain().unwrap(), authority, of, &[1; 32]);
+    let of = EscrowSubject::Master(master.header());
+    let forged = EscrowedSecret::encrypt(state.domain().unwrap(), authority, of, &[1; 32]);
     master.escrow = Some(forged.unwrap());
-    let error = open_escrow(&domain_key, authority, &master).unwrap_err();
+    let error = decrypt_escrow(&domain_key, authority, &master).unwrap_err();
     assert_eq!(
         error.to_string(),
         "the secret of master key k1 of customer bank does not match its commitment"
@@ -342,7 +350,7 @@ fn a_domain_key_must_open_the_escrows_of_both_the_log_key_and_the_backup_key() {
         ("log_key", "the audit log's key"),
         ("backup_key", "the backup key"),
     ] {
-        let Escrowing { world, state, .. } = &escrowing();
+        let EscrowFixture { world, state, .. } = &escrowing();
         let domain_key = world.domain_key(state.chain());
         state.check_domain_key(&domain_key).unwrap();
 

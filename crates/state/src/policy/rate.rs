@@ -2,27 +2,27 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Operation, PolicyError};
+use super::{PolicyError, PolicyOperation};
 
 /// A rate limit: a sustained rate per minute, and a burst size. Each time permit counts separately.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(try_from = "Unchecked", into = "Unchecked")]
-pub struct Rate {
+pub struct PolicyRateLimit {
     per_minute: u32,
     burst: u32,
 }
 
-impl Rate {
+impl PolicyRateLimit {
     /// The upper limit for both numbers. No machine reaches it.
-    pub const MOST: u32 = 10_000_000;
+    pub const MAX: u32 = 10_000_000;
 
-    /// Both numbers must be 1 to [`Rate::MOST`].
+    /// Both numbers must be 1 to [`PolicyRateLimit::MAX`].
     ///
     /// # Errors
     /// [`PolicyError::Rate`] for a number outside that range.
     pub fn new(per_minute: u32, burst: u32) -> Result<Self, PolicyError> {
         for (name, value) in [("per_minute", per_minute), ("burst", burst)] {
-            if !(1..=Self::MOST).contains(&value) {
+            if !(1..=Self::MAX).contains(&value) {
                 return Err(PolicyError::Rate { name, value });
             }
         }
@@ -31,11 +31,11 @@ impl Rate {
 
     /// The default rate. It covers the busiest day of a bank with a million users, but does not let one customer starve
     /// the others.
-    pub const fn default_of(operation: Operation) -> Self {
+    pub const fn default_for(operation: PolicyOperation) -> Self {
         let (per_minute, burst) = match operation {
-            Operation::ClientShare => (6_000, 1_000),
-            Operation::ServerShare => (600, 100),
-            Operation::TimePermit => (60_000, 31_000),
+            PolicyOperation::ClientShare => (6_000, 1_000),
+            PolicyOperation::ServerShare => (600, 100),
+            PolicyOperation::TimePermit => (60_000, 31_000),
         };
         Self { per_minute, burst }
     }
@@ -66,7 +66,7 @@ struct Unchecked {
     burst: u32,
 }
 
-impl TryFrom<Unchecked> for Rate {
+impl TryFrom<Unchecked> for PolicyRateLimit {
     type Error = PolicyError;
 
     fn try_from(rate: Unchecked) -> Result<Self, PolicyError> {
@@ -74,8 +74,8 @@ impl TryFrom<Unchecked> for Rate {
     }
 }
 
-impl From<Rate> for Unchecked {
-    fn from(rate: Rate) -> Self {
+impl From<PolicyRateLimit> for Unchecked {
+    fn from(rate: PolicyRateLimit) -> Self {
         Self {
             per_minute: rate.per_minute,
             burst: rate.burst,

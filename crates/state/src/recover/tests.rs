@@ -4,17 +4,17 @@
 use std::convert::Infallible;
 
 use super::*;
-use crate::backup::{BACKUP, BackupFacts};
-use crate::testing::{World, customer, node_key, now, signing_key};
+use crate::backup::{BACKUP, BackupMetadata};
+use crate::testing::{TestKeyMaterial, customer, node_key, now, signing_key};
 
-struct Lost {
-    world: World,
+struct RecoveryFixture {
+    world: TestKeyMaterial,
     state: StateDir,
-    backup: Backup,
+    backup: StateBackup,
     directory: tempfile::TempDir,
 }
 
-fn lost_of(world: World) -> Lost {
+fn lost_of(world: TestKeyMaterial) -> RecoveryFixture {
     let directory = tempfile::tempdir().unwrap();
     let mut state = world.create(&directory.path().join("dta")).unwrap();
     let key = world.key();
@@ -27,7 +27,7 @@ fn lost_of(world: World) -> Lost {
         .unwrap();
     state.rotate_master_key(&key, &bank, None, now()).unwrap();
     let backup = backup_of(&world, &state);
-    Lost {
+    RecoveryFixture {
         world,
         state,
         backup,
@@ -35,9 +35,9 @@ fn lost_of(world: World) -> Lost {
     }
 }
 
-fn backup_of(world: &World, state: &StateDir) -> Backup {
+fn backup_of(world: &TestKeyMaterial, state: &StateDir) -> StateBackup {
     let node = world.manifest.manifest.node_keys[0].node.clone();
-    let facts = BackupFacts {
+    let facts = BackupMetadata {
         node: &node,
         tool: "dta 0.1.0",
         checkpoint: "note\n",
@@ -52,16 +52,16 @@ fn backup_of(world: &World, state: &StateDir) -> Backup {
 
 #[test]
 fn the_domain_key_alone_opens_a_backup_and_the_secrets_are_the_same_after_a_recovery() {
-    let Lost {
+    let RecoveryFixture {
         world,
         state,
         backup,
         directory,
-    } = lost_of(World::with_domain());
+    } = lost_of(TestKeyMaterial::with_domain());
     let before = state.unlock(&world.key()).unwrap();
     let log_key = state.log_key(&world.key()).unwrap();
     let opened = backup
-        .open_with_domain(&world.domain_key(backup.chain()))
+        .decrypt_with_domain(&world.domain_key(backup.chain()))
         .unwrap();
     assert_eq!(opened.master_keys().count(), 3);
     assert_eq!(opened.registry(), &before);
@@ -69,9 +69,9 @@ fn the_domain_key_alone_opens_a_backup_and_the_secrets_are_the_same_after_a_reco
     let next = world.recovered();
     let to = world.key_of(&next);
     let path = directory.path().join("recovered");
-    let recovery = || Recovery {
+    let recovery = || StateRecovery {
         backup: &backup,
-        opened: &opened,
+        decrypted: &opened,
         manifest: next.manifest.clone(),
         wraps: next.wraps(),
         sealing_key: &to,
@@ -104,37 +104,37 @@ fn the_domain_key_alone_opens_a_backup_and_the_secrets_are_the_same_after_a_reco
 
 #[test]
 fn without_a_domain_set_or_with_another_key_a_backup_does_not_open() {
-    let Lost { backup, .. } = lost_of(World::new());
-    let other = World::with_domain();
+    let RecoveryFixture { backup, .. } = lost_of(TestKeyMaterial::new());
+    let other = TestKeyMaterial::with_domain();
     let key = other.domain_key(&other.chain());
     assert_eq!(
-        backup.open_with_domain(&key).unwrap_err().to_string(),
+        backup.decrypt_with_domain(&key).unwrap_err().to_string(),
         "its D-TA has no domain set, so only the HSM and the unlock set together can open it"
     );
-    let Lost { backup, .. } = lost_of(World::with_domain());
+    let RecoveryFixture { backup, .. } = lost_of(TestKeyMaterial::with_domain());
     assert_eq!(
-        backup.open_with_domain(&key).unwrap_err().to_string(),
+        backup.decrypt_with_domain(&key).unwrap_err().to_string(),
         "the key from the domain shares does not match its manifest"
     );
 }
 
 #[test]
 fn a_successor_that_is_no_recovery_or_changes_the_domain_set_makes_no_state() {
-    let Lost {
+    let RecoveryFixture {
         world,
         backup,
         directory,
         ..
-    } = lost_of(World::with_domain());
+    } = lost_of(TestKeyMaterial::with_domain());
     let opened = backup
-        .open_with_domain(&world.domain_key(backup.chain()))
+        .decrypt_with_domain(&world.domain_key(backup.chain()))
         .unwrap();
     let path = directory.path().join("recovered");
-    let refused = |next: &World, wraps: Vec<Wrap>| {
+    let refused = |next: &TestKeyMaterial, wraps: Vec<WrappedHsmSecret>| {
         let key = world.key_of(next);
-        let recovery = Recovery {
+        let recovery = StateRecovery {
             backup: &backup,
-            opened: &opened,
+            decrypted: &opened,
             manifest: next.manifest.clone(),
             wraps,
             sealing_key: &key,
@@ -159,18 +159,18 @@ fn a_successor_that_is_no_recovery_or_changes_the_domain_set_makes_no_state() {
 
 #[test]
 fn a_recovery_needs_the_domain_sets_signatures_the_same_domain_set_and_the_new_key() {
-    let Lost {
+    let RecoveryFixture {
         world,
         backup,
         directory,
         ..
-    } = &lost_of(World::with_domain());
+    } = &lost_of(TestKeyMaterial::with_domain());
     let domain_key = world.domain_key(backup.chain());
-    let opened = backup.open_with_domain(&domain_key).unwrap();
-    let recover = |next: &World, sealing_key: &SealingKey| {
-        let recovery = Recovery {
+    let opened = backup.decrypt_with_domain(&domain_key).unwrap();
+    let recover = |next: &TestKeyMaterial, sealing_key: &SealingKey| {
+        let recovery = StateRecovery {
             backup,
-            opened: &opened,
+            decrypted: &opened,
             manifest: next.manifest.clone(),
             wraps: next.wraps(),
             sealing_key,

@@ -3,15 +3,15 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 use super::*;
-use crate::backup::BackupFacts;
-use crate::dir::StateDir;
-use crate::testing::{World, customer, now, signing_key};
+use crate::backup::BackupMetadata;
+use crate::state_dir::StateDir;
+use crate::testing::{TestKeyMaterial, customer, now, signing_key};
 
-struct Open {
-    world: World,
+struct RevocationFixture {
+    world: TestKeyMaterial,
     state: StateDir,
     key: SealingKey,
-    held: Revocations,
+    held: RevocationSet,
     _directory: tempfile::TempDir,
 }
 
@@ -19,14 +19,14 @@ fn bank() -> CustomerId {
     "bank".parse().unwrap()
 }
 
-fn open() -> Open {
-    let world = World::new();
+fn open() -> RevocationFixture {
+    let world = TestKeyMaterial::new();
     let directory = tempfile::tempdir().unwrap();
     let mut state = world.create(&directory.path().join("dta")).unwrap();
     let key = world.key();
     state.add_customer(&key, customer("bank")).unwrap();
     let held = state.revocations(&key).unwrap();
-    Open {
+    RevocationFixture {
         world,
         state,
         key,
@@ -35,8 +35,8 @@ fn open() -> Open {
     }
 }
 
-fn revocation(number: u8, from: u32) -> Revocation {
-    Revocation {
+fn revocation(number: u8, from: u32) -> RevocationRecord {
+    RevocationRecord {
         requested: None,
         from,
         at: 1_795_200_480,
@@ -44,12 +44,12 @@ fn revocation(number: u8, from: u32) -> Revocation {
     }
 }
 
-impl Open {
-    fn change(&mut self, number: u8, after: Option<Revocation>) -> u64 {
+impl RevocationFixture {
+    fn change(&mut self, number: u8, after: Option<RevocationRecord>) -> u64 {
         let step = self.held.step(&bank(), [number; 32], after);
         let made = self.state.change_revocation(&self.key, &step).unwrap();
         self.held.apply(&step);
-        self.held.settle(&made);
+        self.held.adopt_hash(&made);
         made.generation
     }
 
@@ -75,7 +75,7 @@ fn revocations_are_there_after_reopening_and_other_changes_leave_them_alone() {
     assert_eq!(open.change(2, Some(revocation(2, 19_999))), 6);
     assert_eq!(open.held.len(), 1);
 
-    let Open {
+    let RevocationFixture {
         state, key, held, ..
     } = open;
     let path = state.path().to_owned();
@@ -187,7 +187,7 @@ fn revocations_are_in_a_backup_and_under_the_keys_of_the_next_epoch() {
         open.change(number, Some(revocation(number, 20_000)));
     }
     let node = open.world.manifest.manifest.node_keys[0].node.clone();
-    let facts = BackupFacts {
+    let facts = BackupMetadata {
         node: &node,
         tool: "dta 0.1.0",
         checkpoint: "",
@@ -199,15 +199,15 @@ fn revocations_are_in_a_backup_and_under_the_keys_of_the_next_epoch() {
         Ok::<_, std::convert::Infallible>(signature.as_bytes().to_vec())
     });
     let backup = backup.unwrap();
-    backup.open(&open.key).unwrap();
-    let rows = backup.stored().rows.table(Table::Revocation).len();
+    backup.decrypt(&open.key).unwrap();
+    let rows = backup.stored().rows.table(RegistryTable::Revocation).len();
     assert_eq!(rows, 5);
 
     let next = open.world.next();
     open.world.reshare(&mut open.state, &next).unwrap();
     let held = open.state.revocations(&open.world.key_of(&next)).unwrap();
-    let of = |held: &Revocations| {
-        held.of(&bank(), None)
+    let of = |held: &RevocationSet| {
+        held.for_customer(&bank(), None)
             .map(|(id, r)| (*id, *r))
             .collect::<Vec<_>>()
     };
@@ -233,7 +233,7 @@ fn a_list_goes_on_after_an_identity() {
     }
     let bank = bank();
     let after = |after: Option<&[u8; 32]>| {
-        let of = open.held.of(&bank, after);
+        let of = open.held.for_customer(&bank, after);
         of.map(|(identity, _)| identity[0]).collect::<Vec<_>>()
     };
     assert_eq!(after(None), [1, 2, 3]);
@@ -245,20 +245,24 @@ fn a_list_goes_on_after_an_identity() {
 #[test]
 fn a_change_among_very_many_reads_none_of_the_others() {
     let many = match std::env::var_os("DTA_TEST_LONG") {
-        Some(_) => u32::try_from(Revocations::MOST).unwrap() - 1,
+        Some(_) => u32::try_from(RevocationSet::MAX_TOTAL).unwrap() - 1,
         None => 10_000,
     };
     let mut open = open();
-    let macs = Macs::new(&open.key);
+    let macs = RegistryMacKey::new(&open.key);
     let (generation, mut rows) = macs.load(&open.state.db).unwrap();
     for number in 0..many {
         let mut identity = [0; 32];
         identity[..4].copy_from_slice(&number.to_be_bytes());
         let key = format!("bank/{}", hex::encode(identity));
-        let row = macs.row(Table::Revocation, &key, body(&revocation(7, 20_000)));
-        rows.put(Table::Revocation, key, row);
+        let row = macs.protect_row(
+            RegistryTable::Revocation,
+            &key,
+            body(&revocation(7, 20_000)),
+        );
+        rows.put(RegistryTable::Revocation, key, row);
     }
-    let stored = macs.stored(generation, rows);
+    let stored = macs.protect_registry(generation, rows);
     open.by_hand("BEGIN; DELETE FROM customer; DELETE FROM signing_key; DELETE FROM master_key");
     stored.write(&open.state.db).unwrap();
     open.by_hand("COMMIT");
@@ -274,7 +278,7 @@ fn a_change_among_very_many_reads_none_of_the_others() {
     assert!(changing < loading / 2, "{changing:?}, {loading:?}");
     let held = open.state.revocations(&open.key).unwrap();
     assert_eq!(held, open.held);
-    if u64::from(many) + 1 == Revocations::MOST {
+    if u64::from(many) + 1 == RevocationSet::MAX_TOTAL {
         let step = held.step(&bank(), [0xfe; 32], Some(revocation(9, 20_000)));
         let error = open.state.change_revocation(&open.key, &step).unwrap_err();
         assert_eq!(
@@ -310,7 +314,7 @@ fn a_revocation_does_not_bless_another_tables_mac_or_another_generation() {
 
 #[test]
 fn a_revocation_of_an_unknown_customer_is_not_loaded() {
-    let Open {
+    let RevocationFixture {
         state, key, held, ..
     } = &mut open();
     let shop = "shop".parse().unwrap();
@@ -328,12 +332,12 @@ fn a_revocation_of_an_unknown_customer_is_not_loaded() {
 fn a_full_table_takes_no_new_revocation() {
     // A change reads only the table's count and MAC, so the rows need not exist.
     let mut open = open();
-    for _ in 1..Revocations::MOST {
+    for _ in 1..RevocationSet::MAX_TOTAL {
         open.held.hash.increment();
     }
-    let carried = mac::Carried::read(&open.state.db).unwrap();
-    Macs::new(&open.key)
-        .store_carried(&open.state.db, carried, 1, &open.held.hash)
+    let table_macs = registry_mac::StoredTableMacs::read(&open.state.db).unwrap();
+    RegistryMacKey::new(&open.key)
+        .store_table_macs(&open.state.db, table_macs, 1, &open.held.hash)
         .unwrap();
     assert!(open.held.has_room(&bank()));
     open.change(1, Some(revocation(1, 20_000)));
@@ -343,13 +347,16 @@ fn a_full_table_takes_no_new_revocation() {
         .held
         .step(&bank(), [2; 32], Some(revocation(2, 20_000)));
     let error = open.state.change_revocation(&open.key, &step).unwrap_err();
-    assert!(matches!(error, ChangeError::TooManyRevocations), "{error}");
+    assert!(
+        matches!(error, RegistryChangeError::TooManyRevocations),
+        "{error}"
+    );
 }
 
 #[test]
 fn a_customer_at_its_limit_has_no_room_but_another_has() {
-    let mut held = Revocations::default();
-    for number in 0..Revocations::MOST_EACH {
+    let mut held = RevocationSet::default();
+    for number in 0..RevocationSet::MAX_PER_CUSTOMER {
         assert!(held.has_room(&bank()));
         let mut identity = [0; 32];
         identity[..8].copy_from_slice(&number.to_be_bytes());

@@ -11,11 +11,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use test_support::kills::{Kills, kill_after};
+use test_support::kills::{KillSchedule, kill_after};
 
-use crate::testing::{World, customer, now, signing_key};
+use crate::testing::{TestKeyMaterial, customer, now, signing_key};
 use crate::{
-    CustomerId, KeyState, KeyVersion, Registry, Revocation, StateDir, StateError, Succession,
+    CustomerId, CustomerRegistry, ManifestSuccession, MasterKeyLifecycle, MasterKeyVersion,
+    RevocationRecord, StateDir, StateError,
 };
 
 const CHILD_JOB: &str = "DTA_STATE_TEST_CHILD";
@@ -28,12 +29,12 @@ fn child() {
         return;
     };
     let directory = PathBuf::from(std::env::var_os(CHILD_DIRECTORY).unwrap());
-    let read = |name: &str| -> World {
+    let read = |name: &str| -> TestKeyMaterial {
         serde_json::from_slice(&fs::read(directory.join(name)).unwrap()).unwrap()
     };
     let world = read("world.json");
     let path = directory.join("dta");
-    say("start");
+    print_flushed("start");
     let open = || StateDir::open(&path).unwrap();
     match job.to_str().unwrap() {
         "genesis" => {
@@ -55,7 +56,7 @@ fn child() {
 }
 
 /// Each even generation adds a key, and each odd one removes one.
-fn rotate(state: &mut StateDir, world: &World) {
+fn rotate(state: &mut StateDir, world: &TestKeyMaterial) {
     let key = world.key();
     let bank = bank();
     for generation in state.generation().unwrap().. {
@@ -72,12 +73,12 @@ fn rotate(state: &mut StateDir, world: &World) {
 }
 
 /// Each even generation adds a revocation, and each odd one removes one.
-fn revoke(state: &mut StateDir, world: &World) {
+fn revoke(state: &mut StateDir, world: &TestKeyMaterial) {
     let key = world.key();
     let bank = bank();
     let mut held = state.revocations(&key).unwrap();
     for generation in state.generation().unwrap().. {
-        let after = (generation % 2 == 1).then_some(Revocation {
+        let after = (generation % 2 == 1).then_some(RevocationRecord {
             requested: None,
             from: 20_000,
             at: generation,
@@ -86,31 +87,31 @@ fn revoke(state: &mut StateDir, world: &World) {
         let step = held.step(&bank, [7; 32], after);
         let made = state.change_revocation(&key, &step).unwrap();
         held.apply(&step);
-        held.settle(&made);
+        held.adopt_hash(&made);
         done(made.generation);
     }
 }
 
 /// Each even generation adds an HSM, and each odd one removes one.
-fn change_hsms(state: &mut StateDir, world: &World) {
+fn change_hsms(state: &mut StateDir, world: &TestKeyMaterial) {
     let key = world.key();
     loop {
         let current = state.chain().current().clone();
         let comes = current.hsm_keys.len() == 1;
-        let (manifest, wraps) = world.changed(&current, comes.then_some("8a4b1c2d"));
-        let change = Succession {
+        let (manifest, wraps) = world.hsm_change(&current, comes.then_some("8a4b1c2d"));
+        let change = ManifestSuccession {
             manifest,
             wraps,
             key: &key,
             next_key: None,
             transcript: "{}",
         };
-        done(state.succeed(change).unwrap().generation);
+        done(state.advance_manifest(change).unwrap().generation);
     }
 }
 
 /// Each generation adds a signing key.
-fn add_signing_keys(state: &mut StateDir, world: &World) {
+fn add_signing_keys(state: &mut StateDir, world: &TestKeyMaterial) {
     let key = world.key();
     let bank = bank();
     for number in state.generation().unwrap().. {
@@ -122,18 +123,18 @@ fn add_signing_keys(state: &mut StateDir, world: &World) {
 
 /// Tells the parent that this generation is committed.
 fn done(generation: u64) {
-    say(&format!("generation {generation}"));
+    print_flushed(&format!("generation {generation}"));
 }
 
 fn bank() -> CustomerId {
     "bank".parse().unwrap()
 }
 
-fn key_version(number: u64) -> KeyVersion {
+fn key_version(number: u64) -> MasterKeyVersion {
     format!("k{number}").parse().unwrap()
 }
 
-fn say(line: &str) {
+fn print_flushed(line: &str) {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{line}").unwrap();
     out.flush().unwrap();
@@ -175,7 +176,7 @@ fn killed(job: &str, directory: &Path, delay: Duration) -> Option<u64> {
         .last()
 }
 
-fn directory_with(world: &World) -> tempfile::TempDir {
+fn directory_with(world: &TestKeyMaterial) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     fs::write(
         directory.path().join("world.json"),
@@ -187,21 +188,21 @@ fn directory_with(world: &World) -> tempfile::TempDir {
 
 #[test]
 fn a_genesis_killed_at_any_moment_is_not_done_or_done() {
-    let world = World::new();
-    let mut kills = Kills::within(Duration::from_millis(50));
+    let world = TestKeyMaterial::new();
+    let mut kills = KillSchedule::within(Duration::from_millis(50));
     while let Some(delay) = kills.next() {
         let directory = directory_with(&world);
         let reported = killed("genesis", directory.path(), delay);
         let path = directory.path().join("dta");
         match StateDir::open(&path) {
             Ok(state) => {
-                kills.fell(true);
+                kills.record_outcome(true);
                 let registry = state.unlock(&world.key()).unwrap();
                 assert_eq!(registry.generation(), 0, "killed after {delay:?}");
                 state.log_key(&world.key()).unwrap();
             }
             Err(StateError::Missing { .. }) => {
-                kills.fell(false);
+                kills.record_outcome(false);
                 assert_eq!(reported, None, "after {delay:?}: it was done and is gone");
                 let state = world.create(&path).unwrap();
                 state.unlock(&world.key()).unwrap();
@@ -212,19 +213,19 @@ fn a_genesis_killed_at_any_moment_is_not_done_or_done() {
 }
 
 /// A state directory with the customer `bank`, changed by a child that is killed repeatedly.
-struct Killed {
-    world: World,
+struct KillFixture {
+    world: TestKeyMaterial,
     directory: tempfile::TempDir,
     path: PathBuf,
     /// The generation that the last round left.
     before: u64,
-    kills: Kills,
+    kills: KillSchedule,
 }
 
-impl Killed {
+impl KillFixture {
     /// The directory at generation 1, before the first round.
     fn founded() -> Self {
-        let world = World::new();
+        let world = TestKeyMaterial::new();
         let directory = directory_with(&world);
         let path = directory.path().join("dta");
         let mut state = world.create(&path).unwrap();
@@ -234,14 +235,14 @@ impl Killed {
             directory,
             path,
             before: added.generation,
-            kills: Kills::within(Duration::from_millis(40)),
+            kills: KillSchedule::within(Duration::from_millis(40)),
         }
     }
 
     /// Runs one round of `job`, which leaves the last reported generation or the next. Returns `None` once enough
     /// rounds were killed, some before any work and some later.
     #[track_caller]
-    fn round(&mut self, job: &str) -> Option<Round> {
+    fn round(&mut self, job: &str) -> Option<KillOutcome> {
         let delay = self.kills.next()?;
         let reported = killed(job, self.directory.path(), delay).unwrap_or(self.before);
         let state = StateDir::open(&self.path).unwrap();
@@ -251,9 +252,9 @@ impl Killed {
             found == reported || found == reported + 1,
             "generation {reported} was reported, {found} found"
         );
-        self.kills.fell(found > self.before);
+        self.kills.record_outcome(found > self.before);
         self.before = found;
-        Some(Round {
+        Some(KillOutcome {
             state,
             registry,
             found,
@@ -262,15 +263,15 @@ impl Killed {
 }
 
 /// The result of one round.
-struct Round {
+struct KillOutcome {
     state: StateDir,
-    registry: Registry,
+    registry: CustomerRegistry,
     found: u64,
 }
 
 #[test]
 fn a_change_killed_at_any_moment_is_not_done_or_done_and_none_that_returned_is_lost() {
-    let mut killed = Killed::founded();
+    let mut killed = KillFixture::founded();
     let first = killed.before;
     while let Some(round) = killed.round("change") {
         let signing_keys = round.registry.signing_keys().count() as u64;
@@ -280,8 +281,8 @@ fn a_change_killed_at_any_moment_is_not_done_or_done_and_none_that_returned_is_l
 
 #[test]
 fn a_revocation_killed_at_any_moment_is_not_made_or_made_and_none_that_returned_is_lost() {
-    let mut killed = Killed::founded();
-    while let Some(Round { state, found, .. }) = killed.round("revoke") {
+    let mut killed = KillFixture::founded();
+    while let Some(KillOutcome { state, found, .. }) = killed.round("revoke") {
         let held = state.revocations(&killed.world.key()).unwrap();
         let revoked = held.get(&bank(), &[7; 32]).is_some();
         assert_eq!(revoked, found.is_multiple_of(2), "generation {found}");
@@ -290,7 +291,7 @@ fn a_revocation_killed_at_any_moment_is_not_made_or_made_and_none_that_returned_
 
 #[test]
 fn a_rotation_killed_at_any_moment_leaves_the_old_keys_or_the_new_and_all_that_are_served_open() {
-    let mut killed = Killed::founded();
+    let mut killed = KillFixture::founded();
     let key = killed.world.key();
     let bank = bank();
     let mut state = StateDir::open(&killed.path).unwrap();
@@ -298,7 +299,7 @@ fn a_rotation_killed_at_any_moment_leaves_the_old_keys_or_the_new_and_all_that_a
     let retired = state.retire_master_key(&key, &bank, key_version(1), now());
     killed.before = retired.unwrap().generation;
     drop(state);
-    while let Some(Round {
+    while let Some(KillOutcome {
         registry, found, ..
     }) = killed.round("rotate")
     {
@@ -317,17 +318,17 @@ fn a_rotation_killed_at_any_moment_leaves_the_old_keys_or_the_new_and_all_that_a
                 "{what}"
             );
             let live = master.version == key_version(found / 2 + 1);
-            assert_eq!(master.state == KeyState::Live, live, "{what}");
+            assert_eq!(master.state == MasterKeyLifecycle::Live, live, "{what}");
         }
     }
 }
 
 #[test]
 fn a_change_of_hsms_killed_at_any_moment_leaves_the_old_manifest_with_its_wraps_or_the_new() {
-    let mut killed = Killed::founded();
+    let mut killed = KillFixture::founded();
     let first = killed.before;
     // Opening the directory checks that the wraps match the manifest.
-    while let Some(Round {
+    while let Some(KillOutcome {
         state,
         registry,
         found,
@@ -345,9 +346,9 @@ fn a_change_of_hsms_killed_at_any_moment_leaves_the_old_manifest_with_its_wraps_
         }
         // Start afresh. A long chain opens slowly, which delays the kills, which lets the chain grow faster still.
         if manifests > 50 {
-            killed = Killed {
+            killed = KillFixture {
                 kills: killed.kills,
-                ..Killed::founded()
+                ..KillFixture::founded()
             };
         }
     }
@@ -355,8 +356,8 @@ fn a_change_of_hsms_killed_at_any_moment_leaves_the_old_manifest_with_its_wraps_
 
 #[test]
 fn a_reshare_killed_at_any_moment_is_not_done_or_done_and_one_epoch_always_opens() {
-    let world = World::new();
-    let mut kills = Kills::within(Duration::from_millis(50));
+    let world = TestKeyMaterial::new();
+    let mut kills = KillSchedule::within(Duration::from_millis(50));
     while let Some(delay) = kills.next() {
         let directory = directory_with(&world);
         let path = directory.path().join("dta");
@@ -386,6 +387,6 @@ fn a_reshare_killed_at_any_moment_is_not_done_or_done_and_one_epoch_always_opens
         state.log_key(&opens).unwrap();
         assert!(state.unlock(&closed).is_err(), "killed after {delay:?}");
         assert!(done || reported.is_none(), "it was done and is gone");
-        kills.fell(done);
+        kills.record_outcome(done);
     }
 }

@@ -29,17 +29,17 @@ impl Endpoint {
             return Err(expected());
         }
 
-        let shown = authority.host().to_ascii_lowercase();
-        let host = bare_host(&shown).ok_or_else(expected)?.to_owned();
+        let url_host = authority.host().to_ascii_lowercase();
+        let host = bare_host(&url_host).ok_or_else(expected)?.to_owned();
         let port = match &authority.as_str()[authority.host().len()..] {
             "" => 443,
             // Refuse an invalid port, which would otherwise silently become 443.
-            rest => port(rest).ok_or_else(expected)?,
+            rest => parse_port(rest).ok_or_else(expected)?,
         };
 
         let public_authority = match port {
-            443 => shown.clone(),
-            _ => format!("{shown}:{port}"),
+            443 => url_host.clone(),
+            _ => format!("{url_host}:{port}"),
         };
         Ok(Endpoint {
             host,
@@ -50,18 +50,18 @@ impl Endpoint {
 }
 
 /// Accepts a name that is valid in a certificate, an IPv4 address, or an IPv6 address in brackets, which it removes.
-fn bare_host(shown: &str) -> Option<&str> {
-    match shown.strip_prefix('[') {
+fn bare_host(url_host: &str) -> Option<&str> {
+    match url_host.strip_prefix('[') {
         Some(rest) => {
             let address = rest.strip_suffix(']')?;
             address.parse::<Ipv6Addr>().ok().map(|_| address)
         }
-        None => ServerName::try_from(shown).ok().map(|_| shown),
+        None => ServerName::try_from(url_host).ok().map(|_| url_host),
     }
 }
 
 /// The number in `:8443`.
-fn port(text: &str) -> Option<u16> {
+fn parse_port(text: &str) -> Option<u16> {
     let digits = text.strip_prefix(':')?;
     let plain = digits.bytes().all(|byte| byte.is_ascii_digit());
     digits.parse().ok().filter(|port| plain && *port != 0)

@@ -27,8 +27,12 @@ impl IpRange {
 
     /// Whether `ranges` together contain every address of this range.
     pub fn is_within<'a>(&self, ranges: impl IntoIterator<Item = &'a Self>) -> bool {
-        let alike = |range: &&Self| range.first.is_ipv4() == self.first.is_ipv4();
-        let mut spans: Vec<_> = ranges.into_iter().filter(alike).map(Self::span).collect();
+        let same_family = |range: &&Self| range.first.is_ipv4() == self.first.is_ipv4();
+        let mut spans: Vec<_> = ranges
+            .into_iter()
+            .filter(same_family)
+            .map(Self::span)
+            .collect();
         spans.sort_unstable();
 
         let (mut next, end) = self.span();

@@ -13,22 +13,22 @@ use crate::signature::ResponseCertificate;
 /// Body of the reply to `GET /v1/authority`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Introduction {
+pub struct AuthorityReply {
     /// The members that every release of a D-TA sends.
     #[serde(flatten)]
     pub info: AuthorityInfo,
     /// What the caller's policy allows. Absent if the request was not signed, or the D-TA is of an earlier release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub operations: Option<Vec<Operation>>,
+    pub operations: Option<Vec<PolicyOperation>>,
     /// The caller's master keys that are threshold shares of a group's key, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub parts: Vec<PartInfo>,
+    pub parts: Vec<ThresholdShareInfo>,
     /// Present if the D-TA has started a new audit log, and the request was signed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub log_began: Option<LogBeginning>,
+    pub log_began: Option<NewLogInfo>,
 }
 
-impl Introduction {
+impl AuthorityReply {
     /// A reply with `info` and none of the optional members.
     pub fn of(info: AuthorityInfo) -> Self {
         Self {
@@ -55,7 +55,7 @@ impl Introduction {
 
 named!(
     /// What a customer's policy may allow.
-    Operation, "an operation" {
+    PolicyOperation, "an operation" {
         /// Issue client shares.
         ClientShare = "client-share",
         /// Issue server shares.
@@ -67,11 +67,11 @@ named!(
 
 /// Why a D-TA has started a new audit log, according to the log's first entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LogBeginning {
+pub struct NewLogInfo {
     /// When the log was started, in seconds since 1970.
     pub time: u64,
     /// How the earlier log was lost.
-    pub cause: LogCause,
+    pub cause: NewLogCause,
     /// SHA-256 of the backup from which the D-TA was restored or recovered.
     pub backup: base::Hash,
     /// When that backup was made. A recovery does not record it.
@@ -81,7 +81,7 @@ pub struct LogBeginning {
 
 named!(
     /// How a D-TA has lost its earlier log.
-    LogCause, "a cause" {
+    NewLogCause, "a cause" {
         /// The D-TA's disk was lost, and the D-TA was restored from a backup.
         Restore = "restore",
         /// The D-TA's HSM was lost, and its domain set has recovered the D-TA.
@@ -91,7 +91,7 @@ named!(
 
 /// A master key that is one party's threshold share of a group's key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PartInfo {
+pub struct ThresholdShareInfo {
     /// The version.
     pub key: KeyVersion,
     /// How many parties its group needs.
@@ -168,11 +168,11 @@ pub struct CustomerInfo {
     /// The `keyid` that signed this request.
     pub keyid: String,
     /// The roles of that key.
-    pub roles: Vec<Role>,
+    pub roles: Vec<KeyRole>,
     /// The customer's live master keys.
     pub keys: Vec<MasterKeyInfo>,
     /// The customer's limits.
-    pub limits: Limits,
+    pub limits: CustomerLimits,
 }
 
 named!(
@@ -187,7 +187,7 @@ named!(
 
 named!(
     /// What a signing key may ask for.
-    Role, "a role" {
+    KeyRole, "a role" {
         /// Request client shares.
         Enrol = "enrol",
         /// Request time permits.
@@ -219,7 +219,7 @@ pub struct MasterKeyInfo {
 
 /// A customer's limits per request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Limits {
+pub struct CustomerLimits {
     /// The length of the permit window in days, starting today. 2 means today and tomorrow.
     pub permit_days: u32,
     /// The maximum number of permits per request: identities times days.

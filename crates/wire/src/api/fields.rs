@@ -162,7 +162,7 @@ impl PermitDate {
     /// From the number of days since 1970-01-01, up to 9999-12-31.
     pub fn from_day_number(day: u32) -> Option<PermitDate> {
         let date = PermitDate(day);
-        date.calendar().map(|_| date)
+        date.calendar_date().map(|_| date)
     }
 
     /// The day that contains this Unix time.
@@ -182,7 +182,7 @@ impl PermitDate {
         self.0.checked_add(days).and_then(Self::from_day_number)
     }
 
-    fn calendar(self) -> Option<Date> {
+    fn calendar_date(self) -> Option<Date> {
         let julian = i32::try_from(self.0)
             .ok()?
             .checked_add(UNIX_EPOCH_JULIAN_DAY)?;
@@ -228,7 +228,7 @@ fn parse_date(text: &str) -> Option<PermitDate> {
 impl fmt::Display for PermitDate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let date = self
-            .calendar()
+            .calendar_date()
             .expect("only days with a calendar date are constructed");
         let month = u8::from(date.month());
         write!(f, "{:04}-{month:02}-{:02}", date.year(), date.day())
@@ -279,7 +279,7 @@ pub(crate) use {fixed_hex, named};
 
 named!(
     /// `encoding`: the format of the points in a reply.
-    Encoding, "an encoding" {
+    PointEncoding, "an encoding" {
         /// Zcash/IETF: G1 48 bytes, G2 96 bytes. The default.
         Compressed = "compressed",
         /// Zcash/IETF: G1 96 bytes, G2 192 bytes.
@@ -327,7 +327,7 @@ impl fmt::Debug for ShareHex {
 
 impl Serialize for ShareHex {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&Zeroizing::new(to_digits(&self.0)))
+        serializer.serialize_str(&Zeroizing::new(encode_secret_hex(&self.0)))
     }
 }
 
@@ -335,21 +335,21 @@ impl<'de> Deserialize<'de> for ShareHex {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = Zeroizing::new(String::deserialize(deserializer)?);
         // The text is secret: the message must not quote it.
-        let bytes = from_digits(&text)
+        let bytes = decode_secret_hex(&text)
             .ok_or_else(|| serde::de::Error::custom("expected a share in hex"))?;
         Ok(ShareHex::from_bytes(bytes))
     }
 }
 
 /// Lower-case hex, in constant time, and without a buffer that grows and leaves copies.
-pub(crate) fn to_digits(bytes: &[u8]) -> String {
+pub(crate) fn encode_secret_hex(bytes: &[u8]) -> String {
     let mut digits = vec![0; 2 * bytes.len()];
     base16ct::lower::encode(bytes, &mut digits).expect("there are two digits for each byte");
     String::from_utf8(digits).expect("hex digits are ASCII")
 }
 
-/// The reverse of [`to_digits`], for either case.
-pub(crate) fn from_digits(digits: &str) -> Option<Vec<u8>> {
+/// The reverse of [`encode_secret_hex`], for either case.
+pub(crate) fn decode_secret_hex(digits: &str) -> Option<Vec<u8>> {
     let mut bytes = Zeroizing::new(vec![0; digits.len() / 2]);
     base16ct::mixed::decode(digits, &mut bytes).ok()?;
     Some(std::mem::take(&mut *bytes))
@@ -378,7 +378,7 @@ impl FromStr for ProofHex {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        from_digits(text)
+        decode_secret_hex(text)
             .map(ProofHex)
             .ok_or_else(|| "expected a proof in hex".to_owned())
     }
@@ -386,7 +386,7 @@ impl FromStr for ProofHex {
 
 impl fmt::Display for ProofHex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&to_digits(&self.0))
+        f.write_str(&encode_secret_hex(&self.0))
     }
 }
 

@@ -40,7 +40,7 @@ impl ProofQuery {
             return Err(FieldError::new("from", reason));
         }
 
-        let sizes = list.split(',').map(|size| number("from", size));
+        let sizes = list.split(',').map(|size| parse_number("from", size));
         let sizes = sizes.collect::<Result<_, _>>()?;
         Ok(Self { sizes })
     }
@@ -89,14 +89,14 @@ impl LogProofs {
 
 /// The query of `GET /v1/log/entries`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PageQuery {
+pub struct LogPageQuery {
     /// `from`: the index of the first entry to read.
     pub from: u64,
     /// `to`: the index before which to stop. By default, the size of the latest checkpoint.
     pub to: Option<u64>,
 }
 
-impl PageQuery {
+impl LogPageQuery {
     /// Reads the query, without its `?`: `from=` and `to=`, each at most once.
     ///
     /// # Errors
@@ -106,8 +106,10 @@ impl PageQuery {
         let mut to = None;
         for pair in query.unwrap_or_default().split_terminator('&') {
             match pair.split_once('=') {
-                Some(("from", index)) if from.is_none() => from = Some(number("from", index)?),
-                Some(("to", index)) if to.is_none() => to = Some(number("to", index)?),
+                Some(("from", index)) if from.is_none() => {
+                    from = Some(parse_number("from", index)?)
+                }
+                Some(("to", index)) if to.is_none() => to = Some(parse_number("to", index)?),
                 _ => return Err(FieldError::new("query", "expected from=INDEX&to=INDEX")),
             }
         }
@@ -138,7 +140,7 @@ pub struct LogPage {
     /// The entries that name the caller as `customer`, except for permits and refusals.
     pub entries: Vec<LoggedEntry>,
     /// The caller's permits and refusals, for each day that has some.
-    pub days: Vec<DayCount>,
+    pub days: Vec<DailyLogCounts>,
 }
 
 /// An entry of the audit log.
@@ -157,7 +159,7 @@ pub struct LoggedEntry {
 
 /// The numbers of permits and refusals on one day of a [`LogPage`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DayCount {
+pub struct DailyLogCounts {
     /// The day on which the entries were written, in UTC.
     pub day: super::PermitDate,
     /// The permits that were issued.
@@ -181,7 +183,7 @@ impl LogPage {
     }
 }
 
-fn number(field: &'static str, text: &str) -> Result<u64, FieldError> {
+fn parse_number(field: &'static str, text: &str) -> Result<u64, FieldError> {
     let plain = text.parse().ok().filter(|it: &u64| it.to_string() == text);
     plain.ok_or_else(|| FieldError::new(field, "expected a whole number, without leading zeros"))
 }
@@ -196,7 +198,7 @@ mod tests {
         let sizes = ProofQuery::parse(Some("from=0,7%2C18446744073709551615")).unwrap();
         assert_eq!(sizes.sizes, [0, 7, u64::MAX]);
         assert_eq!(ProofQuery::parse(sizes.to_text().as_deref()), Ok(sizes));
-        let page = PageQuery::parse(Some("to=9&from=3")).unwrap();
+        let page = LogPageQuery::parse(Some("to=9&from=3")).unwrap();
         assert_eq!(page.to_text(), "from=3&to=9");
         for (query, said) in [
             ("from=1,2,3,4,5", "at most 4 sizes"),
@@ -210,7 +212,7 @@ mod tests {
             assert!(error.contains(said), "{query}: {error}");
         }
         for query in ["from=1&from=2", "from=-1", "after=1", "from", "&from=1"] {
-            assert!(PageQuery::parse(Some(query)).is_err(), "{query}");
+            assert!(LogPageQuery::parse(Some(query)).is_err(), "{query}");
         }
     }
 }

@@ -12,33 +12,36 @@
 mod authority;
 pub(crate) mod fields;
 mod log;
-mod object;
 mod permits;
 #[cfg(unix)]
 mod revocations;
 pub(crate) mod shares;
+mod strict_json;
 
 #[cfg(unix)]
 pub use authority::{
-    AuthorityInfo, CustomerInfo, CustomerStatus, Introduction, Limits, LogBeginning, LogCause,
-    MasterKeyInfo, NodeKeyInfo, Operation, PartInfo, Role,
+    AuthorityInfo, AuthorityReply, CustomerInfo, CustomerLimits, CustomerStatus, KeyRole,
+    MasterKeyInfo, NewLogCause, NewLogInfo, NodeKeyInfo, PolicyOperation, ThresholdShareInfo,
 };
 pub use fields::{
-    AuthorityIdHex, Blind, CommitmentHex, Encoding, FieldError, IdentityHex, KeyVersion,
-    PermitDate, ProofHex, RecipientHex, ShareHex, Suite,
+    AuthorityIdHex, Blind, CommitmentHex, FieldError, IdentityHex, KeyVersion, PermitDate,
+    PointEncoding, ProofHex, RecipientHex, ShareHex, Suite,
 };
 pub use log::{
-    DayCount, LogPage, LogProof, LogProofs, LoggedEntry, MAX_PROOF_SIZES, PageQuery, ProofQuery,
+    DailyLogCounts, LogPage, LogPageQuery, LogProof, LogProofs, LoggedEntry, MAX_PROOF_SIZES,
+    ProofQuery,
 };
-pub use object::Fields;
 pub use permits::{
-    IssuedPermit, PermitChunk, RevokedIdentity, TimePermitReply, TimePermitRequest, chunks_document,
+    IssuedPermit, PermitChunk, RevokedIdentity, TimePermitReply, TimePermitRequest,
+    build_chunks_document,
 };
 #[cfg(unix)]
 pub use revocations::{
-    LiftRequest, MAX_REVOCATIONS, RevocationInfo, RevocationList, RevocationQuery, RevokeRequest,
+    LiftRevocationRequest, MAX_REVOCATIONS, RevocationInfo, RevocationList, RevocationQuery,
+    RevokeRequest,
 };
 pub use shares::{ClientShareReply, ClientShareRequest, ServerShareReply, ServerShareRequest};
+pub use strict_json::JsonFields;
 
 /// `POST`: a client share for one identity.
 pub const CLIENT_SHARES_PATH: &str = "/v1/client-shares";
@@ -97,6 +100,14 @@ pub const MAX_DAYS: u8 = 31;
 pub fn share_proof_context(authority: &AuthorityIdHex, key: KeyVersion, suite: Suite) -> Vec<u8> {
     format!("dta share proof v1\n{authority}\n{key}\n{suite}\n").into_bytes()
 }
+
+// Former names, which customers' programs may still use.
+#[cfg(unix)]
+#[doc(hidden)]
+pub use self::{
+    CustomerLimits as Limits, DailyLogCounts as DayCount, KeyRole as Role, NewLogCause as LogCause,
+    NewLogInfo as LogBeginning, PolicyOperation as Operation, ThresholdShareInfo as PartInfo,
+};
 
 #[cfg(test)]
 mod tests;

@@ -13,11 +13,11 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::fields::{
-    Blind, CommitmentHex, Encoding, FieldError, IdentityHex, KeyVersion, PermitDate, ProofHex,
+    Blind, CommitmentHex, FieldError, IdentityHex, KeyVersion, PermitDate, PointEncoding, ProofHex,
     RecipientHex, ShareHex,
 };
-use super::object::Fields;
 use super::shares::{from_json, is_false, to_json, to_secret_json};
+use super::strict_json::JsonFields;
 use super::{MAX_CHUNK_PERMITS, MAX_DAYS, MAX_DOCUMENT_CHUNKS, MAX_IDENTITIES};
 
 /// Body of `POST /v1/time-permits`.
@@ -37,7 +37,7 @@ pub struct TimePermitRequest {
     pub recipient: Option<RecipientHex>,
     /// The encoding of the shares. Defaults to compressed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub encoding: Option<Encoding>,
+    pub encoding: Option<PointEncoding>,
     /// Whether each chunk should include a proof for its permits.
     #[serde(skip_serializing_if = "is_false")]
     pub proof: bool,
@@ -52,7 +52,7 @@ impl TimePermitRequest {
     /// # Errors
     /// [`FieldError`] names the field and what was expected.
     pub fn parse(body: &[u8]) -> Result<Self, FieldError> {
-        let mut fields = Fields::parse(body)?;
+        let mut fields = JsonFields::parse(body)?;
         let request = TimePermitRequest {
             identities: fields.required_list("identities", MAX_IDENTITIES)?,
             from: fields.required("from")?,
@@ -60,8 +60,8 @@ impl TimePermitRequest {
             key: fields.optional("key")?,
             recipient: fields.optional("recipient")?,
             encoding: fields.optional("encoding")?,
-            proof: fields.flag("proof")?,
-            first_chunk: fields.index("first_chunk")?,
+            proof: fields.optional_flag("proof")?,
+            first_chunk: fields.optional_index("first_chunk")?,
         };
         fields.finish()?;
 
@@ -96,31 +96,31 @@ impl TimePermitRequest {
 
     /// The total number of chunks, including those before [`Self::first_chunk`].
     pub fn chunk_count(&self) -> u32 {
-        let chunks = self.identities.len().div_ceil(self.identities_in_a_chunk());
+        let chunks = self.identities.len().div_ceil(self.identities_per_chunk());
         u32::try_from(chunks).expect("1,000 identities make at most 1,000 chunks")
     }
 
     /// The identities in a chunk. Empty past the last chunk.
     pub fn identities_of(&self, chunk: u32) -> &[IdentityHex] {
-        let mut chunks = self.identities.chunks(self.identities_in_a_chunk());
+        let mut chunks = self.identities.chunks(self.identities_per_chunk());
         chunks.nth(chunk as usize).unwrap_or_default()
     }
 
     /// The numbers of the requested chunks, starting at [`Self::first_chunk`].
-    pub fn wanted(&self) -> Range<u32> {
+    pub fn requested_chunks(&self) -> Range<u32> {
         self.first_chunk..self.chunk_count()
     }
 
     /// The requested chunks that fit in one document, at most [`MAX_DOCUMENT_CHUNKS`]. The rest need another request.
-    pub fn wanted_in_a_document(&self) -> Range<u32> {
-        let Range { start, end } = self.wanted();
+    pub fn document_chunks(&self) -> Range<u32> {
+        let Range { start, end } = self.requested_chunks();
         start..end.min(start.saturating_add(MAX_DOCUMENT_CHUNKS))
     }
 
     /// How many permits these chunks hold.
     pub fn permits_in(&self, chunks: &Range<u32>) -> usize {
         let before = |chunk: u32| {
-            let identities = chunk as usize * self.identities_in_a_chunk();
+            let identities = chunk as usize * self.identities_per_chunk();
             identities.min(self.identities.len())
         };
         before(chunks.end).saturating_sub(before(chunks.start)) * usize::from(self.days)
@@ -144,7 +144,7 @@ impl TimePermitRequest {
         identities.flat_map(move |identity| self.each_day().map(|day| (*identity, day)))
     }
 
-    fn identities_in_a_chunk(&self) -> usize {
+    fn identities_per_chunk(&self) -> usize {
         (MAX_CHUNK_PERMITS / usize::from(self.days.max(1))).max(1)
     }
 }
@@ -235,7 +235,7 @@ impl<C: DeserializeOwned> TimePermitReply<C> {
 
 /// Builds the body of a [`TimePermitReply`] from chunks that are already JSON. The body is secret, so its buffer is
 /// sized in advance and wiped on drop.
-pub fn chunks_document(
+pub fn build_chunks_document(
     chunks: &[Zeroizing<Vec<u8>>],
     next_chunk: Option<u32>,
 ) -> Zeroizing<Vec<u8>> {

@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::authority::Role;
+use super::authority::KeyRole;
 use super::fields::{FieldError, IdentityHex, PermitDate};
-use super::object::Fields;
 use super::shares::{from_json, to_json};
+use super::strict_json::JsonFields;
 
 /// The maximum number of revocations on one page.
 pub const MAX_REVOCATIONS: usize = 1000;
@@ -26,7 +26,7 @@ impl RevokeRequest {
     /// # Errors
     /// [`FieldError`] names the field and what was expected.
     pub fn parse(body: &[u8]) -> Result<Self, FieldError> {
-        let mut fields = Fields::parse(body)?;
+        let mut fields = JsonFields::parse(body)?;
         let request = Self {
             identity: fields.required("identity")?,
             from: fields.optional("from")?,
@@ -43,18 +43,18 @@ impl RevokeRequest {
 
 /// Body of `POST /v1/revocations/lift`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct LiftRequest {
+pub struct LiftRevocationRequest {
     /// SHA-256 of the `mpin_id`.
     pub identity: IdentityHex,
 }
 
-impl LiftRequest {
+impl LiftRevocationRequest {
     /// Parses a body strictly.
     ///
     /// # Errors
     /// [`FieldError`] names the field and what was expected.
     pub fn parse(body: &[u8]) -> Result<Self, FieldError> {
-        let mut fields = Fields::parse(body)?;
+        let mut fields = JsonFields::parse(body)?;
         let identity = fields.required("identity")?;
         fields.finish()?;
         Ok(Self { identity })
@@ -66,7 +66,7 @@ impl LiftRequest {
     }
 }
 
-/// A revocation: an element of a list, and the body of the reply to [`RevokeRequest`] and [`LiftRequest`].
+/// A revocation: an element of a list, and the body of the reply to [`RevokeRequest`] and [`LiftRevocationRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevocationInfo {
     /// The device's identity.
@@ -77,7 +77,7 @@ pub struct RevocationInfo {
     pub revoked_at: u64,
     /// The roles whose keys can still obtain permits: `enrol`, while the D-TA serves a master key of suite MILAGRO.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub not_enforced_against: Vec<Role>,
+    pub not_enforced_against: Vec<KeyRole>,
 }
 
 impl RevocationInfo {
@@ -184,7 +184,7 @@ mod tests {
         assert!(message(&body).starts_with("field `from`: expected a date YYYY-MM-DD"));
         let body = format!(r#"{{"identity":"{IDENTITY}","until":"2026-11-24"}}"#);
         assert!(message(&body).starts_with("field `until`: is unknown here"));
-        let lift = LiftRequest::parse(body.as_bytes()).unwrap_err();
+        let lift = LiftRevocationRequest::parse(body.as_bytes()).unwrap_err();
         let expected = "field `until`: is unknown here, expected only identity";
         assert_eq!(lift.to_string(), expected);
     }

@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::fields::{
-    Blind, CommitmentHex, Encoding, FieldError, IdentityHex, KeyVersion, ProofHex, RecipientHex,
-    ShareHex,
+    Blind, CommitmentHex, FieldError, IdentityHex, KeyVersion, PointEncoding, ProofHex,
+    RecipientHex, ShareHex,
 };
-use super::object::Fields;
+use super::strict_json::JsonFields;
 
 /// Body of `POST /v1/client-shares`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -24,7 +24,7 @@ pub struct ClientShareRequest {
     pub recipient: Option<RecipientHex>,
     /// The encoding of the share. Defaults to compressed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub encoding: Option<Encoding>,
+    pub encoding: Option<PointEncoding>,
     /// Whether the reply should include a proof that the share matches the commitment.
     #[serde(skip_serializing_if = "is_false")]
     pub proof: bool,
@@ -36,13 +36,13 @@ impl ClientShareRequest {
     /// # Errors
     /// [`FieldError`] names the field and what was expected.
     pub fn parse(body: &[u8]) -> Result<Self, FieldError> {
-        let mut fields = Fields::parse(body)?;
+        let mut fields = JsonFields::parse(body)?;
         let request = ClientShareRequest {
             identity: fields.required("identity")?,
             key: fields.optional("key")?,
             recipient: fields.optional("recipient")?,
             encoding: fields.optional("encoding")?,
-            proof: fields.flag("proof")?,
+            proof: fields.optional_flag("proof")?,
         };
         fields.finish()?;
         Ok(request)
@@ -100,7 +100,7 @@ pub struct ServerShareRequest {
     pub recipient: Option<RecipientHex>,
     /// The encoding of the share. Defaults to compressed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub encoding: Option<Encoding>,
+    pub encoding: Option<PointEncoding>,
 }
 
 impl ServerShareRequest {
@@ -109,7 +109,7 @@ impl ServerShareRequest {
     /// # Errors
     /// [`FieldError`] names the field and what was expected.
     pub fn parse(body: &[u8]) -> Result<Self, FieldError> {
-        let mut fields = Fields::parse(body)?;
+        let mut fields = JsonFields::parse(body)?;
         let request = ServerShareRequest {
             key: fields.optional("key")?,
             recipient: fields.optional("recipient")?,
@@ -169,19 +169,19 @@ pub(crate) fn to_json<T: Serialize>(value: &T) -> Vec<u8> {
 
 /// As [`to_json`], but sizes the buffer in advance. A growing vector would leave copies of shares in memory.
 pub(crate) fn to_secret_json<T: Serialize>(value: &T) -> Zeroizing<Vec<u8>> {
-    let holds = "bodies hold strings, integers and booleans only";
-    let mut length = Length(0);
-    serde_json::to_writer(&mut length, value).expect(holds);
+    let infallible = "bodies hold strings, integers and booleans only";
+    let mut length = ByteCounter(0);
+    serde_json::to_writer(&mut length, value).expect(infallible);
 
     let mut json = Zeroizing::new(Vec::with_capacity(length.0));
-    serde_json::to_writer(&mut *json, value).expect(holds);
+    serde_json::to_writer(&mut *json, value).expect(infallible);
     json
 }
 
 /// Counts the bytes written to it.
-struct Length(usize);
+struct ByteCounter(usize);
 
-impl io::Write for Length {
+impl io::Write for ByteCounter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0 += bytes.len();
         Ok(bytes.len())

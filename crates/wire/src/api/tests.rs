@@ -17,7 +17,7 @@ fn a_client_share_request_is_read_and_written() {
     let request = ClientShareRequest::parse(text.as_bytes()).unwrap();
     assert_eq!(request.identity.as_bytes()[1], 0x11);
     assert_eq!(request.key, KeyVersion::new(2));
-    assert_eq!(request.encoding, Some(Encoding::Milagro));
+    assert_eq!(request.encoding, Some(PointEncoding::Milagro));
     assert!(request.proof);
     assert_eq!(request.to_json(), text.as_bytes());
 

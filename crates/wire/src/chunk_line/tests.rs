@@ -4,17 +4,17 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::api::AuthorityIdHex;
-use crate::keys::Algorithm;
+use crate::keys::SignatureAlgorithm;
 use crate::problem::ProblemType;
 
 const CONTENT: &[u8] = br#"{"permits":[],"blind":"00"}"#;
-const FIRST: Position = Position {
+const FIRST: ChunkPosition = ChunkPosition {
     number: 0,
     last: false,
 };
 
 fn key() -> SigningKey {
-    SigningKey::generate(Algorithm::Ed25519).unwrap()
+    SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap()
 }
 
 fn context(byte: u8, base: &str) -> ReplyContext {
@@ -22,9 +22,9 @@ fn context(byte: u8, base: &str) -> ReplyContext {
 }
 
 fn chunk(line: &[u8]) -> ChunkLine {
-    match Line::parse(line).unwrap() {
-        Line::Chunk(chunk) => chunk,
-        Line::Broken(problem) => panic!("{problem}"),
+    match StreamLine::parse(line).unwrap() {
+        StreamLine::Chunk(chunk) => chunk,
+        StreamLine::Aborted(problem) => panic!("{problem}"),
     }
 }
 
@@ -73,13 +73,13 @@ fn a_chunk_that_is_moved_or_called_the_last_is_refused() {
 
 #[test]
 fn what_is_signed_is_pinned() {
-    let position = Position {
+    let position = ChunkPosition {
         number: 12,
         last: true,
     };
     let ticket = crate::ticket::TicketDigest::of("ticket", b"{}");
     assert_eq!(
-        message(&context(0xab, "base"), position, "{}").as_slice(),
+        message_to_sign(&context(0xab, "base"), position, "{}").as_slice(),
         format!(
             "dta chunk v1\n{}\n{}\n12\nlast\n{{}}",
             "ab".repeat(32),
@@ -88,7 +88,7 @@ fn what_is_signed_is_pinned() {
         .as_bytes()
     );
     let by_ticket = ReplyContext::of_ticket(AuthorityIdHex::from_bytes([0xab; 32]), &ticket);
-    let text = message(&by_ticket, FIRST, "{}").to_vec();
+    let text = message_to_sign(&by_ticket, FIRST, "{}").to_vec();
     let text = String::from_utf8(text).unwrap();
     assert!(text.contains(&format!("\n{}\n0\nmore\n", hex::encode(ticket.as_bytes()))));
 }
@@ -110,11 +110,11 @@ fn the_pinned_line_of_another_implementation_is_believed() {
             )
             .unwrap(),
     );
-    let signed = message(&here, chunk.position(), content.unwrap());
+    let signed = message_to_sign(&here, chunk.position(), content.unwrap());
     assert_eq!(std::str::from_utf8(&signed).unwrap(), field("signed"));
     assert_eq!(
         chunk.position(),
-        Position {
+        ChunkPosition {
             number: 3,
             last: true
         }
@@ -139,16 +139,19 @@ fn lines_of_another_form_are_refused() {
         text[..text.len() - 3].to_owned(),
         "{\"problem\":{}}".to_owned(),
     ] {
-        assert!(Line::parse(bad.as_bytes()).is_err(), "{bad}");
+        assert!(StreamLine::parse(bad.as_bytes()).is_err(), "{bad}");
     }
 }
 
 #[test]
 fn a_stream_that_breaks_says_why() {
     let problem = Problem::new(ProblemType::Sealed, "nothing is issued");
-    let line = broken_line(&problem);
+    let line = abort_line(&problem);
     assert!(line.ends_with(b"\n"));
-    assert_eq!(Line::parse(&line).unwrap(), Line::Broken(problem));
+    assert_eq!(
+        StreamLine::parse(&line).unwrap(),
+        StreamLine::Aborted(problem)
+    );
 }
 
 #[test]
@@ -156,20 +159,20 @@ fn a_line_prints_nothing_of_its_chunk() {
     let line = ChunkLine::sign(&context(1, "base"), FIRST, CONTENT, &key()).unwrap();
     assert_eq!(
         format!("{:?}", chunk(&line)),
-        "ChunkLine(Position { number: 0, last: false })"
+        "ChunkLine(ChunkPosition { number: 0, last: false })"
     );
 }
 
 proptest! {
     #[test]
     fn no_bytes_make_the_parser_panic(line in proptest::collection::vec(any::<u8>(), 0..200)) {
-        let _ = Line::parse(&line);
+        let _ = StreamLine::parse(&line);
     }
 
     #[test]
     fn any_content_comes_back(content in ".{0,200}", number: u32, last: bool) {
         let (key, here) = (key(), context(1, "base"));
-        let position = Position { number, last };
+        let position = ChunkPosition { number, last };
         let line = ChunkLine::sign(&here, position, content.as_bytes(), &key).unwrap();
         prop_assert_eq!(line.iter().filter(|byte| **byte == b'\n').count(), 1);
         let chunk = chunk(&line);

@@ -8,15 +8,18 @@ use aws_lc_rs::signature::{
 };
 use zeroize::Zeroizing;
 
-use super::{Algorithm, KeyError, KeyForm, SIGNATURE_LEN, VerifyingKey, decode_pem, encode_pem};
+use super::{
+    KeyError, KeyFormatError, SIGNATURE_LEN, SignatureAlgorithm, VerifyingKey, decode_pem,
+    encode_pem,
+};
 
 /// A private key with its algorithm. Never `Clone`; wiped on drop.
 pub struct SigningKey {
-    pair: Pair,
+    pair: SigningKeyPair,
     public: VerifyingKey,
 }
 
-enum Pair {
+enum SigningKeyPair {
     Ed25519(Ed25519KeyPair),
     EcdsaP256(EcdsaKeyPair),
 }
@@ -26,11 +29,12 @@ impl SigningKey {
     ///
     /// # Errors
     /// [`KeyError::Library`] if the generator or the library fails.
-    pub fn generate(algorithm: Algorithm) -> Result<SigningKey, KeyError> {
+    pub fn generate(algorithm: SignatureAlgorithm) -> Result<SigningKey, KeyError> {
         let pair = match algorithm {
-            Algorithm::Ed25519 => Ed25519KeyPair::generate().map(Pair::Ed25519),
-            Algorithm::EcdsaP256Sha256 => {
-                EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).map(Pair::EcdsaP256)
+            SignatureAlgorithm::Ed25519 => Ed25519KeyPair::generate().map(SigningKeyPair::Ed25519),
+            SignatureAlgorithm::EcdsaP256Sha256 => {
+                EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING)
+                    .map(SigningKeyPair::EcdsaP256)
             }
         };
         Self::from_pair(pair.map_err(|_| KeyError::Library)?)
@@ -42,11 +46,11 @@ impl SigningKey {
     /// [`KeyError::Pkcs8`] for other algorithms and encodings.
     pub fn from_pkcs8_der(der: &[u8]) -> Result<SigningKey, KeyError> {
         if let Ok(pair) = Ed25519KeyPair::from_pkcs8(der) {
-            return Self::from_pair(Pair::Ed25519(pair));
+            return Self::from_pair(SigningKeyPair::Ed25519(pair));
         }
         let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der)
             .map_err(|_| KeyError::Pkcs8)?;
-        Self::from_pair(Pair::EcdsaP256(pair))
+        Self::from_pair(SigningKeyPair::EcdsaP256(pair))
     }
 
     /// From PEM `PRIVATE KEY` (RFC 7468 section 10).
@@ -63,8 +67,8 @@ impl SigningKey {
     /// [`KeyError::Library`] if the library fails.
     pub fn to_pem(&self) -> Result<Zeroizing<String>, KeyError> {
         let document = match &self.pair {
-            Pair::Ed25519(pair) => pair.to_pkcs8v1(),
-            Pair::EcdsaP256(pair) => pair.to_pkcs8v1(),
+            SigningKeyPair::Ed25519(pair) => pair.to_pkcs8v1(),
+            SigningKeyPair::EcdsaP256(pair) => pair.to_pkcs8v1(),
         };
         let document = document.map_err(|_| KeyError::Library)?;
         Ok(encode_pem(document.as_ref(), "PRIVATE KEY"))
@@ -81,8 +85,8 @@ impl SigningKey {
     /// [`KeyError::Library`] if the library fails.
     pub fn sign(&self, message: &[u8]) -> Result<[u8; SIGNATURE_LEN], KeyError> {
         let signature = match &self.pair {
-            Pair::Ed25519(pair) => pair.try_sign(message),
-            Pair::EcdsaP256(pair) => pair.sign(&SystemRandom::new(), message),
+            SigningKeyPair::Ed25519(pair) => pair.try_sign(message),
+            SigningKeyPair::EcdsaP256(pair) => pair.sign(&SystemRandom::new(), message),
         };
         let signature = signature.map_err(|_| KeyError::Library)?;
         <[u8; SIGNATURE_LEN]>::try_from(signature.as_ref()).map_err(|_| KeyError::Library)
@@ -91,7 +95,9 @@ impl SigningKey {
     /// From `ECPrivateKey` (RFC 5915), as `openssl ecparam -genkey` writes it.
     pub(crate) fn from_sec1_der(der: &[u8]) -> Result<SigningKey, KeyError> {
         let pair = EcdsaKeyPair::from_private_key_der(&ECDSA_P256_SHA256_FIXED_SIGNING, der);
-        Self::from_pair(Pair::EcdsaP256(pair.map_err(|_| KeyForm::OtherAlgorithm)?))
+        Self::from_pair(SigningKeyPair::EcdsaP256(
+            pair.map_err(|_| KeyFormatError::OtherAlgorithm)?,
+        ))
     }
 
     /// From a seed or a scalar, which must yield the given public key.
@@ -101,22 +107,22 @@ impl SigningKey {
     ) -> Result<SigningKey, KeyError> {
         let pair = match public {
             VerifyingKey::Ed25519(point) => {
-                Ed25519KeyPair::from_seed_and_public_key(secret, point).map(Pair::Ed25519)
+                Ed25519KeyPair::from_seed_and_public_key(secret, point).map(SigningKeyPair::Ed25519)
             }
             VerifyingKey::EcdsaP256(point) => EcdsaKeyPair::from_private_key_and_public_key(
                 &ECDSA_P256_SHA256_FIXED_SIGNING,
                 secret,
                 point,
             )
-            .map(Pair::EcdsaP256),
+            .map(SigningKeyPair::EcdsaP256),
         };
-        Self::from_pair(pair.map_err(|_| KeyForm::Damaged)?)
+        Self::from_pair(pair.map_err(|_| KeyFormatError::Damaged)?)
     }
 
-    fn from_pair(pair: Pair) -> Result<SigningKey, KeyError> {
+    fn from_pair(pair: SigningKeyPair) -> Result<SigningKey, KeyError> {
         let public = match &pair {
-            Pair::Ed25519(pair) => VerifyingKey::from_raw(pair.public_key().as_ref()),
-            Pair::EcdsaP256(pair) => VerifyingKey::from_raw(pair.public_key().as_ref()),
+            SigningKeyPair::Ed25519(pair) => VerifyingKey::from_raw(pair.public_key().as_ref()),
+            SigningKeyPair::EcdsaP256(pair) => VerifyingKey::from_raw(pair.public_key().as_ref()),
         }?;
         Ok(SigningKey { pair, public })
     }

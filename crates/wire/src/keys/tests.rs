@@ -24,7 +24,10 @@ fn the_test_key_of_rfc_9421_is_read_and_written_byte_for_byte() {
 
 #[test]
 fn both_algorithms_sign_and_verify_and_survive_pem() {
-    for algorithm in [Algorithm::Ed25519, Algorithm::EcdsaP256Sha256] {
+    for algorithm in [
+        SignatureAlgorithm::Ed25519,
+        SignatureAlgorithm::EcdsaP256Sha256,
+    ] {
         let key = SigningKey::generate(algorithm).unwrap();
         let again = SigningKey::from_pem(&key.to_pem().unwrap()).unwrap();
         let signature = again.sign(b"message").unwrap();
@@ -40,7 +43,10 @@ fn both_algorithms_sign_and_verify_and_survive_pem() {
             Err(SignatureMismatch)
         );
         assert_eq!(VerifyingKey::from_hex(&public.to_hex()).unwrap(), public);
-        assert_eq!(Algorithm::from_name(algorithm.as_str()), Some(algorithm));
+        assert_eq!(
+            SignatureAlgorithm::from_name(algorithm.as_str()),
+            Some(algorithm)
+        );
     }
 }
 
@@ -54,22 +60,22 @@ fn a_keyid_is_22_characters_of_the_hash_of_the_spki() {
 
 #[test]
 fn a_signature_of_one_algorithm_is_nothing_to_the_other() {
-    let ed25519 = SigningKey::generate(Algorithm::Ed25519).unwrap();
-    let p256 = SigningKey::generate(Algorithm::EcdsaP256Sha256).unwrap();
+    let ed25519 = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
+    let p256 = SigningKey::generate(SignatureAlgorithm::EcdsaP256Sha256).unwrap();
     let signature = ed25519.sign(b"message").unwrap();
     assert!(p256.verifying_key().verify(b"message", &signature).is_err());
 }
 
 #[test]
 fn an_ecdsa_signature_in_der_is_refused() {
-    let key = SigningKey::generate(Algorithm::EcdsaP256Sha256).unwrap();
+    let key = SigningKey::generate(SignatureAlgorithm::EcdsaP256Sha256).unwrap();
     let der = [&[0x30, 0x44, 0x02, 0x20][..], &[1; 66]].concat();
     assert!(key.verifying_key().verify(b"message", &der).is_err());
 }
 
 #[test]
 fn private_keys_print_nothing() {
-    let key = SigningKey::generate(Algorithm::Ed25519).unwrap();
+    let key = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
     assert_eq!(format!("{key:?}"), "SigningKey(..)");
     assert!(format!("{:?}", key.verifying_key()).starts_with("VerifyingKey(ed25519 "));
 }
@@ -163,7 +169,7 @@ fn a_c2sp_verifier_key_is_read_and_its_hash_checked() {
         let message = VerifyingKey::from_vkey(text).unwrap_err().to_string();
         assert!(message.contains(expected), "{message}");
     }
-    let p256 = SigningKey::generate(Algorithm::EcdsaP256Sha256).unwrap();
+    let p256 = SigningKey::generate(SignatureAlgorithm::EcdsaP256Sha256).unwrap();
     assert_eq!(p256.verifying_key().to_vkey("node"), None);
     assert_eq!(key.to_vkey("a b"), None);
 }
@@ -202,9 +208,12 @@ fn a_private_key_is_refused_beside_another_keys_public_half() {
     let secret: &[u8; 32] = der.last_chunk().unwrap();
     SigningKey::from_parts(secret, &VerifyingKey::from_pem(RFC_PUBLIC).unwrap()).unwrap();
 
-    for algorithm in [Algorithm::Ed25519, Algorithm::EcdsaP256Sha256] {
+    for algorithm in [
+        SignatureAlgorithm::Ed25519,
+        SignatureAlgorithm::EcdsaP256Sha256,
+    ] {
         let other = SigningKey::generate(algorithm).unwrap();
         let refusal = SigningKey::from_parts(secret, other.verifying_key()).unwrap_err();
-        assert_eq!(refusal, KeyError::Form(KeyForm::Damaged));
+        assert_eq!(refusal, KeyError::Form(KeyFormatError::Damaged));
     }
 }

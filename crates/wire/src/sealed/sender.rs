@@ -11,7 +11,7 @@ use aws_lc_rs::error::Unspecified;
 use aws_lc_rs::hkdf::{HKDF_SHA256, KeyType, Prk, Salt};
 use aws_lc_rs::hmac;
 use aws_lc_rs::rand::SystemRandom;
-use base::hpke::Sealed;
+use base::hpke::HpkeCiphertext;
 use zeroize::Zeroizing;
 
 const VERSION: &[u8] = b"HPKE-v1";
@@ -29,14 +29,14 @@ pub(super) fn seal(
     recipient: &[u8; 32],
     info: &[u8],
     plaintext: &[u8],
-) -> Result<Sealed, Unspecified> {
+) -> Result<HpkeCiphertext, Unspecified> {
     let ephemeral = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new())?;
     let enc: [u8; 32] = ephemeral.compute_public_key()?.as_ref().try_into()?;
     let peer = UnparsedPublicKey::new(&X25519, recipient);
     let ciphertext = agree_ephemeral(ephemeral, peer, Unspecified, |dh| {
         encrypt(dh, [enc, *recipient], info, plaintext, &[])
     })?;
-    Ok(Sealed { enc, ciphertext })
+    Ok(HpkeCiphertext { enc, ciphertext })
 }
 
 /// Runs the key schedule on the agreed secret `dh`, and encrypts. `keys` are the ephemeral public key and the
@@ -84,8 +84,8 @@ fn expand<const N: usize>(
     label: &[u8],
     info: &[u8],
 ) -> Result<Zeroizing<[u8; N]>, Unspecified> {
-    struct Length(usize);
-    impl KeyType for Length {
+    struct OutputLength(usize);
+    impl KeyType for OutputLength {
         fn len(&self) -> usize {
             self.0
         }
@@ -93,7 +93,7 @@ fn expand<const N: usize>(
 
     let mut out = Zeroizing::new([0; N]);
     let labelled = [&(N as u16).to_be_bytes(), VERSION, suite, label, info];
-    prk.expand(&labelled, Length(N))?.fill(&mut *out)?;
+    prk.expand(&labelled, OutputLength(N))?.fill(&mut *out)?;
     Ok(out)
 }
 

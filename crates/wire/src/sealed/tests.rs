@@ -21,13 +21,16 @@ fn a_reply_opens_for_its_key_its_request_and_its_d_ta_only() {
     assert_eq!(sealed.open(&key, &context()).unwrap().as_slice(), BODY);
 
     let other_key = RecipientKey::derive(&[2; 32]);
-    assert_eq!(sealed.open(&other_key, &context()), Err(DoesNotOpen));
+    assert_eq!(
+        sealed.open(&other_key, &context()),
+        Err(ReplyDecryptionError)
+    );
     for elsewhere in [
         ReplyContext::of_signed(authority(0xab), "\"@method\": POST"),
         ReplyContext::of_signed(authority(0xaa), "\"@method\": GET"),
         ReplyContext::of_log_key(authority(0xaa)),
     ] {
-        assert_eq!(sealed.open(&key, &elsewhere), Err(DoesNotOpen));
+        assert_eq!(sealed.open(&key, &elsewhere), Err(ReplyDecryptionError));
     }
 }
 
@@ -52,10 +55,10 @@ fn a_recipient_of_small_order_is_not_sealed_to() {
     ] {
         let recipient = point.parse().unwrap();
         let refused = SealedReply::seal(&recipient, &context(), BODY);
-        assert_eq!(refused, Err(CannotSeal), "{point}");
+        assert_eq!(refused, Err(InvalidRecipientError), "{point}");
     }
     assert_eq!(
-        Problem::from(CannotSeal).detail(),
+        Problem::from(InvalidRecipientError).detail(),
         "field `recipient`: cannot seal to this key because it is a point of small order"
     );
 }
@@ -126,7 +129,7 @@ proptest! {
                 sealed.ciphertext.0[at % length] ^= 1 << bit;
             }
         }
-        prop_assert_eq!(sealed.open(&key, &context()), Err(DoesNotOpen));
+        prop_assert_eq!(sealed.open(&key, &context()), Err(ReplyDecryptionError));
     }
 
     #[test]

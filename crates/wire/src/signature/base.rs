@@ -1,7 +1,7 @@
 //! Builds the signature base (RFC 9421 section 2.5), and reads the header fields that go into it.
 
-use super::MAX_FIELD;
-use super::structured::{Component, SignatureInput};
+use super::MAX_FIELD_LEN;
+use super::structured_fields::{CoveredComponent, SignatureInput};
 
 /// Builds the signature base: one line for each covered component, then `@signature-params`. `value` returns a
 /// component's value, or `None` if it has none.
@@ -10,7 +10,7 @@ use super::structured::{Component, SignatureInput};
 /// The identifier of a component that has no value.
 pub(super) fn signature_base<'v>(
     input: &SignatureInput<'_>,
-    value: impl Fn(&Component<'_>) -> Option<std::borrow::Cow<'v, str>>,
+    value: impl Fn(&CoveredComponent<'_>) -> Option<std::borrow::Cow<'v, str>>,
 ) -> Result<String, String> {
     let mut base = String::with_capacity(1_280);
     for component in &input.components {
@@ -50,9 +50,9 @@ pub(crate) fn single_field<'a>(
     if lines.next().is_some() {
         return Err(format!("header field `{name}` occurs more than once"));
     }
-    if value.len() > MAX_FIELD {
+    if value.len() > MAX_FIELD_LEN {
         return Err(format!(
-            "header field `{name}` is longer than {MAX_FIELD} bytes"
+            "header field `{name}` is longer than {MAX_FIELD_LEN} bytes"
         ));
     }
 

@@ -18,24 +18,25 @@
 //! the pair until `expires` plus [`SKEW_SECONDS`].
 
 mod base;
-mod certificate;
 mod request;
+mod request_profile;
 mod response;
-mod shape;
-mod structured;
+mod response_certificate;
+mod structured_fields;
 
 pub(crate) use base::single_field;
-pub use certificate::{CertificateError, ResponseCertificate, ResponseStatement};
 pub use request::{
-    Expected, RequestToSign, SignedRequest, Stamp, VerifiedHead, VerifiedRequest, claimed_keyid,
-    request_keyid, sign_request, signers_time, verify_head, verify_request,
+    RequestToSign, SignatureStamp, SignedRequest, VerificationContext, VerifiedRequest,
+    VerifiedRequestHead, claimed_keyid, request_keyid, sign_request, verify_head, verify_request,
+    verify_signing_time,
 };
+pub use request_profile::BodyPresence;
+pub(crate) use request_profile::check_target;
 pub use response::{
-    CHECKPOINT, Credential, RequestBinding, ResponseError, ResponseParts, ResponseToSign,
-    VerifiedResponse, sign_response, verify_response,
+    CHECKPOINT_HEADER, RequestBinding, RequestCredential, ResponseError, ResponseParts,
+    ResponseToSign, VerifiedResponse, sign_response, verify_response,
 };
-pub use shape::Content;
-pub(crate) use shape::check_target;
+pub use response_certificate::{CertificateError, ResponseCertificate, ResponseKeyStatement};
 
 use std::fmt;
 use std::str::FromStr;
@@ -53,7 +54,7 @@ pub const WINDOW_SECONDS: u64 = 60;
 /// How far two clocks may differ, in seconds.
 pub const SKEW_SECONDS: u64 = 5;
 /// The maximum length of a header field used in a signature, in bytes.
-pub const MAX_FIELD: usize = 1024;
+pub const MAX_FIELD_LEN: usize = 1024;
 
 /// The field that carries the authority id of the D-TA that a request is meant for.
 pub const DTA_AUTHORITY: &str = "dta-authority";
@@ -110,6 +111,10 @@ impl fmt::Display for Nonce {
 pub fn content_digest(body: &[u8]) -> String {
     format!("sha-256=:{}:", STANDARD.encode(Sha256::digest(body)))
 }
+
+// Former names, which customers' programs may still use.
+#[doc(hidden)]
+pub use self::ResponseKeyStatement as ResponseStatement;
 
 #[cfg(test)]
 mod tests;

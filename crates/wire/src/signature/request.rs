@@ -5,17 +5,20 @@ use std::borrow::Cow;
 use sha2::{Digest as _, Sha256};
 
 use super::base::{query_component, signature_base, single_field};
-use super::shape::{
-    CONTENT_DIGEST, CONTENT_TYPE, Content, LABEL, SIGNATURE, SIGNATURE_INPUT, Shape, required,
+use super::request_profile::{
+    BodyPresence, CONTENT_DIGEST, CONTENT_TYPE, LABEL, RequestSignature, SIGNATURE,
+    SIGNATURE_INPUT, required_components,
 };
-use super::structured::{Bare, Component, SignatureInput, serialize_bytes_member};
+use super::structured_fields::{
+    BareItem, CoveredComponent, SignatureInput, serialize_bytes_member,
+};
 use super::{DTA_AUTHORITY, Nonce, REQUEST_TAG, RequestParts, WINDOW_SECONDS, content_digest};
-use crate::keys::{Algorithm, KeyError, SigningKey, VerifyingKey};
+use crate::keys::{KeyError, SignatureAlgorithm, SigningKey, VerifyingKey};
 use crate::problem::{Problem, ProblemType};
 
 /// Values that the verifier knows itself and never takes from a request.
 #[derive(Clone, Copy, Debug)]
-pub struct Expected<'a> {
+pub struct VerificationContext<'a> {
     /// The D-TA's name, as clients write it in their URL: host in lower case, and the port unless
     /// it is 443. Configuration key `public_authority`.
     pub public_authority: &'a str,
@@ -31,7 +34,7 @@ pub struct VerifiedRequest {
     /// The key that signed.
     pub keyid: String,
     /// The signing key's algorithm.
-    pub algorithm: Algorithm,
+    pub algorithm: SignatureAlgorithm,
     /// The nonce. The caller must burn it under this `keyid`.
     pub nonce: Nonce,
     /// When it was signed: seconds since 1970.
@@ -56,61 +59,61 @@ pub struct VerifiedRequest {
 pub fn verify_request(
     parts: &RequestParts<'_>,
     body: &[u8],
-    expected: &Expected<'_>,
+    expected: &VerificationContext<'_>,
     key: impl FnOnce(&str) -> Option<VerifyingKey>,
 ) -> Result<VerifiedRequest, Problem> {
-    let claim = Claim::read(parts, Content::of(body), expected, key)?;
-    claim.shape.check_time(expected.now_unix)?;
-    claim.check_digest(body)?;
-    claim.check_signature()?;
-    Ok(claim.into_request())
+    let request = UnverifiedRequest::parse(parts, BodyPresence::from_body(body), expected, key)?;
+    request.signature.check_time(expected.now_unix)?;
+    request.check_digest(body)?;
+    request.check_signature()?;
+    Ok(request.into_verified())
 }
 
 /// Verifies a signed request before its body arrives. The signature covers the body's digest. So a caller without a key
 /// cannot make the verifier wait for a body and buffer it.
 ///
-/// Refusals come in the same order as in [`verify_request`], except that [`VerifiedHead::check_body`] checks the
+/// Refusals come in the same order as in [`verify_request`], except that [`VerifiedRequestHead::check_body`] checks the
 /// digest.
 ///
 /// # Errors
 /// As [`verify_request`].
 pub fn verify_head(
     parts: &RequestParts<'_>,
-    content: Content,
-    expected: &Expected<'_>,
+    content: BodyPresence,
+    expected: &VerificationContext<'_>,
     key: impl FnOnce(&str) -> Option<VerifyingKey>,
-) -> Result<VerifiedHead, Problem> {
-    let claim = Claim::read(parts, content, expected, key)?;
-    claim.shape.check_time(expected.now_unix)?;
-    claim.check_signature()?;
-    Ok(VerifiedHead(claim))
+) -> Result<VerifiedRequestHead, Problem> {
+    let request = UnverifiedRequest::parse(parts, content, expected, key)?;
+    request.signature.check_time(expected.now_unix)?;
+    request.check_signature()?;
+    Ok(VerifiedRequestHead(request))
 }
 
 /// Key id and `created` of a validly signed request, even outside its time window. This shows the signer's clock and
 /// grants nothing.
-pub fn signers_time(
+pub fn verify_signing_time(
     parts: &RequestParts<'_>,
-    content: Content,
-    expected: &Expected<'_>,
+    content: BodyPresence,
+    expected: &VerificationContext<'_>,
     key: impl FnOnce(&str) -> Option<VerifyingKey>,
 ) -> Option<(String, u64)> {
-    let claim = Claim::read(parts, content, expected, key).ok()?;
-    claim.check_signature().ok()?;
-    Some((claim.shape.keyid, claim.shape.created))
+    let request = UnverifiedRequest::parse(parts, content, expected, key).ok()?;
+    request.check_signature().ok()?;
+    Some((request.signature.keyid, request.signature.created))
 }
 
 /// A request with a valid signature, whose body has not arrived yet.
-pub struct VerifiedHead(Claim);
+pub struct VerifiedRequestHead(UnverifiedRequest);
 
-impl VerifiedHead {
+impl VerifiedRequestHead {
     /// When the request was signed, in seconds since 1970.
     pub fn created(&self) -> u64 {
-        self.0.shape.created
+        self.0.signature.created
     }
 
     /// The id of the key that signed.
     pub fn keyid(&self) -> String {
-        self.0.shape.keyid.clone()
+        self.0.signature.keyid.clone()
     }
 
     /// Checks the received body against the signed digest.
@@ -123,72 +126,74 @@ impl VerifiedHead {
 }
 
 /// A well-formed request for this verifier, naming a known key. Its time, digest and signature are not checked yet.
-struct Claim {
-    shape: Shape,
+struct UnverifiedRequest {
+    signature: RequestSignature,
     key: VerifyingKey,
 }
 
-impl Claim {
-    fn read(
+impl UnverifiedRequest {
+    fn parse(
         parts: &RequestParts<'_>,
-        content: Content,
-        expected: &Expected<'_>,
+        content: BodyPresence,
+        expected: &VerificationContext<'_>,
         key: impl FnOnce(&str) -> Option<VerifyingKey>,
-    ) -> Result<Claim, Problem> {
-        let shape = Shape::parse(parts, content, expected.public_authority)?;
-        if shape.dta_authority != expected.authority_id_hex {
+    ) -> Result<UnverifiedRequest, Problem> {
+        let signature = RequestSignature::parse(parts, content, expected.public_authority)?;
+        if signature.dta_authority != expected.authority_id_hex {
             let detail = format!("`{DTA_AUTHORITY}` must be {}", expected.authority_id_hex);
             return Err(Problem::new(ProblemType::WrongAuthority, detail));
         }
 
-        let key = key(&shape.keyid).ok_or_else(|| {
-            let detail = format!("no signing key {:?} is registered here", shape.keyid);
+        let key = key(&signature.keyid).ok_or_else(|| {
+            let detail = format!("no signing key {:?} is registered here", signature.keyid);
             Problem::new(ProblemType::UnknownKey, detail)
         })?;
 
-        let claim = Claim { shape, key };
-        if claim.key.algorithm() != claim.shape.algorithm {
+        let request = UnverifiedRequest { signature, key };
+        if request.key.algorithm() != request.signature.algorithm {
             let detail = format!(
                 "`alg` must be \"{}\", that of this key",
-                claim.key.algorithm()
+                request.key.algorithm()
             );
-            return Err(claim.bad(&detail));
+            return Err(request.bad_signature(&detail));
         }
 
-        Ok(claim)
+        Ok(request)
     }
 
     fn check_digest(&self, body: &[u8]) -> Result<(), Problem> {
-        let fits = match self.shape.body_digest {
+        let digest_matches = match self.signature.body_digest {
             Some(digest) => digest[..] == Sha256::digest(body)[..],
             None => body.is_empty(),
         };
-        if fits {
+        if digest_matches {
             return Ok(());
         }
-        Err(self.bad("`content-digest` is not the SHA-256 of the body that arrived"))
+        Err(self.bad_signature("`content-digest` is not the SHA-256 of the body that arrived"))
     }
 
     fn check_signature(&self) -> Result<(), Problem> {
         self.key
-            .verify(self.shape.base.as_bytes(), &self.shape.signature)
-            .map_err(|_| self.bad("the signature does not fit the key and the signature base"))
+            .verify(self.signature.base.as_bytes(), &self.signature.signature)
+            .map_err(|_| {
+                self.bad_signature("the signature does not fit the key and the signature base")
+            })
     }
 
-    fn bad(&self, detail: &str) -> Problem {
-        Problem::new(ProblemType::BadSignature, detail).with_signature_base(&self.shape.base)
+    fn bad_signature(&self, detail: &str) -> Problem {
+        Problem::new(ProblemType::BadSignature, detail).with_signature_base(&self.signature.base)
     }
 
-    fn into_request(self) -> VerifiedRequest {
-        let shape = self.shape;
+    fn into_verified(self) -> VerifiedRequest {
+        let signature = self.signature;
         VerifiedRequest {
-            keyid: shape.keyid,
-            algorithm: shape.algorithm,
-            nonce: shape.nonce,
-            created: shape.created,
-            expires: shape.expires,
-            signature_field: shape.signature_field,
-            signature_base: shape.base,
+            keyid: signature.keyid,
+            algorithm: signature.algorithm,
+            nonce: signature.nonce,
+            created: signature.created,
+            expires: signature.expires,
+            signature_field: signature.signature_field,
+            signature_base: signature.base,
         }
     }
 }
@@ -201,7 +206,7 @@ pub fn request_keyid(parts: &RequestParts<'_>) -> Option<String> {
         .parameters
         .into_iter()
         .find_map(|(name, value)| match value {
-            Bare::Text(keyid) if name == "keyid" => Some(keyid.into_owned()),
+            BareItem::Text(keyid) if name == "keyid" => Some(keyid.into_owned()),
             _ => None,
         })
 }
@@ -228,7 +233,7 @@ pub struct RequestToSign<'a> {
     pub query: Option<&'a str>,
     /// The JSON body, or empty if there is none.
     pub body: &'a [u8],
-    /// The D-TA's public name, see [`Expected::public_authority`].
+    /// The D-TA's public name, see [`VerificationContext::public_authority`].
     pub public_authority: &'a str,
     /// The D-TA's authority id: 64 lower-case hex digits.
     pub authority_id_hex: &'a str,
@@ -236,7 +241,7 @@ pub struct RequestToSign<'a> {
 
 /// Time and nonce of a signature.
 #[derive(Clone, Debug)]
-pub struct Stamp {
+pub struct SignatureStamp {
     /// Now: seconds since 1970.
     pub created: u64,
     /// The expiry time, at most [`WINDOW_SECONDS`] later.
@@ -245,10 +250,10 @@ pub struct Stamp {
     pub nonce: Nonce,
 }
 
-impl Stamp {
+impl SignatureStamp {
     /// A stamp valid from now for the whole window, with a nonce made from the caller's 16 random bytes.
-    pub fn new(now_unix: u64, random: [u8; 16]) -> Stamp {
-        Stamp {
+    pub fn new(now_unix: u64, random: [u8; 16]) -> SignatureStamp {
+        SignatureStamp {
             created: now_unix,
             expires: now_unix + WINDOW_SECONDS,
             nonce: Nonce::from_random(random),
@@ -271,7 +276,7 @@ pub struct SignedRequest {
 /// [`KeyError::Library`] if signing fails.
 pub fn sign_request(
     request: &RequestToSign<'_>,
-    stamp: &Stamp,
+    stamp: &SignatureStamp,
     key: &SigningKey,
 ) -> Result<SignedRequest, KeyError> {
     let mut headers = vec![(DTA_AUTHORITY, request.authority_id_hex.to_owned())];
@@ -280,13 +285,13 @@ pub fn sign_request(
         headers.push((CONTENT_DIGEST, content_digest(request.body)));
     }
 
-    let number = |seconds: u64| Bare::Integer(i64::try_from(seconds).unwrap_or(i64::MAX));
+    let number = |seconds: u64| BareItem::Integer(i64::try_from(seconds).unwrap_or(i64::MAX));
     let keyid = key.verifying_key().keyid();
-    let text = |value| Bare::Text(Cow::Borrowed(value));
+    let text = |value| BareItem::Text(Cow::Borrowed(value));
     let input = SignatureInput {
         label: LABEL,
-        components: required(Content::of(request.body))
-            .map(Component::plain)
+        components: required_components(BodyPresence::from_body(request.body))
+            .map(CoveredComponent::plain)
             .collect(),
         parameters: vec![
             ("created", number(stamp.created)),

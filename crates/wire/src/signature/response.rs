@@ -16,9 +16,9 @@ use std::borrow::Cow;
 use sha2::{Digest as _, Sha256};
 
 use super::base::{signature_base, single_field};
-use super::shape::{CONTENT_DIGEST, CONTENT_TYPE, SIGNATURE, SIGNATURE_INPUT};
-use super::structured::{
-    Bare, Component, SignatureInput, parse_bytes, parse_bytes_member, serialize_bytes,
+use super::request_profile::{CONTENT_DIGEST, CONTENT_TYPE, SIGNATURE, SIGNATURE_INPUT};
+use super::structured_fields::{
+    BareItem, CoveredComponent, SignatureInput, parse_bytes, parse_bytes_member, serialize_bytes,
     serialize_bytes_member,
 };
 use super::{RESPONSE_TAG, SKEW_SECONDS, WINDOW_SECONDS, content_digest};
@@ -33,12 +33,12 @@ pub struct RequestBinding<'a> {
     /// The request's path.
     pub path: &'a str,
     /// The credential that authorised the request.
-    pub credential: Credential<'a>,
+    pub credential: RequestCredential<'a>,
 }
 
 /// The credential sent with a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Credential<'a> {
+pub enum RequestCredential<'a> {
     /// No credential.
     None,
     /// A signature: the value of its `Signature` field.
@@ -47,10 +47,10 @@ pub enum Credential<'a> {
     Ticket(TicketDigest),
 }
 
-impl<'a> Credential<'a> {
+impl<'a> RequestCredential<'a> {
     /// The credential for a request with this `Signature` field, or with none.
-    pub fn of_signature(field: Option<&'a str>) -> Credential<'a> {
-        field.map_or(Credential::None, Credential::Signature)
+    pub fn from_signature(field: Option<&'a str>) -> RequestCredential<'a> {
+        field.map_or(RequestCredential::None, RequestCredential::Signature)
     }
 }
 
@@ -90,7 +90,7 @@ pub struct ResponseToSign<'a> {
 }
 
 /// The parts of the response itself that the signature covers.
-struct Covered<'a> {
+struct CoveredResponseParts<'a> {
     status: u16,
     digest: &'a str,
     content_type: &'a str,
@@ -109,13 +109,13 @@ pub fn sign_response(
 ) -> Result<Vec<(&'static str, String)>, KeyError> {
     let digest = content_digest(response.body);
     let keyid = key.verifying_key().keyid();
-    let text = |value| Bare::Text(Cow::Borrowed(value));
+    let text = |value| BareItem::Text(Cow::Borrowed(value));
     let created = i64::try_from(response.created).unwrap_or(i64::MAX);
     let input = SignatureInput {
         label: LABEL,
-        components: components(request),
+        components: required_components(request),
         parameters: vec![
-            ("created", Bare::Integer(created)),
+            ("created", BareItem::Integer(created)),
             ("keyid", text(&keyid)),
             ("alg", text(key.verifying_key().algorithm().as_str())),
             ("tag", text(RESPONSE_TAG)),
@@ -123,14 +123,14 @@ pub fn sign_response(
     };
 
     let checkpoint = serialize_bytes(response.checkpoint.as_bytes());
-    let covered = Covered {
+    let covered = CoveredResponseParts {
         status: response.status,
         digest: &digest,
         content_type: response.content_type,
         checkpoint: &checkpoint,
     };
-    let base =
-        base(&input, request, &covered).expect("every component of the profile has a value here");
+    let base = build_base(&input, request, &covered)
+        .expect("every component of the profile has a value here");
     let signature = key.sign(base.as_bytes())?;
 
     let mut fields = vec![
@@ -138,9 +138,9 @@ pub fn sign_response(
         (CONTENT_DIGEST, digest),
         (SIGNATURE_INPUT, input.serialize()),
         (SIGNATURE, serialize_bytes_member(LABEL, &signature)),
-        (CHECKPOINT, checkpoint),
+        (CHECKPOINT_HEADER, checkpoint),
     ];
-    if let Credential::Ticket(digest) = request.credential {
+    if let RequestCredential::Ticket(digest) = request.credential {
         fields.push((TICKET_DIGEST, digest.field()));
     }
     Ok(fields)
@@ -163,15 +163,16 @@ pub fn verify_response(
         return Err(ResponseError::Unsigned);
     };
 
-    let unreadable = |error: super::structured::Unreadable| ResponseError::Malformed(error.0);
+    let unreadable =
+        |error: super::structured_fields::StructuredFieldError| ResponseError::Malformed(error.0);
     let input = SignatureInput::parse(input).map_err(unreadable)?;
     let (label, signature) = parse_bytes_member(signature).map_err(unreadable)?;
 
     let mut covered = input.components.clone();
-    let mut demanded = components(request);
-    covered.sort_by_key(Component::serialize);
-    demanded.sort_by_key(Component::serialize);
-    if label != input.label || covered != demanded {
+    let mut required = required_components(request);
+    covered.sort_by_key(CoveredComponent::serialize);
+    required.sort_by_key(CoveredComponent::serialize);
+    if label != input.label || covered != required {
         return Err(ResponseError::Coverage);
     }
     let created = check_parameters(&input.parameters, key)?;
@@ -179,20 +180,20 @@ pub fn verify_response(
     let missing = |name: &str| ResponseError::Malformed(format!("`{name}` is missing"));
     let digest = field(CONTENT_DIGEST)?.ok_or_else(|| missing(CONTENT_DIGEST))?;
     let content_type = field(CONTENT_TYPE)?.ok_or_else(|| missing(CONTENT_TYPE))?;
-    let checkpoint = field(CHECKPOINT)?.ok_or_else(|| missing(CHECKPOINT))?;
+    let checkpoint = field(CHECKPOINT_HEADER)?.ok_or_else(|| missing(CHECKPOINT_HEADER))?;
 
     let (algorithm, claimed) = parse_bytes_member(digest).map_err(unreadable)?;
     if algorithm != "sha-256" || claimed[..] != Sha256::digest(body)[..] {
         return Err(ResponseError::Digest);
     }
 
-    let covered = Covered {
+    let covered = CoveredResponseParts {
         status: parts.status,
         digest,
         content_type,
         checkpoint,
     };
-    let base = base(&input, request, &covered).ok_or(ResponseError::Coverage)?;
+    let base = build_base(&input, request, &covered).ok_or(ResponseError::Coverage)?;
     key.verify(base.as_bytes(), &signature)
         .map_err(|_| ResponseError::BadSignature)?;
 
@@ -205,7 +206,7 @@ pub fn verify_response(
 
     let note = parse_bytes(checkpoint).map_err(unreadable)?;
     let checkpoint = String::from_utf8(note)
-        .map_err(|_| ResponseError::Malformed(format!("`{CHECKPOINT}` is not UTF-8")))?;
+        .map_err(|_| ResponseError::Malformed(format!("`{CHECKPOINT_HEADER}` is not UTF-8")))?;
     Ok(VerifiedResponse {
         created,
         content_type: content_type.to_owned(),
@@ -273,42 +274,44 @@ impl ResponseError {
 const LABEL: &str = "dta";
 
 /// The field with the audit log's latest checkpoint.
-pub const CHECKPOINT: &str = "dta-checkpoint";
+pub const CHECKPOINT_HEADER: &str = "dta-checkpoint";
 
-fn components(request: &RequestBinding<'_>) -> Vec<Component<'static>> {
-    let mut components: Vec<_> = ["@status", CONTENT_DIGEST, CONTENT_TYPE, CHECKPOINT]
-        .map(Component::plain)
+fn required_components(request: &RequestBinding<'_>) -> Vec<CoveredComponent<'static>> {
+    let mut components: Vec<_> = ["@status", CONTENT_DIGEST, CONTENT_TYPE, CHECKPOINT_HEADER]
+        .map(CoveredComponent::plain)
         .into();
-    components.extend(["@method", "@path"].map(Component::of_request));
+    components.extend(["@method", "@path"].map(CoveredComponent::from_request));
     match request.credential {
-        Credential::None => {}
-        Credential::Signature(_) => components.push(Component::of_request(SIGNATURE)),
-        Credential::Ticket(_) => components.push(Component::plain(TICKET_DIGEST)),
+        RequestCredential::None => {}
+        RequestCredential::Signature(_) => {
+            components.push(CoveredComponent::from_request(SIGNATURE))
+        }
+        RequestCredential::Ticket(_) => components.push(CoveredComponent::plain(TICKET_DIGEST)),
     }
     components
 }
 
-fn base(
+fn build_base(
     input: &SignatureInput<'_>,
     request: &RequestBinding<'_>,
-    covered: &Covered<'_>,
+    covered: &CoveredResponseParts<'_>,
 ) -> Option<String> {
     signature_base(input, |component| {
         let of_request = !component.parameters.is_empty();
         Some(match (&*component.name, of_request) {
             // Take the digest from the request, never from the response's own field.
             (TICKET_DIGEST, false) => match request.credential {
-                Credential::Ticket(digest) => Cow::from(digest.field()),
+                RequestCredential::Ticket(digest) => Cow::from(digest.field()),
                 _ => return None,
             },
             ("@status", false) => Cow::from(covered.status.to_string()),
             (CONTENT_DIGEST, false) => Cow::from(covered.digest),
             (CONTENT_TYPE, false) => Cow::from(covered.content_type),
-            (CHECKPOINT, false) => Cow::from(covered.checkpoint),
+            (CHECKPOINT_HEADER, false) => Cow::from(covered.checkpoint),
             ("@method", true) => Cow::from(request.method),
             ("@path", true) => Cow::from(request.path),
             (SIGNATURE, true) => match request.credential {
-                Credential::Signature(field) => Cow::from(field),
+                RequestCredential::Signature(field) => Cow::from(field),
                 _ => return None,
             },
             _ => return None,
@@ -319,7 +322,7 @@ fn base(
 
 /// Checks that the parameters are exactly the profile's and name this key. Returns `created`.
 fn check_parameters(
-    parameters: &[(&str, Bare<'_>)],
+    parameters: &[(&str, BareItem<'_>)],
     key: &VerifyingKey,
 ) -> Result<u64, ResponseError> {
     let mut names: Vec<_> = parameters.iter().map(|(name, _)| *name).collect();
@@ -331,16 +334,16 @@ fn check_parameters(
     let mut created = None;
     for (name, value) in parameters {
         match (*name, value) {
-            ("created", Bare::Integer(seconds)) => created = u64::try_from(*seconds).ok(),
-            ("tag", Bare::Text(tag)) if tag == RESPONSE_TAG => {}
-            ("keyid", Bare::Text(found)) if *found != key.keyid() => {
+            ("created", BareItem::Integer(seconds)) => created = u64::try_from(*seconds).ok(),
+            ("tag", BareItem::Text(tag)) if tag == RESPONSE_TAG => {}
+            ("keyid", BareItem::Text(found)) if *found != key.keyid() => {
                 return Err(ResponseError::OtherKey {
                     expected: key.keyid(),
                     found: found.to_string(),
                 });
             }
-            ("keyid", Bare::Text(_)) => {}
-            ("alg", Bare::Text(alg)) if alg == key.algorithm().as_str() => {}
+            ("keyid", BareItem::Text(_)) => {}
+            ("alg", BareItem::Text(alg)) if alg == key.algorithm().as_str() => {}
             _ => return Err(ResponseError::Coverage),
         }
     }

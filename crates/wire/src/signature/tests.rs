@@ -7,10 +7,12 @@ use proptest::prelude::*;
 
 use super::base::signature_base;
 use super::response::ResponseToSign;
-use super::structured::{Component, SignatureInput, parse_bytes_member, serialize_bytes_member};
+use super::structured_fields::{
+    CoveredComponent, SignatureInput, parse_bytes_member, serialize_bytes_member,
+};
 use super::*;
 use crate::api::AuthorityIdHex;
-use crate::keys::{Algorithm, SigningKey, VerifyingKey};
+use crate::keys::{SignatureAlgorithm, SigningKey, VerifyingKey};
 use crate::{Problem, ProblemType};
 
 const NOW: u64 = 1_795_200_000;
@@ -52,8 +54,8 @@ fn parts<'a>(
     }
 }
 
-fn expected(now_unix: u64) -> Expected<'static> {
-    Expected {
+fn expected(now_unix: u64) -> VerificationContext<'static> {
+    VerificationContext {
         public_authority: "dta.example",
         authority_id_hex: ID,
         now_unix,
@@ -63,7 +65,7 @@ fn expected(now_unix: u64) -> Expected<'static> {
 /// Signs at `NOW` and verifies at `at`.
 fn verify_at(key: &SigningKey, body: &'static [u8], at: u64) -> Result<VerifiedRequest, Problem> {
     let request = to_sign(body);
-    let headers = sign_request(&request, &Stamp::new(NOW, [7; 16]), key)
+    let headers = sign_request(&request, &SignatureStamp::new(NOW, [7; 16]), key)
         .unwrap()
         .fields;
     verify_request(&parts(&request, &headers), body, &expected(at), |keyid| {
@@ -138,7 +140,10 @@ fn the_signature_base_of_the_profile_is_pinned() {
 
 #[test]
 fn a_signed_request_is_verified_under_both_algorithms_with_and_without_body() {
-    for algorithm in [Algorithm::Ed25519, Algorithm::EcdsaP256Sha256] {
+    for algorithm in [
+        SignatureAlgorithm::Ed25519,
+        SignatureAlgorithm::EcdsaP256Sha256,
+    ] {
         let key = SigningKey::generate(algorithm).unwrap();
         for body in [BODY, b""] {
             let verified = verify_at(&key, body, NOW + 3).unwrap();
@@ -183,7 +188,7 @@ fn replace_and_sign(headers: &mut Vec<(&'static str, String)>, from: &str, to: &
 }
 
 fn fields_of(request: &RequestToSign<'_>) -> Vec<(&'static str, String)> {
-    let signed = sign_request(request, &Stamp::new(NOW, [7; 16]), &key());
+    let signed = sign_request(request, &SignatureStamp::new(NOW, [7; 16]), &key());
     signed.unwrap().fields
 }
 
@@ -234,7 +239,7 @@ fn a_head_that_was_signed_without_a_body_admits_none() {
     let headers = fields_of(&request);
     let head = verify_head(
         &parts(&request, &headers),
-        Content::Absent,
+        BodyPresence::Absent,
         &expected(NOW),
         registered,
     )
@@ -255,9 +260,9 @@ fn only_a_valid_signature_tells_the_signers_time() {
             path,
             ..to_sign(BODY)
         };
-        let told = signers_time(
+        let told = verify_signing_time(
             &parts(&request, &headers),
-            Content::Present,
+            BodyPresence::Present,
             &expected(0),
             registered,
         );
@@ -285,10 +290,10 @@ fn the_window_opens_five_seconds_early_and_closes_five_seconds_late() {
 #[test]
 fn a_bad_signature_comes_with_the_base_the_verifier_built() {
     let request = to_sign(BODY);
-    let headers = sign_request(&request, &Stamp::new(NOW, [7; 16]), &key())
+    let headers = sign_request(&request, &SignatureStamp::new(NOW, [7; 16]), &key())
         .unwrap()
         .fields;
-    let here = Expected {
+    let here = VerificationContext {
         public_authority: "other.example",
         ..expected(NOW)
     };
@@ -308,7 +313,7 @@ fn a_bad_signature_comes_with_the_base_the_verifier_built() {
 #[test]
 fn the_claimed_keyid_is_read_without_verifying_anything() {
     let request = to_sign(BODY);
-    let headers = sign_request(&request, &Stamp::new(NOW, [7; 16]), &key())
+    let headers = sign_request(&request, &SignatureStamp::new(NOW, [7; 16]), &key())
         .unwrap()
         .fields;
     let keyid = key().verifying_key().keyid();
@@ -375,7 +380,7 @@ proptest! {
         field in 0usize..9,
     ) {
         let request = to_sign(BODY);
-        let mut headers = sign_request(&request, &Stamp::new(NOW, [7; 16]), &key()).unwrap().fields;
+        let mut headers = sign_request(&request, &SignatureStamp::new(NOW, [7; 16]), &key()).unwrap().fields;
         let (mut method, mut path) = (request.method.to_owned(), request.path.to_owned());
         let mut body = BODY.to_vec();
         let flip = |text: &mut Vec<u8>| {
@@ -426,8 +431,8 @@ proptest! {
             public_authority: "dta.example:8443",
             authority_id_hex: ID,
         };
-        let headers = sign_request(&request, &Stamp::new(NOW, random), &key()).unwrap().fields;
-        let here = Expected { public_authority: "dta.example:8443", ..expected(NOW) };
+        let headers = sign_request(&request, &SignatureStamp::new(NOW, random), &key()).unwrap().fields;
+        let here = VerificationContext { public_authority: "dta.example:8443", ..expected(NOW) };
         let verified = verify_request(&parts(&request, &headers), &body, &here, |_| {
             Some(key().verifying_key().clone())
         });
@@ -462,6 +467,9 @@ proptest! {
 
 #[test]
 fn component_identifiers_are_written_with_their_parameters() {
-    assert_eq!(Component::plain("@path").serialize(), "\"@path\"");
-    assert_eq!(Component::of_request("@path").serialize(), "\"@path\";req");
+    assert_eq!(CoveredComponent::plain("@path").serialize(), "\"@path\"");
+    assert_eq!(
+        CoveredComponent::from_request("@path").serialize(),
+        "\"@path\";req"
+    );
 }

@@ -30,13 +30,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde::{Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
-pub use verify::{
-    VerifiedTicket, carried_ticket, claimed_ticket_keyid, read_audience, verify_ticket,
-};
+pub use verify::{VerifiedTicket, claimed_ticket_keyid, raw_ticket, read_audience, verify_ticket};
 
 use crate::api::fields::{named, quote};
 use crate::api::{AuthorityIdHex, IdentityHex, PermitDate, RecipientHex};
-use crate::keys::{Algorithm, KeyError, SigningKey};
+use crate::keys::{KeyError, SignatureAlgorithm, SigningKey};
 use crate::signature::Nonce;
 
 /// The scheme of the `Authorization` field.
@@ -44,7 +42,7 @@ pub const SCHEME: &str = "DTA-Ticket";
 /// The `typ` of every ticket.
 pub const TYPE: &str = "dta-ticket+jwt";
 /// The longest time from now to `exp`, in seconds.
-pub const LIFE_SECONDS: u64 = 300;
+pub const MAX_LIFETIME_SECONDS: u64 = 300;
 /// The response field that identifies the request, if the request had a ticket.
 pub const TICKET_DIGEST: &str = "dta-ticket-digest";
 
@@ -61,7 +59,7 @@ named!(
 /// What a ticket grants: `op`, and `last` for time permits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "op", rename_all = "kebab-case")]
-pub enum Grant {
+pub enum TicketGrant {
     /// One client share.
     ClientShare,
     /// Time permits for the days that the customer's policy allows, up to and including `last`.
@@ -71,12 +69,12 @@ pub enum Grant {
     },
 }
 
-impl Grant {
+impl TicketGrant {
     /// The operation that this grant allows.
     pub fn operation(self) -> TicketOperation {
         match self {
-            Grant::ClientShare => TicketOperation::ClientShare,
-            Grant::TimePermit { .. } => TicketOperation::TimePermit,
+            TicketGrant::ClientShare => TicketOperation::ClientShare,
+            TicketGrant::TimePermit { .. } => TicketOperation::TimePermit,
         }
     }
 }
@@ -89,8 +87,8 @@ pub struct Ticket {
     pub audience: AuthorityIdHex,
     /// Identifies the key that opens the reply.
     #[serde(rename = "cnf")]
-    pub confirmation: Confirmation,
-    /// When it expires, in seconds since 1970. At most [`LIFE_SECONDS`] from now.
+    pub confirmation: ConfirmationClaim,
+    /// When it expires, in seconds since 1970. At most [`MAX_LIFETIME_SECONDS`] from now.
     #[serde(rename = "exp")]
     pub expires: u64,
     /// The customer, by its name in that D-TA's registry.
@@ -101,7 +99,7 @@ pub struct Ticket {
     pub id: Nonce,
     /// What the ticket grants.
     #[serde(flatten)]
-    pub grant: Grant,
+    pub grant: TicketGrant,
     /// The identity that the ticket is for.
     #[serde(rename = "sub")]
     pub subject: IdentityHex,
@@ -109,7 +107,7 @@ pub struct Ticket {
 
 /// The member `cnf` (RFC 7800), with the thumbprint as in RFC 9449.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct Confirmation {
+pub struct ConfirmationClaim {
     /// The thumbprint of the device's key.
     pub jkt: Thumbprint,
 }
@@ -121,14 +119,14 @@ impl Ticket {
     /// [`KeyError::Library`] if signing fails.
     pub fn sign(&self, key: &SigningKey) -> Result<String, KeyError> {
         #[derive(Serialize)]
-        struct Header<'a> {
+        struct JoseHeader<'a> {
             alg: &'a str,
             kid: String,
             typ: &'a str,
         }
 
         let public = key.verifying_key();
-        let header = Header {
+        let header = JoseHeader {
             alg: jose_name(public.algorithm()),
             kid: public.keyid(),
             typ: TYPE,
@@ -145,10 +143,10 @@ impl Ticket {
 }
 
 /// The name of an algorithm in JOSE (RFC 7518, RFC 8037).
-fn jose_name(algorithm: Algorithm) -> &'static str {
+fn jose_name(algorithm: SignatureAlgorithm) -> &'static str {
     match algorithm {
-        Algorithm::Ed25519 => "EdDSA",
-        Algorithm::EcdsaP256Sha256 => "ES256",
+        SignatureAlgorithm::Ed25519 => "EdDSA",
+        SignatureAlgorithm::EcdsaP256Sha256 => "ES256",
     }
 }
 
@@ -222,6 +220,10 @@ impl TicketDigest {
         format!("sha-256=:{}:", STANDARD.encode(self.0))
     }
 }
+
+// Former names, which customers' programs may still use.
+#[doc(hidden)]
+pub use self::TicketGrant as Grant;
 
 #[cfg(test)]
 mod tests;

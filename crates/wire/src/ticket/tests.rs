@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::keys::VerifyingKey;
-use crate::signature::{Expected, RequestParts};
+use crate::signature::{RequestParts, VerificationContext};
 use crate::{Problem, ProblemType};
 
 const NOW: u64 = 1_795_200_000;
@@ -18,13 +18,13 @@ fn device() -> RecipientHex {
 fn ticket() -> Ticket {
     Ticket {
         audience: ID.parse().unwrap(),
-        confirmation: Confirmation {
+        confirmation: ConfirmationClaim {
             jkt: Thumbprint::of(&device()),
         },
         expires: NOW + 120,
         issuer: "acme".to_owned(),
         id: Nonce::from_random([7; 16]),
-        grant: Grant::ClientShare,
+        grant: TicketGrant::ClientShare,
         subject: IdentityHex::from_bytes([0xa1; 32]),
     }
 }
@@ -49,7 +49,7 @@ fn verify_at(text: &str, public: &VerifyingKey, now: u64) -> Result<VerifiedTick
             ("content-type", b"application/json"),
         ],
     };
-    let expected = Expected {
+    let expected = VerificationContext {
         public_authority: "dta.example",
         authority_id_hex: ID,
         now_unix: now,
@@ -69,7 +69,10 @@ fn a_thumbprint_is_that_of_rfc_7638_and_rfc_8037() {
 
 #[test]
 fn a_ticket_verifies_under_both_algorithms_and_says_what_it_said() {
-    for algorithm in [Algorithm::Ed25519, Algorithm::EcdsaP256Sha256] {
+    for algorithm in [
+        SignatureAlgorithm::Ed25519,
+        SignatureAlgorithm::EcdsaP256Sha256,
+    ] {
         let key = SigningKey::generate(algorithm).unwrap();
         let text = ticket().sign(&key).unwrap();
         let verified = verify_at(&text, key.verifying_key(), NOW).unwrap();
@@ -99,7 +102,7 @@ fn the_bytes_of_a_ticket_are_pinned() {
     );
     assert_eq!(decoded(parts[1]), claims);
     let permits = Ticket {
-        grant: Grant::TimePermit {
+        grant: TicketGrant::TimePermit {
             last: "2026-11-21".parse().unwrap(),
         },
         ..ticket()
@@ -141,8 +144,8 @@ fn a_body_that_asks_for_something_else_than_the_ticket_is_refused_and_the_part_n
     let subject = ticket().subject;
     let device = device();
     let other = IdentityHex::from_bytes([0xa2; 32]);
-    let share = Grant::ClientShare;
-    let permits = |last: &str| Grant::TimePermit {
+    let share = TicketGrant::ClientShare;
+    let permits = |last: &str| TicketGrant::TimePermit {
         last: last.parse().unwrap(),
     };
     let refusal = |asked, identities: &[IdentityHex], recipient: Option<&RecipientHex>| {
@@ -237,7 +240,7 @@ fn only_our_scheme_is_a_ticket() {
             query: None,
             headers: vec![("authorization", value)],
         };
-        carried_ticket(&parts).map(<[u8]>::to_vec)
+        raw_ticket(&parts).map(<[u8]>::to_vec)
     };
     assert_eq!(carried(b"DTA-Ticket abc"), Some(b"abc".to_vec()));
     assert_eq!(carried(b"dta-ticket abc"), Some(b"abc".to_vec()));

@@ -4,17 +4,21 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use super::{
-    Confirmation, Grant, LIFE_SECONDS, SCHEME, TYPE, Thumbprint, Ticket, TicketDigest,
-    TicketOperation, jose_name,
+    ConfirmationClaim, MAX_LIFETIME_SECONDS, SCHEME, TYPE, Thumbprint, Ticket, TicketDigest,
+    TicketGrant, TicketOperation, jose_name,
 };
-use crate::api::{AuthorityIdHex, FieldError, Fields, IdentityHex, JSON_MEDIA_TYPE, RecipientHex};
-use crate::keys::Algorithm;
+use crate::api::{
+    AuthorityIdHex, FieldError, IdentityHex, JSON_MEDIA_TYPE, JsonFields, RecipientHex,
+};
+use crate::keys::SignatureAlgorithm;
 use crate::keys::VerifyingKey;
 use crate::problem::{Problem, ProblemType};
-use crate::signature::{Expected, RequestParts, SKEW_SECONDS, check_target, single_field};
+use crate::signature::{
+    RequestParts, SKEW_SECONDS, VerificationContext, check_target, single_field,
+};
 
 /// The maximum length of a customer's name, in characters.
-const MAX_ISSUER: usize = 64;
+const MAX_ISSUER_LEN: usize = 64;
 
 /// A ticket with a valid signature. Its id is not burnt yet, and the request body is not checked yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,15 +43,16 @@ impl VerifiedTicket {
     /// from the ticket's, or a day is too late.
     pub fn check(
         &self,
-        asked: Grant,
+        asked: TicketGrant,
         identities: &[IdentityHex],
         recipient: Option<&RecipientHex>,
     ) -> Result<(), Problem> {
         let denied = |detail: String| Err(Problem::new(ProblemType::NotPermitted, detail));
         match (self.ticket.grant, asked) {
-            (Grant::ClientShare, Grant::ClientShare) => {}
-            (Grant::TimePermit { last }, Grant::TimePermit { last: asked }) if asked <= last => {}
-            (Grant::TimePermit { last }, Grant::TimePermit { .. }) => {
+            (TicketGrant::ClientShare, TicketGrant::ClientShare) => {}
+            (TicketGrant::TimePermit { last }, TicketGrant::TimePermit { last: asked })
+                if asked <= last => {}
+            (TicketGrant::TimePermit { last }, TicketGrant::TimePermit { .. }) => {
                 return denied(format!("the ticket is for permits until {last}"));
             }
             (grant, _) => return denied(format!("the ticket is for {}", grant.operation())),
@@ -70,7 +75,7 @@ impl VerifiedTicket {
 }
 
 /// The request's ticket, unchecked: the bytes after the scheme, in the first field with the ticket scheme.
-pub fn carried_ticket<'a>(parts: &RequestParts<'a>) -> Option<&'a [u8]> {
+pub fn raw_ticket<'a>(parts: &RequestParts<'a>) -> Option<&'a [u8]> {
     parts.headers.iter().find_map(|(name, value)| {
         let (scheme, rest) = value.split_at_checked(SCHEME.len())?;
         let ends = rest.first().is_none_or(|byte| *byte == b' ');
@@ -90,11 +95,11 @@ pub fn carried_ticket<'a>(parts: &RequestParts<'a>) -> Option<&'a [u8]> {
 /// A [`Problem`] whose detail says what was expected. It reveals nothing that the caller did not send.
 pub fn verify_ticket(
     parts: &RequestParts<'_>,
-    expected: &Expected<'_>,
+    expected: &VerificationContext<'_>,
     key: impl FnOnce(&str, &str) -> Option<VerifyingKey>,
 ) -> Result<VerifiedTicket, Problem> {
-    let text = find(parts)?;
-    let jws = Jws::parse(text)?;
+    let text = extract_ticket(parts)?;
+    let jws = TicketJws::parse(text)?;
     let ticket = &jws.ticket;
     if ticket.audience.to_string() != expected.authority_id_hex {
         let detail = format!("`aud` must be {}", expected.authority_id_hex);
@@ -130,8 +135,8 @@ pub fn verify_ticket(
 /// The key id that the request's ticket claims, if the ticket is well formed. It is unverified, so never use it to
 /// grant access.
 pub fn claimed_ticket_keyid(parts: &RequestParts<'_>) -> Option<String> {
-    let text = std::str::from_utf8(carried_ticket(parts)?).ok()?;
-    Jws::parse(text).ok().map(|jws| jws.keyid)
+    let text = std::str::from_utf8(raw_ticket(parts)?).ok()?;
+    TicketJws::parse(text).ok().map(|jws| jws.keyid)
 }
 
 /// The D-TA that a ticket is for, so that a device knows where to send it. Not verified.
@@ -139,7 +144,7 @@ pub fn claimed_ticket_keyid(parts: &RequestParts<'_>) -> Option<String> {
 /// # Errors
 /// If it does not have the shape of a ticket.
 pub fn read_audience(text: &str) -> Result<AuthorityIdHex, Problem> {
-    Jws::parse(text).map(|jws| jws.ticket.audience)
+    TicketJws::parse(text).map(|jws| jws.ticket.audience)
 }
 
 fn malformed(detail: impl Into<String>) -> Problem {
@@ -148,7 +153,7 @@ fn malformed(detail: impl Into<String>) -> Problem {
 
 /// Extracts a request's ticket. Refuses a request that also has a signature, a query or anything else that could
 /// conflict with it.
-fn find<'a>(parts: &RequestParts<'a>) -> Result<&'a str, Problem> {
+fn extract_ticket<'a>(parts: &RequestParts<'a>) -> Result<&'a str, Problem> {
     check_target(parts)?;
     if parts.query.is_some() {
         return Err(malformed("a request with a ticket has no query"));
@@ -168,7 +173,7 @@ fn find<'a>(parts: &RequestParts<'a>) -> Result<&'a str, Problem> {
         .and_then(|(scheme, text)| scheme.eq_ignore_ascii_case(SCHEME).then_some(text));
     let text = text.ok_or_else(|| {
         let detail = format!("expected `authorization: {SCHEME} ` and the ticket");
-        match carried_ticket(parts) {
+        match raw_ticket(parts) {
             Some(_) => malformed(detail),
             None => Problem::new(ProblemType::Unsigned, detail),
         }
@@ -191,11 +196,11 @@ fn check_time(expires: u64, now: u64) -> Result<(), Problem> {
         return Err(Problem::new(ProblemType::Expired, detail));
     }
 
-    if expires > now.saturating_add(LIFE_SECONDS + SKEW_SECONDS) {
+    if expires > now.saturating_add(MAX_LIFETIME_SECONDS + SKEW_SECONDS) {
         let detail = format!(
-            "`exp` is {expires}, more than {LIFE_SECONDS} seconds from now ({now}): the ticket's lifetime is {} s \
+            "`exp` is {expires}, more than {MAX_LIFETIME_SECONDS} seconds from now ({now}): the ticket's lifetime is {} s \
              too long, or its issuer's clock is ahead",
-            expires - now - LIFE_SECONDS
+            expires - now - MAX_LIFETIME_SECONDS
         );
         return Err(Problem::new(ProblemType::TooEarly, detail));
     }
@@ -203,29 +208,29 @@ fn check_time(expires: u64, now: u64) -> Result<(), Problem> {
 }
 
 /// A ticket split into its parts.
-struct Jws<'a> {
+struct TicketJws<'a> {
     keyid: String,
-    algorithm: Algorithm,
+    algorithm: SignatureAlgorithm,
     ticket: Ticket,
     /// What is signed: the first two parts.
     signed: &'a str,
     signature: Vec<u8>,
 }
 
-impl<'a> Jws<'a> {
-    fn parse(text: &'a str) -> Result<Jws<'a>, Problem> {
+impl<'a> TicketJws<'a> {
+    fn parse(text: &'a str) -> Result<TicketJws<'a>, Problem> {
         let parts: Vec<_> = text.split('.').collect();
         let [header, claims, signature] = parts[..] else {
             return Err(malformed("a ticket has three parts, separated by dots"));
         };
 
         let signed = &text[..header.len() + 1 + claims.len()];
-        let (keyid, algorithm) = header_of(&decode("header", header)?)
+        let (keyid, algorithm) = parse_header(&decode("header", header)?)
             .map_err(|error| malformed(format!("the ticket's header: {error}")))?;
-        let ticket = claims_of(&decode("claims", claims)?)
+        let ticket = parse_claims(&decode("claims", claims)?)
             .map_err(|error| malformed(format!("the ticket's claims: {error}")))?;
 
-        Ok(Jws {
+        Ok(TicketJws {
             keyid,
             algorithm,
             ticket,
@@ -244,8 +249,8 @@ fn decode(part: &str, text: &str) -> Result<Vec<u8>, Problem> {
 }
 
 /// Parses the JOSE header, and returns its `kid` and `alg`.
-fn header_of(json: &[u8]) -> Result<(String, Algorithm), FieldError> {
-    let mut fields = Fields::parse(json)?;
+fn parse_header(json: &[u8]) -> Result<(String, SignatureAlgorithm), FieldError> {
+    let mut fields = JsonFields::parse(json)?;
     let kind = fields.required_text("typ")?;
     let keyid = fields.required_text("kid")?;
     let algorithm = fields.required_text("alg")?;
@@ -260,14 +265,14 @@ fn header_of(json: &[u8]) -> Result<(String, Algorithm), FieldError> {
 
     match algorithm.as_str() {
         // RFC 9864 names the curve, whereas RFC 8037 names the family.
-        "EdDSA" | "Ed25519" => Ok((keyid, Algorithm::Ed25519)),
-        "ES256" => Ok((keyid, Algorithm::EcdsaP256Sha256)),
+        "EdDSA" | "Ed25519" => Ok((keyid, SignatureAlgorithm::Ed25519)),
+        "ES256" => Ok((keyid, SignatureAlgorithm::EcdsaP256Sha256)),
         _ => Err(FieldError::new("alg", "expected \"EdDSA\" or \"ES256\"")),
     }
 }
 
-fn claims_of(json: &[u8]) -> Result<Ticket, FieldError> {
-    let mut fields = Fields::parse(json)?;
+fn parse_claims(json: &[u8]) -> Result<Ticket, FieldError> {
+    let mut fields = JsonFields::parse(json)?;
     let issuer = fields.required_text("iss")?;
     let audience = fields.required("aud")?;
     let operation: TicketOperation = fields.required("op")?;
@@ -281,14 +286,14 @@ fn claims_of(json: &[u8]) -> Result<Ticket, FieldError> {
     let jkt = confirmation.required("jkt")?;
     confirmation.finish()?;
 
-    if issuer.is_empty() || issuer.chars().count() > MAX_ISSUER {
-        let reason = format!("expected 1 to {MAX_ISSUER} characters");
+    if issuer.is_empty() || issuer.chars().count() > MAX_ISSUER_LEN {
+        let reason = format!("expected 1 to {MAX_ISSUER_LEN} characters");
         return Err(FieldError::new("iss", reason));
     }
 
     let grant = match (operation, last) {
-        (TicketOperation::ClientShare, None) => Grant::ClientShare,
-        (TicketOperation::TimePermit, Some(last)) => Grant::TimePermit { last },
+        (TicketOperation::ClientShare, None) => TicketGrant::ClientShare,
+        (TicketOperation::TimePermit, Some(last)) => TicketGrant::TimePermit { last },
         (TicketOperation::ClientShare, Some(_)) => {
             return Err(FieldError::new("last", "is for `time-permit` only"));
         }
@@ -300,7 +305,7 @@ fn claims_of(json: &[u8]) -> Result<Ticket, FieldError> {
 
     Ok(Ticket {
         audience,
-        confirmation: Confirmation { jkt },
+        confirmation: ConfirmationClaim { jkt },
         expires,
         issuer,
         id,

@@ -8,14 +8,16 @@
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-use test_support::negative_requests::cases::{Case, cases};
+use test_support::negative_requests::appended_cases;
+use test_support::negative_requests::cases::{RequestCase, cases};
 use test_support::negative_requests::draft::{
-    Draft, ID, KEY, Message, NOW, P256, PUBLIC_AUTHORITY, Target,
+    ID, KEY, NOW, P256, PUBLIC_AUTHORITY, TargetDta, VectorRequest, VectorRequestDraft,
 };
-use test_support::negative_requests::later;
 use wire::ProblemType;
 use wire::keys::{SigningKey, VerifyingKey};
-use wire::signature::{Content, Expected, RequestParts, verify_head, verify_request};
+use wire::signature::{
+    BodyPresence, RequestParts, VerificationContext, verify_head, verify_request,
+};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -28,8 +30,8 @@ struct Vectors {
     /// The registered signing keys.
     keys: Vec<String>,
     /// One request that must be accepted.
-    good: Message,
-    cases: Vec<Case>,
+    good: VectorRequest,
+    cases: Vec<RequestCase>,
 }
 
 fn vectors() -> Vectors {
@@ -46,8 +48,8 @@ fn vectors() -> Vectors {
             SigningKey::from_pem(KEY).unwrap().verifying_key().to_pem(),
             P256.into(),
         ],
-        good: Draft::new(ID).sign(),
-        cases: cases(Target::of_the_vectors()),
+        good: VectorRequestDraft::new(ID).sign(),
+        cases: cases(TargetDta::from_vectors()),
     }
 }
 
@@ -59,7 +61,7 @@ fn pinned() -> Vectors {
     serde_json::from_slice(&std::fs::read(path()).unwrap()).unwrap()
 }
 
-fn verify(vectors: &Vectors, message: &Message) -> Result<(), wire::Problem> {
+fn verify(vectors: &Vectors, message: &VectorRequest) -> Result<(), wire::Problem> {
     let keys: Vec<_> = vectors
         .keys
         .iter()
@@ -74,7 +76,7 @@ fn verify(vectors: &Vectors, message: &Message) -> Result<(), wire::Problem> {
             .map(|(name, value)| (name.as_str(), value.as_bytes()))
             .collect(),
     };
-    let expected = Expected {
+    let expected = VerificationContext {
         public_authority: &vectors.public_authority,
         authority_id_hex: &vectors.authority_id,
         now_unix: vectors.now,
@@ -83,8 +85,8 @@ fn verify(vectors: &Vectors, message: &Message) -> Result<(), wire::Problem> {
     let body = message.body.as_bytes();
     let whole = verify_request(&parts, body, &expected, lookup).map(|_| ());
     let content = match body {
-        [] => Content::Absent,
-        _ => Content::Present,
+        [] => BodyPresence::Absent,
+        _ => BodyPresence::Present,
     };
     let in_steps =
         verify_head(&parts, content, &expected, lookup).and_then(|head| head.check_body(body));
@@ -152,8 +154,8 @@ fn only_a_bad_signature_shows_the_signature_base_and_only_what_the_caller_sent()
 
 #[test]
 fn the_p256_signature_that_the_forgeries_are_made_of_is_good_itself() {
-    let signature = Target::of_the_vectors().p256_signature;
-    let good = later::signed_by_p256(ID, &hex::decode(signature).unwrap());
+    let signature = TargetDta::from_vectors().p256_signature;
+    let good = appended_cases::signed_by_p256(ID, &hex::decode(signature).unwrap());
     assert_eq!(verify(&pinned(), &good), Ok(()));
 }
 

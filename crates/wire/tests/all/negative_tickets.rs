@@ -8,10 +8,10 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use test_support::negative_tickets::{
-    Case, HEADER, ID, KEY, Message, NOW, P256, cases, claims, sign,
+    HEADER, ID, KEY, NOW, P256, TicketCase, VectorTicketRequest, cases, claims, sign,
 };
 use wire::keys::{SigningKey, VerifyingKey};
-use wire::signature::{Expected, RequestParts};
+use wire::signature::{RequestParts, VerificationContext};
 use wire::ticket::verify_ticket;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -22,8 +22,8 @@ struct Vectors {
     authority_id: String,
     customer: String,
     keys: Vec<String>,
-    good: Message,
-    cases: Vec<Case>,
+    good: VectorTicketRequest,
+    cases: Vec<TicketCase>,
 }
 
 fn vectors() -> Vectors {
@@ -40,7 +40,7 @@ fn vectors() -> Vectors {
             SigningKey::from_pem(KEY).unwrap().verifying_key().to_pem(),
             P256.into(),
         ],
-        good: Message::with(&sign(HEADER, &claims(ID))),
+        good: VectorTicketRequest::with(&sign(HEADER, &claims(ID))),
         cases: cases(ID),
     }
 }
@@ -49,7 +49,7 @@ fn path() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/ticket_negative.json")
 }
 
-fn verify(vectors: &Vectors, message: &Message) -> Result<(), wire::Problem> {
+fn verify(vectors: &Vectors, message: &VectorTicketRequest) -> Result<(), wire::Problem> {
     let headers = message.headers.iter();
     let parts = RequestParts {
         method: "POST",
@@ -59,7 +59,7 @@ fn verify(vectors: &Vectors, message: &Message) -> Result<(), wire::Problem> {
             .map(|(name, value)| (name.as_str(), value.as_bytes()))
             .collect(),
     };
-    let expected = Expected {
+    let expected = VerificationContext {
         public_authority: "dta.example",
         authority_id_hex: &vectors.authority_id,
         now_unix: vectors.now,

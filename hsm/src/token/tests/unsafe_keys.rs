@@ -41,8 +41,8 @@ fn template(label: &KeyLabel, changes: &[Attribute]) -> Vec<Attribute> {
     all
 }
 
-fn secret_key(token: &Token, mechanism: &Mechanism, change: Attribute) -> KeyLabel {
-    let label = KeyLabel::throw_away().unwrap();
+fn secret_key(token: &Pkcs11Token, mechanism: &Mechanism, change: Attribute) -> KeyLabel {
+    let label = KeyLabel::temporary().unwrap();
     let own = [
         ValueLen(32.into()),
         Encrypt(true),
@@ -61,8 +61,13 @@ fn secret_key(token: &Token, mechanism: &Mechanism, change: Attribute) -> KeyLab
     label
 }
 
-fn key_pair(token: &Token, mechanism: &Mechanism, size: Attribute, change: Attribute) -> KeyLabel {
-    let label = KeyLabel::throw_away().unwrap();
+fn key_pair(
+    token: &Pkcs11Token,
+    mechanism: &Mechanism,
+    size: Attribute,
+    change: Attribute,
+) -> KeyLabel {
+    let label = KeyLabel::temporary().unwrap();
     let public = [
         Attribute::Label(label.as_str().into()),
         Attribute::Token(true),
@@ -78,8 +83,13 @@ fn key_pair(token: &Token, mechanism: &Mechanism, size: Attribute, change: Attri
     label
 }
 
-fn in_session<T>(token: &Token, work: impl Fn(&mut Login) -> Result<T, Fault>) -> T {
-    token.with(Repeat::IfLost, |login, _| work(login)).unwrap()
+fn in_session<T>(
+    token: &Pkcs11Token,
+    work: impl Fn(&mut Pkcs11UserSession) -> Result<T, TokenCallError>,
+) -> T {
+    token
+        .with_session(TokenRetryPolicy::IfLost, |login, _| work(login))
+        .unwrap()
 }
 
 #[track_caller]
@@ -132,7 +142,9 @@ fn an_unsafe_rsa_key_is_no_seal_key() {
                 Attribute::ModulusBits(1_024.into()),
                 change,
             );
-            token.with(Repeat::IfLost, |login, _| rsa::public_key(login, &label))
+            token.with_session(TokenRetryPolicy::IfLost, |login, _| {
+                rsa_seal_key::public_key(login, &label)
+            })
         };
 
         for wrong in UNSAFE.into_iter().chain([Decrypt(false)]) {
@@ -220,7 +232,7 @@ fn a_true_ciphertext_with_a_short_iv_does_not_open() {
                     let mut iv = vec![7; iv_bytes];
                     let gcm = Mechanism::AesGcm(GcmParams::new(&mut iv, b"aad", 128.into())?);
                     let ciphertext = login.session.encrypt(&gcm, key, b"secret")?;
-                    Ok(Sealed { iv, ciphertext })
+                    Ok(HsmCiphertext { iv, ciphertext })
                 });
                 token.open(&label, b"aad", &sealed)
             };

@@ -2,55 +2,61 @@
 
 use std::collections::BTreeMap;
 
-use login::help_desk::{Newcomer, PIN_IS_FRESH};
-use login::mail::moment;
-use login::names::visible;
-use login::settings::App;
+use login::email::format_time;
+use login::help_desk::{FRESH_PIN_WINDOW, UserDetails};
+use login::name_normalisation::strip_invisible;
+use login::settings::RegisteredApp;
 use login::{MINUTE, User};
-use login_server::verifier::administration::{Application, Changed, Credentials};
-use login_server::verifier::help_desk::NEEDS_PIN;
-use login_server::verifier::operator::Owner;
+use login_server::verifier::administration::{AppCredentials, AppDetails, UserChangeResponse};
+use login_server::verifier::help_desk::NEEDS_PIN_STATUS;
+use login_server::verifier::operator::UserView;
 use maud::{Markup, html};
-use server_support::http::Reply;
+use server_support::http::BufferedResponse;
 
-use super::app_form::{AppForm, Existing};
-use super::powers::powers;
+use super::app_form::{AppForm, FormSuggestions};
+use super::privileges::app_privileges;
 use super::{
-    Frame, Tone, address_of, address_of_group, alert, badge, facts, group_link, hidden, in_query,
-    link, listed, naming, person_fields, suggesting, table,
+    BadgeColour, PageContext, alert, badge, comma_separated, facts, group_link, group_url, hidden,
+    hidden_user_fields, input_with_suggestions, person_fields, table, url_encode, user_link,
+    user_url,
 };
-use crate::terms;
+use crate::app_fields;
 
-pub(crate) const MEMBERS_AT_ONCE: u32 = 100;
+pub(crate) const MEMBERS_PER_PAGE: u32 = 100;
 
-pub(crate) fn address_of_app(id: &str) -> String {
-    format!("/app?id={}", in_query(id))
+pub(crate) fn app_url(id: &str) -> String {
+    format!("/app?id={}", url_encode(id))
 }
 
-impl Frame<'_> {
+impl PageContext<'_> {
     /// This page has a link and no button, because a form may lead to this site only.
-    pub(crate) fn asking_for_pin(&self) -> Reply {
+    pub(crate) fn pin_required_page(&self) -> BufferedResponse {
         let content = html! {
             p {
                 "Nothing has changed yet. This change needs your PIN. The console then shows you the change, and makes it if you agree. "
-                "You can make others for " (PIN_IS_FRESH / MINUTE) " minutes."
+                "You can make others for " (FRESH_PIN_WINDOW / MINUTE) " minutes."
             }
             div.actions { a href="/confirm" { "Type my PIN" } a href="/" { "Cancel" } }
         };
-        self.page(NEEDS_PIN, "Confirm that it is you", content)
+        self.page(NEEDS_PIN_STATUS, "Confirm that it is you", content)
     }
 
     // --- Users and groups
 
     /// A part of the user's page.
-    pub(super) fn administration_of(&self, user: &User, groups: &[String]) -> Markup {
-        let row = |group: &String| vec![group_link(group), self.leaving(user, group, "user")];
+    pub(super) fn admin_section(&self, user: &User, groups: &[String]) -> Markup {
+        let row = |group: &String| {
+            vec![
+                group_link(group),
+                self.leave_group_form(user, group, "user"),
+            ]
+        };
         let join = html! {
-            (naming(user))
-            (suggesting("group", "Group", groups))
+            (hidden_user_fields(user))
+            (input_with_suggestions("group", "Group", groups))
             button { "Add to the group" }
         };
-        let name = in_query(&user.name);
+        let name = url_encode(&user.name);
 
         html! {
             div.actions {
@@ -58,32 +64,32 @@ impl Frame<'_> {
                 a href={ "/remove?name=" (name) } { "Remove this user" }
             }
             h2 { "Groups" }
-            (self.import_undoes_groups())
+            (self.import_warning())
             (table("Groups", &["Group", "Action"], user.groups.iter().map(row), "This user is in no group."))
             div.actions { (self.form("/join", join)) }
         }
     }
 
     /// The warning that is shown wherever somebody is about to change a user's groups.
-    pub(super) fn import_undoes_groups(&self) -> Markup {
+    pub(super) fn import_warning(&self) -> Markup {
         html! {
             @if let Some(time) = self.groups_imported_at {
                 p.warn {
                     "The next import undoes a change of groups that you make here, so change its list too. "
-                    "The last import set the groups at " (moment(time)) "."
+                    "The last import set the groups at " (format_time(time)) "."
                 }
             }
         }
     }
 
     /// `seen` is the version of the user `name` with which the form was first filled.
-    pub(crate) fn describing(
+    pub(crate) fn edit_user_page(
         &self,
         name: &str,
         seen: Option<&str>,
-        values: &Newcomer,
+        values: &UserDetails,
         mistake: Option<&str>,
-    ) -> Reply {
+    ) -> BufferedResponse {
         let fields = html! {
             (hidden("user", name))
             @if let Some(seen) = seen { (hidden("seen", seen)) }
@@ -103,17 +109,17 @@ impl Frame<'_> {
         self.page(status, &format!("Change {name}"), content)
     }
 
-    pub(crate) fn removing(&self, owner: &Owner) -> Reply {
-        let name = &owner.user.name;
+    pub(crate) fn remove_user_page(&self, user_view: &UserView) -> BufferedResponse {
+        let name = &user_view.user.name;
         let fields = html! {
             (hidden("name", name))
-            @if let Some(seen) = owner.version() { (hidden("seen", seen)) }
+            @if let Some(seen) = user_view.version() { (hidden("seen", seen)) }
             button.main { "Remove for good" }
         };
 
         let content = html! {
             p {
-                (link(name)) " is signed out everywhere, and their devices are forgotten. To applications, whoever gets this name next is "
+                (user_link(name)) " is signed out everywhere, and their devices are forgotten. To applications, whoever gets this name next is "
                 "somebody else. If the person may come back, disable them instead."
             }
             (self.form("/remove", fields))
@@ -122,16 +128,20 @@ impl Frame<'_> {
     }
 
     /// The page after adding a user to a group. It is shown only if the verifier has a warning.
-    pub(crate) fn joined(&self, Changed { user, warnings }: &Changed, group: &str) -> Reply {
+    pub(crate) fn join_warning_page(
+        &self,
+        UserChangeResponse { user, warnings }: &UserChangeResponse,
+        group: &str,
+    ) -> BufferedResponse {
         let content = html! {
-            p { (link(&user.name)) " is now a member of " (group_link(group)) "." }
+            p { (user_link(&user.name)) " is now a member of " (group_link(group)) "." }
             (warning_list(warnings))
-            div.actions { (self.leaving(user, group, "user")) a href=(address_of(&user.name)) { "Keep it" } }
+            div.actions { (self.leave_group_form(user, group, "user")) a href=(user_url(&user.name)) { "Keep it" } }
         };
         self.page(200, "Check this change", content)
     }
 
-    pub(crate) fn groups(&self, sizes: &BTreeMap<String, u32>) -> Reply {
+    pub(crate) fn groups(&self, sizes: &BTreeMap<String, u32>) -> BufferedResponse {
         let row = |(group, size): (&String, &u32)| vec![group_link(group), html! { (size) }];
         let content = html! {
             (table("Groups", &["Group", "Members"], sizes.iter().map(row), "Nobody is in a group."))
@@ -140,7 +150,7 @@ impl Frame<'_> {
         self.page(200, "Groups", content)
     }
 
-    /// `members` has one more than [`MEMBERS_AT_ONCE`] if there are more. `names` are users to suggest.
+    /// `members` has one more than [`MEMBERS_PER_PAGE`] if there are more. `names` are users to suggest.
     pub(crate) fn group(
         &self,
         group: &str,
@@ -148,23 +158,23 @@ impl Frame<'_> {
         members: &[User],
         opens: Markup,
         names: &[String],
-    ) -> Reply {
+    ) -> BufferedResponse {
         let row = |user: &User| {
             let who = html! {
-                (link(&user.name))
+                (user_link(&user.name))
                 small {
-                    (visible(&user.display_name().unwrap_or_default())) " "
-                    @if user.is_disabled() { (badge(Tone::Notice, "disabled")) }
+                    (strip_invisible(&user.display_name().unwrap_or_default())) " "
+                    @if user.is_disabled() { (badge(BadgeColour::Notice, "disabled")) }
                 }
             };
-            vec![who, self.leaving(user, group, "group")]
+            vec![who, self.leave_group_form(user, group, "group")]
         };
 
-        let (shown, more) = members.split_at(members.len().min(MEMBERS_AT_ONCE as usize));
+        let (shown, more) = members.split_at(members.len().min(MEMBERS_PER_PAGE as usize));
         let join = html! {
             (hidden("group", group))
             (hidden("from", "group"))
-            (suggesting("name", "User name", names))
+            (input_with_suggestions("name", "User name", names))
             button.main { "Add to the group" }
         };
 
@@ -172,20 +182,20 @@ impl Frame<'_> {
             h2 { "What it opens" }
             (opens)
             h2 { "Members" }
-            (self.import_undoes_groups())
+            (self.import_warning())
             div.actions { (self.form("/join", join)) }
             (table("Members", &["User", "Action"], shown.iter().map(row), "Nobody is in this group."))
             @if !more.is_empty() {
-                p { a href={ (address_of_group(group)) "&skip=" (skip.saturating_add(MEMBERS_AT_ONCE)) } { "Further members" } }
+                p { a href={ (group_url(group)) "&skip=" (skip.saturating_add(MEMBERS_PER_PAGE)) } { "Further members" } }
             }
         };
         self.page(200, &format!("The group {group}"), content)
     }
 
     /// `from` is the kind of page to come back to.
-    fn leaving(&self, user: &User, group: &str, from: &str) -> Markup {
+    fn leave_group_form(&self, user: &User, group: &str, from: &str) -> Markup {
         let fields = html! {
-            (naming(user))
+            (hidden_user_fields(user))
             (hidden("group", group))
             (hidden("from", from))
             button aria-label={ "Take out: " (user.name) " from " (group) } { "Take out" }
@@ -195,17 +205,17 @@ impl Frame<'_> {
 
     // --- Applications
 
-    pub(crate) fn apps(&self, apps: &[App]) -> Reply {
-        let row = |app: &App| {
+    pub(crate) fn apps(&self, apps: &[RegisteredApp]) -> BufferedResponse {
+        let row = |app: &RegisteredApp| {
             vec![
                 html! {
                     (app_link(app))
-                    @if app.may_enrol { small { (badge(Tone::Notice, "may enrol a device for anybody")) } }
+                    @if app.may_enrol { small { (badge(BadgeColour::Notice, "may enrol a device for anybody")) } }
                 },
                 html! { (app.id) },
                 match app.groups.is_empty() {
                     true => html! { "everybody" },
-                    false => listed(&app.groups, group_link),
+                    false => comma_separated(&app.groups, group_link),
                 },
             ]
         };
@@ -220,12 +230,12 @@ impl Frame<'_> {
 
     pub(crate) fn app(
         &self,
-        shown: &Application,
-        existing: &Existing,
+        shown: &AppDetails,
+        existing: &FormSuggestions,
         is_the_console: bool,
-    ) -> Reply {
+    ) -> BufferedResponse {
         let app = &shown.app;
-        let id = in_query(&shown.app.id);
+        let id = url_encode(&shown.app.id);
         let kind = match app.public {
             true => "public client, without a secret",
             false => "confidential client, with a secret",
@@ -243,11 +253,11 @@ impl Frame<'_> {
                 }
             }
             h2 { "What it may do" }
-            (powers(shown))
+            (app_privileges(shown))
             @if !is_the_console {
                 h2 { "Settings" }
                 p { "Only an operator can change what this form lacks." }
-                (self.fields_of(&AppForm::of(app), existing, None))
+                (self.render_app_form(&AppForm::from_app(app), existing, None))
             }
             h2 { "Failed calls" }
             (self.event_table(&shown.failed_calls, "No call of this application has failed lately."))
@@ -255,7 +265,7 @@ impl Frame<'_> {
         self.page(200, app.title(), content)
     }
 
-    pub(crate) fn credentials(&self, id: &str, made: &Credentials) -> Reply {
+    pub(crate) fn credentials(&self, id: &str, made: &AppCredentials) -> BufferedResponse {
         let secret = made.secret.as_ref().map(|secret| &*secret.0);
         let values = [
             ("Issuer", Some(made.issuer.as_str())),
@@ -270,26 +280,26 @@ impl Frame<'_> {
             }
             dl.facts { @for (what, value) in values { @if let Some(value) = value { dt { (what) } dd.link { (value) } } } }
             (warning_list(&made.warnings))
-            p { a href=(address_of_app(id)) { "Go to its page" } }
+            p { a href=(app_url(id)) { "Go to its page" } }
         };
         self.page(200, &format!("What {id} needs"), content)
     }
 
-    pub(crate) fn renewing_secret(&self, shown: &Application) -> Reply {
+    pub(crate) fn new_secret_page(&self, shown: &AppDetails) -> BufferedResponse {
         let app = &shown.app;
-        let fields = html! { (naming_app(shown)) button.main { "Replace the secret" } };
+        let fields = html! { (hidden_app_fields(shown)) button.main { "Replace the secret" } };
         let content = html! {
             p { "The old secret stops working at once. Nobody can sign in to " (app_link(app)) " until it has the new one." }
             h2 { "What it may do" }
-            (powers(shown))
+            (app_privileges(shown))
             (self.form("/app/secret", fields))
         };
         self.page(200, &format!("Give {} a new secret?", app.title()), content)
     }
 
-    pub(crate) fn removing_app(&self, shown: &Application) -> Reply {
+    pub(crate) fn remove_app_page(&self, shown: &AppDetails) -> BufferedResponse {
         let app = &shown.app;
-        let fields = html! { (naming_app(shown)) button.main { "Remove for good" } };
+        let fields = html! { (hidden_app_fields(shown)) button.main { "Remove for good" } };
         let content = html! {
             p { "Nobody can sign in to " (app_link(app)) " any more, and its tokens end." }
             (self.form("/app/remove", fields))
@@ -299,20 +309,25 @@ impl Frame<'_> {
 }
 
 /// The fields by which a form names the application as its page has shown it.
-fn naming_app(shown: &Application) -> Markup {
+fn hidden_app_fields(shown: &AppDetails) -> Markup {
     html! { (hidden("id", &shown.app.id)) @if let Some(seen) = &shown.version { (hidden("seen", seen)) } }
 }
 
-pub(super) fn app_link(app: &App) -> Markup {
-    html! { a href=(address_of_app(&app.id)) { (app.title()) } }
+pub(super) fn app_link(app: &RegisteredApp) -> Markup {
+    html! { a href=(app_url(&app.id)) { (app.title()) } }
 }
 
 fn warning_list(warnings: &[String]) -> Markup {
     // The verifier names a setting by its key, and the form by its label.
     let labelled = |warning: &str| {
         let (place, doubt) = warning.split_once("`: ")?;
-        let field = terms::fields().find(|field| place.ends_with(&format!("`{}", field.key)))?;
-        Some(format!("{}: {}", field.label, terms::with_labels(doubt)))
+        let field =
+            app_fields::fields().find(|field| place.ends_with(&format!("`{}", field.key)))?;
+        Some(format!(
+            "{}: {}",
+            field.label,
+            app_fields::with_labels(doubt)
+        ))
     };
-    html! { @for warning in warnings { p { (badge(Tone::Notice, labelled(warning).as_ref().unwrap_or(warning))) } } }
+    html! { @for warning in warnings { p { (badge(BadgeColour::Notice, labelled(warning).as_ref().unwrap_or(warning))) } } }
 }

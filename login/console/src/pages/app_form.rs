@@ -1,15 +1,17 @@
 //! The form that adds or changes an application.
 
-use login::administration::Terms;
-use login::applications::Form;
-use login::names::visible;
-use login::settings::App;
+use login::administration::AppSettingsPatch;
+use login::applications::FormParams;
+use login::name_normalisation::strip_invisible;
+use login::settings::RegisteredApp;
 use maud::{Markup, html};
 use serde_json::{Value, json};
-use server_support::http::Reply;
+use server_support::http::BufferedResponse;
 
-use super::{Frame, MOST_SUGGESTED, Need, alert, hidden, input, suggestions, tick};
-use crate::terms::{self, Field, Kind, Member, SECTIONS, Section};
+use super::{
+    FieldRequirement, MAX_SUGGESTIONS, PageContext, alert, checkbox, hidden, input, suggestions,
+};
+use crate::app_fields::{self, AppFormField, AppFormSection, FormFieldKind, RuleColumn, SECTIONS};
 
 /// The form has no script that could add a row.
 const EMPTY_ROWS: usize = 2;
@@ -20,27 +22,27 @@ pub(crate) struct AppForm<'a> {
     public: bool,
     /// The version of the application that it changes. `None` if it adds one.
     seen: Option<String>,
-    terms: Terms,
+    terms: AppSettingsPatch,
 }
 
 /// The groups and the resources that exist, which the form suggests.
-pub(crate) struct Existing {
+pub(crate) struct FormSuggestions {
     pub(crate) groups: Vec<String>,
     pub(crate) resources: Vec<String>,
 }
 
 impl<'a> AppForm<'a> {
     /// The form as somebody has submitted it.
-    pub(crate) fn typed(form: &'a Form, seen: Option<String>) -> Self {
+    pub(crate) fn from_submitted(form: &'a FormParams, seen: Option<String>) -> Self {
         Self {
             id: form.get("id").unwrap_or_default(),
             public: form.get("public").is_some(),
             seen,
-            terms: terms::of(form),
+            terms: app_fields::parse_form(form),
         }
     }
 
-    pub(super) fn of(app: &'a App) -> Self {
+    pub(super) fn from_app(app: &'a RegisteredApp) -> Self {
         Self {
             id: &app.id,
             public: app.public,
@@ -50,11 +52,13 @@ impl<'a> AppForm<'a> {
     }
 
     /// A section is folded unless it has a setting, or the `mistake` names one of its fields.
-    fn unfolds(&self, section: &Section, mistake: Option<&str>) -> bool {
+    fn is_expanded(&self, section: &AppFormSection, mistake: Option<&str>) -> bool {
         section.fields.iter().any(|field| {
             let is_set = match self.terms.get(field.key).unwrap_or(&Value::Null) {
                 Value::Null | Value::Bool(false) => false,
-                Value::Array(items) => !items.is_empty() || matches!(field.kind, Kind::Limit),
+                Value::Array(items) => {
+                    !items.is_empty() || matches!(field.kind, FormFieldKind::Limit)
+                }
                 _ => true,
             };
 
@@ -67,28 +71,32 @@ impl<'a> AppForm<'a> {
     }
 }
 
-impl Frame<'_> {
+impl PageContext<'_> {
     pub(crate) fn app_form(
         &self,
         form: &AppForm<'_>,
-        existing: &Existing,
+        existing: &FormSuggestions,
         mistake: Option<&str>,
-    ) -> Reply {
+    ) -> BufferedResponse {
         let title = match form.seen {
             Some(_) => format!("Change {}", form.id),
             None => "Add an application".to_owned(),
         };
         let status = mistake.map_or(200, |_| 409);
-        self.page(status, &title, self.fields_of(form, existing, mistake))
+        self.page(
+            status,
+            &title,
+            self.render_app_form(form, existing, mistake),
+        )
     }
 
-    pub(super) fn fields_of(
+    pub(super) fn render_app_form(
         &self,
         form: &AppForm<'_>,
-        existing: &Existing,
+        existing: &FormSuggestions,
         mistake: Option<&str>,
     ) -> Markup {
-        let labelled = mistake.map(terms::with_labels);
+        let labelled = mistake.map(app_fields::with_labels);
         let mistake = labelled.as_deref();
 
         let fields = html! {
@@ -97,11 +105,11 @@ impl Frame<'_> {
                 (hidden("id", form.id))
                 (hidden("seen", seen))
             } @else {
-                (input("id", "Client id", form.id, Need::Required))
-                (tick("public", "It runs in a browser or on a phone, and can keep no secret (public client)", form.public))
+                (input("id", "Client id", form.id, FieldRequirement::Required))
+                (checkbox("public", "It runs in a browser or on a phone, and can keep no secret (public client)", form.public))
             }
             @for section in SECTIONS {
-                details.part open[form.unfolds(section, mistake)] {
+                details.part open[form.is_expanded(section, mistake)] {
                     summary { (section.title) }
                     fieldset aria-label=(section.title) {
                         @for one in section.fields { (field(one, form.terms.get(one.key).unwrap_or(&Value::Null), existing)) }
@@ -117,14 +125,14 @@ impl Frame<'_> {
 }
 
 fn field(
-    Field {
+    AppFormField {
         key,
         kind,
         label,
         hint,
-    }: &Field,
+    }: &AppFormField,
     value: &Value,
-    existing: &Existing,
+    existing: &FormSuggestions,
 ) -> Markup {
     let items = value.as_array().map_or(&[][..], Vec::as_slice);
     let lines = Vec::from_iter(items.iter().filter_map(Value::as_str));
@@ -139,27 +147,27 @@ fn field(
 
     html! {
         @match kind {
-            Kind::Text => label {
+            FormFieldKind::Text => label {
                 (label) (hint)
                 input name=(key) value=(value.as_str().unwrap_or_default()) autocomplete="off"
                     list=[(*key == "default_resource").then_some("resource")];
             },
-            Kind::Switch => label.tick { input type="checkbox" name=(key) checked[*value == true]; span { (label) (hint) } },
-            Kind::List | Kind::Limit => {
+            FormFieldKind::Switch => label.tick { input type="checkbox" name=(key) checked[*value == true]; span { (label) (hint) } },
+            FormFieldKind::List | FormFieldKind::Limit => {
                 // The box has room for every line, so that nobody saves one that is scrolled out of sight.
                 label { (label) (hint) textarea name=(key) rows=((lines.len() + 1).max(2)) spellcheck="false" { (lines.join("\n")) } }
-                @if matches!(kind, Kind::Limit) && *value == json!([]) {
-                    (tick(&format!("{key}.none"), "None at all, while that box is empty", true))
+                @if matches!(kind, FormFieldKind::Limit) && *value == json!([]) {
+                    (checkbox(&format!("{key}.none"), "None at all, while that box is empty", true))
                 }
                 @if !known.is_empty() {
                     details {
                         summary { (title) }
-                        @for one in known.iter().take(MOST_SUGGESTED) { div { (visible(one)) } }
-                        @if known.len() > MOST_SUGGESTED { div { "and " (known.len() - MOST_SUGGESTED) " more" } }
+                        @for one in known.iter().take(MAX_SUGGESTIONS) { div { (strip_invisible(one)) } }
+                        @if known.len() > MAX_SUGGESTIONS { div { "and " (known.len() - MAX_SUGGESTIONS) " more" } }
                     }
                 }
             },
-            Kind::Rules(members) => fieldset.rules {
+            FormFieldKind::Rules(members) => fieldset.rules {
                 legend { (label) (hint) small { "Empty a row to remove its rule. Saving gives you more rows." } }
                 // The order of these rules counts, so a new one can also come first.
                 @let first = (*key == "claims" && !items.is_empty()).then_some(&Value::Null);
@@ -173,7 +181,7 @@ fn field(
     }
 }
 
-fn cell(row: &str, Member { key, label, .. }: &Member, rule: &Value) -> Markup {
+fn cell(row: &str, RuleColumn { key, label, .. }: &RuleColumn, rule: &Value) -> Markup {
     let value = rule[key].as_str().unwrap_or_default();
     let list = ["group", "resource"].contains(key).then_some(key);
     html! { label { (label) input name={ (row) "." (key) } value=(value) autocomplete="off" list=[list]; } }

@@ -1,11 +1,11 @@
 //! The overview's list of what works and what does not.
 
-use login_server::verifier::{Status, summary};
+use login_server::verifier::{VerifierStatus, status_text};
 use maud::{Markup, html};
 
-use super::{Tone, badge};
+use super::{BadgeColour, badge};
 
-pub(super) fn list(status: &Status) -> Markup {
+pub(super) fn list(status: &VerifierStatus) -> Markup {
     let mut rows = Vec::new();
     let mut add = |what: &str, tone, text: &str| {
         rows.push(html! { li { strong { (what) } (badge(tone, text)) } });
@@ -14,8 +14,8 @@ pub(super) fn list(status: &Status) -> Markup {
     let is_ready = status.health.issuing && !status.is_out_of_permits();
     add(
         "Login",
-        Tone::Error.unless(is_ready),
-        summary::state(status),
+        BadgeColour::Error.unless(is_ready),
+        status_text::state(status),
     );
     for (name, trouble) in &status.dtas {
         let text = trouble
@@ -23,40 +23,40 @@ pub(super) fn list(status: &Status) -> Markup {
             .map_or("answers", |why| without_causes(name, why));
         add(
             &format!("D-TA {name}"),
-            Tone::Error.unless(trouble.is_none()),
+            BadgeColour::Error.unless(trouble.is_none()),
             text,
         );
     }
 
     if let Some(spare) = status.spare {
         let tone = if spare < 0 {
-            Tone::Error
+            BadgeColour::Error
         } else {
-            Tone::Notice.unless(spare > 0)
+            BadgeColour::Notice.unless(spare > 0)
         };
-        add("Group", tone, &summary::room(spare));
+        add("Group", tone, &status_text::describe_spare(spare));
     }
     if status.lacks_lists == Some(true) {
-        add("Revocations", Tone::Notice, summary::FEW_LISTS);
+        add("Revocations", BadgeColour::Notice, status_text::FEW_LISTS);
     }
-    if let Some(permits) = summary::permits(status) {
+    if let Some(permits) = status_text::permits(status) {
         let tone = if status.is_out_of_permits() {
-            Tone::Error
+            BadgeColour::Error
         } else {
-            Tone::Notice.unless(status.permit_outage.is_none())
+            BadgeColour::Notice.unless(status.permit_outage.is_none())
         };
         add("Permits", tone, &permits);
     }
 
     let last_import = status.counts.last_import.as_ref();
-    if let Some(trouble) = last_import.and_then(summary::import_trouble) {
-        add("Import of users", Tone::Error, &trouble);
+    if let Some(trouble) = last_import.and_then(status_text::import_warning) {
+        add("Import of users", BadgeColour::Error, &trouble);
     }
     if let Some(cluster) = &status.cluster {
-        let difference = (!cluster.agrees()).then_some(summary::VERIFIERS_DIFFER);
-        match summary::risk(&cluster.durability).or(difference) {
-            Some(risk) => add("Database", Tone::Notice, risk),
-            None => add("Database", Tone::Good, "has a synchronous standby"),
+        let difference = (!cluster.agrees()).then_some(status_text::VERIFIERS_DIFFER);
+        match status_text::durability_risk(&cluster.durability).or(difference) {
+            Some(risk) => add("Database", BadgeColour::Notice, risk),
+            None => add("Database", BadgeColour::Good, "has a synchronous standby"),
         }
     }
 
@@ -64,11 +64,11 @@ pub(super) fn list(status: &Status) -> Markup {
     for (dta, unchecked) in &mut logs.unchecked {
         unchecked.why = without_causes(dta, &unchecked.why).to_owned();
     }
-    for spot in summary::blind_spots(&logs) {
-        add("Logs", Tone::Notice, &spot);
+    for spot in status_text::unchecked_log_warnings(&logs) {
+        add("Logs", BadgeColour::Notice, &spot);
     }
-    if let Some(what) = summary::unsuspended(&logs.findings) {
-        add("Logs", Tone::Error, &what);
+    if let Some(what) = status_text::unsuspended_warning(&logs.findings) {
+        add("Logs", BadgeColour::Error, &what);
     }
 
     html! { ul { @for row in rows { (row) } } }

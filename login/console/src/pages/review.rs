@@ -3,35 +3,35 @@
 //! Whoever types a PIN sees an ordinary sign-in page, and somebody else may have sent the form before. So a PIN never
 //! stands for consent to an action.
 
-use base::words::counted;
-use login::Secret;
-use login::administration::{Terms, UserOrder};
-use login::dta_logs::Findings;
-use login::help_desk::{Change, Newcomer};
-use login::names::visible;
-use login::settings::{App, HelpDesk};
-use login_server::verifier::administration::Application;
-use login_server::verifier::operator::Owner;
+use base::plural::pluralise;
+use login::SecretText;
+use login::administration::{AdminUserRequest, AppSettingsPatch};
+use login::dta_logs::DtaLogFindings;
+use login::help_desk::{HelpDeskChange, UserDetails};
+use login::name_normalisation::strip_invisible;
+use login::settings::{HelpDesk, RegisteredApp};
+use login_server::verifier::administration::AppDetails;
+use login_server::verifier::operator::UserView;
 use maud::{Markup, html};
 use serde_json::{Value, json};
-use server_support::http::Reply;
+use server_support::http::BufferedResponse;
 
-use super::powers::powers;
-use super::users::WHOM_A_REMINDER_REACHES;
-use super::{Frame, Tone, address_with_source, badge, facts, hidden};
-use crate::terms::{self, Field, Kind};
+use super::privileges::app_privileges;
+use super::users::REMINDER_EXPLANATION;
+use super::{BadgeColour, PageContext, address_with_source, badge, facts, hidden};
+use crate::app_fields::{self, AppFormField, FormFieldKind};
 
 /// The page's address. Its form leads there too.
-pub(crate) const REVIEW: &str = "/confirmed";
+pub(crate) const REVIEW_PATH: &str = "/confirmed";
 
-pub(crate) struct Review {
+pub(crate) struct ActionReview {
     sentence: String,
     details: Markup,
     /// The version of the user or the application that the details describe.
     version: Option<String>,
 }
 
-impl Review {
+impl ActionReview {
     fn new(sentence: String, details: Markup) -> Self {
         Self {
             sentence,
@@ -41,8 +41,8 @@ impl Review {
     }
 }
 
-impl Frame<'_> {
-    pub(crate) fn review(&self, review: Review, ticket: &Secret) -> Reply {
+impl PageContext<'_> {
+    pub(crate) fn review(&self, review: ActionReview, ticket: &SecretText) -> BufferedResponse {
         let fields = html! {
             (hidden("ticket", &ticket.0))
             @if let Some(version) = &review.version { (hidden("seen", version)) }
@@ -50,59 +50,59 @@ impl Frame<'_> {
         };
 
         let content = html! {
-            p { strong { (visible(&review.sentence)) } }
+            p { strong { (strip_invisible(&review.sentence)) } }
             (review.details)
             p { "Nothing has changed yet. If you did not ask for this, somebody else has used your browser: cancel, and sign out." }
-            div.actions { (self.form(REVIEW, fields)) a href="/" { "Cancel" } }
+            div.actions { (self.form(REVIEW_PATH, fields)) a href="/" { "Cancel" } }
         };
         self.page(200, "Do you want this change?", content)
     }
 }
 
-pub(crate) fn of_adding(user: &Newcomer, by_mail: bool) -> Review {
+pub(crate) fn for_add_user(user: &UserDetails, by_mail: bool) -> ActionReview {
     let how = if by_mail { "by mail" } else { "with a QR code" };
     let details = facts([
-        ("Full name", html! { (visible(&user.full_name)) }),
-        ("Mail address", html! { (visible(&user.email)) }),
+        ("Full name", html! { (strip_invisible(&user.full_name)) }),
+        ("Mail address", html! { (strip_invisible(&user.email)) }),
     ]);
-    Review::new(
+    ActionReview::new(
         format!("Add the user {}, and invite them {how}.", user.name),
         details,
     )
 }
 
-pub(crate) fn of_change(owner: &Owner, change: &Change) -> Review {
-    let name = &owner.user.name;
+pub(crate) fn for_help_desk_change(user_view: &UserView, change: &HelpDeskChange) -> ActionReview {
+    let name = &user_view.user.name;
     let sentence = match change {
-        Change::Invite { by_mail: true } => {
+        HelpDeskChange::Invite { by_mail: true } => {
             format!("Mail {name} an invitation. Whoever reads that mail can sign in as {name}.")
         }
-        Change::Invite { by_mail: false } => {
+        HelpDeskChange::Invite { by_mail: false } => {
             format!("Show an invitation for {name}. Whoever uses it can sign in as {name}.")
         }
-        Change::Disable => format!("Disable {name}."),
-        Change::Enable => format!("Enable {name}, who can then sign in again."),
-        Change::ConfirmAddress(address) => {
+        HelpDeskChange::Disable => format!("Disable {name}."),
+        HelpDeskChange::Enable => format!("Enable {name}, who can then sign in again."),
+        HelpDeskChange::ConfirmAddress(address) => {
             format!("Confirm that {address} belongs to {name}, so that invitations can go there.")
         }
-        Change::EndSession(id) => format!("End the session {id} of {name}."),
-        Change::EndAllSessions => format!("End all sessions of {name}."),
-        Change::Revoke { device, .. } => format!("Revoke the device {device} of {name}."),
+        HelpDeskChange::EndSession(id) => format!("End the session {id} of {name}."),
+        HelpDeskChange::EndAllSessions => format!("End all sessions of {name}."),
+        HelpDeskChange::Revoke { device, .. } => format!("Revoke the device {device} of {name}."),
     };
 
-    Review::new(sentence, who(owner))
+    ActionReview::new(sentence, user_summary(user_view))
 }
 
-pub(crate) fn of_user(
-    owner: &Owner,
-    order: &UserOrder,
+pub(crate) fn for_user_change(
+    user_view: &UserView,
+    request: &AdminUserRequest,
     desk: &HelpDesk,
-    frame: &Frame<'_>,
-) -> Review {
-    let name = &owner.user.name;
-    let (sentence, details) = match order {
-        UserOrder::Describe(new) => {
-            let old = Newcomer::of(&owner.user);
+    context: &PageContext<'_>,
+) -> ActionReview {
+    let name = &user_view.user.name;
+    let (sentence, details) = match request {
+        AdminUserRequest::Describe(new) => {
+            let old = UserDetails::from_user(&user_view.user);
             let changes = [
                 ("User name", &old.name, &new.name),
                 ("Full name", &old.full_name, &new.full_name),
@@ -111,104 +111,107 @@ pub(crate) fn of_user(
             let changes = changes.map(|(what, old, new)| (what, json!(old), json!(new)));
             (format!("Change the user {name}."), differences(changes))
         }
-        UserOrder::Join(group) => {
+        AdminUserRequest::Join(group) => {
             let is_promotion = desk
-                .promotion(&owner.user, std::slice::from_ref(group))
+                .promotion(&user_view.user, std::slice::from_ref(group))
                 .is_some();
             let details = html! {
-                (who(owner))
-                (frame.import_undoes_groups())
-                @if is_promotion { (doubts(owner)) }
+                (user_summary(user_view))
+                (context.import_warning())
+                @if is_promotion { (help_desk_warnings(user_view)) }
             };
             (format!("Add {name} to the group {group}."), details)
         }
-        UserOrder::Leave(group) => {
-            let details = html! { (who(owner)) (frame.import_undoes_groups()) };
+        AdminUserRequest::Leave(group) => {
+            let details = html! { (user_summary(user_view)) (context.import_warning()) };
             (format!("Take {name} out of the group {group}."), details)
         }
-        UserOrder::Remove => (format!("Remove the user {name} for good."), who(owner)),
+        AdminUserRequest::Remove => (
+            format!("Remove the user {name} for good."),
+            user_summary(user_view),
+        ),
     };
 
-    Review {
-        version: owner.version().map(str::to_owned),
-        ..Review::new(sentence, details)
+    ActionReview {
+        version: user_view.version().map(str::to_owned),
+        ..ActionReview::new(sentence, details)
     }
 }
 
-pub(crate) fn of_reminding() -> Review {
+pub(crate) fn for_reminders() -> ActionReview {
     let sentence = "Remind everybody who has not enrolled.".to_owned();
-    Review::new(sentence, html! { p { (WHOM_A_REMINDER_REACHES) } })
+    ActionReview::new(sentence, html! { p { (REMINDER_EXPLANATION) } })
 }
 
-pub(crate) fn of_acknowledging(mut findings: Findings, last: u64) -> Review {
+pub(crate) fn for_acknowledgement(mut findings: DtaLogFindings, last: u64) -> ActionReview {
     findings.unknown.retain(|one| one.number <= last);
     let count = last.saturating_sub(findings.acknowledged);
     let sentence = format!(
         "End the alarm about {} that the login has not made.",
-        counted(count, "request")
+        pluralise(count, "request")
     );
-    Review::new(sentence, super::unknown_requests(&findings))
+    ActionReview::new(sentence, super::unknown_requests(&findings))
 }
 
-pub(crate) fn of_adding_app(id: &str, public: bool, terms: &Terms) -> Review {
+pub(crate) fn for_add_app(id: &str, public: bool, terms: &AppSettingsPatch) -> ActionReview {
     let kind = if public {
         "without a secret"
     } else {
         "and show its secret"
     };
-    let details = settings(&App::default(), terms);
-    Review::new(format!("Add the application {id}, {kind}."), details)
+    let details = changed_settings(&RegisteredApp::default(), terms);
+    ActionReview::new(format!("Add the application {id}, {kind}."), details)
 }
 
-pub(crate) fn of_changing_app(app: &App, terms: &Terms) -> Review {
-    Review::new(
+pub(crate) fn for_change_app(app: &RegisteredApp, terms: &AppSettingsPatch) -> ActionReview {
+    ActionReview::new(
         format!("Change the application {}.", app.id),
-        settings(app, terms),
+        changed_settings(app, terms),
     )
 }
 
-pub(crate) fn of_new_secret(shown: &Application) -> Review {
+pub(crate) fn for_new_secret(shown: &AppDetails) -> ActionReview {
     let sentence = format!(
         "Replace the secret of the application {}, and show the new one.",
         shown.app.id
     );
-    Review {
+    ActionReview {
         version: shown.version.clone(),
-        ..Review::new(sentence, powers(shown))
+        ..ActionReview::new(sentence, app_privileges(shown))
     }
 }
 
-pub(crate) fn of_removing_app(shown: &Application) -> Review {
+pub(crate) fn for_remove_app(shown: &AppDetails) -> ActionReview {
     let sentence = format!("Remove the application {} for good.", shown.app.id);
-    Review {
+    ActionReview {
         version: shown.version.clone(),
-        ..Review::new(sentence, html! {})
+        ..ActionReview::new(sentence, html! {})
     }
 }
 
 /// Enough to tell the user from another with a similar name.
-fn who(owner: &Owner) -> Markup {
-    let user = &owner.user;
+fn user_summary(user_view: &UserView) -> Markup {
+    let user = &user_view.user;
     facts([
         (
             "Full name",
-            html! { (visible(&user.display_name().unwrap_or_default())) },
+            html! { (strip_invisible(&user.display_name().unwrap_or_default())) },
         ),
-        ("Mail address", address_with_source(owner)),
+        ("Mail address", address_with_source(user_view)),
         (
             "Groups so far",
-            html! { (visible(&user.groups.join(", "))) },
+            html! { (strip_invisible(&user.groups.join(", "))) },
         ),
     ])
 }
 
-fn doubts(owner: &Owner) -> Markup {
-    let name = visible(&owner.user.name);
-    let doubts = owner.through_help_desk();
+fn help_desk_warnings(user_view: &UserView) -> Markup {
+    let name = strip_invisible(&user_view.user.name);
+    let warnings = user_view.through_help_desk();
     html! {
-        @if !doubts.is_empty() {
+        @if !warnings.is_empty() {
             h2 { "What came through the help desk" }
-            ul { @for doubt in doubts { li { (badge(Tone::Notice, doubt)) } } }
+            ul { @for doubt in warnings { li { (badge(BadgeColour::Notice, doubt)) } } }
             p {
                 "A member of the help desk may be able to sign in as " (name) ", and would gain this group. "
                 "Unless you know that all of this belongs to " (name) ", cancel. Then revoke those devices, correct the address, "
@@ -218,33 +221,33 @@ fn doubts(owner: &Owner) -> Markup {
     }
 }
 
-fn settings(old: &App, terms: &Terms) -> Markup {
+fn changed_settings(old: &RegisteredApp, terms: &AppSettingsPatch) -> Markup {
     let old = json!(old);
-    let changes = differences(terms::fields().filter_map(|field| {
+    let changes = differences(app_fields::fields().filter_map(|field| {
         let new = terms.get(field.key)?;
         Some((
             field.label,
-            in_words(field, &old[field.key]),
-            in_words(field, new),
+            display_value(field, &old[field.key]),
+            display_value(field, new),
         ))
     }));
 
     html! {
         (changes)
-        @if terms.get("groups").is_some_and(is_nothing) { p { "Without a group, everybody may enter." } }
+        @if terms.get("groups").is_some_and(is_empty_value) { p { "Without a group, everybody may enter." } }
     }
 }
 
 /// A key that is not set may be left out of an application's table, and then reads like its default.
-fn in_words(field: &Field, value: &Value) -> Value {
+fn display_value(field: &AppFormField, value: &Value) -> Value {
     let items = value.as_array().into_iter().flatten();
     match field.kind {
-        Kind::Text => value.clone(),
-        Kind::Switch => json!(*value == true),
-        Kind::Limit if value.is_null() => json!("no limit"),
-        Kind::List if field.key == "groups" && is_nothing(value) => json!("everybody"),
-        Kind::List | Kind::Limit => items.cloned().collect(),
-        Kind::Rules(members) => items
+        FormFieldKind::Text => value.clone(),
+        FormFieldKind::Switch => json!(*value == true),
+        FormFieldKind::Limit if value.is_null() => json!("no limit"),
+        FormFieldKind::List if field.key == "groups" && is_empty_value(value) => json!("everybody"),
+        FormFieldKind::List | FormFieldKind::Limit => items.cloned().collect(),
+        FormFieldKind::Rules(members) => items
             .map(|rule| {
                 let given = members.iter().filter_map(|one| {
                     Some(format!("{}: {:?}", one.label, rule[one.key].as_str()?))
@@ -270,14 +273,14 @@ fn differences(fields: impl IntoIterator<Item = (&'static str, Value, Value)>) -
 fn value(value: &Value) -> Markup {
     html! {
         @match value {
-            _ if is_nothing(value) => em { "nothing" },
+            _ if is_empty_value(value) => em { "nothing" },
             Value::Bool(is_on) => (if *is_on { "yes" } else { "no" }),
             Value::Array(all) => { @for one in all { div { (self::value(one)) } } },
-            other => (visible(other.as_str().unwrap_or_default())),
+            other => (strip_invisible(other.as_str().unwrap_or_default())),
         }
     }
 }
 
-fn is_nothing(value: &Value) -> bool {
+fn is_empty_value(value: &Value) -> bool {
     value.is_null() || *value == json!("") || *value == json!([])
 }

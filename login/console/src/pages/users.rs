@@ -1,29 +1,41 @@
 //! The list of users, with its filters and its pages, and the reminder for those who have not enrolled.
 
-use login::administration::Reminded;
-use login::applications::Form;
-use login::help_desk::Newcomer;
-use login::names::visible;
-use login::{Only, State, UserFilter};
-use login_server::verifier::operator::Owner;
+use login::administration::ReminderOutcome;
+use login::applications::FormParams;
+use login::help_desk::UserDetails;
+use login::name_normalisation::strip_invisible;
+use login::{DeviceState, UserFilter, UserStatusFilter};
+use login_server::verifier::operator::UserView;
 use maud::{Markup, html};
-use server_support::http::Reply;
+use server_support::http::BufferedResponse;
 
-use super::{Frame, Tone, badge, in_query, link, search, table};
+use super::{BadgeColour, PageContext, badge, search, table, url_encode, user_link};
 
-pub(crate) const USERS_AT_ONCE: u32 = 50;
-pub(super) const WHOM_A_REMINDER_REACHES: &str = "A reminder mails a new invitation to each enabled user who has never set up a device, \
+pub(crate) const USERS_PER_PAGE: u32 = 50;
+pub(super) const REMINDER_EXPLANATION: &str = "A reminder mails a new invitation to each enabled user who has never set up a device, \
     unless their invitation is still open or an operator has withdrawn it.";
 /// Each filter, with its value in the query and its label.
-const FILTERS: [(Option<Only>, &str, &str); 4] = [
+const FILTERS: [(Option<UserStatusFilter>, &str, &str); 4] = [
     (None, "", "everybody"),
-    (Some(Only::NoDevice), "no-device", "users without a device"),
-    (Some(Only::Locked), "locked", "users with a locked device"),
-    (Some(Only::Disabled), "disabled", "disabled users"),
+    (
+        Some(UserStatusFilter::NoDevice),
+        "no-device",
+        "users without a device",
+    ),
+    (
+        Some(UserStatusFilter::Locked),
+        "locked",
+        "users with a locked device",
+    ),
+    (
+        Some(UserStatusFilter::Disabled),
+        "disabled",
+        "disabled users",
+    ),
 ];
 
 /// Which users the query of `/users` asks for.
-pub(crate) fn filter_of(query: &Form) -> UserFilter {
+pub(crate) fn parse_filter(query: &FormParams) -> UserFilter {
     let chosen = FILTERS
         .into_iter()
         .find(|(_, value, _)| query.get("only") == Some(*value));
@@ -34,10 +46,15 @@ pub(crate) fn filter_of(query: &Form) -> UserFilter {
     }
 }
 
-impl Frame<'_> {
-    /// `found` has one more than [`USERS_AT_ONCE`] if there are more.
-    pub(crate) fn users(&self, text: &str, filter: UserFilter, found: &[Owner]) -> Reply {
-        let (shown, more) = found.split_at(found.len().min(USERS_AT_ONCE as usize));
+impl PageContext<'_> {
+    /// `found` has one more than [`USERS_PER_PAGE`] if there are more.
+    pub(crate) fn users(
+        &self,
+        text: &str,
+        filter: UserFilter,
+        found: &[UserView],
+    ) -> BufferedResponse {
+        let (shown, more) = found.split_at(found.len().min(USERS_PER_PAGE as usize));
         let if_empty = if filter == UserFilter::default() {
             "Nobody has this in their name or address."
         } else {
@@ -55,29 +72,30 @@ impl Frame<'_> {
         };
         let chosen = FILTERS.into_iter().find(|(only, ..)| *only == filter.only);
         let chosen = chosen.map_or("", |(_, value, _)| value);
-        let address = |skip: u32| format!("/users?q={}&only={chosen}&skip={skip}", in_query(text));
-        let may_remind = self.administers && filter.only == Some(Only::NoDevice);
+        let address =
+            |skip: u32| format!("/users?q={}&only={chosen}&skip={skip}", url_encode(text));
+        let may_remind = self.is_admin && filter.only == Some(UserStatusFilter::NoDevice);
 
         let content = html! {
             (search(text, choice))
             (table("Users", &titles, shown.iter().map(row), if_empty))
             div.actions {
-                @if filter.skip > 0 { a href=(address(filter.skip.saturating_sub(USERS_AT_ONCE))) { "Previous users" } }
-                @if !more.is_empty() { a href=(address(filter.skip.saturating_add(USERS_AT_ONCE))) { "Further users" } }
+                @if filter.skip > 0 { a href=(address(filter.skip.saturating_sub(USERS_PER_PAGE))) { "Previous users" } }
+                @if !more.is_empty() { a href=(address(filter.skip.saturating_add(USERS_PER_PAGE))) { "Further users" } }
             }
             @if may_remind {
                 h2 { "Reminders" }
-                p { (WHOM_A_REMINDER_REACHES) " The search does not limit it." }
+                p { (REMINDER_EXPLANATION) " The search does not limit it." }
                 div.actions { (self.form("/remind", html! { button { "Remind them all by mail" } })) }
             }
         };
         self.page(200, "Users", content)
     }
 
-    pub(crate) fn reminded(&self, reminded: &Reminded) -> Reply {
+    pub(crate) fn reminders_page(&self, reminded: &ReminderOutcome) -> BufferedResponse {
         let content = html! {
             p { "Reminders on their way: " (reminded.mailed) "." }
-            p { (WHOM_A_REMINDER_REACHES) }
+            p { (REMINDER_EXPLANATION) }
             @if reminded.unconfirmed > 0 {
                 p { "Users who got none, because somebody must first confirm their mail address: " (reminded.unconfirmed) "." }
             }
@@ -91,21 +109,21 @@ impl Frame<'_> {
     }
 }
 
-fn row(Owner { user, devices, .. }: &Owner) -> Vec<Markup> {
-    let count = |state: State| devices.iter().filter(|one| one.state == state).count();
-    let locked = count(State::Locked);
-    let shown = Newcomer::of(user);
+fn row(UserView { user, devices, .. }: &UserView) -> Vec<Markup> {
+    let count = |state: DeviceState| devices.iter().filter(|one| one.state == state).count();
+    let locked = count(DeviceState::Locked);
+    let shown = UserDetails::from_user(user);
 
     vec![
-        link(&user.name),
-        html! { (visible(&shown.full_name)) },
+        user_link(&user.name),
+        html! { (strip_invisible(&shown.full_name)) },
         html! { (shown.email) },
         html! {
             @if user.is_disabled() {
-                (badge(Tone::Notice, "disabled"))
+                (badge(BadgeColour::Notice, "disabled"))
             } @else {
-                (count(State::Active))
-                @if locked > 0 { small { (badge(Tone::Notice, &format!("{locked} locked"))) } }
+                (count(DeviceState::Active))
+                @if locked > 0 { small { (badge(BadgeColour::Notice, &format!("{locked} locked"))) } }
             }
         },
     ]

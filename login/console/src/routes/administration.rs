@@ -2,177 +2,211 @@
 
 use std::collections::BTreeMap;
 
-use base::Exit;
-use login::administration::{AppOrder, Reminded, UserOrder};
-use login::applications::Form;
-use login::help_desk::Newcomer;
-use login::settings::App;
-use login_server::verifier::administration::{Application, Changed, Credentials, Order};
+use base::ExitKind;
+use login::administration::{AdminAppRequest, AdminUserRequest, ReminderOutcome};
+use login::applications::FormParams;
+use login::help_desk::UserDetails;
+use login::settings::RegisteredApp;
+use login_server::verifier::administration::{
+    AppCredentials, AppDetails, ConsoleAdminRequest, UserChangeResponse,
+};
 use login_server::verifier::help_desk;
 use serde::de::DeserializeOwned;
-use server_support::http::{Reply, see_other};
+use server_support::http::{BufferedResponse, see_other};
 
-use super::{NOTHING_HERE, Page, Visit};
-use crate::pages::administration::{MEMBERS_AT_ONCE, address_of_app};
-use crate::pages::app_form::{AppForm, Existing};
-use crate::pages::powers;
-use crate::pages::review::{self, Review};
-use crate::pages::{address_of, address_of_group};
-use crate::verifier::Declined;
+use super::{ConsoleRequest, NOT_FOUND_MESSAGE, PageResult};
+use crate::pages::administration::{MEMBERS_PER_PAGE, app_url};
+use crate::pages::app_form::{AppForm, FormSuggestions};
+use crate::pages::privileges;
+use crate::pages::review::{self, ActionReview};
+use crate::pages::{group_url, user_url};
+use crate::verifier_client::ConsoleActionError;
 
-impl Visit<'_> {
-    pub(super) async fn show_to_administrator(&self, path: &str, query: &Form) -> Page {
-        let frame = &self.frame;
+impl ConsoleRequest<'_> {
+    pub(super) async fn show_to_administrator(&self, path: &str, query: &FormParams) -> PageResult {
+        let context = &self.context;
         let field = |name| query.get(name).unwrap_or_default();
         Ok(match path {
-            "/groups" => frame.groups(&self.administer(Order::Groups).await?),
+            "/groups" => context.groups(&self.send_admin(ConsoleAdminRequest::Groups).await?),
             "/group" => {
                 let group = field("name").trim();
                 let skip = field("skip").parse().unwrap_or(0);
-                let members = Order::Members {
+                let members = ConsoleAdminRequest::Members {
                     group: group.to_owned(),
                     skip,
-                    most: MEMBERS_AT_ONCE + 1,
+                    most: MEMBERS_PER_PAGE + 1,
                 };
-                let members: Vec<_> = self.administer(members).await?;
-                let opens =
-                    powers::of_a_group(group, &self.apps().await?, self.desk, self.admin_group);
-                frame.group(group, skip, &members, opens, &self.user_names().await)
+                let members: Vec<_> = self.send_admin(members).await?;
+                let opens = privileges::group_privileges(
+                    group,
+                    &self.apps().await?,
+                    self.desk,
+                    self.admin_group,
+                );
+                context.group(group, skip, &members, opens, &self.user_names().await)
             }
-            "/apps" => frame.apps(&self.apps().await?),
+            "/apps" => context.apps(&self.apps().await?),
             "/app" | "/app/secret" | "/app/remove" => {
                 let shown = self.application(field("id")).await?;
                 match path {
-                    "/app" => frame.app(
+                    "/app" => context.app(
                         &shown,
-                        &self.existing().await?,
+                        &self.form_suggestions().await?,
                         field("id") == self.desk.application,
                     ),
-                    "/app/secret" => frame.renewing_secret(&shown),
-                    _ => frame.removing_app(&shown),
+                    "/app/secret" => context.new_secret_page(&shown),
+                    _ => context.remove_app_page(&shown),
                 }
             }
-            "/app/add" if frame.administers => {
-                frame.app_form(&AppForm::typed(query, None), &self.existing().await?, None)
-            }
-            "/describe" if frame.administers => {
-                let owner = self.owner(field("name")).await?;
-                frame.describing(
-                    &owner.user.name,
-                    owner.version(),
-                    &Newcomer::of(&owner.user),
+            "/app/add" if context.is_admin => context.app_form(
+                &AppForm::from_submitted(query, None),
+                &self.form_suggestions().await?,
+                None,
+            ),
+            "/describe" if context.is_admin => {
+                let user_view = self.fetch_user(field("name")).await?;
+                context.edit_user_page(
+                    &user_view.user.name,
+                    user_view.version(),
+                    &UserDetails::from_user(&user_view.user),
                     None,
                 )
             }
-            "/remove" if frame.administers => frame.removing(&self.owner(field("name")).await?),
-            _ => frame.mistake(404, NOTHING_HERE),
+            "/remove" if context.is_admin => {
+                context.remove_user_page(&self.fetch_user(field("name")).await?)
+            }
+            _ => context.error_page(404, NOT_FOUND_MESSAGE),
         })
     }
 
-    pub(super) async fn review_app(&self, id: &str, order: &AppOrder) -> Result<Review, Declined> {
-        Ok(match order {
-            AppOrder::Add { public, terms } => review::of_adding_app(id, *public, terms),
-            AppOrder::Change { terms, .. } => {
-                review::of_changing_app(&self.application(id).await?.app, terms)
+    pub(super) async fn review_app(
+        &self,
+        id: &str,
+        request: &AdminAppRequest,
+    ) -> Result<ActionReview, ConsoleActionError> {
+        Ok(match request {
+            AdminAppRequest::Add { public, terms } => review::for_add_app(id, *public, terms),
+            AdminAppRequest::Change { terms, .. } => {
+                review::for_change_app(&self.application(id).await?.app, terms)
             }
-            AppOrder::NewSecret => review::of_new_secret(&self.application(id).await?),
-            AppOrder::Remove => review::of_removing_app(&self.application(id).await?),
+            AdminAppRequest::NewSecret => review::for_new_secret(&self.application(id).await?),
+            AdminAppRequest::Remove => review::for_remove_app(&self.application(id).await?),
         })
     }
 
     pub(super) async fn change_user(
         &self,
         name: String,
-        order: UserOrder,
+        request: AdminUserRequest,
         seen: Option<String>,
-        form: &Form,
-    ) -> Page {
-        if let (UserOrder::Join(group), None, true) = (&order, &seen, self.frame.administers) {
-            let owner = self.owner(&name).await?;
+        form: &FormParams,
+    ) -> PageResult {
+        if let (AdminUserRequest::Join(group), None, true) =
+            (&request, &seen, self.context.is_admin)
+        {
+            let user_view = self.fetch_user(&name).await?;
             let promotion = self
                 .desk
-                .promotion(&owner.user, std::slice::from_ref(group));
-            if promotion.is_some() && !owner.through_help_desk().is_empty() {
-                return Err(Declined::NeedsReview);
+                .promotion(&user_view.user, std::slice::from_ref(group));
+            if promotion.is_some() && !user_view.through_help_desk().is_empty() {
+                return Err(ConsoleActionError::NeedsReview);
             }
         }
 
-        let sent = Order::User {
+        let sent = ConsoleAdminRequest::User {
             name: name.clone(),
-            order: order.clone(),
+            order: request.clone(),
             seen: seen.clone(),
         };
 
-        Ok(match (&order, self.administer::<Changed>(sent).await) {
-            (UserOrder::Describe(typed), Err(Declined::Other(error)))
-                if error.exit() == Exit::Refused =>
-            {
-                (self.frame).describing(&name, seen.as_deref(), typed, Some(&error.to_string()))
-            }
-            (_, Err(declined)) => return Err(declined),
-            (UserOrder::Remove, Ok(_)) => see_other("/users"),
-            (UserOrder::Join(group), Ok(changed)) if !changed.warnings.is_empty() => {
-                self.frame.joined(&changed, group)
-            }
-            (UserOrder::Join(group) | UserOrder::Leave(group), Ok(_))
-                if form.get("from") == Some("group") =>
-            {
-                see_other(&address_of_group(group))
-            }
-            (_, Ok(changed)) => see_other(&address_of(&changed.user.name)),
-        })
+        Ok(
+            match (&request, self.send_admin::<UserChangeResponse>(sent).await) {
+                (AdminUserRequest::Describe(typed), Err(ConsoleActionError::Other(error)))
+                    if error.exit() == ExitKind::Refused =>
+                {
+                    (self.context).edit_user_page(
+                        &name,
+                        seen.as_deref(),
+                        typed,
+                        Some(&error.to_string()),
+                    )
+                }
+                (_, Err(declined)) => return Err(declined),
+                (AdminUserRequest::Remove, Ok(_)) => see_other("/users"),
+                (AdminUserRequest::Join(group), Ok(changed)) if !changed.warnings.is_empty() => {
+                    self.context.join_warning_page(&changed, group)
+                }
+                (AdminUserRequest::Join(group) | AdminUserRequest::Leave(group), Ok(_))
+                    if form.get("from") == Some("group") =>
+                {
+                    see_other(&group_url(group))
+                }
+                (_, Ok(changed)) => see_other(&user_url(&changed.user.name)),
+            },
+        )
     }
 
     pub(super) async fn change_app(
         &self,
         id: &str,
-        order: AppOrder,
+        request: AdminAppRequest,
         seen: Option<String>,
-        form: &Form,
-    ) -> Page {
-        let typed = match &order {
-            AppOrder::Add { .. } => Some(AppForm::typed(form, None)),
-            AppOrder::Change { seen, .. } => Some(AppForm::typed(form, Some(seen.clone()))),
-            AppOrder::NewSecret | AppOrder::Remove => None,
+        form: &FormParams,
+    ) -> PageResult {
+        let typed = match &request {
+            AdminAppRequest::Add { .. } => Some(AppForm::from_submitted(form, None)),
+            AdminAppRequest::Change { seen, .. } => {
+                Some(AppForm::from_submitted(form, Some(seen.clone())))
+            }
+            AdminAppRequest::NewSecret | AdminAppRequest::Remove => None,
         };
-        let shown: fn(&Self, &str, &Credentials) -> Reply = match order {
-            AppOrder::Change { .. } => |_, id, _| see_other(&address_of_app(id)),
-            AppOrder::Remove => |_, _, _| see_other("/apps"),
-            _ => |visit, id, credentials| visit.frame.credentials(id, credentials),
+        let shown: fn(&Self, &str, &AppCredentials) -> BufferedResponse = match request {
+            AdminAppRequest::Change { .. } => |_, id, _| see_other(&app_url(id)),
+            AdminAppRequest::Remove => |_, _, _| see_other("/apps"),
+            _ => |visit, id, credentials| visit.context.credentials(id, credentials),
         };
 
-        let order = Order::App {
+        let request = ConsoleAdminRequest::App {
             id: id.to_owned(),
-            order,
+            order: request,
             seen,
         };
 
-        match (self.administer(order).await, typed) {
-            (Err(Declined::Other(error)), Some(typed)) if error.exit() == Exit::Refused => Ok(self
-                .frame
-                .app_form(&typed, &self.existing().await?, Some(&error.to_string()))),
+        match (self.send_admin(request).await, typed) {
+            (Err(ConsoleActionError::Other(error)), Some(typed))
+                if error.exit() == ExitKind::Refused =>
+            {
+                Ok(self.context.app_form(
+                    &typed,
+                    &self.form_suggestions().await?,
+                    Some(&error.to_string()),
+                ))
+            }
             (done, _) => Ok(shown(self, id, &done?)),
         }
     }
 
-    pub(super) async fn remind(&self) -> Page {
-        let reminded: Reminded = self.administer(Order::Remind).await?;
-        Ok(self.frame.reminded(&reminded))
+    pub(super) async fn remind(&self) -> PageResult {
+        let reminded: ReminderOutcome = self.send_admin(ConsoleAdminRequest::Remind).await?;
+        Ok(self.context.reminders_page(&reminded))
     }
 
-    pub(super) async fn acknowledge(&self, last: u64) -> Page {
-        self.administer(Order::Acknowledge(last))
+    pub(super) async fn acknowledge(&self, last: u64) -> PageResult {
+        self.send_admin(ConsoleAdminRequest::Acknowledge(last))
             .await
             .map(|()| see_other("/"))
     }
 
     /// Group names to suggest in a field. Errors are ignored, since the page works without suggestions.
     pub(super) async fn group_names(&self) -> Vec<String> {
-        let sizes: BTreeMap<String, u32> = self.administer(Order::Groups).await.unwrap_or_default();
+        let sizes: BTreeMap<String, u32> = self
+            .send_admin(ConsoleAdminRequest::Groups)
+            .await
+            .unwrap_or_default();
         sizes.into_keys().collect()
     }
 
-    async fn existing(&self) -> Result<Existing, Declined> {
+    async fn form_suggestions(&self) -> Result<FormSuggestions, ConsoleActionError> {
         let mut groups = self.group_names().await;
         let apps = self.apps().await?;
         groups.extend(apps.iter().flat_map(|app| app.service_groups.clone()));
@@ -180,18 +214,23 @@ impl Visit<'_> {
         groups.dedup();
 
         let resources = apps.into_iter().filter_map(|app| app.resource).collect();
-        Ok(Existing { groups, resources })
+        Ok(FormSuggestions { groups, resources })
     }
 
-    async fn apps(&self) -> Result<Vec<App>, Declined> {
-        self.administer(Order::Apps).await
+    async fn apps(&self) -> Result<Vec<RegisteredApp>, ConsoleActionError> {
+        self.send_admin(ConsoleAdminRequest::Apps).await
     }
 
-    async fn application(&self, id: &str) -> Result<Application, Declined> {
-        self.administer(Order::ShowApp(id.to_owned())).await
+    async fn application(&self, id: &str) -> Result<AppDetails, ConsoleActionError> {
+        self.send_admin(ConsoleAdminRequest::ShowApp(id.to_owned()))
+            .await
     }
 
-    async fn administer<T: DeserializeOwned>(&self, order: Order) -> Result<T, Declined> {
-        self.order(help_desk::Order::Administer(order)).await
+    async fn send_admin<T: DeserializeOwned>(
+        &self,
+        request: ConsoleAdminRequest,
+    ) -> Result<T, ConsoleActionError> {
+        self.send(help_desk::HelpDeskRequest::Administer(request))
+            .await
     }
 }

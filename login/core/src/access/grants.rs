@@ -7,28 +7,30 @@ use std::ops::Deref;
 
 use serde::Deserialize;
 
-use super::mint::{RETRY_WITHIN, TOKEN_LIFE};
-use super::{Flow, Locked};
+use super::mint::{REFRESH_RETRY_WINDOW, TOKEN_LIFETIME};
+use super::{AccessFlow, UserLock};
 use crate::ids::{DeviceId, SessionId};
-use crate::records::{Authorization, Grant, SingleUse, Use, User, Via};
-use crate::secrets::{Label, same};
-use crate::settings::App;
-use crate::store::Facts;
-use crate::{Login, Refusal, Result, Seconds, Secret};
+use crate::records::{
+    AuthorizationParams, CodePurpose, OAuthGrant, SessionlessApproval, SingleUseCode, User,
+};
+use crate::secrets::{MacLabel, constant_time_eq};
+use crate::settings::RegisteredApp;
+use crate::store::DeviceFacts;
+use crate::{LoginContext, LoginRefusal, Result, Seconds, SecretText};
 
 /// How many times one invitation can fetch shares.
-const MOST_ATTEMPTS: u32 = 5;
+const MAX_ATTEMPTS: u32 = 5;
 /// What a service's `sub` begins with. A person's has only hexadecimal digits.
-pub(crate) const SERVICE: &str = "service:";
+pub(crate) const SERVICE_SUB_PREFIX: &str = "service:";
 
 /// A PIN that was typed for one code, which has not been fetched yet.
-pub(crate) struct Approval(Grant);
+pub(crate) struct PinApproval(OAuthGrant);
 
 /// An authorization code, used or not.
-pub(crate) struct Code(pub(super) Grant);
+pub(crate) struct AuthorizationCode(pub(super) OAuthGrant);
 
 /// An access token that has not expired.
-pub(crate) struct AccessToken(Grant);
+pub(crate) struct AccessToken(OAuthGrant);
 
 /// An access token for an API, with our signature. It may have expired.
 #[derive(Deserialize)]
@@ -45,61 +47,66 @@ pub(crate) struct ApiToken {
 }
 
 /// A chain of refresh tokens, and the one that was presented.
-pub(crate) struct Chain {
-    pub(super) grant: Grant,
-    pub(super) token: Secret,
+pub(crate) struct RefreshTokenChain {
+    pub(super) grant: OAuthGrant,
+    pub(super) token: SecretText,
 }
 
 /// Which token of its chain was presented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Presented {
+pub(crate) enum RefreshTokenStatus {
     Current,
     /// The previous token, so soon after its use that the response may have been lost.
-    Again,
+    Retried,
     /// A token that was used already, so somebody has copied it.
     Spent,
 }
 
 /// A single-use code that is still valid, and its user.
-pub(crate) struct Open {
-    pub(crate) code: SingleUse,
+pub(crate) struct ValidSingleUseCode {
+    pub(crate) code: SingleUseCode,
     pub(crate) user: User,
 }
 
 macro_rules! stages {
     ($($stage:ident.$row:tt),+) => {$(
         impl Deref for $stage {
-            type Target = Grant;
+            type Target = OAuthGrant;
 
-            fn deref(&self) -> &Grant {
+            fn deref(&self) -> &OAuthGrant {
                 &self.$row
             }
         }
     )+};
 }
 
-stages!(Approval.0, Code.0, AccessToken.0, Chain.grant);
+stages!(
+    PinApproval.0,
+    AuthorizationCode.0,
+    AccessToken.0,
+    RefreshTokenChain.grant
+);
 
-impl Authorization {
-    pub(crate) fn flow(&self) -> Flow {
+impl AuthorizationParams {
+    pub(crate) fn flow(&self) -> AccessFlow {
         match self.via {
-            None => Flow::Code,
-            Some(Via::Phone) => Flow::Phone,
-            Some(Via::Terminal) => Flow::Terminal,
-            Some(Via::Signed(..)) => Flow::Sign,
+            None => AccessFlow::Code,
+            Some(SessionlessApproval::Phone) => AccessFlow::Phone,
+            Some(SessionlessApproval::Terminal) => AccessFlow::Terminal,
+            Some(SessionlessApproval::Signed(..)) => AccessFlow::Sign,
         }
     }
 }
 
-impl Code {
+impl AuthorizationCode {
     /// In PostgreSQL a code ends with its era, since a fail-over may have lost its use.
-    pub(crate) fn is_open(&self, login: &Login<'_>) -> bool {
+    pub(crate) fn is_redeemable(&self, login: &LoginContext<'_>) -> bool {
         self.token_hash.is_none()
             && login.now < self.expires
             && self.authorization.era.is_none_or(|era| era == login.era())
     }
 
-    pub(crate) fn flow(&self) -> Flow {
+    pub(crate) fn flow(&self) -> AccessFlow {
         self.authorization.flow()
     }
 }
@@ -108,13 +115,13 @@ impl AccessToken {
     /// When it was issued, and when it expires.
     pub(crate) fn lifetime(&self) -> (Seconds, Seconds) {
         let until = self.token_until.unwrap_or(self.expires);
-        (until - TOKEN_LIFE, until)
+        (until - TOKEN_LIFETIME, until)
     }
 }
 
 impl ApiToken {
-    pub(crate) fn is_a_services(&self) -> bool {
-        self.sub.starts_with(SERVICE)
+    pub(crate) fn is_service_token(&self) -> bool {
+        self.sub.starts_with(SERVICE_SUB_PREFIX)
     }
 
     pub(crate) fn scopes(&self) -> Vec<&str> {
@@ -127,96 +134,115 @@ impl ApiToken {
     }
 }
 
-impl Chain {
-    pub(crate) fn presented(&self, login: &Login<'_>) -> Presented {
-        let is = |stored: &Option<String>, token: &Secret| {
+impl RefreshTokenChain {
+    pub(crate) fn token_status(&self, login: &LoginContext<'_>) -> RefreshTokenStatus {
+        let is = |stored: &Option<String>, token: &SecretText| {
             let hash = login.hash_of_token(&token.0);
-            stored.as_ref().is_some_and(|stored| same(stored, &hash))
+            stored
+                .as_ref()
+                .is_some_and(|stored| constant_time_eq(stored, &hash))
         };
-        let is_recent = |until| login.now < until - TOKEN_LIFE + RETRY_WITHIN;
+        let is_recent = |until| login.now < until - TOKEN_LIFETIME + REFRESH_RETRY_WINDOW;
 
         if is(&self.refresh_hash, &self.token) {
-            Presented::Current
+            RefreshTokenStatus::Current
         } else if is(&self.token_hash, &self.next_access_token(login))
             && self.token_until.is_some_and(is_recent)
         {
-            Presented::Again
+            RefreshTokenStatus::Retried
         } else {
-            Presented::Spent
+            RefreshTokenStatus::Spent
         }
     }
 
     /// What a refresh gives follows from the token, so a retry gets the same and nothing needs to be stored for it.
-    pub(super) fn next_access_token(&self, login: &Login<'_>) -> Secret {
-        Secret::derived(&login.settings.key, Label::NextAccessToken, &self.token.0)
+    pub(super) fn next_access_token(&self, login: &LoginContext<'_>) -> SecretText {
+        SecretText::derive(
+            &login.settings.key,
+            MacLabel::NextAccessToken,
+            &self.token.0,
+        )
     }
 }
 
-impl Login<'_> {
-    pub(crate) fn code(&self, code: &str) -> Result<Option<Code>> {
-        let hash = self.settings.key.tag(Label::Code, &[code]);
-        Ok(self.store.grant(&hash)?.map(Code))
+impl LoginContext<'_> {
+    pub(crate) fn find_code(&self, code: &str) -> Result<Option<AuthorizationCode>> {
+        let hash = self.settings.key.tag(MacLabel::Code, &[code]);
+        Ok(self.store.grant(&hash)?.map(AuthorizationCode))
     }
 
     /// Reads a code again under its user's lock, with all that its exchange needs.
-    pub(crate) fn code_again(&self, found: &Code) -> Result<Option<(Facts, Code)>> {
-        let again = self.grant_again(found, found.flow())?;
-        Ok(again.map(|(facts, grant)| (facts, Code(grant))))
+    pub(crate) fn reload_code(
+        &self,
+        found: &AuthorizationCode,
+    ) -> Result<Option<(DeviceFacts, AuthorizationCode)>> {
+        let again = self.reload_grant(found, found.flow())?;
+        Ok(again.map(|(facts, grant)| (facts, AuthorizationCode(grant))))
     }
 
-    pub(crate) fn access_token(&self, token: &str) -> Result<Option<AccessToken>> {
+    pub(crate) fn find_access_token(&self, token: &str) -> Result<Option<AccessToken>> {
         let grant = self.store.grant_of_token(&self.hash_of_token(token))?;
         Ok(grant
             .filter(|grant| self.now < grant.token_until.unwrap_or(grant.expires))
             .map(AccessToken))
     }
 
-    pub(crate) fn api_token(&self, token: &str) -> Option<ApiToken> {
-        let token: ApiToken = self.settings.id_tokens.read_access(token)?;
+    pub(crate) fn verify_api_token(&self, token: &str) -> Option<ApiToken> {
+        let token: ApiToken = self
+            .settings
+            .id_tokens
+            .verify_access_token_signature(token)?;
         (token.iss == self.settings.issuer.as_str()).then_some(token)
     }
 
     /// A refresh token names its grant under our MAC. So we know an earlier one without having kept it.
-    pub(crate) fn chain(&self, token: &str) -> Result<Option<Chain>> {
-        let named = self.settings.key.unpack(Label::Refresh, token, self.now);
-        let Some((hash, _)): Option<(String, Secret)> = named else {
+    pub(crate) fn find_refresh_chain(&self, token: &str) -> Result<Option<RefreshTokenChain>> {
+        let named = self.settings.key.unpack(MacLabel::Refresh, token, self.now);
+        let Some((hash, _)): Option<(String, SecretText)> = named else {
             return Ok(None);
         };
 
         let grant = self.store.grant(&hash)?;
         Ok(grant
             .filter(|grant| self.now < grant.expires)
-            .map(|grant| Chain {
+            .map(|grant| RefreshTokenChain {
                 grant,
-                token: Secret(token.to_owned()),
+                token: SecretText(token.to_owned()),
             }))
     }
 
     /// Reads a chain again under its user's lock, with all that its refresh needs.
-    pub(crate) fn chain_again(&self, found: Chain) -> Result<Option<(Facts, Chain)>> {
-        let again = self.grant_again(&found, Flow::Refresh)?;
+    pub(crate) fn reload_refresh_chain(
+        &self,
+        found: RefreshTokenChain,
+    ) -> Result<Option<(DeviceFacts, RefreshTokenChain)>> {
+        let again = self.reload_grant(&found, AccessFlow::Refresh)?;
         let again = again.filter(|(_, grant)| self.now < grant.expires);
-        Ok(again.map(|(facts, grant)| (facts, Chain { grant, ..found })))
+        Ok(again.map(|(facts, grant)| (facts, RefreshTokenChain { grant, ..found })))
     }
 
-    fn grant_again(&self, found: &Grant, flow: Flow) -> Result<Option<(Facts, Grant)>> {
+    fn reload_grant(
+        &self,
+        found: &OAuthGrant,
+        flow: AccessFlow,
+    ) -> Result<Option<(DeviceFacts, OAuthGrant)>> {
         self.store
-            .facts_for_tokens(found, flow.event_of_tokens(), self.address, self.midnight())
+            .facts_for_tokens(found, flow.token_event(), self.address, self.midnight())
     }
 
     /// The grant of a token of any kind. An access token that has expired still names its chain.
-    pub(crate) fn grant_of(&self, token: &str) -> Result<Option<Grant>> {
-        if let Some(token) = self.api_token(token) {
+    pub(crate) fn find_grant(&self, token: &str) -> Result<Option<OAuthGrant>> {
+        if let Some(token) = self.verify_api_token(token) {
             return self.grant_of_api_token(&token);
         }
-        match self.chain(token)? {
+        match self.find_refresh_chain(token)? {
             Some(chain) => Ok(Some(chain.grant)),
             None => self.store.grant_of_token(&self.hash_of_token(token)),
         }
     }
 
     /// A token outlasts a refresh, so its `jti` ends with its grant's hash. A token of 0.4.0 has only the `token_hash`.
-    pub(crate) fn grant_of_api_token(&self, token: &ApiToken) -> Result<Option<Grant>> {
+    pub(crate) fn grant_of_api_token(&self, token: &ApiToken) -> Result<Option<OAuthGrant>> {
         match token.jti.split('.').nth(2) {
             Some(hash) => self.store.grant(hash),
             None => self.store.grant_of_token(token.owner()),
@@ -224,60 +250,66 @@ impl Login<'_> {
     }
 
     /// The open approval `sid`, if `device` has given it for `app`. All three come from a packed value, which may be forged.
-    pub(crate) fn approval(
+    pub(crate) fn find_approval(
         &self,
         sid: SessionId,
         device: DeviceId,
-        app: Option<&App>,
-    ) -> Result<Option<Approval>> {
+        app: Option<&RegisteredApp>,
+    ) -> Result<Option<PinApproval>> {
         let client = app.map_or("", |app| &app.id);
-        let fits = |grant: &Grant| {
+        let fits = |grant: &OAuthGrant| {
             grant.device == device
                 && grant.authorization.client == client
                 && self.now < grant.expires
         };
 
         let grant = self.store.grant(&self.hash_of_approval(sid))?;
-        Ok(grant.filter(fits).map(Approval))
+        Ok(grant.filter(fits).map(PinApproval))
     }
 
-    pub(crate) fn open_code(&self, code: &Secret, purpose: Use) -> Result<Open> {
-        let code = self.store.single_use(&self.hash_of(code, purpose))?;
+    pub(crate) fn validate_code(
+        &self,
+        code: &SecretText,
+        purpose: CodePurpose,
+    ) -> Result<ValidSingleUseCode> {
+        let code = self.store.single_use(&self.hash_of_code(code, purpose))?;
         let code = code
-            .filter(|code| code.attempts < MOST_ATTEMPTS)
-            .ok_or(Refusal::UnknownCode)?;
+            .filter(|code| code.attempts < MAX_ATTEMPTS)
+            .ok_or(LoginRefusal::UnknownCode)?;
 
         let user = self.store.user(code.user)?;
-        match self.holds(&code, &user)? {
-            true => Ok(Open { code, user }),
-            false => Err(Refusal::UnknownCode.into()),
+        match self.is_code_valid(&code, &user)? {
+            true => Ok(ValidSingleUseCode { code, user }),
+            false => Err(LoginRefusal::UnknownCode.into()),
         }
     }
 
     /// Validates a code, locks its user, and validates the code again for `work`.
     pub(crate) fn with_code<T>(
         &self,
-        open: impl Fn() -> Result<Open>,
-        work: impl FnOnce(&Locked<'_, '_>, Open) -> Result<T>,
+        open: impl Fn() -> Result<ValidSingleUseCode>,
+        work: impl FnOnce(&UserLock<'_, '_>, ValidSingleUseCode) -> Result<T>,
     ) -> Result<T> {
-        self.as_user(open()?.user.id, |locked| work(locked, open()?))
+        self.with_user_lock(open()?.user.id, |locked| work(locked, open()?))
     }
 
-    pub(crate) fn hash_of(&self, code: &Secret, purpose: Use) -> String {
+    pub(crate) fn hash_of_code(&self, code: &SecretText, purpose: CodePurpose) -> String {
         let purpose = serde_json::json!(purpose);
-        let parts = [purpose.as_str().unwrap_or_default(), &code.as_meant().0];
-        self.settings.key.tag(Label::Invitation, &parts)
+        let parts = [purpose.as_str().unwrap_or_default(), &code.normalised().0];
+        self.settings.key.tag(MacLabel::Invitation, &parts)
     }
 
-    pub(crate) fn hash_of_cookie(&self, cookie: &Secret) -> String {
-        self.settings.key.tag(Label::Session, &[&cookie.0])
+    pub(crate) fn hash_of_cookie(&self, cookie: &SecretText) -> String {
+        self.settings.key.tag(MacLabel::Session, &[&cookie.0])
     }
 
     pub(super) fn hash_of_token(&self, token: &str) -> String {
-        self.settings.key.tag(Label::Token, &[token])
+        self.settings.key.tag(MacLabel::Token, &[token])
     }
 
     pub(super) fn hash_of_approval(&self, sid: SessionId) -> String {
-        self.settings.key.tag(Label::Approval, &[&sid.to_string()])
+        self.settings
+            .key
+            .tag(MacLabel::Approval, &[&sid.to_string()])
     }
 }

@@ -5,42 +5,42 @@
 
 use serde_json::json;
 
-use crate::events::What;
-use crate::settings::App;
-use crate::store::Visit;
-use crate::{HOUR, Login, MINUTE, Result, Seconds, Secret, random};
+use crate::events::LoginEventKind;
+use crate::settings::RegisteredApp;
+use crate::store::AppSession;
+use crate::{HOUR, LoginContext, MINUTE, Result, Seconds, SecretText, random};
 
 /// Longer than a call may take, so that two verifiers do not make it at once.
-const FIRST_PAUSE: Seconds = 10;
+const FIRST_RETRY_DELAY: Seconds = 10;
 /// With pauses that double up to an hour, that is a day.
-const MOST_TRIES: u32 = 32;
-const TOKEN_LIFE: Seconds = 2 * MINUTE;
+const MAX_ATTEMPTS: u32 = 32;
+const LOGOUT_TOKEN_LIFETIME: Seconds = 2 * MINUTE;
 
 /// A logout token on its way.
 #[derive(Debug)]
-pub struct Logout {
-    pub token: Secret,
-    visit: Visit,
+pub struct BackchannelLogout {
+    pub token: SecretText,
+    app_session: AppSession,
 }
 
-impl Login<'_> {
-    /// The next logout to send to this application. It is returned again after a delay, unless [`Self::told`] records a
+impl LoginContext<'_> {
+    /// The next logout to send to this application. It is returned again after a delay, unless [`Self::record_logout_outcome`] records a
     /// success.
-    pub fn next_logout(&self, app: &App) -> Result<Option<Logout>> {
-        while let Some(visit) = self.store.due_visit(&app.id, self.now)? {
-            if visit.tries >= MOST_TRIES {
-                self.close_visit(&visit, What::LogoutDropped)?;
-            } else if self
-                .store
-                .put_off_visit(&visit, self.now + (FIRST_PAUSE << visit.tries).min(HOUR))?
-            {
+    pub fn next_logout(&self, app: &RegisteredApp) -> Result<Option<BackchannelLogout>> {
+        while let Some(app_session) = self.store.due_logout(&app.id, self.now)? {
+            if app_session.attempts >= MAX_ATTEMPTS {
+                self.close_app_session(&app_session, LoginEventKind::LogoutDropped)?;
+            } else if self.store.postpone_logout(
+                &app_session,
+                self.now + (FIRST_RETRY_DELAY << app_session.attempts).min(HOUR),
+            )? {
                 let claims = json!({
-                    "iss": self.settings.issuer, "aud": app.id, "sub": visit.user, "sid": visit.sid,
-                    "iat": self.now, "exp": self.now + TOKEN_LIFE, "jti": random::<16>(),
+                    "iss": self.settings.issuer, "aud": app.id, "sub": app_session.user, "sid": app_session.sid,
+                    "iat": self.now, "exp": self.now + LOGOUT_TOKEN_LIFETIME, "jti": random::<16>(),
                     "events": { "http://schemas.openid.net/event/backchannel-logout": {} },
                 });
                 let token = self.logout_token(app.algorithm, claims)?;
-                return Ok(Some(Logout { token, visit }));
+                return Ok(Some(BackchannelLogout { token, app_session }));
             }
         }
 
@@ -48,10 +48,15 @@ impl Login<'_> {
     }
 
     /// Records how the call went. An error says why it failed.
-    pub fn told(&self, app: &App, logout: &Logout, outcome: &Result<(), String>) -> Result<()> {
+    pub fn record_logout_outcome(
+        &self,
+        app: &RegisteredApp,
+        logout: &BackchannelLogout,
+        outcome: &Result<(), String>,
+    ) -> Result<()> {
         match outcome {
-            Ok(()) => self.close_visit(&logout.visit, What::LogoutSent),
-            Err(why) => self.complain(What::LogoutFailed, Some(app), why),
+            Ok(()) => self.close_app_session(&logout.app_session, LoginEventKind::LogoutSent),
+            Err(why) => self.record_integration_error(LoginEventKind::LogoutFailed, Some(app), why),
         }
     }
 
@@ -63,14 +68,14 @@ impl Login<'_> {
             .iter()
             .filter(|app| app.backchannel_logout.is_some());
         listening
-            .map(|app| self.store.count_ended_visits(&app.id))
+            .map(|app| self.store.count_pending_logouts(&app.id))
             .sum()
     }
 
-    fn close_visit(&self, visit: &Visit, what: What) -> Result<()> {
+    fn close_app_session(&self, app_session: &AppSession, kind: LoginEventKind) -> Result<()> {
         self.atomically(|| {
-            self.store.drop_visit(visit)?;
-            self.note_routine(what, visit.user, None, Some(&visit.client))
+            self.store.drop_app_session(app_session)?;
+            self.record_routine_event(kind, app_session.user, None, Some(&app_session.client))
         })
     }
 }

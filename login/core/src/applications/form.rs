@@ -4,20 +4,20 @@ use std::collections::HashMap;
 
 use url::form_urlencoded;
 
-use crate::{OAuth, Result, Secret};
+use crate::{OAuthErrorCode, Result, SecretText};
 
 /// A parameter without a value counts as absent. A repeated parameter has no value and is an error.
 #[derive(Clone, Debug, Default)]
-pub struct Form(HashMap<String, Option<Secret>>);
+pub struct FormParams(HashMap<String, Option<SecretText>>);
 
-impl Form {
+impl FormParams {
     pub fn parse(encoded: &[u8]) -> Self {
         let mut all = HashMap::new();
         for (name, value) in form_urlencoded::parse(encoded).filter(|(_, value)| !value.is_empty())
         {
             all.entry(name.into_owned())
                 .and_modify(|first| *first = None)
-                .or_insert_with(|| Some(Secret(value.into_owned())));
+                .or_insert_with(|| Some(SecretText(value.into_owned())));
         }
         Self(all)
     }
@@ -28,7 +28,8 @@ impl Form {
 
     /// A required parameter. `missing` is the error's description if it is absent.
     pub(crate) fn required(&self, name: &str, missing: &'static str) -> Result<&str> {
-        self.get(name).ok_or(OAuth::InvalidRequest.because(missing))
+        self.get(name)
+            .ok_or(OAuthErrorCode::InvalidRequest.because(missing))
     }
 
     pub(crate) fn is_repeated(&self, name: &str) -> bool {
@@ -46,25 +47,27 @@ impl Form {
             .finish()
     }
 
-    pub(crate) fn owned(&self, name: &str) -> Option<String> {
+    pub(crate) fn get_owned(&self, name: &str) -> Option<String> {
         self.get(name).map(str::to_owned)
     }
 
     /// The words of a list such as `scope`.
-    pub(crate) fn words(&self, name: &str) -> Vec<&str> {
+    pub(crate) fn get_list(&self, name: &str) -> Vec<&str> {
         self.get(name)
             .unwrap_or_default()
             .split_whitespace()
             .collect()
     }
 
-    pub(crate) fn refuse_doubles(&self) -> Result<()> {
+    pub(crate) fn ensure_no_duplicates(&self) -> Result<()> {
         if self.is_repeated("resource") {
-            return Err(OAuth::InvalidTarget.because("a token is for one resource"));
+            return Err(OAuthErrorCode::InvalidTarget.because("a token is for one resource"));
         }
         match self.0.values().all(Option::is_some) {
             true => Ok(()),
-            false => Err(OAuth::InvalidRequest.because("a parameter appears more than once")),
+            false => {
+                Err(OAuthErrorCode::InvalidRequest.because("a parameter appears more than once"))
+            }
         }
     }
 }

@@ -1,27 +1,33 @@
 //! `/logout`: an application asks to end the session here too (OpenID Connect RP-Initiated Logout 1.0).
 
-use super::hint::{Hint, Hinted};
-use super::response::Mode;
-use super::{Form, Response};
-use crate::events::What;
-use crate::secrets::Label;
-use crate::{Browser, HOUR, Login, Refusal, Result, Secret};
+use super::id_token_hint::{IdTokenHint, IdTokenHintClaims};
+use super::response::ResponseMode;
+use super::{AuthorizationResponse, FormParams};
+use crate::events::LoginEventKind;
+use crate::secrets::MacLabel;
+use crate::{BrowserCookies, HOUR, LoginContext, LoginRefusal, Result, SecretText};
 
-impl Login<'_> {
+impl LoginContext<'_> {
     /// Ends the session that the ID token names, whoever brings it, and says where to go next. If that is the browser's
     /// own session, the person [signs out](Self::sign_out). Any site can link here, so otherwise the page asks first.
     ///
     /// # Errors
     /// If nothing has ended, and either the request has a mistake or there is no person to ask: `is_seen` is false for a
     /// frame or a server.
-    pub fn logout(&self, form: &Form, browser: &Browser, is_seen: bool) -> Result<Secret> {
+    pub fn logout(
+        &self,
+        form: &FormParams,
+        browser: &BrowserCookies,
+        is_seen: bool,
+    ) -> Result<SecretText> {
         let named = form.get("client_id");
-        let is_of_the_caller = |hint: &Hint| named.is_none_or(|named| named == hint.aud);
-        let (hint, is_mistaken) = match Hinted::in_form(form, self.settings) {
-            Hinted::Absent => (None, false),
-            Hinted::Genuine(hint) if is_of_the_caller(&hint) => (Some(hint), false),
+        let is_of_the_caller =
+            |hint: &IdTokenHintClaims| named.is_none_or(|named| named == hint.aud);
+        let (hint, is_mistaken) = match IdTokenHint::from_form(form, self.settings) {
+            IdTokenHint::Absent => (None, false),
+            IdTokenHint::Genuine(hint) if is_of_the_caller(&hint) => (Some(hint), false),
             // We cannot tell it from a forgery, so it counts as none.
-            Hinted::OfARetiredKey(hint) if is_of_the_caller(&hint) => (None, false),
+            IdTokenHint::RetiredKey(hint) if is_of_the_caller(&hint) => (None, false),
             _ => (None, true),
         };
         let app = named
@@ -29,16 +35,17 @@ impl Login<'_> {
             .and_then(|id| self.settings.app(id));
 
         let wanted = form.get("post_logout_redirect_uri");
-        let is_registered =
-            |address: &&str| app.is_some_and(|app| app.has_among(&app.logout_redirect, address));
+        let is_registered = |address: &&str| {
+            app.is_some_and(|app| app.is_registered_uri(&app.logout_redirect, address))
+        };
         let unknown = wanted.filter(|address| !is_registered(address));
         if let Some(address) = unknown {
             let lacking = app.map_or(", without a client_id or a valid id_token_hint", |_| "");
             let detail = format!("post_logout_redirect_uri{lacking}: {address}");
-            self.complain(What::UnknownRedirect, app, &detail)?;
+            self.record_integration_error(LoginEventKind::UnknownRedirect, app, &detail)?;
         }
 
-        let own = self.named_by(browser)?.map(|session| session.sid);
+        let own = self.cookie_session(browser)?.map(|session| session.sid);
         let is_about_own = hint.as_ref().is_some_and(|hint| Some(hint.sid) == own);
         let asks = own.is_some() && (unknown.is_some() || !is_about_own);
         let has_a_person = is_seen || browser.session.is_some();
@@ -51,18 +58,18 @@ impl Login<'_> {
                 if self.has_had_session(browser, hint.sid) {
                     self.sign_out(browser)?;
                 }
-                self.end_session_named(hint.sub, hint.sid)?;
+                self.end_session_by_id(hint.sub, hint.sid)?;
             }
             None if !has_a_person => {
                 let detail = "a server or a frame sent no valid id_token_hint";
-                self.complain(What::LogoutRefused, app, detail)?;
-                return Err(Refusal::NoSession.into());
+                self.record_integration_error(LoginEventKind::LogoutRefused, app, detail)?;
+                return Err(LoginRefusal::NoSession.into());
             }
             None if is_mistaken => {
                 let detail = "the id_token_hint is not an ID token of this application";
-                self.complain(What::LogoutRefused, app, detail)?;
+                self.record_integration_error(LoginEventKind::LogoutRefused, app, detail)?;
                 if !asks {
-                    return Err(Refusal::NoSession.into());
+                    return Err(LoginRefusal::NoSession.into());
                 }
             }
             None => {}
@@ -70,14 +77,17 @@ impl Login<'_> {
 
         // Section 4: after a mistake in the request there is no redirect.
         let next = match wanted.filter(|address| is_registered(address) && !is_mistaken) {
-            Some(address) => {
-                Response::new(address, Mode::Query, &[("state", form.get("state"))]).url()
-            }
+            Some(address) => AuthorizationResponse::new(
+                address,
+                ResponseMode::Query,
+                &[("state", form.get("state"))],
+            )
+            .url(),
             // The browser may have been closed since its session began. The page must not claim to have ended that.
             None if hint.is_none() && own.is_none() => {
-                Secret(format!("{}#signed-out=nobody", self.page()))
+                SecretText(format!("{}#signed-out=nobody", self.page_url()))
             }
-            None => Secret(format!("{}#signed-out", self.page())),
+            None => SecretText(format!("{}#signed-out", self.page_url())),
         };
         if !asks {
             return Ok(next);
@@ -86,12 +96,12 @@ impl Login<'_> {
         let packed = self
             .settings
             .key
-            .pack(Label::Logout, &next, self.now + HOUR);
-        Ok(Secret(format!("{}#logout={packed}", self.page())))
+            .pack(MacLabel::Logout, &next, self.now + HOUR);
+        Ok(SecretText(format!("{}#logout={packed}", self.page_url())))
     }
 
     /// Where to redirect the browser after the user has confirmed.
-    pub fn after_logout(&self, packed: &str) -> Option<Secret> {
-        self.settings.key.unpack(Label::Logout, packed, self.now)
+    pub fn post_logout_redirect(&self, packed: &str) -> Option<SecretText> {
+        self.settings.key.unpack(MacLabel::Logout, packed, self.now)
     }
 }

@@ -1,29 +1,29 @@
 //! The OpenID Connect messages to and from applications, apart from the flows that grant them something.
 
 mod backchannel;
-mod callers;
-mod complaints;
+mod client_auth;
 mod form;
-mod hint;
+mod id_token_hint;
+mod integration_errors;
 mod logout;
 mod response;
 
 use serde_json::{Value, json};
 
-pub use self::backchannel::Logout;
-pub(crate) use self::callers::credentials;
-pub use self::callers::{bearer, caller, caller_with_secret};
-pub use self::form::Form;
-pub(crate) use self::hint::Hinted;
-pub(crate) use self::response::Mode;
-pub use self::response::Response;
-use crate::access::{ACR, OFFLINE};
-use crate::flows::terminal;
-use crate::settings::{SCOPES, Settings};
+pub use self::backchannel::BackchannelLogout;
+pub(crate) use self::client_auth::strip_auth_scheme;
+pub use self::client_auth::{authenticate_client, authenticate_confidential_client, bearer_token};
+pub use self::form::FormParams;
+pub(crate) use self::id_token_hint::IdTokenHint;
+pub use self::response::AuthorizationResponse;
+pub(crate) use self::response::ResponseMode;
+use crate::access::{ACR, OFFLINE_ACCESS};
+use crate::flows::device_grant;
+use crate::settings::{LoginSettings, SCOPES};
 
 /// The metadata of OpenID Connect Discovery, which is that of RFC 8414 too.
-pub fn discovery(settings: &Settings) -> Value {
-    let Settings { issuer, page, .. } = settings;
+pub fn discovery(settings: &LoginSettings) -> Value {
+    let LoginSettings { issuer, page, .. } = settings;
     let mut document = json!({
         "issuer": issuer,
         "authorization_endpoint": format!("{page}/authorize"),
@@ -35,7 +35,7 @@ pub fn discovery(settings: &Settings) -> Value {
         "introspection_endpoint_auth_methods_supported": ["client_secret_basic", "client_secret_post"],
         "pushed_authorization_request_endpoint": format!("{issuer}/par"),
         "jwks_uri": format!("{issuer}/jwks"),
-        "scopes_supported": ([&SCOPES[..], &[OFFLINE]].concat()),
+        "scopes_supported": ([&SCOPES[..], &[OFFLINE_ACCESS]].concat()),
         "response_types_supported": ["code"],
         "response_modes_supported": ["query", "fragment", "form_post"],
         "grant_types_supported": ["authorization_code", "refresh_token", "client_credentials"],
@@ -49,7 +49,7 @@ pub fn discovery(settings: &Settings) -> Value {
             "iss", "sub", "aud", "exp", "iat", "auth_time", "nonce", "sid", "acr", "amr", "dtas",
             "preferred_username", "name", "given_name", "family_name", "email", "email_verified", "groups",
         ],
-        "ui_locales_supported": settings.words.languages(),
+        "ui_locales_supported": settings.translations.languages(),
         "backchannel_logout_supported": true,
         "backchannel_logout_session_supported": true,
         "authorization_response_iss_parameter_supported": true,
@@ -61,7 +61,7 @@ pub fn discovery(settings: &Settings) -> Value {
     if settings.apps.iter().any(|app| app.device_grant) {
         document["device_authorization_endpoint"] = json!(format!("{issuer}/device_authorization"));
         if let Some(grants) = document["grant_types_supported"].as_array_mut() {
-            grants.push(json!(terminal::GRANT_TYPE));
+            grants.push(json!(device_grant::GRANT_TYPE));
         }
     }
     if settings.apps.iter().any(|app| app.may_sign) {

@@ -3,12 +3,12 @@
 use serde::{Deserialize, Serialize};
 use url::form_urlencoded;
 
-use crate::Secret;
+use crate::SecretText;
 
 /// The `response_mode`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Mode {
+pub(crate) enum ResponseMode {
     #[default]
     Query,
     Fragment,
@@ -16,24 +16,29 @@ pub(crate) enum Mode {
 }
 
 #[derive(Debug)]
-pub struct Response {
-    address: Secret,
-    mode: Mode,
-    fields: Vec<(&'static str, Secret)>,
+pub struct AuthorizationResponse {
+    address: SecretText,
+    mode: ResponseMode,
+    fields: Vec<(&'static str, SecretText)>,
 }
 
-impl Mode {
-    pub(crate) fn named(name: &str) -> Option<Self> {
+impl ResponseMode {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         serde_json::from_value(name.into()).ok()
     }
 }
 
-impl Response {
+impl AuthorizationResponse {
     /// Leaves out the fields without a value.
-    pub(crate) fn new(address: &str, mode: Mode, fields: &[(&'static str, Option<&str>)]) -> Self {
-        let given = |(name, value): &(_, Option<&str>)| Some((*name, Secret((*value)?.to_owned())));
+    pub(crate) fn new(
+        address: &str,
+        mode: ResponseMode,
+        fields: &[(&'static str, Option<&str>)],
+    ) -> Self {
+        let given =
+            |(name, value): &(_, Option<&str>)| Some((*name, SecretText((*value)?.to_owned())));
         Self {
-            address: Secret(address.to_owned()),
+            address: SecretText(address.to_owned()),
             mode,
             fields: fields.iter().filter_map(given).collect(),
         }
@@ -41,12 +46,12 @@ impl Response {
 
     /// The address and the fields, if the application wants them by POST.
     pub fn form(&self) -> Option<(&str, impl Iterator<Item = (&str, &str)>)> {
-        (self.mode == Mode::FormPost).then(|| (self.address.0.as_str(), self.pairs()))
+        (self.mode == ResponseMode::FormPost).then(|| (self.address.0.as_str(), self.pairs()))
     }
 
     /// For a caller that cannot post, the fields of a form go into the query.
-    pub fn url(&self) -> Secret {
-        let encoded = Secret(
+    pub fn url(&self) -> SecretText {
+        let encoded = SecretText(
             form_urlencoded::Serializer::new(String::new())
                 .extend_pairs(self.pairs())
                 .finish(),
@@ -54,11 +59,11 @@ impl Response {
 
         let joint = match self.mode {
             _ if self.fields.is_empty() => "",
-            Mode::Fragment => "#",
+            ResponseMode::Fragment => "#",
             _ if self.address.0.contains('?') => "&",
             _ => "?",
         };
-        Secret([&self.address.0, joint, &encoded.0].concat())
+        SecretText([&self.address.0, joint, &encoded.0].concat())
     }
 
     fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {

@@ -4,16 +4,16 @@ use std::collections::HashMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::moves::moved_from_revoked;
+use super::key_moves::moved_from_revoked;
 use crate::api::{DeviceName, DeviceView};
 use crate::ids::{DeviceId, UserId};
-use crate::names::visible;
-use crate::records::{Device, State, User, UserFilter};
-use crate::settings::Master;
-use crate::{Login, Result, Seconds};
+use crate::name_normalisation::strip_invisible;
+use crate::records::{DeviceRecord, DeviceState, User, UserFilter};
+use crate::settings::LoginMasterKey;
+use crate::{LoginContext, Result, Seconds};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Counts {
+pub struct LoginStoreStatistics {
     pub users: u32,
     pub devices: u32,
     pub locked: u32,
@@ -44,14 +44,14 @@ pub struct Counts {
     pub last_import: Option<super::imports::LastImport>,
 }
 
-impl Login<'_> {
+impl LoginContext<'_> {
     /// Every device that this user ever finished enrolling, oldest first.
     pub fn devices(&self, user: UserId) -> Result<Vec<DeviceView>> {
         Ok(self.views(self.store.devices_of(&[user])?))
     }
 
     /// The next few users by name, each with their enrolled devices. Empty after the last.
-    pub fn owners(&self, after: Option<&User>) -> Result<Vec<(User, Vec<DeviceView>)>> {
+    pub fn users_with_devices(&self, after: Option<&User>) -> Result<Vec<(User, Vec<DeviceView>)>> {
         self.with_devices(
             self.store
                 .users_after(after.map_or("", |last| &last.folded))?,
@@ -59,13 +59,16 @@ impl Login<'_> {
     }
 
     /// Up to `limit` users who pass the filter and have this text in a name or their address, sorted by name.
-    pub fn search(
+    pub fn search_users(
         &self,
         text: &str,
         filter: UserFilter,
-        most: u32,
+        limit: u32,
     ) -> Result<Vec<(User, Vec<DeviceView>)>> {
-        self.with_devices(self.store.users_like(visible(text).trim(), filter, most)?)
+        self.with_devices(
+            self.store
+                .search_users(strip_invisible(text).trim(), filter, limit)?,
+        )
     }
 
     fn with_devices(&self, users: Vec<User>) -> Result<Vec<(User, Vec<DeviceView>)>> {
@@ -82,52 +85,66 @@ impl Login<'_> {
         Ok(users.into_iter().map(with_devices).collect())
     }
 
-    pub fn counts(&self) -> Result<Counts> {
+    pub fn statistics(&self) -> Result<LoginStoreStatistics> {
         let mut owed = 0;
         for master in self.settings.masters() {
-            owed += self.owed(master)?.len();
+            owed += self.pending_revocations(master)?.len();
         }
 
-        let (devices_to_move, users_to_move) = match self.previous() {
-            Some(previous) => self.store.count_under(previous.master.id)?,
-            None => self.store.count_under_others(self.current_masters())?,
+        let (devices_to_move, users_to_move) = match self.previous_master() {
+            Some(previous) => self.store.count_under_master(previous.master.id)?,
+            None => self
+                .store
+                .count_under_other_masters(self.current_masters())?,
         };
 
-        Ok(Counts {
+        Ok(LoginStoreStatistics {
             devices_to_move,
             users_to_move,
-            move_until: self.previous().map(|previous| previous.until),
+            move_until: self.previous_master().map(|previous| previous.until),
             users: self.store.count_enabled_users()?,
-            devices: self.store.count_devices(State::Active)?,
-            locked: self.store.count_devices(State::Locked)?,
+            devices: self.store.count_devices(DeviceState::Active)?,
+            locked: self.store.count_devices(DeviceState::Locked)?,
             owed: owed.try_into().unwrap_or(u32::MAX),
-            covered_until: self.covered_until()?,
-            mails: self.store.count_letters()?,
+            covered_until: self.permits_valid_until()?,
+            mails: self.store.count_emails()?,
             logouts: self.count_logouts()?,
             restored_at: self.store.restored_at()?,
-            waiting_for: self.waiting_for()?,
+            waiting_for: self.awaited_dtas()?,
             last_import: self.last_import()?,
         })
     }
 
     /// The device with this name and its user, if it may log in.
-    pub(crate) fn check_name(&self, master: &Master, name: &DeviceName) -> Result<(User, Device)> {
+    pub(crate) fn check_named_device(
+        &self,
+        master: &LoginMasterKey,
+        name: &DeviceName,
+    ) -> Result<(User, DeviceRecord)> {
         self.check_device(master, name.id(), name.user())
     }
 
     /// One user's devices, without those that have not finished enrolling.
-    fn views(&self, all: Vec<Device>) -> Vec<DeviceView> {
-        let kept = ancestors(&all, |_| true, |one| one.standing().is_kept());
-        let revoked = ancestors(&all, |_| true, |one| one.standing() == State::Revoked);
+    fn views(&self, all: Vec<DeviceRecord>) -> Vec<DeviceView> {
+        let kept = ancestors(
+            &all,
+            |_| true,
+            |one| one.effective_state().is_shown_to_owner(),
+        );
+        let revoked = ancestors(
+            &all,
+            |_| true,
+            |one| one.effective_state() == DeviceState::Revoked,
+        );
         let barred = moved_from_revoked(&all);
 
         let current = self.current_masters();
-        let previous = self.previous().map(|previous| previous.master.id);
+        let previous = self.previous_master().map(|previous| previous.master.id);
         let masters: HashMap<_, _> = all.iter().map(|one| (one.identity, one.master)).collect();
 
-        let view = |device: Device| DeviceView {
-            state: match device.standing() {
-                State::Active if barred.contains(&device.identity) => State::Revoked,
+        let view = |device: DeviceRecord| DeviceView {
+            state: match device.effective_state() {
+                DeviceState::Active if barred.contains(&device.identity) => DeviceState::Revoked,
                 state => state,
             },
             descends_from: kept.get(&device.identity).copied(),
@@ -159,9 +176,9 @@ impl Login<'_> {
 /// The one walk along who added whom. For each of a user's devices, oldest first, it finds the nearest one before it
 /// that `is_wanted`. It passes through removed devices, and stops at a device whose link it must not `follow`.
 pub(crate) fn ancestors(
-    devices: &[Device],
-    follow: impl Fn(&Device) -> bool,
-    is_wanted: impl Fn(&Device) -> bool,
+    devices: &[DeviceRecord],
+    follow: impl Fn(&DeviceRecord) -> bool,
+    is_wanted: impl Fn(&DeviceRecord) -> bool,
 ) -> HashMap<DeviceId, DeviceId> {
     let mut found = HashMap::new();
     let mut handed_on = HashMap::new();

@@ -3,40 +3,44 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::UserId;
-use crate::names::{LONGEST_TEXT, composed, folded, is_among, shortened, visible};
-use crate::records::{Person, User};
-use crate::settings::NamedGroup;
-use crate::{Error, Login, Result};
+use crate::name_normalisation::{
+    MAX_TEXT_LEN, contains_group, fold_name, normalise_group, shorten, strip_invisible,
+};
+use crate::records::{User, UserUpdate};
+use crate::settings::GroupReference;
+use crate::{Error, LoginContext, Result};
 
 /// How many groups one warning suggests.
-const MOST_SUGGESTED: usize = 3;
+const MAX_SUGGESTIONS: usize = 3;
 
-impl Login<'_> {
+impl LoginContext<'_> {
     /// Each group that somebody has, with the number of its members.
     pub fn groups(&self) -> Result<BTreeMap<String, u32>> {
         let mut sizes = BTreeMap::new();
         for (groups, users) in self.store.count_by_groups()? {
             for group in groups {
-                *sizes.entry(composed(&group).into_owned()).or_default() += users;
+                *sizes
+                    .entry(normalise_group(&group).into_owned())
+                    .or_default() += users;
             }
         }
         Ok(sizes)
     }
 
     /// Up to `limit` members after the first `skip`, sorted by name.
-    pub fn members(&self, group: &str, skip: u32, most: u32) -> Result<Vec<User>> {
-        self.store.users_in(group, skip, most)
+    pub fn group_members(&self, group: &str, skip: u32, limit: u32) -> Result<Vec<User>> {
+        self.store.users_in_group(group, skip, limit)
     }
 
     /// Updates the user, who keeps their name, and then adds and removes single groups. The other groups stay.
-    pub fn regroup(
+    pub fn update_user_and_groups(
         &self,
         user: UserId,
-        person: &Person,
+        person: &UserUpdate,
         join: &[String],
         leave: &[String],
     ) -> Result<User> {
-        self.as_user(user, |_| {
+        self.with_user_lock(user, |_| {
             let before = self.store.user(user)?;
             let user = person.applied_to(before.clone());
 
@@ -47,32 +51,32 @@ impl Login<'_> {
                     return Err(Error::Mistake(format!(
                         "{} is not in the group {:?}; {advice}",
                         user.name,
-                        shortened(group)
+                        shorten(group)
                     )));
                 }
             }
 
-            groups.retain(|group| !is_among(leave, group));
+            groups.retain(|group| !contains_group(leave, group));
             for group in join {
-                if !is_among(&groups, group) {
+                if !contains_group(&groups, group) {
                     groups.push(group.clone());
                 }
             }
 
-            let person = Person {
+            let person = UserUpdate {
                 groups: Some(groups),
                 ..person.clone()
             };
             person.check().map_err(Error::Mistake)?;
-            self.replace(Some(&before), user, &person)
+            self.replace_user(Some(&before), user, &person)
         })
     }
 
     /// A warning for each of these groups that no user has. It names the groups that may have been meant.
-    pub fn doubts_about(&self, groups: &[String]) -> Result<Vec<String>> {
+    pub fn group_warnings(&self, groups: &[String]) -> Result<Vec<String>> {
         let mut empty = Vec::new();
         for group in groups {
-            if self.store.users_in(group, 0, 1)?.is_empty() {
+            if self.store.users_in_group(group, 0, 1)?.is_empty() {
                 empty.push(group);
             }
         }
@@ -89,20 +93,20 @@ impl Login<'_> {
         known.sort();
         known.dedup();
 
-        let doubt = |group: &String| nobody_has(group, did_you_mean(group, &known));
-        Ok(empty.into_iter().map(doubt).collect())
+        let warning = |group: &String| empty_group_warning(group, did_you_mean(group, &known));
+        Ok(empty.into_iter().map(warning).collect())
     }
 
     /// A warning for each group, resource and scope that does not exist, and that the settings name. With an `app`, only
     /// that application's settings count, and a service's group is doubted if it is nearly the name of another group.
-    pub fn doubts_about_settings(&self, app: Option<&str>) -> Result<Vec<String>> {
+    pub fn settings_warnings(&self, app: Option<&str>) -> Result<Vec<String>> {
         let is_meant = |id: Option<&str>| app.is_none() || id == app;
         let place = |id: Option<&str>, key| match id {
             Some(id) => format!("application {id:?}, `{key}`"),
             None => format!("`help_desk.{key}`"),
         };
 
-        let mut doubts = BTreeSet::new();
+        let mut warnings = BTreeSet::new();
         let is_about_one = app.is_some();
         let mut named = Vec::from_iter(self.settings.named_groups());
         let declared = named.iter().filter(|named| named.declares);
@@ -115,7 +119,7 @@ impl Login<'_> {
         };
         named.retain(|named| {
             of_users
-                .binary_search(&composed(named.group).into_owned())
+                .binary_search(&normalise_group(named.group).into_owned())
                 .is_err()
         });
 
@@ -124,60 +128,60 @@ impl Login<'_> {
             named.key != "protected_groups"
                 || !of_users
                     .iter()
-                    .any(|own| folded(own) == folded(named.group))
+                    .any(|own| fold_name(own) == fold_name(named.group))
         });
 
-        for NamedGroup {
+        for GroupReference {
             app, key, group, ..
         } in named
         {
             let advice = did_you_mean(group, &of_users).or_else(|| did_you_mean(group, &declared));
             // A group may be for services alone.
-            let may_be_a_slip = key == "service_groups" && is_about_one && advice.is_some();
-            if !is_among(&declared, group) || may_be_a_slip {
-                doubts.insert(format!(
+            let may_be_a_typo = key == "service_groups" && is_about_one && advice.is_some();
+            if !contains_group(&declared, group) || may_be_a_typo {
+                warnings.insert(format!(
                     "{}: {}",
                     place(app, key),
-                    nobody_has(group, advice)
+                    empty_group_warning(group, advice)
                 ));
             }
         }
 
         let apps = &self.settings.apps;
         for app in apps.iter().filter(|app| is_meant(Some(&app.id))) {
-            for (key, doubt) in app.doubts_about_apis(apps) {
-                doubts.insert(format!("{}: {doubt}", place(Some(&app.id), key)));
+            for (key, warning) in app.api_warnings(apps) {
+                warnings.insert(format!("{}: {warning}", place(Some(&app.id), key)));
             }
         }
 
-        Ok(Vec::from_iter(doubts))
+        Ok(Vec::from_iter(warnings))
     }
 }
 
-fn nobody_has(group: &str, advice: Option<String>) -> String {
+fn empty_group_warning(group: &str, advice: Option<String>) -> String {
     let advice = String::from_iter(advice.map(|advice| format!("; {advice}")));
     // A typo may be anywhere in a distinguished name, so the warning has all of it.
-    let group = String::from_iter(visible(group).chars().take(LONGEST_TEXT));
+    let group = String::from_iter(strip_invisible(group).chars().take(MAX_TEXT_LEN));
     format!("no user has the group {group:?} so far{advice}")
 }
 
 fn did_you_mean(typed: &str, known: &[String]) -> Option<String> {
-    let own = gist(typed);
+    let own = simplified_name(typed);
     let is_near = |other: &&String| {
-        let other = gist(other);
+        let other = simplified_name(other);
         // `team1` and `team2` are two groups, and so are `hr` and `pr`.
         let digits = |text: &str| String::from_iter(text.chars().filter(char::is_ascii_digit));
-        let may_be_a_slip = own.chars().count() >= 5 && digits(&own) == digits(&other);
-        own == other || (may_be_a_slip && strsim::osa_distance(&own, &other) == 1)
+        let may_be_a_typo = own.chars().count() >= 5 && digits(&own) == digits(&other);
+        own == other || (may_be_a_typo && strsim::osa_distance(&own, &other) == 1)
     };
 
     let near = known.iter().filter(|other| *other != typed).filter(is_near);
-    let near = Vec::from_iter(near.take(MOST_SUGGESTED).map(|one| format!("{one:?}")));
+    let near = Vec::from_iter(near.take(MAX_SUGGESTIONS).map(|one| format!("{one:?}")));
     (!near.is_empty()).then(|| format!("did you mean {}?", near.join(" or ")))
 }
 
 /// A group's name without case, separators, and the path or the domain that some directories put before it.
-fn gist(group: &str) -> String {
+fn simplified_name(group: &str) -> String {
     let last = group.rsplit(['/', '\\']).find(|part| !part.is_empty());
-    folded(last.unwrap_or(group)).replace([' ', '-', '_', '.'], "")
+    fold_name(last.unwrap_or(group)).replace([' ', '-', '_', '.'], "")
 }

@@ -11,27 +11,27 @@
 use std::mem::discriminant;
 
 use serde::{Deserialize, Serialize};
-use sql::Access;
+use sql::TransactionAccess;
 
-use super::invitations::{Invitation, check_life};
-pub use super::plan::{Changes, List, shared_address};
+pub use super::import_plan::{ImportChanges, ImportList, shared_address_warning};
+use super::invitations::{Invitation, check_lifetime};
 use crate::ids::UserId;
-use crate::names::visible;
-use crate::records::{Batch, Handout, Step};
-use crate::{Error, Lease, Login, Result, Seconds};
+use crate::name_normalisation::strip_invisible;
+use crate::records::{ImportBatch, ImportStep, InvitationHandout};
+use crate::{Error, JobLease, LoginContext, Result, Seconds};
 
-const IMPORTING: &str = "import";
+const IMPORT_LEASE: &str = "import";
 const LAST_IMPORT: &str = "last-import";
 const GROUPS_IMPORTED: &str = "groups-imported";
-const LONGEST_FAILURE: usize = 300;
+const MAX_FAILURE_LEN: usize = 300;
 /// Steps of one kind in a batch share their statements, and so do as many invitations.
-const STEPS_IN_A_BATCH: usize = 25;
+const STEPS_PER_BATCH: usize = 25;
 /// The lease is renewed after this many batches.
-const BETWEEN_PROLONGINGS: usize = 200;
+const BATCHES_PER_LEASE_RENEWAL: usize = 200;
 
 /// How an operator's invitations reach people.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub struct Delivery {
+pub struct InvitationDelivery {
     pub life: Seconds,
     pub by_mail: bool,
 }
@@ -47,10 +47,15 @@ pub struct LastImport {
     pub overdue: bool,
 }
 
-impl Login<'_> {
+impl LoginContext<'_> {
     /// `next_within` announces the next import, and 0 says that none will come. Without it, the last announcement holds.
-    pub fn import_ended(&self, failure: Option<&str>, next_within: Option<Seconds>) -> Result<()> {
-        let kept = |text: &str| String::from_iter(visible(text).chars().take(LONGEST_FAILURE));
+    pub fn record_import_end(
+        &self,
+        failure: Option<&str>,
+        next_within: Option<Seconds>,
+    ) -> Result<()> {
+        let kept =
+            |text: &str| String::from_iter(strip_invisible(text).chars().take(MAX_FAILURE_LEN));
         self.atomically(|| {
             self.store.lock(LAST_IMPORT)?;
 
@@ -60,7 +65,7 @@ impl Login<'_> {
             };
             if next_within == Some(0) {
                 self.store
-                    .put_site_value(GROUPS_IMPORTED, &None::<Seconds>)?;
+                    .put_instance_value(GROUPS_IMPORTED, &None::<Seconds>)?;
             }
 
             let last = LastImport {
@@ -69,12 +74,12 @@ impl Login<'_> {
                 due,
                 overdue: false,
             };
-            self.store.put_site_value(LAST_IMPORT, &last)
+            self.store.put_instance_value(LAST_IMPORT, &last)
         })
     }
 
     pub(crate) fn last_import(&self) -> Result<Option<LastImport>> {
-        let stored = self.store.site_value::<LastImport>(LAST_IMPORT)?;
+        let stored = self.store.instance_value::<LastImport>(LAST_IMPORT)?;
         Ok(stored.map(|last| LastImport {
             overdue: last.due.is_some_and(|due| due < self.now),
             ..last
@@ -83,18 +88,20 @@ impl Login<'_> {
 
     /// The time of the last import, if its list had groups, and unless it has said that no further import will come.
     pub fn groups_imported_at(&self) -> Result<Option<Seconds>> {
-        let stored = self.store.site_value::<Option<Seconds>>(GROUPS_IMPORTED)?;
+        let stored = self
+            .store
+            .instance_value::<Option<Seconds>>(GROUPS_IMPORTED)?;
         Ok(stored.flatten())
     }
 
     /// What [`Self::import`] would change, with the details.
-    pub fn changes_by(&self, list: List<'_>) -> Result<Changes> {
-        Ok(self.plan(list, true)?.0)
+    pub fn preview_import(&self, list: ImportList<'_>) -> Result<ImportChanges> {
+        Ok(self.plan_import(list, true)?.0)
     }
 
     /// One import runs at a time. The caller releases the lease, whatever happens.
-    pub fn begin_import(&self, verifier: &str) -> Result<Lease> {
-        self.lease(IMPORTING, verifier)?.ok_or_else(|| {
+    pub fn begin_import(&self, verifier: &str) -> Result<JobLease> {
+        self.acquire_lease(IMPORT_LEASE, verifier)?.ok_or_else(|| {
             Error::Mistake(
                 "another import is running; wait for it, or for two minutes if its verifier was killed".to_owned(),
             )
@@ -106,29 +113,32 @@ impl Login<'_> {
     /// if an operator has withdrawn their invitation.
     pub fn import(
         &self,
-        lease: &Lease,
-        list: List<'_>,
-        Delivery { life, by_mail }: Delivery,
-    ) -> Result<(Changes, Vec<Invitation>)> {
-        check_life(life)?;
+        lease: &JobLease,
+        list: ImportList<'_>,
+        InvitationDelivery {
+            life: lifetime,
+            by_mail,
+        }: InvitationDelivery,
+    ) -> Result<(ImportChanges, Vec<Invitation>)> {
+        check_lifetime(lifetime)?;
         self.finish_killed_import(lease)?;
 
-        let (changes, steps) = self.plan(list, false)?;
-        let handout = [Step::HandOut(Handout {
+        let (changes, steps) = self.plan_import(list, false)?;
+        let handout = [ImportStep::HandOut(InvitationHandout {
             made_at: self.now,
-            expires: self.now + life,
-            by_mail: by_mail && self.settings.sends_mail,
+            expires: self.now + lifetime,
+            by_mail: by_mail && self.settings.sends_email,
         })];
 
         // Batches are applied from the highest number down.
-        let batches = (1..).zip(steps.chunks(STEPS_IN_A_BATCH).rev());
-        self.under(
+        let batches = (1..).zip(steps.chunks(STEPS_PER_BATCH).rev());
+        self.in_leased_batches(
             lease,
-            Access::Shared,
+            TransactionAccess::Shared,
             batches.chain([(0, &handout[..])]),
             |(number, steps)| {
                 let steps = steps.to_vec();
-                self.store.save_batch(&Batch { number, steps })
+                self.store.save_batch(&ImportBatch { number, steps })
             },
         )?;
 
@@ -136,15 +146,15 @@ impl Login<'_> {
 
         let has_groups = list.people.iter().any(|person| person.groups.is_some());
         self.store
-            .put_site_value(GROUPS_IMPORTED, &has_groups.then_some(self.now))?;
+            .put_instance_value(GROUPS_IMPORTED, &has_groups.then_some(self.now))?;
 
         let mut invitations = Vec::new();
-        self.under(
+        self.in_leased_batches(
             lease,
-            Access::Exclusive,
-            self.store.newcomers(self.now)?.chunks(STEPS_IN_A_BATCH),
+            TransactionAccess::Exclusive,
+            self.store.newcomers(self.now)?.chunks(STEPS_PER_BATCH),
             |users| {
-                invitations.extend(self.invite_newcomers(users, life, by_mail)?);
+                invitations.extend(self.invite_newcomers(users, lifetime, by_mail)?);
                 Ok(())
             },
         )?;
@@ -152,96 +162,106 @@ impl Login<'_> {
     }
 
     /// Records that the import's emails to these users have failed, so that a later import may email them.
-    pub fn not_reached(&self, lease: &Lease, users: &[UserId]) -> Result<()> {
-        self.under(lease, Access::Shared, users, |user| {
+    pub fn record_undelivered(&self, lease: &JobLease, users: &[UserId]) -> Result<()> {
+        self.in_leased_batches(lease, TransactionAccess::Shared, users, |user| {
             self.store.forget_invited(*user)
         })
     }
 
     /// Records that the import's invitations are about to reach the operator.
-    pub fn handed_out(&self, lease: &Lease) -> Result<()> {
-        self.under(lease, Access::Shared, [0], |number| {
+    pub fn confirm_handout(&self, lease: &JobLease) -> Result<()> {
+        self.in_leased_batches(lease, TransactionAccess::Shared, [0], |number| {
             self.store.drop_batch(number)
         })
     }
 
     /// Finishes what killed commands have left: an import, and emails that they were about to send.
-    pub fn tidy_up(&self, verifier: &str, is_start: bool) -> Result<()> {
-        if self.store.last_batch()?.is_none() && self.held_letters(is_start)?.is_empty() {
+    pub fn recover_interrupted_work(&self, verifier: &str, is_start: bool) -> Result<()> {
+        if self.store.last_batch()?.is_none() && self.held_emails(is_start)?.is_empty() {
             return Ok(());
         }
 
-        let Some(lease) = self.lease(IMPORTING, verifier)? else {
+        let Some(lease) = self.acquire_lease(IMPORT_LEASE, verifier)? else {
             return Ok(());
         };
 
         self.finish_killed_import(&lease)?;
-        self.reopen_outbox(is_start)?;
-        self.release(&lease)
+        self.requeue_held_emails(is_start)?;
+        self.release_lease(&lease)
     }
 
-    fn finish_killed_import(&self, lease: &Lease) -> Result<()> {
+    fn finish_killed_import(&self, lease: &JobLease) -> Result<()> {
         let Some(last) = self.store.last_batch()? else {
             return Ok(());
         };
 
         if let Some(binding) = self.store.batch(0)? {
             self.apply_batches(lease)?;
-            self.apply(&binding.steps)?;
-            return self.handed_out(lease);
+            self.apply_steps(&binding.steps)?;
+            return self.confirm_handout(lease);
         }
 
-        self.under(lease, Access::Shared, (1..=last.number).rev(), |number| {
-            self.store.drop_batch(number)
-        })
+        self.in_leased_batches(
+            lease,
+            TransactionAccess::Shared,
+            (1..=last.number).rev(),
+            |number| self.store.drop_batch(number),
+        )
     }
 
     /// Applies and deletes every batch but batch 0.
-    fn apply_batches(&self, lease: &Lease) -> Result<()> {
+    fn apply_batches(&self, lease: &JobLease) -> Result<()> {
         let last = self.store.last_batch()?.map_or(0, |batch| batch.number);
-        self.under(lease, Access::Exclusive, (1..=last).rev(), |number| {
-            if let Some(batch) = self.store.batch(number)? {
-                self.apply(&batch.steps)?;
-            }
-            self.store.drop_batch(number)
-        })
+        self.in_leased_batches(
+            lease,
+            TransactionAccess::Exclusive,
+            (1..=last).rev(),
+            |number| {
+                if let Some(batch) = self.store.batch(number)? {
+                    self.apply_steps(&batch.steps)?;
+                }
+                self.store.drop_batch(number)
+            },
+        )
     }
 
-    fn apply(&self, steps: &[Step]) -> Result<()> {
+    fn apply_steps(&self, steps: &[ImportStep]) -> Result<()> {
         for alike in steps.chunk_by(|one, next| discriminant(one) == discriminant(next)) {
             let mut added = Vec::new();
             let mut gone = Vec::new();
             for step in alike {
                 match step {
-                    Step::Add(person) => added.push(person),
-                    Step::Disable(user) => gone.push(*user),
-                    Step::Update(user, person) => unless_outdated(self.update(*user, person))?,
-                    Step::Enable(user) => {
+                    ImportStep::Add(person) => added.push(person),
+                    ImportStep::Disable(user) => gone.push(*user),
+                    ImportStep::Update(user, person) => {
+                        ignore_outdated_step(self.update_user(*user, person))?
+                    }
+                    ImportStep::Enable(user) => {
                         let found = self.store.find_user(*user)?;
                         if found.is_some_and(|user| user.is_unlisted()) {
-                            self.enable(*user)?;
+                            self.enable_user(*user)?;
                         }
                     }
-                    Step::HandOut(handout) => self.store.withdraw_invitations(handout)?,
+                    ImportStep::HandOut(handout) => self.store.withdraw_invitations(handout)?,
                 }
             }
 
-            self.add_all(&added)?;
-            self.unlist(&gone)?;
+            self.add_imported_users(&added)?;
+            self.disable_unlisted(&gone)?;
         }
         Ok(())
     }
 
-    /// As [`Self::in_turns`], for as long as nobody else has taken the import over.
-    fn under<I>(
+    /// As [`Self::in_batches`], for as long as nobody else has taken the import over.
+    fn in_leased_batches<I>(
         &self,
-        lease: &Lease,
-        access: Access,
+        lease: &JobLease,
+        access: TransactionAccess,
         items: impl IntoIterator<Item = I>,
         mut work: impl FnMut(I) -> Result<()>,
     ) -> Result<()> {
-        self.in_turns(access, items.into_iter().enumerate(), |(at, item)| {
-            if at % BETWEEN_PROLONGINGS == 0 && !self.prolong(lease)? {
+        self.in_batches(access, items.into_iter().enumerate(), |(at, item)| {
+            if at % BATCHES_PER_LEASE_RENEWAL == 0 && !self.renew_lease(lease)? {
                 return Err(Error::Mistake(
                     "the import stalled, and another verifier has taken it over; run it again"
                         .to_owned(),
@@ -253,7 +273,7 @@ impl Login<'_> {
 }
 
 /// The plan was checked, and a change since then must not jam the rest.
-fn unless_outdated<T>(applied: Result<T>) -> Result<()> {
+fn ignore_outdated_step<T>(applied: Result<T>) -> Result<()> {
     match applied {
         Err(error) if error.is_failure() => Err(error),
         _ => Ok(()),

@@ -5,36 +5,43 @@
 
 use url::form_urlencoded;
 
-use crate::access::{Extras, Invitable, Inviter, LONGEST_INVITATION, Open};
-use crate::api::{DeviceName, Invited};
-use crate::events::What;
-use crate::ids::{LetterId, Maker, UserId};
-use crate::names::{is_address, shortened};
-use crate::records::{Device, Letter, Person, SingleUse, State, Use, User};
-use crate::settings::{App, Master};
-use crate::store::Codes;
-use crate::{Error, HOUR, Login, OAuth, Refusal, Result, Seconds, Secret, budgets, unless_refused};
+use crate::access::{
+    InvitableUser, InvitationOptions, Inviter, MAX_INVITATION_LIFETIME, ValidSingleUseCode,
+};
+use crate::api::{DeviceName, InvitationLookupResponse};
+use crate::events::LoginEventKind;
+use crate::ids::{InvitedBy, OutboxEmailId, UserId};
+use crate::name_normalisation::{is_email_address, shorten};
+use crate::records::{
+    CodePurpose, DeviceRecord, DeviceState, OutboxEmail, SingleUseCode, User, UserUpdate,
+};
+use crate::settings::{LoginMasterKey, RegisteredApp};
+use crate::store::CodeSelector;
+use crate::{
+    Error, HOUR, LoginContext, LoginRefusal, OAuthErrorCode, Result, Seconds, SecretText,
+    none_if_refused, quotas,
+};
 
 #[derive(Debug)]
 pub struct Invitation {
     pub user: User,
-    pub url: Secret,
+    pub url: SecretText,
     pub expires: Seconds,
-    pub maker: Maker,
-    /// The invitation's email in the outbox. The caller sends it and reports that with [`Login::mailed`]; after a
+    pub invited_by: InvitedBy,
+    /// The invitation's email in the outbox. The caller sends it and reports that with [`LoginContext::mark_sent`]; after a
     /// crash, the outbox sends it.
-    pub letter: Option<LetterId>,
+    pub email_id: Option<OutboxEmailId>,
 }
 
 /// A site's request for an invitation, after it has verified the person.
-pub struct Verified<'a> {
-    pub who: Who<'a>,
+pub struct VerifiedInvitationRequest<'a> {
+    pub invitee: Invitee<'a>,
     pub label: Option<&'a str>,
     pub redirect: Option<&'a str>,
     pub expires: Option<Seconds>,
 }
 
-pub enum Who<'a> {
+pub enum Invitee<'a> {
     /// A new name adds a user.
     Name(&'a str),
     Sub(UserId),
@@ -42,17 +49,17 @@ pub enum Who<'a> {
 
 /// A device's claim to an invitation.
 #[derive(Debug)]
-pub struct Claim {
+pub struct InvitationClaim {
     /// A name for the invitation that is the same however its code was typed.
     pub invitation: String,
     /// Whether the invitation has fetched shares before.
     pub is_repeated: bool,
 }
 
-impl Login<'_> {
+impl LoginContext<'_> {
     /// An operator's invitation. It replaces every earlier one, whoever made it and however far it has got.
-    pub fn invite(&self, user: UserId, life: Seconds, by_mail: bool) -> Result<Invitation> {
-        self.invite_as(&Inviter::Operator, user, life, by_mail)
+    pub fn invite(&self, user: UserId, lifetime: Seconds, by_mail: bool) -> Result<Invitation> {
+        self.invite_as(&Inviter::Operator, user, lifetime, by_mail)
     }
 
     /// Like [`Self::invite`], for an operator or a member of the help desk.
@@ -60,14 +67,14 @@ impl Login<'_> {
         &self,
         inviter: &Inviter<'_>,
         user: UserId,
-        life: Seconds,
+        lifetime: Seconds,
         by_mail: bool,
     ) -> Result<Invitation> {
-        self.as_user(user, |_| {
-            let letter = self.held_letter(&self.store.user(user)?, by_mail);
-            self.store.end_codes(Codes::Enrolments(&[user]))?;
+        self.with_user_lock(user, |_| {
+            let email = self.held_email(&self.store.user(user)?, by_mail);
+            self.store.end_codes(CodeSelector::Enrolments(&[user]))?;
             self.store.lift_withdrawal(user)?;
-            self.invite_by(inviter, user, life, letter, Extras::default())
+            self.create_invitation(inviter, user, lifetime, email, InvitationOptions::default())
         })
     }
 
@@ -76,33 +83,37 @@ impl Login<'_> {
     pub(super) fn invite_newcomers(
         &self,
         users: &[UserId],
-        life: Seconds,
+        lifetime: Seconds,
         by_mail: bool,
     ) -> Result<Vec<Invitation>> {
         let mut wanted = Vec::new();
-        let mut letters = Vec::new();
+        let mut emails = Vec::new();
         let mut invitations = Vec::new();
-        for invitable in self.newcomers_to_invite(users, by_mail && self.settings.sends_mail)? {
-            let letter = self.held_letter(invitable.user(), by_mail);
-            let code = self.code_for(letter.as_ref());
+        for invitable in self.newcomers_to_invite(users, by_mail && self.settings.sends_email)? {
+            let email = self.held_email(invitable.user(), by_mail);
+            let code = self.code_for(email.as_ref());
             invitations.push(Invitation {
                 user: invitable.user().clone(),
-                url: self.address_of(&code, invitable.user()),
-                expires: self.now + life,
-                maker: invitable.maker().clone(),
-                letter: letter.as_ref().map(|letter| letter.id),
+                url: self.invitation_url(&code, invitable.user()),
+                expires: self.now + lifetime,
+                invited_by: invitable.invited_by().clone(),
+                email_id: email.as_ref().map(|email| email.id),
             });
-            letters.extend(letter);
+            emails.extend(email);
             wanted.push((invitable, code));
         }
 
-        self.mint_invitations(wanted, life)?;
-        self.store.save_letters(&letters)?;
-        let mailed = Vec::from_iter(letters.iter().map(|letter| letter.user));
-        self.store.note_mailed(&mailed)?;
+        self.mint_invitations(wanted, lifetime)?;
+        self.store.save_emails(&emails)?;
+        let mailed = Vec::from_iter(emails.iter().map(|email| email.user));
+        self.store.record_emailed(&mailed)?;
 
         let ids = Vec::from_iter(invitations.iter().map(|one| one.user.id));
-        self.note_all(What::Invited, &ids, Some(&Maker::Operator.for_people()))?;
+        self.record_event_for_all(
+            LoginEventKind::Invited,
+            &ids,
+            Some(&InvitedBy::Operator.display_name()),
+        )?;
         Ok(invitations)
     }
 
@@ -112,37 +123,46 @@ impl Login<'_> {
         &self,
         inviter: &Inviter<'_>,
         user: UserId,
-        life: Seconds,
+        lifetime: Seconds,
     ) -> Result<bool> {
         let newcomer = self.store.newcomers_among(&[user], self.now)?.pop();
-        let Some(letter) = newcomer.and_then(|newcomer| self.letter(&newcomer, None)) else {
+        let Some(email) = newcomer.and_then(|newcomer| self.new_outbox_email(&newcomer, None))
+        else {
             return Ok(false);
         };
-        self.invite_by(inviter, user, life, Some(letter), Extras::default())?;
+        self.create_invitation(
+            inviter,
+            user,
+            lifetime,
+            Some(email),
+            InvitationOptions::default(),
+        )?;
         Ok(true)
     }
 
     /// An outbox email that the caller sends itself.
-    fn held_letter(&self, user: &User, by_mail: bool) -> Option<Letter> {
-        let letter = self.letter(user, None).filter(|_| by_mail)?;
-        Some(Letter {
-            due: None,
-            ..letter
+    fn held_email(&self, user: &User, by_mail: bool) -> Option<OutboxEmail> {
+        let email = self.new_outbox_email(user, None).filter(|_| by_mail)?;
+        Some(OutboxEmail { due: None, ..email })
+    }
+
+    fn code_for(&self, email: Option<&OutboxEmail>) -> SecretText {
+        email.map_or_else(SecretText::random_long, |email| {
+            self.derive_invitation_code(email)
         })
     }
 
-    fn code_for(&self, letter: Option<&Letter>) -> Secret {
-        letter.map_or_else(Secret::long, |letter| self.code_of(letter))
-    }
-
     /// A site's invitation.
-    pub fn invite_verified(&self, app: &App, order: &Verified<'_>) -> Result<Invitation> {
+    pub fn invite_verified(
+        &self,
+        app: &RegisteredApp,
+        request: &VerifiedInvitationRequest<'_>,
+    ) -> Result<Invitation> {
         if !app.may_enrol {
-            return Err(
-                OAuth::UnauthorizedClient.because("this application does not have may_enrol")
-            );
+            return Err(OAuthErrorCode::UnauthorizedClient
+                .because("this application does not have may_enrol"));
         }
-        if order
+        if request
             .redirect
             .is_some_and(|wanted| app.addresses().all(|known| known != wanted))
         {
@@ -151,26 +171,28 @@ impl Login<'_> {
             ));
         }
 
-        let life = order
+        let lifetime = request
             .expires
             .map_or(HOUR, |time| time.saturating_sub(self.now));
-        let extras = Extras {
-            label: order.label.map(shortened),
-            redirect: order.redirect.map(str::to_owned),
+        let options = InvitationOptions {
+            label: request.label.map(shorten),
+            redirect: request.redirect.map(str::to_owned),
         };
 
         self.atomically(|| {
-            let user = self.verified(&order.who)?;
-            self.invite_by(&Inviter::App(app), user.id, life, None, extras)
+            let user = self.find_or_add_invitee(&request.invitee)?;
+            self.create_invitation(&Inviter::App(app), user.id, lifetime, None, options)
         })
     }
 
     /// The text message for an invitation. One that a site has requested counts against the user's quota.
-    pub fn text_message(&self, invitation: &Invitation, by_a_site: bool) -> Result<Secret> {
+    pub fn text_message(&self, invitation: &Invitation, by_a_site: bool) -> Result<SecretText> {
         let user = &invitation.user;
         let settings = self.settings;
         if by_a_site
-            && !self.as_user(user.id, |_| self.afford(&[budgets::text_messages(user.id)]))?
+            && !self.with_user_lock(user.id, |_| {
+                self.try_spend(&[quotas::text_messages(user.id)])
+            })?
         {
             return Err(Error::Mistake(
                 "this user has had 10 text messages in a day".to_owned(),
@@ -178,10 +200,10 @@ impl Login<'_> {
         }
 
         let values = [
-            ("site", settings.site()),
+            ("site", settings.display_name()),
             ("url", invitation.url.0.as_str()),
         ];
-        Ok(Secret(settings.words.say(
+        Ok(SecretText(settings.translations.render(
             user.language.as_deref(),
             "sms.invitation",
             &values,
@@ -190,38 +212,43 @@ impl Login<'_> {
 
     /// Mails an invitation to someone whose name or address a visitor typed on the page. Returns whether it did, which
     /// the page must not learn.
-    pub fn invite_by_mail(&self, typed: &str, language: Option<String>) -> Result<bool> {
-        let Some(user) = self.meant_by(typed)? else {
+    pub fn invite_by_email(&self, typed: &str, language: Option<String>) -> Result<bool> {
+        let Some(user) = self.find_by_name_or_email(typed)? else {
             return Ok(false);
         };
 
         self.atomically(|| {
             self.store.lock("the budgets of mail")?;
-            self.as_user(user.id, |locked| {
-                let letter = match locked
+            self.with_user_lock(user.id, |locked| {
+                let email = match locked
                     .invitable(&Inviter::Mail)
-                    .and_then(Invitable::by_mail)
+                    .and_then(InvitableUser::via_email)
                 {
-                    Ok(invitable) => self.letter(invitable.user(), None),
+                    Ok(invitable) => self.new_outbox_email(invitable.user(), None),
                     Err(error) if error.is_failure() => return Err(error),
                     Err(_) => None,
                 };
-                let Some(mut letter) = letter else {
+                let Some(mut email) = email else {
                     return Ok(false);
                 };
 
                 let per_hour = self.settings.mails_per_hour;
-                if !self.afford(&budgets::asked_mails(user.id, &self.network(), per_hour))? {
+                if !self.try_spend(&quotas::requested_emails(
+                    user.id,
+                    &self.network(),
+                    per_hour,
+                ))? {
                     return Ok(false);
                 }
 
-                letter.language = language.filter(|language| self.settings.words.has(language));
-                self.invite_by(
+                email.language =
+                    language.filter(|language| self.settings.translations.has_language(language));
+                self.create_invitation(
                     &Inviter::Mail,
                     user.id,
                     HOUR,
-                    Some(letter),
-                    Extras::default(),
+                    Some(email),
+                    InvitationOptions::default(),
                 )?;
                 Ok(true)
             })
@@ -229,9 +256,9 @@ impl Login<'_> {
     }
 
     /// Reading an invitation does not use it: mail scanners open every link.
-    pub fn invited(&self, code: &Secret) -> Result<Invited> {
-        let Open { user, code } = self.open_code(code, Use::Enrol)?;
-        Ok(Invited {
+    pub fn read_invitation(&self, code: &SecretText) -> Result<InvitationLookupResponse> {
+        let ValidSingleUseCode { user, code } = self.validate_code(code, CodePurpose::Enrol)?;
+        Ok(InvitationLookupResponse {
             user: user.id,
             name: user.name,
             label: code.label,
@@ -242,25 +269,35 @@ impl Login<'_> {
     }
 
     /// Whether a device has enrolled by this code lately.
-    pub fn was_used(&self, code: &Secret) -> Result<bool> {
-        Ok(!self.can_afford(&[budgets::use_of(&self.hash_of(code, Use::Enrol))])?)
+    pub fn was_invitation_used(&self, code: &SecretText) -> Result<bool> {
+        Ok(!self.has_quota(&[quotas::used_invitation(
+            &self.hash_of_code(code, CodePurpose::Enrol),
+        )])?)
     }
 
     /// Lets `device` claim the invitation. Its shares may be handed out after this.
-    pub fn enrol(&self, code: &Secret, device: &DeviceName, label: &str) -> Result<Claim> {
+    pub fn enrol(
+        &self,
+        code: &SecretText,
+        device: &DeviceName,
+        label: &str,
+    ) -> Result<InvitationClaim> {
         if device.public_key.len() != 65 {
-            return Err(Refusal::Malformed.into());
+            return Err(LoginRefusal::Malformed.into());
         }
 
         self.with_code(
-            || match unless_refused(self.open_code(code, Use::Enrol))? {
+            || match none_if_refused(self.validate_code(code, CodePurpose::Enrol))? {
                 Some(open) => Ok(open),
-                None => self.open_code(code, Use::Move),
+                None => self.validate_code(code, CodePurpose::Move),
             },
-            |_, Open { code, .. }| {
-                let kept = code.label.as_deref().filter(|_| code.purpose == Use::Move);
-                self.claim(&code, &self.settings.master, device, kept.unwrap_or(label))?;
-                Ok(Claim {
+            |_, ValidSingleUseCode { code, .. }| {
+                let kept = code
+                    .label
+                    .as_deref()
+                    .filter(|_| code.purpose == CodePurpose::Move);
+                self.claim_invitation(&code, &self.settings.master, device, kept.unwrap_or(label))?;
+                Ok(InvitationClaim {
                     is_repeated: code.attempts > 0,
                     invitation: code.hash,
                 })
@@ -269,50 +306,51 @@ impl Login<'_> {
     }
 
     /// Counts a request for shares before it goes to the D-TAs.
-    pub fn ask_for_shares(&self, user: UserId) -> Result<()> {
-        self.spend_or_refuse(user, budgets::share_fetches(user))
+    pub fn count_share_request(&self, user: UserId) -> Result<()> {
+        self.spend_or_refuse(user, quotas::share_fetches(user))
     }
 
-    pub(crate) fn claim(
+    pub(crate) fn claim_invitation(
         &self,
-        code: &SingleUse,
-        master: &Master,
+        code: &SingleUseCode,
+        master: &LoginMasterKey,
         name: &DeviceName,
         label: &str,
     ) -> Result<()> {
         let identity = name.id();
         // A second share for a known identity would reveal the PIN to an attacker who has its token.
         if name.user() != code.user || self.store.device(identity)?.is_some() {
-            return Err(Refusal::Malformed.into());
+            return Err(LoginRefusal::Malformed.into());
         }
 
         let others = self.store.devices_of(&[code.user])?;
-        let is_in_use =
-            |device: &&Device| device.standing() == State::Active && device.last_login.is_some();
-        let moved = (code.purpose == Use::Move).then_some(true);
-        if moved.is_none() && others.iter().filter(is_in_use).count() >= budgets::DEVICES {
-            return Err(Refusal::TooManyDevices.into());
+        let is_in_use = |device: &&DeviceRecord| {
+            device.effective_state() == DeviceState::Active && device.last_login.is_some()
+        };
+        let moved = (code.purpose == CodePurpose::Move).then_some(true);
+        if moved.is_none() && others.iter().filter(is_in_use).count() >= quotas::DEVICES {
+            return Err(LoginRefusal::TooManyDevices.into());
         }
-        if !code.made_by.is_staff() && !self.afford(&[budgets::enrolments(code.user)])? {
-            return Err(Refusal::TooManyEnrolments.into());
+        if !code.made_by.is_staff() && !self.try_spend(&[quotas::enrolments(code.user)])? {
+            return Err(LoginRefusal::TooManyEnrolments.into());
         }
 
         if let Some(abandoned) = code.device {
-            self.store.forget_device(abandoned)?;
+            self.store.delete_device(abandoned)?;
         }
         self.store.count_claim(code, identity)?;
-        self.store.save_device(&Device {
+        self.store.save_device(&DeviceRecord {
             identity,
             user: code.user,
             number: others.last().map_or(1, |last| last.number + 1),
-            label: shortened(label),
+            label: shorten(label),
             master: master.id,
             added_by: code.made_by.clone(),
             invited_at: code.made_at,
             enrolled_at: self.now,
             last_login: None,
             wrong_in_a_row: 0,
-            state: State::Active,
+            state: DeviceState::Active,
             owed: false,
             withheld: false,
             listed_by: Vec::new(),
@@ -326,69 +364,81 @@ impl Login<'_> {
     pub(crate) fn complete_enrolment(
         &self,
         user: &User,
-        device: &Device,
-    ) -> Result<Option<Secret>> {
-        let code = self.claimed_by(device, user)?.ok_or(Refusal::Removed)?;
-        self.store.end_codes(Codes::One(&code))?;
+        device: &DeviceRecord,
+    ) -> Result<Option<SecretText>> {
+        let code = self
+            .invitation_claimed_by(device, user)?
+            .ok_or(LoginRefusal::Removed)?;
+        self.store.end_codes(CodeSelector::One(&code))?;
         self.store
-            .spend(&budgets::use_of(&code.hash), self.now, None)?;
+            .spend(&quotas::used_invitation(&code.hash), self.now, None)?;
 
         if let Some(before) = device.predecessor() {
             self.complete_move(before, device)?;
             return Ok(None);
         }
 
-        self.store.tell_other_devices(device)?;
-        if let Some(letter) = self.letter(user, Some(device.identity)) {
-            self.store.save_letter(&letter)?;
+        self.store.notify_other_devices(device)?;
+        if let Some(email) = self.new_outbox_email(user, Some(device.identity)) {
+            self.store.save_email(&email)?;
         }
-        self.note(What::Enrolled, user.id, Some(device.identity), None)?;
+        self.record_event(
+            LoginEventKind::Enrolled,
+            user.id,
+            Some(device.identity),
+            None,
+        )?;
 
         let mut known = self.settings.apps.iter().flat_map(|app| app.addresses());
         Ok(code
             .redirect
             .filter(|to| known.any(|one| one == to))
-            .map(Secret))
+            .map(SecretText))
     }
 
     /// A valid code, if it belongs to the user that a program names.
-    pub(crate) fn open_code_of(&self, name: &str, code: &Secret, purpose: Use) -> Result<Open> {
-        let open = self.open_code(code, purpose)?;
-        match self.meant_by(name)? {
-            Some(user) if user.id == open.user.id && user.is_exactly(name) => Ok(open),
-            _ => Err(Refusal::UnknownCode.into()),
+    pub(crate) fn validate_code_of_user(
+        &self,
+        name: &str,
+        code: &SecretText,
+        purpose: CodePurpose,
+    ) -> Result<ValidSingleUseCode> {
+        let open = self.validate_code(code, purpose)?;
+        match self.find_by_name_or_email(name)? {
+            Some(user) if user.id == open.user.id && user.matches_exactly(name) => Ok(open),
+            _ => Err(LoginRefusal::UnknownCode.into()),
         }
     }
 
     /// The code follows the `#`, so no browser sends it.
-    pub(crate) fn address_of(&self, code: &Secret, user: &User) -> Secret {
+    pub(crate) fn invitation_url(&self, code: &SecretText, user: &User) -> SecretText {
         // MIRACL's client also reads the user from the URL, after a question mark.
-        let named = self.settings.stock.as_ref().map(|_| {
+        let named = self.settings.miracl.as_ref().map(|_| {
             format!(
                 "?user_id={}&",
                 form_urlencoded::byte_serialize(user.name.as_bytes()).collect::<String>()
             )
         });
 
-        Secret(format!(
+        SecretText(format!(
             "{}#{}code={}",
-            self.page(),
+            self.page_url(),
             named.unwrap_or_default(),
             code.0
         ))
     }
 
-    fn verified(&self, who: &Who<'_>) -> Result<User> {
-        let name = match *who {
-            Who::Name(name) => name,
-            Who::Sub(id) => {
+    fn find_or_add_invitee(&self, invitee: &Invitee<'_>) -> Result<User> {
+        let name = match *invitee {
+            Invitee::Name(name) => name,
+            Invitee::Sub(id) => {
                 let unknown = || Error::Mistake("no user has this sub".to_owned());
                 self.store.lock_user(id)?;
                 return self.store.find_user(id)?.ok_or_else(unknown);
             }
         };
 
-        match self.lock_name(name)? {
+        match self.find_and_lock_user(name)? {
             Some(user) if user.name.eq_ignore_ascii_case(name) => Ok(user),
             // The site may have verified somebody else, whose name only looks the same to us.
             Some(_) => Err(Error::Mistake(
@@ -396,62 +446,69 @@ impl Login<'_> {
                     .to_owned(),
             )),
             // Applications that go by the address would take a second user for the first.
-            None if is_address(name) && !self.store.users_at_any_form_of(name)?.is_empty() => {
+            None if is_email_address(name) && !self.store.users_with_equivalent_email(name)?.is_empty() => {
                 Err(Error::Mistake(
                     "userId is the mail address of an existing user; send that user's name as userId, or their sub"
                         .to_owned(),
                 ))
             }
-            None => self.save(&Person {
+            None => self.save_user(&UserUpdate {
                 name: name.to_owned(),
-                email: is_address(name).then(|| name.to_owned()),
-                ..Person::default()
+                email: is_email_address(name).then(|| name.to_owned()),
+                ..UserUpdate::default()
             }),
         }
     }
 
-    fn invite_by(
+    fn create_invitation(
         &self,
         inviter: &Inviter<'_>,
         user: UserId,
-        life: Seconds,
-        letter: Option<Letter>,
-        extras: Extras,
+        lifetime: Seconds,
+        email: Option<OutboxEmail>,
+        options: InvitationOptions,
     ) -> Result<Invitation> {
-        self.as_user(user, |locked| {
-            let invitable = match letter {
-                Some(_) => locked.invitable(inviter)?.by_mail()?,
+        self.with_user_lock(user, |locked| {
+            let invitable = match email {
+                Some(_) => locked.invitable(inviter)?.via_email()?,
                 None => locked.invitable(inviter)?,
             };
-            check_life(life)?;
+            check_lifetime(lifetime)?;
 
-            let code = self.code_for(letter.as_ref());
+            let code = self.code_for(email.as_ref());
             let user = invitable.user().clone();
-            let made = invitable.invitation(&code, life, extras)?;
-            if let Some(letter) = &letter {
-                self.store.save_letter(letter)?;
+            let made = invitable.issue_invitation(&code, lifetime, options)?;
+            if let Some(email) = &email {
+                self.store.save_email(email)?;
             }
 
-            let maker = made.made_by.for_people();
+            let invited_by = made.made_by.display_name();
             match made.made_by {
                 // A user can make a site ask again and again.
-                Maker::App(_) => self.note_routine(What::Invited, user.id, None, Some(&maker))?,
-                _ => self.note(What::Invited, user.id, None, Some(&maker))?,
+                InvitedBy::App(_) => self.record_routine_event(
+                    LoginEventKind::Invited,
+                    user.id,
+                    None,
+                    Some(&invited_by),
+                )?,
+                _ => {
+                    self.record_event(LoginEventKind::Invited, user.id, None, Some(&invited_by))?
+                }
             }
 
             Ok(Invitation {
-                url: self.address_of(&code, &user),
+                url: self.invitation_url(&code, &user),
                 user,
                 expires: made.expires,
-                maker: made.made_by,
-                letter: letter.map(|letter| letter.id),
+                invited_by: made.made_by,
+                email_id: email.map(|email| email.id),
             })
         })
     }
 }
 
-pub(crate) fn check_life(life: Seconds) -> Result<()> {
-    match (1..=LONGEST_INVITATION).contains(&life) {
+pub(crate) fn check_lifetime(lifetime: Seconds) -> Result<()> {
+    match (1..=MAX_INVITATION_LIFETIME).contains(&lifetime) {
         true => Ok(()),
         false => Err(Error::Mistake(
             "an invitation must expire within the next 30 days".to_owned(),

@@ -1,14 +1,14 @@
 //! Who the users are, and which devices they have.
 
-pub mod addresses;
 pub mod devices;
+mod distinguished_names;
 mod groups;
+mod import_plan;
 pub mod imports;
 pub mod invitations;
-mod moves;
-mod plan;
+mod key_moves;
+pub mod provenance;
 pub(crate) mod revocations;
 pub mod roster;
 mod sessions;
-mod spellings;
 pub mod users;

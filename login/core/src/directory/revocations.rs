@@ -4,21 +4,21 @@
 
 use std::collections::HashSet;
 
-use base::words::counted;
-use sql::{Access, End};
+use base::plural::pluralise;
+use sql::{TransactionAccess, TransactionEnd};
 
 use super::devices::ancestors;
-use super::moves::moved_from_revoked;
+use super::key_moves::moved_from_revoked;
 use crate::api::DeviceView;
-use crate::events::What;
+use crate::events::LoginEventKind;
 use crate::ids::{DeviceId, MasterId, UserId};
-use crate::records::{Device, State, User};
-use crate::settings::Master;
-use crate::store::{Codes, Sessions};
-use crate::{DAY, Error, Login, Result, Seconds, budgets};
+use crate::records::{DeviceRecord, DeviceState, User};
+use crate::settings::LoginMasterKey;
+use crate::store::{CodeSelector, SessionSelector};
+use crate::{DAY, Error, LoginContext, Result, Seconds, quotas};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub enum DeviceEndReason {
     Replaced,
     /// The user has reported the loss. Beyond the user's quota the device is still revoked here, but the D-TAs are not
     /// told.
@@ -29,18 +29,18 @@ pub enum Ending {
 
 /// Whether a D-TA's list of revocations is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Listing {
+pub enum RevocationListExtent {
     /// The D-TA may have more revocations.
-    Part,
+    Partial,
     /// The D-TA had no other revocations when it was asked at this time.
-    Whole(Seconds),
+    Complete(Seconds),
 }
 
-impl Login<'_> {
+impl LoginContext<'_> {
     /// Each entry of `wanted` is a label or the start of an identity. An empty list means all devices, and also ends the
     /// enrolments that are under way.
-    pub fn revoke(&self, user: &User, wanted: &[String], ending: Ending) -> Result<()> {
-        self.as_user(user.id, |_| {
+    pub fn revoke(&self, user: &User, wanted: &[String], reason: DeviceEndReason) -> Result<()> {
+        self.with_user_lock(user.id, |_| {
             let all = self.devices(user.id)?;
             let find = |text: &String| {
                 let is_meant = |one: &&DeviceView| {
@@ -51,7 +51,7 @@ impl Login<'_> {
                     [one] => Ok(one),
                     ref found => Err(Error::Mistake(format!(
                         "{} of {} match {text:?}; `dta user show` lists their ids",
-                        counted(found.len(), "device"),
+                        pluralise(found.len(), "device"),
                         user.name
                     ))),
                 }
@@ -60,7 +60,7 @@ impl Login<'_> {
             let chosen: Vec<_> = if wanted.is_empty() {
                 self.end_codes_of(&[user.id])?;
                 if all.is_empty() {
-                    self.store.note_withdrawn(user.id)?;
+                    self.store.record_withdrawn(user.id)?;
                 }
                 all.iter().filter(|one| may_end(one)).collect()
             } else {
@@ -69,62 +69,68 @@ impl Login<'_> {
 
             chosen
                 .into_iter()
-                .try_for_each(|device| self.end(device.identity, ending))
+                .try_for_each(|device| self.remove_or_revoke(device.identity, reason))
         })
     }
 
     /// Cleans up after a compromise of the portal. Revokes each device that the portal may have seen in that period,
     /// and the devices that those have added since. Ends every session and invitation from before the end, and moves
     /// the page.
-    pub fn clean(
+    pub fn clean_up_compromise(
         &self,
         from: Seconds,
         to: Seconds,
         dry_run: bool,
     ) -> Result<Vec<(User, DeviceView)>> {
-        let end = if dry_run { End::RollBack } else { End::Commit };
-        let ended = self.store.transaction(Access::Exclusive, end, || {
-            self.store.end_sessions(Sessions::BegunUntil(to))?;
-            self.store.end_codes(Codes::MadeUntil(to))?;
-            self.store.draw_epoch()?;
+        let end = if dry_run {
+            TransactionEnd::RollBack
+        } else {
+            TransactionEnd::Commit
+        };
+        let ended = self
+            .store
+            .transaction(TransactionAccess::Exclusive, end, || {
+                self.store.end_sessions(SessionSelector::BegunUntil(to))?;
+                self.store.end_codes(CodeSelector::MadeUntil(to))?;
+                self.store.rotate_epoch()?;
 
-            let mut ended = Vec::new();
-            for user in self.store.users_active_since(from)? {
-                let exposed = self.exposed(user, from, to)?;
-                let (user, before) = (self.store.user(user)?, self.devices(user)?);
-                exposed
-                    .iter()
-                    .try_for_each(|device| self.end(*device, Ending::Lost))?;
-                let shown = before
-                    .into_iter()
-                    .filter(|device| exposed.contains(&device.identity));
-                ended.extend(shown.map(|device| (user.clone(), device)));
-            }
-            Ok(ended)
-        });
+                let mut ended = Vec::new();
+                for user in self.store.users_active_since(from)? {
+                    let exposed = self.exposed_devices(user, from, to)?;
+                    let (user, before) = (self.store.user(user)?, self.devices(user)?);
+                    exposed.iter().try_for_each(|device| {
+                        self.remove_or_revoke(*device, DeviceEndReason::Lost)
+                    })?;
+                    let shown = before
+                        .into_iter()
+                        .filter(|device| exposed.contains(&device.identity));
+                    ended.extend(shown.map(|device| (user.clone(), device)));
+                }
+                Ok(ended)
+            });
 
         // The operator's next invitation must lead to the new page.
-        self.store.outlast_heads();
+        self.store.wait_for_head_caches();
         ended
     }
 
     /// Blocks the devices that this D-TA lists. A whole list also frees those that it no longer names, but none under a
     /// detached key: the list that has blocked such a device may be that of the old customer.
-    pub fn heed_list(
+    pub fn apply_revocation_list(
         &self,
-        master: &Master,
+        master: &LoginMasterKey,
         dta: &str,
         named: &[DeviceId],
-        listing: Listing,
+        extent: RevocationListExtent,
     ) -> Result<()> {
         let masters = self.settings.revoked_with(master);
-        let is_news = |device: &Device| {
+        let is_newly_listed = |device: &DeviceRecord| {
             masters.contains(&device.master)
-                && device.state != State::Revoked
+                && device.state != DeviceState::Revoked
                 && device.listed_by.iter().all(|one| one != dta)
         };
 
-        self.change_devices(named, is_news, |mut device| {
+        self.change_devices(named, is_newly_listed, |mut device| {
             device.listed_by.push(dta.to_owned());
             self.end_device(&device)?;
             // If it has moved to a new key, its successors are signed out too.
@@ -133,10 +139,15 @@ impl Login<'_> {
             all.iter()
                 .filter(|other| barred.contains(&other.identity))
                 .try_for_each(|successor| self.end_device(successor))?;
-            self.note(What::Blocked, device.user, Some(device.identity), Some(dta))
+            self.record_event(
+                LoginEventKind::Blocked,
+                device.user,
+                Some(device.identity),
+                Some(dta),
+            )
         })?;
 
-        let Listing::Whole(asked_at) = listing else {
+        let RevocationListExtent::Complete(asked_at) = extent else {
             return Ok(());
         };
 
@@ -145,7 +156,7 @@ impl Login<'_> {
         let still_lists = |one: &String, device: DeviceId| {
             master.dtas.contains(one) && (one != dta || named.contains(&device))
         };
-        let is_freed = |device: &Device| {
+        let is_freed = |device: &DeviceRecord| {
             device
                 .listed_by
                 .iter()
@@ -160,9 +171,12 @@ impl Login<'_> {
         self.change_devices(&Vec::from_iter(freed), is_freed, |mut device| {
             // Another verifier may have had a newer list.
             if self.store.is_shared()
-                && self
-                    .store
-                    .has_event(device.user, What::Blocked, asked_at, Seconds::MAX)?
+                && self.store.has_event(
+                    device.user,
+                    LoginEventKind::Blocked,
+                    asked_at,
+                    Seconds::MAX,
+                )?
             {
                 return Ok(());
             }
@@ -171,24 +185,24 @@ impl Login<'_> {
                 .listed_by
                 .retain(|one| still_lists(one, device.identity));
             self.store.save_device(&device)?;
-            self.note(
-                What::Unblocked,
+            self.record_event(
+                LoginEventKind::Unblocked,
                 device.user,
                 Some(device.identity),
                 Some(dta),
             )
         })?;
 
-        self.stop_awaiting(|list| list == master.list_of(dta))
+        self.stop_awaiting(|list| list == master.revocation_list_name(dta))
     }
 
     /// The D-TAs that have not given a whole list since a restore. Any of them may be the only one that knows of a
     /// revocation, so nobody may log in.
-    pub fn waiting_for(&self) -> Result<Vec<String>> {
+    pub fn awaited_dtas(&self) -> Result<Vec<String>> {
         let awaited = self.store.awaited_lists()?;
         let lists = self
             .settings
-            .lists()
+            .revocation_lists()
             .filter(|(list, _)| awaited.contains(list));
         let mut names: Vec<_> = lists.map(|(_, dta)| dta.clone()).collect();
         names.sort();
@@ -198,35 +212,41 @@ impl Login<'_> {
 
     /// Ends the wait for a group's lists. The caller has whole ones from t parties, and those hold every revocation
     /// that is in force.
-    pub fn has_enough_lists(&self, master: &Master) -> Result<()> {
-        self.stop_awaiting(|list| master.dtas.iter().any(|dta| list == master.list_of(dta)))
+    pub fn stop_awaiting_group(&self, master: &LoginMasterKey) -> Result<()> {
+        self.stop_awaiting(|list| {
+            master
+                .dtas
+                .iter()
+                .any(|dta| list == master.revocation_list_name(dta))
+        })
     }
 
-    /// The operator overrules [`Self::waiting_for`], whose last answer this returns.
-    pub fn stop_waiting(&self) -> Result<Vec<String>> {
-        let unheard = self.waiting_for()?;
+    /// The operator overrules [`Self::awaited_dtas`], whose last answer this returns.
+    pub fn stop_awaiting_all(&self) -> Result<Vec<String>> {
+        let unheard = self.awaited_dtas()?;
         self.stop_awaiting(|_| true)?;
         Ok(unheard)
     }
 
     /// The devices to ask a D-TA about when it has revocations that it cannot name.
-    pub fn active_devices(&self, master: &Master) -> Result<Vec<DeviceId>> {
-        self.revoked_with(master, |id| self.store.active_devices(id))
+    pub fn active_devices(&self, master: &LoginMasterKey) -> Result<Vec<DeviceId>> {
+        self.query_related_masters(master, |id| self.store.active_devices(id))
     }
 
     /// The revocations that a D-TA has not confirmed.
-    pub fn owed(&self, master: &Master) -> Result<Vec<DeviceId>> {
-        let owed = self.revoked_with(master, |id| self.store.owed_devices(id))?;
-        Ok(owed.iter().map(|device| device.identity).collect())
+    pub fn pending_revocations(&self, master: &LoginMasterKey) -> Result<Vec<DeviceId>> {
+        let pending =
+            self.query_related_masters(master, |id| self.store.pending_revocations(id))?;
+        Ok(pending.iter().map(|device| device.identity).collect())
     }
 
     /// Records that every D-TA has confirmed these revocations.
-    pub fn settle(&self, identities: &[DeviceId]) -> Result<()> {
+    pub fn confirm_revocations(&self, identities: &[DeviceId]) -> Result<()> {
         self.change_devices(
             identities,
             |device| device.owed,
             |device| {
-                self.store.save_device(&Device {
+                self.store.save_device(&DeviceRecord {
                     owed: false,
                     ..device
                 })
@@ -235,16 +255,17 @@ impl Login<'_> {
     }
 
     /// The revocations that were made here, and that every D-TA has confirmed.
-    pub fn settled(&self, master: &Master) -> Result<Vec<DeviceId>> {
-        self.revoked_with(master, |id| self.store.settled_devices(id))
+    pub fn confirmed_revocations(&self, master: &LoginMasterKey) -> Result<Vec<DeviceId>> {
+        self.query_related_masters(master, |id| self.store.confirmed_revocations(id))
     }
 
     /// Records that a D-TA lacks these revocations. Skips a device that was not revoked here, or whose
     /// revocation is withheld.
-    pub fn owe_again(&self, identities: &[DeviceId]) -> Result<()> {
-        let is_ours = |device: &Device| device.state == State::Revoked && !device.withheld;
+    pub fn requeue_revocations(&self, identities: &[DeviceId]) -> Result<()> {
+        let is_ours =
+            |device: &DeviceRecord| device.state == DeviceState::Revoked && !device.withheld;
         self.change_devices(identities, is_ours, |device| {
-            self.store.save_device(&Device {
+            self.store.save_device(&DeviceRecord {
                 owed: true,
                 ..device
             })
@@ -252,9 +273,9 @@ impl Login<'_> {
     }
 
     /// What `query` finds for each master key whose devices are revoked at the D-TAs of `master`.
-    fn revoked_with<T>(
+    fn query_related_masters<T>(
         &self,
-        master: &Master,
+        master: &LoginMasterKey,
         query: impl Fn(MasterId) -> Result<Vec<T>>,
     ) -> Result<Vec<T>> {
         let mut found = Vec::new();
@@ -269,12 +290,12 @@ impl Login<'_> {
     fn change_devices(
         &self,
         identities: &[DeviceId],
-        needs_it: impl Fn(&Device) -> bool,
-        change: impl Fn(Device) -> Result<()>,
+        needs_it: impl Fn(&DeviceRecord) -> bool,
+        change: impl Fn(DeviceRecord) -> Result<()>,
     ) -> Result<()> {
         let found = self.store.devices_among(identities)?;
         found.into_iter().filter(&needs_it).try_for_each(|device| {
-            self.as_user(device.user, |_| {
+            self.with_user_lock(device.user, |_| {
                 let device = self.store.device(device.identity)?;
                 device.filter(&needs_it).map_or(Ok(()), &change)
             })
@@ -295,27 +316,33 @@ impl Login<'_> {
             self.store.lock("the awaited lists")?;
             let mut awaited = self.store.awaited_lists()?;
             awaited.retain(|list| !has_come(list));
-            self.store.await_lists(awaited)
+            self.store.set_awaited_lists(awaited)
         })
     }
 
-    pub(crate) fn end(&self, identity: DeviceId, ending: Ending) -> Result<()> {
+    pub(crate) fn remove_or_revoke(
+        &self,
+        identity: DeviceId,
+        reason: DeviceEndReason,
+    ) -> Result<()> {
         self.change_devices(
             &[identity],
             |_| true,
             |mut device| {
-                let (state, is_passed_on) = match (ending, device.state) {
-                    (Ending::Lost, State::Revoked) if device.withheld => (State::Revoked, true),
-                    (_, State::Revoked) => return Ok(()),
-                    (Ending::Replaced, State::Removed) => {
-                        return self.end_each(self.successors(&device)?, ending);
+                let (state, is_passed_on) = match (reason, device.state) {
+                    (DeviceEndReason::Lost, DeviceState::Revoked) if device.withheld => {
+                        (DeviceState::Revoked, true)
                     }
-                    (Ending::Replaced, _) => (State::Removed, false),
-                    (Ending::ReportedLost, _) => (
-                        State::Revoked,
-                        self.afford(&[budgets::revocations(device.user)])?,
+                    (_, DeviceState::Revoked) => return Ok(()),
+                    (DeviceEndReason::Replaced, DeviceState::Removed) => {
+                        return self.remove_or_revoke_all(self.successors(&device)?, reason);
+                    }
+                    (DeviceEndReason::Replaced, _) => (DeviceState::Removed, false),
+                    (DeviceEndReason::ReportedLost, _) => (
+                        DeviceState::Revoked,
+                        self.try_spend(&[quotas::revocations(device.user)])?,
                     ),
-                    (Ending::Lost, _) => (State::Revoked, true),
+                    (DeviceEndReason::Lost, _) => (DeviceState::Revoked, true),
                 };
 
                 // No D-TA that we still call knows a device under a key that is gone.
@@ -325,42 +352,49 @@ impl Login<'_> {
                     .any(|master| master.id == device.master);
                 device.state = state;
                 device.owed = is_passed_on && has_dtas;
-                device.withheld = state == State::Revoked && !is_passed_on;
-                device.listed_by.retain(|_| state != State::Revoked);
+                device.withheld = state == DeviceState::Revoked && !is_passed_on;
+                device.listed_by.retain(|_| state != DeviceState::Revoked);
                 self.end_device(&device)?;
 
-                let what = match state {
-                    State::Revoked if device.withheld => What::RevokedHere,
-                    State::Revoked => What::Revoked,
-                    _ => What::Removed,
+                let kind = match state {
+                    DeviceState::Revoked if device.withheld => LoginEventKind::RevokedHere,
+                    DeviceState::Revoked => LoginEventKind::Revoked,
+                    _ => LoginEventKind::Removed,
                 };
-                self.note(what, device.user, Some(identity), None)?;
+                self.record_event(kind, device.user, Some(identity), None)?;
 
-                if state != State::Revoked {
+                if state != DeviceState::Revoked {
                     return Ok(());
                 }
-                let mut selves = self.successors(&device)?;
-                selves.extend(device.predecessor());
-                self.end_each(selves, if is_passed_on { Ending::Lost } else { ending })
+                let mut related = self.successors(&device)?;
+                related.extend(device.predecessor());
+                self.remove_or_revoke_all(
+                    related,
+                    if is_passed_on {
+                        DeviceEndReason::Lost
+                    } else {
+                        reason
+                    },
+                )
             },
         )
     }
 
-    fn end_each(&self, devices: Vec<DeviceId>, ending: Ending) -> Result<()> {
+    fn remove_or_revoke_all(&self, devices: Vec<DeviceId>, reason: DeviceEndReason) -> Result<()> {
         devices
             .into_iter()
-            .try_for_each(|one| self.end(one, ending))
+            .try_for_each(|one| self.remove_or_revoke(one, reason))
     }
 
     /// The user's devices whose PIN, token or invitation the portal may have seen, with those that they added since.
-    fn exposed(&self, user: UserId, from: Seconds, to: Seconds) -> Result<Vec<DeviceId>> {
+    fn exposed_devices(&self, user: UserId, from: Seconds, to: Seconds) -> Result<Vec<DeviceId>> {
         let all = self.store.devices_of(&[user])?;
         let tried = self.store.devices_tried(user, from, to)?;
-        let has_gap = self
-            .store
-            .has_event(user, What::EventsDropped, from - from % DAY, to)?;
+        let has_gap =
+            self.store
+                .has_event(user, LoginEventKind::EventsDropped, from - from % DAY, to)?;
 
-        let was_seen = |device: &Device| {
+        let was_seen = |device: &DeviceRecord| {
             let was_used =
                 |last| last >= from && (last <= to || (has_gap && device.enrolled_at <= to));
             (device.invited_at <= to && device.enrolled_at >= from)
@@ -368,10 +402,10 @@ impl Login<'_> {
                 || tried.contains(&device.identity)
         };
 
-        let heirs = ancestors(&all, |device| device.enrolled_at >= from, was_seen);
+        let descendants = ancestors(&all, |device| device.enrolled_at >= from, was_seen);
         let exposed = all.iter().filter(|device| {
-            (device.state != State::Revoked || device.withheld)
-                && (was_seen(device) || heirs.contains_key(&device.identity))
+            (device.state != DeviceState::Revoked || device.withheld)
+                && (was_seen(device) || descendants.contains_key(&device.identity))
         });
         Ok(exposed.map(|device| device.identity).collect())
     }
@@ -380,5 +414,5 @@ impl Login<'_> {
 /// Whether revoking the device still changes something. A list can free a device again, so one that is only blocked
 /// counts.
 fn may_end(device: &DeviceView) -> bool {
-    device.state.is_kept() || device.withheld || !device.listed_by.is_empty()
+    device.state.is_shown_to_owner() || device.withheld || !device.listed_by.is_empty()
 }

@@ -2,19 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use crate::events::What;
+use crate::events::LoginEventKind;
 use crate::ids::UserId;
-use crate::names::{
-    LONGEST_TEXT, folded, folded_as_before, hidden_in, is_address, is_name, mailbox, shortened,
+use crate::name_normalisation::{
+    MAX_TEXT_LEN, first_invisible, fold_name, is_email_address, is_valid_name, legacy_fold_name,
+    normalise_email, shorten,
 };
-pub use crate::records::Person;
 use crate::records::User;
-use crate::words::is_language;
-use crate::{Error, Login, Result, budgets, random};
+pub use crate::records::UserUpdate;
+use crate::translations::is_language;
+use crate::{Error, LoginContext, Result, quotas, random};
 
-const MOST_GROUPS: usize = 1_000;
+const MAX_GROUPS: usize = 1_000;
 
-impl Person {
+impl UserUpdate {
     pub fn named(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -37,33 +38,35 @@ impl Person {
             .chain(optional.into_iter().flatten().filter(given));
         let mut texts = names.clone().chain(&self.email);
 
-        if let Some(bad) = texts.find(|text| text.trim() != *text && hidden_in(text).is_none()) {
+        if let Some(bad) =
+            texts.find(|text| text.trim() != *text && first_invisible(text).is_none())
+        {
             return Err(format!(
                 "{:?} begins or ends with a blank; remove the blank",
-                String::from_iter(bad.chars().take(LONGEST_TEXT))
+                String::from_iter(bad.chars().take(MAX_TEXT_LEN))
             ));
         }
 
-        if let Some(bad) = names.find(|text| !is_name(text)) {
-            let why = match hidden_in(bad) {
+        if let Some(bad) = names.find(|text| !is_valid_name(text)) {
+            let why = match first_invisible(bad) {
                 Some(hidden) => {
                     format!("it has the invisible character U+{:04X}", u32::from(hidden))
                 }
-                None => format!("expected 1 to {LONGEST_TEXT} bytes of visible text"),
+                None => format!("expected 1 to {MAX_TEXT_LEN} bytes of visible text"),
             };
-            return Err(format!("{:?} is not a valid name: {why}", shortened(bad)));
+            return Err(format!("{:?} is not a valid name: {why}", shorten(bad)));
         }
-        if groups.len() > MOST_GROUPS {
-            return Err(format!("a user can have at most {MOST_GROUPS} groups"));
+        if groups.len() > MAX_GROUPS {
+            return Err(format!("a user can have at most {MAX_GROUPS} groups"));
         }
 
         if let Some(bad) = self
             .email
             .iter()
             .filter(given)
-            .find(|text| !is_address(text))
+            .find(|text| !is_email_address(text))
         {
-            let hidden = hidden_in(bad).map(|hidden| {
+            let hidden = first_invisible(bad).map(|hidden| {
                 format!(
                     "; it has the invisible character U+{:04X}",
                     u32::from(hidden)
@@ -71,7 +74,7 @@ impl Person {
             });
             return Err(format!(
                 "{:?} is not a mail address such as ann@example.com{}",
-                shortened(bad),
+                shorten(bad),
                 hidden.unwrap_or_default()
             ));
         }
@@ -84,7 +87,7 @@ impl Person {
         {
             Some(bad) => Err(format!(
                 "unknown language {:?}; expected a code such as en",
-                shortened(bad)
+                shorten(bad)
             )),
             None => Ok(()),
         }
@@ -139,15 +142,15 @@ impl User {
     }
 
     /// Whether the typed `text` refers to this user.
-    pub(crate) fn answers_to(&self, text: &str) -> bool {
+    pub(crate) fn matches_loosely(&self, text: &str) -> bool {
         self.email
             .iter()
             .chain([&self.name])
-            .any(|own| mailbox(own) == mailbox(text))
+            .any(|own| normalise_email(own) == normalise_email(text))
     }
 
     /// Whether a program means this user. It may know a look-alike as somebody else, so only ASCII case may differ.
-    pub(crate) fn is_exactly(&self, text: &str) -> bool {
+    pub(crate) fn matches_exactly(&self, text: &str) -> bool {
         self.email
             .iter()
             .chain([&self.name])
@@ -155,14 +158,14 @@ impl User {
     }
 }
 
-impl Login<'_> {
+impl LoginContext<'_> {
     pub fn find_user(&self, name: &str) -> Result<Option<User>> {
         if name.contains('\0') {
             return Ok(None);
         }
         // An earlier release may have stored two names that are the same by today's rule. Each still finds its user.
-        let before = folded_as_before(name);
-        let today = folded(name);
+        let before = legacy_fold_name(name);
+        let today = fold_name(name);
         match self.store.user_named(&before)? {
             None if today != before => self.store.user_named(&today),
             found => Ok(found),
@@ -170,47 +173,47 @@ impl Login<'_> {
     }
 
     /// Locks the name, so that nobody else can take it during this transaction.
-    pub(crate) fn lock_for_name(&self, name: &str) -> Result<()> {
-        self.store.lock(&format!("the name {}", folded(name)))
+    pub(crate) fn lock_user_name(&self, name: &str) -> Result<()> {
+        self.store.lock(&format!("the name {}", fold_name(name)))
     }
 
     /// Finds and locks the user with this name. If there is none, nobody else can add one in this transaction.
-    pub(crate) fn lock_name(&self, name: &str) -> Result<Option<User>> {
-        self.lock_for_name(name)?;
-        self.with_locked(|| self.find_user(name), |user| user.id, |_, user| Ok(user))
+    pub(crate) fn find_and_lock_user(&self, name: &str) -> Result<Option<User>> {
+        self.lock_user_name(name)?;
+        self.find_and_lock(|| self.find_user(name), |user| user.id, |_, user| Ok(user))
     }
 
-    pub fn named(&self, name: &str) -> Result<User> {
+    pub fn require_user(&self, name: &str) -> Result<User> {
         self.find_user(name)?.ok_or_else(|| {
             Error::Mistake(format!("there is no user {name:?}; see `dta user list`"))
         })
     }
 
     /// Finds a user by name, or by mail address if only one user has it.
-    pub(crate) fn meant_by(&self, text: &str) -> Result<Option<User>> {
+    pub(crate) fn find_by_name_or_email(&self, text: &str) -> Result<Option<User>> {
         match self.find_user(text)? {
             None if !text.contains('\0') => {
-                let mut found = self.store.users_at(text.trim())?;
+                let mut found = self.store.users_with_email(text.trim())?;
                 Ok(found.pop().filter(|_| found.is_empty()))
             }
             named => Ok(named),
         }
     }
 
-    /// Whether `name` is some user's `sub`. A token of [`crate::stock`] with that name would pass for that user's.
+    /// Whether `name` is some user's `sub`. A token of [`crate::miracl`] with that name would pass for that user's.
     pub(crate) fn is_a_sub(&self, name: &str) -> Result<bool> {
-        match folded(name).parse() {
+        match fold_name(name).parse() {
             Ok(id) => Ok(self.store.find_user(id)?.is_some()),
             Err(_) => Ok(false),
         }
     }
 
     /// The names of a few others who have this user's address. Applications that go by the address take them for one.
-    pub fn sharing_with(&self, user: &User) -> Result<Vec<String>> {
+    pub fn users_sharing_address(&self, user: &User) -> Result<Vec<String>> {
         let all = user
             .email
             .as_ref()
-            .map(|address| self.store.users_at_any_form_of(address))
+            .map(|address| self.store.users_with_equivalent_email(address))
             .transpose()?;
         let others = all
             .into_iter()
@@ -220,16 +223,16 @@ impl Login<'_> {
     }
 
     /// A list may name any language, but an operator who types one expects texts in it.
-    pub fn check_language(&self, person: &Person) -> Result<()> {
-        let words = &self.settings.words;
+    pub fn check_language(&self, person: &UserUpdate) -> Result<()> {
+        let words = &self.settings.translations;
         match person
             .language
             .as_ref()
-            .filter(|language| !language.is_empty() && !words.has(language))
+            .filter(|language| !language.is_empty() && !words.has_language(language))
         {
             Some(bad) => Err(Error::Mistake(format!(
                 "unknown language {:?}; the languages are {}",
-                shortened(bad),
+                shorten(bad),
                 words.languages().join(", ")
             ))),
             None => Ok(()),
@@ -237,9 +240,9 @@ impl Login<'_> {
     }
 
     /// Adds a user, unless the name is taken.
-    pub fn add(&self, person: &Person) -> Result<User> {
-        self.atomically(|| match self.lock_name(&person.name)? {
-            None => self.save(person),
+    pub fn add_user(&self, person: &UserUpdate) -> Result<User> {
+        self.atomically(|| match self.find_and_lock_user(&person.name)? {
+            None => self.save_user(person),
             Some(user) if user.is_disabled() => Err(Error::Mistake(format!(
                 "{} already exists, and is disabled; to give the name to somebody else, `dta user remove` or `rename` that user",
                 user.name
@@ -253,8 +256,8 @@ impl Login<'_> {
 
     /// Adds a few people of an import, whom its plan has checked. Leaves out those whose names have been taken since.
     /// Needs an exclusive transaction.
-    pub(crate) fn add_all(&self, people: &[&Person]) -> Result<()> {
-        let forms = |person: &Person| [folded_as_before(&person.name), folded(&person.name)];
+    pub(crate) fn add_imported_users(&self, people: &[&UserUpdate]) -> Result<()> {
+        let forms = |person: &UserUpdate| [legacy_fold_name(&person.name), fold_name(&person.name)];
         let wanted = BTreeSet::from_iter(people.iter().flat_map(|person| forms(person)));
         let found = self.store.users_named(&Vec::from_iter(wanted))?;
         let mut taken = BTreeSet::from_iter(found.into_iter().map(|user| user.folded));
@@ -266,36 +269,36 @@ impl Login<'_> {
             {
                 continue;
             }
-            let user = self.newcomer(&person.name)?;
+            let user = self.new_user(&person.name)?;
             taken.insert(user.folded.clone());
             users.push(person.applied_to(user));
         }
 
         let ids = Vec::from_iter(users.iter().map(|user| user.id));
-        self.note_all(What::UserAdded, &ids, None)?;
+        self.record_event_for_all(LoginEventKind::UserAdded, &ids, None)?;
         self.store.save_users(&users)
     }
 
     /// Adds or updates the user with this name.
-    pub fn save(&self, person: &Person) -> Result<User> {
+    pub fn save_user(&self, person: &UserUpdate) -> Result<User> {
         person.check().map_err(Error::Mistake)?;
         self.atomically(|| {
-            let before = self.lock_name(&person.name)?;
+            let before = self.find_and_lock_user(&person.name)?;
             let user = match before.clone() {
                 Some(user) => user,
-                None => self.newcomer(&person.name)?,
+                None => self.new_user(&person.name)?,
             };
 
             self.store.lock_user(user.id)?;
-            self.replace(before.as_ref(), user, person)
+            self.replace_user(before.as_ref(), user, person)
         })
     }
 
     /// Updates this user, who also takes the person's name. The `sub` and the devices stay.
-    pub fn update(&self, user: UserId, person: &Person) -> Result<User> {
+    pub fn update_user(&self, user: UserId, person: &UserUpdate) -> Result<User> {
         person.check().map_err(Error::Mistake)?;
         self.atomically(|| {
-            self.lock_for_name(&person.name)?;
+            self.lock_user_name(&person.name)?;
             self.store.lock_user(user)?;
 
             let before = self.store.user(user)?;
@@ -311,23 +314,23 @@ impl Login<'_> {
 
             let User { name, folded, .. } = match person.name == before.name {
                 true => before.clone(),
-                false => self.newcomer(&person.name)?,
+                false => self.new_user(&person.name)?,
             };
             let renamed = User {
                 name,
                 folded,
                 ..before.clone()
             };
-            self.replace(Some(&before), renamed, person)
+            self.replace_user(Some(&before), renamed, person)
         })
     }
 
     /// Stores `user` with what `person` says, in the place of `before`.
-    pub(super) fn replace(
+    pub(super) fn replace_user(
         &self,
         before: Option<&User>,
         user: User,
-        person: &Person,
+        person: &UserUpdate,
     ) -> Result<User> {
         let user = person.applied_to(user);
         if let Some(old) = before.filter(|_| person.email.is_some()) {
@@ -335,16 +338,16 @@ impl Login<'_> {
         }
 
         match before {
-            None => self.note(What::UserAdded, user.id, None, None)?,
+            None => self.record_event(LoginEventKind::UserAdded, user.id, None, None)?,
             Some(old) if *old == user => return Ok(user),
             Some(old) => {
-                self.follow_user(old, &user)?;
+                self.apply_user_change(old, &user)?;
                 // The earlier invitation may have gone to the wrong address, so an import invites the new one.
                 if old.email != user.email {
                     self.store.forget_invited(user.id)?;
                 }
-                self.note_with(
-                    What::UserChanged,
+                self.record_event_with_detail(
+                    LoginEventKind::UserChanged,
                     user.id,
                     &old.changes_to(&user).join(", "),
                 )?;
@@ -356,8 +359,8 @@ impl Login<'_> {
     }
 
     /// Forgets the user and the devices. Whoever gets the name next is somebody else, with another `sub`.
-    pub fn remove(&self, user: UserId) -> Result<()> {
-        self.as_user(user, |_| {
+    pub fn remove_user(&self, user: UserId) -> Result<()> {
+        self.with_user_lock(user, |_| {
             let name = self.store.user(user)?.name;
             if self.store.devices_of(&[user])?.iter().any(|device| device.owed) {
                 return Err(Error::Mistake(format!(
@@ -368,16 +371,16 @@ impl Login<'_> {
             self.end_users(&[user])?;
             self.store.forget_invited(user)?;
             self.store.forget_disabled_by_help_desk(&[user])?;
-            self.store.forget_user(user)?;
-            self.note_with(What::UserRemoved, user, &name)
+            self.store.delete_user(user)?;
+            self.record_event_with_detail(LoginEventKind::UserRemoved, user, &name)
         })
     }
 
     /// Ends the user's sessions, tokens and invitations, also those that they made for others. The devices stay, and work again if the user is enabled.
-    pub fn disable(&self, user: UserId) -> Result<()> {
-        self.as_user(user, |_| {
+    pub fn disable_user(&self, user: UserId) -> Result<()> {
+        self.with_user_lock(user, |_| {
             self.store.forget_disabled_by_help_desk(&[user])?;
-            self.shut_out_users(vec![self.store.user(user)?], false)
+            self.disable_users(vec![self.store.user(user)?], false)
         })
     }
 
@@ -389,27 +392,27 @@ impl Login<'_> {
 
     /// Disables a few users whom an import's list lacks. Whoever is disabled already stays as they are, except that the
     /// help desk can no longer enable them. Nothing else may write.
-    pub(crate) fn unlist(&self, users: &[UserId]) -> Result<()> {
+    pub(crate) fn disable_unlisted(&self, users: &[UserId]) -> Result<()> {
         self.store.forget_disabled_by_help_desk(users)?;
 
         let mut users = self.store.users_among(users)?;
         users.retain(|user| !user.is_disabled());
-        self.shut_out_users(users, true)
+        self.disable_users(users, true)
     }
 
-    fn shut_out_users(&self, mut users: Vec<User>, by_import: bool) -> Result<()> {
+    fn disable_users(&self, mut users: Vec<User>, by_import: bool) -> Result<()> {
         for user in &mut users {
             (user.disabled_at, user.unlisted_at) = (Some(self.now), by_import.then_some(self.now));
         }
         let ids = Vec::from_iter(users.iter().map(|user| user.id));
         self.store.save_users(&users)?;
         self.end_users(&ids)?;
-        self.note_all(What::UserDisabled, &ids, None)
+        self.record_event_for_all(LoginEventKind::UserDisabled, &ids, None)
     }
 
     /// Enables the user, and forgets their wrong PINs without a proof.
-    pub fn enable(&self, user: UserId) -> Result<()> {
-        self.as_user(user, |_| {
+    pub fn enable_user(&self, user: UserId) -> Result<()> {
+        self.with_user_lock(user, |_| {
             let before = self.store.user(user)?;
             if before.is_disabled() {
                 // Version 1 of the database kept a disabled user's tokens.
@@ -422,12 +425,13 @@ impl Login<'_> {
                 unlisted_at: None,
                 ..before
             })?;
-            self.store.refill(&budgets::unproven_tries(user))?;
-            self.note(What::UserEnabled, user, None, None)
+            self.store
+                .reset_quota(&quotas::unproven_pin_attempts(user))?;
+            self.record_event(LoginEventKind::UserEnabled, user, None, None)
         })
     }
 
-    pub(crate) fn newcomer(&self, name: &str) -> Result<User> {
+    pub(crate) fn new_user(&self, name: &str) -> Result<User> {
         if self.is_a_sub(name)? {
             return Err(Error::Mistake(format!(
                 "{name:?} is another user's `sub`, so it cannot be a name"
@@ -437,7 +441,7 @@ impl Login<'_> {
         Ok(User {
             id: UserId(random()),
             name: name.to_owned(),
-            folded: folded(name),
+            folded: fold_name(name),
             email: None,
             groups: Vec::new(),
             language: None,

@@ -7,60 +7,61 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::help_desk::{Badge, INVITATION_LIFE, Newcomer};
+use super::help_desk::{INVITATION_LIFETIME, MemberCredentials, UserDetails};
 use crate::access::Inviter;
-use crate::crew::digest;
+use crate::app_registry::{AppChange, AppRegistryCommand, KnownApps};
+use crate::cluster_members::digest;
 use crate::ids::UserId;
-use crate::records::{Person, User};
-use crate::registry::{AppChange, AppCommand, KnownApps};
-use crate::settings::App;
-use crate::{Error, Event, Login, Result, Secret};
+use crate::records::{User, UserUpdate};
+use crate::settings::RegisteredApp;
+use crate::{Error, LoginContext, LoginEvent, Result, SecretText};
 
 /// Only the verifier sets these keys of an application.
-const NOT_TERMS: [&str; 3] = ["id", "public", "secret_sha256"];
-const STALE: &str = "somebody has changed it since this form was opened; open it again";
+const READ_ONLY_KEYS: [&str; 3] = ["id", "public", "secret_sha256"];
+const STALE_FORM_MESSAGE: &str =
+    "somebody has changed it since this form was opened; open it again";
 /// The limit for one request. Each reminder is a commit, and the console waits for them all.
-const MOST_REMINDERS: u32 = 1_000;
+const MAX_REMINDERS: u32 = 1_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub enum UserOrder {
+pub enum AdminUserRequest {
     /// Gives the user this name, full name and address.
-    Describe(Newcomer),
+    Describe(UserDetails),
     Join(String),
     Leave(String),
     Remove,
 }
 
 /// Keys of an `[[app]]` table, with their new values. The other keys stay as they are.
-pub type Terms = Map<String, Value>;
+pub type AppSettingsPatch = Map<String, Value>;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub enum AppOrder {
+pub enum AdminAppRequest {
     Add {
         public: bool,
-        terms: Terms,
+        terms: AppSettingsPatch,
     },
-    /// `seen` is the [`App::version`] that the form showed. So a stale form brings back nothing.
+    /// `seen` is the [`RegisteredApp::version`] that the form showed. So a stale form brings back nothing.
     Change {
         seen: String,
-        terms: Terms,
+        terms: AppSettingsPatch,
     },
     NewSecret,
     Remove,
 }
 
 /// The result of an administrator's request about an application.
-pub struct Ordered {
-    pub command: AppCommand,
+pub struct AppRequestOutcome {
+    pub command: AppRegistryCommand,
     /// The new client secret, if the request has generated one.
-    pub secret: Option<Secret>,
+    pub secret: Option<SecretText>,
 }
 
 /// The result of a request to remind those who have not enrolled.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reminded {
+pub struct ReminderOutcome {
     /// The invitations that are now in the outbox.
     pub mailed: u32,
     /// The users whose address from the console invites nobody until somebody confirms it.
@@ -69,7 +70,7 @@ pub struct Reminded {
     pub left: u32,
 }
 
-impl App {
+impl RegisteredApp {
     /// The application as the console may see it.
     pub fn without_secret(&self) -> Self {
         Self {
@@ -88,10 +89,10 @@ impl App {
         digest(self)
     }
 
-    fn with(&self, terms: &Terms) -> Result<Self> {
+    fn with_patch(&self, patch: &AppSettingsPatch) -> Result<Self> {
         let mut table = json!(self);
-        for (key, value) in terms {
-            if NOT_TERMS.contains(&key.as_str()) {
+        for (key, value) in patch {
+            if READ_ONLY_KEYS.contains(&key.as_str()) {
                 return Err(Error::Mistake(format!("`{key}` cannot be changed")));
             }
             table[key] = value.clone();
@@ -100,73 +101,81 @@ impl App {
     }
 }
 
-impl Login<'_> {
+impl LoginContext<'_> {
     /// Refuses everybody but an administrator.
-    pub fn expect_administrator(&self, badge: Badge<'_>) -> Result<()> {
-        self.as_member(badge, None, |member| member.expect_to_administer())
+    pub fn ensure_admin(&self, credentials: MemberCredentials<'_>) -> Result<()> {
+        self.with_member(credentials, None, |member| member.ensure_admin())
     }
 
     /// Refuses everybody but an administrator who has just typed the PIN.
-    pub(crate) fn expect_fresh_administrator(&self, badge: Badge<'_>) -> Result<()> {
-        self.as_member(badge, None, |member| {
+    pub(crate) fn ensure_admin_with_fresh_pin(
+        &self,
+        credentials: MemberCredentials<'_>,
+    ) -> Result<()> {
+        self.with_member(credentials, None, |member| {
             member
-                .expect_to_administer()
-                .and_then(|()| member.expect_to_grant())
+                .ensure_admin()
+                .and_then(|()| member.ensure_may_grant())
         })
     }
 
     /// Returns the user as they are then, or as they were before their removal. `seen` is the
-    /// [version](crate::addresses::Provenance::version) of the user that the administrator was shown.
-    pub fn administer(
+    /// [version](crate::addresses::UserProvenance::version) of the user that the administrator was shown.
+    pub fn administer_user(
         &self,
-        badge: Badge<'_>,
+        credentials: MemberCredentials<'_>,
         user: UserId,
-        order: &UserOrder,
+        request: &AdminUserRequest,
         seen: Option<&str>,
     ) -> Result<User> {
-        if let UserOrder::Describe(new) = order {
+        if let AdminUserRequest::Describe(new) = request {
             // This reads every user, so it holds no lock.
-            self.expect_administrator(badge)?;
+            self.ensure_admin(credentials)?;
             let before = self.store.user(user)?;
             new.changes_to(&before).check().map_err(Error::Mistake)?;
             self.refuse_look_alikes(new, Some(&before))?;
         }
 
         self.atomically(|| {
-            if let UserOrder::Describe(new) = order {
-                self.lock_for_name(&new.name)?;
+            if let AdminUserRequest::Describe(new) = request {
+                self.lock_user_name(&new.name)?;
             }
-            self.as_member(badge, Some(user), |member| {
-                member.expect_to_administer()?;
+            self.with_member(credentials, Some(user), |member| {
+                member.ensure_admin()?;
                 // Each of these can give somebody more. Leaving a group may uncover a later claim rule, or lift what an
                 // application denies that group. A removal frees the name.
-                member.expect_to_grant()?;
-                seen.map_or(Ok(()), |seen| self.expect_as_seen(user, seen))?;
+                member.ensure_may_grant()?;
+                seen.map_or(Ok(()), |seen| self.ensure_user_unchanged(user, seen))?;
 
                 let before = self.store.user(user)?;
-                let same = Person::named(&before.name);
-                match order {
-                    UserOrder::Describe(new) => {
-                        let after = self.update(user, &new.changes_to(&before))?;
+                let same = UserUpdate::named(&before.name);
+                match request {
+                    AdminUserRequest::Describe(new) => {
+                        let after = self.update_user(user, &new.changes_to(&before))?;
                         if after.email != before.email {
-                            self.give_address(member, &after)?;
+                            self.attribute_address(member, &after)?;
                         }
                         Ok(after)
                     }
-                    UserOrder::Join(group) => {
+                    AdminUserRequest::Join(group) => {
                         let groups = std::slice::from_ref(group);
-                        if seen.is_none() && badge.desk.promotion(&before, groups).is_some() {
-                            self.expect_nothing_through_help_desk(&before)?;
+                        if seen.is_none() && credentials.desk.promotion(&before, groups).is_some() {
+                            self.ensure_nothing_through_help_desk(&before)?;
                         }
-                        self.regroup(user, &same, groups, &[])
+                        self.update_user_and_groups(user, &same, groups, &[])
                     }
-                    UserOrder::Leave(group) => {
-                        let after = self.regroup(user, &same, &[], std::slice::from_ref(group))?;
-                        member.expect_to_stay(self).map(|()| after)
+                    AdminUserRequest::Leave(group) => {
+                        let after = self.update_user_and_groups(
+                            user,
+                            &same,
+                            &[],
+                            std::slice::from_ref(group),
+                        )?;
+                        member.ensure_not_locked_out(self).map(|()| after)
                     }
-                    UserOrder::Remove => {
-                        member.expect_another(&before)?;
-                        self.remove(user).map(|()| before)
+                    AdminUserRequest::Remove => {
+                        member.ensure_not_self(&before)?;
+                        self.remove_user(user).map(|()| before)
                     }
                 }
             })
@@ -175,31 +184,31 @@ impl Login<'_> {
 
     /// Emails a new invitation to the enabled users who have never had a device. Whoever has an open invitation gets
     /// none, so a second request emails nobody twice.
-    pub fn remind_newcomers(&self, badge: Badge<'_>) -> Result<Reminded> {
-        self.expect_fresh_administrator(badge)?;
-        if !self.settings.sends_mail {
+    pub fn remind_newcomers(&self, credentials: MemberCredentials<'_>) -> Result<ReminderOutcome> {
+        self.ensure_admin_with_fresh_pin(credentials)?;
+        if !self.settings.sends_email {
             let why = "the login sends no mail; ask its operator to set a mail command";
             return Err(Error::Mistake(why.to_owned()));
         }
 
-        let mut reminded = Reminded::default();
+        let mut outcome = ReminderOutcome::default();
         for user in self.store.newcomers_to_remind(self.now)? {
-            if reminded.mailed == MOST_REMINDERS {
-                reminded.left += 1;
+            if outcome.mailed == MAX_REMINDERS {
+                outcome.left += 1;
                 continue;
             }
-            self.as_member(badge, Some(user), |member| {
-                member.expect_to_administer()?;
+            self.with_member(credentials, Some(user), |member| {
+                member.ensure_admin()?;
                 if self.has_unconfirmed_address(user)? {
-                    reminded.unconfirmed += 1;
-                } else if self.remind(&Inviter::Member(member), user, INVITATION_LIFE)? {
-                    reminded.mailed += 1;
+                    outcome.unconfirmed += 1;
+                } else if self.remind(&Inviter::Member(member), user, INVITATION_LIFETIME)? {
+                    outcome.mailed += 1;
                 }
                 Ok(())
             })?;
         }
 
-        Ok(reminded)
+        Ok(outcome)
     }
 
     fn has_unconfirmed_address(&self, user: UserId) -> Result<bool> {
@@ -207,16 +216,16 @@ impl Login<'_> {
             return Ok(false);
         };
         match self.store.given_address(&user)? {
-            Some(given) => Ok(!self.address_invites(&given, &user)?),
+            Some(given) => Ok(!self.address_may_invite(&given, &user)?),
             None => Ok(false),
         }
     }
 
-    fn expect_nothing_through_help_desk(&self, user: &User) -> Result<()> {
+    fn ensure_nothing_through_help_desk(&self, user: &User) -> Result<()> {
         match self.provenance(user)?.through_help_desk.first() {
             None => Ok(()),
-            Some(doubt) => Err(Error::Mistake(format!(
-                "{doubt}, and you have not been shown that; give the order again, in a console of the verifier's release"
+            Some(warning) => Err(Error::Mistake(format!(
+                "{warning}, and you have not been shown that; give the order again, in a console of the verifier's release"
             ))),
         }
     }
@@ -225,93 +234,103 @@ impl Login<'_> {
     /// version, the change and its event are one transaction. `known` learns of the change by the next
     /// [`Self::sync_apps`].
     ///
-    /// `seen` is the [`App::version_with_secret`] that the administrator was shown.
-    pub fn order_app(
+    /// `seen` is the [`RegisteredApp::version_with_secret`] that the administrator was shown.
+    pub fn administer_app(
         &self,
         known: &KnownApps,
-        badge: Badge<'_>,
+        credentials: MemberCredentials<'_>,
         id: &str,
-        order: &AppOrder,
+        request: &AdminAppRequest,
         seen: Option<&str>,
-    ) -> Result<Ordered> {
+    ) -> Result<AppRequestOutcome> {
         self.atomically(|| {
             let mut latest = known.clone();
             self.lock_apps()?;
             self.sync_apps(&mut latest, AppChange::None)?;
 
-            self.as_member(badge, None, |member| {
-                member.expect_to_administer()?;
+            self.with_member(credentials, None, |member| {
+                member.ensure_admin()?;
                 let old = latest.apps().into_iter().find(|app| app.id == id);
                 if old
                     .iter()
                     .zip(seen)
                     .any(|(old, seen)| old.version_with_secret() != seen)
                 {
-                    return Err(Error::Mistake(format!("application {id:?}: {STALE}")));
+                    return Err(Error::Mistake(format!(
+                        "application {id:?}: {STALE_FORM_MESSAGE}"
+                    )));
                 }
 
-                let ordered = self.decide_app_order(badge, id, old, order)?;
-                member.expect_to_grant()?;
+                let outcome = self.decide_app_request(credentials, id, old, request)?;
+                member.ensure_may_grant()?;
                 self.sync_apps(
                     &mut latest,
-                    AppChange::Order(&ordered.command, member.user().id),
+                    AppChange::Console(&outcome.command, member.user().id),
                 )?;
-                Ok(ordered)
+                Ok(outcome)
             })
         })
     }
 
-    fn decide_app_order(
+    fn decide_app_request(
         &self,
-        badge: Badge<'_>,
+        credentials: MemberCredentials<'_>,
         id: &str,
-        old: Option<App>,
-        order: &AppOrder,
-    ) -> Result<Ordered> {
+        old: Option<RegisteredApp>,
+        request: &AdminAppRequest,
+    ) -> Result<AppRequestOutcome> {
         let mistake = |what: &str| Error::Mistake(format!("application {id:?}: {what}"));
-        if id == badge.desk.application {
+        if id == credentials.desk.application {
             return Err(mistake(
                 "it stands for this console, so only an operator can change it",
             ));
         }
 
-        let secret = Secret::long();
+        let secret = SecretText::random_long();
         let secret_sha256 = Some(base::sha256(secret.0.as_bytes()));
-        let new = match (order, &old) {
-            (AppOrder::Add { .. }, Some(_)) => {
+        let new = match (request, &old) {
+            (AdminAppRequest::Add { .. }, Some(_)) => {
                 return Err(mistake("this id is already in use"));
             }
-            (AppOrder::Add { public, terms }, None) => Some(App {
+            (
+                AdminAppRequest::Add {
+                    public,
+                    terms: patch,
+                },
+                None,
+            ) => Some(RegisteredApp {
                 id: id.to_owned(),
                 public: *public,
                 secret_sha256: secret_sha256.filter(|_| !public),
-                ..App::default().with(terms)?
+                ..RegisteredApp::default().with_patch(patch)?
             }),
             (_, None) => return Err(mistake("there is none with this id")),
-            (AppOrder::Change { seen, .. }, Some(old)) if *seen != old.version() => {
-                return Err(mistake(STALE));
+            (AdminAppRequest::Change { seen, .. }, Some(old)) if *seen != old.version() => {
+                return Err(mistake(STALE_FORM_MESSAGE));
             }
-            (AppOrder::Change { terms, .. }, Some(old)) => Some(old.with(terms)?),
-            (AppOrder::NewSecret, Some(old)) if old.public => {
+            (AdminAppRequest::Change { terms: patch, .. }, Some(old)) => {
+                Some(old.with_patch(patch)?)
+            }
+            (AdminAppRequest::NewSecret, Some(old)) if old.public => {
                 return Err(mistake("it is public, and has no secret"));
             }
-            (AppOrder::NewSecret, Some(old)) => Some(App {
+            (AdminAppRequest::NewSecret, Some(old)) => Some(RegisteredApp {
                 secret_sha256,
                 ..old.clone()
             }),
-            (AppOrder::Remove, Some(_)) => None,
+            (AdminAppRequest::Remove, Some(_)) => None,
         };
 
-        App::check_all(new.as_slice()).map_err(Error::Mistake)?;
+        RegisteredApp::check_all(new.as_slice()).map_err(Error::Mistake)?;
         let algorithms = self.settings.id_tokens.algorithms();
         if new.iter().any(|new| !algorithms.contains(&new.algorithm)) {
             return Err(mistake("`id_token_keys` has no key for its algorithm"));
         }
 
         let has_it = new.iter().any(|new| new.secret_sha256 == secret_sha256);
-        Ok(Ordered {
+        Ok(AppRequestOutcome {
             secret: has_it.then_some(secret),
-            command: AppCommand {
+            command: AppRegistryCommand {
                 id: id.to_owned(),
                 old,
                 new,
@@ -321,7 +340,7 @@ impl Login<'_> {
     }
 
     /// The last `limit` events that say why this application's calls have failed, oldest first.
-    pub fn failed_calls(&self, app: &App, most: u32) -> Result<Vec<Event>> {
-        self.store.complaints(&app.id, most)
+    pub fn failed_calls(&self, app: &RegisteredApp, limit: u32) -> Result<Vec<LoginEvent>> {
+        self.store.integration_errors(&app.id, limit)
     }
 }

@@ -3,46 +3,48 @@
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::access::PIN_IS_FRESH;
-use crate::access::{Inviter, Locked, Member};
+pub use crate::access::FRESH_PIN_WINDOW;
+use crate::access::{ConsoleMember, Inviter, UserLock};
 use crate::ids::UserId;
 use crate::invitations::Invitation;
-use crate::names::could_pass_for;
-use crate::records::{Person, User};
+use crate::name_normalisation::look_alike_test;
+use crate::records::{User, UserUpdate};
 use crate::settings::HelpDesk;
-use crate::{Ending, Error, HOUR, Login, MINUTE, Refusal, Result, Seconds, Secret};
+use crate::{
+    DeviceEndReason, Error, HOUR, LoginContext, LoginRefusal, MINUTE, Result, Seconds, SecretText,
+};
 
 /// How long a console session lasts after its PIN.
-pub const SESSION_LIFE: Seconds = 15 * MINUTE;
-pub(super) const INVITATION_LIFE: Seconds = 72 * HOUR;
+pub const CONSOLE_SESSION_LIFETIME: Seconds = 15 * MINUTE;
+pub(super) const INVITATION_LIFETIME: Seconds = 72 * HOUR;
 
 /// A member's access token, and the help desk that it is for.
 #[derive(Clone, Copy)]
-pub struct Badge<'a> {
+pub struct MemberCredentials<'a> {
     pub desk: &'a HelpDesk,
-    pub token: &'a Secret,
+    pub token: &'a SecretText,
 }
 
 /// A user as the help desk adds one: without groups.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Newcomer {
+pub struct UserDetails {
     pub name: String,
     pub full_name: String,
     pub email: String,
 }
 
-impl Newcomer {
-    pub(super) fn person(&self) -> Person {
-        Person {
+impl UserDetails {
+    pub(super) fn to_user_update(&self) -> UserUpdate {
+        UserUpdate {
             email: Some(self.email.clone()),
             full_name: Some(self.full_name.clone()),
-            ..Person::named(&self.name)
+            ..UserUpdate::named(&self.name)
         }
     }
 
     /// The fields as a form shows them for `user`. The given and the family name stand in for a missing full name.
-    pub fn of(user: &User) -> Self {
+    pub fn from_user(user: &User) -> Self {
         Self {
             name: user.name.clone(),
             full_name: user.display_name().unwrap_or_default(),
@@ -51,9 +53,9 @@ impl Newcomer {
     }
 
     /// Only the fields that differ from what the form showed for `user`.
-    pub(super) fn changes_to(&self, user: &User) -> Person {
-        let mut person = self.person();
-        let shown = Self::of(user);
+    pub(super) fn changes_to(&self, user: &User) -> UserUpdate {
+        let mut person = self.to_user_update();
+        let shown = Self::from_user(user);
         person.full_name.take_if(|typed| *typed == shown.full_name);
         person.email.take_if(|typed| *typed == shown.email);
         person
@@ -62,7 +64,7 @@ impl Newcomer {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub enum Change {
+pub enum HelpDeskChange {
     Invite {
         by_mail: bool,
     },
@@ -79,78 +81,88 @@ pub enum Change {
     EndAllSessions,
 }
 
-impl Login<'_> {
+impl LoginContext<'_> {
     /// The member whose token this is. A member may read all about users.
     ///
     /// # Errors
-    /// [`Refusal::NotAllowed`] for somebody outside the group, and another refusal if the token is of no use any more.
-    pub fn member(&self, badge: Badge<'_>) -> Result<User> {
-        self.as_member(badge, None, |member| Ok(member.user().clone()))
+    /// [`LoginRefusal::NotAllowed`] for somebody outside the group, and another refusal if the token is of no use any more.
+    pub fn authenticate_member(&self, credentials: MemberCredentials<'_>) -> Result<User> {
+        self.with_member(credentials, None, |member| Ok(member.user().clone()))
     }
 
     /// Adds a user and invites them. With another's name or address, the new user would be that person wherever an
     /// application goes by one of those.
-    pub fn add_for(&self, badge: Badge<'_>, new: &Newcomer, by_mail: bool) -> Result<Invitation> {
-        let person = new.person();
+    pub fn add_user_as_member(
+        &self,
+        credentials: MemberCredentials<'_>,
+        new: &UserDetails,
+        by_mail: bool,
+    ) -> Result<Invitation> {
+        let person = new.to_user_update();
         person.check().map_err(Error::Mistake)?;
 
         // This reads every user, so it holds no lock. Whoever slips in meanwhile is no older than the new user.
-        self.member(badge)?;
+        self.authenticate_member(credentials)?;
         self.refuse_look_alikes(new, None)?;
 
         self.atomically(|| {
-            self.lock_for_name(&person.name)?;
-            self.as_member(badge, None, |member| {
-                member.expect_to_grant()?;
-                let user = self.add(&person)?;
-                self.give_address(member, &user)?;
-                self.invite_as(&Inviter::Member(member), user.id, INVITATION_LIFE, by_mail)
+            self.lock_user_name(&person.name)?;
+            self.with_member(credentials, None, |member| {
+                member.ensure_may_grant()?;
+                let user = self.add_user(&person)?;
+                self.attribute_address(member, &user)?;
+                self.invite_as(
+                    &Inviter::Member(member),
+                    user.id,
+                    INVITATION_LIFETIME,
+                    by_mail,
+                )
             })
         })
     }
 
     /// Makes the change, and returns the invitation if one was requested.
-    pub fn change_for(
+    pub fn change_user_as_member(
         &self,
-        badge: Badge<'_>,
+        credentials: MemberCredentials<'_>,
         user: UserId,
-        change: &Change,
+        change: &HelpDeskChange,
     ) -> Result<Option<Invitation>> {
-        self.as_member(badge, Some(user), |member| {
+        self.with_member(credentials, Some(user), |member| {
             let user = self.store.user(user)?;
-            member.expect_to_reach(&user)?;
+            member.ensure_may_manage(&user)?;
 
             match change {
-                Change::Invite { by_mail } => {
-                    member.expect_to_grant()?;
+                HelpDeskChange::Invite { by_mail } => {
+                    member.ensure_may_grant()?;
                     let inviter = Inviter::Member(member);
                     return self
-                        .invite_as(&inviter, user.id, INVITATION_LIFE, *by_mail)
+                        .invite_as(&inviter, user.id, INVITATION_LIFETIME, *by_mail)
                         .map(Some);
                 }
-                Change::EndSession(id) => self.end_one_session(user.id, id)?,
-                Change::EndAllSessions => self.end_all_sessions(user.id)?,
-                Change::Disable => {
+                HelpDeskChange::EndSession(id) => self.end_one_session(user.id, id)?,
+                HelpDeskChange::EndAllSessions => self.end_all_sessions(user.id)?,
+                HelpDeskChange::Disable => {
                     // Disabling a leaver once more must not make them the help desk's to enable.
-                    let is_the_desks = !member.administers() && self.is_left_to_help_desk(&user)?;
-                    self.disable(user.id)?;
+                    let is_the_desks = !member.is_admin() && self.is_left_to_help_desk(&user)?;
+                    self.disable_user(user.id)?;
                     if is_the_desks {
-                        self.store.note_disabled_by_help_desk(user.id, self.now)?;
+                        self.store.record_disabled_by_help_desk(user.id, self.now)?;
                     }
                 }
-                Change::Enable => {
-                    member.expect_to_grant()?;
-                    if !member.administers() && !self.is_left_to_help_desk(&user)? {
+                HelpDeskChange::Enable => {
+                    member.ensure_may_grant()?;
+                    if !member.is_admin() && !self.is_left_to_help_desk(&user)? {
                         return Err(Error::Mistake(format!(
                             "an import, an administrator or an operator wants {} disabled, so only an administrator or an \
                              operator can enable this user",
                             user.name
                         )));
                     }
-                    self.enable(user.id)?
+                    self.enable_user(user.id)?
                 }
-                Change::ConfirmAddress(address) => {
-                    member.expect_to_grant()?;
+                HelpDeskChange::ConfirmAddress(address) => {
+                    member.ensure_may_grant()?;
                     if user.email.as_ref() != Some(address) {
                         return Err(Error::Mistake(format!(
                             "{} has another mail address by now",
@@ -160,20 +172,20 @@ impl Login<'_> {
                     // An address that an operator or an import has given stays theirs.
                     if self.store.given_address(&user)?.is_some() {
                         self.take_over_address(&user, &user)?;
-                        self.give_address(member, &user)?;
+                        self.attribute_address(member, &user)?;
                     }
                 }
-                Change::Revoke { device, lost } => {
-                    let ending = if *lost {
-                        Ending::Lost
+                HelpDeskChange::Revoke { device, lost } => {
+                    let reason = if *lost {
+                        DeviceEndReason::Lost
                     } else {
-                        Ending::Replaced
+                        DeviceEndReason::Replaced
                     };
-                    self.revoke(&user, std::slice::from_ref(device), ending)?
+                    self.revoke(&user, std::slice::from_ref(device), reason)?
                 }
             }
 
-            member.expect_to_stay(self).map(|()| None)
+            member.ensure_not_locked_out(self).map(|()| None)
         })
     }
 
@@ -183,17 +195,17 @@ impl Login<'_> {
     }
 
     /// Runs `work` in one transaction with the check of the token, and with the locks of the member and of `other`.
-    pub(super) fn as_member<T>(
+    pub(super) fn with_member<T>(
         &self,
-        Badge { desk, token }: Badge<'_>,
+        MemberCredentials { desk, token }: MemberCredentials<'_>,
         other: Option<UserId>,
-        work: impl FnOnce(&Member<'_>) -> Result<T>,
+        work: impl FnOnce(&ConsoleMember<'_>) -> Result<T>,
     ) -> Result<T> {
         let find = || -> Result<_> {
-            let token = self.access_token(&token.0)?.filter(|token| {
-                token.sid.is_of_a_browser() && self.now < token.began + SESSION_LIFE
+            let token = self.find_access_token(&token.0)?.filter(|token| {
+                token.sid.is_browser_session() && self.now < token.began + CONSOLE_SESSION_LIFETIME
             });
-            let token = token.ok_or(Refusal::SignedOut)?;
+            let token = token.ok_or(LoginRefusal::SignedOut)?;
             match token.authorization.client == desk.application {
                 true => Ok(token),
                 false => Err(Error::Mistake(format!(
@@ -203,14 +215,14 @@ impl Login<'_> {
             }
         };
 
-        self.as_user_with(find()?.user, other, |locked: &Locked<'_, '_>| {
+        self.with_user_locks(find()?.user, other, |locked: &UserLock<'_, '_>| {
             let token = find()?;
-            work(&locked.member(token.device, desk, token.began)?)
+            work(&locked.admit_member(token.device, desk, token.began)?)
         })
     }
 
     /// `own` is the user who shall have this name and address. What they have already is not in question.
-    pub(super) fn refuse_look_alikes(&self, new: &Newcomer, own: Option<&User>) -> Result<()> {
+    pub(super) fn refuse_look_alikes(&self, new: &UserDetails, own: Option<&User>) -> Result<()> {
         let name = own.map(|own| &own.name);
         let email = own.and_then(|own| own.email.as_ref());
         let wanted = [
@@ -220,7 +232,7 @@ impl Login<'_> {
         let wanted = wanted
             .into_iter()
             .filter(|(_, text, old)| Some(*text) != *old);
-        let wanted = Vec::from_iter(wanted.map(|(kind, text, _)| (kind, could_pass_for(text))));
+        let wanted = Vec::from_iter(wanted.map(|(kind, text, _)| (kind, look_alike_test(text))));
 
         self.store.each_name(|name, email| {
             if own.is_some_and(|own| own.name == name) {

@@ -2,27 +2,27 @@
 //!
 //! | file | who gets what |
 //! |---|---|
-//! | `pin`, `purposes` | a device, what its PIN was typed for |
-//! | `code`, `tokens` | an application, a code and then tokens |
-//! | `phone` | another screen, a code |
-//! | `terminal` | a program without a browser, its tokens |
-//! | `pushed`, `sign` | an application, a signature |
-//! | `apis` | an application or a service, a token for an API; and that API, what the token stands for |
-//! | `password` | an application that knows only passwords, a verdict |
-//! | [`stock`] | MIRACL's browser client, its tokens |
+//! | `pin`, `pin_purposes` | a device, what its PIN was typed for |
+//! | `authorize`, `tokens` | an application, a code and then tokens |
+//! | `phone_approval` | another screen, a code |
+//! | `device_grant` | a program without a browser, its tokens |
+//! | `pushed_requests`, `text_signing` | an application, a signature |
+//! | `api_tokens` | an application or a service, a token for an API; and that API, what the token stands for |
+//! | `one_time_password` | an application that knows only passwords, a verdict |
+//! | [`miracl`] | MIRACL's browser client, its tokens |
 //! | [`help_desk`] | a member of the help desk, a change of another user |
 //! | [`administration`] | an administrator, a change of groups or applications |
 
 pub mod administration;
-mod apis;
-mod code;
+mod api_tokens;
+mod authorize;
+pub(crate) mod device_grant;
 pub mod help_desk;
-mod password;
-mod phone;
+pub mod miracl;
+mod one_time_password;
+mod phone_approval;
 pub(crate) mod pin;
-mod purposes;
-mod pushed;
-mod sign;
-pub mod stock;
-pub(crate) mod terminal;
+mod pin_purposes;
+mod pushed_requests;
+mod text_signing;
 mod tokens;

@@ -6,21 +6,25 @@
 
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 use base::Hex;
-use mpin::server::{Login as Verdict, PendingLogin};
-use mpin::{Challenge, Claim, Day, KnowledgeProof, LoginPoint, Suite};
+use mpin::server::{LoginVerdict as Verdict, PendingLogin};
+use mpin::{ChallengeScalar, Day, IdentityClaim, KnowledgeProof, LoginPoint, Suite};
 use serde::{Deserialize, Serialize};
 
-use crate::api::{Begin, Begun, DeviceName, Finish, Purpose, signed_text};
-use crate::events::What;
+use crate::api::{
+    BeginLoginRequest, DeviceName, FinishLoginRequest, LoginChallenge, PinPurpose, signed_text,
+};
+use crate::events::LoginEventKind;
 use crate::ids::{DeviceId, MasterId, UserId};
-use crate::proof::tries::{ANSWER_WITHIN, Paired, Proof, Spent, Try};
-use crate::secrets::Label;
-use crate::settings::{Master, Settings};
-use crate::{Browser, Finished, Login, Refusal, Result, Seconds};
+use crate::proof::pin_attempts::{
+    CHALLENGE_TIMEOUT, KnowledgeProofStatus, PinAttempt, PinAttemptVerdict, SpentPinAttempt,
+};
+use crate::secrets::MacLabel;
+use crate::settings::{LoginMasterKey, LoginSettings};
+use crate::{BrowserCookies, LoginContext, LoginRefusal, Result, Seconds, SuccessfulLogin};
 
 /// A login in progress. The device carries it as its login id.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Pending {
+pub(super) struct LoginInProgress {
     pub(super) identity: DeviceId,
     pub(super) user: UserId,
     pub(super) master: MasterId,
@@ -28,7 +32,7 @@ pub(super) struct Pending {
     pub(super) public_key: Vec<u8>,
     /// With `public_key`, it hashes to `identity`. A verifier of 0.6.0 leaves it out.
     mpin_id: Option<Hex<32>>,
-    pub(super) purpose: Purpose,
+    pub(super) purpose: PinPurpose,
     day: Option<u32>,
     u: Hex<48>,
     y: Hex<32>,
@@ -36,53 +40,57 @@ pub(super) struct Pending {
 }
 
 /// A device's answer to the challenge, whose attempt is recorded as wrong.
-pub struct Counted {
-    spent: Spent,
-    purpose: Purpose,
+pub struct CountedPinAnswer {
+    spent: SpentPinAttempt,
+    purpose: PinPurpose,
     master: MasterId,
     opened: PendingLogin,
     v: LoginPoint,
 }
 
 /// An answer whose pairing has been computed.
-pub struct Tested {
-    paired: Paired,
-    purpose: Purpose,
+pub struct TestedPinAnswer {
+    paired: PinAttemptVerdict,
+    purpose: PinPurpose,
 }
 
-impl Counted {
+impl CountedPinAnswer {
     /// Computes the pairing. `settings` are those under which the attempt was counted.
-    pub fn test(self, settings: &Settings) -> Tested {
+    pub fn test_pin(self, settings: &LoginSettings) -> TestedPinAnswer {
         let master = settings.masters().find(|master| master.id == self.master);
         let verdict = master.map_or(Verdict::BadPin, |master| {
             master.verifier.finish(self.opened, &self.v)
         });
-        Tested {
-            paired: self.spent.paired(verdict),
+        TestedPinAnswer {
+            paired: self.spent.with_verdict(verdict),
             purpose: self.purpose,
         }
     }
 }
 
-impl Tested {
-    /// Call this once [`Login::conclude`] has succeeded and is durable. Otherwise the attempt of a correct PIN is left
-    /// to [`Login::make_refunds`].
-    pub fn settled(self) {
-        self.paired.settled();
+impl TestedPinAnswer {
+    /// Call this once [`Login::conclude_login`] has succeeded and is durable. Otherwise the attempt of a correct PIN is left
+    /// to [`Login::apply_pending_refunds`].
+    pub fn mark_settled(self) {
+        self.paired.mark_settled();
     }
 }
 
-impl Login<'_> {
-    pub fn begin(&self, begin: Begin, browser: &Browser) -> Result<Begun> {
-        let (user, device) = self.check_name(&self.settings.master, &begin.device)?;
+impl LoginContext<'_> {
+    pub fn begin_login(
+        &self,
+        begin: BeginLoginRequest,
+        browser: &BrowserCookies,
+    ) -> Result<LoginChallenge> {
+        let (user, device) = self.check_named_device(&self.settings.master, &begin.device)?;
         if begin.day.is_some_and(|day| day != self.today()) {
-            return Err(Refusal::Expired.into());
+            return Err(LoginRefusal::Expired.into());
         }
 
-        let y = Hex(<Challenge>::random()
-            .map_err(|_| Refusal::Unavailable)?
+        let y = Hex(<ChallengeScalar>::random()
+            .map_err(|_| LoginRefusal::Unavailable)?
             .to_be_bytes());
-        let pending = Pending {
+        let pending = LoginInProgress {
             identity: device.identity,
             user: user.id,
             master: device.master,
@@ -92,22 +100,26 @@ impl Login<'_> {
             day: begin.day,
             u: begin.u,
             y,
-            expires: self.now + ANSWER_WITHIN,
+            expires: self.now + CHALLENGE_TIMEOUT,
         };
         self.check_purpose(&pending, browser)?;
 
-        Ok(Begun {
+        Ok(LoginChallenge {
             login: self
-                .fleeting()
-                .pack(Label::Login, &pending, pending.expires),
+                .era_key()
+                .pack(MacLabel::Login, &pending, pending.expires),
             y,
             takes_proof: true,
         })
     }
 
     /// Checks all of an answer but its PIN, and spends an attempt.
-    pub fn count(&self, finish: &Finish, browser: &Browser) -> Result<Counted> {
-        let pending = self.pending(&finish.login)?;
+    pub fn count_answer(
+        &self,
+        finish: &FinishLoginRequest,
+        browser: &BrowserCookies,
+    ) -> Result<CountedPinAnswer> {
+        let pending = self.unpack_login(&finish.login)?;
         let signed = signed_text(
             &finish.login,
             &pending.identity.into(),
@@ -117,36 +129,42 @@ impl Login<'_> {
         );
         UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, &pending.public_key)
             .verify(signed.as_bytes(), &finish.signature.0)
-            .map_err(|_| Refusal::BadSignature)?;
+            .map_err(|_| LoginRefusal::BadSignature)?;
 
         self.check_purpose(&pending, browser)?;
 
         let master = self
-            .key_of(&self.settings.master, pending.master)
-            .ok_or(Refusal::Removed)?;
+            .find_master_key(&self.settings.master, pending.master)
+            .ok_or(LoginRefusal::Removed)?;
         let (opened, v) = self
-            .reopen(master, &pending, &finish.v)
-            .ok_or(Refusal::Malformed)?;
+            .rebuild_server_login(master, &pending, &finish.v)
+            .ok_or(LoginRefusal::Malformed)?;
 
         let is_valid = |proof: Hex<64>| {
             KnowledgeProof::from_bytes(&proof.0)
                 .is_ok_and(|proof| opened.check_proof(&proof, finish.login.as_bytes()).is_ok())
         };
-        let attempt = Try {
+        let attempt = PinAttempt {
             device: pending.identity,
             user: pending.user,
             challenge: pending.y,
             expires: pending.expires,
-            proof: finish.proof.map_or(Proof::Missing, |_| Proof::Checked),
-            displaces: self.named_by(browser)?.map(|session| session.user),
+            proof: finish.proof.map_or(KnowledgeProofStatus::Missing, |_| {
+                KnowledgeProofStatus::Checked
+            }),
+            displaces: self.cookie_session(browser)?.map(|session| session.user),
         };
 
         if !finish.proof.is_none_or(is_valid) {
-            return self.refuse(&attempt, Refusal::BadProof, What::BadProof);
+            return self.refuse_before_pairing(
+                &attempt,
+                LoginRefusal::BadProof,
+                LoginEventKind::BadProof,
+            );
         }
 
-        Ok(Counted {
-            spent: self.count_try(master, attempt)?,
+        Ok(CountedPinAnswer {
+            spent: self.count_attempt(master, attempt)?,
             master: master.id,
             purpose: pending.purpose,
             opened,
@@ -158,25 +176,25 @@ impl Login<'_> {
     ///
     /// A device that `goes_onward` follows a redirect at once. If nothing stands in the way, its sign-in gets the
     /// application's code in place of a value for [`Self::onward`].
-    pub fn conclude(
+    pub fn conclude_login(
         &self,
-        tested: &Tested,
-        browser: &Browser,
+        tested: &TestedPinAnswer,
+        browser: &BrowserCookies,
         goes_onward: bool,
-    ) -> Result<Finished> {
-        let judged = self.judge(&self.settings.master, &tested.paired, |who, finished| {
-            self.fulfil(&tested.purpose, who, browser, goes_onward, finished)
+    ) -> Result<SuccessfulLogin> {
+        let outcome = self.apply_verdict(&self.settings.master, &tested.paired, |who, finished| {
+            self.fulfil_purpose(&tested.purpose, who, browser, goes_onward, finished)
         });
-        judged.map(|(finished, ())| finished)
+        outcome.map(|(finished, ())| finished)
     }
 
     /// Unpacks a login id, and checks that its public key is its device's. The MAC does not show that, because an
     /// attacker with the signing key and a backup can forge one.
-    fn pending(&self, login_id: &str) -> Result<Pending> {
-        let pending: Pending = self
-            .fleeting()
-            .unpack(Label::Login, login_id, self.now)
-            .ok_or(Refusal::Expired)?;
+    fn unpack_login(&self, login_id: &str) -> Result<LoginInProgress> {
+        let pending: LoginInProgress = self
+            .era_key()
+            .unpack(MacLabel::Login, login_id, self.now)
+            .ok_or(LoginRefusal::Expired)?;
 
         let name = pending.mpin_id.map(|mpin_id| DeviceName {
             mpin_id,
@@ -186,17 +204,17 @@ impl Login<'_> {
             Some(name) if name.id() == pending.identity && name.user() == pending.user => {
                 Ok(pending)
             }
-            Some(_) => Err(Refusal::BadSignature.into()),
+            Some(_) => Err(LoginRefusal::BadSignature.into()),
             None if self.another_verifier_trusts_macs()? => Ok(pending),
-            None => Err(Refusal::Expired.into()),
+            None => Err(LoginRefusal::Expired.into()),
         }
     }
 
     /// The server's side of the login, and `V`. `None` if a point is invalid or a required permit is missing.
-    fn reopen(
+    fn rebuild_server_login(
         &self,
-        master: &Master,
-        pending: &Pending,
+        master: &LoginMasterKey,
+        pending: &LoginInProgress,
         v: &Hex<48>,
     ) -> Option<(PendingLogin, LoginPoint)> {
         let u = LoginPoint::from_compressed(&pending.u.0).ok()?;
@@ -204,13 +222,13 @@ impl Login<'_> {
 
         let identity = &pending.identity.into();
         let claim = match pending.day {
-            Some(day) => Claim::with_permit(Suite::Ro, identity, Day::new(day)),
-            None => Claim::without_permit(Suite::Ro, identity),
+            Some(day) => IdentityClaim::with_permit(Suite::Ro, identity, Day::new(day)),
+            None => IdentityClaim::without_permit(Suite::Ro, identity),
         };
 
         // Use the day on which the login began: midnight may have passed since.
         let day = Day::new(pending.day.unwrap_or(self.today()));
-        let y = Challenge::from_be_bytes(&pending.y.0).ok()?;
+        let y = ChallengeScalar::from_be_bytes(&pending.y.0).ok()?;
         Some((master.verifier.open_with(&claim, day, u, y).ok()?, v))
     }
 }

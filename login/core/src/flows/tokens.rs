@@ -6,29 +6,30 @@
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde_json::Value;
 
-use crate::access::{Code, Flow, Issued, Locked};
-use crate::applications::{Form, credentials};
-use crate::events::What;
-use crate::records::Grant;
-use crate::settings::{App, SCOPES};
-use crate::store::Facts;
-use crate::{Error, Login, OAuth, Result, unless_refused};
+use crate::access::{AccessFlow, AuthorizationCode, IssuedTokens, UserLock};
+use crate::applications::{FormParams, strip_auth_scheme};
+use crate::events::LoginEventKind;
+use crate::records::OAuthGrant;
+use crate::settings::{RegisteredApp, SCOPES};
+use crate::store::DeviceFacts;
+use crate::{Error, LoginContext, OAuthErrorCode, Result, none_if_refused};
 
-const DEAD_CODE: Error = OAuth::InvalidGrant.because("the code is unknown, used or expired");
-const DEAD_REFRESH: Error =
-    OAuth::InvalidGrant.because("the refresh token is unknown, used, revoked or expired");
-const DEAD_TOKEN: Error =
-    OAuth::InvalidToken.because("the access token is unknown, revoked or expired");
+const INVALID_CODE: Error =
+    OAuthErrorCode::InvalidGrant.because("the code is unknown, used or expired");
+const INVALID_REFRESH_TOKEN: Error =
+    OAuthErrorCode::InvalidGrant.because("the refresh token is unknown, used, revoked or expired");
+const INVALID_ACCESS_TOKEN: Error =
+    OAuthErrorCode::InvalidToken.because("the access token is unknown, revoked or expired");
 
-impl Login<'_> {
-    pub fn token(&self, app: &App, form: &Form) -> Result<Value> {
+impl LoginContext<'_> {
+    pub fn handle_token_request(&self, app: &RegisteredApp, form: &FormParams) -> Result<Value> {
         let issued = match form.required("grant_type", "grant_type is missing")? {
-            "authorization_code" => self.redeem(app, form)?,
+            "authorization_code" => self.redeem_code(app, form)?,
             "client_credentials" => return self.service_token(app, form),
             "refresh_token" => self.refresh(app, form)?,
-            super::terminal::GRANT_TYPE => self.poll(app, form)?,
+            super::device_grant::GRANT_TYPE => self.poll_device_code(app, form)?,
             _ => {
-                return Err(OAuth::UnsupportedGrantType
+                return Err(OAuthErrorCode::UnsupportedGrantType
                     .because("grant_type must be one of grant_types_supported"));
             }
         };
@@ -36,20 +37,20 @@ impl Login<'_> {
         issued.sign(self.settings)
     }
 
-    pub fn userinfo(&self, authorization: Option<&str>, body: &Form) -> Result<Value> {
+    pub fn userinfo(&self, authorization: Option<&str>, body: &FormParams) -> Result<Value> {
         let token = match (
-            authorization.and_then(|field| credentials(field, "Bearer")),
+            authorization.and_then(|field| strip_auth_scheme(field, "Bearer")),
             body.get("access_token"),
         ) {
-            (None, None) => return Err(OAuth::NoToken.because("no access token was sent")),
-            (header, field) => header.xor(field).ok_or(DEAD_TOKEN)?,
+            (None, None) => return Err(OAuthErrorCode::NoToken.because("no access token was sent")),
+            (header, field) => header.xor(field).ok_or(INVALID_ACCESS_TOKEN)?,
         };
 
-        let token = self.access_token(token)?.ok_or(DEAD_TOKEN)?;
+        let token = self.find_access_token(token)?.ok_or(INVALID_ACCESS_TOKEN)?;
         let app = self.settings.app(&token.authorization.client);
-        let app = app.ok_or(DEAD_TOKEN)?;
-        let user = self.check_entry(token.device, token.user, app, Flow::Code);
-        let user = unless_refused(user)?.ok_or(DEAD_TOKEN)?;
+        let app = app.ok_or(INVALID_ACCESS_TOKEN)?;
+        let user = self.check_admission(token.device, token.user, app, AccessFlow::Code);
+        let user = none_if_refused(user)?.ok_or(INVALID_ACCESS_TOKEN)?;
 
         let asked = &token.authorization;
         let mut claims = app.claims(&user, asked.scopes_of_token());
@@ -66,99 +67,107 @@ impl Login<'_> {
 
     /// Ends a token of either kind, with its grant. One that is unknown has ended already (RFC 7009). Another
     /// application's token counts as unknown, so that the caller does not learn whether it is good.
-    pub fn revoke_token(&self, app: &App, form: &Form) -> Result<()> {
+    pub fn revoke_token(&self, app: &RegisteredApp, form: &FormParams) -> Result<()> {
         let token = form.required("token", "token is missing")?;
         if self
-            .api_token(token)
-            .is_some_and(|token| token.is_a_services() && token.client_id == app.id)
+            .verify_api_token(token)
+            .is_some_and(|token| token.is_service_token() && token.client_id == app.id)
         {
-            return Err(OAuth::UnsupportedTokenType
+            return Err(OAuthErrorCode::UnsupportedTokenType
                 .because("a service's token cannot be revoked, and expires within minutes"));
         }
 
-        let end = |_: &Locked<'_, '_>, grant: Grant| {
+        let end = |_: &UserLock<'_, '_>, grant: OAuthGrant| {
             self.store.end_grant(&grant.hash)?;
             let device = Some(grant.device);
-            self.note_routine(What::TokenRevoked, grant.user, device, Some(&app.id))
+            self.record_routine_event(
+                LoginEventKind::TokenRevoked,
+                grant.user,
+                device,
+                Some(&app.id),
+            )
         };
         let find = || {
             Ok(self
-                .grant_of(token)?
+                .find_grant(token)?
                 .filter(|grant| grant.authorization.client == app.id))
         };
-        self.with_locked(find, |grant| grant.user, end).map(drop)
+        self.find_and_lock(find, |grant| grant.user, end).map(drop)
     }
 
-    fn redeem(&self, app: &App, form: &Form) -> Result<Issued> {
+    fn redeem_code(&self, app: &RegisteredApp, form: &FormParams) -> Result<IssuedTokens> {
         let code = form.required("code", "code is missing")?;
         self.spend_code(app, form, code, |code| check_binding(form, code))?
-            .ok_or(DEAD_CODE)
+            .ok_or(INVALID_CODE)
     }
 
     /// `None` if there is no such code. Whatever else is wrong, the code is used up. So the inner result has the error,
     /// and the transaction commits.
     pub(super) fn spend_code(
         &self,
-        app: &App,
-        form: &Form,
+        app: &RegisteredApp,
+        form: &FormParams,
         code: &str,
-        check: impl FnOnce(&Code) -> Result<()>,
-    ) -> Result<Option<Issued>> {
-        let redeem = |locked: &Locked<'_, '_>, (facts, code): (Facts, Code)| {
-            let is_open = code.is_open(self) && code.authorization.client == app.id;
+        check: impl FnOnce(&AuthorizationCode) -> Result<()>,
+    ) -> Result<Option<IssuedTokens>> {
+        let redeem = |locked: &UserLock<'_, '_>,
+                      (facts, code): (DeviceFacts, AuthorizationCode)| {
+            let is_open = code.is_redeemable(self) && code.authorization.client == app.id;
             let admitted = match check(&code) {
                 Ok(()) if is_open => {
-                    unless_refused(locked.admit_by(facts, app, code.flow()))?.ok_or(DEAD_CODE)
+                    none_if_refused(locked.admit_with_facts(facts, app, code.flow()))?
+                        .ok_or(INVALID_CODE)
                 }
-                checked => checked.and(Err(DEAD_CODE)),
+                checked => checked.and(Err(INVALID_CODE)),
             };
 
-            let with_audience = |admitted| Ok((admitted, self.audience(locked, app, &code, form)?));
+            let with_audience =
+                |admitted| Ok((admitted, self.admit_at_api(locked, app, &code, form)?));
             match admitted.and_then(with_audience) {
-                Ok((admitted, api)) => admitted.tokens(code)?.for_audience(api, &[]).map(Ok),
+                Ok((admitted, api)) => admitted.exchange_code(code)?.for_audience(api, &[]).map(Ok),
                 Err(error) => self.store.end_grant(&code.hash).map(|()| Err(error)),
             }
         };
 
-        let Some(found) = self.code(code)? else {
+        let Some(found) = self.find_code(code)? else {
             return Ok(None);
         };
-        let redeemed = self.as_user(found.user, |locked| {
-            let again = self.code_again(&found)?;
+        let redeemed = self.with_user_lock(found.user, |locked| {
+            let again = self.reload_code(&found)?;
             again.map(|again| redeem(locked, again)).transpose()
         })?;
         redeemed.transpose()
     }
 
-    fn refresh(&self, app: &App, form: &Form) -> Result<Issued> {
+    fn refresh(&self, app: &RegisteredApp, form: &FormParams) -> Result<IssuedTokens> {
         let token = form.required("refresh_token", "refresh_token is missing")?;
         let found = self
-            .chain(token)?
+            .find_refresh_chain(token)?
             .filter(|chain| chain.authorization.client == app.id);
-        let found = found.ok_or(DEAD_REFRESH)?;
+        let found = found.ok_or(INVALID_REFRESH_TOKEN)?;
 
         // The inner result has a refusal whose transaction must commit.
-        self.as_user(found.user, |locked| {
-            let Some((facts, chain)) = self.chain_again(found)? else {
-                return Ok(Err(DEAD_REFRESH));
+        self.with_user_lock(found.user, |locked| {
+            let Some((facts, chain)) = self.reload_refresh_chain(found)? else {
+                return Ok(Err(INVALID_REFRESH_TOKEN));
             };
-            let admitted = locked.admit_by(facts, app, Flow::Refresh);
-            let Some(admitted) = unless_refused(admitted)? else {
-                return Ok(Err(DEAD_REFRESH));
+            let admitted = locked.admit_with_facts(facts, app, AccessFlow::Refresh);
+            let Some(admitted) = none_if_refused(admitted)? else {
+                return Ok(Err(INVALID_REFRESH_TOKEN));
             };
 
             // The refresh token stays good after this refusal, whose event must be committed.
-            let api = match self.audience(locked, app, &chain, form) {
+            let api = match self.admit_at_api(locked, app, &chain, form) {
                 Err(error) if !error.is_failure() => return Ok(Err(error)),
                 api => api?,
             };
 
             let hash = chain.hash.clone();
-            let wanted = form.words("scope");
-            let Some(issued) = admitted.refreshed(chain, &wanted)? else {
+            let wanted = form.get_list("scope");
+            let Some(issued) = admitted.refresh_tokens(chain, &wanted)? else {
                 self.store.end_grant(&hash)?;
-                admitted.note(What::TokenReused)?;
-                return Ok(Err(DEAD_REFRESH));
+                admitted.record_event(LoginEventKind::TokenReused)?;
+                return Ok(Err(INVALID_REFRESH_TOKEN));
             };
             issued.for_audience(api, &wanted).map(Ok)
         })?
@@ -166,9 +175,9 @@ impl Login<'_> {
 }
 
 /// A code is good only with the address and the PKCE verifier of its request.
-fn check_binding(form: &Form, code: &Code) -> Result<()> {
+fn check_binding(form: &FormParams, code: &AuthorizationCode) -> Result<()> {
     if form.get("redirect_uri") != Some(&code.authorization.redirect) {
-        return Err(OAuth::OtherRedirect
+        return Err(OAuthErrorCode::OtherRedirect
             .because("redirect_uri does not match the one the code was issued for"));
     }
 
@@ -177,7 +186,9 @@ fn check_binding(form: &Form, code: &Code) -> Result<()> {
         || verifier.map(|text| BASE64_URL_SAFE_NO_PAD.encode(base::sha256(text.as_bytes()).0))
             != code.authorization.challenge
     {
-        return Err(OAuth::InvalidGrant.because("code_verifier does not match code_challenge"));
+        return Err(
+            OAuthErrorCode::InvalidGrant.because("code_verifier does not match code_challenge")
+        );
     }
     Ok(())
 }

@@ -2,23 +2,27 @@
 
 use base::Hex;
 use mpin::server::PermitPolicy;
-use sql::Access;
+use sql::TransactionAccess;
 
 use crate::api::DeviceName;
 use crate::ids::{DeviceId, MasterId, UserId};
-use crate::{DAY, Login, Result, Seconds, budgets};
+use crate::{DAY, LoginContext, Result, Seconds, quotas};
 
-impl Login<'_> {
+impl LoginContext<'_> {
     /// The key of a device that may log in, and its permit if that is stored.
-    pub fn permit(&self, name: &DeviceName, day: u32) -> Result<(MasterId, Option<Hex<48>>)> {
-        let (facts, permit) = self.store.facts_for_a_permit(name.id(), name.user(), day)?;
+    pub fn stored_permit(
+        &self,
+        name: &DeviceName,
+        day: u32,
+    ) -> Result<(MasterId, Option<Hex<48>>)> {
+        let (facts, permit) = self.store.facts_for_permit(name.id(), name.user(), day)?;
         let (_, device) = self.check_facts(&self.settings.master, facts, name.user())?;
         Ok((device.master, permit))
     }
 
     /// Counts a request for a permit that is not stored, before it goes to the D-TAs.
-    pub fn ask_for_permit(&self, user: UserId) -> Result<()> {
-        self.spend_or_refuse(user, budgets::permit_fetches(user))
+    pub fn count_permit_request(&self, user: UserId) -> Result<()> {
+        self.spend_or_refuse(user, quotas::permit_fetches(user))
     }
 
     /// Whether some device lacks a permit for one of so many days from today on.
@@ -33,15 +37,15 @@ impl Login<'_> {
     }
 
     /// Skips devices that are no longer active.
-    pub fn keep_permits(&self, day: u32, permits: &[(DeviceId, Hex<48>)]) -> Result<()> {
-        self.in_turns(Access::Shared, permits, |(device, permit)| {
+    pub fn store_permits(&self, day: u32, permits: &[(DeviceId, Hex<48>)]) -> Result<()> {
+        self.in_batches(TransactionAccess::Shared, permits, |(device, permit)| {
             self.store
-                .keep_permit(*device, (day, self.today()), *permit)
+                .save_permit(*device, (day, self.today()), *permit)
         })
     }
 
     /// The devices that have no permit for today, each with its master key.
-    pub fn without_permit(&self) -> Result<Vec<(MasterId, DeviceId)>> {
+    pub fn devices_without_permit(&self) -> Result<Vec<(MasterId, DeviceId)>> {
         let mut all = Vec::new();
         for master in self.keys_with_permits() {
             let devices = self.lacking_permits(master, self.today())?;
@@ -50,7 +54,7 @@ impl Login<'_> {
         Ok(all)
     }
 
-    pub(crate) fn covered_until(&self) -> Result<Option<Seconds>> {
+    pub(crate) fn permits_valid_until(&self) -> Result<Option<Seconds>> {
         let mut days = Vec::new();
         for master in self.keys_with_permits() {
             days.extend(self.store.permits_until(master)?);
@@ -61,7 +65,7 @@ impl Login<'_> {
     }
 
     fn keys_with_permits(&self) -> impl Iterator<Item = MasterId> {
-        let previous = self.previous().map(|previous| &previous.master);
+        let previous = self.previous_master().map(|previous| &previous.master);
         std::iter::once(&self.settings.master)
             .chain(previous)
             .filter(|master| master.permits == PermitPolicy::Required)

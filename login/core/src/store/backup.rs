@@ -5,33 +5,33 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use serde::Serialize;
-use sql::{Access, End};
+use sql::{TransactionAccess, TransactionEnd};
 use tempfile::TempPath;
 
-use super::database::{Database, Place};
-use super::home::{DATABASE, Home, at};
-use super::row_key::RowKey;
-use super::{Store, places, schema};
-use crate::dta_logs::{COMPARED, Findings};
-use crate::records::SiteValue;
-use crate::settings::Settings;
+use super::database::{DatabaseLocation, LoginDatabase};
+use super::row_key::RowMacKey;
+use super::state_dir::{DATABASE_FILE, LoginStateDir, io_error_at};
+use super::{LoginStore, placeholders, schema};
+use crate::dta_logs::{DtaLogFindings, LOG_COMPARISON_ROW};
+use crate::records::InstanceValue;
+use crate::settings::LoginSettings;
 use crate::{Result, Seconds};
 
 /// The tables that matter only to running verifiers.
-const FLEETING: [&str; 5] = ["answered", "pending", "errand", "verifier", "lease"];
+const TRANSIENT_TABLES: [&str; 5] = ["answered", "pending", "errand", "verifier", "lease"];
 /// Rows in one `INSERT`.
-const ROWS_AT_ONCE: usize = 64;
+const ROWS_PER_INSERT: usize = 64;
 
 /// Why the rows of a backup are trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trust {
+pub enum BackupTrust {
     /// The rows' MACs are checked. A backup of version 1 has none, and the operator who names it attests to it.
     Macs,
     Operator,
 }
 
 #[derive(Debug, Serialize)]
-pub struct Restored {
+pub struct LoginRestoreReport {
     pub users: u32,
     /// Whether the MACs of the rows were checked.
     pub verified: bool,
@@ -39,68 +39,71 @@ pub struct Restored {
     pub replaced: Option<PathBuf>,
 }
 
-impl Database {
+impl LoginDatabase {
     /// Checks a copy of `backup`, and puts it in place. Until the very end, a failure or a kill changes nothing.
     ///
     /// The copy gets a new key for its MACs. Once every wrapping key has changed too, the old key is worth nothing.
     pub fn restore(
-        place: Place<'_>,
+        location: DatabaseLocation<'_>,
         backup: &Path,
-        trust: Trust,
-        settings: &Settings,
+        trust: BackupTrust,
+        settings: &LoginSettings,
         now: Seconds,
-    ) -> Result<Restored> {
-        let home = Home::enter(place.directory)?;
-        File::open(backup).map_err(at(backup))?;
+    ) -> Result<LoginRestoreReport> {
+        let state_dir = LoginStateDir::open(location.directory)?;
+        File::open(backup).map_err(io_error_at(backup))?;
         // The backup may be `login.db` itself.
-        home.set_foreign_log_aside()?;
+        state_dir.set_foreign_wal_aside()?;
 
         let (version, scratch) = {
             // A snapshot may have caught a commit halfway, which SQLite then has to roll back.
-            let source = Self::in_file(backup)?;
-            let source = source.unwatched()?;
-            (source.examine_file()?, source.vacuum_into(&home)?)
+            let source = Self::from_file(backup)?;
+            let source = source.unchecked_store()?;
+            (
+                source.verify_sqlite_schema()?,
+                source.vacuum_into(&state_dir)?,
+            )
         };
 
-        let copy = Self::in_scratch(&scratch)?;
-        let mut store = copy.unwatched()?;
-        let verified = version > 1 && trust == Trust::Macs;
+        let copy = Self::from_scratch_file(&scratch)?;
+        let mut store = copy.unchecked_store()?;
+        let verified = version > 1 && trust == BackupTrust::Macs;
         store.exclusively(|| store.upgrade(version, settings, now))?;
         if verified {
-            store.unlock(settings)?;
-            store.check_rows()?;
-            store.key = Arc::new(RowKey::new());
+            store.load_row_key(settings)?;
+            store.verify_all_rows()?;
+            store.key = Arc::new(RowMacKey::new());
         }
 
-        let alarm = Self::open_alarm(&home, settings);
+        let alarm = Self::unacknowledged_alarm(&state_dir, settings);
         store.exclusively(|| {
-            store.overtake(home.floor())?;
+            store.raise_generation_above(state_dir.generation_floor())?;
             store.mark_restored(settings, now)?;
-            store.forget_what_is_fleeting()?;
+            store.delete_transient_rows()?;
             if let Some(alarm) = &alarm {
                 store.put(alarm)?;
             }
-            store.seal_under(&store.key, settings)
+            store.rekey_rows(&store.key, settings)
         })?;
         let users = store.count_enabled_users()?;
         let generation = store.generation()?;
 
-        if let Some(server) = place.server {
-            Self::make_cluster(&home, server, |empty| store.copy_to(empty))?;
+        if let Some(server) = location.server {
+            Self::create_postgres(&state_dir, server, |empty| store.copy_to(empty))?;
         }
 
-        let replaced = home.set_aside()?;
-        if place.server.is_some() {
+        let replaced = state_dir.set_aside()?;
+        if location.server.is_some() {
             // The PIN attempts in `login.db` are stale from now on.
-            home.remove_the_file()?;
+            state_dir.remove_database()?;
         } else {
-            home.install(scratch)?;
-            home.drop_anchor(generation)?;
+            state_dir.install(scratch)?;
+            state_dir.create_anchor(generation)?;
         }
         // This fails for a damaged database, whose log then stays beside it.
-        let _ = replaced.as_deref().map(Self::fold_log);
+        let _ = replaced.as_deref().map(Self::merge_wal);
 
-        Ok(Restored {
+        Ok(LoginRestoreReport {
             users,
             verified,
             replaced,
@@ -109,54 +112,57 @@ impl Database {
 
     /// What the `login.db` that a restore replaces has found in the D-TAs' logs, if that is an open alarm. A database that
     /// is damaged or has other keys gives none.
-    fn open_alarm(home: &Home, settings: &Settings) -> Option<SiteValue> {
-        if home.is_empty() {
+    fn unacknowledged_alarm(
+        state_dir: &LoginStateDir,
+        settings: &LoginSettings,
+    ) -> Option<InstanceValue> {
+        if state_dir.is_empty() {
             return None;
         }
-        let replaced = Self::in_file(&home.path(DATABASE)).ok()?;
-        let mut replaced = replaced.unwatched().ok()?;
-        replaced.examine_file().ok()?;
-        replaced.unlock(settings).ok()?;
+        let replaced = Self::from_file(&state_dir.path(DATABASE_FILE)).ok()?;
+        let mut replaced = replaced.unchecked_store().ok()?;
+        replaced.verify_sqlite_schema().ok()?;
+        replaced.load_row_key(settings).ok()?;
 
-        let findings: Findings = replaced.site_value(COMPARED).ok()??;
-        let row = replaced.one_with("name", &COMPARED).ok()?;
-        row.filter(|_| findings.open() > 0 || !findings.unsuspended.is_empty())
+        let findings: DtaLogFindings = replaced.instance_value(LOG_COMPARISON_ROW).ok()??;
+        let row = replaced.select_one_by("name", &LOG_COMPARISON_ROW).ok()?;
+        row.filter(|_| findings.unacknowledged() > 0 || !findings.unsuspended.is_empty())
     }
 }
 
-impl Store<'_> {
+impl LoginStore<'_> {
     /// Copies one moment of the database, and checks every row, so that nobody keeps a backup that cannot be restored.
     /// Returns the file, which has no name any more, and its length.
-    pub(crate) fn backup(&self, settings: &Settings) -> Result<(File, u64)> {
-        let home = self.database.home();
+    pub(crate) fn backup(&self, settings: &LoginSettings) -> Result<(File, u64)> {
+        let state_dir = self.database.state_dir();
         let scratch = match self.is_shared() {
-            true => self.export(home)?,
-            false => self.vacuum_into(home)?,
+            true => self.export(state_dir)?,
+            false => self.vacuum_into(state_dir)?,
         };
 
-        let copy = Database::in_scratch(&scratch)?;
-        let mut copy = copy.unwatched()?;
-        copy.examine_file()?;
-        copy.unlock(settings)?;
-        copy.check_rows()?;
+        let copy = LoginDatabase::from_scratch_file(&scratch)?;
+        let mut copy = copy.unchecked_store()?;
+        copy.verify_sqlite_schema()?;
+        copy.load_row_key(settings)?;
+        copy.verify_all_rows()?;
 
         copy.exclusively(|| {
-            copy.forget_what_is_fleeting()?;
+            copy.delete_transient_rows()?;
             // An email's id and the signing key give its invitation's code. A restore ends all invitations anyway.
             copy.run("DELETE FROM outbox WHERE device IS NULL", &[])?;
             // Lower than every anchor, so that a start knows it for a backup wherever it is put.
             copy.run("UPDATE meta SET generation = 0", &[])
         })?;
 
-        let file = File::open(&scratch).map_err(at(&scratch))?;
-        let length = file.metadata().map_err(at(&scratch))?.len();
+        let file = File::open(&scratch).map_err(io_error_at(&scratch))?;
+        let length = file.metadata().map_err(io_error_at(&scratch))?.len();
         Ok((file, length))
     }
 
     /// SQLite makes the copy, so it is whole in every journal mode, and holds nothing that was deleted.
-    fn vacuum_into(&self, home: &Home) -> Result<TempPath> {
-        let scratch = home.scratch()?;
-        self.rows(
+    fn vacuum_into(&self, state_dir: &LoginStateDir) -> Result<TempPath> {
+        let scratch = state_dir.scratch()?;
+        self.query_rows(
             "VACUUM INTO ?1",
             &[&&*scratch.to_string_lossy()],
             |_| Ok(()),
@@ -164,14 +170,14 @@ impl Store<'_> {
         Ok(scratch)
     }
 
-    fn export(&self, home: &Home) -> Result<TempPath> {
-        let scratch = home.scratch()?;
-        let file = Database::in_scratch(&scratch)?;
-        let empty = file.unwatched()?;
+    fn export(&self, state_dir: &LoginStateDir) -> Result<TempPath> {
+        let scratch = state_dir.scratch()?;
+        let file = LoginDatabase::from_scratch_file(&scratch)?;
+        let empty = file.unchecked_store()?;
 
-        self.transaction(Access::Snapshot, End::Commit, || {
+        self.transaction(TransactionAccess::Snapshot, TransactionEnd::Commit, || {
             empty.exclusively(|| {
-                empty.create_file()?;
+                empty.create_sqlite_tables()?;
                 self.copy_to(&empty)
             })
         })?;
@@ -179,18 +185,19 @@ impl Store<'_> {
     }
 
     /// Copies the lasting tables into `empty`, which must be in a transaction and have only its row of `meta`.
-    fn copy_to(&self, empty: &Store<'_>) -> Result<()> {
+    fn copy_to(&self, empty: &LoginStore<'_>) -> Result<()> {
         empty.run("DELETE FROM meta", &[])?;
         for (table, columns) in schema::tables()? {
-            if FLEETING.contains(&table.as_str()) {
+            if TRANSIENT_TABLES.contains(&table.as_str()) {
                 continue;
             }
 
             let names = columns.join(", ");
             let width = columns.len();
-            let insert = |values: Vec<sql::Value>| {
+            let insert = |values: Vec<sql::SqlValue>| {
                 let rows = (1..values.len() + 1).step_by(width);
-                let rows = Vec::from_iter(rows.map(|first| format!("({})", places(first, width))));
+                let rows =
+                    Vec::from_iter(rows.map(|first| format!("({})", placeholders(first, width))));
                 match rows.is_empty() {
                     true => Ok(()),
                     false => empty.write(
@@ -207,9 +214,9 @@ impl Store<'_> {
             };
             let mut values = Vec::new();
             let select = format!("SELECT {names} FROM {table} {order}");
-            self.sql.each(&select, &[], |row| {
+            self.sql.for_each_row(&select, &[], |row| {
                 values.extend(row);
-                match values.len() < ROWS_AT_ONCE * width {
+                match values.len() < ROWS_PER_INSERT * width {
                     true => Ok(()),
                     false => insert(std::mem::take(&mut values)),
                 }
@@ -220,9 +227,9 @@ impl Store<'_> {
         Ok(())
     }
 
-    fn forget_what_is_fleeting(&self) -> Result<()> {
+    fn delete_transient_rows(&self) -> Result<()> {
         self.forget_marks()?;
-        FLEETING
+        TRANSIENT_TABLES
             .iter()
             .try_for_each(|table| self.run(&format!("DELETE FROM {table}"), &[]))
     }

@@ -3,28 +3,28 @@
 use base::{Hash, Hex};
 use serde::Deserialize;
 use serde::de::value::StrDeserializer;
-use sql::Value;
+use sql::SqlValue;
 
-use crate::ids::{DeviceId, Epoch, LetterId, Maker, MasterId, SessionId, UserId};
-use crate::records::{Authorization, State, Step, Use};
+use crate::ids::{DeviceId, InvitedBy, MasterId, OutboxEmailId, PageEpoch, SessionId, UserId};
+use crate::records::{AuthorizationParams, CodePurpose, DeviceState, ImportStep};
 use crate::{Error, Result};
 
 pub(super) trait ToColumn {
-    fn to_column(&self) -> Value;
+    fn to_column(&self) -> SqlValue;
 }
 
 pub(super) trait FromColumn: Sized {
-    fn from_column(value: &Value) -> Option<Self>;
+    fn from_column(value: &SqlValue) -> Option<Self>;
 }
 
 /// The parameters of a statement.
-pub(super) type Values<'a> = &'a [&'a dyn ToColumn];
+pub(super) type SqlParams<'a> = &'a [&'a dyn ToColumn];
 
-pub(super) fn to_columns(values: Values<'_>) -> Vec<Value> {
+pub(super) fn to_columns(values: SqlParams<'_>) -> Vec<SqlValue> {
     values.iter().map(|value| value.to_column()).collect()
 }
 
-pub(super) fn column<T: FromColumn>(row: &[Value], at: usize) -> Result<T> {
+pub(super) fn column<T: FromColumn>(row: &[SqlValue], at: usize) -> Result<T> {
     let value = row.get(at).and_then(T::from_column);
     value.ok_or_else(|| Error::Forged("a value in one of its tables".to_owned()))
 }
@@ -32,16 +32,16 @@ pub(super) fn column<T: FromColumn>(row: &[Value], at: usize) -> Result<T> {
 macro_rules! columns {
     ($($kind:ty),+ as $stored:ident: |$own:ident| $to:expr, |$value:ident| $from:expr) => {$(
         impl ToColumn for $kind {
-            fn to_column(&self) -> Value {
+            fn to_column(&self) -> SqlValue {
                 let $own = self;
-                Value::$stored($to)
+                SqlValue::$stored($to)
             }
         }
 
         impl FromColumn for $kind {
-            fn from_column(value: &Value) -> Option<Self> {
+            fn from_column(value: &SqlValue) -> Option<Self> {
                 match value {
-                    Value::$stored($value) => $from,
+                    SqlValue::$stored($value) => $from,
                     _ => None,
                 }
             }
@@ -56,49 +56,49 @@ columns!(Vec<u8> as Bytes: |own| own.clone(), |bytes| Some(bytes.clone()));
 // A permit.
 columns!(Hex<48> as Bytes: |own| own.0.to_vec(), |bytes| bytes[..].try_into().ok().map(Hex));
 columns!(
-    String, Hash, UserId, DeviceId, SessionId, MasterId, LetterId, Epoch, Maker as Text:
+    String, Hash, UserId, DeviceId, SessionId, MasterId, OutboxEmailId, PageEpoch, InvitedBy as Text:
     |own| own.to_string(),
     |text| text.parse().ok()
 );
 columns!(
-    State, Use as Text:
+    DeviceState, CodePurpose as Text:
     |own| serde_json::json!(own).as_str().unwrap_or_default().to_owned(),
     |text| Self::deserialize(StrDeserializer::<serde_json::Error>::new(text)).ok()
 );
 columns!(
-    Vec<String>, Vec<Step>, Authorization as Text:
+    Vec<String>, Vec<ImportStep>, AuthorizationParams as Text:
     |own| serde_json::json!(own).to_string(),
     |text| serde_json::from_str(text).ok()
 );
 
 impl ToColumn for &str {
-    fn to_column(&self) -> Value {
-        Value::Text((*self).to_owned())
+    fn to_column(&self) -> SqlValue {
+        SqlValue::Text((*self).to_owned())
     }
 }
 
-impl ToColumn for Value {
-    fn to_column(&self) -> Value {
+impl ToColumn for SqlValue {
+    fn to_column(&self) -> SqlValue {
         self.clone()
     }
 }
 
-impl FromColumn for Value {
-    fn from_column(value: &Value) -> Option<Self> {
+impl FromColumn for SqlValue {
+    fn from_column(value: &SqlValue) -> Option<Self> {
         Some(value.clone())
     }
 }
 
 impl<T: ToColumn> ToColumn for Option<T> {
-    fn to_column(&self) -> Value {
-        self.as_ref().map_or(Value::Null, T::to_column)
+    fn to_column(&self) -> SqlValue {
+        self.as_ref().map_or(SqlValue::Null, T::to_column)
     }
 }
 
 impl<T: FromColumn> FromColumn for Option<T> {
-    fn from_column(value: &Value) -> Option<Self> {
+    fn from_column(value: &SqlValue) -> Option<Self> {
         match value {
-            Value::Null => Some(None),
+            SqlValue::Null => Some(None),
             _ => T::from_column(value).map(Some),
         }
     }

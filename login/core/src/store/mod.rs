@@ -7,108 +7,108 @@
 //! | file | its job |
 //! |---|---|
 //! | this one | one decision's transactions and locks |
-//! | `people`, `addresses`, `memos`, `grants`, `visits`, `ledger`, `pending`, `crew`, `site`, `sweep` | the queries |
-//! | `sealed`, `columns`, `row_key` | rows and their MACs |
-//! | `facts` | the one query with which a step of a login reads its rows and its counts |
-//! | `database`, `home`, `refunds` | what a verifier keeps while it runs |
-//! | `file`, `schema`, `upgrade` | opening `login.db` |
-//! | `cluster`, `catalogue`, `marks` | opening PostgreSQL, and noticing that it has gone back |
+//! | `users_and_devices`, `console_emails`, `user_flags`, `grants`, `app_sessions`, `bookkeeping`, `pending_requests`, `cluster_members`, `instance_values`, `sweep` | the queries |
+//! | `mac_rows`, `columns`, `row_key` | rows and their MACs |
+//! | `device_facts` | the one query with which a step of a login reads its rows and its counts |
+//! | `database`, `state_dir`, `pin_attempt_refunds` | what a verifier keeps while it runs |
+//! | `sqlite_file`, `schema`, `upgrade` | opening `login.db` |
+//! | `postgres`, `postgres_catalogue`, `rollback_marks` | opening PostgreSQL, and noticing that it has gone back |
 //! | `backup` | backup and restore |
 
-mod addresses;
+mod app_sessions;
 mod backup;
-mod catalogue;
-mod cluster;
+mod bookkeeping;
+mod cluster_members;
 mod columns;
-mod crew;
+mod console_emails;
 mod database;
-mod facts;
-mod file;
+mod device_facts;
 mod grants;
-mod home;
-mod ledger;
-mod marks;
-mod memos;
-mod pending;
-mod people;
-mod refunds;
+mod instance_values;
+mod mac_rows;
+mod pending_requests;
+mod pin_attempt_refunds;
+mod postgres;
+mod postgres_catalogue;
+mod rollback_marks;
 mod row_key;
 mod schema;
-mod sealed;
-mod site;
+mod sqlite_file;
+mod state_dir;
 mod sweep;
 mod upgrade;
-mod visits;
+mod user_flags;
+mod users_and_devices;
 
 use std::cell::{Cell, RefCell};
 use std::fmt::Write;
 use std::sync::Arc;
 
-use sql::{Access, End, Session, Unconfirmed, Value};
+use sql::{PendingCommit, SqlSession, SqlValue, TransactionAccess, TransactionEnd};
 
-pub use self::backup::{Restored, Trust};
-pub use self::catalogue::ConnectionLimit;
-pub use self::cluster::Durability;
-use self::columns::{FromColumn, ToColumn, Values, column, to_columns};
-pub use self::crew::Lease;
-pub use self::database::{Database, Found, Past, Place};
-pub(crate) use self::facts::{Counts, Facts, Today};
-pub(crate) use self::grants::{Codes, Sessions};
-pub(crate) use self::ledger::{Budget, Note};
-pub(crate) use self::pending::Room;
-pub(crate) use self::refunds::{Pledge, Refund};
-use self::row_key::RowKey;
-pub(crate) use self::visits::Visit;
+pub(crate) use self::app_sessions::AppSession;
+pub use self::backup::{BackupTrust, LoginRestoreReport};
+pub(crate) use self::bookkeeping::{NewLoginEvent, UsageQuota};
+pub use self::cluster_members::JobLease;
+use self::columns::{FromColumn, SqlParams, ToColumn, column, to_columns};
+pub use self::database::{DatabaseLocation, DatabaseStartupState, LoginDatabase, StateDirHistory};
+pub(crate) use self::device_facts::{DeviceFacts, EventsToday, PrefetchedCounts};
+pub(crate) use self::grants::{CodeSelector, SessionSelector};
+pub(crate) use self::pending_requests::PendingRequestQuota;
+pub(crate) use self::pin_attempt_refunds::{PinAttemptRefund, RefundGuard};
+pub use self::postgres::PostgresDurability;
+pub use self::postgres_catalogue::ConnectionLimit;
+use self::row_key::RowMacKey;
 use crate::error::TOO_LATE;
-use crate::ids::{Epoch, Era, UserId};
+use crate::ids::{DatabaseEra, PageEpoch, UserId};
 #[cfg(test)]
-use crate::tests::overtaking::Step;
-use crate::{Error, Refusal, Result, Seconds};
+use crate::tests::race_control::RacePoint;
+use crate::{Error, LoginRefusal, Result, Seconds};
 
 /// How many keys one statement names.
-const AT_ONCE: usize = 200;
+const KEYS_PER_STATEMENT: usize = 200;
 
 /// The database as one decision uses it.
-pub(crate) struct Store<'d> {
-    database: &'d Database,
-    sql: Session<'d>,
-    key: Arc<RowKey>,
+pub(crate) struct LoginStore<'d> {
+    database: &'d LoginDatabase,
+    sql: SqlSession<'d>,
+    key: Arc<RowMacKey>,
     /// `None` while the database is being opened.
-    head: Option<Head>,
-    /// The era as PostgreSQL spells it. [`Head::era`] is its hash.
+    head: Option<DatabaseHead>,
+    /// The era as PostgreSQL spells it. [`DatabaseHead::era`] is its hash.
     era: RefCell<String>,
-    epoch: Cell<Option<Epoch>>,
+    epoch: Cell<Option<PageEpoch>>,
     /// The users whom the open transaction has locked.
     locked: RefCell<Vec<UserId>>,
 }
 
 /// The database's time, era, generation and epoch, which each decision reads first.
 #[derive(Clone, Copy)]
-pub(crate) struct Head {
+pub(crate) struct DatabaseHead {
     pub(crate) now: Seconds,
-    pub(crate) era: Era,
+    pub(crate) era: DatabaseEra,
     generation: i64,
-    epoch: Option<Epoch>,
+    epoch: Option<PageEpoch>,
 }
 
-impl Store<'_> {
+impl LoginStore<'_> {
     /// When this returns `Ok`, all of `work` is on disk. A nested call joins the outer transaction.
     ///
     /// Other transactions may run beside it. So a decision first takes a lock, and only then reads what it checks.
     pub(crate) fn atomically<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
-        self.transaction(Access::Shared, End::Commit, work)
+        self.transaction(TransactionAccess::Shared, TransactionEnd::Commit, work)
     }
 
     /// Like [`Self::atomically`], but nothing else writes meanwhile, so `work` needs no locks. It cannot be nested in a
     /// weaker transaction.
     pub(crate) fn exclusively<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
-        self.transaction(Access::Exclusive, End::Commit, work)
+        self.transaction(TransactionAccess::Exclusive, TransactionEnd::Commit, work)
     }
 
     pub(crate) fn transaction<T>(
         &self,
-        access: Access,
-        end: End,
+        access: TransactionAccess,
+        end: TransactionEnd,
         work: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
         // This shell is compiled for each closure, so it only erases their types.
@@ -126,15 +126,15 @@ impl Store<'_> {
 
     fn run_transaction(
         &self,
-        access: Access,
-        end: End,
+        access: TransactionAccess,
+        end: TransactionEnd,
         work: &mut dyn FnMut() -> Result<()>,
     ) -> Result<()> {
         if self.sql.access().is_some() {
             return self.sql.transaction(access, end, work);
         }
         #[cfg(test)]
-        Step::Transaction.reached();
+        RacePoint::Transaction.pause_if_due();
 
         self.locked.take();
         self.sql.transaction(access, end, || {
@@ -143,7 +143,7 @@ impl Store<'_> {
                 self.require_era()?;
             }
             if self.has_outdated_key() {
-                return Err(Refusal::Unavailable.into());
+                return Err(LoginRefusal::Unavailable.into());
             }
             work()
         })
@@ -155,8 +155,8 @@ impl Store<'_> {
         self.sql.commit_asynchronously();
     }
 
-    pub(crate) fn ahead_of_commit<T>(&self, work: impl FnOnce() -> T) -> Unconfirmed<T> {
-        self.sql.ahead_of_commit(work)
+    pub(crate) fn ahead_of_commit<T>(&self, work: impl FnOnce() -> T) -> PendingCommit<T> {
+        self.sql.with_deferred_commit(work)
     }
 
     /// Guards everything that belongs to this user: devices, PIN attempts, invitations, sessions and codes.
@@ -175,7 +175,7 @@ impl Store<'_> {
     }
 
     pub(crate) fn is_exclusive(&self) -> bool {
-        self.sql.access() == Some(Access::Exclusive)
+        self.sql.access() == Some(TransactionAccess::Exclusive)
     }
 
     /// Whether other verifiers may use this database too.
@@ -184,54 +184,54 @@ impl Store<'_> {
     }
 
     /// Lets every test find a missing lock, on either database.
-    fn expect_lock(&self, user: UserId) {
+    fn debug_assert_locked(&self, user: UserId) {
         debug_assert!(match self.sql.access() {
-            Some(Access::Shared) => self.locked.borrow().contains(&user),
-            access => access == Some(Access::Exclusive),
+            Some(TransactionAccess::Shared) => self.locked.borrow().contains(&user),
+            access => access == Some(TransactionAccess::Exclusive),
         });
     }
 
-    fn run(&self, sql: &str, values: Values<'_>) -> Result<()> {
+    fn run(&self, sql: &str, values: SqlParams<'_>) -> Result<()> {
         self.write(sql, to_columns(values))
     }
 
-    fn write(&self, sql: &str, values: Vec<Value>) -> Result<()> {
+    fn write(&self, sql: &str, values: Vec<SqlValue>) -> Result<()> {
         self.atomically(|| Ok(self.sql.run(sql, values)?))
     }
 
     /// Unless the statement changes a row, the transaction is refused as expired. That may show only at its end.
-    fn require(&self, sql: &str, values: Values<'_>) -> Result<()> {
-        self.atomically(|| Ok(self.sql.require(sql, to_columns(values), TOO_LATE)?))
+    fn require_change(&self, sql: &str, values: SqlParams<'_>) -> Result<()> {
+        self.atomically(|| Ok(self.sql.require_change(sql, to_columns(values), TOO_LATE)?))
     }
 
     /// Whether the statement has changed a row.
-    fn changes(&self, sql: &str, values: Values<'_>) -> Result<bool> {
+    fn try_change(&self, sql: &str, values: SqlParams<'_>) -> Result<bool> {
         #[cfg(test)]
-        Step::ConditionalWrite.reached();
+        RacePoint::ConditionalWrite.pause_if_due();
 
-        self.atomically(|| Ok(self.sql.count(sql, &to_columns(values))? > 0))
+        self.atomically(|| Ok(self.sql.count_changes(sql, &to_columns(values))? > 0))
     }
 
-    fn rows<T>(
+    fn query_rows<T>(
         &self,
         sql: &str,
-        values: Values<'_>,
-        read: impl Fn(&[Value]) -> Result<T>,
+        values: SqlParams<'_>,
+        read: impl Fn(&[SqlValue]) -> Result<T>,
     ) -> Result<Vec<T>> {
         let mut all = Vec::new();
-        self.sql.each(sql, &to_columns(values), |row| {
+        self.sql.for_each_row(sql, &to_columns(values), |row| {
             read(&row).map(|one| all.push(one))
         })?;
         Ok(all)
     }
 
-    fn column<T: FromColumn>(&self, sql: &str, values: Values<'_>) -> Result<Vec<T>> {
-        self.rows(sql, values, |row| column(row, 0))
+    fn query_column<T: FromColumn>(&self, sql: &str, values: SqlParams<'_>) -> Result<Vec<T>> {
+        self.query_rows(sql, values, |row| column(row, 0))
     }
 
     /// The answer to a query that always has one.
-    fn value<T: FromColumn>(&self, sql: &str, values: Values<'_>) -> Result<T> {
-        self.column(sql, values)?.pop().ok_or_else(no_meta)
+    fn query_value<T: FromColumn>(&self, sql: &str, values: SqlParams<'_>) -> Result<T> {
+        self.query_column(sql, values)?.pop().ok_or_else(no_meta)
     }
 }
 
@@ -240,7 +240,7 @@ fn no_meta() -> Error {
 }
 
 /// `?FIRST, ...`: the placeholders for `count` parameters.
-fn places(first: usize, count: usize) -> String {
+fn placeholders(first: usize, count: usize) -> String {
     let mut all = String::with_capacity(5 * count);
     for number in first..first + count {
         let comma = if number == first { "" } else { ", " };
@@ -250,16 +250,16 @@ fn places(first: usize, count: usize) -> String {
 }
 
 /// `(?1, ?2), (?3, ?4), ...`: the placeholders for `count` rows.
-fn rows_of(width: usize, count: usize) -> String {
-    let row = |at| format!("({})", places(1 + at * width, width));
+fn row_placeholders(width: usize, count: usize) -> String {
+    let row = |at| format!("({})", placeholders(1 + at * width, width));
     Vec::from_iter((0..count).map(row)).join(", ")
 }
 
 /// `IN (?FIRST, ...)`, and the values for it.
-fn among(first: usize, users: &[UserId]) -> (String, Vec<&dyn ToColumn>) {
+fn in_clause(first: usize, users: &[UserId]) -> (String, Vec<&dyn ToColumn>) {
     let values = users.iter().map(|user| user as &dyn ToColumn);
     (
-        format!("IN ({})", places(first, users.len())),
+        format!("IN ({})", placeholders(first, users.len())),
         values.collect(),
     )
 }

@@ -8,49 +8,49 @@
 
 use zeroize::Zeroizing;
 
-use crate::secrets::Label;
-use crate::secrets::{Key, random};
-use crate::settings::Settings;
+use crate::secrets::MacLabel;
+use crate::secrets::{MacKey, random};
+use crate::settings::LoginSettings;
 
-pub(super) struct RowKey {
+pub(super) struct RowMacKey {
     secret: Zeroizing<Vec<u8>>,
-    pub(super) macs: Key,
+    pub(super) macs: MacKey,
 }
 
-impl RowKey {
+impl RowMacKey {
     pub(super) fn new() -> Self {
-        Self::of(Zeroizing::new(random::<32>().0.to_vec()))
+        Self::from_secret(Zeroizing::new(random::<32>().0.to_vec()))
     }
 
-    fn of(secret: Zeroizing<Vec<u8>>) -> Self {
+    fn from_secret(secret: Zeroizing<Vec<u8>>) -> Self {
         Self {
-            macs: Key::derive(&secret),
+            macs: MacKey::derive(&secret),
             secret,
         }
     }
 
     /// Decrypts the one of `copies` that is under `wrapping_key`.
-    pub(super) fn under(guard: &Key, copies: &[Vec<u8>]) -> Option<Self> {
+    pub(super) fn unwrap_with(wrapping_key: &MacKey, copies: &[Vec<u8>]) -> Option<Self> {
         let secret = copies
             .iter()
-            .find_map(|copy| guard.open(Label::RowKey, &[], copy));
-        secret.map(Self::of)
+            .find_map(|copy| wrapping_key.decrypt(MacLabel::RowKey, &[], copy));
+        secret.map(Self::from_secret)
     }
 
-    pub(super) fn wrap(&self, guard: &Key) -> Vec<u8> {
-        guard.seal(Label::RowKey, &[], &self.secret)
+    pub(super) fn wrap(&self, wrapping_key: &MacKey) -> Vec<u8> {
+        wrapping_key.encrypt(MacLabel::RowKey, &[], &self.secret)
     }
 }
 
-pub(super) fn guards(settings: &Settings) -> impl Iterator<Item = &Key> {
+pub(super) fn wrapping_keys(settings: &LoginSettings) -> impl Iterator<Item = &MacKey> {
     [&settings.key]
         .into_iter()
-        .chain(settings.id_tokens.guards())
+        .chain(settings.id_tokens.wrapping_keys())
 }
 
 /// The wrapping keys, and the old signing key of a login service that is changing all of them at once. Nothing new is
 /// put under that key.
-pub(super) fn openers(settings: &Settings) -> impl Iterator<Item = &Key> {
+pub(super) fn unwrapping_keys(settings: &LoginSettings) -> impl Iterator<Item = &MacKey> {
     let old_key = settings.previous.iter().flat_map(|old| &old.old_key);
-    guards(settings).chain(old_key)
+    wrapping_keys(settings).chain(old_key)
 }

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use rusqlite::Connection;
 
-use super::Store;
+use super::LoginStore;
 use super::columns::column;
-use crate::names::shortened;
+use crate::name_normalisation::shorten;
 use crate::{Error, Result};
 
 pub(super) const VERSION: i64 = 4;
 /// `DTAL`, in SQLite's header.
-const APPLICATION: i64 = 0x4454_414c;
+const APPLICATION_ID: i64 = 0x4454_414c;
 pub(super) const VERSION_2: &str = include_str!("schema_2.sql");
 pub(super) const FROM_2_TO_3: &str = include_str!("schema_3.sql");
 pub(super) const FROM_3_TO_4: &str = include_str!("schema_4.sql");
@@ -23,7 +23,7 @@ const SCHEMAS: [&[&str]; VERSION as usize] = [
     &[VERSION_2, FROM_2_TO_3, FROM_3_TO_4],
 ];
 /// The tables that Litestream and `ANALYZE` add. No query reads them.
-const GUESTS: [&str; 4] = [
+const TOLERATED_TABLES: [&str; 4] = [
     "CREATE TABLE _litestream_seq (id INTEGER PRIMARY KEY, seq INTEGER)",
     "CREATE TABLE _litestream_lock (id INTEGER)",
     "CREATE TABLE sqlite_stat1(tbl,idx,stat)",
@@ -32,35 +32,36 @@ const GUESTS: [&str; 4] = [
 /// The name, kind and statement of everything in the schema.
 const OBJECTS: &str = "SELECT name, type, coalesce(sql, '') FROM sqlite_schema";
 
-impl Store<'_> {
+impl LoginStore<'_> {
     /// Creates today's tables.
-    pub(super) fn create_file(&self) -> Result<()> {
-        self.sql.script(&SCHEMAS[SCHEMAS.len() - 1].concat())?;
-        self.begin_meta()?;
-        self.stamp()
+    pub(super) fn create_sqlite_tables(&self) -> Result<()> {
+        self.sql.run_script(&SCHEMAS[SCHEMAS.len() - 1].concat())?;
+        self.insert_meta_row()?;
+        self.write_version()
     }
 
-    pub(super) fn begin_meta(&self) -> Result<()> {
+    pub(super) fn insert_meta_row(&self) -> Result<()> {
         self.run(
             "INSERT INTO meta (generation, awaited) VALUES (0, '[]')",
             &[],
         )
     }
 
-    pub(super) fn stamp(&self) -> Result<()> {
-        let sql = format!("PRAGMA application_id = {APPLICATION}; PRAGMA user_version = {VERSION}");
-        Ok(self.sql.script(&sql)?)
+    pub(super) fn write_version(&self) -> Result<()> {
+        let sql =
+            format!("PRAGMA application_id = {APPLICATION_ID}; PRAGMA user_version = {VERSION}");
+        Ok(self.sql.run_script(&sql)?)
     }
 
     /// The file's version, if it has exactly that version's tables and indexes.
-    pub(super) fn examine_file(&self) -> Result<i64> {
-        if self.value::<i64>("PRAGMA application_id", &[])? != APPLICATION {
+    pub(super) fn verify_sqlite_schema(&self) -> Result<i64> {
+        if self.query_value::<i64>("PRAGMA application_id", &[])? != APPLICATION_ID {
             return Err(Error::Broken(
                 "the file is not a database of the login".to_owned(),
             ));
         }
 
-        let version = self.value("PRAGMA user_version", &[])?;
+        let version = self.query_value("PRAGMA user_version", &[])?;
         let (_, statements) = (1..)
             .zip(SCHEMAS)
             .find(|(known, _)| *known == version)
@@ -70,18 +71,18 @@ impl Store<'_> {
                 ))
             })?;
 
-        let read = |row: &[sql::Value]| Ok((column(row, 0)?, column(row, 1)?, column(row, 2)?));
+        let read = |row: &[sql::SqlValue]| Ok((column(row, 0)?, column(row, 1)?, column(row, 2)?));
         let mut found: BTreeSet<(String, String, String)> =
-            self.rows(OBJECTS, &[], read)?.into_iter().collect();
-        found.retain(|(_, _, statement)| !GUESTS.contains(&statement.as_str()));
+            self.query_rows(OBJECTS, &[], read)?.into_iter().collect();
+        found.retain(|(_, _, statement)| !TOLERATED_TABLES.contains(&statement.as_str()));
 
-        let expected = ask_model(statements, OBJECTS, |row| row.try_into())?;
+        let expected = query_reference_schema(statements, OBJECTS, |row| row.try_into())?;
         match found.symmetric_difference(&expected).next() {
             None => Ok(version),
             Some((name, kind, _)) => Err(Error::Forged(format!(
                 "the {} `{}`",
-                shortened(kind),
-                shortened(name)
+                shorten(kind),
+                shorten(name)
             ))),
         }
     }
@@ -91,14 +92,14 @@ impl Store<'_> {
 pub(super) fn tables() -> sql::Result<Vec<(String, Vec<String>)>> {
     let sql = "SELECT name, (SELECT group_concat(name, ' ') FROM pragma_table_info(one.name)) FROM sqlite_schema one
                WHERE type = 'table' ORDER BY rowid";
-    ask_model(SCHEMAS[SCHEMAS.len() - 1], sql, |row| {
+    query_reference_schema(SCHEMAS[SCHEMAS.len() - 1], sql, |row| {
         let columns: String = row.get(1)?;
         Ok((row.get(0)?, columns.split(' ').map(str::to_owned).collect()))
     })
 }
 
 /// Asks an empty database that these statements have made.
-fn ask_model<T, All: FromIterator<T>>(
+fn query_reference_schema<T, All: FromIterator<T>>(
     statements: &[&str],
     sql: &str,
     read: impl FnMut(&rusqlite::Row<'_>) -> rusqlite::Result<T>,

@@ -5,23 +5,23 @@
 use std::time::Instant;
 
 use base::sync::lock;
-use sql::Value;
+use sql::SqlValue;
 
-use super::columns::{ToColumn, Values};
-use super::crew::SILENT_FOR;
-use super::{AT_ONCE, Database, Store, places};
+use super::cluster_members::HEARTBEAT_TIMEOUT;
+use super::columns::{SqlParams, ToColumn};
+use super::{KEYS_PER_STATEMENT, LoginDatabase, LoginStore, placeholders};
 use crate::{DAY, HOUR, Result, Seconds};
 
-const FOUND_AT_ONCE: usize = 50_000;
+const MAX_KEYS_IN_MEMORY: usize = 50_000;
 
-impl Database {
+impl LoginDatabase {
     /// Records that another machine's clock has reached `time`.
     pub fn confirm_time(&self, time: Seconds) {
         *lock(&self.confirmed) = Some((time, Instant::now()));
     }
 }
 
-impl Store<'_> {
+impl LoginStore<'_> {
     /// The latest time up to `now` that has surely come. `None` if no D-TA has answered since the start.
     ///
     /// The monotonic clock carries a confirmation through an outage of the D-TAs, since nobody can set that clock.
@@ -35,12 +35,17 @@ impl Store<'_> {
         // These rows last only minutes, and unauthenticated callers can create some of them.
         self.purge("errand", "hash", "expires <= ?1", &[&now])?;
         self.purge("pending", "hash", "expires <= ?1", &[&now])?;
-        self.purge("verifier", "name", "seen_at < ?1", &[&(now - SILENT_FOR)])?;
+        self.purge(
+            "verifier",
+            "name",
+            "seen_at < ?1",
+            &[&(now - HEARTBEAT_TIMEOUT)],
+        )?;
 
         if let Some(confirmed) = self.confirmed_time(now) {
             self.sweep_lasting(confirmed, keep_events)?;
         }
-        self.database.empty_log()
+        self.database.truncate_wal()
     }
 
     fn sweep_lasting(&self, now: Seconds, keep_events: Seconds) -> Result<()> {
@@ -69,13 +74,14 @@ impl Store<'_> {
         table: &str,
         key: &str,
         condition: &str,
-        values: Values<'_>,
+        values: SqlParams<'_>,
     ) -> Result<()> {
-        let find = format!("SELECT {key} FROM {table} WHERE {condition} LIMIT {FOUND_AT_ONCE}");
+        let find =
+            format!("SELECT {key} FROM {table} WHERE {condition} LIMIT {MAX_KEYS_IN_MEMORY}");
         loop {
-            let found: Vec<Value> = self.column(&find, values)?;
-            for keys in found.chunks(AT_ONCE) {
-                let among = places(values.len() + 1, keys.len());
+            let found: Vec<SqlValue> = self.query_column(&find, values)?;
+            for keys in found.chunks(KEYS_PER_STATEMENT) {
+                let among = placeholders(values.len() + 1, keys.len());
                 let skip_locked = self.sql.skip_locked();
                 let sql = format!(
                     "DELETE FROM {table} WHERE ({condition}) AND {key} IN (SELECT {key} FROM {table} WHERE {key} IN ({among}) {skip_locked})"
@@ -84,7 +90,7 @@ impl Store<'_> {
                 self.run(&sql, &Vec::from_iter(values.iter().copied().chain(keys)))?;
             }
 
-            if found.len() < FOUND_AT_ONCE {
+            if found.len() < MAX_KEYS_IN_MEMORY {
                 return Ok(());
             }
         }

@@ -1,61 +1,61 @@
 //! Every flow against every reason to deny it, both for a flow that is under way and for one that begins afterwards.
 
 use base::Hash;
-use mpin::device::{Device, Factors};
+use mpin::device::{Device, LoginFactors};
 use mpin::server::PermitPolicy;
-use mpin::{Challenge, Encoding, IdentityPoint, MasterSecret, Pin, Suite, Token};
+use mpin::{ChallengeScalar, DeviceToken, Encoding, IdentityPoint, MasterSecret, Pin, Suite};
 use serde_json::json;
 
-use super::apis::{make_apis, resource_of};
-use super::site::{app, new_browser, site};
-use super::world::{Phone, RIGHT, SIGN_IN, World, master_of};
-use crate::access::Flow;
+use super::api_tokens::{enable_apis, resource_of};
+use super::fixture::{LoginFixture, RIGHT_PIN, SIGN_IN, TestPhone, master_of};
+use super::flow_helpers::{app, full_instance, new_browser};
+use crate::access::AccessFlow;
 use crate::api::DeviceName;
-use crate::settings::{App, Master};
-use crate::stock::Signature;
-use crate::{Ending, Listing, Refusal, Result};
+use crate::miracl::MiraclSignature;
+use crate::settings::{LoginMasterKey, RegisteredApp};
+use crate::{DeviceEndReason, LoginRefusal, Result, RevocationListExtent};
 
 /// The last step of a flow, by which the application learns who it is.
-type Rest = Box<dyn FnOnce(&World) -> Result<()>>;
+type FinalStep = Box<dyn FnOnce(&LoginFixture) -> Result<()>>;
 
-type Denial = fn(&mut World, &Kim);
-type Switch = fn(&mut App);
+type Denial = fn(&mut LoginFixture, &ShopUser);
+type AppSwitch = fn(&mut RegisteredApp);
 
 /// A flow that is missing here does not compile.
-fn after(flow: Flow) -> Option<Flow> {
+fn after(flow: AccessFlow) -> Option<AccessFlow> {
     match flow {
-        Flow::Code => Some(Flow::Refresh),
-        Flow::Refresh => Some(Flow::Phone),
-        Flow::Phone => Some(Flow::Terminal),
-        Flow::Terminal => Some(Flow::Sign),
-        Flow::Sign => Some(Flow::Password),
-        Flow::Password => Some(Flow::Stock),
-        Flow::Stock => Some(Flow::StockSign),
-        Flow::StockSign => Some(Flow::Api),
-        Flow::Api => Some(Flow::Introspect),
-        Flow::Introspect => None,
+        AccessFlow::Code => Some(AccessFlow::Refresh),
+        AccessFlow::Refresh => Some(AccessFlow::Phone),
+        AccessFlow::Phone => Some(AccessFlow::Terminal),
+        AccessFlow::Terminal => Some(AccessFlow::Sign),
+        AccessFlow::Sign => Some(AccessFlow::Password),
+        AccessFlow::Password => Some(AccessFlow::Miracl),
+        AccessFlow::Miracl => Some(AccessFlow::MiraclSign),
+        AccessFlow::MiraclSign => Some(AccessFlow::Api),
+        AccessFlow::Api => Some(AccessFlow::Introspect),
+        AccessFlow::Introspect => None,
     }
 }
 
-fn flows() -> impl Iterator<Item = Flow> {
-    std::iter::successors(Some(Flow::Code), |flow| after(*flow))
+fn flows() -> impl Iterator<Item = AccessFlow> {
+    std::iter::successors(Some(AccessFlow::Code), |flow| after(*flow))
 }
 
 /// A user of the shop, with a device of each kind.
-pub(super) struct Kim {
-    phone: Phone,
-    pub(super) stock: DeviceName,
-    stock_token: Token,
+pub(super) struct ShopUser {
+    phone: TestPhone,
+    pub(super) miracl: DeviceName,
+    miracl_token: DeviceToken,
 }
 
-impl Kim {
-    pub(super) fn with_a_site() -> (World, Self) {
-        let mut world = site();
+impl ShopUser {
+    pub(super) fn with_instance() -> (LoginFixture, Self) {
+        let mut fixture = full_instance();
         let secret = MasterSecret::random().unwrap();
-        world.settings.stock = Some(stock_master_of(&secret));
-        world.change_app("shop", |shop| shop.groups = vec!["staff".to_owned()]);
-        make_apis(&mut world);
-        let phone = world.person("kim", &["staff"]);
+        fixture.settings.miracl = Some(miracl_master_of(&secret));
+        fixture.change_app("shop", |shop| shop.groups = vec!["staff".to_owned()]);
+        enable_apis(&mut fixture);
+        let phone = fixture.enrol_user("kim", &["staff"]);
 
         // This client's own secret is 1, so its public key is the generator.
         let one = <MasterSecret>::from_be_bytes(&std::array::from_fn(|at| u8::from(at == 31)));
@@ -64,160 +64,182 @@ impl Kim {
             .server_share()
             .encode(Encoding::Milagro)
             .to_vec();
-        let code = world.invite("kim");
-        let login = world.login();
-        let token = login.stock_confirm("kim", &code).unwrap();
-        let registered = login.stock_register("kim", &token, public_key.clone(), "app");
+        let code = fixture.invite("kim");
+        let login = fixture.login();
+        let token = login.miracl_confirm("kim", &code).unwrap();
+        let registered = login.miracl_register("kim", &token, public_key.clone(), "app");
         drop(login);
-        let stock = DeviceName {
+        let miracl = DeviceName {
             mpin_id: registered.unwrap().mpin_id,
             public_key,
         };
-        let point = IdentityPoint::hash(Suite::Milagro, &stock.identity());
-        let pin = Pin::new(RIGHT).unwrap();
-        let stock_token = Token::extract(secret.client_share(&point), &point, &pin).unwrap();
+        let point = IdentityPoint::hash(Suite::Milagro, &miracl.identity());
+        let pin = Pin::new(RIGHT_PIN).unwrap();
+        let stock_token = DeviceToken::extract(secret.client_share(&point), &point, &pin).unwrap();
         let kim = Self {
             phone,
-            stock,
-            stock_token,
+            miracl,
+            miracl_token: stock_token,
         };
-        kim.begin(Flow::Stock, &world).unwrap()(&world).unwrap();
-        (world, kim)
+        kim.begin(AccessFlow::Miracl, &fixture).unwrap()(&fixture).unwrap();
+        (fixture, kim)
     }
 
-    fn begin(&self, flow: Flow, world: &World) -> Result<Rest> {
+    fn begin(&self, flow: AccessFlow, fixture: &LoginFixture) -> Result<FinalStep> {
         let code = || {
             let mut browser = new_browser();
-            world.sign_in_at(&mut browser, &self.phone)?;
-            let code = world.silent_code(&browser, "shop", "openid");
-            Result::<_>::Ok(code.ok_or(Refusal::NotAllowed)?)
+            fixture.sign_in_at(&mut browser, &self.phone)?;
+            let code = fixture.silent_code(&browser, "shop", "openid");
+            Result::<_>::Ok(code.ok_or(LoginRefusal::NotAllowed)?)
         };
-        let buy = |code: String| -> Rest {
-            Box::new(move |world| world.login().buy("shop", &code).map(drop))
+        let buy = |code: String| -> FinalStep {
+            Box::new(move |fixture| fixture.login().exchange_code_as("shop", &code).map(drop))
         };
         Ok(match flow {
-            Flow::Code => buy(code()?),
-            Flow::Refresh => {
-                let tokens = world.login().buy("shop", &code()?)?;
-                tokens.get("refresh_token").ok_or(Refusal::NotFound)?;
-                Box::new(move |world| world.login().renew("shop", &tokens, "").map(drop))
-            }
-            Flow::Phone => buy(world
-                .approve_a_screen(&self.phone, "shop")?
-                .code(&world.login())?),
-            Flow::Terminal => {
-                let code = world.approve_a_terminal(&self.phone, "shop", "")?;
-                Box::new(move |world| world.login().buy_at_terminal("shop", &code).map(drop))
-            }
-            Flow::Sign => buy(world.sign(&self.phone, "shop")?.code(&world.login())?),
-            Flow::Password => {
-                let password = world.password(&self.phone, "shop")?;
-                Box::new(move |world| {
-                    world
+            AccessFlow::Code => buy(code()?),
+            AccessFlow::Refresh => {
+                let tokens = fixture.login().exchange_code_as("shop", &code()?)?;
+                tokens.get("refresh_token").ok_or(LoginRefusal::NotFound)?;
+                Box::new(move |fixture| {
+                    fixture
                         .login()
-                        .redeem_password(app("shop", world), "kim", &password)
-                })
-            }
-            // Here the shop is the API, and the wiki calls it.
-            Flow::Api => {
-                let mut browser = new_browser();
-                world.sign_in_at(&mut browser, &self.phone)?;
-                let tokens = world.tokens(&browser, "wiki", "openid");
-                let shop = resource_of("shop");
-                Box::new(move |world| world.login().renew_for("wiki", &tokens, &shop).map(drop))
-            }
-            Flow::Introspect => {
-                let tokens = world.login().buy("shop", &code()?)?;
-                Box::new(move |world| {
-                    let answer = world.login().ask_about("shop", &tokens["access_token"])?;
-                    Ok(answer.get("sub").map(drop).ok_or(Refusal::SignedOut)?)
-                })
-            }
-            Flow::Stock => {
-                let ticket = self.stock_ticket(world, RIGHT)?;
-                Box::new(move |world| {
-                    world
-                        .login()
-                        .stock_authenticate(app("shop", world), &ticket)
+                        .request_refresh("shop", &tokens, "")
                         .map(drop)
                 })
             }
-            Flow::StockSign => {
-                let time = u32::try_from(world.now.get()).unwrap();
-                let signature = self.stock_signature(RIGHT, time);
-                Box::new(move |world| {
-                    world
+            AccessFlow::Phone => buy(fixture
+                .approve_a_screen(&self.phone, "shop")?
+                .code(&fixture.login())?),
+            AccessFlow::Terminal => {
+                let code = fixture.approve_a_terminal(&self.phone, "shop", "")?;
+                Box::new(move |fixture| {
+                    fixture
                         .login()
-                        .stock_verify(app("shop", world), signature, time)
+                        .exchange_device_code_as("shop", &code)
+                        .map(drop)
+                })
+            }
+            AccessFlow::Sign => buy(fixture.sign(&self.phone, "shop")?.code(&fixture.login())?),
+            AccessFlow::Password => {
+                let password = fixture.password(&self.phone, "shop")?;
+                Box::new(move |fixture| {
+                    fixture
+                        .login()
+                        .redeem_password(app("shop", fixture), "kim", &password)
+                })
+            }
+            // Here the shop is the API, and the wiki calls it.
+            AccessFlow::Api => {
+                let mut browser = new_browser();
+                fixture.sign_in_at(&mut browser, &self.phone)?;
+                let tokens = fixture.tokens(&browser, "wiki", "openid");
+                let shop = resource_of("shop");
+                Box::new(move |fixture| {
+                    fixture
+                        .login()
+                        .request_refresh_for("wiki", &tokens, &shop)
+                        .map(drop)
+                })
+            }
+            AccessFlow::Introspect => {
+                let tokens = fixture.login().exchange_code_as("shop", &code()?)?;
+                Box::new(move |fixture| {
+                    let answer = fixture
+                        .login()
+                        .introspect_as("shop", &tokens["access_token"])?;
+                    Ok(answer.get("sub").map(drop).ok_or(LoginRefusal::SignedOut)?)
+                })
+            }
+            AccessFlow::Miracl => {
+                let ticket = self.miracl_ticket(fixture, RIGHT_PIN)?;
+                Box::new(move |fixture| {
+                    fixture
+                        .login()
+                        .miracl_authenticate(app("shop", fixture), &ticket)
+                        .map(drop)
+                })
+            }
+            AccessFlow::MiraclSign => {
+                let time = u32::try_from(fixture.now.get()).unwrap();
+                let signature = self.miracl_signature(RIGHT_PIN, time);
+                Box::new(move |fixture| {
+                    fixture
+                        .login()
+                        .miracl_verify(app("shop", fixture), signature, time)
                         .map(drop)
                 })
             }
         })
     }
 
-    pub(super) fn stock_signature(&self, pin: u32, time: u32) -> Signature {
-        let signed = self.stock_device(pin).one_pass(time, &[7; 32]).unwrap();
+    pub(super) fn miracl_signature(&self, pin: u32, time: u32) -> MiraclSignature {
+        let signed = self.miracl_device(pin).one_pass(time, &[7; 32]).unwrap();
         let [u, v] = [signed.u, signed.v].map(|point| hex::encode(point.encode(Encoding::Milagro)));
-        let id = self.stock.mpin_id;
-        let key = hex::encode(&self.stock.public_key);
+        let id = self.miracl.mpin_id;
+        let key = hex::encode(&self.miracl.public_key);
         let sent =
             json!({ "mpinId": id, "publicKey": key, "hash": "07".repeat(32), "u": u, "v": v });
         serde_json::from_value(sent).unwrap()
     }
 
-    fn stock_device(&self, pin: u32) -> Device {
-        let factors = Factors {
+    fn miracl_device(&self, pin: u32) -> Device {
+        let factors = LoginFactors {
             suite: Suite::Milagro,
-            identity: &self.stock.identity(),
-            token: &self.stock_token,
+            identity: &self.miracl.identity(),
+            token: &self.miracl_token,
             pin: &Pin::new(pin).unwrap(),
         };
         Device::without_permit(&factors).unwrap()
     }
 
-    pub(super) fn stock_ticket(&self, world: &World, pin: u32) -> Result<Hash> {
-        let login = world.login();
-        let device = self.stock_device(pin);
+    pub(super) fn miracl_ticket(&self, fixture: &LoginFixture, pin: u32) -> Result<Hash> {
+        let login = fixture.login();
+        let device = self.miracl_device(pin);
         let pass = device.begin().unwrap();
-        let y = login.stock_pass1(
-            self.stock.clone(),
+        let y = login.miracl_pass1(
+            self.miracl.clone(),
             &pass.u().encode(Encoding::Milagro),
             false,
         )?;
-        let y = Challenge::from_be_bytes(y[16..].try_into().unwrap()).unwrap();
+        let y = ChallengeScalar::from_be_bytes(y[16..].try_into().unwrap()).unwrap();
         let v = pass.respond(&y).unwrap().encode(Encoding::Milagro);
-        login.stock_pass2(&self.stock.mpin_id, v.to_vec())
+        login.miracl_pass2(&self.miracl.mpin_id, v.to_vec())
     }
 
-    fn revoke(&self, world: &World, ending: Ending) {
-        let both = [self.phone.name.id(), self.stock.id()].map(|id| id.to_string());
-        let login = world.login();
+    fn revoke(&self, fixture: &LoginFixture, ending: DeviceEndReason) {
+        let both = [self.phone.name.id(), self.miracl.id()].map(|id| id.to_string());
+        let login = fixture.login();
         login
-            .revoke(&login.named("kim").unwrap(), &both, ending)
+            .revoke(&login.require_user("kim").unwrap(), &both, ending)
             .unwrap();
     }
 }
 
-fn stock_master_of(secret: &MasterSecret) -> Master {
+fn miracl_master_of(secret: &MasterSecret) -> LoginMasterKey {
     let pins = vec![("one".to_owned(), secret.commitment())];
-    Master::new(secret.server_share(), pins, None, PermitPolicy::NotRequired).unwrap()
+    LoginMasterKey::new(secret.server_share(), pins, None, PermitPolicy::NotRequired).unwrap()
 }
 
 /// The flows that still work after `change`. Those under way and those that begin later must be the same.
-fn working_after(change: impl FnOnce(&mut World, &Kim)) -> Vec<Flow> {
-    let (mut world, kim) = Kim::with_a_site();
-    let begun = Vec::from_iter(flows().map(|flow| (flow, kim.begin(flow, &world).unwrap())));
-    change(&mut world, &kim);
-    let worked = |flow: Flow, outcome: Result<()>| match outcome {
+fn working_after(change: impl FnOnce(&mut LoginFixture, &ShopUser)) -> Vec<AccessFlow> {
+    let (mut fixture, kim) = ShopUser::with_instance();
+    let begun = Vec::from_iter(flows().map(|flow| (flow, kim.begin(flow, &fixture).unwrap())));
+    change(&mut fixture, &kim);
+    let worked = |flow: AccessFlow, outcome: Result<()>| match outcome {
         Err(error) if error.is_failure() => panic!("{flow:?}: {error}"),
         outcome => outcome.is_ok().then_some(flow),
     };
     let finished = Vec::from_iter(
         begun
             .into_iter()
-            .filter_map(|(flow, rest)| worked(flow, rest(&world))),
+            .filter_map(|(flow, rest)| worked(flow, rest(&fixture))),
     );
-    let whole = |flow| worked(flow, kim.begin(flow, &world).and_then(|rest| rest(&world)));
+    let whole = |flow| {
+        worked(
+            flow,
+            kim.begin(flow, &fixture).and_then(|rest| rest(&fixture)),
+        )
+    };
     assert_eq!(finished, Vec::from_iter(flows().filter_map(whole)));
     finished
 }
@@ -230,22 +252,22 @@ fn without_a_denial_every_flow_works() {
 #[test]
 fn somebody_outside_the_groups_is_refused_before_the_pin_with_an_event() {
     for flow in [
-        Flow::Phone,
-        Flow::Terminal,
-        Flow::Sign,
-        Flow::Password,
-        Flow::StockSign,
+        AccessFlow::Phone,
+        AccessFlow::Terminal,
+        AccessFlow::Sign,
+        AccessFlow::Password,
+        AccessFlow::MiraclSign,
     ] {
-        let (world, kim) = Kim::with_a_site();
-        world.put_into(kim.stock.user(), &["guests"]);
-        let logins = world.events("login");
-        let refused = kim.begin(flow, &world).and_then(|rest| rest(&world));
+        let (fixture, kim) = ShopUser::with_instance();
+        fixture.set_groups(kim.miracl.user(), &["guests"]);
+        let logins = fixture.count_events("login");
+        let refused = kim.begin(flow, &fixture).and_then(|rest| rest(&fixture));
         assert_eq!(
             refused.unwrap_err().refusal(),
-            Refusal::NotAllowed,
+            LoginRefusal::NotAllowed,
             "{flow:?}"
         );
-        let events = ["not-allowed", "signed", "login"].map(|what| world.events(what));
+        let events = ["not-allowed", "signed", "login"].map(|what| fixture.count_events(what));
         assert_eq!(events, [1, 0, logins], "{flow:?}");
     }
 }
@@ -256,52 +278,61 @@ mod slow {
     #[test]
     fn no_flow_works_after_any_denial() {
         let denials: [(&str, Denial); 9] = [
-            ("the user is disabled", |world, kim| {
-                world.login().disable(kim.stock.user()).unwrap()
+            ("the user is disabled", |fixture, kim| {
+                fixture.login().disable_user(kim.miracl.user()).unwrap()
             }),
-            ("the user is removed", |world, kim| {
-                world.login().remove(kim.stock.user()).unwrap()
+            ("the user is removed", |fixture, kim| {
+                fixture.login().remove_user(kim.miracl.user()).unwrap()
             }),
-            ("the user leaves the group", |world, kim| {
-                world.put_into(kim.stock.user(), &["guests"])
+            ("the user leaves the group", |fixture, kim| {
+                fixture.set_groups(kim.miracl.user(), &["guests"])
             }),
-            ("the application takes another group", |world, _| {
-                world.change_app("shop", |shop| shop.groups = vec!["board".to_owned()])
+            ("the application takes another group", |fixture, _| {
+                fixture.change_app("shop", |shop| shop.groups = vec!["board".to_owned()])
             }),
-            ("the device is lost", |world, kim| {
-                kim.revoke(world, Ending::Lost)
+            ("the device is lost", |fixture, kim| {
+                kim.revoke(fixture, DeviceEndReason::Lost)
             }),
-            ("the device is replaced", |world, kim| {
-                kim.revoke(world, Ending::Replaced)
+            ("the device is replaced", |fixture, kim| {
+                kim.revoke(fixture, DeviceEndReason::Replaced)
             }),
-            ("the device is locked", |world, kim| {
+            ("the device is locked", |fixture, kim| {
                 for _ in 0..3 {
-                    assert!(world.type_pin(&kim.phone, RIGHT + 1, SIGN_IN).is_err());
-                    let ticket = kim.stock_ticket(world, RIGHT + 1).unwrap();
                     assert!(
-                        world
+                        fixture
+                            .type_pin(&kim.phone, RIGHT_PIN + 1, SIGN_IN)
+                            .is_err()
+                    );
+                    let ticket = kim.miracl_ticket(fixture, RIGHT_PIN + 1).unwrap();
+                    assert!(
+                        fixture
                             .login()
-                            .stock_authenticate(app("shop", world), &ticket)
+                            .miracl_authenticate(app("shop", fixture), &ticket)
                             .is_err()
                     );
                 }
             }),
-            ("a D-TA lists the device", |world, kim| {
-                let login = world.login();
-                let settings = &world.settings;
-                let masters = [&settings.master, settings.stock.as_ref().unwrap()];
+            ("a D-TA lists the device", |fixture, kim| {
+                let login = fixture.login();
+                let settings = &fixture.settings;
+                let masters = [&settings.master, settings.miracl.as_ref().unwrap()];
                 for (master, device) in masters
                     .into_iter()
-                    .zip([kim.phone.name.id(), kim.stock.id()])
+                    .zip([kim.phone.name.id(), kim.miracl.id()])
                 {
                     login
-                        .heed_list(master, "one", &[device], Listing::Part)
+                        .apply_revocation_list(
+                            master,
+                            "one",
+                            &[device],
+                            RevocationListExtent::Partial,
+                        )
                         .unwrap();
                 }
             }),
-            ("the master key is retired", |world, _| {
-                world.settings.master = master_of(&MasterSecret::random().unwrap());
-                world.settings.stock = Some(stock_master_of(&MasterSecret::random().unwrap()));
+            ("the master key is retired", |fixture, _| {
+                fixture.settings.master = master_of(&MasterSecret::random().unwrap());
+                fixture.settings.miracl = Some(miracl_master_of(&MasterSecret::random().unwrap()));
             }),
         ];
         for (denial, deny) in denials {
@@ -311,20 +342,26 @@ mod slow {
 
     #[test]
     fn each_switch_of_an_application_stops_its_flows_and_no_other() {
-        let switches: [(Switch, &[Flow]); 8] = [
-            (|shop| shop.resource = None, &[Flow::Api]),
-            (|shop| shop.introspect = false, &[Flow::Introspect]),
-            (|shop| shop.refresh_tokens = false, &[Flow::Refresh]),
-            (|shop| shop.phone = false, &[Flow::Phone]),
-            (|shop| shop.device_grant = false, &[Flow::Terminal]),
-            (|shop| shop.may_sign = false, &[Flow::Sign, Flow::StockSign]),
-            (|shop| shop.radius = false, &[Flow::Password]),
-            (|shop| shop.stock = false, &[Flow::Stock, Flow::StockSign]),
+        let switches: [(AppSwitch, &[AccessFlow]); 8] = [
+            (|shop| shop.resource = None, &[AccessFlow::Api]),
+            (|shop| shop.introspect = false, &[AccessFlow::Introspect]),
+            (|shop| shop.refresh_tokens = false, &[AccessFlow::Refresh]),
+            (|shop| shop.phone = false, &[AccessFlow::Phone]),
+            (|shop| shop.device_grant = false, &[AccessFlow::Terminal]),
+            (
+                |shop| shop.may_sign = false,
+                &[AccessFlow::Sign, AccessFlow::MiraclSign],
+            ),
+            (|shop| shop.radius = false, &[AccessFlow::Password]),
+            (
+                |shop| shop.stock = false,
+                &[AccessFlow::Miracl, AccessFlow::MiraclSign],
+            ),
         ];
         for (switch, stopped) in switches {
             let others = Vec::from_iter(flows().filter(|flow| !stopped.contains(flow)));
             assert_eq!(
-                working_after(|world, _| world.change_app("shop", switch)),
+                working_after(|fixture, _| fixture.change_app("shop", switch)),
                 others
             );
         }

@@ -1,25 +1,25 @@
-//! The verifier decides each order of the help desk, by the member's own token.
+//! The verifier decides each request of the help desk, by the member's own token.
 
-use super::site::{site, text};
-use super::world::{Phone, World, code_in, refused, says};
-use crate::help_desk::{Change, Newcomer, SESSION_LIFE};
-use crate::ids::{Maker, UserId};
-use crate::settings::Settings;
-use crate::{Browser, Ending, Refusal, Result, Secret};
+use super::fixture::{LoginFixture, TestPhone, assert_error_contains, assert_refusal, code_in};
+use super::flow_helpers::{full_instance, text};
+use crate::help_desk::{CONSOLE_SESSION_LIFETIME, HelpDeskChange, UserDetails};
+use crate::ids::{InvitedBy, UserId};
+use crate::settings::LoginSettings;
+use crate::{BrowserCookies, DeviceEndReason, LoginRefusal, Result, SecretText};
 
-const INVITE: Change = Change::Invite { by_mail: false };
+const INVITE: HelpDeskChange = HelpDeskChange::Invite { by_mail: false };
 
-struct Member {
-    phone: Phone,
-    browser: Browser,
-    token: Secret,
+struct SignedInMember {
+    phone: TestPhone,
+    browser: BrowserCookies,
+    token: SecretText,
 }
 
-impl Member {
-    fn of(world: &World) -> Self {
-        let phone = world.person("hedy", &["desk"]);
-        let browser = world.sign_in(&phone);
-        let token = world.console_token(&browser);
+impl SignedInMember {
+    fn of(fixture: &LoginFixture) -> Self {
+        let phone = fixture.enrol_user("hedy", &["desk"]);
+        let browser = fixture.sign_in(&phone);
+        let token = fixture.console_token(&browser);
         Self {
             phone,
             browser,
@@ -27,72 +27,83 @@ impl Member {
         }
     }
 
-    fn invite(&self, world: &World, user: UserId) -> Result<Secret> {
-        let invited = world
-            .login()
-            .change_for(world.badge(&self.token), user, &INVITE)?;
+    fn invite(&self, fixture: &LoginFixture, user: UserId) -> Result<SecretText> {
+        let invited = fixture.login().change_user_as_member(
+            fixture.member_credentials(&self.token),
+            user,
+            &INVITE,
+        )?;
         Ok(code_in(&invited.unwrap().url))
     }
 
-    fn add(&self, world: &World, name: &str, email: &str) -> Result<()> {
+    fn add(&self, fixture: &LoginFixture, name: &str, email: &str) -> Result<()> {
         let [name, full_name, email] = [name, "A Name", email].map(str::to_owned);
-        let new = Newcomer {
+        let new = UserDetails {
             name,
             full_name,
             email,
         };
-        world
+        fixture
             .login()
-            .add_for(world.badge(&self.token), &new, false)
+            .add_user_as_member(fixture.member_credentials(&self.token), &new, false)
             .map(drop)
     }
 }
 
 #[test]
 fn the_device_names_the_member_who_invited_it() {
-    let world = site();
-    let hedy = Member::of(&world);
-    let kim = world.user("kim").id;
-    world.enrol(&hedy.invite(&world, kim).unwrap());
-    let maker = world.login().devices(kim).unwrap().remove(0).added_by;
-    assert_eq!(maker.for_people(), "console hedy");
-    assert_eq!(maker.to_string().parse::<Maker>().unwrap(), maker);
+    let fixture = full_instance();
+    let hedy = SignedInMember::of(&fixture);
+    let kim = fixture.user("kim").id;
+    fixture.enrol(&hedy.invite(&fixture, kim).unwrap());
+    let invited_by = fixture.login().devices(kim).unwrap().remove(0).added_by;
+    assert_eq!(invited_by.display_name(), "console hedy");
+    assert_eq!(
+        invited_by.to_string().parse::<InvitedBy>().unwrap(),
+        invited_by
+    );
 }
 
 #[test]
 fn an_invitation_ends_with_its_makers_right_and_does_not_come_back() {
-    let losses: [fn(&World, UserId, UserId); 5] = [
-        |world, hedy, _| {
-            world.login().disable(hedy).unwrap();
-            world.login().enable(hedy).unwrap();
+    let losses: [fn(&LoginFixture, UserId, UserId); 5] = [
+        |fixture, hedy, _| {
+            fixture.login().disable_user(hedy).unwrap();
+            fixture.login().enable_user(hedy).unwrap();
         },
-        |world, hedy, _| world.login().remove(hedy).unwrap(),
-        |world, hedy, _| {
-            world.put_into(hedy, &["staff"]);
-            world.put_into(hedy, &["desk"]);
+        |fixture, hedy, _| fixture.login().remove_user(hedy).unwrap(),
+        |fixture, hedy, _| {
+            fixture.set_groups(hedy, &["staff"]);
+            fixture.set_groups(hedy, &["desk"]);
         },
-        |world, _, _| {
-            let login = world.login();
+        |fixture, _, _| {
+            let login = fixture.login();
             login
-                .revoke(&login.named("hedy").unwrap(), &[], Ending::Lost)
+                .revoke(
+                    &login.require_user("hedy").unwrap(),
+                    &[],
+                    DeviceEndReason::Lost,
+                )
                 .unwrap();
         },
-        |world, _, kim| {
-            world.put_into(kim, &["admins"]);
-            world.put_into(kim, &["staff"]);
+        |fixture, _, kim| {
+            fixture.set_groups(kim, &["admins"]);
+            fixture.set_groups(kim, &["staff"]);
         },
     ];
     for (at, lose) in losses.into_iter().enumerate() {
-        let world = site();
-        let hedy = Member::of(&world);
-        let kim = world.user("kim").id;
-        let code = hedy.invite(&world, kim).unwrap();
+        let fixture = full_instance();
+        let hedy = SignedInMember::of(&fixture);
+        let kim = fixture.user("kim").id;
+        let code = hedy.invite(&fixture, kim).unwrap();
         // Its device has its shares already, and lacks only the first login.
-        let phone = world.claim(&code).unwrap();
-        lose(&world, hedy.phone.name.user(), kim);
-        assert!(world.login().invited(&code).is_err(), "{at}");
+        let phone = fixture.claim(&code).unwrap();
+        lose(&fixture, hedy.phone.name.user(), kim);
+        assert!(fixture.login().read_invitation(&code).is_err(), "{at}");
         assert!(
-            world.sign_in_at(&mut Browser::default(), &phone).is_err(),
+            fixture
+                .sign_in_at(&mut BrowserCookies::default(), &phone)
+                .is_err(),
             "{at}"
         );
     }
@@ -100,7 +111,7 @@ fn an_invitation_ends_with_its_makers_right_and_does_not_come_back() {
 
 #[test]
 fn a_reload_that_takes_the_help_desks_right_ends_its_invitations_for_good() {
-    let changes: [fn(&mut Settings); 4] = [
+    let changes: [fn(&mut LoginSettings); 4] = [
         |settings| settings.help_desk = None,
         |settings| {
             settings
@@ -114,27 +125,36 @@ fn a_reload_that_takes_the_help_desks_right_ends_its_invitations_for_good() {
         |settings| settings.apps[2].groups = vec!["seniors".to_owned()],
     ];
     for change in changes {
-        let mut world = site();
-        let hedy = Member::of(&world);
-        let kim = world.user("kim").id;
-        world.put_into(kim, &["staff"]);
-        let code = hedy.invite(&world, kim).unwrap();
-        let apps = world.settings.apps.clone();
-        let desk = world.settings.help_desk.clone();
-        world.login().follow_help_desk(desk.as_ref()).unwrap();
-        world.login().invited(&code).unwrap();
-        change(&mut world.settings);
-        world.login().follow_help_desk(desk.as_ref()).unwrap();
-        (world.settings.apps, world.settings.help_desk) = (apps, desk);
-        refused(world.login().invited(&code), Refusal::UnknownCode);
+        let mut fixture = full_instance();
+        let hedy = SignedInMember::of(&fixture);
+        let kim = fixture.user("kim").id;
+        fixture.set_groups(kim, &["staff"]);
+        let code = hedy.invite(&fixture, kim).unwrap();
+        let apps = fixture.settings.apps.clone();
+        let desk = fixture.settings.help_desk.clone();
+        fixture
+            .login()
+            .apply_help_desk_change(desk.as_ref())
+            .unwrap();
+        fixture.login().read_invitation(&code).unwrap();
+        change(&mut fixture.settings);
+        fixture
+            .login()
+            .apply_help_desk_change(desk.as_ref())
+            .unwrap();
+        (fixture.settings.apps, fixture.settings.help_desk) = (apps, desk);
+        assert_refusal(
+            fixture.login().read_invitation(&code),
+            LoginRefusal::UnknownCode,
+        );
     }
 }
 
 #[test]
 fn the_help_desk_changes_neither_its_members_nor_a_protected_group() {
-    let world = site();
-    let hedy = Member::of(&world);
-    let revoke = Change::Revoke {
+    let fixture = full_instance();
+    let hedy = SignedInMember::of(&fixture);
+    let revoke = HelpDeskChange::Revoke {
         device: "phone".to_owned(),
         lost: true,
     };
@@ -143,61 +163,77 @@ fn the_help_desk_changes_neither_its_members_nor_a_protected_group() {
         ("eva", "Admins", "protected group admins"),
         ("max", "desk", "belongs to the help desk"),
     ] {
-        let user = world.person(name, &["staff", group]).name.user();
-        for change in [&INVITE, &Change::Disable, &Change::Enable, &revoke] {
-            says(
-                world
-                    .login()
-                    .change_for(world.badge(&hedy.token), user, change),
+        let user = fixture.enrol_user(name, &["staff", group]).name.user();
+        for change in [
+            &INVITE,
+            &HelpDeskChange::Disable,
+            &HelpDeskChange::Enable,
+            &revoke,
+        ] {
+            assert_error_contains(
+                fixture.login().change_user_as_member(
+                    fixture.member_credentials(&hedy.token),
+                    user,
+                    change,
+                ),
                 why,
             );
         }
     }
-    let kim = world.person("kim", &["staff"]).name.user();
-    for change in [&Change::Disable, &Change::Enable, &INVITE, &revoke] {
-        world
+    let kim = fixture.enrol_user("kim", &["staff"]).name.user();
+    for change in [
+        &HelpDeskChange::Disable,
+        &HelpDeskChange::Enable,
+        &INVITE,
+        &revoke,
+    ] {
+        fixture
             .login()
-            .change_for(world.badge(&hedy.token), kim, change)
+            .change_user_as_member(fixture.member_credentials(&hedy.token), kim, change)
             .unwrap();
     }
-    let events = ["user-disabled", "user-enabled"].map(|what| world.events(what));
+    let events = ["user-disabled", "user-enabled"].map(|what| fixture.count_events(what));
     assert_eq!(events, [1, 1]);
 }
 
 #[test]
 fn only_a_members_fresh_token_for_the_console_gives_orders() {
-    let world = site();
-    let hedy = Member::of(&world);
-    let member = |token: &Secret| world.login().member(world.badge(token));
-    let outsider = world.console_token(&world.sign_in(&world.person("kim", &["staff"])));
-    refused(member(&outsider), Refusal::NotAllowed);
-    let of_the_shop = world.tokens(&hedy.browser, "shop", "openid");
-    says(
-        member(&Secret(text(&of_the_shop["access_token"]).to_owned())),
+    let fixture = full_instance();
+    let hedy = SignedInMember::of(&fixture);
+    let member = |token: &SecretText| {
+        fixture
+            .login()
+            .authenticate_member(fixture.member_credentials(token))
+    };
+    let outsider = fixture.console_token(&fixture.sign_in(&fixture.enrol_user("kim", &["staff"])));
+    assert_refusal(member(&outsider), LoginRefusal::NotAllowed);
+    let of_the_shop = fixture.tokens(&hedy.browser, "shop", "openid");
+    assert_error_contains(
+        member(&SecretText(text(&of_the_shop["access_token"]).to_owned())),
         "was for the application shop",
     );
-    refused(member(&Secret::long()), Refusal::SignedOut);
+    assert_refusal(member(&SecretText::random_long()), LoginRefusal::SignedOut);
 
-    world.wait(SESSION_LIFE - 1);
+    fixture.advance_clock(CONSOLE_SESSION_LIFETIME - 1);
     assert_eq!(member(&hedy.token).unwrap().name, "hedy");
-    world.wait(1);
-    refused(
-        member(&world.console_token(&hedy.browser)),
-        Refusal::SignedOut,
+    fixture.advance_clock(1);
+    assert_refusal(
+        member(&fixture.console_token(&hedy.browser)),
+        LoginRefusal::SignedOut,
     );
 
-    let browser = world.sign_in(&hedy.phone);
-    let token = world.console_token(&browser);
+    let browser = fixture.sign_in(&hedy.phone);
+    let token = fixture.console_token(&browser);
     member(&token).unwrap();
-    world.login().sign_out(&browser).unwrap();
-    refused(member(&token), Refusal::SignedOut);
+    fixture.login().sign_out(&browser).unwrap();
+    assert_refusal(member(&token), LoginRefusal::SignedOut);
 }
 
 #[test]
 fn the_help_desk_adds_nobody_who_could_pass_for_another() {
-    let world = site();
-    let hedy = Member::of(&world);
-    hedy.add(&world, "ölaf", "öl@müller.example").unwrap();
+    let fixture = full_instance();
+    let hedy = SignedInMember::of(&fixture);
+    hedy.add(&fixture, "ölaf", "öl@müller.example").unwrap();
     for (name, email, why) in [
         ("new", "Öl@MÜLLER.example", "ölaf has this mail address"),
         (
@@ -211,9 +247,12 @@ fn the_help_desk_adds_nobody_who_could_pass_for_another() {
         ("hedy@example.com", "new@example.com", "hedy has this name"),
         ("he\u{34f}dy", "new@example.com", "U+034F"),
     ] {
-        says(hedy.add(&world, name, email), why);
+        assert_error_contains(hedy.add(&fixture, name, email), why);
     }
-    hedy.add(&world, "Ann Boss", "").unwrap();
-    says(hedy.add(&world, "Ann  Boss", ""), "Ann Boss has this name");
-    hedy.add(&world, "olaf", "ol@muller.example").unwrap();
+    hedy.add(&fixture, "Ann Boss", "").unwrap();
+    assert_error_contains(
+        hedy.add(&fixture, "Ann  Boss", ""),
+        "Ann Boss has this name",
+    );
+    hedy.add(&fixture, "olaf", "ol@muller.example").unwrap();
 }

@@ -1,171 +1,207 @@
 //! An import is many transactions, and still all or nothing.
 
-use super::world::{RIGHT, SIGN_IN, World, code_in, refused, says};
-use crate::imports::{Changes, Delivery, List};
+use super::fixture::{
+    LoginFixture, RIGHT_PIN, SIGN_IN, assert_error_contains, assert_refusal, code_in,
+};
+use crate::imports::{ImportChanges, ImportList, InvitationDelivery};
 use crate::invitations::Invitation;
-use crate::records::{Batch, Handout, Step};
-use crate::users::Person;
-use crate::{Ending, HOUR, MINUTE, Refusal, Result, UserFilter, roster};
+use crate::records::{ImportBatch, ImportStep, InvitationHandout};
+use crate::users::UserUpdate;
+use crate::{DeviceEndReason, HOUR, LoginRefusal, MINUTE, Result, UserFilter, roster};
 
-const PRINTED: Delivery = Delivery {
+const PRINTED: InvitationDelivery = InvitationDelivery {
     life: HOUR,
     by_mail: false,
 };
 
-fn people(count: usize) -> Vec<Person> {
-    let person = |number| Person {
+fn people(count: usize) -> Vec<UserUpdate> {
+    let person = |number| UserUpdate {
         name: format!("u{number:03}"),
-        ..Person::default()
+        ..UserUpdate::default()
     };
     (0..count).map(person).collect()
 }
 
-fn of(people: &[Person]) -> List<'_> {
-    List {
+fn of(people: &[UserUpdate]) -> ImportList<'_> {
+    ImportList {
         people,
-        ..List::default()
+        ..ImportList::default()
     }
 }
 
-fn import(world: &World, people: &[Person]) -> Result<(Changes, Vec<Invitation>)> {
-    import_list(world, of(people))
+fn import(
+    fixture: &LoginFixture,
+    people: &[UserUpdate],
+) -> Result<(ImportChanges, Vec<Invitation>)> {
+    import_list(fixture, of(people))
 }
 
-fn import_list(world: &World, list: List<'_>) -> Result<(Changes, Vec<Invitation>)> {
-    let login = world.login();
+fn import_list(
+    fixture: &LoginFixture,
+    list: ImportList<'_>,
+) -> Result<(ImportChanges, Vec<Invitation>)> {
+    let login = fixture.login();
     let lease = login.begin_import("one")?;
     let made = login.import(&lease, list, PRINTED);
-    login.handed_out(&lease)?;
-    login.release(&lease)?;
+    login.confirm_handout(&lease)?;
+    login.release_lease(&lease)?;
     made
 }
 
 #[test]
 fn a_plan_for_empty_tables_does_not_read_all_invitations_for_each_batch() {
-    let mut world = World::on_postgres();
-    world.enrol(&world.invite("u000"));
-    world.change("DELETE FROM invitation; VACUUM ANALYZE");
-    import(&world, &people(450)).unwrap();
+    let mut fixture = LoginFixture::on_postgres();
+    fixture.enrol(&fixture.invite("u000"));
+    fixture.execute_sql("DELETE FROM invitation; VACUUM ANALYZE");
+    import(&fixture, &people(450)).unwrap();
     // A server process reports its counts when it ends.
-    world.store = None;
+    fixture.store = None;
     let others = "pg_stat_activity WHERE datname = current_database() AND pid != pg_backend_pid()";
-    while world.count(others) > 0 {}
+    while fixture.count_rows(others) > 0 {}
     let read = "pg_stat_user_indexes WHERE indexrelname = 'invitation_by_user' AND idx_scan > 0 AND idx_tup_read < 450";
-    assert_eq!(world.count(read), 1);
+    assert_eq!(fixture.count_rows(read), 1);
 }
 
 #[test]
 fn it_does_what_its_dry_run_said_and_nothing_after_a_mistake() {
-    let world = World::new();
+    let fixture = LoginFixture::new();
     let mut list = people(450);
-    let gone = world.user("gone");
-    says(world.login().changes_by(of(&list)), "would disable 1 of 1");
-    world.login().add(&list[0]).unwrap();
-    let mut foretold = world.login().changes_by(of(&list)).unwrap();
+    let gone = fixture.user("gone");
+    assert_error_contains(
+        fixture.login().preview_import(of(&list)),
+        "would disable 1 of 1",
+    );
+    fixture.login().add_user(&list[0]).unwrap();
+    let mut foretold = fixture.login().preview_import(of(&list)).unwrap();
     assert_eq!(
         std::mem::take(&mut foretold.details)[1],
         "u001: add and invite"
     );
-    let (changes, invitations) = import(&world, &list).unwrap();
+    let (changes, invitations) = import(&fixture, &list).unwrap();
     assert_eq!(format!("{changes:?}"), format!("{foretold:?}"));
     assert_eq!((changes.added.len(), invitations.len()), (449, 450));
-    assert!(world.login().named("gone").unwrap().is_disabled());
+    assert!(fixture.login().require_user("gone").unwrap().is_disabled());
 
     list[0].groups = Some(vec!["staff".to_owned()]);
     list[449].name = gone.id.to_string();
-    says(import(&world, &list), "another user's `sub`");
-    says(import(&world, &list[..100]), "would disable 350 of 450");
-    assert!(world.login().named("u000").unwrap().groups.is_empty());
+    assert_error_contains(import(&fixture, &list), "another user's `sub`");
+    assert_error_contains(import(&fixture, &list[..100]), "would disable 350 of 450");
+    assert!(
+        fixture
+            .login()
+            .require_user("u000")
+            .unwrap()
+            .groups
+            .is_empty()
+    );
     list[449].name = "gone".to_owned();
-    world.login().disable(gone.id).unwrap();
-    let (changes, invitations) = import(&world, &list).unwrap();
+    fixture.login().disable_user(gone.id).unwrap();
+    let (changes, invitations) = import(&fixture, &list).unwrap();
     assert_eq!(
         [changes.changed, changes.disabled, changes.still_disabled],
         [["u000"], ["u449"], ["gone"]]
     );
-    assert!(invitations.is_empty() && world.count("import") == 0);
+    assert!(invitations.is_empty() && fixture.count_rows("import") == 0);
 }
 
 #[test]
 fn a_killed_one_is_dropped_or_finished_by_another_verifier_once_its_lease_is_over() {
     for is_binding in [false, true] {
-        let world = World::new();
-        let login = world.login();
+        let fixture = LoginFixture::new();
+        let login = fixture.login();
         login.begin_import("killed").unwrap();
-        let handout = Step::HandOut(Handout {
+        let handout = ImportStep::HandOut(InvitationHandout {
             made_at: 0,
             expires: 0,
             by_mail: false,
         });
-        let steps = (1..).zip(people(3).into_iter().map(Step::Add));
+        let steps = (1..).zip(people(3).into_iter().map(ImportStep::Add));
         for (number, step) in steps.chain(is_binding.then_some((0, handout))) {
             let steps = vec![step];
-            login.store.save_batch(&Batch { number, steps }).unwrap();
+            login
+                .store
+                .save_batch(&ImportBatch { number, steps })
+                .unwrap();
         }
-        says(import(&world, &[]), "another import is running");
-        world.login().tidy_up("other", true).unwrap();
-        assert_eq!(world.count("user"), 0);
-        world.wait(3 * MINUTE);
-        world.login().tidy_up("other", false).unwrap();
-        assert_eq!(world.count("user"), if is_binding { 3 } else { 0 });
-        assert_eq!(world.count("import"), 0);
+        assert_error_contains(import(&fixture, &[]), "another import is running");
+        fixture
+            .login()
+            .recover_interrupted_work("other", true)
+            .unwrap();
+        assert_eq!(fixture.count_rows("user"), 0);
+        fixture.advance_clock(3 * MINUTE);
+        fixture
+            .login()
+            .recover_interrupted_work("other", false)
+            .unwrap();
+        assert_eq!(fixture.count_rows("user"), if is_binding { 3 } else { 0 });
+        assert_eq!(fixture.count_rows("import"), 0);
     }
 }
 
 #[test]
 fn invitations_that_never_reached_the_operator_are_made_again() {
-    let world = World::new();
+    let fixture = LoginFixture::new();
     let list = people(3);
-    let login = world.login();
+    let login = fixture.login();
     let lease = login.begin_import("one").unwrap();
     let (_, unseen) = login.import(&lease, of(&list), PRINTED).unwrap();
-    login.dismiss("one").unwrap();
-    world.wait(1);
-    let (changes, again) = import(&world, &list).unwrap();
+    login.deregister_verifier("one").unwrap();
+    fixture.advance_clock(1);
+    let (changes, again) = import(&fixture, &list).unwrap();
     assert!(changes.added.is_empty() && again.len() == 3);
-    refused(world.claim(&code_in(&unseen[0].url)), Refusal::UnknownCode);
-    world.enrol(&code_in(&again[0].url));
+    assert_refusal(
+        fixture.claim(&code_in(&unseen[0].url)),
+        LoginRefusal::UnknownCode,
+    );
+    fixture.enrol(&code_in(&again[0].url));
 }
 
-fn load(world: &World, list: &str) -> Result<Changes> {
+fn load(fixture: &LoginFixture, list: &str) -> Result<ImportChanges> {
     let roster = roster::read(
         list.replace(' ', "\n").as_bytes(),
-        roster::Options::default(),
+        roster::RosterOptions::default(),
     )
     .unwrap();
-    import(world, &roster.people).map(|(changes, _)| changes)
+    import(fixture, &roster.people).map(|(changes, _)| changes)
 }
 
 #[test]
 fn whom_one_import_disabled_the_next_enables_unless_the_name_may_have_passed_on() {
-    let world = World::new();
-    let phone = world.enrol(&world.invite("jo"));
-    load(&world, "name jo kim").unwrap();
-    load(&world, "name kim").unwrap();
-    refused(world.type_pin(&phone, RIGHT, SIGN_IN), Refusal::Disabled);
-    says(
-        load(&world, "name,email kim, jo,jack@example.com"),
+    let fixture = LoginFixture::new();
+    let phone = fixture.enrol(&fixture.invite("jo"));
+    load(&fixture, "name jo kim").unwrap();
+    load(&fixture, "name kim").unwrap();
+    assert_refusal(
+        fixture.type_pin(&phone, RIGHT_PIN, SIGN_IN),
+        LoginRefusal::Disabled,
+    );
+    assert_error_contains(
+        load(&fixture, "name,email kim, jo,jack@example.com"),
         "may be another person than the user jo",
     );
     assert_eq!(
-        load(&world, "name,email kim, jo,JO@example.com")
+        load(&fixture, "name,email kim, jo,JO@example.com")
             .unwrap()
             .enabled,
         ["jo"]
     );
-    world.sign_in(&phone);
+    fixture.sign_in(&phone);
 
-    let leaver = world.login().named("jo").unwrap().id;
-    world.login().remove(leaver).unwrap();
+    let leaver = fixture.login().require_user("jo").unwrap().id;
+    fixture.login().remove_user(leaver).unwrap();
     assert_eq!(
-        load(&world, "name,email kim, jo,jack@example.com")
+        load(&fixture, "name,email kim, jo,jack@example.com")
             .unwrap()
             .added,
         ["jo"]
     );
-    assert_ne!(world.login().named("jo").unwrap().id, leaver);
-    refused(world.type_pin(&phone, RIGHT, SIGN_IN), Refusal::Removed);
-    let last = world.login().events(Some(leaver), 1).unwrap().remove(0);
+    assert_ne!(fixture.login().require_user("jo").unwrap().id, leaver);
+    assert_refusal(
+        fixture.type_pin(&phone, RIGHT_PIN, SIGN_IN),
+        LoginRefusal::Removed,
+    );
+    let last = fixture.login().events(Some(leaver), 1).unwrap().remove(0);
     assert_eq!(
         (&*last.what, last.user, last.detail),
         ("user-removed", leaver.to_string(), Some("jo".to_owned()))
@@ -174,14 +210,14 @@ fn whom_one_import_disabled_the_next_enables_unless_the_name_may_have_passed_on(
 
 #[test]
 fn stable_ids_follow_renames_and_tell_a_newcomer_from_a_leaver() {
-    let world = World::new();
-    let phone = world.enrol(&world.invite("ann"));
-    load(&world, "name,stable_id ann,1 ben,2 cat,3").unwrap();
-    let sub = |name| world.login().named(name).unwrap().id;
+    let fixture = LoginFixture::new();
+    let phone = fixture.enrol(&fixture.invite("ann"));
+    load(&fixture, "name,stable_id ann,1 ben,2 cat,3").unwrap();
+    let sub = |name| fixture.login().require_user(name).unwrap().id;
     let before = ["ann", "ben", "cat"].map(sub);
 
     let changes = load(
-        &world,
+        &fixture,
         "name,stable_id,email ben,1,one@example.com ann,2, cat,4,ONE@example.com",
     )
     .unwrap();
@@ -196,8 +232,8 @@ fn stable_ids_follow_renames_and_tell_a_newcomer_from_a_leaver() {
     assert_eq!([sub("ben"), sub("ann")], before[..2]);
     assert_ne!(sub("cat"), before[2]);
     assert_eq!(
-        world
-            .type_pin(&phone, RIGHT, SIGN_IN)
+        fixture
+            .type_pin(&phone, RIGHT_PIN, SIGN_IN)
             .unwrap()
             .accepted
             .name,
@@ -210,57 +246,65 @@ fn stable_ids_follow_renames_and_tell_a_newcomer_from_a_leaver() {
         "{warnings}"
     );
 
-    load(&world, "name,stable_id ben,1 ann,2 cat,4 catherine,3").unwrap();
+    load(&fixture, "name,stable_id ben,1 ann,2 cat,4 catherine,3").unwrap();
     assert_eq!(sub("catherine"), before[2]);
-    says(
-        world.login().update(sub("ann"), &Person::named("BEN")),
+    assert_error_contains(
+        fixture
+            .login()
+            .update_user(sub("ann"), &UserUpdate::named("BEN")),
         "ben already exists",
     );
 }
 
 #[test]
 fn a_user_whose_revocation_is_owed_is_not_removed() {
-    let world = World::new();
-    let device = world.enrol(&world.invite("ann")).name;
-    world.login().end(device.id(), Ending::Lost).unwrap();
-    says(world.login().remove(device.user()), "has not confirmed");
-    world.login().settle(&[device.id()]).unwrap();
-    world.login().remove(device.user()).unwrap();
-    assert_eq!(world.count("user") + world.count("device"), 0);
+    let fixture = LoginFixture::new();
+    let device = fixture.enrol(&fixture.invite("ann")).name;
+    fixture
+        .login()
+        .remove_or_revoke(device.id(), DeviceEndReason::Lost)
+        .unwrap();
+    assert_error_contains(
+        fixture.login().remove_user(device.user()),
+        "has not confirmed",
+    );
+    fixture.login().confirm_revocations(&[device.id()]).unwrap();
+    fixture.login().remove_user(device.user()).unwrap();
+    assert_eq!(fixture.count_rows("user") + fixture.count_rows("device"), 0);
 }
 
 #[test]
 fn neither_an_address_nor_a_first_id_hands_an_account_to_somebody_else() {
-    let world = World::new();
+    let fixture = LoginFixture::new();
     load(
-        &world,
+        &fixture,
         "name,email desk@example.com,desk@example.com jo, kim, lee,",
     )
     .unwrap();
-    says(
-        load(&world, "name,email ben,desk@example.com jo, kim, lee,"),
+    assert_error_contains(
+        load(&fixture, "name,email ben,desk@example.com jo, kim, lee,"),
         "pass --force",
     );
     load(
-        &world,
+        &fixture,
         "name,stable_id,enabled desk@example.com,1,yes jo,2,no kim,3,no lee,4,yes",
     )
     .unwrap();
-    says(
-        load(&world, "name,stable_id desk@example.com,1 jo,5 lee,4"),
+    assert_error_contains(
+        load(&fixture, "name,stable_id desk@example.com,1 jo,5 lee,4"),
         "may be another person",
     );
 }
 
 #[test]
 fn a_search_finds_a_real_name_in_any_case() {
-    let world = World::new();
-    load(&world, "name,given_name oz,Özlem").unwrap();
+    let fixture = LoginFixture::new();
+    load(&fixture, "name,given_name oz,Özlem").unwrap();
     for typed in ["özlem", "ÖZLEM", "zle"] {
         assert_eq!(
-            world
+            fixture
                 .login()
-                .search(typed, UserFilter::default(), 10)
+                .search_users(typed, UserFilter::default(), 10)
                 .unwrap()
                 .len(),
             1,
@@ -270,17 +314,17 @@ fn a_search_finds_a_real_name_in_any_case() {
 }
 
 /// Imports with `--keep-going`, and returns the changes with the reader's mistakes.
-fn keep_going(world: &World, list: &str) -> Changes {
-    let options = roster::Options {
+fn keep_going(fixture: &LoginFixture, list: &str) -> ImportChanges {
+    let options = roster::RosterOptions {
         keep_going: true,
-        ..roster::Options::default()
+        ..roster::RosterOptions::default()
     };
     let roster = roster::read((list.replace(' ', "\n") + "\n").as_bytes(), options).unwrap();
-    let list = List {
+    let list = ImportList {
         spared: Some(&roster.spared),
         ..of(&roster.people)
     };
-    let (mut changes, _) = import_list(world, list).unwrap();
+    let (mut changes, _) = import_list(fixture, list).unwrap();
     changes.skipped.extend(roster.skipped);
     changes
 }
@@ -289,10 +333,10 @@ fn keep_going(world: &World, list: &str) -> Changes {
 fn a_bad_entry_leaves_its_user_as_they_were_and_keeps_no_leaver_in() {
     const HEAD: &str = "groups,name,email,stable_id,given_name,enabled";
     const OTHERS: &str = "a,cem,,3,,y a,dora,,4,,y a,eva,,5,,y";
-    let world = World::new();
+    let fixture = LoginFixture::new();
     let whole = format!("{HEAD} a,ann,ann@x,1,Ann,y a,ben,ben@x,,Ben,y a,leo,,9,,y {OTHERS}");
-    load(&world, &whole).unwrap();
-    let both = || ["ann", "ben"].map(|name| world.login().named(name).unwrap());
+    load(&fixture, &whole).unwrap();
+    let both = || ["ann", "ben"].map(|name| fixture.login().require_user(name).unwrap());
     let before = both();
     let ann = "a,ann,ann@x,1,Ann,y";
     let ben = "a,ben,ben@x,,Ben,y";
@@ -318,68 +362,68 @@ fn a_bad_entry_leaves_its_user_as_they_were_and_keeps_no_leaver_in() {
             "not a mail address",
         ),
     ] {
-        let changes = keep_going(&world, &format!("{HEAD} {entries} {OTHERS}"));
+        let changes = keep_going(&fixture, &format!("{HEAD} {entries} {OTHERS}"));
         assert!(
             changes.skipped.concat().contains(why),
             "{entries}: {changes:?}"
         );
         assert_eq!(changes.disabled, ["leo"], "{entries}");
         assert!(changes.added.is_empty() && both() == before, "{entries}");
-        assert!(keep_going(&world, &whole).skipped.is_empty());
+        assert!(keep_going(&fixture, &whole).skipped.is_empty());
     }
 }
 
 #[test]
 fn an_announced_import_is_overdue_until_the_timer_reports_or_is_given_up() {
-    let world = World::new();
+    let fixture = LoginFixture::new();
     let state = || {
-        let last = world.login().counts().unwrap().last_import.unwrap();
+        let last = fixture.login().statistics().unwrap().last_import.unwrap();
         (last.failure.is_some(), last.overdue)
     };
-    world
+    fixture
         .login()
-        .import_ended(Some("no list"), Some(HOUR))
+        .record_import_end(Some("no list"), Some(HOUR))
         .unwrap();
     assert_eq!(state(), (true, false));
-    world.wait(HOUR + MINUTE);
-    world.login().import_ended(None, None).unwrap();
+    fixture.advance_clock(HOUR + MINUTE);
+    fixture.login().record_import_end(None, None).unwrap();
     assert_eq!(state(), (false, true));
-    world.login().import_ended(None, Some(0)).unwrap();
+    fixture.login().record_import_end(None, Some(0)).unwrap();
     assert_eq!(state(), (false, false));
 }
 
 #[test]
 fn a_group_is_the_same_with_its_accent_apart_and_a_person_may_have_a_thousand() {
-    let world = World::new();
+    let fixture = LoginFixture::new();
     let teams = |count| String::from_iter((1..count).map(|number| format!(";team{number}")));
     load(
-        &world,
+        &fixture,
         &format!("name,groups ann,Bu\u{308}ro{}", teams(1_000)),
     )
     .unwrap();
-    let ann = world.login().named("ann").unwrap();
+    let ann = fixture.login().require_user("ann").unwrap();
     assert_eq!((&*ann.groups[0], ann.groups.len()), ("B\u{fc}ro", 1_000));
     assert!(ann.is_in("Bu\u{308}ro") && !ann.is_in("Buro"));
     let list = format!("name,groups\nann,a{}\n", teams(1_001));
-    let said = roster::read(list.as_bytes(), roster::Options::default()).unwrap_err();
-    assert!(said[0].contains("at most 1000 groups"));
+    let message = roster::read(list.as_bytes(), roster::RosterOptions::default()).unwrap_err();
+    assert!(message[0].contains("at most 1000 groups"));
 }
 
 #[test]
 fn the_spellings_of_a_distinguished_name_are_one_group_in_the_spelling_that_the_site_uses() {
-    let mut world = World::new();
+    let mut fixture = LoginFixture::new();
     let mut list = people(2);
-    let mut groups_after = |world: &World, listed: [&[&str]; 2]| {
+    let mut groups_after = |fixture: &LoginFixture, listed: [&[&str]; 2]| {
         for (person, groups) in list.iter_mut().zip(listed) {
             person.groups = Some(groups.iter().map(|group| (*group).to_owned()).collect());
         }
-        let warnings = import(world, &list).unwrap().0.warnings;
-        let groups =
-            ["u000", "u001"].map(|name| world.login().named(name).unwrap().groups.join("+"));
+        let warnings = import(fixture, &list).unwrap().0.warnings;
+        let groups = ["u000", "u001"]
+            .map(|name| fixture.login().require_user(name).unwrap().groups.join("+"));
         (groups, warnings)
     };
     let (groups, warnings) = groups_after(
-        &world,
+        &fixture,
         [
             &["cn=staff,dc=a", "cn=Staff,dc=a", "x"],
             &["cn=staff , dc=a", "X"],
@@ -391,37 +435,41 @@ fn the_spellings_of_a_distinguished_name_are_one_group_in_the_spelling_that_the_
         "{warnings:?}"
     );
     assert_eq!(
-        groups_after(&world, [&["CN=STAFF,DC=A"], &[]]).0,
+        groups_after(&fixture, [&["CN=STAFF,DC=A"], &[]]).0,
         ["cn=Staff,dc=a", ""]
     );
 
     assert_eq!(
-        groups_after(&world, [&["cn=Staff,dc=a", "gid=7,dc=a"], &["GID=7, dc=a"]]).0,
+        groups_after(
+            &fixture,
+            [&["cn=Staff,dc=a", "gid=7,dc=a"], &["GID=7, dc=a"]]
+        )
+        .0,
         ["cn=Staff,dc=a+GID=7, dc=a", "GID=7, dc=a"]
     );
 
     // A setting renames nobody's group. Where users have several spellings, the settings say which stay.
     let lower = "cn=staff,dc=a".to_owned();
     let upper = "CN=STAFF,DC=A".to_owned();
-    world.settings.apps[0].groups = vec![lower.clone()];
+    fixture.settings.apps[0].groups = vec![lower.clone()];
     assert_eq!(
-        groups_after(&world, [&["cn=Staff,dc=a"], &[&lower]]).0,
+        groups_after(&fixture, [&["cn=Staff,dc=a"], &[&lower]]).0,
         ["cn=Staff,dc=a"; 2]
     );
-    world.settings.apps[0].groups.push(upper.clone());
-    world.put_into(world.user("u000").id, &[&lower, &upper]);
+    fixture.settings.apps[0].groups.push(upper.clone());
+    fixture.set_groups(fixture.user("u000").id, &[&lower, &upper]);
     assert_eq!(
-        groups_after(&world, [&["cn=Staff,dc=a"], &[&lower]]).0,
+        groups_after(&fixture, [&["cn=Staff,dc=a"], &[&lower]]).0,
         [(); 2].map(|()| format!("{upper}+{lower}"))
     );
 }
 
 #[test]
 fn an_import_needs_distinct_valid_people_a_bounded_invitation_and_its_lease() {
-    let world = World::new();
-    let person = |name: &str, id: &str| Person {
+    let fixture = LoginFixture::new();
+    let person = |name: &str, id: &str| UserUpdate {
         stable_id: Some(id.to_owned()),
-        ..Person::named(name)
+        ..UserUpdate::named(name)
     };
     let ann = person("ann", "1");
     for (second, why) in [
@@ -429,39 +477,42 @@ fn an_import_needs_distinct_valid_people_a_bounded_invitation_and_its_lease() {
         (person("bob", "1"), "in the list twice"),
         (person("a\u{34f}nn", "2"), "not a valid name"),
     ] {
-        says(import(&world, &[ann.clone(), second]), why);
+        assert_error_contains(import(&fixture, &[ann.clone(), second]), why);
     }
 
     let list = [ann];
-    let stalled = world.login().begin_import("one").unwrap();
-    let too_long = Delivery {
+    let stalled = fixture.login().begin_import("one").unwrap();
+    let too_long = InvitationDelivery {
         life: 31 * 24 * HOUR,
         ..PRINTED
     };
-    says(
-        world.login().import(&stalled, of(&list), too_long),
+    assert_error_contains(
+        fixture.login().import(&stalled, of(&list), too_long),
         "within the next 30 days",
     );
 
-    world.wait(HOUR);
-    let lease = world.login().begin_import("two").unwrap();
-    says(
-        world.login().import(&stalled, of(&list), PRINTED),
+    fixture.advance_clock(HOUR);
+    let lease = fixture.login().begin_import("two").unwrap();
+    assert_error_contains(
+        fixture.login().import(&stalled, of(&list), PRINTED),
         "has taken it over",
     );
-    world.login().import(&lease, of(&list), PRINTED).unwrap();
+    fixture.login().import(&lease, of(&list), PRINTED).unwrap();
 
-    world.login().save(&person("twin", "1")).unwrap();
-    says(world.login().changes_by(of(&list)), "have the same id");
+    fixture.login().save_user(&person("twin", "1")).unwrap();
+    assert_error_contains(
+        fixture.login().preview_import(of(&list)),
+        "have the same id",
+    );
 }
 
 #[test]
 fn an_entry_whose_name_is_another_users_sub_is_skipped_and_the_rest_is_imported() {
-    let world = World::new();
-    let sub = world.user("ann").id;
+    let fixture = LoginFixture::new();
+    let sub = fixture.user("ann").id;
 
     // Adding such a user is refused too, but that would fail the whole list.
-    let changes = keep_going(&world, &format!("name ann ben {sub}"));
+    let changes = keep_going(&fixture, &format!("name ann ben {sub}"));
     assert_eq!(changes.added, ["ben"]);
     let skipped = changes.skipped.concat();
     assert!(skipped.contains("is another user's `sub`"), "{changes:?}");
@@ -469,14 +520,17 @@ fn an_entry_whose_name_is_another_users_sub_is_skipped_and_the_rest_is_imported(
 
 #[test]
 fn a_list_in_which_most_people_cannot_be_placed_is_refused_even_with_keep_going() {
-    let world = World::new();
-    let subs = ["ann", "ben"].map(|name| world.user(name).id.to_string());
-    let people = subs.map(|sub| Person::named(&sub));
+    let fixture = LoginFixture::new();
+    let subs = ["ann", "ben"].map(|name| fixture.user(name).id.to_string());
+    let people = subs.map(|sub| UserUpdate::named(&sub));
 
-    let list = List {
+    let list = ImportList {
         force: true,
         spared: Some(&[]),
         ..of(&people)
     };
-    says(world.login().changes_by(list), "cannot be told from others");
+    assert_error_contains(
+        fixture.login().preview_import(list),
+        "cannot be told from others",
+    );
 }

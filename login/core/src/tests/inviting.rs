@@ -1,54 +1,63 @@
-use super::world::{RIGHT, SIGN_IN, World, code_in, refused, text_of};
-use crate::api::Purpose;
-use crate::outbox::Duty;
-use crate::{HOUR, MINUTE, Refusal, Secret};
+use super::fixture::{LoginFixture, RIGHT_PIN, SIGN_IN, assert_refusal, code_in, text_of};
+use crate::api::PinPurpose;
+use crate::outbox::MailerScope;
+use crate::{HOUR, LoginRefusal, MINUTE, SecretText};
 
 #[test]
 fn an_invitation_survives_a_lost_reply_and_enrols_one_device() {
-    let world = World::new();
-    let code = world.invite("alice");
-    let abandoned = world.claim(&code).unwrap();
-    let phone = world.enrol(&code);
-    refused(world.type_pin(&abandoned, RIGHT, SIGN_IN), Refusal::Removed);
-    refused(world.claim(&code), Refusal::UnknownCode);
-
-    let next = world.invite("alice");
-    refused(
-        world.login().enrol(&next, &phone.name, "a second share"),
-        Refusal::Malformed,
+    let fixture = LoginFixture::new();
+    let code = fixture.invite("alice");
+    let abandoned = fixture.claim(&code).unwrap();
+    let phone = fixture.enrol(&code);
+    assert_refusal(
+        fixture.type_pin(&abandoned, RIGHT_PIN, SIGN_IN),
+        LoginRefusal::Removed,
     );
-    let late = world.claim(&next).unwrap();
-    world.wait(HOUR);
-    refused(world.type_pin(&late, RIGHT, SIGN_IN), Refusal::Removed);
+    assert_refusal(fixture.claim(&code), LoginRefusal::UnknownCode);
+
+    let next = fixture.invite("alice");
+    assert_refusal(
+        fixture.login().enrol(&next, &phone.name, "a second share"),
+        LoginRefusal::Malformed,
+    );
+    let late = fixture.claim(&next).unwrap();
+    fixture.advance_clock(HOUR);
+    assert_refusal(
+        fixture.type_pin(&late, RIGHT_PIN, SIGN_IN),
+        LoginRefusal::Removed,
+    );
 }
 
 #[test]
 fn a_code_for_another_device_lasts_five_minutes_and_ends_with_its_maker() {
-    let world = World::new();
-    let phone = world.enrol(&world.invite("alice"));
-    let bob = world.enrol(&world.invite("bob"));
+    let fixture = LoginFixture::new();
+    let phone = fixture.enrol(&fixture.invite("alice"));
+    let bob = fixture.enrol(&fixture.invite("bob"));
     let code = |purpose| {
-        world
-            .type_pin(&phone, RIGHT, purpose)
+        fixture
+            .type_pin(&phone, RIGHT_PIN, purpose)
             .unwrap()
             .accepted
             .code
             .unwrap()
     };
-    refused(
-        world.claim(&code(super::world::PASSWORD)),
-        Refusal::UnknownCode,
+    assert_refusal(
+        fixture.claim(&code(super::fixture::PASSWORD)),
+        LoginRefusal::UnknownCode,
     );
-    let old = code(Purpose::AddDevice);
-    world.wait(5 * MINUTE);
-    refused(world.claim(&old), Refusal::UnknownCode);
-    let laptop = world.enrol(&Secret(format!(
+    let old = code(PinPurpose::AddDevice);
+    fixture.advance_clock(5 * MINUTE);
+    assert_refusal(fixture.claim(&old), LoginRefusal::UnknownCode);
+    let laptop = fixture.enrol(&SecretText(format!(
         " {}-",
-        code(Purpose::AddDevice).0.to_lowercase().replace('0', "o")
+        code(PinPurpose::AddDevice)
+            .0
+            .to_lowercase()
+            .replace('0', "o")
     )));
     assert_eq!(
-        [(); 2].map(|()| world
-            .type_pin(&phone, RIGHT, SIGN_IN)
+        [(); 2].map(|()| fixture
+            .type_pin(&phone, RIGHT_PIN, SIGN_IN)
             .unwrap()
             .accepted
             .new_devices
@@ -56,19 +65,19 @@ fn a_code_for_another_device_lasts_five_minutes_and_ends_with_its_maker() {
         [1, 0]
     );
 
-    let open = code(Purpose::AddDevice);
-    let remove = Purpose::Remove {
+    let open = code(PinPurpose::AddDevice);
+    let remove = PinPurpose::Remove {
         devices: vec![phone.name.id()],
         lost: false,
     };
-    refused(
-        world.type_pin(&bob, RIGHT, remove.clone()),
-        Refusal::Malformed,
+    assert_refusal(
+        fixture.type_pin(&bob, RIGHT_PIN, remove.clone()),
+        LoginRefusal::Malformed,
     );
-    world.type_pin(&laptop, RIGHT, remove).unwrap();
-    refused(world.claim(&open), Refusal::UnknownCode);
+    fixture.type_pin(&laptop, RIGHT_PIN, remove).unwrap();
+    assert_refusal(fixture.claim(&open), LoginRefusal::UnknownCode);
     assert_eq!(
-        world.login().counts().unwrap().owed,
+        fixture.login().statistics().unwrap().owed,
         0,
         "only lost devices are revoked"
     );
@@ -76,56 +85,64 @@ fn a_code_for_another_device_lasts_five_minutes_and_ends_with_its_maker() {
 
 #[test]
 fn mail_enrols_only_a_first_device_unless_recovery_is_on() {
-    let mut world = World::new();
-    world.user("alice");
-    let asks = |world: &World, typed| world.login().invite_by_mail(typed, None).unwrap();
-    let mailed = |world: &World| loop {
-        let (letter, mail) = world.login().next_mail(Duty::All).unwrap().unwrap();
-        world.login().mailed(&[letter]).unwrap();
+    let mut fixture = LoginFixture::new();
+    fixture.user("alice");
+    let asks =
+        |fixture: &LoginFixture, typed| fixture.login().invite_by_email(typed, None).unwrap();
+    let mailed = |fixture: &LoginFixture| loop {
+        let (letter, mail) = fixture
+            .login()
+            .next_email(MailerScope::All)
+            .unwrap()
+            .unwrap();
+        fixture.login().mark_sent(&[letter]).unwrap();
         if text_of(&mail).0.contains("code=") {
             break code_in(&text_of(&mail));
         }
     };
-    let phone = world.claim(&world.invite("alice")).unwrap();
-    assert!(asks(&world, "Alice@Example.com"));
-    assert!(!asks(&world, "alice"), "too soon");
-    let code = mailed(&world);
-    world.login().invited(&code).unwrap();
-    world.sign_in(&phone);
-    refused(world.claim(&code), Refusal::UnknownCode);
-    world.wait(HOUR);
-    assert!(!asks(&world, "alice"));
-    world.settings.mail_recovery = true;
-    assert!(asks(&world, "alice"));
-    world.enrol(&mailed(&world));
+    let phone = fixture.claim(&fixture.invite("alice")).unwrap();
+    assert!(asks(&fixture, "Alice@Example.com"));
+    assert!(!asks(&fixture, "alice"), "too soon");
+    let code = mailed(&fixture);
+    fixture.login().read_invitation(&code).unwrap();
+    fixture.sign_in(&phone);
+    assert_refusal(fixture.claim(&code), LoginRefusal::UnknownCode);
+    fixture.advance_clock(HOUR);
+    assert!(!asks(&fixture, "alice"));
+    fixture.settings.mail_recovery = true;
+    assert!(asks(&fixture, "alice"));
+    fixture.enrol(&mailed(&fixture));
 }
 
 #[test]
 fn cleaning_revokes_what_the_portal_saw_and_what_that_added() {
-    let world = World::new();
-    let [unseen, seen] = ["alice", "bob"].map(|name| world.enrol(&world.invite(name)));
-    world.wait(HOUR);
-    let break_in = world.now.get();
-    world.type_pin(&seen, RIGHT, SIGN_IN).unwrap();
-    world.wait(HOUR);
-    let added = world.enrol(
-        &world
-            .type_pin(&seen, RIGHT, Purpose::AddDevice)
+    let fixture = LoginFixture::new();
+    let [unseen, seen] = ["alice", "bob"].map(|name| fixture.enrol(&fixture.invite(name)));
+    fixture.advance_clock(HOUR);
+    let break_in = fixture.now.get();
+    fixture.type_pin(&seen, RIGHT_PIN, SIGN_IN).unwrap();
+    fixture.advance_clock(HOUR);
+    let added = fixture.enrol(
+        &fixture
+            .type_pin(&seen, RIGHT_PIN, PinPurpose::AddDevice)
             .unwrap()
             .accepted
             .code
             .unwrap(),
     );
     assert_eq!(
-        world
+        fixture
             .login()
-            .clean(break_in, break_in + 1, false)
+            .clean_up_compromise(break_in, break_in + 1, false)
             .unwrap()
             .len(),
         2
     );
     for phone in [seen, added] {
-        refused(world.type_pin(&phone, RIGHT, SIGN_IN), Refusal::Revoked);
+        assert_refusal(
+            fixture.type_pin(&phone, RIGHT_PIN, SIGN_IN),
+            LoginRefusal::Revoked,
+        );
     }
-    world.type_pin(&unseen, RIGHT, SIGN_IN).unwrap();
+    fixture.type_pin(&unseen, RIGHT_PIN, SIGN_IN).unwrap();
 }

@@ -2,21 +2,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
-use super::world::World;
-use crate::Secret;
-use crate::mail::{Mail, Sender};
-use crate::settings::{App, Origin};
-use crate::users::Person;
-use crate::words::{LANGUAGES, Words};
+use super::fixture::LoginFixture;
+use crate::SecretText;
+use crate::email::{EmailMessage, Sender};
+use crate::settings::{Origin, RegisteredApp};
+use crate::translations::{LANGUAGES, Words};
+use crate::users::UserUpdate;
 
 #[test]
 fn only_whole_and_safe_addresses_are_registered() {
     let is_good = |address: &str| {
-        App::check_all(&[App {
+        RegisteredApp::check_all(&[RegisteredApp {
             id: "a".to_owned(),
             public: true,
             redirect: vec![address.to_owned()],
-            ..App::default()
+            ..RegisteredApp::default()
         }])
         .is_ok()
     };
@@ -75,7 +75,7 @@ fn every_language_has_every_text_with_the_same_blanks() {
         include_str!("../../../page/web/device.js")
     );
     // Serde's error message lists every code.
-    let unknown = serde_json::from_str::<crate::Refusal>(r#"{"error":""}"#)
+    let unknown = serde_json::from_str::<crate::LoginRefusal>(r#"{"error":""}"#)
         .unwrap_err()
         .to_string();
     let codes = between(&unknown, " `", '`')
@@ -121,10 +121,10 @@ fn an_operators_texts_need_known_keys_and_blanks() {
     let own = words(json!({ "fr": { "pin": { "title": "{name}, votre PIN" }, "error.wrong-pin.few": "{count}" } })).unwrap();
     assert_eq!(own.languages(), ["en", "de", "fr"]);
     assert_eq!(
-        own.say(Some("fr"), "pin.title", &[("name", "{name}")]),
+        own.render(Some("fr"), "pin.title", &[("name", "{name}")]),
         "{name}, votre PIN"
     );
-    assert_eq!(own.say(Some("fr"), "back", &[]), "Back");
+    assert_eq!(own.render(Some("fr"), "back", &[]), "Back");
     for (bad, said) in [
         (json!({ "French": {} }), "not a language"),
         (
@@ -152,22 +152,22 @@ fn an_operators_texts_need_known_keys_and_blanks() {
 
 #[test]
 fn a_mail_has_the_head_that_strict_servers_want() {
-    let mut world = World::new();
-    world.settings.site_name = Some("Bücherei".to_owned());
-    let person = Person {
+    let mut fixture = LoginFixture::new();
+    fixture.settings.site_name = Some("Bücherei".to_owned());
+    let person = UserUpdate {
         email: Some("ben@bücher.example".to_owned()),
-        ..Person::named("Jörg")
+        ..UserUpdate::named("Jörg")
     };
-    let user = world.login().save(&person).unwrap();
-    let mail = Mail::invitation(
+    let user = fixture.login().save_user(&person).unwrap();
+    let mail = EmailMessage::invitation(
         &user,
-        &Secret("https://x/#code=A".to_owned()),
+        &SecretText("https://x/#code=A".to_owned()),
         0,
-        &world.settings,
+        &fixture.settings,
     )
     .unwrap();
     let from = Sender::try_from("Bücherei, Süd <login@süd.example>".to_owned()).unwrap();
-    let message = mail.message(&from, 86_400);
+    let message = mail.render(&from, 86_400);
     let (head, body) = message.0.split_once("\n\n").unwrap();
     assert!(
         head.is_ascii() && body.contains("Hello Jörg,\n") && body.contains("\nhttps://x/#code=A\n"),

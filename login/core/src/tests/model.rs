@@ -1,4 +1,4 @@
-//! Who may have what, and nothing else: the reference that `combining` holds the login to.
+//! A reference model of who may have what. `random_scenarios` compares the login service with it.
 //!
 //! Users, devices and grants are numbered in the order in which they were made.
 
@@ -11,10 +11,10 @@ pub(super) const ROOT: &str = "root";
 const PROTECTED: [&str; 3] = [DESK, "admins", ROOT];
 
 #[derive(Clone, Default)]
-pub(super) struct Model {
+pub(super) struct AccessModel {
     pub(super) now: Seconds,
-    pub(super) users: Vec<User>,
-    pub(super) devices: Vec<Device>,
+    pub(super) users: Vec<ModelUser>,
+    pub(super) devices: Vec<ModelDevice>,
     /// The groups that each application is for.
     pub(super) apps: [Vec<&'static str>; 3],
     /// For each application: its rule about the other one's scope, with the rule's group.
@@ -22,12 +22,12 @@ pub(super) struct Model {
     pub(super) service_groups: [&'static [&'static str]; 2],
     /// After a new master key: the end of the old one.
     pub(super) old_key_until: Option<Seconds>,
-    pub(super) sessions: Vec<Session>,
-    pub(super) grants: Vec<Grant>,
+    pub(super) sessions: Vec<ModelSession>,
+    pub(super) grants: Vec<ModelGrant>,
 }
 
 #[derive(Clone, Default)]
-pub(super) struct User {
+pub(super) struct ModelUser {
     pub(super) groups: Vec<&'static str>,
     pub(super) is_disabled: bool,
     /// An import has disabled them.
@@ -36,9 +36,9 @@ pub(super) struct User {
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Device {
+pub(super) struct ModelDevice {
     pub(super) user: usize,
-    pub(super) state: State,
+    pub(super) state: ModelDeviceState,
     pub(super) is_locked: bool,
     pub(super) is_listed: bool,
     pub(super) has_old_key: bool,
@@ -46,11 +46,11 @@ pub(super) struct Device {
     pub(super) before: Option<usize>,
     pub(super) wrong_in_a_row: usize,
     /// When each try was counted that has not been refunded, and its number.
-    pub(super) tries: Vec<(Seconds, usize)>,
+    pub(super) attempts: Vec<(Seconds, usize)>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
-pub(super) enum State {
+pub(super) enum ModelDeviceState {
     #[default]
     Active,
     Removed,
@@ -61,7 +61,7 @@ pub(super) enum State {
 
 /// One cookie.
 #[derive(Clone)]
-pub(super) struct Session {
+pub(super) struct ModelSession {
     pub(super) sid: SessionId,
     pub(super) device: usize,
     pub(super) began: Seconds,
@@ -71,7 +71,7 @@ pub(super) struct Session {
 
 /// Anything else that lasts, with its owners.
 #[derive(Clone, Default)]
-pub(super) struct Grant {
+pub(super) struct ModelGrant {
     pub(super) user: usize,
     pub(super) device: Option<usize>,
     pub(super) app: Option<usize>,
@@ -96,15 +96,16 @@ pub(super) struct Grant {
     pub(super) has_ended: bool,
 }
 
-impl Model {
+impl AccessModel {
     // --- Who may
 
     pub(super) fn may_log_in(&self, number: usize) -> bool {
         let device = &self.devices[number];
-        let is_barred =
-            |one: usize| self.devices[one].is_listed || self.devices[one].state == State::Revoked;
+        let is_barred = |one: usize| {
+            self.devices[one].is_listed || self.devices[one].state == ModelDeviceState::Revoked
+        };
         let has_a_key = !device.has_old_key || Some(self.now) < self.old_key_until;
-        device.state == State::Active
+        device.state == ModelDeviceState::Active
             && !device.is_locked
             && !self.past_of(number).any(is_barred)
             && has_a_key
@@ -140,11 +141,11 @@ impl Model {
             && !self.users[user].groups.iter().any(is_protected)
     }
 
-    /// How many tries the device has.
-    pub(super) fn tries_left(&self, number: usize) -> usize {
+    /// How many attempts the device has left.
+    pub(super) fn attempts_left(&self, number: usize) -> usize {
         let device = &self.devices[number];
         let lately = device
-            .tries
+            .attempts
             .iter()
             .filter(|(at, _)| self.now < at + 30 * DAY);
         let left = (3 - device.wrong_in_a_row).min(10_usize.saturating_sub(lately.count()));
@@ -153,72 +154,72 @@ impl Model {
 
     // --- What holds
 
-    /// Whether its time has not run out. It may still be of no use while its device is locked.
-    pub(super) fn is_awake(&self, session: &Session) -> bool {
+    /// Whether the session's time has not run out. The session may still be of no use while its device is locked.
+    pub(super) fn is_unexpired(&self, session: &ModelSession) -> bool {
         !session.has_ended && self.now < session.idle_until.min(session.began + 12 * 60 * MINUTE)
     }
 
-    pub(super) fn session_holds(&self, number: usize) -> bool {
+    pub(super) fn is_session_valid(&self, number: usize) -> bool {
         let session = &self.sessions[number];
-        self.is_awake(session) && self.may_log_in(session.device)
+        self.is_unexpired(session) && self.may_log_in(session.device)
     }
 
-    pub(super) fn grant_holds(&self, number: usize) -> bool {
+    pub(super) fn is_grant_valid(&self, number: usize) -> bool {
         let grant = &self.grants[number];
         !grant.has_ended && grant.device.is_none_or(|device| self.may_log_in(device))
     }
 
     /// Whether the refresh token of this stage works. The one before the last does for a minute.
-    pub(super) fn refreshes(&self, number: usize, stage: u32) -> bool {
+    pub(super) fn can_refresh(&self, number: usize, stage: u32) -> bool {
         let grant = &self.grants[number];
         let is_retry = stage + 1 == grant.stage && self.now < grant.stage_since + MINUTE;
-        self.chain_holds(number) && (stage == grant.stage || is_retry)
+        self.is_chain_valid(number) && (stage == grant.stage || is_retry)
     }
 
-    pub(super) fn chain_holds(&self, number: usize) -> bool {
+    pub(super) fn is_chain_valid(&self, number: usize) -> bool {
         let grant = &self.grants[number];
-        self.grant_holds(number)
+        self.is_grant_valid(number)
             && self.now < (grant.began + 30 * DAY).min(grant.stage_since + 14 * DAY)
     }
 
     // --- What changes
 
-    /// Counts a try as wrong.
-    pub(super) fn count(&mut self, number: usize, receipt: usize) {
-        let is_last = self.tries_left(number) == 1;
+    /// Counts an attempt as wrong.
+    pub(super) fn count_attempt(&mut self, number: usize, receipt: usize) {
+        let is_last = self.attempts_left(number) == 1;
         let device = &mut self.devices[number];
         device.wrong_in_a_row += 1;
         assert!(device.wrong_in_a_row <= 3);
-        device.tries.push((self.now, receipt));
+        device.attempts.push((self.now, receipt));
         device.is_locked = is_last;
     }
 
-    /// The try was right.
+    /// Refunds an attempt whose PIN was correct.
     pub(super) fn refund(&mut self, number: usize, receipt: usize) {
         let device = &mut self.devices[number];
-        device.tries.retain(|(_, other)| *other != receipt);
+        device.attempts.retain(|(_, other)| *other != receipt);
         (device.wrong_in_a_row, device.is_locked) = (0, false);
     }
 
-    pub(super) fn end(&mut self, is_meant: impl Fn(&Grant) -> bool) {
+    pub(super) fn end_grants(&mut self, is_meant: impl Fn(&ModelGrant) -> bool) {
         let grants = self.grants.iter_mut();
         grants.for_each(|grant| grant.has_ended |= is_meant(grant));
     }
 
-    pub(super) fn end_cookies(&mut self, is_meant: impl Fn(&Session) -> bool) {
+    pub(super) fn end_cookies(&mut self, is_meant: impl Fn(&ModelSession) -> bool) {
         let sessions = self.sessions.iter_mut();
         sessions.for_each(|session| session.has_ended |= is_meant(session));
     }
 
     pub(super) fn log_out(&mut self, sid: SessionId) {
         self.end_cookies(|session| session.sid == sid);
-        self.end(|grant| grant.session == Some(sid) && !grant.is_offline);
+        self.end_grants(|grant| grant.session == Some(sid) && !grant.is_offline);
     }
 
     /// Ends the sessions of a device's browser that began before this time.
     pub(super) fn log_out_browser(&mut self, device: usize, before: Seconds) {
         self.end_cookies(|session| session.device == device && session.began < before);
-        self.end(|grant| {
+        self.end_grants(|grant| {
             grant.device == Some(device)
                 && !grant.is_offline
                 && grant.session.is_some()
@@ -237,26 +238,29 @@ impl Model {
         self.log_out_browser(session.device, before);
     }
 
-    /// It is replaced, with all that it has become.
+    /// Removes a replaced device and its successors.
     pub(super) fn remove_device(&mut self, number: usize) {
         match self.devices[number].state {
-            State::Active => {
-                self.devices[number].state = State::Removed;
+            ModelDeviceState::Active => {
+                self.devices[number].state = ModelDeviceState::Removed;
                 self.end_device(number);
             }
-            State::Removed => self
+            ModelDeviceState::Removed => self
                 .successors(number)
                 .into_iter()
                 .for_each(|next| self.remove_device(next)),
-            State::Revoked | State::Gone => {}
+            ModelDeviceState::Revoked | ModelDeviceState::Gone => {}
         }
     }
 
-    /// It is lost, with all that it was and has become.
+    /// Revokes a lost device, with its predecessors and successors.
     pub(super) fn revoke_device(&mut self, number: usize) {
         let device = &mut self.devices[number];
-        if matches!(device.state, State::Active | State::Removed) {
-            (device.state, device.is_listed) = (State::Revoked, false);
+        if matches!(
+            device.state,
+            ModelDeviceState::Active | ModelDeviceState::Removed
+        ) {
+            (device.state, device.is_listed) = (ModelDeviceState::Revoked, false);
             let before = device.before;
             self.end_device(number);
             let selves = self.successors(number).into_iter().chain(before);
@@ -264,10 +268,14 @@ impl Model {
         }
     }
 
-    /// A D-TA's list begins to name it.
-    pub(super) fn list(&mut self, number: usize) {
+    /// Records that a D-TA's list now names the device.
+    pub(super) fn mark_listed(&mut self, number: usize) {
         let device = &mut self.devices[number];
-        if matches!(device.state, State::Active | State::Removed) && !device.is_listed {
+        if matches!(
+            device.state,
+            ModelDeviceState::Active | ModelDeviceState::Removed
+        ) && !device.is_listed
+        {
             device.is_listed = true;
             let later = (0..self.devices.len())
                 .filter(|other| self.past_of(*other).any(|one| one == number));
@@ -281,7 +289,7 @@ impl Model {
         let devices = self.devices.clone();
         (self.users[user].is_disabled, self.users[user].is_unlisted) = (true, by_import);
         self.end_cookies(|session| devices[session.device].user == user);
-        self.end(|grant| grant.user == user || grant.member == Some(user));
+        self.end_grants(|grant| grant.user == user || grant.member == Some(user));
     }
 
     pub(super) fn enable(&mut self, user: usize) {
@@ -292,13 +300,13 @@ impl Model {
         self.disable(user, false);
         self.users[user].is_gone = true;
         let own = self.devices.iter_mut().filter(|device| device.user == user);
-        own.for_each(|device| device.state = State::Gone);
+        own.for_each(|device| device.state = ModelDeviceState::Gone);
     }
 
     /// After any change of a user's or an application's groups.
     pub(super) fn follow_groups(&mut self) {
         let now = self.clone();
-        self.end(|grant| {
+        self.end_grants(|grant| {
             grant.app.is_some_and(|app| !now.may_enter(grant.user, app))
                 || grant
                     .member
@@ -309,32 +317,32 @@ impl Model {
     /// Users and devices are as in the backup, and all else has ended.
     pub(super) fn restore(&mut self, backup: &Self) {
         for (number, user) in self.users.iter_mut().enumerate() {
-            let gone = || User {
+            let gone = || ModelUser {
                 is_gone: true,
-                ..User::default()
+                ..ModelUser::default()
             };
             *user = backup.users.get(number).cloned().unwrap_or_else(gone);
         }
         for (number, device) in self.devices.iter_mut().enumerate() {
-            let gone = Device {
-                state: State::Gone,
+            let gone = ModelDevice {
+                state: ModelDeviceState::Gone,
                 ..device.clone()
             };
             let then = backup.devices.get(number).cloned().unwrap_or(gone);
-            *device = Device {
+            *device = ModelDevice {
                 has_old_key: device.has_old_key,
                 ..then
             };
         }
-        self.end(|_| true);
+        self.end_grants(|_| true);
         self.end_cookies(|_| true);
     }
 
     fn end_device(&mut self, number: usize) {
         let device = self.devices[number].clone();
-        let may_have_a_thief = device.is_listed || device.state != State::Removed;
+        let may_have_a_thief = device.is_listed || device.state != ModelDeviceState::Removed;
         self.end_cookies(|session| session.device == number);
-        self.end(|grant| {
+        self.end_grants(|grant| {
             grant.device == Some(number) || (may_have_a_thief && grant.member == Some(device.user))
         });
     }

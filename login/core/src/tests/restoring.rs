@@ -2,123 +2,138 @@
 
 use std::fs;
 
-use super::world::{RIGHT, SIGN_IN, World, empty_database, id_token_keys, refused, says};
-use crate::secrets::Label;
-use crate::{Browser, DAY, Database, Found, Key, Listing, Past, Refusal, Secret, Trust};
+use super::fixture::{
+    LoginFixture, RIGHT_PIN, SIGN_IN, assert_error_contains, assert_refusal, empty_database,
+    id_token_keys,
+};
+use crate::secrets::MacLabel;
+use crate::{
+    BackupTrust, BrowserCookies, DAY, DatabaseStartupState, LoginDatabase, LoginRefusal, MacKey,
+    RevocationListExtent, SecretText, StateDirHistory,
+};
 
 #[test]
 fn an_empty_or_missing_database_is_new_only_on_purpose() {
-    let mut world = World::new();
-    world.store = None;
-    let refusal = Database::begin_anew(world.place(), &world.settings);
-    if world.postgres.is_some() {
-        says(refusal, "is not empty");
-        world.postgres = Some(empty_database());
+    let mut fixture = LoginFixture::new();
+    fixture.store = None;
+    let refusal = LoginDatabase::create_empty(fixture.database_location(), &fixture.settings);
+    if fixture.postgres.is_some() {
+        assert_error_contains(refusal, "is not empty");
+        fixture.postgres = Some(empty_database());
     } else {
-        says(refusal, "exists");
-        fs::write(world.path("login.db"), "").unwrap();
-        says(world.restart(), "is missing or empty");
-        fs::remove_file(world.path("login.db")).unwrap();
+        assert_error_contains(refusal, "exists");
+        fs::write(fixture.path("login.db"), "").unwrap();
+        assert_error_contains(fixture.restart(), "is missing or empty");
+        fs::remove_file(fixture.path("login.db")).unwrap();
     }
-    says(world.open(Past::None), "empty");
-    Database::begin_anew(world.place(), &world.settings).unwrap();
-    assert_eq!(world.restart().unwrap(), Found::AsItWasLeft);
+    assert_error_contains(fixture.open(StateDirHistory::None), "empty");
+    LoginDatabase::create_empty(fixture.database_location(), &fixture.settings).unwrap();
+    assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::Unchanged);
 }
 
 #[test]
 fn however_an_older_database_comes_back_its_invitations_and_sessions_end() {
     for way in ["command", "backup by hand", "copy by hand"] {
-        let mut world = if way == "backup by hand" {
-            World::on_sqlite()
+        let mut fixture = if way == "backup by hand" {
+            LoginFixture::on_sqlite()
         } else {
-            World::new()
+            LoginFixture::new()
         };
-        let phone = world.enrol(&world.invite("alice"));
-        let code = world.invite("bob");
-        let browser = world.sign_in(&phone);
-        let token = world.token(&browser).unwrap();
+        let phone = fixture.enrol(&fixture.invite("alice"));
+        let code = fixture.invite("bob");
+        let browser = fixture.sign_in(&phone);
+        let token = fixture.token(&browser).unwrap();
         let old = if way == "copy by hand" {
-            world.dump()
+            fixture.dump()
         } else {
-            world.backup()
+            fixture.backup()
         };
-        world.enrol(&code);
+        fixture.enrol(&code);
         // What happens once a minute. Afterwards, the log of a killed verifier is not empty.
-        world.database().check(&world.settings).unwrap();
-        world.login().sweep().unwrap();
-        world.user("carol");
+        fixture.database().check(&fixture.settings).unwrap();
+        fixture.login().sweep().unwrap();
+        fixture.user("carol");
         if way == "command" {
-            assert_eq!(world.restore(&old, Trust::Macs).unwrap().users, 2);
-            world.restart().unwrap();
+            assert_eq!(fixture.restore(&old, BackupTrust::Macs).unwrap().users, 2);
+            fixture.restart().unwrap();
         } else {
-            world.put_back(&old);
-            refused(world.try_login(), Refusal::Unavailable);
-            assert_eq!(world.restart().unwrap(), Found::OlderCopy, "{way}");
+            fixture.load_dump(&old);
+            assert_refusal(fixture.try_login(), LoginRefusal::Unavailable);
+            assert_eq!(
+                fixture.restart().unwrap(),
+                DatabaseStartupState::OlderCopy,
+                "{way}"
+            );
         }
-        says(world.login().named("carol"), "there is no user");
-        refused(world.claim(&code), Refusal::UnknownCode);
+        assert_error_contains(fixture.login().require_user("carol"), "there is no user");
+        assert_refusal(fixture.claim(&code), LoginRefusal::UnknownCode);
         assert!(
-            world.login().account(&browser).unwrap().is_none() && world.userinfo(&token).is_err()
+            fixture.login().account(&browser).unwrap().is_none()
+                && fixture.userinfo(&token).is_err()
         );
-        assert_eq!(world.restart().unwrap(), Found::AsItWasLeft);
+        assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::Unchanged);
         for (listing, awaited) in [
-            (Listing::Part, &["one"][..]),
-            (Listing::Whole(crate::Seconds::MAX), &[]),
+            (RevocationListExtent::Partial, &["one"][..]),
+            (RevocationListExtent::Complete(crate::Seconds::MAX), &[]),
         ] {
-            world
+            fixture
                 .login()
-                .heed_list(&world.settings.master, "one", &[], listing)
+                .apply_revocation_list(&fixture.settings.master, "one", &[], listing)
                 .unwrap();
-            assert_eq!(world.login().waiting_for().unwrap(), awaited);
+            assert_eq!(fixture.login().awaited_dtas().unwrap(), awaited);
         }
-        world.sign_in(&phone);
+        fixture.sign_in(&phone);
     }
 }
 
 #[test]
 fn a_restore_keeps_every_database_that_it_replaces_and_knows_them_as_older() {
-    let mut world = World::on_sqlite();
-    let night = world.backup();
-    (0..9).for_each(|number| drop(world.user(&format!("u{number}"))));
+    let mut fixture = LoginFixture::on_sqlite();
+    let night = fixture.backup();
+    (0..9).for_each(|number| drop(fixture.user(&format!("u{number}"))));
     let [first, second] = [(); 2].map(|()| {
-        world
-            .restore(&night, Trust::Macs)
+        fixture
+            .restore(&night, BackupTrust::Macs)
             .unwrap()
             .replaced
             .unwrap()
     });
-    fs::rename(first, world.path("login.db")).unwrap();
-    assert_eq!(world.restart().unwrap(), Found::OlderCopy);
-    assert!(world.login().owners(None).unwrap().len() == 9 && second.exists());
+    fs::rename(first, fixture.path("login.db")).unwrap();
+    assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::OlderCopy);
+    assert!(fixture.login().users_with_devices(None).unwrap().len() == 9 && second.exists());
 }
 
 #[test]
 fn a_killed_verifiers_log_is_neither_mixed_into_a_backup_nor_deleted() {
-    let mut world = World::on_sqlite();
-    let night = world.backup();
-    world.user("ann");
-    world.store = None;
-    fs::write(world.path("login.db"), &night).unwrap();
-    let restored = Database::restore(
-        world.place(),
-        &world.path("login.db"),
-        Trust::Macs,
-        &world.settings,
+    let mut fixture = LoginFixture::on_sqlite();
+    let night = fixture.backup();
+    fixture.user("ann");
+    fixture.store = None;
+    fs::write(fixture.path("login.db"), &night).unwrap();
+    let restored = LoginDatabase::restore(
+        fixture.database_location(),
+        &fixture.path("login.db"),
+        BackupTrust::Macs,
+        &fixture.settings,
         0,
     );
     assert_eq!(restored.unwrap().users, 0);
 
-    world.restart().unwrap();
-    world.user("bob");
-    world.store = None;
-    fs::rename(world.path("login.db"), world.path("login.replaced-9.db")).unwrap();
-    Database::begin_anew(world.place(), &world.settings).unwrap();
+    fixture.restart().unwrap();
+    fixture.user("bob");
+    fixture.store = None;
     fs::rename(
-        world.path("login.replaced-3.db-wal"),
-        world.path("login.replaced-9.db-wal"),
+        fixture.path("login.db"),
+        fixture.path("login.replaced-9.db"),
     )
     .unwrap();
-    let kept = rusqlite::Connection::open(world.path("login.replaced-9.db")).unwrap();
+    LoginDatabase::create_empty(fixture.database_location(), &fixture.settings).unwrap();
+    fs::rename(
+        fixture.path("login.replaced-3.db-wal"),
+        fixture.path("login.replaced-9.db-wal"),
+    )
+    .unwrap();
+    let kept = rusqlite::Connection::open(fixture.path("login.replaced-9.db")).unwrap();
     assert_eq!(
         kept.query_one("SELECT name FROM user", [], |row| row.get(0)),
         Ok("bob".to_owned())
@@ -127,60 +142,63 @@ fn a_killed_verifiers_log_is_neither_mixed_into_a_backup_nor_deleted() {
 
 #[test]
 fn a_bad_backup_changes_nothing_and_an_operator_can_vouch_for_one_without_keys() {
-    let mut world = World::new();
-    let phone = world.enrol(&world.invite("alice"));
-    let good = world.backup();
+    let mut fixture = LoginFixture::new();
+    let phone = fixture.enrol(&fixture.invite("alice"));
+    let good = fixture.backup();
     for bad in [&b""[..], b"name,email\n", &good[..good.len() / 2]] {
-        assert!(world.restore(bad, Trust::Macs).is_err());
-        assert_eq!(world.restart().unwrap(), Found::AsItWasLeft);
+        assert!(fixture.restore(bad, BackupTrust::Macs).is_err());
+        assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::Unchanged);
     }
-    (world.settings.key, world.settings.id_tokens) = (Key::derive(b"next"), id_token_keys());
-    says(
-        world.restore(&good, Trust::Macs),
+    (fixture.settings.key, fixture.settings.id_tokens) = (MacKey::derive(b"next"), id_token_keys());
+    assert_error_contains(
+        fixture.restore(&good, BackupTrust::Macs),
         "neither the signing key nor",
     );
-    let replaced = world.restore(&good, Trust::Operator).unwrap().replaced;
+    let replaced = fixture
+        .restore(&good, BackupTrust::Operator)
+        .unwrap()
+        .replaced;
     assert_eq!(
         replaced.is_some_and(|file| file.exists()),
-        world.postgres.is_none()
+        fixture.postgres.is_none()
     );
-    world.restart().unwrap();
-    world.sign_in(&phone);
+    fixture.restart().unwrap();
+    fixture.sign_in(&phone);
 }
 
 #[test]
 fn beside_a_replicator_a_backup_is_whole_and_nothing_is_lost() {
-    let mut world = World::on_sqlite();
-    world.user("ada");
-    let replicator = world.file();
+    let mut fixture = LoginFixture::on_sqlite();
+    fixture.user("ada");
+    let replicator = fixture.open_sqlite_file();
     let begin = "PRAGMA journal_mode = WAL;
         CREATE TABLE IF NOT EXISTS _litestream_seq (id INTEGER PRIMARY KEY, seq INTEGER);
         CREATE TABLE IF NOT EXISTS _litestream_lock (id INTEGER); BEGIN; SELECT count(*) FROM _litestream_seq";
     replicator.execute_batch(begin).unwrap();
-    world.user("ben");
-    let night = world.backup();
-    world.user("cy");
-    assert_eq!(world.restart().unwrap(), Found::AsItWasLeft);
-    assert_eq!(world.login().owners(None).unwrap().len(), 3);
-    world.store = None;
-    let log = fs::read(world.path("login.db-wal")).unwrap();
+    fixture.user("ben");
+    let night = fixture.backup();
+    fixture.user("cy");
+    assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::Unchanged);
+    assert_eq!(fixture.login().users_with_devices(None).unwrap().len(), 3);
+    fixture.store = None;
+    let log = fs::read(fixture.path("login.db-wal")).unwrap();
     drop(replicator);
-    fs::write(world.path("login.db"), &night).unwrap();
-    fs::write(world.path("login.db-wal"), log).unwrap();
-    assert_eq!(world.restart().unwrap(), Found::OlderCopy);
-    assert!(world.path("login.replaced-1.db-wal").exists());
-    assert_eq!(world.login().owners(None).unwrap().len(), 2);
+    fs::write(fixture.path("login.db"), &night).unwrap();
+    fs::write(fixture.path("login.db-wal"), log).unwrap();
+    assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::OlderCopy);
+    assert!(fixture.path("login.replaced-1.db-wal").exists());
+    assert_eq!(fixture.login().users_with_devices(None).unwrap().len(), 2);
 }
 
 #[test]
 fn an_expired_address_is_in_no_file_and_no_backup() {
-    let world = World::new();
-    (0..250).for_each(|number| drop(world.user(&format!("u{number}"))));
+    let fixture = LoginFixture::new();
+    (0..250).for_each(|number| drop(fixture.user(&format!("u{number}"))));
     let has_it = |bytes: Vec<u8>| bytes.windows(10).any(|part| part == b"192.0.2.77");
-    assert!(has_it(world.backup()));
-    world.wait(91 * DAY);
-    assert!(!has_it(world.backup()));
-    for file in fs::read_dir(world.directory.path()).unwrap() {
+    assert!(has_it(fixture.backup()));
+    fixture.advance_clock(91 * DAY);
+    assert!(!has_it(fixture.backup()));
+    for file in fs::read_dir(fixture.directory.path()).unwrap() {
         let file = file.unwrap().path();
         assert!(!has_it(fs::read(&file).unwrap()), "{file:?}");
     }
@@ -188,46 +206,54 @@ fn an_expired_address_is_in_no_file_and_no_backup() {
 
 #[test]
 fn a_login_moves_to_postgres_and_back_with_every_row() {
-    let mut world = World::on_sqlite();
-    let phone = world.enrol(&world.invite("Björn"));
-    world.add(&phone);
-    (0..250).for_each(|number| drop(world.user(&format!("u{number}"))));
-    let today = world.login().today();
+    let mut fixture = LoginFixture::on_sqlite();
+    let phone = fixture.enrol(&fixture.invite("Björn"));
+    fixture.add_device(&phone);
+    (0..250).for_each(|number| drop(fixture.user(&format!("u{number}"))));
+    let today = fixture.login().today();
     let device = phone.name.id();
-    world
+    fixture
         .login()
-        .keep_permits(today, &[(device, crate::random())])
+        .store_permits(today, &[(device, crate::random())])
         .unwrap();
-    refused(
-        world.type_pin(&phone, 1, SIGN_IN),
-        Refusal::WrongPin { left: 2 },
+    assert_refusal(
+        fixture.type_pin(&phone, 1, SIGN_IN),
+        LoginRefusal::WrongPin { left: 2 },
     );
-    let all = |world: &World| {
-        let login = world.login();
-        let rows = ["user", "spent", "news", "outbox"].map(|table| world.count(table));
+    let all = |fixture: &LoginFixture| {
+        let login = fixture.login();
+        let rows = ["user", "spent", "news", "outbox"].map(|table| fixture.count_rows(table));
         let permits = (
-            login.permit(&phone.name, today).unwrap(),
+            login.stored_permit(&phone.name, today).unwrap(),
             login
-                .lacking_permits(world.settings.master.id, today)
+                .lacking_permits(fixture.settings.master.id, today)
                 .unwrap(),
         );
         format!(
             "{:?}",
-            (login.owners(None), login.events(None, 1_000), rows, permits)
+            (
+                login.users_with_devices(None),
+                login.events(None, 1_000),
+                rows,
+                permits
+            )
         )
     };
-    let before = all(&world);
+    let before = all(&fixture);
     for postgres in [Some(empty_database()), None] {
-        let night = world.backup();
-        world.postgres = postgres;
-        world.restore(&night, Trust::Macs).unwrap();
-        assert_eq!(world.path("login.db").exists(), world.postgres.is_none());
-        assert_eq!(world.restart().unwrap(), Found::AsItWasLeft);
-        assert_eq!(all(&world), before);
+        let night = fixture.backup();
+        fixture.postgres = postgres;
+        fixture.restore(&night, BackupTrust::Macs).unwrap();
+        assert_eq!(
+            fixture.path("login.db").exists(),
+            fixture.postgres.is_none()
+        );
+        assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::Unchanged);
+        assert_eq!(all(&fixture), before);
     }
     assert_eq!(
-        world
-            .type_pin(&phone, RIGHT, SIGN_IN)
+        fixture
+            .type_pin(&phone, RIGHT_PIN, SIGN_IN)
             .unwrap()
             .accepted
             .wrong,
@@ -237,65 +263,65 @@ fn a_login_moves_to_postgres_and_back_with_every_row() {
 
 #[test]
 fn version_2_is_upgraded_with_its_sessions_and_permits() {
-    let mut world = World::on_sqlite();
-    let phone = world.enrol(&world.invite("alice"));
-    let browser = world.sign_in(&phone);
-    let today = world.login().today();
+    let mut fixture = LoginFixture::on_sqlite();
+    let phone = fixture.enrol(&fixture.invite("alice"));
+    let browser = fixture.sign_in(&phone);
+    let today = fixture.login().today();
     for day in [today, today + 1, today + 3] {
-        world
+        fixture
             .login()
-            .keep_permits(day, &[(phone.name.id(), crate::random())])
+            .store_permits(day, &[(phone.name.id(), crate::random())])
             .unwrap();
     }
-    world.store = None;
+    fixture.store = None;
     let tables = ["meta", "row_key", "permit", "session"];
     let copies = String::from_iter(
         tables.map(|table| format!("INSERT INTO {table} SELECT * FROM new.{table};")),
     );
-    let old = rusqlite::Connection::open(world.path("old.db")).unwrap();
+    let old = rusqlite::Connection::open(fixture.path("old.db")).unwrap();
     old.execute_batch(&format!(
         "PRAGMA foreign_keys = OFF; {} PRAGMA application_id = 0x4454414c; PRAGMA user_version = 2; ATTACH {:?} AS new; {copies}
          INSERT INTO user SELECT id, name, folded, email, groups, language, disabled_at, mac FROM new.user;
          CREATE TEMP TABLE wide AS SELECT * FROM new.device; ALTER TABLE wide DROP permits_until; ALTER TABLE wide DROP moved; INSERT INTO device SELECT * FROM wide",
         include_str!("../store/schema_2.sql"),
-        world.path("login.db")
+        fixture.path("login.db")
     ))
     .unwrap();
     drop(old);
-    fs::rename(world.path("old.db"), world.path("login.db")).unwrap();
-    assert_eq!(world.restart().unwrap(), Found::AsItWasLeft);
-    assert!(world.login().account(&browser).unwrap().is_some());
-    let covered = world.login().counts().unwrap().covered_until;
+    fs::rename(fixture.path("old.db"), fixture.path("login.db")).unwrap();
+    assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::Unchanged);
+    assert!(fixture.login().account(&browser).unwrap().is_some());
+    let covered = fixture.login().statistics().unwrap().covered_until;
     assert_eq!(covered, Some(i64::from(today + 2) * DAY));
 }
 
 #[test]
 fn version_1_is_upgraded_whole_and_only_once_on_trust() {
-    let mut world = World::on_sqlite();
-    let phone = world.enrol(&world.invite("alice"));
-    let code = Secret("0".repeat(43));
+    let mut fixture = LoginFixture::on_sqlite();
+    let phone = fixture.enrol(&fixture.invite("alice"));
+    let code = SecretText("0".repeat(43));
     let user = phone.name.user();
     let device = phone.name.id();
-    let master = world.settings.master.id;
-    let key = &world.settings.key;
-    let now = world.now.get();
-    let end = world.now.get() + DAY;
-    let invitation = key.tag(Label::OfVersion1("invitation"), &["enrol", &code.0]);
-    let cookie = key.tag(Label::OfVersion1("session"), &["cookie"]);
+    let master = fixture.settings.master.id;
+    let key = &fixture.settings.key;
+    let now = fixture.now.get();
+    let end = fixture.now.get() + DAY;
+    let invitation = key.tag(MacLabel::Version1("invitation"), &["enrol", &code.0]);
+    let cookie = key.tag(MacLabel::Version1("session"), &["cookie"]);
     let bond = key.tag(
-        Label::OfVersion1("bond"),
+        MacLabel::Version1("bond"),
         &[&invitation, &user.to_string(), &end.to_string()],
     );
     let session =
         serde_json::json!({ "id": user, "user": user, "device": device, "auth_time": now });
-    let token = key.tag(Label::OfVersion1("token"), &["token"]);
+    let token = key.tag(MacLabel::Version1("token"), &["token"]);
     let terms = serde_json::json!({ "client": "shop", "redirect": "", "scopes": [] });
-    let grant = key.pack(Label::OfVersion1(&token), &(terms, &session), end);
-    let session = key.pack(Label::OfVersion1(&cookie), &session, end);
-    let version_1 = |world: &mut World, groups: &str| {
-        world.store = None;
-        fs::remove_file(world.path("login.db")).unwrap();
-        let _ = fs::remove_file(world.path("login.db-wal"));
+    let grant = key.pack(MacLabel::Version1(&token), &(terms, &session), end);
+    let session = key.pack(MacLabel::Version1(&cookie), &session, end);
+    let version_1 = |fixture: &mut LoginFixture, groups: &str| {
+        fixture.store = None;
+        fs::remove_file(fixture.path("login.db")).unwrap();
+        let _ = fs::remove_file(fixture.path("login.db-wal"));
         let rows = format!(
             "{} PRAGMA application_id = 0x4454414c; PRAGMA user_version = 1;
              INSERT INTO user VALUES ('{user}', 'alice', 'alice', NULL, '{groups}', NULL, NULL);
@@ -307,47 +333,56 @@ fn version_1_is_upgraded_whole_and_only_once_on_trust() {
              INSERT INTO code VALUES ('code', '{grant}', '{user}', '{token}', {end})",
             include_str!("../store/schema_1.sql")
         );
-        world.file().execute_batch(&rows).unwrap();
+        fixture.open_sqlite_file().execute_batch(&rows).unwrap();
     };
-    version_1(&mut world, "[]");
-    says(world.restart(), "is back at version 1");
-    fs::remove_file(world.path("login.anchor")).unwrap();
-    says(world.open(Past::SetUp), "is back at version 1");
+    version_1(&mut fixture, "[]");
+    assert_error_contains(fixture.restart(), "is back at version 1");
+    fs::remove_file(fixture.path("login.anchor")).unwrap();
+    assert_error_contains(fixture.open(StateDirHistory::SetUp), "is back at version 1");
 
-    assert_eq!(world.restart().unwrap(), Found::Version1);
-    let browser = Browser {
-        session: Some(Secret("cookie".to_owned())),
-        ..Browser::default()
+    assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::Version1);
+    let browser = BrowserCookies {
+        session: Some(SecretText("cookie".to_owned())),
+        ..BrowserCookies::default()
     };
     assert_eq!(
-        world.login().account(&browser).unwrap().unwrap().name,
+        fixture.login().account(&browser).unwrap().unwrap().name,
         "alice"
     );
-    assert_eq!(world.userinfo("token").unwrap()["sub"], user.to_string());
-    assert_eq!([world.count("invitation"), world.count("spent")], [1, 1]);
+    assert_eq!(fixture.userinfo("token").unwrap()["sub"], user.to_string());
     assert_eq!(
-        world
-            .type_pin(&phone, RIGHT, SIGN_IN)
+        [
+            fixture.count_rows("invitation"),
+            fixture.count_rows("spent")
+        ],
+        [1, 1]
+    );
+    assert_eq!(
+        fixture
+            .type_pin(&phone, RIGHT_PIN, SIGN_IN)
             .unwrap()
             .accepted
             .wrong,
         1
     );
-    world.enrol(&code);
+    fixture.enrol(&code);
 
-    version_1(&mut world, "[]");
-    assert_eq!(world.restart().unwrap(), Found::OlderCopy);
-    refused(world.claim(&code), Refusal::UnknownCode);
-    version_1(&mut world, "[]");
-    world
-        .file()
+    version_1(&mut fixture, "[]");
+    assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::OlderCopy);
+    assert_refusal(fixture.claim(&code), LoginRefusal::UnknownCode);
+    version_1(&mut fixture, "[]");
+    fixture
+        .open_sqlite_file()
         .execute_batch("UPDATE device SET owed = 1")
         .unwrap();
-    says(world.restart(), "is back at version 1");
-    version_1(&mut world, r#"["admins"]"#);
-    says(world.restart(), "is back at version 1");
-    let bytes = fs::read(world.path("login.db")).unwrap();
-    assert!(!world.restore(&bytes, Trust::Macs).unwrap().verified);
-    world.restart().unwrap();
-    assert_eq!(world.login().named("alice").unwrap().groups, ["admins"]);
+    assert_error_contains(fixture.restart(), "is back at version 1");
+    version_1(&mut fixture, r#"["admins"]"#);
+    assert_error_contains(fixture.restart(), "is back at version 1");
+    let bytes = fs::read(fixture.path("login.db")).unwrap();
+    assert!(!fixture.restore(&bytes, BackupTrust::Macs).unwrap().verified);
+    fixture.restart().unwrap();
+    assert_eq!(
+        fixture.login().require_user("alice").unwrap().groups,
+        ["admins"]
+    );
 }

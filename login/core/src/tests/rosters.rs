@@ -1,14 +1,14 @@
 //! Lists of users, as people and directories write them.
 
-use crate::roster::{self, Options, Roster};
+use crate::roster::{self, RosterOptions, UserRoster};
 
 /// 2030-06-15 at noon.
 const NOW: crate::Seconds = 1_907_755_200;
 
-fn read(bytes: &[u8], id_column: Option<&str>) -> Result<Roster, Vec<String>> {
+fn read(bytes: &[u8], id_column: Option<&str>) -> Result<UserRoster, Vec<String>> {
     roster::read(
         bytes,
-        Options {
+        RosterOptions {
             id_column,
             keep_going: false,
             now: NOW,
@@ -19,16 +19,16 @@ fn read(bytes: &[u8], id_column: Option<&str>) -> Result<Roster, Vec<String>> {
 /// The whole list is refused, even with `--keep-going`.
 #[track_caller]
 fn is_refused_whole(text: &str, mistake: &str) {
-    let options = Options {
+    let options = RosterOptions {
         keep_going: true,
-        ..Options::default()
+        ..RosterOptions::default()
     };
-    let said = roster::read(text.as_bytes(), options)
+    let message = roster::read(text.as_bytes(), options)
         .expect_err(text)
         .concat();
     assert!(
-        said.contains(mistake) && !said.contains("HASH"),
-        "{text}: {said}"
+        message.contains(mistake) && !message.contains("HASH"),
+        "{text}: {message}"
     );
 }
 
@@ -36,7 +36,7 @@ fn is_refused_whole(text: &str, mistake: &str) {
 fn people(text: &str) -> String {
     let roster =
         read(text.as_bytes(), None).unwrap_or_else(|mistakes| panic!("{text}: {mistakes:?}"));
-    let line = |one: &crate::users::Person| {
+    let line = |one: &crate::users::UserUpdate| {
         let real = one.full_name.clone().or(one.given_name.clone());
         let fields = [
             Some(one.name.clone()),
@@ -117,8 +117,8 @@ fn what_stands_above_the_columns_is_passed_over_and_named() {
     assert_eq!(people("```\nname\nann\n```\n"), "ann");
     assert_eq!(people("Staff\n\nname\nann\n"), "ann");
     assert_eq!(people("# name\nname\nann\n"), "ann");
-    let said = read(b"Staff\n\nname,email\nann,nothing\n", None).unwrap_err();
-    assert!(said[0].starts_with("line 4: "), "{said:?}");
+    let message = read(b"Staff\n\nname,email\nann,nothing\n", None).unwrap_err();
+    assert!(message[0].starts_with("line 4: "), "{message:?}");
 }
 
 #[test]
@@ -270,8 +270,11 @@ fn a_refusal_of_json_repeats_no_hash() {
             "must have users",
         ),
     ] {
-        let said = read(text.as_bytes(), None).unwrap_err().concat();
-        assert!(said.contains(mistake) && !said.contains("HASH"), "{said}");
+        let message = read(text.as_bytes(), None).unwrap_err().concat();
+        assert!(
+            message.contains(mistake) && !message.contains("HASH"),
+            "{message}"
+        );
     }
 }
 
@@ -292,8 +295,8 @@ fn json_beyond_the_limits_is_refused() {
             "recursion limit",
         ),
     ] {
-        let said = read(text.as_bytes(), None).unwrap_err().concat();
-        assert!(said.contains(mistake), "{said}");
+        let message = read(text.as_bytes(), None).unwrap_err().concat();
+        assert!(message.contains(mistake), "{message}");
     }
 }
 
@@ -447,8 +450,12 @@ fn a_bad_list_is_refused_by_the_editors_line() {
             "line 3: it is not UTF-8, but other lines are",
         ),
     ] {
-        let said = read(text, None).unwrap_err().concat();
-        assert!(said.contains(mistake), "{}: {said}", text.escape_ascii());
+        let message = read(text, None).unwrap_err().concat();
+        assert!(
+            message.contains(mistake),
+            "{}: {message}",
+            text.escape_ascii()
+        );
     }
 }
 
@@ -516,8 +523,8 @@ fn no_piece_of_a_groups_name_becomes_a_group() {
             "\" desk\" begins or ends with a blank",
         ),
     ] {
-        let said = read(text.as_bytes(), None).expect_err(&text).concat();
-        assert!(said.contains(mistake), "{text}: {said}");
+        let message = read(text.as_bytes(), None).expect_err(&text).concat();
+        assert!(message.contains(mistake), "{text}: {message}");
     }
 }
 
@@ -561,8 +568,8 @@ fn whoever_is_locked_or_has_expired_counts_as_not_listed() {
     }
     for unclear in ["1/7/2030", "1/7/30", "soon", "20300101", "31/31/2030"] {
         let text = format!("name,accountExpires\nann,{unclear}\n");
-        let said = read(text.as_bytes(), None).expect_err(&text).concat();
-        assert!(said.contains("expected a date such as"), "{said}");
+        let message = read(text.as_bytes(), None).expect_err(&text).concat();
+        assert!(message.contains("expected a date such as"), "{message}");
     }
 }
 
@@ -634,15 +641,15 @@ fn groups_that_the_directory_has_cut_off_are_the_mistake_of_one_entry() {
     let text = "dn: uid=ann\nuid: ann\nmemberOf: cn=a,dc=x\ndirectReports;range=0-1499: uid=ben\n\n\
         dn: uid=ben\nuid: ben\nmemberOf:\nmemberOf;range=0-1499: cn=a,dc=x\n\n\
         dn: uid=cy\nuid: cy\n";
-    let said = read(text.as_bytes(), None).unwrap_err().concat();
+    let message = read(text.as_bytes(), None).unwrap_err().concat();
     assert!(
-        said.contains("line 6") && said.contains("has cut off"),
-        "{said}"
+        message.contains("line 6") && message.contains("has cut off"),
+        "{message}"
     );
 
-    let options = Options {
+    let options = RosterOptions {
         keep_going: true,
-        ..Options::default()
+        ..RosterOptions::default()
     };
     let people = roster::read(text.as_bytes(), options).unwrap().people;
     let found = people
@@ -653,7 +660,7 @@ fn groups_that_the_directory_has_cut_off_are_the_mistake_of_one_entry() {
 
 #[test]
 fn one_odd_entry_changes_nobody_else_and_keeps_nobody_in() {
-    let options = crate::roster::Options {
+    let options = crate::roster::RosterOptions {
         keep_going: true,
         now: 1_800_000_000,
         ..Default::default()
@@ -693,7 +700,7 @@ fn one_odd_entry_changes_nobody_else_and_keeps_nobody_in() {
         "name,email,groups,enabled\nann,,a,true\ndi,di@example.com,a,false\neve,di@example.com,\"CN=x|desk|CN=y,DC=e\",true\n",
     );
     assert!(list.skipped[0].contains("two ways"));
-    assert_eq!(list.spared, [crate::users::Person::named("eve")]);
+    assert_eq!(list.spared, [crate::users::UserUpdate::named("eve")]);
     let list =
         read(r#"[{"username":"ann","groups":"sales, desk"},{"username":"ben","groups":"a,b"}]"#);
     assert!(list.skipped[0].contains("two ways") && list.people.len() == 1);
@@ -802,12 +809,12 @@ fn machines_trusts_and_deleted_entries_are_no_people() {
 
 #[test]
 fn a_shadow_expiry_of_zero_is_a_mistake_of_its_entry() {
-    let said = read(b"dn: uid=ann,dc=a\nuid: ann\nshadowExpire: 0\n", None)
+    let message = read(b"dn: uid=ann,dc=a\nuid: ann\nshadowExpire: 0\n", None)
         .unwrap_err()
         .concat();
     assert!(
-        said.starts_with("line 1: the column \"shadowexpire\" has \"0\"")
-            && said.contains("-1 for never"),
-        "{said}"
+        message.starts_with("line 1: the column \"shadowexpire\" has \"0\"")
+            && message.contains("-1 for never"),
+        "{message}"
     );
 }

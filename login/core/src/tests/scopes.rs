@@ -2,11 +2,13 @@
 
 use serde_json::{Value, json};
 
-use super::apis::{WIKI, make_apis, rules, signed_in};
-use super::site::{app, code_at, form, part, request_form, site, text};
-use super::world::{World, refused, says};
-use crate::settings::{App, ScopeRule};
-use crate::{Browser, DAY, MINUTE, Refusal, Result, Secret};
+use super::api_tokens::{WIKI, enable_apis, rules, signed_in};
+use super::fixture::{LoginFixture, assert_error_contains, assert_refusal};
+use super::flow_helpers::{
+    app, code_from_redirect, form, full_instance, jwt_part, request_form, text,
+};
+use crate::settings::{RegisteredApp, ScopeRule};
+use crate::{BrowserCookies, DAY, LoginRefusal, MINUTE, Result, SecretText};
 
 pub(super) fn allowed(resource: &str, scope: &str, group: Option<&str>) -> ScopeRule {
     ScopeRule {
@@ -21,62 +23,66 @@ fn names(all: &[&str]) -> Vec<String> {
 }
 
 /// The wiki has three scopes. The shop may read for everybody, and write for staff. Kim and the service are staff.
-fn with_scopes() -> (World, Browser) {
-    let (mut world, browser) = signed_in(&["staff"]);
-    world.change_app("wiki", |wiki| {
+fn with_scopes() -> (LoginFixture, BrowserCookies) {
+    let (mut fixture, browser) = signed_in(&["staff"]);
+    fixture.change_app("wiki", |wiki| {
         wiki.api_scopes = names(&["read", "write", "purge"]);
         wiki.claims = rules(&[["role", "staff", "Editor"]]);
     });
-    world.change_app("shop", |shop| {
+    fixture.change_app("shop", |shop| {
         shop.allowed_scopes = vec![
             allowed(WIKI, "read", None),
             allowed(WIKI, "write", Some("staff")),
         ];
         shop.service_groups = names(&["staff"]);
     });
-    (world, browser)
+    (fixture, browser)
 }
 
-fn log_in(world: &World, browser: &Browser, more: &[(&str, &str)]) -> Result<Value> {
-    let back = world
+fn log_in(
+    fixture: &LoginFixture,
+    browser: &BrowserCookies,
+    more: &[(&str, &str)],
+) -> Result<Value> {
+    let back = fixture
         .login()
         .authorize(&request_form("shop", more), browser)?
         .url();
-    let code = code_at(&back).ok_or(crate::Error::Mistake(back.0.clone()))?;
-    world.login().buy("shop", &code)
+    let code = code_from_redirect(&back).ok_or(crate::Error::Mistake(back.0.clone()))?;
+    fixture.login().exchange_code_as("shop", &code)
 }
 
 fn claims(tokens: &Value) -> Value {
-    part(text(&tokens["access_token"]), 1)
+    jwt_part(text(&tokens["access_token"]), 1)
 }
 
 #[test]
 fn a_scope_lasts_while_its_api_and_its_rule_allow_it() {
-    type Change = fn(&mut World);
+    type Change = fn(&mut LoginFixture);
     // What a person and a service keep, of `read write`, and the service's role.
     let rows: [(Change, &str, &str, Option<&str>); 8] = [
         (|_| (), "read write", "read write", Some("Editor")),
         (
-            |world| world.change_app("wiki", |wiki| drop(wiki.api_scopes.remove(0))),
+            |fixture| fixture.change_app("wiki", |wiki| drop(wiki.api_scopes.remove(0))),
             "write",
             "write",
             Some("Editor"),
         ),
         (
-            |world| world.change_app("shop", |shop| shop.allowed_scopes.clear()),
+            |fixture| fixture.change_app("shop", |shop| shop.allowed_scopes.clear()),
             "",
             "",
             Some("Editor"),
         ),
         (
-            |world| world.change_app("shop", |shop| shop.allowed_scopes[0].resource.push('2')),
+            |fixture| fixture.change_app("shop", |shop| shop.allowed_scopes[0].resource.push('2')),
             "write",
             "write",
             Some("Editor"),
         ),
         (
-            |world| {
-                world.change_app("shop", |shop| {
+            |fixture| {
+                fixture.change_app("shop", |shop| {
                     shop.allowed_scopes[0].group = Some("board".into())
                 })
             },
@@ -85,52 +91,61 @@ fn a_scope_lasts_while_its_api_and_its_rule_allow_it() {
             Some("Editor"),
         ),
         (
-            |world| world.put_into(world.user("kim").id, &["guests"]),
+            |fixture| fixture.set_groups(fixture.user("kim").id, &["guests"]),
             "read",
             "read write",
             Some("Editor"),
         ),
         (
-            |world| world.change_app("shop", |shop| shop.service_groups.clear()),
+            |fixture| fixture.change_app("shop", |shop| shop.service_groups.clear()),
             "read write",
             "read",
             None,
         ),
         (
-            |world| world.change_app("wiki", |wiki| wiki.claims.clear()),
+            |fixture| fixture.change_app("wiki", |wiki| wiki.claims.clear()),
             "read write",
             "read write",
             None,
         ),
     ];
     for (row, (change, of_the_person, of_the_service, role)) in rows.into_iter().enumerate() {
-        let (mut world, browser) = with_scopes();
+        let (mut fixture, browser) = with_scopes();
         let asked = [("scope", "write purge read unknown"), ("resource", WIKI)];
-        let person = log_in(&world, &browser, &asked).unwrap();
-        let service = world.login().serve("shop", &asked).unwrap();
-        change(&mut world);
+        let person = log_in(&fixture, &browser, &asked).unwrap();
+        let service = fixture
+            .login()
+            .request_service_token("shop", &asked)
+            .unwrap();
+        change(&mut fixture);
         let told = |tokens: &Value| {
-            world
+            fixture
                 .login()
-                .ask_about("wiki", &tokens["access_token"])
+                .introspect_as("wiki", &tokens["access_token"])
                 .unwrap()
         };
-        let refreshed = world.login().renew("shop", &person, "").unwrap();
-        let anew = log_in(&world, &browser, &asked).unwrap();
-        for said in [
+        let refreshed = fixture
+            .login()
+            .request_refresh("shop", &person, "")
+            .unwrap();
+        let anew = log_in(&fixture, &browser, &asked).unwrap();
+        for message in [
             told(&person),
             claims(&refreshed),
             refreshed,
             claims(&anew),
             anew,
         ] {
-            assert_eq!(said["scope"], of_the_person, "row {row}");
+            assert_eq!(message["scope"], of_the_person, "row {row}");
         }
-        let anew = world.login().serve("shop", &asked).unwrap();
+        let anew = fixture
+            .login()
+            .request_service_token("shop", &asked)
+            .unwrap();
         assert_eq!(anew["scope"], of_the_service, "row {row}");
-        for said in [told(&service), claims(&anew)] {
+        for message in [told(&service), claims(&anew)] {
             assert_eq!(
-                [&said["scope"], &said["role"]],
+                [&message["scope"], &message["role"]],
                 [&json!(of_the_service), &json!(role)],
                 "row {row}"
             );
@@ -140,13 +155,13 @@ fn a_scope_lasts_while_its_api_and_its_rule_allow_it() {
 
 #[test]
 fn only_a_request_for_an_api_may_lack_openid_and_it_gets_no_id_token() {
-    let (mut world, browser) = with_scopes();
-    says(
-        log_in(&world, &browser, &[("scope", "read")]),
+    let (mut fixture, browser) = with_scopes();
+    assert_error_contains(
+        log_in(&fixture, &browser, &[("scope", "read")]),
         "invalid_scope",
     );
     let tokens = log_in(
-        &world,
+        &fixture,
         &browser,
         &[("scope", "read offline_access"), ("resource", WIKI)],
     )
@@ -155,7 +170,10 @@ fn only_a_request_for_an_api_may_lack_openid_and_it_gets_no_id_token() {
         [&tokens["scope"], &claims(&tokens)["scope"]],
         ["read offline_access", "read"]
     );
-    let next = world.login().renew("shop", &tokens, "openid read").unwrap();
+    let next = fixture
+        .login()
+        .request_refresh("shop", &tokens, "openid read")
+        .unwrap();
     assert_eq!([tokens.get("id_token"), next.get("id_token")], [None, None]);
     let details = json!([{ "type": "sign", "text": "Pay" }]).to_string();
     let more = [
@@ -164,29 +182,29 @@ fn only_a_request_for_an_api_may_lack_openid_and_it_gets_no_id_token() {
         ("nonce", "n"),
         ("authorization_details", &details),
     ];
-    says(
-        world
+    assert_error_contains(
+        fixture
             .login()
-            .push(app("shop", &world), &request_form("shop", &more)),
+            .push_request(app("shop", &fixture), &request_form("shop", &more)),
         "must include openid",
     );
 
-    world.change_app("shop", |shop| {
+    fixture.change_app("shop", |shop| {
         shop.may_call.push("urn:other".to_owned());
         shop.default_resource = Some(WIKI.to_owned());
     });
     let by_default = [
-        log_in(&world, &browser, &[("scope", "")]),
-        world.login().serve("shop", &[]),
+        log_in(&fixture, &browser, &[("scope", "")]),
+        fixture.login().request_service_token("shop", &[]),
     ];
     for tokens in by_default {
         assert_eq!(claims(&tokens.unwrap())["aud"], WIKI);
     }
-    says(
-        log_in(&world, &browser, &[("resource", "urn:wrong")]),
+    assert_error_contains(
+        log_in(&fixture, &browser, &[("resource", "urn:wrong")]),
         "invalid_target",
     );
-    let detail = world
+    let detail = fixture
         .login()
         .events(None, 1)
         .unwrap()
@@ -198,20 +216,26 @@ fn only_a_request_for_an_api_may_lack_openid_and_it_gets_no_id_token() {
 
 #[test]
 fn each_token_for_an_api_keeps_its_own_scopes_and_its_five_minutes() {
-    let (world, browser) = with_scopes();
+    let (fixture, browser) = with_scopes();
     let first = log_in(
-        &world,
+        &fixture,
         &browser,
         &[("scope", "read write"), ("resource", WIKI)],
     )
     .unwrap();
-    let narrow = world.login().renew("shop", &first, "read purge").unwrap();
-    world.wait(MINUTE);
-    let whole = world.login().renew("shop", &narrow, "").unwrap();
+    let narrow = fixture
+        .login()
+        .request_refresh("shop", &first, "read purge")
+        .unwrap();
+    fixture.advance_clock(MINUTE);
+    let whole = fixture
+        .login()
+        .request_refresh("shop", &narrow, "")
+        .unwrap();
     let told = |tokens: &Value| {
-        world
+        fixture
             .login()
-            .ask_about("wiki", &tokens["access_token"])
+            .introspect_as("wiki", &tokens["access_token"])
             .unwrap()["scope"]
             .take()
     };
@@ -219,76 +243,96 @@ fn each_token_for_an_api_keeps_its_own_scopes_and_its_five_minutes() {
         [&first, &narrow, &whole].map(told),
         ["read write", "read", "read write"]
     );
-    world.wait(4 * MINUTE);
+    fixture.advance_clock(4 * MINUTE);
     assert_eq!(
-        [&first, &whole].map(|one| world.login().is_active("wiki", one)),
+        [&first, &whole].map(|one| fixture.login().is_active("wiki", one)),
         [false, true]
     );
 }
 
 #[test]
 fn a_chain_gains_no_api_and_no_scope_and_ends_from_disuse() {
-    let (mut world, browser) = with_scopes();
-    let kim = world.user("kim").id;
-    world.put_into(kim, &[]);
-    let tokens = log_in(&world, &browser, &[("scope", "openid read write purge")]).unwrap();
-    world.put_into(kim, &["staff"]);
-    world.change_app("console", |other| {
+    let (mut fixture, browser) = with_scopes();
+    let kim = fixture.user("kim").id;
+    fixture.set_groups(kim, &[]);
+    let tokens = log_in(&fixture, &browser, &[("scope", "openid read write purge")]).unwrap();
+    fixture.set_groups(kim, &["staff"]);
+    fixture.change_app("console", |other| {
         other.resource = Some("urn:other".to_owned())
     });
-    world.change_app("shop", |shop| {
+    fixture.change_app("shop", |shop| {
         shop.may_call.push("urn:other".to_owned());
         shop.allowed_scopes.push(allowed(WIKI, "purge", None));
     });
-    says(
-        world.login().renew_for("shop", &tokens, "urn:other"),
+    assert_error_contains(
+        fixture
+            .login()
+            .request_refresh_for("shop", &tokens, "urn:other"),
         "sign in again",
     );
-    world.wait(14 * DAY - 1);
-    let tokens = world.login().renew_for("shop", &tokens, WIKI).unwrap();
+    fixture.advance_clock(14 * DAY - 1);
+    let tokens = fixture
+        .login()
+        .request_refresh_for("shop", &tokens, WIKI)
+        .unwrap();
     assert_eq!(tokens["scope"], "openid read");
-    world.wait(14 * DAY);
-    says(world.login().renew("shop", &tokens, ""), "invalid_grant");
+    fixture.advance_clock(14 * DAY);
+    assert_error_contains(
+        fixture.login().request_refresh("shop", &tokens, ""),
+        "invalid_grant",
+    );
 }
 
 #[test]
 fn a_chain_of_the_last_release_goes_on_and_is_bound_from_its_next_refresh() {
-    let (mut world, browser) = with_scopes();
-    let tokens = log_in(&world, &browser, &[]).unwrap();
-    world.login().store.write_grants_as_0_4_0(30 * DAY);
-    world.wait(20 * DAY);
-    let tokens = world.login().renew_for("shop", &tokens, WIKI).unwrap();
-    world.change_app("console", |other| {
+    let (mut fixture, browser) = with_scopes();
+    let tokens = log_in(&fixture, &browser, &[]).unwrap();
+    fixture.login().store.write_grants_as_0_4_0(30 * DAY);
+    fixture.advance_clock(20 * DAY);
+    let tokens = fixture
+        .login()
+        .request_refresh_for("shop", &tokens, WIKI)
+        .unwrap();
+    fixture.change_app("console", |other| {
         other.resource = Some("urn:other".to_owned())
     });
-    world.change_app("shop", |shop| shop.may_call.push("urn:other".to_owned()));
-    says(
-        world.login().renew_for("shop", &tokens, "urn:other"),
+    fixture.change_app("shop", |shop| shop.may_call.push("urn:other".to_owned()));
+    assert_error_contains(
+        fixture
+            .login()
+            .request_refresh_for("shop", &tokens, "urn:other"),
         "sign in again",
     );
 }
 
 #[test]
 fn an_api_sees_a_login_by_phone_and_a_terminals_page_names_the_scopes() {
-    let (mut world, _) = with_scopes();
-    world.change_app("shop", |shop| shop.default_resource = Some(WIKI.to_owned()));
-    let phone = world.person("ann", &[]);
-    let code = world
+    let (mut fixture, _) = with_scopes();
+    fixture.change_app("shop", |shop| shop.default_resource = Some(WIKI.to_owned()));
+    let phone = fixture.enrol_user("ann", &[]);
+    let code = fixture
         .approve_a_screen(&phone, "shop")
         .unwrap()
-        .code(&world.login());
-    let tokens = world.login().buy("shop", &code.unwrap()).unwrap();
-    let told = world
+        .code(&fixture.login());
+    let tokens = fixture
         .login()
-        .ask_about("wiki", &tokens["access_token"])
+        .exchange_code_as("shop", &code.unwrap())
         .unwrap();
-    for said in [part(text(&tokens["id_token"]), 1), claims(&tokens), told] {
-        assert_eq!(said["amr"], json!(["pin", "swk", "mfa", "mca"]));
+    let told = fixture
+        .login()
+        .introspect_as("wiki", &tokens["access_token"])
+        .unwrap();
+    for message in [
+        jwt_part(text(&tokens["id_token"]), 1),
+        claims(&tokens),
+        told,
+    ] {
+        assert_eq!(message["amr"], json!(["pin", "swk", "mfa", "mca"]));
     }
     assert!(tokens.get("refresh_token").is_none());
 
-    let (_, code) = world.terminal("shop", "write purge").unwrap();
-    let shown = world
+    let (_, code) = fixture.terminal("shop", "write purge").unwrap();
+    let shown = fixture
         .login()
         .screen_to_approve(&code)
         .unwrap()
@@ -299,13 +343,13 @@ fn an_api_sees_a_login_by_phone_and_a_terminals_page_names_the_scopes() {
 
 #[test]
 fn a_services_groups_reach_its_apis_and_never_the_console() {
-    let mut world = site();
-    make_apis(&mut world);
-    world.change_app("console", |console| {
+    let mut fixture = full_instance();
+    enable_apis(&mut fixture);
+    fixture.change_app("console", |console| {
         console.resource = Some("urn:console".to_owned())
     });
-    world.change_app("wiki", |wiki| wiki.visible_groups = Some(names(&["desk"])));
-    world.change_app("shop", |shop| {
+    fixture.change_app("wiki", |wiki| wiki.visible_groups = Some(names(&["desk"])));
+    fixture.change_app("shop", |shop| {
         shop.service_groups = names(&["root", "desk"]);
         shop.may_call.push("urn:console".to_owned());
     });
@@ -313,82 +357,96 @@ fn a_services_groups_reach_its_apis_and_never_the_console() {
         (WIKI, json!(["desk"])),
         ("urn:console", json!(["root", "desk"])),
     ] {
-        let tokens = world
+        let tokens = fixture
             .login()
-            .serve("shop", &[("resource", resource)])
+            .request_service_token("shop", &[("resource", resource)])
             .unwrap();
         assert_eq!(claims(&tokens)["groups"], groups);
-        let token = Secret(text(&tokens["access_token"]).to_owned());
-        refused(
-            world.login().member(world.badge(&token)),
-            Refusal::SignedOut,
+        let token = SecretText(text(&tokens["access_token"]).to_owned());
+        assert_refusal(
+            fixture
+                .login()
+                .authenticate_member(fixture.member_credentials(&token)),
+            LoginRefusal::SignedOut,
         );
     }
-    assert!(world.login().lacks_an_administrator().unwrap());
+    assert!(fixture.login().lacks_an_administrator().unwrap());
 }
 
 #[test]
 fn no_token_is_longer_than_a_form_may_be_and_the_refusal_spends_nothing() {
-    let (mut world, browser) = with_scopes();
-    let kim = world.user("kim").id;
+    let (mut fixture, browser) = with_scopes();
+    let kim = fixture.user("kim").id;
     let join = |count| {
         let groups = Vec::from_iter((0..count).map(|at| format!("{at:050}")));
-        world.put_into(kim, &Vec::from_iter(groups.iter().map(String::as_str)));
+        fixture.set_groups(kim, &Vec::from_iter(groups.iter().map(String::as_str)));
     };
     join(870);
-    let with_id = log_in(&world, &browser, &[("scope", "openid groups")]).unwrap();
-    let for_api = log_in(&world, &browser, &[("scope", "groups"), ("resource", WIKI)]).unwrap();
+    let with_id = log_in(&fixture, &browser, &[("scope", "openid groups")]).unwrap();
+    let for_api = log_in(
+        &fixture,
+        &browser,
+        &[("scope", "groups"), ("resource", WIKI)],
+    )
+    .unwrap();
     for token in [&with_id["id_token"], &for_api["access_token"]] {
         assert!((60_000..63 << 10).contains(&text(token).len()));
     }
     join(1_000);
     for tokens in [&with_id, &for_api] {
-        says(world.login().renew("shop", tokens, ""), "visible_groups");
+        assert_error_contains(
+            fixture.login().request_refresh("shop", tokens, ""),
+            "visible_groups",
+        );
     }
-    world.change_app("shop", |shop| shop.visible_groups = Some(names(&["staff"])));
-    world.wait(2 * MINUTE);
+    fixture.change_app("shop", |shop| shop.visible_groups = Some(names(&["staff"])));
+    fixture.advance_clock(2 * MINUTE);
     for tokens in [&with_id, &for_api] {
-        world.login().renew("shop", tokens, "").unwrap();
+        fixture.login().request_refresh("shop", tokens, "").unwrap();
     }
 }
 
 #[test]
 fn another_applications_token_is_unknown_at_revoke() {
-    let (world, browser) = with_scopes();
-    let tokens = log_in(&world, &browser, &[("resource", WIKI)]).unwrap();
-    let of_a_service = world.login().serve("shop", &[]).unwrap();
+    let (fixture, browser) = with_scopes();
+    let tokens = log_in(&fixture, &browser, &[("resource", WIKI)]).unwrap();
+    let of_a_service = fixture.login().request_service_token("shop", &[]).unwrap();
     for token in [
         &tokens["access_token"],
         &tokens["refresh_token"],
         &of_a_service["access_token"],
     ] {
         let asked = form(&[("token", text(token))]);
-        world
+        fixture
             .login()
-            .revoke_token(app("wiki", &world), &asked)
+            .revoke_token(app("wiki", &fixture), &asked)
             .unwrap();
     }
-    assert!(world.login().is_active("wiki", &tokens));
+    assert!(fixture.login().is_active("wiki", &tokens));
 }
 
 #[test]
 fn every_setting_that_names_a_group_or_an_api_warns_of_one_that_does_not_exist() {
-    let (mut world, _) = with_scopes();
-    let doubts = |world: &World, app| world.login().doubts_about_settings(app).unwrap();
+    let (mut fixture, _) = with_scopes();
+    let warnings = |fixture: &LoginFixture, app| fixture.login().settings_warnings(app).unwrap();
     assert_eq!(
-        doubts(&world, None),
+        warnings(&fixture, None),
         ["`help_desk.protected_groups`: no user has the group \"admins\" so far"]
     );
-    world.change_app("wiki", |wiki| wiki.service_groups = names(&["stuff"]));
+    fixture.change_app("wiki", |wiki| wiki.service_groups = names(&["stuff"]));
     assert_eq!(
-        [None, Some("wiki")].map(|app| doubts(&world, app).concat().contains("stuff")),
+        [None, Some("wiki")].map(|app| warnings(&fixture, app).concat().contains("stuff")),
         [false, true]
     );
-    world.change_app("wiki", |wiki| wiki.service_groups = names(&["reporting"]));
-    assert!(!doubts(&world, Some("wiki")).concat().contains("reporting"));
+    fixture.change_app("wiki", |wiki| wiki.service_groups = names(&["reporting"]));
+    assert!(
+        !warnings(&fixture, Some("wiki"))
+            .concat()
+            .contains("reporting")
+    );
     let rule = json!([{ "name": "role", "group": "Staff", "value": "v" }]);
     let meant = "did you mean \"staff\"?";
-    let before = json!(app("shop", &world));
+    let before = json!(app("shop", &fixture));
     for (key, value, end) in [
         ("groups", json!(["Staff"]), meant),
         (
@@ -422,48 +480,51 @@ fn every_setting_that_names_a_group_or_an_api_warns_of_one_that_does_not_exist()
     ] {
         let mut table = before.clone();
         table[key] = value;
-        world.settings.apps[0] = serde_json::from_value::<App>(table).unwrap();
-        let said = doubts(&world, Some("shop"));
+        fixture.settings.apps[0] = serde_json::from_value::<RegisteredApp>(table).unwrap();
+        let message = warnings(&fixture, Some("shop"));
         let is_right = |one: &str| {
             one.starts_with(&format!("application \"shop\", `{key}`: ")) && one.ends_with(end)
         };
-        assert!(said.len() == 1 && is_right(&said[0]), "{key}: {said:?}");
+        assert!(
+            message.len() == 1 && is_right(&message[0]),
+            "{key}: {message:?}"
+        );
     }
 }
 
 #[test]
 fn userinfo_gives_a_single_claim_that_was_asked_for_if_the_application_may_read_it() {
-    let (mut world, browser) = with_scopes();
-    world.change_app("shop", |shop| shop.scopes = Some(names(&["profile"])));
+    let (mut fixture, browser) = with_scopes();
+    fixture.change_app("shop", |shop| shop.scopes = Some(names(&["profile"])));
     let asked = r#"{"userinfo":{"preferred_username":{"essential":true},"email":null,"sid":null}}"#;
     for (asked, name) in [(asked, json!("kim")), ("[no JSON", Value::Null)] {
-        let tokens = log_in(&world, &browser, &[("claims", asked)]).unwrap();
-        let told = world.login().claims_for(&tokens).unwrap();
+        let tokens = log_in(&fixture, &browser, &[("claims", asked)]).unwrap();
+        let told = fixture.login().claims_for(&tokens).unwrap();
         assert_eq!(
             [&told["preferred_username"], &told["email"]],
             [&name, &Value::Null]
         );
-        assert!(part(text(&tokens["id_token"]), 1)["preferred_username"].is_null());
+        assert!(jwt_part(text(&tokens["id_token"]), 1)["preferred_username"].is_null());
     }
-    let tokens = log_in(&world, &browser, &[("claims", asked)]).unwrap();
-    world.change_app("shop", |shop| shop.scopes = None);
-    let told = world.login().claims_for(&tokens).unwrap();
+    let tokens = log_in(&fixture, &browser, &[("claims", asked)]).unwrap();
+    fixture.change_app("shop", |shop| shop.scopes = None);
+    let told = fixture.login().claims_for(&tokens).unwrap();
     assert!(told["email"].is_null(), "a later scope adds nothing");
 }
 
 #[test]
 fn an_application_gets_a_scope_only_if_one_of_its_rules_fits_in_every_part() {
-    let api = App {
+    let api = RegisteredApp {
         resource: Some(WIKI.to_owned()),
         api_scopes: names(&["read", "write"]),
-        ..App::default()
+        ..RegisteredApp::default()
     };
     let granted = |rules: Vec<ScopeRule>, asked: &[&str]| {
-        let caller = App {
+        let caller = RegisteredApp {
             allowed_scopes: rules,
-            ..App::default()
+            ..RegisteredApp::default()
         };
-        caller.granted_at(&api, &names(&["staff"]), asked)
+        caller.granted_scopes(&api, &names(&["staff"]), asked)
     };
     let all = ["read", "write", "purge"];
 
@@ -491,13 +552,13 @@ fn an_application_gets_a_scope_only_if_one_of_its_rules_fits_in_every_part() {
 #[test]
 fn a_scope_is_one_plain_word_of_an_api_and_none_of_the_logins_own() {
     let mistake = |resource: Option<&str>, api_scopes: &[&str], rule: &str| {
-        let api = App {
+        let api = RegisteredApp {
             resource: resource.map(str::to_owned),
             api_scopes: names(api_scopes),
             allowed_scopes: vec![allowed(WIKI, rule, None)],
-            ..App::default()
+            ..RegisteredApp::default()
         };
-        api.mistake_in_scopes().unwrap_or_default()
+        api.find_scopes_mistake().unwrap_or_default()
     };
     assert_eq!(mistake(Some(WIKI), &["orders:read"], "read"), "");
     assert!(mistake(None, &["read"], "read").contains("needs `resource`"));

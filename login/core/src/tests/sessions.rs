@@ -1,35 +1,35 @@
-//! The list of where a user is signed in. `combining` has what ends with each entry.
+//! The list of where a user is signed in. `random_scenarios` tests what ends with each entry.
 
-use super::site::{app, new_browser, site, text};
-use super::world::{refused, says};
+use super::fixture::{assert_error_contains, assert_refusal};
+use super::flow_helpers::{app, full_instance, new_browser, text};
 use crate::api::SessionKind::{Application, Browser, Screen, Terminal};
-use crate::help_desk::Change;
-use crate::{DAY, HOUR, MINUTE, Refusal};
+use crate::help_desk::HelpDeskChange;
+use crate::{DAY, HOUR, LoginRefusal, MINUTE};
 
 #[test]
 fn a_person_sees_each_kind_of_session_and_ends_only_their_own() {
-    let world = site();
-    let phone = world.person("kim", &[]);
-    let stranger = world.sign_in(&world.person("ann", &[]));
-    let login = || world.login();
+    let fixture = full_instance();
+    let phone = fixture.enrol_user("kim", &[]);
+    let stranger = fixture.sign_in(&fixture.enrol_user("ann", &[]));
+    let login = || fixture.login();
     let enrolment = login().sessions(phone.name.user()).unwrap().remove(0);
     login()
         .end_one_session(phone.name.user(), &enrolment.id)
         .unwrap();
-    let browser = world.sign_in(&phone);
-    world.tokens(&browser, "shop", "openid");
-    world.tokens(&browser, "shop", "openid offline_access");
-    world.wait(MINUTE);
-    let code = world
+    let browser = fixture.sign_in(&phone);
+    fixture.tokens(&browser, "shop", "openid");
+    fixture.tokens(&browser, "shop", "openid offline_access");
+    fixture.advance_clock(MINUTE);
+    let code = fixture
         .approve_a_screen(&phone, "wiki")
         .unwrap()
         .code(&login());
-    login().buy("wiki", &code.unwrap()).unwrap();
-    world.wait(MINUTE);
-    let code = world
+    login().exchange_code_as("wiki", &code.unwrap()).unwrap();
+    fixture.advance_clock(MINUTE);
+    let code = fixture
         .approve_a_terminal(&phone, "shop", "offline_access")
         .unwrap();
-    let terminal = login().buy_at_terminal("shop", &code).unwrap();
+    let terminal = login().exchange_device_code_as("shop", &code).unwrap();
 
     let all = login().own_sessions(&browser).unwrap();
     let shown = Vec::from_iter(all.iter().map(|one| (one.kind, one.application.as_deref())));
@@ -44,30 +44,38 @@ fn a_person_sees_each_kind_of_session_and_ends_only_their_own() {
     );
     assert_eq!(
         (&*all[0].device, all[0].last_used),
-        ("phone", world.now.get())
+        ("phone", fixture.now.get())
     );
 
-    refused(
+    assert_refusal(
         login().end_own_session(&new_browser(), &all[0].id),
-        Refusal::SignedOut,
+        LoginRefusal::SignedOut,
     );
     login().end_own_session(&stranger, &all[0].id).unwrap();
     login().claims_for(&terminal).unwrap();
     for _ in 0..2 {
         login().end_own_session(&browser, &all[0].id).unwrap();
     }
-    says(login().renew("shop", &terminal, ""), "invalid_grant");
-    assert!(login().next_logout(app("shop", &world)).unwrap().is_some());
+    assert_error_contains(
+        login().request_refresh("shop", &terminal, ""),
+        "invalid_grant",
+    );
+    assert!(
+        login()
+            .next_logout(app("shop", &fixture))
+            .unwrap()
+            .is_some()
+    );
     assert_eq!(
         (
             login().own_sessions(&browser).unwrap().len(),
-            world.events("session-ended")
+            fixture.count_events("session-ended")
         ),
         (3, 2)
     );
 
     // The wiki hears of logouts, so it may still have a session when its tokens have expired.
-    world.wait(2 * HOUR);
+    fixture.advance_clock(2 * HOUR);
     login().sweep().unwrap();
     let left = login().sessions(phone.name.user()).unwrap();
     assert_eq!(
@@ -78,74 +86,90 @@ fn a_person_sees_each_kind_of_session_and_ends_only_their_own() {
 
 #[test]
 fn the_help_desk_ends_the_sessions_of_those_within_its_reach() {
-    let world = site();
-    let token = world.console_token(&world.sign_in(&world.person("hedy", &["desk"])));
+    let fixture = full_instance();
+    let token = fixture.console_token(&fixture.sign_in(&fixture.enrol_user("hedy", &["desk"])));
     let end = |name, groups| {
-        let user = world.person(name, groups).name.user();
-        let id = world.login().sessions(user).unwrap().remove(0).id;
-        let done = world
-            .login()
-            .change_for(world.badge(&token), user, &Change::EndSession(id));
-        (done, world.login().sessions(user).unwrap().len())
+        let user = fixture.enrol_user(name, groups).name.user();
+        let id = fixture.login().sessions(user).unwrap().remove(0).id;
+        let done = fixture.login().change_user_as_member(
+            fixture.member_credentials(&token),
+            user,
+            &HelpDeskChange::EndSession(id),
+        );
+        (done, fixture.login().sessions(user).unwrap().len())
     };
     assert!(matches!(end("kim", &[]), (Ok(None), 0)));
     let (done, left) = end("ada", &["admins"]);
-    says(done, "admins");
+    assert_error_contains(done, "admins");
     assert_eq!(left, 1);
 }
 
 #[test]
 fn a_logout_with_a_terminals_id_token_ends_its_offline_access_too() {
-    let world = site();
-    let code = world.approve_a_terminal(&world.person("kim", &[]), "shop", "offline_access");
-    let tokens = world
+    let fixture = full_instance();
+    let code =
+        fixture.approve_a_terminal(&fixture.enrol_user("kim", &[]), "shop", "offline_access");
+    let tokens = fixture
         .login()
-        .buy_at_terminal("shop", &code.unwrap())
+        .exchange_device_code_as("shop", &code.unwrap())
         .unwrap();
-    world.change("DELETE FROM visit");
-    let next = world.log_out(
+    fixture.execute_sql("DELETE FROM visit");
+    let next = fixture.log_out(
         &new_browser(),
         &[("id_token_hint", text(&tokens["id_token"]))],
     );
     assert!(next.unwrap().ends_with("#signed-out"));
-    says(world.login().renew("shop", &tokens, ""), "invalid_grant");
+    assert_error_contains(
+        fixture.login().request_refresh("shop", &tokens, ""),
+        "invalid_grant",
+    );
 }
 
 #[test]
 fn a_terminal_can_be_ended_before_it_has_fetched_its_tokens() {
-    let world = site();
-    let phone = world.person("kim", &[]);
-    world.wait(1);
-    let code = world.approve_a_terminal(&phone, "shop", "").unwrap();
-    let login = world.login();
+    let fixture = full_instance();
+    let phone = fixture.enrol_user("kim", &[]);
+    fixture.advance_clock(1);
+    let code = fixture.approve_a_terminal(&phone, "shop", "").unwrap();
+    let login = fixture.login();
     let listed = login.sessions(phone.name.user()).unwrap().remove(0);
     login
         .end_one_session(phone.name.user(), &listed.id)
         .unwrap();
-    says(login.buy_at_terminal("shop", &code), "access_denied");
+    assert_error_contains(
+        login.exchange_device_code_as("shop", &code),
+        "access_denied",
+    );
 }
 
 #[test]
 fn ending_an_entry_ends_its_earlier_days_and_nothing_of_another_device_or_a_terminal() {
-    let world = site();
-    let phone = world.person("kim", &[]);
+    let fixture = full_instance();
+    let phone = fixture.enrol_user("kim", &[]);
     let kim = phone.name.user();
-    let elsewhere = world.tokens(&world.sign_in(&world.add(&phone)), "shop", "openid");
+    let elsewhere = fixture.tokens(
+        &fixture.sign_in(&fixture.add_device(&phone)),
+        "shop",
+        "openid",
+    );
     let terminals = [(); 2].map(|()| {
-        let code = world.approve_a_terminal(&phone, "shop", "").unwrap();
-        world.login().buy_at_terminal("shop", &code).unwrap()
+        let code = fixture.approve_a_terminal(&phone, "shop", "").unwrap();
+        fixture
+            .login()
+            .exchange_device_code_as("shop", &code)
+            .unwrap()
     });
-    let yesterday = world.sign_in(&phone);
-    let online = world.tokens(&yesterday, "wiki", "openid");
-    let offline = world.tokens(&yesterday, "shop", "openid offline_access");
+    let yesterday = fixture.sign_in(&phone);
+    let online = fixture.tokens(&yesterday, "wiki", "openid");
+    let offline = fixture.tokens(&yesterday, "shop", "openid offline_access");
 
     // The browser was closed twice, and its second session of today has not run out.
-    world.wait(DAY);
-    world.login().sweep().unwrap();
-    let closed = world.sign_in(&phone);
-    let today = world.tokens(&closed, "shop", "openid");
-    world.sign_in(&phone);
-    let login = world.login();
+    fixture.advance_clock(DAY);
+    fixture.login().sweep().unwrap();
+    let closed = fixture.sign_in(&phone);
+    let today = fixture.tokens(&closed, "shop", "openid");
+    fixture.sign_in(&phone);
+    let login = fixture.login();
     let listed = login.sessions(kim).unwrap();
     let counts = [Browser, Application, Terminal]
         .map(|kind| listed.iter().filter(|one| one.kind == kind).count());
@@ -153,46 +177,50 @@ fn ending_an_entry_ends_its_earlier_days_and_nothing_of_another_device_or_a_term
 
     let browser = listed.iter().find(|one| one.kind == Browser).unwrap();
     login.end_one_session(kim, &browser.id).unwrap();
-    refused(login.own_sessions(&closed), Refusal::SignedOut);
-    says(login.renew("wiki", &online, ""), "invalid_grant");
-    says(login.renew("shop", &today, ""), "invalid_grant");
-    assert!(login.next_logout(app("wiki", &world)).unwrap().is_some());
-    let offline = login.renew("shop", &offline, "").unwrap();
+    assert_refusal(login.own_sessions(&closed), LoginRefusal::SignedOut);
+    assert_error_contains(login.request_refresh("wiki", &online, ""), "invalid_grant");
+    assert_error_contains(login.request_refresh("shop", &today, ""), "invalid_grant");
+    assert!(login.next_logout(app("wiki", &fixture)).unwrap().is_some());
+    let offline = login.request_refresh("shop", &offline, "").unwrap();
 
-    world.tokens(&world.sign_in(&phone), "shop", "openid");
+    fixture.tokens(&fixture.sign_in(&phone), "shop", "openid");
     let listed = login.sessions(kim).unwrap();
     let shop = listed.iter().find(|one| one.kind == Application).unwrap();
     login.end_one_session(kim, &shop.id).unwrap();
-    says(login.renew("shop", &offline, ""), "invalid_grant");
+    assert_error_contains(login.request_refresh("shop", &offline, ""), "invalid_grant");
     for tokens in terminals.iter().chain([&elsewhere]) {
-        login.renew("shop", tokens, "").unwrap();
+        login.request_refresh("shop", tokens, "").unwrap();
     }
 }
 
 #[test]
 fn one_action_ends_all_of_a_persons_sessions_and_nobody_elses() {
-    let world = site();
-    let token = world.console_token(&world.sign_in(&world.person("hedy", &["desk"])));
-    let phone = world.person("kim", &[]);
+    let fixture = full_instance();
+    let token = fixture.console_token(&fixture.sign_in(&fixture.enrol_user("hedy", &["desk"])));
+    let phone = fixture.enrol_user("kim", &[]);
     let kim = phone.name.user();
     for is_by_the_help_desk in [false, true] {
-        let browser = world.sign_in(&phone);
-        let offline = world.tokens(&browser, "shop", "openid offline_access");
-        let code = world.approve_a_terminal(&phone, "shop", "").unwrap();
-        let login = world.login();
-        let terminal = login.buy_at_terminal("shop", &code).unwrap();
+        let browser = fixture.sign_in(&phone);
+        let offline = fixture.tokens(&browser, "shop", "openid offline_access");
+        let code = fixture.approve_a_terminal(&phone, "shop", "").unwrap();
+        let login = fixture.login();
+        let terminal = login.exchange_device_code_as("shop", &code).unwrap();
 
         if is_by_the_help_desk {
-            let change = Change::EndAllSessions;
-            login.change_for(world.badge(&token), kim, &change).unwrap();
+            let change = HelpDeskChange::EndAllSessions;
+            login
+                .change_user_as_member(fixture.member_credentials(&token), kim, &change)
+                .unwrap();
         } else {
             login.end_own_session(&browser, "all").unwrap();
         }
         assert!(login.sessions(kim).unwrap().is_empty());
         for tokens in [offline, terminal] {
-            says(login.renew("shop", &tokens, ""), "invalid_grant");
+            assert_error_contains(login.request_refresh("shop", &tokens, ""), "invalid_grant");
         }
-        login.member(world.badge(&token)).unwrap();
+        login
+            .authenticate_member(fixture.member_credentials(&token))
+            .unwrap();
     }
-    assert_eq!(world.events("all-sessions-ended"), 2);
+    assert_eq!(fixture.count_events("all-sessions-ended"), 2);
 }

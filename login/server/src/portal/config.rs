@@ -7,20 +7,20 @@ use http::HeaderMap;
 use http::uri::Authority;
 use serde::Deserialize;
 use server_support::config::{ConfigError, UpTo, load};
-use server_support::monitor;
-use server_support::reload::Reloadable;
-use server_support::tls::Oldest;
+use server_support::config_reload::ReloadableConfig;
+use server_support::monitoring;
+use server_support::tls::MinTlsVersion;
 use wire::address::IpRange;
 
-use crate::link::Audience;
-use crate::private;
+use crate::portal_protocol::PortalAudience;
+use crate::private_networks;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
     pub listen: SocketAddr,
     #[serde(default = "everybody")]
-    pub serves: Vec<Audience>,
+    pub serves: Vec<PortalAudience>,
     pub tls_cert: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
     #[serde(default)]
@@ -28,8 +28,8 @@ pub struct Config {
     #[serde(default)]
     plain_http: bool,
     pub verifier_socket: PathBuf,
-    pub(super) behind: Option<Behind>,
-    internal: Option<Internal>,
+    pub(super) behind: Option<ReverseProxyConfig>,
+    internal: Option<InternalAccessConfig>,
     pub monitor_listen: Option<SocketAddr>,
     pub(super) monitor_callers: Option<Vec<IpRange>>,
     #[serde(default = "UpTo::usual::<1_200>")]
@@ -43,7 +43,7 @@ pub struct Config {
 /// The reverse proxies in front of the portal, and the header in which they pass the caller's address.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Behind {
+pub(super) struct ReverseProxyConfig {
     proxies: Vec<IpRange>,
     header: String,
 }
@@ -51,13 +51,13 @@ pub(super) struct Behind {
 /// The names by which applications on a private network call the portal directly, and where those applications are.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Internal {
+struct InternalAccessConfig {
     names: Vec<String>,
     callers: Vec<IpRange>,
 }
 
-impl Reloadable for Config {
-    const RELOADED: &[&str] = &[
+impl ReloadableConfig for Config {
+    const RELOADABLE_KEYS: &[&str] = &[
         "serves",
         "tls_cert",
         "tls_key",
@@ -72,25 +72,25 @@ impl Reloadable for Config {
     ];
 
     fn complete(self, path: &Path) -> base::Result<Self> {
-        Ok(self.resolved(path)?)
+        Ok(self.resolve_paths(path)?)
     }
 }
 
 impl Config {
-    pub fn oldest_tls(&self) -> Oldest {
+    pub fn oldest_tls(&self) -> MinTlsVersion {
         if self.allow_tls12 {
-            Oldest::Tls12
+            MinTlsVersion::Tls12
         } else {
-            Oldest::Tls13
+            MinTlsVersion::Tls13
         }
     }
 
     /// Paths are relative to the file's directory.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
-        load::<Self>(path)?.resolved(path)
+        load::<Self>(path)?.resolve_paths(path)
     }
 
-    fn resolved(mut self, path: &Path) -> Result<Self, ConfigError> {
+    fn resolve_paths(mut self, path: &Path) -> Result<Self, ConfigError> {
         for file in self
             .tls_cert
             .iter_mut()
@@ -124,21 +124,23 @@ impl Config {
     }
 
     /// With `plain_http`, only the listed peers may speak to the portal.
-    pub(super) fn expects(&self, peer: IpAddr) -> bool {
+    pub(super) fn allows_peer(&self, peer: IpAddr) -> bool {
         !self.plain_http || self.listed_peers().any(|range| range.contains(peer))
     }
 
     /// Whether this peer may use the public names. With `plain_http`, those requests must come through a proxy.
-    pub(super) fn is_public_way(&self, peer: IpAddr) -> bool {
-        !self.plain_http || self.behind.iter().any(|behind| behind.has(peer))
+    pub(super) fn may_use_public_names(&self, peer: IpAddr) -> bool {
+        !self.plain_http || self.behind.iter().any(|behind| behind.is_proxy(peer))
     }
 
     /// Whether a listed application calls by an internal name.
     pub(super) fn is_internal(&self, host: &str, caller: IpAddr) -> bool {
-        self.internal.iter().any(|Internal { names, callers }| {
-            names.iter().any(|name| name.eq_ignore_ascii_case(host))
-                && callers.iter().any(|range| range.contains(caller))
-        })
+        self.internal
+            .iter()
+            .any(|InternalAccessConfig { names, callers }| {
+                names.iter().any(|name| name.eq_ignore_ascii_case(host))
+                    && callers.iter().any(|range| range.contains(caller))
+            })
     }
 
     fn listed_peers(&self) -> impl Iterator<Item = &IpRange> {
@@ -147,7 +149,7 @@ impl Config {
     }
 
     fn check(&self) -> Result<(), String> {
-        monitor::check(self.monitor_listen, self.monitor_callers.as_deref())?;
+        monitoring::check_config(self.monitor_listen, self.monitor_callers.as_deref())?;
 
         let internal = self.internal.as_ref();
         let is_host =
@@ -179,7 +181,7 @@ impl Config {
                 "each of `internal.names` must be HOST or HOST:PORT, as applications write it in their URL",
             ),
             (
-                internal.is_some() && !self.serves.contains(&Audience::Applications),
+                internal.is_some() && !self.serves.contains(&PortalAudience::Applications),
                 "`internal` needs \"applications\" in `serves`",
             ),
         ];
@@ -188,7 +190,9 @@ impl Config {
             return Err((*mistake).to_owned());
         }
 
-        match (self.listed_peers()).find(|range| self.plain_http && !private::has_all(range)) {
+        match (self.listed_peers())
+            .find(|range| self.plain_http && !private_networks::contains_range(range))
+        {
             Some(range) => Err(format!(
                 "`plain_http` is only for private networks, and {range} is not one; list fewer addresses, or use `tls_cert`"
             )),
@@ -197,8 +201,8 @@ impl Config {
     }
 }
 
-impl Behind {
-    pub(super) fn has(&self, address: IpAddr) -> bool {
+impl ReverseProxyConfig {
+    pub(super) fn is_proxy(&self, address: IpAddr) -> bool {
         self.proxies.iter().any(|range| range.contains(address))
     }
 
@@ -220,13 +224,13 @@ impl Behind {
             .into_iter()
             .chain(named)
             .map(|address| address.to_canonical())
-            .find(|address| !self.has(*address))
+            .find(|address| !self.is_proxy(*address))
             .unwrap_or(peer)
     }
 }
 
-fn everybody() -> Vec<Audience> {
-    vec![Audience::People, Audience::Applications]
+fn everybody() -> Vec<PortalAudience> {
+    vec![PortalAudience::People, PortalAudience::Applications]
 }
 
 #[cfg(test)]
@@ -256,14 +260,17 @@ mod tests {
     fn plain_http_is_taken_only_from_listed_peers_and_public_names_only_from_proxies() {
         let plain = parse(PLAIN);
         let peers = [PROXY, APPLICATION, UNLISTED].map(ip);
-        assert_eq!(peers.map(|peer| plain.expects(peer)), [true, true, false]);
         assert_eq!(
-            peers.map(|peer| plain.is_public_way(peer)),
+            peers.map(|peer| plain.allows_peer(peer)),
+            [true, true, false]
+        );
+        assert_eq!(
+            peers.map(|peer| plain.may_use_public_names(peer)),
             [true, false, false]
         );
 
         let other = parse(&PLAIN.replace("plain_http = true", ""));
-        assert!(other.expects(ip(UNLISTED)) && other.is_public_way(ip(UNLISTED)));
+        assert!(other.allows_peer(ip(UNLISTED)) && other.may_use_public_names(ip(UNLISTED)));
     }
 
     #[test]

@@ -15,36 +15,40 @@ use http::request::Parts;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use listener::party::Party;
-use listener::{Host, Visitor};
-use login::Refusal;
-use login::ids::Epoch;
+use listener::fairness_party::FairnessParty;
+use listener::{ConnectedPeer, RequestHandler};
+use login::LoginRefusal;
+use login::ids::PageEpoch;
 use login::settings::Origin;
 use serde_json::{Map, Value, json};
-use server_support::http::{Reply, discard_body, json_reply, read_body, reply, with, without_body};
+use server_support::http::{
+    BufferedResponse, discard_body, json_reply, read_body, reply, with_header, without_body,
+};
 use tokio::time::timeout;
 use url::Url;
 use wire::ProblemType;
 
-use super::files::{self, CURE, FILES, File, POLICY, SCRIPT};
-use super::state::Portal;
-use super::upstream::Lost;
-use crate::link::{
-    Audience, Endpoint, HTML, LONGEST_BODY, PEER, Part, REFUSAL, Route, clearing_cache,
-    fetches_shares, refusal_reply,
+use super::page_assets::{
+    self, JAVASCRIPT, PAGE_ASSETS, PAGE_CSP, PageAsset, SELF_REMOVING_WORKER,
+};
+use super::state::PortalServer;
+use super::upstream::VerifierCallError;
+use crate::portal_protocol::{
+    AppEndpoint, AppRoute, HTML, MAX_BODY_LEN, PEER_HEADER, PortalAudience, PublicVerifierRoute,
+    REFUSAL_HEADER, fetches_shares, refusal_reply, with_clear_cache,
 };
 
-const BODY_WITHIN: Duration = Duration::from_secs(15);
-const DISCARDED_WITHIN: Duration = Duration::from_secs(1);
-const REPLY_WITHIN: Duration = Duration::from_secs(30);
+const BODY_TIMEOUT: Duration = Duration::from_secs(15);
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// With this field, a load balancer asks for 425 in place of 503 if no verifier has seen the request. Only then may it
 /// send a code to another machine.
 const REPORT_UNSENT: &str = "dta-report-unsent";
 /// nginx has 4 KiB for all header fields of a reply.
-const LONGEST_LOCATION: usize = 2_500;
+const MAX_LOCATION_LEN: usize = 2_500;
 
 /// The only header fields that the verifier sees.
-const FORWARDED: [&str; 7] = [
+const FORWARDED_HEADERS: [&str; 7] = [
     "accept",
     "authorization",
     "content-type",
@@ -53,21 +57,25 @@ const FORWARDED: [&str; 7] = [
     "sec-fetch-dest",
     "x-miracl-cid",
 ];
-const ALWAYS: [(&str, &str); 3] = [
+const SECURITY_HEADERS: [(&str, &str); 3] = [
     ("referrer-policy", "no-referrer"),
     ("strict-transport-security", "max-age=31536000"),
     ("x-content-type-options", "nosniff"),
 ];
 /// These headers are added unless the verifier has sent a page with a policy of its own.
-const FOR_THE_PAGE: [(&str, &str); 2] = [
-    ("content-security-policy", POLICY),
+const PAGE_HEADERS: [(&str, &str); 2] = [
+    ("content-security-policy", PAGE_CSP),
     ("x-frame-options", "DENY"),
 ];
 
-impl Host for Portal {
+impl RequestHandler for PortalServer {
     type Body = Full<Bytes>;
 
-    async fn handle(&self, request: Request<Incoming>, visitor: &Visitor) -> Reply {
+    async fn handle(
+        &self,
+        request: Request<Incoming>,
+        visitor: &ConnectedPeer,
+    ) -> BufferedResponse {
         let (head, body) = request.into_parts();
         let mut unread = Some(body);
         let mut answer = self
@@ -77,22 +85,25 @@ impl Host for Portal {
 
         // Otherwise the connection would end, and a proxy in front would report 502 in place of the refusal.
         if let Some(body) = unread {
-            let _ = timeout(DISCARDED_WITHIN, discard_body(body)).await;
+            let _ = timeout(DISCARD_TIMEOUT, discard_body(body)).await;
         }
 
-        if let Some(code) = answer.headers_mut().remove(REFUSAL)
-            && matches!(Part::of(head.uri.path()), None | Some(Part::Navigation))
+        if let Some(code) = answer.headers_mut().remove(REFUSAL_HEADER)
+            && matches!(
+                PublicVerifierRoute::from_path(head.uri.path()),
+                None | Some(PublicVerifierRoute::Navigation)
+            )
         {
             answer = page_reply(answer.status().as_u16(), code.to_str().unwrap_or_default());
         }
         if [425, 429, 503].contains(&answer.status().as_u16()) {
-            answer = with(answer, RETRY_AFTER, "60");
+            answer = with_header(answer, RETRY_AFTER, "60");
         }
 
         let has_policy = answer.headers().contains_key(CONTENT_SECURITY_POLICY);
-        for (name, value) in ALWAYS
+        for (name, value) in SECURITY_HEADERS
             .into_iter()
-            .chain(FOR_THE_PAGE.into_iter().filter(|_| !has_policy))
+            .chain(PAGE_HEADERS.into_iter().filter(|_| !has_policy))
         {
             answer
                 .headers_mut()
@@ -110,35 +121,35 @@ impl Host for Portal {
     }
 
     fn expects(&self, peer: IpAddr) -> bool {
-        self.settings().config.expects(peer)
+        self.settings().config.allows_peer(peer)
     }
 }
 
-impl Portal {
+impl PortalServer {
     async fn answer(
         &self,
         head: &Parts,
         unread: &mut Option<Incoming>,
-        visitor: &Visitor,
-    ) -> Result<Reply, Refusal> {
+        visitor: &ConnectedPeer,
+    ) -> Result<BufferedResponse, LoginRefusal> {
         let settings = self.settings();
         let config = &settings.config;
-        let part = Part::of(head.uri.path());
+        let route_kind = PublicVerifierRoute::from_path(head.uri.path());
         let proxy = config
             .behind
             .as_ref()
-            .filter(|behind| behind.has(visitor.from));
-        let caller = proxy.map_or(visitor.from, |behind| {
-            behind.caller(visitor.from, &head.headers)
+            .filter(|behind| behind.is_proxy(visitor.address));
+        let caller = proxy.map_or(visitor.address, |behind| {
+            behind.caller(visitor.address, &head.headers)
         });
 
         let host = host_of(head);
         // The caller counts, not the peer: a proxy may pass on an internal name that an attacker has sent.
-        let is_internal = matches!(part, Some(Part::Applications(_)))
-            && config.expects(visitor.from)
+        let is_internal = matches!(route_kind, Some(PublicVerifierRoute::Applications(_)))
+            && config.allows_peer(visitor.address)
             && config.is_internal(host, caller);
-        if !is_internal && !config.is_public_way(visitor.from) {
-            return Ok(self.refuse_stranger(visitor.from));
+        if !is_internal && !config.may_use_public_names(visitor.address) {
+            return Ok(self.refuse_unlisted_peer(visitor.address));
         }
 
         // A load balancer names the machine, not the site.
@@ -149,10 +160,10 @@ impl Portal {
             });
         }
 
-        let audience = if matches!(part, Some(Part::Applications(_))) {
-            Audience::Applications
+        let audience = if matches!(route_kind, Some(PublicVerifierRoute::Applications(_))) {
+            PortalAudience::Applications
         } else {
-            Audience::People
+            PortalAudience::People
         };
         if !config.serves.contains(&audience) {
             return Ok(reply(
@@ -164,7 +175,7 @@ impl Portal {
         }
 
         let is_admitted = || {
-            lock(&self.rates).admit(
+            lock(&self.rate_limiter).admit(
                 caller,
                 audience,
                 config.requests_per_minute.get(),
@@ -173,88 +184,93 @@ impl Portal {
         };
         // Until the verifier has reported the host name, skip the check so that the page can still report the outage.
         if !is_internal
-            && let Some(site) = self.site().await
-            && !is_for(host, site.origin(audience))
+            && let Some(instance) = self.instance_info().await
+            && !host_matches(host, instance.origin(audience))
             && !(proxy.is_some() && is_upstream(host, config.listen))
         {
             if is_admitted() {
-                self.report_host(host, caller).await;
+                self.report_wrong_host(host, caller).await;
             }
             let text = format!(
                 "this is served at {}, but the request's Host names something else\n",
-                site.origin(audience)
+                instance.origin(audience)
             );
             return Ok(reply(421, "text/plain", text.into(), None));
         }
 
         if head.headers.contains_key("service-worker") {
-            return Ok(with(
-                clearing_cache(reply(200, SCRIPT, CURE.into(), None)),
+            return Ok(with_header(
+                with_clear_cache(reply(200, JAVASCRIPT, SELF_REMOVING_WORKER.into(), None)),
                 HeaderName::from_static("service-worker-allowed"),
                 "/",
             ));
         }
 
-        if part.is_none() {
-            let path = Epoch::split(head.uri.path()).map_or(head.uri.path(), |(_, rest)| rest);
+        if route_kind.is_none() {
+            let path = PageEpoch::split(head.uri.path()).map_or(head.uri.path(), |(_, rest)| rest);
             return match path {
-                _ if !matches!(head.method, Method::GET | Method::HEAD) => Err(Refusal::NotFound),
+                _ if !matches!(head.method, Method::GET | Method::HEAD) => {
+                    Err(LoginRefusal::NotFound)
+                }
                 "/" => Ok(page_reply(200, "")),
-                _ => Ok(file_reply(FILES.get(path).ok_or(Refusal::NotFound)?, head)),
+                _ => Ok(file_reply(
+                    PAGE_ASSETS.get(path).ok_or(LoginRefusal::NotFound)?,
+                    head,
+                )),
             };
         }
 
         if !is_admitted() {
-            return Err(Refusal::TooMany);
+            return Err(LoginRefusal::TooMany);
         }
         let queue = if fetches_shares(head.uri.path()) {
-            &self.enrolling
+            &self.enrolment_queue
         } else {
-            &self.in_work
+            &self.request_queue
         };
-        let place = queue
-            .enter(Party::Network(caller.into()), 1)
-            .map_err(|_| Refusal::TooMany)?;
+        let reservation = queue
+            .try_reserve(FairnessParty::Network(caller.into()), 1)
+            .map_err(|_| LoginRefusal::TooMany)?;
 
         let body = unread.take().expect("nothing has read it yet");
         let body = match (
-            timeout(BODY_WITHIN, read_body(body, LONGEST_BODY)).await,
-            part,
+            timeout(BODY_TIMEOUT, read_body(body, MAX_BODY_LEN)).await,
+            route_kind,
         ) {
             (Ok(Ok(body)), _) => body,
-            (Ok(Err(problem)), Some(Part::Applications(route)))
+            (Ok(Err(problem)), Some(PublicVerifierRoute::Applications(route)))
                 if problem.kind() == ProblemType::TooLarge =>
             {
                 return Ok(too_large(route));
             }
-            _ => return Err(Refusal::Malformed),
+            _ => return Err(LoginRefusal::Malformed),
         };
 
         // From here on, a shutdown waits for this request.
-        visitor.activity.prove();
-        let request = forwarded(head, body, caller).ok_or(Refusal::Malformed)?;
+        visitor.activity.mark_authenticated();
+        let request = build_forwarded_request(head, body, caller).ok_or(LoginRefusal::Malformed)?;
         let asking = async {
-            let _turn = place.turn().await;
-            self.upstream.ask(&config.verifier_socket, request).await
+            let _turn = reservation.turn().await;
+            self.upstream.send(&config.verifier_socket, request).await
         };
         let asked = tokio::select! {
             biased;
-            asked = timeout(REPLY_WITHIN, asking) => asked.unwrap_or(Err(Lost::Unanswered)),
-            () = self.upstream.frozen(&config.verifier_socket) => Err(Lost::Unanswered),
+            asked = timeout(REPLY_TIMEOUT, asking) => asked.unwrap_or(Err(VerifierCallError::Unanswered)),
+            () = self.upstream.wait_until_frozen(&config.verifier_socket) => Err(VerifierCallError::Unanswered),
         };
 
         let mut answer = match asked {
-            Err(Lost::Unsent) if head.headers.contains_key(REPORT_UNSENT) => {
-                let mut refusal = refusal_reply(Refusal::Unavailable);
+            Err(VerifierCallError::Unsent) if head.headers.contains_key(REPORT_UNSENT) => {
+                let mut refusal = refusal_reply(LoginRefusal::Unavailable);
                 *refusal.status_mut() = StatusCode::TOO_EARLY;
                 return Ok(refusal);
             }
-            asked => asked.map_err(|_| Refusal::Unavailable)?,
+            asked => asked.map_err(|_| LoginRefusal::Unavailable)?,
         };
 
         answer.headers_mut().remove(CONNECTION);
         if is_internal
-            && matches!(part, Some(Part::Applications(route)) if route.endpoint == Endpoint::Discovery)
+            && matches!(route_kind, Some(PublicVerifierRoute::Applications(route)) if route.endpoint == AppEndpoint::Discovery)
         {
             let scheme = if config.tls_cert.is_some() {
                 "https"
@@ -265,17 +281,22 @@ impl Portal {
         }
 
         let has_proxy = config.behind.is_some() || config.tls_cert.is_none();
-        Ok(if has_proxy { shortened(answer) } else { answer }.map(Full::new))
+        Ok(if has_proxy {
+            move_long_redirect(answer)
+        } else {
+            answer
+        }
+        .map(Full::new))
     }
 
-    fn refuse_stranger(&self, peer: IpAddr) -> Reply {
-        if let Some(count) = self.strangers.count() {
+    fn refuse_unlisted_peer(&self, peer: IpAddr) -> BufferedResponse {
+        if let Some(count) = self.unlisted_peer_log.count() {
             tracing::warn!(%peer, count, "refused plain HTTP; see `behind.proxies` and `internal`");
         }
         let text = format!(
             "{peer} is not a listed proxy, and this is not a listed application's call by an internal name\n"
         );
-        with(
+        with_header(
             reply(403, "text/plain", text.into(), None),
             CONNECTION,
             "close",
@@ -284,14 +305,14 @@ impl Portal {
 }
 
 /// An error of OAuth (RFC 6749, section 5.2), since the verifier never sees this request.
-fn too_large(route: &Route) -> Reply {
-    let description = format!("the request's body exceeds {} KiB", LONGEST_BODY >> 10);
+fn too_large(route: &AppRoute) -> BufferedResponse {
+    let description = format!("the request's body exceeds {} KiB", MAX_BODY_LEN >> 10);
     let answer = json_reply(
         400,
         &json!({ "error": "invalid_request", "error_description": description }),
     );
-    match route.is_for_scripts {
-        true => with(answer, ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
+    match route.allows_cors {
+        true => with_header(answer, ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
         false => answer,
     }
 }
@@ -305,7 +326,10 @@ fn with_endpoints_at(origin: &str, mut answer: Response<Bytes>) -> Response<Byte
 
     for value in document.values_mut() {
         if let Some(url) = value.as_str().and_then(|text| Url::parse(text).ok())
-            && matches!(Part::of(url.path()), Some(Part::Applications(_)))
+            && matches!(
+                PublicVerifierRoute::from_path(url.path()),
+                Some(PublicVerifierRoute::Applications(_))
+            )
         {
             *value = format!("{origin}{}", url.path()).into();
         }
@@ -323,7 +347,7 @@ fn host_of(head: &Parts) -> &str {
 }
 
 /// nginx's `$host` and WordPress's plug-in leave the port out.
-fn is_for(host: &str, own: &Origin) -> bool {
+fn host_matches(host: &str, own: &Origin) -> bool {
     let host = host.strip_suffix(":443").unwrap_or(host);
     let own = own.authority();
     let without_port = own
@@ -345,13 +369,13 @@ fn is_upstream(host: &str, listen: SocketAddr) -> bool {
 }
 
 /// Moves a long redirect from the head into a page, where a reverse proxy has room for it.
-fn shortened(mut answer: Response<Bytes>) -> Response<Bytes> {
+fn move_long_redirect(mut answer: Response<Bytes>) -> Response<Bytes> {
     let address = answer
         .headers()
         .get(LOCATION)
         .and_then(|address| address.to_str().ok());
     let Some(address) = address
-        .filter(|address| address.len() > LONGEST_LOCATION)
+        .filter(|address| address.len() > MAX_LOCATION_LEN)
         .map(escape)
     else {
         return answer;
@@ -365,16 +389,16 @@ fn shortened(mut answer: Response<Bytes>) -> Response<Bytes> {
     answer.map(|_| format!("<!doctype html><meta http-equiv=\"refresh\" content=\"0; url={address}\"><title>PIN</title><a href=\"{address}\">→</a>").into())
 }
 
-fn forwarded(head: &Parts, body: Bytes, caller: IpAddr) -> Option<Request<Bytes>> {
+fn build_forwarded_request(head: &Parts, body: Bytes, caller: IpAddr) -> Option<Request<Bytes>> {
     let mut request = Request::builder()
         .method(&head.method)
         .uri(head.uri.path_and_query()?.clone())
-        .header(PEER, caller.to_string());
+        .header(PEER_HEADER, caller.to_string());
 
     for (name, value) in head
         .headers
         .iter()
-        .filter(|(name, _)| FORWARDED.contains(&name.as_str()))
+        .filter(|(name, _)| FORWARDED_HEADERS.contains(&name.as_str()))
     {
         request = request.header(name, value);
     }
@@ -382,18 +406,18 @@ fn forwarded(head: &Parts, body: Bytes, caller: IpAddr) -> Option<Request<Bytes>
 }
 
 /// Each reply names its scripts by a new path, so the browser has nothing cached for them, whoever served it before.
-fn page_reply(status: u16, refusal: &str) -> Reply {
+fn page_reply(status: u16, refusal: &str) -> BufferedResponse {
     reply(
         status,
         HTML,
-        files::page(Epoch(login::random()), refusal).into(),
+        page_assets::render_page(PageEpoch(login::random()), refusal).into(),
         None,
     )
 }
 
 /// Only the library may be cached, since the page checks its hash. A forged script under the real ETag would stay
 /// cached for ever.
-fn file_reply(file: &File, head: &Parts) -> Reply {
+fn file_reply(file: &PageAsset, head: &Parts) -> BufferedResponse {
     let whole =
         reply(200, file.media_type, Vec::new(), None).map(|_| Full::new(file.content.clone()));
     if file.media_type != "application/wasm" {
@@ -403,7 +427,7 @@ fn file_reply(file: &File, head: &Parts) -> Reply {
     let is_known = head
         .headers
         .get(IF_NONE_MATCH)
-        .is_some_and(|tag| *tag == file.tag);
+        .is_some_and(|tag| *tag == file.etag);
     let mut answer = if is_known {
         reply(304, file.media_type, Vec::new(), None)
     } else {
@@ -413,7 +437,7 @@ fn file_reply(file: &File, head: &Parts) -> Reply {
     answer
         .headers_mut()
         .insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    with(answer, ETAG, &file.tag)
+    with_header(answer, ETAG, &file.etag)
 }
 
 #[cfg(test)]
@@ -424,26 +448,29 @@ mod tests {
     #[test]
     fn a_caller_cannot_tell_the_verifier_another_address() {
         let request = Request::get("/api/phone")
-            .header(PEER, "10.0.0.1")
+            .header(PEER_HEADER, "10.0.0.1")
             .header("cookie", "a=b");
         let (head, ()) = request.body(()).unwrap().into_parts();
 
-        let sent = forwarded(&head, Bytes::new(), [192, 0, 2, 1].into()).unwrap();
-        assert_eq!(Vec::from_iter(sent.headers().get_all(PEER)), ["192.0.2.1"]);
+        let sent = build_forwarded_request(&head, Bytes::new(), [192, 0, 2, 1].into()).unwrap();
+        assert_eq!(
+            Vec::from_iter(sent.headers().get_all(PEER_HEADER)),
+            ["192.0.2.1"]
+        );
         assert_eq!(sent.headers()["cookie"], "a=b");
     }
 
     #[test]
     fn a_host_must_name_the_site_or_the_portals_own_port() {
         let own: Origin = "https://login.example:8443".parse().unwrap();
-        assert!(is_for("LOGIN.example:8443", &own) && is_for("login.example", &own));
+        assert!(host_matches("LOGIN.example:8443", &own) && host_matches("login.example", &own));
         for host in [
             "login.example:8444",
             "login.example.org",
             "a.login.example",
             "",
         ] {
-            assert!(!is_for(host, &own), "{host}");
+            assert!(!host_matches(host, &own), "{host}");
         }
 
         let listen: SocketAddr = "127.0.0.1:8080".parse().unwrap();

@@ -4,9 +4,9 @@
 //! secret but its TLS key, though every code and token passes through it. So it logs neither request URLs nor bodies.
 
 mod config;
-pub mod files;
 mod handler;
-mod rates;
+pub mod page_assets;
+mod rate_limit;
 mod state;
 mod upstream;
 
@@ -16,42 +16,42 @@ use std::time::Duration;
 
 use base::Result;
 use base::error::failed;
-use server_support::listen::Inherited;
-use server_support::monitor;
-use server_support::process::{self, Shutdown};
+use server_support::monitoring;
+use server_support::process::{self, ShutdownSignal};
+use server_support::tcp_listeners::InheritedListeners;
 use tokio::sync::watch;
 
-use self::state::Portal;
+use self::state::PortalServer;
 
 pub use self::config::Config;
 
-const ASK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs the process until it is told to stop.
 pub fn run(file: PathBuf) -> Result {
-    let inherited = Inherited::take();
+    let inherited = InheritedListeners::take();
     let (hangup, hangups) = watch::channel(());
-    process::begin(move || hangup.send_replace(()))?;
-    let portal = Arc::new(Portal::new(file)?);
+    process::init_server(move || hangup.send_replace(()))?;
+    let portal = Arc::new(PortalServer::new(file)?);
     process::runtime()
         .map_err(failed)?
         .block_on(serve(portal, inherited, hangups))
 }
 
 async fn serve(
-    portal: Arc<Portal>,
-    mut inherited: Inherited,
+    portal: Arc<PortalServer>,
+    mut inherited: InheritedListeners,
     hangups: watch::Receiver<()>,
 ) -> Result {
-    let shutdown = Shutdown::on_signals().map_err(failed)?;
+    let shutdown = ShutdownSignal::on_signals().map_err(failed)?;
     let Config {
         listen,
         monitor_listen,
         ..
     } = portal.settings().config;
-    tokio::spawn(monitor::serve_to(
+    tokio::spawn(monitoring::serve_to(
         portal.settings().config.monitor_callers.clone(),
-        inherited.at(monitor_listen),
+        inherited.take_for_port(monitor_listen),
         monitor_listen,
         Arc::clone(&portal),
     ));
@@ -61,14 +61,14 @@ async fn serve(
             .remedy_is("check that the `listen` address is free and that this user may bind it")
     })?;
     for address in listeners.addresses() {
-        portal.listens_on(address)?;
+        portal.register_listener(address)?;
         tracing::info!(%address, "listening");
     }
 
-    tokio::spawn(keep_up(Arc::clone(&portal), hangups));
+    tokio::spawn(poll_and_reload(Arc::clone(&portal), hangups));
     process::notify_ready();
     listener::serve(listeners, shutdown, || {
-        (portal.terms(), Arc::clone(&portal))
+        (portal.connection_settings(), Arc::clone(&portal))
     })
     .await;
 
@@ -77,10 +77,10 @@ async fn serve(
 }
 
 /// Polls the verifier, and reloads the configuration on SIGHUP.
-async fn keep_up(portal: Arc<Portal>, mut hangups: watch::Receiver<()>) {
+async fn poll_and_reload(portal: Arc<PortalServer>, mut hangups: watch::Receiver<()>) {
     let mut was_there = true;
     loop {
-        let is_there = portal.ask_for_site().await.is_some();
+        let is_there = portal.fetch_instance_info().await.is_some();
         match (was_there, is_there) {
             (true, false) => {
                 tracing::warn!("no verifier answers on `verifier_socket`; nobody can log in")
@@ -90,7 +90,7 @@ async fn keep_up(portal: Arc<Portal>, mut hangups: watch::Receiver<()>) {
         }
         was_there = is_there;
 
-        if let Ok(Ok(())) = tokio::time::timeout(ASK_EVERY, hangups.changed()).await {
+        if let Ok(Ok(())) = tokio::time::timeout(POLL_INTERVAL, hangups.changed()).await {
             portal.reload();
         }
     }

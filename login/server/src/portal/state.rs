@@ -10,68 +10,70 @@ use base::error::failed;
 use base::sync::lock;
 use bytes::Bytes;
 use http::Request;
-use listener::Terms;
-use listener::party::Party;
+use listener::ConnectionSettings;
+use listener::fairness_party::FairnessParty;
 use prometheus::IntCounterVec;
-use server_support::certificates::{Callers, Renewed};
-use server_support::config::OTHER_FILES;
-use server_support::fair::{Fair, Limits};
-use server_support::link::Health;
-use server_support::monitor::{Monitored, Scrape, counter};
-use server_support::reload::ConfigFile;
-use server_support::seldom::Seldom;
-use server_support::tls::PublicServer;
+use server_support::certificates::{CertificateRequirements, ReloadingTlsConfig};
+use server_support::config::RESERVED_FILE_DESCRIPTORS;
+use server_support::config_reload::ServerConfigFile;
+use server_support::fair_queue::{FairQueue, FairQueueLimits};
+use server_support::log_throttle::LogThrottle;
+use server_support::monitoring::{MetricsScrape, MonitoredProcess, counter};
+use server_support::proxy_link::IssuingHealth;
+use server_support::tls::PublicTlsConfig;
 
 use super::config::Config;
-use super::rates::Rates;
-use super::upstream::Upstream;
-use crate::link::{PEER, SITE_PATH, SITE_WITHIN, Site, WRONG_HOST_PATH};
+use super::rate_limit::PortalRateLimiter;
+use super::upstream::VerifierConnectionPool;
+use crate::portal_protocol::{
+    INSTANCE_INFO_PATH, INSTANCE_INFO_TIMEOUT, LoginInstanceInfo, PEER_HEADER, WRONG_HOST_PATH,
+};
 
 /// Limits on requests with bodies in memory, and on how many of them are at the verifier. Addresses take turns.
-const IN_WORK: Limits = Limits {
-    places: 2_048,
-    places_each: 128,
+const REQUEST_QUEUE_LIMITS: FairQueueLimits = FairQueueLimits {
+    capacity: 2_048,
+    capacity_per_party: 128,
     turns: 48,
 };
 /// Requests for shares wait for the D-TAs, which may hang. They queue apart, so that they hold up no login.
-const ENROLLING: Limits = Limits {
-    places: 512,
-    places_each: 128,
+const ENROLMENT_QUEUE_LIMITS: FairQueueLimits = FairQueueLimits {
+    capacity: 512,
+    capacity_per_party: 128,
     turns: 12,
 };
-const READY_FOR: Duration = Duration::from_millis(500);
+const READINESS_CACHE_LIFETIME: Duration = Duration::from_millis(500);
 
-pub(super) struct Portal {
-    file: ConfigFile<Config>,
-    settings: Mutex<Arc<Settings>>,
-    site: Mutex<Option<Arc<Site>>>,
+pub(super) struct PortalServer {
+    file: ServerConfigFile<Config>,
+    settings: Mutex<Arc<PortalSettings>>,
+    instance_info: Mutex<Option<Arc<LoginInstanceInfo>>>,
     ready: tokio::sync::Mutex<Option<(Instant, bool)>>,
     /// One of the listeners' addresses that is not on loopback.
-    facing: OnceLock<SocketAddr>,
-    pub(super) strangers: Seldom,
-    pub(super) in_work: Arc<Fair<Party>>,
-    pub(super) enrolling: Arc<Fair<Party>>,
-    pub(super) upstream: Upstream,
-    pub(super) rates: Mutex<Rates>,
+    network_address: OnceLock<SocketAddr>,
+    pub(super) unlisted_peer_log: LogThrottle,
+    pub(super) request_queue: Arc<FairQueue<FairnessParty>>,
+    pub(super) enrolment_queue: Arc<FairQueue<FairnessParty>>,
+    pub(super) upstream: VerifierConnectionPool,
+    pub(super) rate_limiter: Mutex<PortalRateLimiter>,
     pub(super) replies: IntCounterVec,
 }
 
-pub(super) struct Settings {
+pub(super) struct PortalSettings {
     pub(super) config: Config,
-    connections: Arc<Fair<Party>>,
-    tls: Option<Arc<Renewed<Arc<PublicServer>>>>,
+    connections: Arc<FairQueue<FairnessParty>>,
+    tls: Option<Arc<ReloadingTlsConfig<Arc<PublicTlsConfig>>>>,
 }
 
-impl Settings {
-    fn new(file: &Path, config: Config, site: Option<&Site>) -> Result<Self> {
-        let host = site.map(|site| site.origin(config.serves[0]).host());
+impl PortalSettings {
+    fn new(file: &Path, config: Config, instance: Option<&LoginInstanceInfo>) -> Result<Self> {
+        let host = instance.map(|instance| instance.origin(config.serves[0]).host());
         let files = config.tls_cert.as_ref().zip(config.tls_key.as_ref());
         let tls = files
             .map(|(chain, key)| {
-                listener::certificate(
+                listener::load_certificate(
                     chain,
                     key,
-                    Callers::of("portal", file, host),
+                    CertificateRequirements::for_role("portal", file, host),
                     config.oldest_tls(),
                 )
             })
@@ -80,26 +82,26 @@ impl Settings {
         let (all, each) = config.connection_limits();
         Ok(Self {
             config,
-            connections: listener::places(all, each),
+            connections: listener::connection_queue(all, each),
             tls,
         })
     }
 }
 
-impl Portal {
+impl PortalServer {
     pub(super) fn new(path: PathBuf) -> Result<Self> {
-        let (file, config) = ConfigFile::<Config>::open(path)?;
+        let (file, config) = ServerConfigFile::<Config>::open(path)?;
         Ok(Self {
-            settings: Mutex::new(Arc::new(Settings::new(file.path(), config, None)?)),
+            settings: Mutex::new(Arc::new(PortalSettings::new(file.path(), config, None)?)),
             file,
-            site: Mutex::default(),
+            instance_info: Mutex::default(),
             ready: tokio::sync::Mutex::default(),
-            facing: OnceLock::new(),
-            strangers: Seldom::default(),
-            in_work: Fair::new(IN_WORK),
-            enrolling: Fair::new(ENROLLING),
-            upstream: Upstream::default(),
-            rates: Mutex::default(),
+            network_address: OnceLock::new(),
+            unlisted_peer_log: LogThrottle::default(),
+            request_queue: FairQueue::new(REQUEST_QUEUE_LIMITS),
+            enrolment_queue: FairQueue::new(ENROLMENT_QUEUE_LIMITS),
+            upstream: VerifierConnectionPool::default(),
+            rate_limiter: Mutex::default(),
             replies: counter(
                 "dta_portal_replies_total",
                 "Replies by their HTTP status.",
@@ -109,15 +111,15 @@ impl Portal {
     }
 
     /// A socket unit can name another address than `listen`, and a reload moves no listener.
-    pub(super) fn listens_on(&self, address: SocketAddr) -> Result {
+    pub(super) fn register_listener(&self, address: SocketAddr) -> Result {
         if !address.ip().is_loopback() {
-            self.facing.get_or_init(|| address);
+            self.network_address.get_or_init(|| address);
         }
-        self.suits_the_listeners(&self.settings().config)
+        self.check_against_listeners(&self.settings().config)
     }
 
-    fn suits_the_listeners(&self, config: &Config) -> Result {
-        match self.facing.get() {
+    fn check_against_listeners(&self, config: &Config) -> Result {
+        match self.network_address.get() {
             Some(address) if !config.may_face_a_network() => Err(failed(format!(
                 "the portal listens on {address}, but neither `tls_cert` nor `plain_http` is set"
             ))
@@ -128,18 +130,18 @@ impl Portal {
         }
     }
 
-    pub(super) fn settings(&self) -> Arc<Settings> {
+    pub(super) fn settings(&self) -> Arc<PortalSettings> {
         Arc::clone(&lock(&self.settings))
     }
 
-    pub(super) fn terms(&self) -> Terms {
+    pub(super) fn connection_settings(&self) -> ConnectionSettings {
         let settings = self.settings();
-        Terms {
+        ConnectionSettings {
             connections: Arc::clone(&settings.connections),
             tls: settings.tls.as_ref().map(|tls| tls.get()),
-            opening: Duration::from_secs(10),
-            header: Duration::from_secs(30),
-            idle: Duration::from_secs(60),
+            opening_timeout: Duration::from_secs(10),
+            header_timeout: Duration::from_secs(30),
+            idle_timeout: Duration::from_secs(60),
         }
     }
 
@@ -150,14 +152,14 @@ impl Portal {
 
     /// Returns the keys that wait for a restart.
     fn try_reload(&self) -> Result<Vec<String>> {
-        let reread = self.file.read_again()?;
-        self.suits_the_listeners(&reread.config)?;
+        let reread = self.file.reload()?;
+        self.check_against_listeners(&reread.config)?;
 
-        let site = lock(&self.site).clone();
-        let mut new = Settings::new(self.file.path(), reread.config, site.as_deref())?;
+        let instance = lock(&self.instance_info).clone();
+        let mut new = PortalSettings::new(self.file.path(), reread.config, instance.as_deref())?;
         let old = self.settings();
         if let Some((new, served)) = new.tls.as_ref().zip(old.tls.as_ref()) {
-            new.may_replace(served)?;
+            new.ensure_may_replace(served)?;
         }
 
         // Unchanged limits keep their counts.
@@ -165,23 +167,23 @@ impl Portal {
             new.connections = Arc::clone(&old.connections);
         }
         *lock(&self.settings) = Arc::new(new);
-        Ok(reread.waiting)
+        Ok(reread.needs_restart)
     }
 
     /// The verifier's latest report. If there is none yet, asks the verifier now.
-    pub(super) async fn site(&self) -> Option<Arc<Site>> {
-        let known = lock(&self.site).clone();
+    pub(super) async fn instance_info(&self) -> Option<Arc<LoginInstanceInfo>> {
+        let known = lock(&self.instance_info).clone();
         if known.is_some() {
             known
         } else {
-            self.ask_for_site().await
+            self.fetch_instance_info().await
         }
     }
 
-    pub(super) async fn ask_for_health(&self) -> Health {
-        self.ask_for_site().await.map_or_else(
-            || Health::unless(Some("verifier-unavailable")),
-            |site| site.health.clone(),
+    pub(super) async fn fetch_health(&self) -> IssuingHealth {
+        self.fetch_instance_info().await.map_or_else(
+            || IssuingHealth::from_reason(Some("verifier-unavailable")),
+            |instance| instance.health.clone(),
         )
     }
 
@@ -189,54 +191,63 @@ impl Portal {
     pub(super) async fn is_ready(&self) -> bool {
         let mut last = self.ready.lock().await;
         match *last {
-            Some((asked, is_ready)) if asked.elapsed() < READY_FOR => is_ready,
+            Some((asked, is_ready)) if asked.elapsed() < READINESS_CACHE_LIFETIME => is_ready,
             _ => {
-                let is_ready = self.ask_for_health().await.issuing;
+                let is_ready = self.fetch_health().await.issuing;
                 last.insert((Instant::now(), is_ready)).1
             }
         }
     }
 
     /// Reports a request for the wrong host to the verifier, which records an event.
-    pub(super) async fn report_host(&self, host: &str, caller: IpAddr) -> Option<()> {
-        let request = Request::post(WRONG_HOST_PATH).header(PEER, caller.to_string());
+    pub(super) async fn report_wrong_host(&self, host: &str, caller: IpAddr) -> Option<()> {
+        let request = Request::post(WRONG_HOST_PATH).header(PEER_HEADER, caller.to_string());
         let settings = self.settings();
         let request = request.body(Bytes::from(host.to_owned())).ok()?;
-        let asking = self.upstream.ask(&settings.config.verifier_socket, request);
-        tokio::time::timeout(SITE_WITHIN, asking)
+        let asking = self
+            .upstream
+            .send(&settings.config.verifier_socket, request);
+        tokio::time::timeout(INSTANCE_INFO_TIMEOUT, asking)
             .await
             .ok()?
             .ok()
             .map(drop)
     }
 
-    pub(super) async fn ask_for_site(&self) -> Option<Arc<Site>> {
+    pub(super) async fn fetch_instance_info(&self) -> Option<Arc<LoginInstanceInfo>> {
         let settings = self.settings();
-        let request = Request::get(SITE_PATH).body(Bytes::new()).ok()?;
-        let asking = self.upstream.ask(&settings.config.verifier_socket, request);
-        let reply = tokio::time::timeout(SITE_WITHIN, asking).await.ok()?.ok()?;
-        let site: Arc<Site> = Arc::new(serde_json::from_slice(reply.body()).ok()?);
+        let request = Request::get(INSTANCE_INFO_PATH).body(Bytes::new()).ok()?;
+        let asking = self
+            .upstream
+            .send(&settings.config.verifier_socket, request);
+        let reply = tokio::time::timeout(INSTANCE_INFO_TIMEOUT, asking)
+            .await
+            .ok()?
+            .ok()?;
+        let instance: Arc<LoginInstanceInfo> = Arc::new(serde_json::from_slice(reply.body()).ok()?);
 
-        let before = lock(&self.site).replace(Arc::clone(&site));
+        let before = lock(&self.instance_info).replace(Arc::clone(&instance));
         // Only now do we know which name the certificate must have.
-        if before.is_none_or(|old| (&old.issuer, &old.page) != (&site.issuer, &site.page)) {
+        if before.is_none_or(|old| (&old.issuer, &old.page) != (&instance.issuer, &instance.page)) {
             self.reload();
         }
-        Some(site)
+        Some(instance)
     }
 }
 
-impl Monitored for Portal {
+impl MonitoredProcess for PortalServer {
     const ROLE: &str = "portal";
 
-    async fn health(self: &Arc<Self>) -> Health {
-        self.ask_for_health().await
+    async fn health(self: &Arc<Self>) -> IssuingHealth {
+        self.fetch_health().await
     }
 
-    async fn measure(self: &Arc<Self>, scrape: &mut Scrape) {
+    async fn measure(self: &Arc<Self>, scrape: &mut MetricsScrape) {
         let settings = self.settings();
-        scrape.add(&self.replies);
-        scrape.file_limit(u64::from(settings.config.max_connections.get()) + OTHER_FILES);
+        scrape.register(&self.replies);
+        scrape.file_limit(
+            u64::from(settings.config.max_connections.get()) + RESERVED_FILE_DESCRIPTORS,
+        );
         self.file.measure(scrape);
         if let Some(tls) = &settings.tls {
             tls.measure(scrape);

@@ -3,64 +3,66 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
-use login::administration::{AppOrder, Ordered, Reminded, UserOrder};
-use login::help_desk::Badge;
-use login::registry::KnownApps;
-use login::settings::{App, Origin};
-use login::{Error, Event, Result, Secret, User};
+use login::administration::{
+    AdminAppRequest, AdminUserRequest, AppRequestOutcome, ReminderOutcome,
+};
+use login::app_registry::KnownApps;
+use login::help_desk::MemberCredentials;
+use login::settings::{Origin, RegisteredApp};
+use login::{Error, LoginEvent, Result, SecretText, User};
 use serde::{Deserialize, Serialize};
 use sql::block_in_place;
 
-use super::help_desk::MOST_ROWS;
-use super::standing::Occasion;
-use super::state::Context;
+use super::cluster_sync::ClusterSyncTrigger;
+use super::help_desk::MAX_ROWS;
+use super::state::VerifierContext;
 
-const FAILED_CALLS: u32 = 30;
+const MAX_FAILED_CALLS: u32 = 30;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub enum Order {
+pub enum ConsoleAdminRequest {
     /// Returns the number of members of each group.
     Groups,
     /// Returns [`User`]s.
     Members { group: String, skip: u32, most: u32 },
-    /// Returns a [`Changed`].
+    /// Returns a [`UserChangeResponse`].
     User {
         name: String,
-        order: UserOrder,
+        order: AdminUserRequest,
         /// The version of the user that the administrator was shown.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         seen: Option<String>,
     },
-    /// Mails an invitation to those who have not enrolled. Returns a [`Reminded`].
+    /// Mails an invitation to those who have not enrolled. Returns a [`ReminderOutcome`].
     Remind,
     /// Ends the alarm for the unknown requests up to this number. Returns nothing.
     Acknowledge(u64),
-    /// Returns [`App`]s, without the hashes of their secrets.
+    /// Returns [`RegisteredApp`]s, without the hashes of their secrets.
     Apps,
-    /// Returns an [`Application`].
+    /// Returns an [`AppDetails`].
     ShowApp(String),
-    /// Returns the new [`Credentials`].
+    /// Returns the new [`AppCredentials`].
     App {
         id: String,
-        order: AppOrder,
-        /// The [`Application::version`] that the administrator was shown.
+        order: AdminAppRequest,
+        /// The [`AppDetails::version`] that the administrator was shown.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         seen: Option<String>,
     },
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct Changed {
+pub struct UserChangeResponse {
     pub user: User,
     pub warnings: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct Application {
-    pub app: App,
+pub struct AppDetails {
+    pub app: RegisteredApp,
     pub warnings: Vec<String>,
-    pub failed_calls: Vec<Event>,
+    pub failed_calls: Vec<LoginEvent>,
     /// Whether MIRACL's client gets its tokens, which depends on the other applications too.
     #[serde(default)]
     pub takes_stock_clients: bool,
@@ -70,73 +72,104 @@ pub struct Application {
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct Credentials {
+pub struct AppCredentials {
     pub issuer: Origin,
     /// The new client secret, if the request has generated one.
-    pub secret: Option<Secret>,
+    pub secret: Option<SecretText>,
     pub warnings: Vec<String>,
 }
 
 #[derive(Serialize)]
 #[serde(untagged)]
-pub(super) enum Answer {
+pub(super) enum ConsoleAdminResponse {
     Nothing,
     Groups(BTreeMap<String, u32>),
     Members(Vec<User>),
-    Changed(Box<Changed>),
-    Reminded(Reminded),
-    Apps(Vec<App>),
-    Application(Box<Application>),
-    Credentials(Credentials),
+    Changed(Box<UserChangeResponse>),
+    Reminded(ReminderOutcome),
+    Apps(Vec<RegisteredApp>),
+    Application(Box<AppDetails>),
+    Credentials(AppCredentials),
 }
 
-pub(super) fn carry_out(context: &Context, badge: Badge<'_>, order: Order) -> Result<Answer> {
-    context.on_store(|login| login.expect_administrator(badge))?;
+pub(super) fn execute(
+    context: &VerifierContext,
+    credentials: MemberCredentials<'_>,
+    request: ConsoleAdminRequest,
+) -> Result<ConsoleAdminResponse> {
+    context.run_blocking(|login| login.ensure_admin(credentials))?;
 
     let settings = &context.settings;
-    Ok(match order {
-        Order::Groups => Answer::Groups(context.on_store(|login| login.groups())?),
-        Order::Members { group, skip, most } => {
-            let most = most.min(MOST_ROWS.into());
-            Answer::Members(context.on_store(|login| login.members(&group, skip, most))?)
+    Ok(match request {
+        ConsoleAdminRequest::Groups => {
+            ConsoleAdminResponse::Groups(context.run_blocking(|login| login.groups())?)
         }
-        Order::User { name, order, seen } => context.on_store(|login| {
-            let user = login.named(&name)?;
-            let warnings = match &order {
-                UserOrder::Join(group) => login.doubts_about(std::slice::from_ref(group))?,
+        ConsoleAdminRequest::Members {
+            group,
+            skip,
+            most: limit,
+        } => {
+            let limit = limit.min(MAX_ROWS.into());
+            ConsoleAdminResponse::Members(
+                context.run_blocking(|login| login.group_members(&group, skip, limit))?,
+            )
+        }
+        ConsoleAdminRequest::User {
+            name,
+            order: request,
+            seen,
+        } => context.run_blocking(|login| {
+            let user = login.require_user(&name)?;
+            let warnings = match &request {
+                AdminUserRequest::Join(group) => {
+                    login.group_warnings(std::slice::from_ref(group))?
+                }
                 _ => Vec::new(),
             };
-            let user = login.administer(badge, user.id, &order, seen.as_deref())?;
-            Ok(Answer::Changed(Box::new(Changed { user, warnings })))
+            let user = login.administer_user(credentials, user.id, &request, seen.as_deref())?;
+            Ok(ConsoleAdminResponse::Changed(Box::new(
+                UserChangeResponse { user, warnings },
+            )))
         })?,
-        Order::Remind => {
-            let reminded = context.on_store(|login| login.remind_newcomers(badge))?;
-            context.verifier.post.send_replace(());
-            Answer::Reminded(reminded)
+        ConsoleAdminRequest::Remind => {
+            let reminded = context.run_blocking(|login| login.remind_newcomers(credentials))?;
+            context.verifier.outbox_wake.send_replace(());
+            ConsoleAdminResponse::Reminded(reminded)
         }
-        Order::Acknowledge(last) => {
-            context.on_store(|login| login.acknowledge_for(badge, last))?;
-            Answer::Nothing
+        ConsoleAdminRequest::Acknowledge(last) => {
+            context.run_blocking(|login| login.acknowledge_as_admin(credentials, last))?;
+            ConsoleAdminResponse::Nothing
         }
-        Order::Apps => Answer::Apps(settings.apps.iter().map(App::without_secret).collect()),
-        Order::ShowApp(id) => context.on_store(|login| {
+        ConsoleAdminRequest::Apps => ConsoleAdminResponse::Apps(
+            settings
+                .apps
+                .iter()
+                .map(RegisteredApp::without_secret)
+                .collect(),
+        ),
+        ConsoleAdminRequest::ShowApp(id) => context.run_blocking(|login| {
             let unknown = || Error::Mistake(format!("there is no application {id:?}"));
             let app = settings.app(&id).ok_or_else(unknown)?;
-            Ok(Answer::Application(Box::new(Application {
+            Ok(ConsoleAdminResponse::Application(Box::new(AppDetails {
                 app: app.without_secret(),
                 version: Some(app.version_with_secret()),
-                warnings: login.doubts_about_settings(Some(&id))?,
-                failed_calls: login.failed_calls(app, FAILED_CALLS)?,
-                takes_stock_clients: settings.stock.is_some()
-                    && settings.stock_apps().any(|one| one.id == id),
+                warnings: login.settings_warnings(Some(&id))?,
+                failed_calls: login.failed_calls(app, MAX_FAILED_CALLS)?,
+                takes_stock_clients: settings.miracl.is_some()
+                    && settings.miracl_apps().any(|one| one.id == id),
             })))
         })?,
-        Order::App { id, order, seen } => {
-            let Ordered { secret, .. } = order_app(context, badge, &id, &order, seen.as_deref())?;
+        ConsoleAdminRequest::App {
+            id,
+            order: request,
+            seen,
+        } => {
+            let AppRequestOutcome { secret, .. } =
+                change_app(context, credentials, &id, &request, seen.as_deref())?;
             // The change is made, so its secret must be shown whatever happens now.
             let changed = context.verifier.context(&context.address);
-            let warnings = changed.on_store(|login| login.doubts_about_settings(Some(&id)));
-            Answer::Credentials(Credentials {
+            let warnings = changed.run_blocking(|login| login.settings_warnings(Some(&id)));
+            ConsoleAdminResponse::Credentials(AppCredentials {
                 issuer: settings.issuer.clone(),
                 secret,
                 warnings: warnings.unwrap_or_default(),
@@ -146,30 +179,32 @@ pub(super) fn carry_out(context: &Context, badge: Badge<'_>, order: Order) -> Re
 }
 
 /// Makes the change in the database, and puts it in force at this verifier.
-fn order_app(
-    context: &Context,
-    badge: Badge<'_>,
+fn change_app(
+    context: &VerifierContext,
+    credentials: MemberCredentials<'_>,
     id: &str,
-    order: &AppOrder,
+    request: &AdminAppRequest,
     seen: Option<&str>,
-) -> Result<Ordered> {
+) -> Result<AppRequestOutcome> {
     let made = Cell::new(None);
     let make = |known: &KnownApps| {
-        made.set(Some(context.on_store(|login| {
-            login.order_app(known, badge, id, order, seen)
+        made.set(Some(context.run_blocking(|login| {
+            login.administer_app(known, credentials, id, request, seen)
         })?));
         Ok(())
     };
 
-    let stepped = context.noting(block_in_place(|| {
-        context.verifier.step(Occasion::Order(&make), None)
+    let stepped = context.record_if_failed(block_in_place(|| {
+        context
+            .verifier
+            .synchronise(ClusterSyncTrigger::AdminRequest(&make), None)
     }));
 
     match (made.take(), stepped) {
-        (Some(ordered), Ok(())) => Ok(ordered),
-        (Some(ordered), Err(error)) => {
+        (Some(outcome), Ok(())) => Ok(outcome),
+        (Some(outcome), Err(error)) => {
             tracing::error!(%error, id, "the change of this application takes effect when the database works again");
-            Ok(ordered)
+            Ok(outcome)
         }
         (None, stepped) => Err(stepped.expect_err("the step has called the order")),
     }

@@ -7,35 +7,38 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base::error::failed;
-use base::{Error, Exit, Result, files};
-use client::{Client, Group, PermitDate, Suite};
-use login::crew::digest;
-use login::id_tokens::{Algorithm, IdTokenKey, IdTokenKeys};
-use login::mail::Sender;
-use login::names::is_name;
-use login::settings::{App, HelpDesk, Master, Origin, Previous, Settings, is_safe};
-use login::words::Words;
-use login::{DAY, HOUR, Key, MINUTE, Seconds};
+use base::{Error, ExitKind, Result, files};
+use client::{Client, DtaGroup, PermitDate, Suite};
+use login::cluster_members::digest;
+use login::email::Sender;
+use login::id_tokens::{IdTokenKey, IdTokenKeys, JwtAlgorithm};
+use login::name_normalisation::is_valid_name;
+use login::settings::{
+    HelpDesk, LoginMasterKey, LoginSettings, Origin, PreviousMasterKey, RegisteredApp,
+    is_secure_url,
+};
+use login::translations::Words;
+use login::{DAY, HOUR, MINUTE, MacKey, Seconds};
 use mpin::ServerShare;
 use mpin::server::PermitPolicy;
 use serde::Deserialize;
-use server_support::certificates::{pem_of, read_certificates};
+use server_support::certificates::{certificates_to_pem, read_certificates};
 use server_support::config::{ConfigError, UpTo, load};
-use server_support::monitor;
-use server_support::reload::Reloadable;
-use server_support::tls::Pem;
+use server_support::config_reload::ReloadableConfig;
+use server_support::monitoring;
+use server_support::tls::PemFileSetting;
 use wire::address::IpRange;
 use zeroize::Zeroizing;
 
-use super::logs::Account;
-use crate::web::Agent;
+use super::dta_logs::DtaCustomerAccount;
+use crate::http_client::HttpUserAgent;
 
 /// Short, because a user or the start-up waits for each call to a D-TA.
-const CALL_WITHIN: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The package and the image have this user.
 const CONSOLE_USER: &str = "dta-console";
-const LONGEST_LOGO: u64 = 256 << 10;
-/// The name of the customer's signing key among [`Loaded::digests`].
+const MAX_LOGO_LEN: u64 = 256 << 10;
+/// The name of the customer's signing key among [`LoadedVerifierConfig::digests`].
 pub(super) const SIGNING_KEY: &str = "key_file";
 const USUAL_IDLE_DAYS: u32 = 14;
 
@@ -46,20 +49,20 @@ pub struct Config {
     page: Option<Origin>,
     pub portal_socket: PathBuf,
     #[serde(default)]
-    pub portal_users: Vec<base::User>,
+    pub portal_users: Vec<base::UnixUser>,
     pub operator_socket: PathBuf,
     pub state_dir: PathBuf,
-    pub database: Option<Database>,
+    pub database: Option<PostgresConfig>,
     pub customer: PathBuf,
     pub server_share: PathBuf,
-    pub previous: Option<PreviousKey>,
+    pub previous: Option<PreviousKeyConfig>,
     id_token_keys: Vec<PathBuf>,
     pub monitor_listen: Option<SocketAddr>,
     pub(super) monitor_callers: Option<Vec<IpRange>>,
     #[serde(default = "UpTo::usual::<6>")]
     pin_digits: UpTo<8>,
     #[serde(default)]
-    permits: Permits,
+    permits: PermitSetting,
     #[serde(default = "UpTo::usual::<60>")]
     session_idle_minutes: UpTo<43_200>,
     #[serde(default = "UpTo::usual::<12>")]
@@ -95,23 +98,23 @@ pub struct Config {
     pub stock_clients: bool,
     pub stock_customer: Option<PathBuf>,
     stock_server_share: Option<PathBuf>,
-    pub help_desk: Option<HelpDeskTable>,
+    pub help_desk: Option<HelpDeskConfig>,
     #[serde(default)]
-    pub app: Vec<App>,
+    pub app: Vec<RegisteredApp>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct HelpDeskTable {
+pub struct HelpDeskConfig {
     group: String,
     application: Option<String>,
     #[serde(default)]
     protected_groups: Vec<String>,
     admin_group: Option<String>,
-    users: Option<Vec<base::User>>,
+    users: Option<Vec<base::UnixUser>>,
 }
 
-impl HelpDeskTable {
+impl HelpDeskConfig {
     pub fn settings(&self) -> HelpDesk {
         HelpDesk {
             group: self.group.clone(),
@@ -124,7 +127,7 @@ impl HelpDeskTable {
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct PreviousKey {
+pub struct PreviousKeyConfig {
     pub customer: PathBuf,
     server_share: PathBuf,
     #[serde(deserialize_with = "quoted_or_not")]
@@ -148,7 +151,7 @@ fn quoted_or_not<'de, D: serde::Deserializer<'de>>(from: D) -> Result<PermitDate
 /// PostgreSQL, in place of `login.db`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Database {
+pub struct PostgresConfig {
     url: String,
     password_file: Option<PathBuf>,
     ca_file: Option<PathBuf>,
@@ -156,7 +159,7 @@ pub struct Database {
     connections: UpTo<1_000>,
 }
 
-impl Database {
+impl PostgresConfig {
     pub fn new(url: &str, password_file: Option<PathBuf>, ca_file: Option<PathBuf>) -> Self {
         Self {
             url: url.to_owned(),
@@ -173,17 +176,17 @@ impl Database {
 
     /// Whether every public CA, and every CA of the system, can certify a server.
     pub fn trusts_any_ca(&self) -> bool {
-        let address = self.url.parse::<sql::Address>();
+        let address = self.url.parse::<sql::PostgresUrl>();
         self.ca_file.is_none() && address.is_ok_and(|address| address.uses_tls())
     }
 
-    pub(super) fn server(&self) -> Result<sql::Server> {
+    pub(super) fn server(&self) -> Result<sql::PostgresConnectOptions> {
         let address = self
             .url
             .parse()
-            .map_err(|why| Error::new(Exit::Usage, format!("the database's URL: {why}")))?;
+            .map_err(|why| Error::new(ExitKind::Usage, format!("the database's URL: {why}")))?;
 
-        let read = |path| files::read_text(path, base::text::LONGEST_FILE);
+        let read = |path| files::read_text(path, base::text::MAX_FILE_LEN);
         let read_password = |path| files::read_secret(path, 1_024).and_then(|_| read(path));
         let password = self
             .password_file
@@ -199,10 +202,11 @@ impl Database {
         }
 
         let key = "database.ca_file";
-        let ca = (self.ca_file.as_deref()).map(|path| read_certificates(Pem { key, path }));
-        let ca = ca.transpose()?.as_deref().map(pem_of);
+        let ca =
+            (self.ca_file.as_deref()).map(|path| read_certificates(PemFileSetting { key, path }));
+        let ca = ca.transpose()?.as_deref().map(certificates_to_pem);
 
-        sql::Server::new(
+        sql::PostgresConnectOptions::new(
             &address,
             password,
             ca.as_deref(),
@@ -214,14 +218,14 @@ impl Database {
 
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Permits {
+enum PermitSetting {
     #[default]
     Required,
     Off,
 }
 
-impl Reloadable for Config {
-    const RELOADED: &[&str] = &[
+impl ReloadableConfig for Config {
+    const RELOADABLE_KEYS: &[&str] = &[
         "issuer",
         "page",
         "portal_users",
@@ -268,13 +272,13 @@ impl Reloadable for Config {
     }
 
     fn complete(self, path: &Path) -> Result<Self> {
-        Ok(self.resolved(path)?)
+        Ok(self.resolve_paths(path)?)
     }
 }
 
 impl Config {
     /// A customer for machines publishes its server share, which would give away the PIN of every stolen token.
-    pub fn expect_people(customer: &client::Config) -> Result<()> {
+    pub fn ensure_not_machine_customer(customer: &client::Config) -> Result<()> {
         let mut ids = customer.dtas.iter().filter_map(|dta| dta.customer.as_ref());
         match ids.find(|id| id.ends_with(mpin::pass::CUSTOMER_SUFFIX)) {
             Some(id) => Err(failed(format!(
@@ -288,10 +292,10 @@ impl Config {
     /// Paths are relative to the file's directory.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
         Self::check_file(path)?;
-        load::<Self>(path)?.resolved(path)
+        load::<Self>(path)?.resolve_paths(path)
     }
 
-    fn resolved(mut self, path: &Path) -> Result<Self, ConfigError> {
+    fn resolve_paths(mut self, path: &Path) -> Result<Self, ConfigError> {
         let always = [
             &mut self.portal_socket,
             &mut self.operator_socket,
@@ -337,9 +341,9 @@ impl Config {
     }
 
     /// Who may connect to that socket, beside root and the verifier's own user.
-    pub fn console_users(&self) -> Vec<base::User> {
-        let usual = || Vec::from_iter(base::User::try_from(CONSOLE_USER.to_owned()));
-        let users = |table: &HelpDeskTable| table.users.clone().unwrap_or_else(usual);
+    pub fn console_users(&self) -> Vec<base::UnixUser> {
+        let usual = || Vec::from_iter(base::UnixUser::try_from(CONSOLE_USER.to_owned()));
+        let users = |table: &HelpDeskConfig| table.users.clone().unwrap_or_else(usual);
         self.help_desk.as_ref().map(users).unwrap_or_default()
     }
 
@@ -380,16 +384,19 @@ impl Config {
             .iter()
             .map(|old| (&old.customer, &old.server_share));
         let masters = std::iter::once((&self.customer, &self.server_share))
-            .chain(self.stock_files())
+            .chain(self.miracl_files())
             .chain(previous);
 
         let mut all = self.id_token_keys.clone();
         for (customer, share) in masters.filter(|(customer, _)| customer.exists()) {
-            let text = files::read_text(customer, base::text::LONGEST_FILE)?;
-            let settings = base::text::parse(&text, str::parse::<toml::Table>).unwrap_or_default();
+            let text = files::read_text(customer, base::text::MAX_FILE_LEN)?;
+            let settings =
+                base::text::parse_or_tidy(&text, str::parse::<toml::Table>).unwrap_or_default();
             let signing_key = settings.get(SIGNING_KEY).and_then(toml::Value::as_str);
             all.extend([customer.clone(), share.clone()]);
-            all.extend(signing_key.map(|key| files::raw::directory(customer).join(key)));
+            all.extend(
+                signing_key.map(|key| files::low_level::parent_directory(customer).join(key)),
+            );
         }
 
         // The files of a previous key may be gone after its last day.
@@ -401,13 +408,13 @@ impl Config {
     pub fn fingerprint(&self) -> Result<base::Hash> {
         let mut hashes = b"dta login fingerprint v1\n".to_vec();
         for file in self.key_files()? {
-            hashes.extend(base::sha256(&files::read(&file, base::text::LONGEST_FILE)?).0);
+            hashes.extend(base::sha256(&files::read(&file, base::text::MAX_FILE_LEN)?).0);
         }
         Ok(base::sha256(&hashes))
     }
 
     /// OpenID Connect itself requires RS256. Another algorithm is required only if an application uses it.
-    pub fn id_tokens(&self) -> Result<IdTokenKeys> {
+    pub fn load_id_token_keys(&self) -> Result<IdTokenKeys> {
         let remedy = Some("create one with `dta app new-key --out FILE`; add --es256 for ES256");
         let read = |path: &PathBuf| {
             IdTokenKey::from_pem(read_secret(path)?.as_bytes()).ok_or_else(|| {
@@ -424,7 +431,7 @@ impl Config {
             .app
             .iter()
             .map(|app| app.algorithm)
-            .chain([Algorithm::Rs256])
+            .chain([JwtAlgorithm::Rs256])
             .find(|one| !keys.algorithms().contains(one))
         {
             Some(lacking) => Err(failed(format!(
@@ -440,18 +447,18 @@ impl Config {
         if let Some(Err(why)) = self
             .database
             .as_ref()
-            .map(|one| one.url.parse::<sql::Address>())
+            .map(|one| one.url.parse::<sql::PostgresUrl>())
         {
             return Err(format!("`url` in `[database]`: {why}"));
         }
-        monitor::check(self.monitor_listen, self.monitor_callers.as_deref())?;
+        monitoring::check_config(self.monitor_listen, self.monitor_callers.as_deref())?;
 
         let mistakes = [
             (self.pin_digits.get() < 4, "`pin_digits` must be 4 to 8"),
             (
                 self.verify_at
                     .as_ref()
-                    .is_some_and(|text| !text.parse().is_ok_and(|url| is_safe(&url))),
+                    .is_some_and(|text| !text.parse().is_ok_and(|url| is_secure_url(&url))),
                 "`verify_at` must be an https address",
             ),
             (
@@ -459,12 +466,15 @@ impl Config {
                     .site_name
                     .iter()
                     .chain(&self.help_contact)
-                    .all(|text| is_name(text)),
+                    .all(|text| is_valid_name(text)),
                 "`site_name` and `help_contact` must each be one line of at most 254 bytes",
             ),
             (
-                !(self.help_desk.iter())
-                    .all(|desk| desk.settings().shields().all(|text| is_name(text))),
+                !(self.help_desk.iter()).all(|desk| {
+                    desk.settings()
+                        .all_protected_groups()
+                        .all(|text| is_valid_name(text))
+                }),
                 "each group of `[help_desk]` must be a name of visible text, without blanks around it",
             ),
             (
@@ -472,18 +482,18 @@ impl Config {
                 "`help_desk.admin_group` must be another group than `help_desk.group`",
             ),
             (
-                self.stock_clients && self.stock_files().is_none(),
+                self.stock_clients && self.miracl_files().is_none(),
                 "`stock_clients` needs `stock_customer` and `stock_server_share`",
             ),
         ];
 
         match mistakes.iter().find(|(is_made, _)| *is_made) {
             Some((_, mistake)) => Err((*mistake).to_owned()),
-            None => App::check_all(&self.app),
+            None => RegisteredApp::check_all(&self.app),
         }
     }
 
-    fn stock_files(&self) -> Option<(&PathBuf, &PathBuf)> {
+    fn miracl_files(&self) -> Option<(&PathBuf, &PathBuf)> {
         self.stock_customer
             .as_ref()
             .zip(self.stock_server_share.as_ref())
@@ -491,15 +501,15 @@ impl Config {
     }
 
     /// The client for the D-TAs of `pinned`, and the key that is derived from its signing key.
-    fn connect(&self, pinned: Pinned<'_>) -> Result<(Client, Master, Key)> {
+    fn connect(&self, pinned: PinnedCustomer<'_>) -> Result<(Client, LoginMasterKey, MacKey)> {
         let key = pinned
-            .key()?
+            .derive_key()?
             .ok_or_else(|| failed(format!("{}: `key_file` is not set", pinned.file.display())))?;
 
         let mut config = pinned.config;
-        config.seen_dir = self.state_dir.join(super::database::SEEN);
-        config.timeout = config.timeout.min(CALL_WITHIN);
-        config.retry.deadline = config.retry.deadline.min(CALL_WITHIN);
+        config.seen_dir = self.state_dir.join(super::database::SEEN_DIR);
+        config.timeout = config.timeout.min(CALL_TIMEOUT);
+        config.retry.deadline = config.retry.deadline.min(CALL_TIMEOUT);
         let client = Client::new(config).map_err(|error| {
             let remedy = error.remedy();
             failed(error).with_remedy(remedy)
@@ -509,7 +519,10 @@ impl Config {
 
     /// The master key before a rotation, with its client unless it is detached. `None` after its last day, when its D-TAs
     /// may have retired it.
-    fn previous(&self, permits: PermitPolicy) -> Result<Option<(Previous, Option<Client>)>> {
+    fn load_previous_key(
+        &self,
+        permits: PermitPolicy,
+    ) -> Result<Option<(PreviousMasterKey, Option<Client>)>> {
         let Some(old) = &self.previous else {
             return Ok(None);
         };
@@ -517,7 +530,7 @@ impl Config {
         let until = (Seconds::from(old.last_day.day_number()) + 1) * DAY;
         let is_over = super::now() >= until;
         let files = (&old.customer, &old.server_share);
-        let previous = |master, old_key| Previous {
+        let previous = |master, old_key| PreviousMasterKey {
             master,
             until,
             new_pin: old.new_pin,
@@ -525,13 +538,14 @@ impl Config {
         };
 
         if old.detached {
-            let mut pinned = match Pinned::read(files, Suite::Ro, PermitPolicy::NotRequired) {
+            let mut pinned = match PinnedCustomer::read(files, Suite::Ro, PermitPolicy::NotRequired)
+            {
                 Err(_) if is_over => return Ok(None),
                 read => read?,
             };
             pinned.master.dtas.clear();
             // A change that was interrupted may still need the old signing key to open the database.
-            let old_key = pinned.key()?;
+            let old_key = pinned.derive_key()?;
             let is_needed = !is_over || old_key.is_some();
             return Ok(is_needed.then(|| (previous(pinned.master, old_key), None)));
         }
@@ -539,19 +553,19 @@ impl Config {
         if is_over {
             return Ok(None);
         }
-        let (client, master, _) = self.connect(Pinned::read(files, Suite::Ro, permits)?)?;
+        let (client, master, _) = self.connect(PinnedCustomer::read(files, Suite::Ro, permits)?)?;
         Ok(Some((previous(master, None), Some(client))))
     }
 }
 
 /// A `customer.toml`, with the server share that matches its pins.
-struct Pinned<'a> {
+struct PinnedCustomer<'a> {
     file: &'a Path,
     config: client::Config,
-    master: Master,
+    master: LoginMasterKey,
 }
 
-impl<'a> Pinned<'a> {
+impl<'a> PinnedCustomer<'a> {
     fn read(
         (customer, share): (&'a PathBuf, &PathBuf),
         suite: Suite,
@@ -559,7 +573,7 @@ impl<'a> Pinned<'a> {
     ) -> Result<Self> {
         let config = client::Config::load(customer).map_err(|error| {
             let remedy = error.remedy();
-            Error::new(Exit::Usage, error).with_remedy(remedy)
+            Error::new(ExitKind::Usage, error).with_remedy(remedy)
         })?;
         let mistake = |what: &str| failed(format!("{}: {what}", customer.display()));
 
@@ -575,16 +589,16 @@ impl<'a> Pinned<'a> {
             })
             .collect::<Result<Vec<_>>>()?;
 
-        Config::expect_people(&config)?;
+        Config::ensure_not_machine_customer(&config)?;
         if suite == Suite::Milagro && pins.len() < 2 {
             return Err(mistake("MIRACL's client needs at least two D-TAs"));
         }
 
         let bytes = Zeroizing::new(hex::decode(read_secret(share)?.trim()).unwrap_or_default());
-        let of_group = config.together.group().map(Group::commitment);
+        let of_group = config.together.group().map(DtaGroup::commitment);
         let master = ServerShare::from_compressed(&bytes)
             .ok()
-            .and_then(|share| Master::new(share, pins, of_group, permits))
+            .and_then(|share| LoginMasterKey::new(share, pins, of_group, permits))
             .ok_or_else(|| {
                 mistake(&format!(
                     "{} is not the server share of these D-TAs",
@@ -601,55 +615,58 @@ impl<'a> Pinned<'a> {
     }
 
     /// Derived from the customer's signing key, if the file names one.
-    fn key(&self) -> Result<Option<Key>> {
+    fn derive_key(&self) -> Result<Option<MacKey>> {
         let pem = self.config.key.as_ref().map(|key| key.to_pem()).transpose();
-        Ok(pem.map_err(failed)?.map(|pem| Key::derive(pem.as_bytes())))
+        Ok(pem
+            .map_err(failed)?
+            .map(|pem| MacKey::derive(pem.as_bytes())))
     }
 }
 
 /// A configuration with all its files loaded. A request keeps the one that it started with.
-pub struct Loaded {
+pub struct LoadedVerifierConfig {
     pub config: Config,
     /// The settings without the applications, which come from the registry in the database.
-    pub(crate) settings: Settings,
+    pub(crate) settings: LoginSettings,
     /// A digest of each setting that must be the same on all machines, by its name.
     pub(super) digests: BTreeMap<String, String>,
-    pub(super) server: Option<sql::Server>,
+    pub(super) server: Option<sql::PostgresConnectOptions>,
     pub(super) client: Client,
-    pub(super) accounts: Vec<Account>,
+    pub(super) accounts: Vec<DtaCustomerAccount>,
     previous_client: Option<Client>,
-    pub(super) stock_client: Option<Client>,
+    pub(super) miracl_client: Option<Client>,
     /// The HTTP client for calls to applications.
-    pub(super) agent: Agent,
+    pub(super) agent: HttpUserAgent,
     /// The logo's media type and content.
     pub(super) logo: Option<(&'static str, Vec<u8>)>,
 }
 
-impl Loaded {
+impl LoadedVerifierConfig {
     pub fn read(path: &Path) -> Result<Self> {
         Self::new(Config::read(path)?)
     }
 
     pub(super) fn new(config: Config) -> Result<Self> {
         let permits = match config.permits {
-            Permits::Required => PermitPolicy::Required,
-            Permits::Off => PermitPolicy::NotRequired,
+            PermitSetting::Required => PermitPolicy::Required,
+            PermitSetting::Off => PermitPolicy::NotRequired,
         };
-        let pinned = Pinned::read((&config.customer, &config.server_share), Suite::Ro, permits)?;
-        let accounts = Account::all_in(&pinned.config);
+        let pinned =
+            PinnedCustomer::read((&config.customer, &config.server_share), Suite::Ro, permits)?;
+        let accounts = DtaCustomerAccount::all_in(&pinned.config);
         let (client, master, key) = config.connect(pinned)?;
 
-        let connect_stock = |files| {
-            config.connect(Pinned::read(
+        let connect_miracl = |files| {
+            config.connect(PinnedCustomer::read(
                 files,
                 Suite::Milagro,
                 PermitPolicy::NotRequired,
             )?)
         };
-        let stock = config.stock_files().map(connect_stock).transpose()?;
-        let (stock_client, stock) = stock.map(|(client, master, _)| (client, master)).unzip();
+        let miracl = config.miracl_files().map(connect_miracl).transpose()?;
+        let (miracl_client, miracl) = miracl.map(|(client, master, _)| (client, master)).unzip();
 
-        let (previous, previous_client) = config.previous(permits)?.unzip();
+        let (previous, previous_client) = config.load_previous_key(permits)?.unzip();
         if previous
             .as_ref()
             .is_some_and(|old| old.master.id == master.id)
@@ -658,25 +675,25 @@ impl Loaded {
                 .remedy_is("pin only the new keys in `customer`"));
         }
 
-        let settings = Settings {
+        let settings = LoginSettings {
             previous,
             issuer: config.issuer.clone(),
             page: config.page().clone(),
             key,
-            id_tokens: config.id_tokens()?,
+            id_tokens: config.load_id_token_keys()?,
             master,
-            stock,
+            miracl,
             apps: Vec::new(),
-            help_desk: config.help_desk.as_ref().map(HelpDeskTable::settings),
+            help_desk: config.help_desk.as_ref().map(HelpDeskConfig::settings),
             pin_digits: config.pin_digits.get(),
             session_idle: Seconds::from(config.session_idle_minutes.get()) * MINUTE,
-            session_life: Seconds::from(config.session_hours.get()) * HOUR,
-            refresh_life: Seconds::from(config.refresh_days.get()) * DAY,
+            session_lifetime: Seconds::from(config.session_hours.get()) * HOUR,
+            refresh_lifetime: Seconds::from(config.refresh_days.get()) * DAY,
             refresh_idle: Seconds::from(config.refresh_idle_days.get()) * DAY,
             site_name: config.site_name.clone(),
-            words: config.words.clone(),
-            keep_events: Seconds::from(config.event_days.get()) * DAY,
-            sends_mail: !config.mail_command.is_empty(),
+            translations: config.words.clone(),
+            event_retention: Seconds::from(config.event_days.get()) * DAY,
+            sends_email: !config.mail_command.is_empty(),
             mail_recovery: config.mail_recovery,
             mails_per_hour: config.mails_per_hour.get(),
             require_proof: config.require_proof,
@@ -684,15 +701,19 @@ impl Loaded {
 
         let mut loaded = Self {
             digests: BTreeMap::new(),
-            server: config.database.as_ref().map(Database::server).transpose()?,
-            agent: Agent::new(config.application_ca_file.as_deref())?,
+            server: config
+                .database
+                .as_ref()
+                .map(PostgresConfig::server)
+                .transpose()?,
+            agent: HttpUserAgent::new(config.application_ca_file.as_deref())?,
             logo: config.logo.as_deref().map(read_logo).transpose()?,
             config,
             settings,
             client,
             accounts,
             previous_client: previous_client.flatten(),
-            stock_client,
+            miracl_client,
         };
         loaded.digests = loaded.digest_settings();
         Ok(loaded)
@@ -716,7 +737,7 @@ impl Loaded {
 
         let config = &self.config;
         let settings = &self.settings;
-        let named = |master: &Master| {
+        let named = |master: &LoginMasterKey| {
             (
                 master.id.to_string(),
                 BTreeSet::from_iter(master.dtas.clone()),
@@ -734,9 +755,9 @@ impl Loaded {
                 customer = named(&settings.master),
                 server_share = settings.master.id.to_string(),
                 previous = settings.previous.as_ref().map(|old| (named(&old.master), old.until, old.new_pin)),
-                stock_customer = settings.stock.as_ref().map(named),
-                stock_server_share = settings.stock.as_ref().map(|master| master.id.to_string()),
-                id_token_keys = digest(&settings.id_tokens.published()),
+                stock_customer = settings.miracl.as_ref().map(named),
+                stock_server_share = settings.miracl.as_ref().map(|master| master.id.to_string()),
+                id_token_keys = digest(&settings.id_tokens.jwks()),
                 application_ca_file = self.agent.ca(),
                 logo = self.logo,
                 mail_command = config.mail_command.is_empty(),
@@ -754,7 +775,7 @@ impl Loaded {
     }
 
     /// Each master key that is not detached, with the client for its D-TAs.
-    pub(super) fn masters(&self) -> Vec<(&Master, &Client)> {
+    pub(super) fn masters(&self) -> Vec<(&LoginMasterKey, &Client)> {
         let previous = self
             .settings
             .previous
@@ -763,7 +784,12 @@ impl Loaded {
         [(&self.settings.master, &self.client)]
             .into_iter()
             .chain(previous.zip(self.previous_client.as_ref()))
-            .chain(self.settings.stock.as_ref().zip(self.stock_client.as_ref()))
+            .chain(
+                self.settings
+                    .miracl
+                    .as_ref()
+                    .zip(self.miracl_client.as_ref()),
+            )
             .collect()
     }
 }
@@ -788,7 +814,7 @@ fn has_a_password(text: &str) -> bool {
 }
 
 fn read_logo(path: &Path) -> Result<(&'static str, Vec<u8>)> {
-    let bytes = files::read(path, LONGEST_LOGO)?.to_vec();
+    let bytes = files::read(path, MAX_LOGO_LEN)?.to_vec();
     let media_type = match bytes[..] {
         [0x89, b'P', b'N', b'G', ..] => "image/png",
         [0xff, 0xd8, 0xff, ..] => "image/jpeg",
@@ -804,8 +830,8 @@ fn read_logo(path: &Path) -> Result<(&'static str, Vec<u8>)> {
     Ok((media_type, bytes))
 }
 
-fn read_secret(path: &Path) -> Result<base::text::Text> {
-    if let Err(files::FileError::Exposed { .. }) = files::check_secret(path) {
+fn read_secret(path: &Path) -> Result<base::text::ZeroizingText> {
+    if let Err(files::FileError::Exposed { .. }) = files::check_secret_permissions(path) {
         return Err(failed(format!(
             "every user on this machine can read {}",
             path.display()
@@ -813,6 +839,6 @@ fn read_secret(path: &Path) -> Result<base::text::Text> {
         .remedy_is(files::remedy_for_mounted_secret(path).unwrap_or("chmod 600 the file")));
     }
     base::text::read(path)
-        .map(|text| base::text::trimmed(&text))
+        .map(|text| base::text::tidy_and_trim(&text))
         .map_err(|error| failed(format!("cannot read {}: {error}", path.display())))
 }

@@ -6,57 +6,60 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use base::error::failed;
-use base::files::raw::other_owner;
-use base::files::{self, Privacy};
-use base::{Exit, Result};
-use login::registry::{AppChange, Comparison, KnownApps};
-use login::settings::Settings;
-use login::{Database, Durability, Error, Found, Login, Past, Place, Restored, Trust};
-use server_support::owner::GiveBack;
+use base::files::low_level::non_root_owner;
+use base::files::{self, FileVisibility};
+use base::{ExitKind, Result};
+use login::app_registry::{AppChange, AppComparison, KnownApps};
+use login::settings::LoginSettings;
+use login::{
+    BackupTrust, DatabaseLocation, DatabaseStartupState, Error, LoginContext, LoginDatabase,
+    LoginRestoreReport, PostgresDurability, StateDirHistory,
+};
+use server_support::file_ownership::ChownOnDrop;
 
-use super::config::Loaded;
-use super::operator::Apps;
-use super::standing::origin;
+use super::cluster_sync::event_origin;
+use super::config::LoadedVerifierConfig;
+use super::operator::AppListResponse;
 use super::state::{now, own_name};
 
 /// The client's folder in `state_dir`. Every release makes it, so it shows that a verifier has run there.
-pub const SEEN: &str = "seen";
+pub const SEEN_DIR: &str = "seen";
 /// Beside `verifier.toml`: names the directory that has had a database with MACs. It tells a lost `state_dir` from a new one.
-const SET_UP: &str = "database-made";
+const SET_UP_MARKER: &str = "database-made";
 const OLDER_COPY: &str = "the database is a backup or an older copy: ended its invitations and sessions, and waiting for every D-TA's revocations";
 
 /// `path` is that of `verifier.toml`.
-pub(super) fn open(loaded: &Loaded, path: &Path) -> Result<Database> {
+pub(super) fn open(loaded: &LoadedVerifierConfig, path: &Path) -> Result<LoginDatabase> {
     let directory = &loaded.config.state_dir;
-    server_support::owner::refuse_root_in(directory)?;
+    server_support::file_ownership::refuse_root_in(directory)?;
     // `dta app` has this lock while it uses the state directory in a stopped verifier's place.
     let _turn = path.canonicalize().and_then(|path| {
         let files = fs::File::open(path.with_file_name(""))?;
         files.lock().map(|()| files)
     });
 
-    let (database, found) = Database::open(
-        place(loaded)?,
+    let (database, found) = LoginDatabase::open(
+        prepare_location(loaded)?,
         &loaded.settings,
         now(),
-        past(directory, path),
+        state_dir_history(directory, path),
     )
-    .map_err(explained)?;
+    .map_err(add_remedy)?;
     // Under the package's unit this fails, since /etc is read-only there. `dta setup` can write it.
-    let _ = remember(directory, path);
+    let _ = write_set_up_marker(directory, path);
 
     match found {
-        Found::AsItWasLeft => {}
-        Found::Nothing => tracing::warn!(
+        DatabaseStartupState::Unchanged => {}
+        DatabaseStartupState::Created => tracing::warn!(
             "made a new database without users; if this login had some, see `dta restore`"
         ),
-        Found::WithoutAnchor => tracing::warn!(
+        DatabaseStartupState::WithoutAnchor => tracing::warn!(
             "`state_dir` has no anchor. The database is no dump, but this verifier cannot know whether it is an older snapshot or base backup of the server"
         ),
-        Found::Version1 => tracing::warn!(
+        DatabaseStartupState::Version1 => tracing::warn!(
             "upgraded login.db from version 1, trusting its rows; this should happen once, at the upgrade"
         ),
-        Found::OlderCopy => warn_of_older_copy(),
+        DatabaseStartupState::OlderCopy => warn_of_older_copy(),
     }
 
     check_secret_files(&database, loaded)?;
@@ -65,11 +68,14 @@ pub(super) fn open(loaded: &Loaded, path: &Path) -> Result<Database> {
 
 /// Refuses a secret file that its group can use. A login that an earlier release has set up only gets a warning, because
 /// it used to start.
-pub(super) fn check_secret_files(database: &Database, loaded: &Loaded) -> Result {
+pub(super) fn check_secret_files(
+    database: &LoginDatabase,
+    loaded: &LoadedVerifierConfig,
+) -> Result {
     let files = loaded.config.secret_files();
-    for error in files.filter_map(|path| files::check_secret(path).err()) {
-        let login = Login::new(database, &loaded.settings, "").map_err(explained)?;
-        if login.demands_private_files().map_err(explained)? {
+    for error in files.filter_map(|path| files::check_secret_permissions(path).err()) {
+        let login = LoginContext::new(database, &loaded.settings, "").map_err(add_remedy)?;
+        if login.requires_private_files().map_err(add_remedy)? {
             return Err(error.into());
         }
         tracing::warn!(remedy = error.remedy(), "{error}");
@@ -78,20 +84,21 @@ pub(super) fn check_secret_files(database: &Database, loaded: &Loaded) -> Result
 }
 
 /// For a command while this machine's verifier is stopped: notes its request in the database itself.
-pub(super) fn note_request(path: &Path, note: base::Hash) -> Result {
-    let loaded = Loaded::read(path)?;
+pub(super) fn record_own_request(path: &Path, note: base::Hash) -> Result {
+    let loaded = LoadedVerifierConfig::read(path)?;
     // A login service without a database checks no request from before its first start.
-    if loaded.server.is_none() && !Database::is_anchored(&loaded.config.state_dir) {
+    if loaded.server.is_none() && !LoginDatabase::is_anchored(&loaded.config.state_dir) {
         return Ok(());
     }
 
-    let place = place(&loaded)?;
-    let _owner = give_back(&loaded.config.state_dir);
+    let location = prepare_location(&loaded)?;
+    let _owner = ownership_guards(&loaded.config.state_dir);
     let run = || {
-        let (database, _) = Database::open(place, &loaded.settings, now(), Past::SetUp)?;
-        Login::new(&database, &loaded.settings, "")?.note_request(note)
+        let (database, _) =
+            LoginDatabase::open(location, &loaded.settings, now(), StateDirHistory::SetUp)?;
+        LoginContext::new(&database, &loaded.settings, "")?.record_own_request(note)
     };
-    run().map_err(explained)
+    run().map_err(add_remedy)
 }
 
 pub(super) fn warn_of_older_copy() {
@@ -101,48 +108,56 @@ pub(super) fn warn_of_older_copy() {
 /// For `dta setup`: makes the first database, unless this login has one or has had one. A machine that `joins` others
 /// must find theirs.
 pub fn set_up(path: &Path, joins: bool) -> Result {
-    let loaded = Loaded::read(path)?;
+    let loaded = LoadedVerifierConfig::read(path)?;
     let directory = &loaded.config.state_dir;
-    if past(directory, path) == Past::None
-        && !Database::files().any(|name| directory.join(name).exists())
+    if state_dir_history(directory, path) == StateDirHistory::None
+        && !LoginDatabase::files().any(|name| directory.join(name).exists())
     {
-        let place = place(&loaded)?;
-        let _owner = give_back(directory);
-        let past = if joins { Past::SetUp } else { Past::None };
+        let location = prepare_location(&loaded)?;
+        let _owner = ownership_guards(directory);
+        let history = if joins {
+            StateDirHistory::SetUp
+        } else {
+            StateDirHistory::None
+        };
         let (database, found) =
-            Database::open(place, &loaded.settings, now(), past).map_err(explained)?;
-        if matches!(found, Found::Nothing) {
-            let login = Login::new(&database, &loaded.settings, "").map_err(explained)?;
-            login.demand_private_files().map_err(explained)?;
+            LoginDatabase::open(location, &loaded.settings, now(), history).map_err(add_remedy)?;
+        if matches!(found, DatabaseStartupState::Created) {
+            let login = LoginContext::new(&database, &loaded.settings, "").map_err(add_remedy)?;
+            login.require_private_files().map_err(add_remedy)?;
         }
-        database.empty_log().map_err(explained)?;
+        database.truncate_wal().map_err(add_remedy)?;
     }
 
-    match Database::is_anchored(directory) {
-        true => remember(directory, path),
+    match LoginDatabase::is_anchored(directory) {
+        true => write_set_up_marker(directory, path),
         false => Ok(()),
     }
 }
 
 /// For `dta app` while this machine's verifier is stopped: makes the change in the database itself, where others find
 /// it. Returns the applications in force.
-pub fn change_apps(loaded: &Loaded, change: AppChange<'_>, warn: fn(&str)) -> Result<Apps> {
+pub fn change_apps(
+    loaded: &LoadedVerifierConfig,
+    change: AppChange<'_>,
+    warn: fn(&str),
+) -> Result<AppListResponse> {
     with_apps(loaded, warn, |database, login, mut known| {
         let before = known.apps();
         login.sync_apps(&mut known, change)?;
         login.remember_apps(&known)?;
 
-        let settings = Settings {
+        let settings = LoginSettings {
             apps: known.apps(),
             ..loaded.settings.clone()
         };
-        Login::new(database, &settings, "")?.follow_apps(&before)?;
-        Ok(Apps::of(&known, &login.crew()?))
+        LoginContext::new(database, &settings, "")?.apply_app_changes(&before)?;
+        Ok(AppListResponse::new(&known, &login.cluster_members()?))
     })
 }
 
 /// For `dta app apply` while this machine's verifier is stopped: how its tables differ from the applications in force.
-pub fn compare_tables(loaded: &Loaded, warn: fn(&str)) -> Result<Comparison> {
+pub fn compare_tables(loaded: &LoadedVerifierConfig, warn: fn(&str)) -> Result<AppComparison> {
     with_apps(loaded, warn, |_, _, known| {
         Ok(known.compare(&loaded.config.app))
     })
@@ -150,21 +165,22 @@ pub fn compare_tables(loaded: &Loaded, warn: fn(&str)) -> Result<Comparison> {
 
 /// Opens the database in the place of the stopped verifier, and gives `work` the applications in force.
 fn with_apps<T>(
-    loaded: &Loaded,
+    loaded: &LoadedVerifierConfig,
     warn: fn(&str),
-    work: impl FnOnce(&Database, &Login<'_>, KnownApps) -> login::Result<T>,
+    work: impl FnOnce(&LoginDatabase, &LoginContext<'_>, KnownApps) -> login::Result<T>,
 ) -> Result<T> {
-    let place = place(loaded)?;
-    let _owner = give_back(&loaded.config.state_dir);
+    let location = prepare_location(loaded)?;
+    let _owner = ownership_guards(&loaded.config.state_dir);
     let operator = format!("uid {}", rustix::process::geteuid().as_raw());
-    let origin = origin(Some(&operator), &own_name(loaded));
+    let origin = event_origin(Some(&operator), &own_name(loaded));
 
     let run = || {
-        let (database, found) = Database::open(place, &loaded.settings, now(), Past::SetUp)?;
-        if found == Found::OlderCopy {
+        let (database, found) =
+            LoginDatabase::open(location, &loaded.settings, now(), StateDirHistory::SetUp)?;
+        if found == DatabaseStartupState::OlderCopy {
             warn(OLDER_COPY);
         }
-        let login = Login::new(&database, &loaded.settings, &origin)?;
+        let login = LoginContext::new(&database, &loaded.settings, &origin)?;
         let mut known = login.known_apps(&loaded.config.app);
         login.sync_apps(&mut known, AppChange::None)?;
         work(&database, &login, known)
@@ -172,60 +188,79 @@ fn with_apps<T>(
 
     run().map_err(|error| match error {
         Error::Mistake(text) => base::error::refused(text),
-        other => explained(other),
+        other => add_remedy(other),
     })
 }
 
-pub fn has_a_login(database: &super::Database) -> Result<bool> {
-    Database::exists(&database.server()?).map_err(explained)
+pub fn has_a_login(database: &super::PostgresConfig) -> Result<bool> {
+    LoginDatabase::exists(&database.server()?).map_err(add_remedy)
 }
 
 /// Asks PostgreSQL what a crash can lose. `None` for `login.db`.
-pub fn durability(loaded: &Loaded) -> Result<Option<Durability>> {
+pub fn durability(loaded: &LoadedVerifierConfig) -> Result<Option<PostgresDurability>> {
     loaded
         .server
         .as_ref()
-        .map(Database::durability)
+        .map(LoginDatabase::durability)
         .transpose()
-        .map_err(explained)
+        .map_err(add_remedy)
 }
 
-fn remember(directory: &Path, path: &Path) -> Result {
-    if past(directory, path) != Past::SetUp {
+fn write_set_up_marker(directory: &Path, path: &Path) -> Result {
+    if state_dir_history(directory, path) != StateDirHistory::SetUp {
         files::replace(
-            &path.with_file_name(SET_UP),
-            &name_of(directory),
-            Privacy::Public,
+            &path.with_file_name(SET_UP_MARKER),
+            &marker_content(directory),
+            FileVisibility::Public,
         )?;
     }
     Ok(())
 }
 
-pub fn begin_anew(loaded: &Loaded) -> Result {
-    let place = place(loaded)?;
-    let _owner = give_back(&loaded.config.state_dir);
-    Database::begin_anew(place, &loaded.settings).map_err(explained)
+pub fn create_empty(loaded: &LoadedVerifierConfig) -> Result {
+    let location = prepare_location(loaded)?;
+    let _owner = ownership_guards(&loaded.config.state_dir);
+    LoginDatabase::create_empty(location, &loaded.settings).map_err(add_remedy)
 }
 
-pub fn restore(loaded: &Loaded, backup: &Path, trust: Trust) -> Result<Restored> {
-    let place = place(loaded)?;
-    let _owner = give_back(&loaded.config.state_dir);
-    restore_in(place, loaded, backup, trust)
+pub fn restore(
+    loaded: &LoadedVerifierConfig,
+    backup: &Path,
+    trust: BackupTrust,
+) -> Result<LoginRestoreReport> {
+    let location = prepare_location(loaded)?;
+    let _owner = ownership_guards(&loaded.config.state_dir);
+    restore_in(location, loaded, backup, trust)
 }
 
 /// Restores a backup as a file in the empty `directory`, only to see whether it can be restored.
-pub fn try_out(loaded: &Loaded, backup: &Path, trust: Trust, directory: &Path) -> Result<Restored> {
+pub fn test_restore(
+    loaded: &LoadedVerifierConfig,
+    backup: &Path,
+    trust: BackupTrust,
+    directory: &Path,
+) -> Result<LoginRestoreReport> {
     let server = None;
-    restore_in(Place { directory, server }, loaded, backup, trust)
+    restore_in(
+        DatabaseLocation { directory, server },
+        loaded,
+        backup,
+        trust,
+    )
 }
 
-fn restore_in(place: Place<'_>, loaded: &Loaded, backup: &Path, trust: Trust) -> Result<Restored> {
-    Database::restore(place, backup, trust, &loaded.settings, now()).map_err(|error| {
+fn restore_in(
+    location: DatabaseLocation<'_>,
+    loaded: &LoadedVerifierConfig,
+    backup: &Path,
+    trust: BackupTrust,
+) -> Result<LoginRestoreReport> {
+    LoginDatabase::restore(location, backup, trust, &loaded.settings, now()).map_err(|error| {
         // The store calls every file login.db.
         let why = match error {
             Error::Unusable { .. }
             | Error::Database(sql::Error::Postgres(_) | sql::Error::Certificate { .. }) => {
-                return explained(error);
+                return add_remedy(error);
             }
             Error::Database(cause) => cause.to_string(),
             Error::Forged(part) => format!("{part} is not as the verifier left it"),
@@ -233,24 +268,26 @@ fn restore_in(place: Place<'_>, loaded: &Loaded, backup: &Path, trust: Trust) ->
         };
 
         base::Error::new(
-            Exit::Refused,
+            ExitKind::Refused,
             format!("cannot restore {}: {why}", backup.display()),
         )
         .remedy_is("name a whole, unchanged file that `dta backup` wrote")
     })
 }
 
-fn past(directory: &Path, path: &Path) -> Past {
-    if fs::read(path.with_file_name(SET_UP)).is_ok_and(|named| named == name_of(directory)) {
-        Past::SetUp
-    } else if directory.join(SEEN).exists() {
-        Past::Used
+fn state_dir_history(directory: &Path, path: &Path) -> StateDirHistory {
+    if fs::read(path.with_file_name(SET_UP_MARKER))
+        .is_ok_and(|named| named == marker_content(directory))
+    {
+        StateDirHistory::SetUp
+    } else if directory.join(SEEN_DIR).exists() {
+        StateDirHistory::Used
     } else {
-        Past::None
+        StateDirHistory::None
     }
 }
 
-fn name_of(directory: &Path) -> Vec<u8> {
+fn marker_content(directory: &Path) -> Vec<u8> {
     let absolute = std::path::absolute(directory).unwrap_or_default();
     [
         PathBuf::from_iter(absolute.components())
@@ -262,7 +299,7 @@ fn name_of(directory: &Path) -> Vec<u8> {
 }
 
 /// Creates the state directory, if it is missing.
-fn place(loaded: &Loaded) -> Result<Place<'_>> {
+fn prepare_location(loaded: &LoadedVerifierConfig) -> Result<DatabaseLocation<'_>> {
     let directory = &loaded.config.state_dir;
     let create = || {
         if directory.exists() {
@@ -279,26 +316,26 @@ fn place(loaded: &Loaded) -> Result<Place<'_>> {
 
         DirBuilder::new().mode(0o700).create(directory)?;
         // The server share is the verifier's.
-        match other_owner(&loaded.config.server_share) {
+        match non_root_owner(&loaded.config.server_share) {
             Some((user, group)) => chown(directory, Some(user), Some(group)),
             None => Ok(()),
         }
     };
 
     create().map_err(|error| failed(format!("cannot create {}: {error}", directory.display())))?;
-    Ok(Place {
+    Ok(DatabaseLocation {
         directory,
         server: loaded.server.as_ref(),
     })
 }
 
-fn give_back(directory: &Path) -> Vec<GiveBack> {
-    Database::files()
-        .map(|name| GiveBack::part(&directory.join(name), directory))
+fn ownership_guards(directory: &Path) -> Vec<ChownOnDrop> {
+    LoginDatabase::files()
+        .map(|name| ChownOnDrop::for_path(&directory.join(name), directory))
         .collect()
 }
 
-pub(super) fn explained(error: Error) -> base::Error {
+pub(super) fn add_remedy(error: Error) -> base::Error {
     let remedy = match &error {
         Error::Unusable { remedy, .. } => *remedy,
         Error::Database(sql::Error::Certificate { remedy, .. }) => remedy,

@@ -8,13 +8,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use base::error::causes;
-use client::{Client, ClientError, Role, Source, Survey, Wait};
+use base::error::error_chain;
+use client::{CapabilitySurvey, Client, ClientError, DtaSelection, KeyRole, SurveyWait};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout};
 use wire::ProblemType;
 
-use super::state::Context;
+use super::state::VerifierContext;
 
 /// The least time between two probes. Anybody with an invitation can cause one, and a D-TA allows 600 a minute.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -25,16 +25,16 @@ const MAX_WAITING: usize = 8;
 /// The probes of one verifier, which run one at a time.
 pub(super) struct EnrolmentProbes {
     waiting: Semaphore,
-    last: Mutex<Option<Probe>>,
+    last: Mutex<Option<EnrolmentProbe>>,
 }
 
-struct Probe {
+struct EnrolmentProbe {
     begun: Instant,
     outage: Option<String>,
 }
 
 /// Why a D-TA would give no share, by its name.
-type Obstacles = BTreeMap<String, String>;
+type EnrolmentObstacles = BTreeMap<String, String>;
 
 impl Default for EnrolmentProbes {
     fn default() -> Self {
@@ -45,15 +45,15 @@ impl Default for EnrolmentProbes {
     }
 }
 
-impl Context {
+impl VerifierContext {
     /// Why too few D-TAs would give a new device its shares, in words for an operator. `None` if enough would.
     pub(super) async fn enrolment_outage(&self) -> Option<String> {
         let asked = Instant::now();
         let probes = &self.verifier.enrolment_probes;
-        let _place = probes.waiting.try_acquire().ok()?;
+        let _reservation = probes.waiting.try_acquire().ok()?;
         let mut last = probes.last.lock().await;
 
-        if let Some(Probe { begun, outage }) = &*last {
+        if let Some(EnrolmentProbe { begun, outage }) = &*last {
             let next = *begun + PROBE_INTERVAL;
             if *begun > asked || (outage.is_none() && asked < next) {
                 return outage.clone();
@@ -62,7 +62,7 @@ impl Context {
         }
 
         // The probe is recorded first, so that the interval also holds for callers who hang up.
-        let probe = last.insert(Probe {
+        let probe = last.insert(EnrolmentProbe {
             begun: Instant::now(),
             outage: None,
         });
@@ -80,7 +80,7 @@ impl Context {
 
     async fn probe_enrolment(&self) -> Option<String> {
         let client = &self.loaded.client;
-        let asking = client.survey(Source::All, &[Role::Enrol], Wait::No);
+        let asking = client.survey(DtaSelection::All, &[KeyRole::Enrol], SurveyWait::No);
         let obstacles = match timeout(PROBE_TIMEOUT, asking).await {
             Ok(survey) => obstacles_in(&survey.ok()?),
             // A D-TA may be merely busy, so silence counts only against one that the status reports too.
@@ -90,8 +90,8 @@ impl Context {
         are_too_few(client, &obstacles).then(|| Vec::from_iter(obstacles.into_values()).join("; "))
     }
 
-    async fn known_obstacles(&self) -> Obstacles {
-        let mut troubles = self.troubles().await.dtas;
+    async fn known_obstacles(&self) -> EnrolmentObstacles {
+        let mut troubles = self.dta_health().await.dtas;
         let names = self.loaded.client.names();
         names
             .filter_map(|dta| Some((dta.to_owned(), troubles.remove(dta)??)))
@@ -99,17 +99,17 @@ impl Context {
     }
 }
 
-fn obstacles_in(survey: &Survey<'_>) -> Obstacles {
-    let mut obstacles = Obstacles::new();
+fn obstacles_in(survey: &CapabilitySurvey<'_>) -> EnrolmentObstacles {
+    let mut obstacles = EnrolmentObstacles::new();
     for offer in &survey.offers {
-        if let Some(why) = survey.hindrance(offer, &[Role::Enrol]) {
+        if let Some(why) = survey.hindrance(offer, &[KeyRole::Enrol]) {
             obstacles.insert(offer.dta.clone(), why);
         }
     }
     for (dta, error) in &survey.absent {
         // Shares have a rate limit of their own.
         if !is_rate_limited(error) {
-            obstacles.insert(dta.clone(), causes(error));
+            obstacles.insert(dta.clone(), error_chain(error));
         }
     }
     obstacles
@@ -121,7 +121,7 @@ fn is_rate_limited(error: &ClientError) -> bool {
 }
 
 /// An enrolment needs every D-TA, or t parties of a group.
-fn are_too_few(client: &Client, obstacles: &Obstacles) -> bool {
+fn are_too_few(client: &Client, obstacles: &EnrolmentObstacles) -> bool {
     let serving = client.names().filter(|dta| !obstacles.contains_key(*dta));
     match client.group() {
         Some(group) => group.spare(serving) < 0,

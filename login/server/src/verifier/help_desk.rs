@@ -5,37 +5,37 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use login::help_desk::{Badge, Change, Newcomer};
-use login::ids::Maker;
-use login::imports::Changes;
+use login::help_desk::{HelpDeskChange, MemberCredentials, UserDetails};
+use login::ids::InvitedBy;
+use login::imports::ImportChanges;
 use login::settings::HelpDesk;
-use login::{Error, EventFilter, Refusal, Result, Seconds, Secret, UserFilter};
+use login::{Error, EventFilter, LoginRefusal, Result, Seconds, SecretText, UserFilter};
 use serde::{Deserialize, Serialize};
 
 use super::administration;
-use super::operator::{self, Answer, deliver};
-use super::state::Verifier;
+use super::operator::{self, LoginOperatorResponse, deliver_invitations};
+use super::state::VerifierServer;
 
 /// Room for an application with as many rules as it may have.
-pub(super) const LONGEST_ORDER: usize = 2 << 20;
+pub(super) const MAX_REQUEST_LEN: usize = 2 << 20;
 /// The limit on users, events or days in one response.
-pub(super) const MOST_ROWS: u16 = 500;
+pub(super) const MAX_ROWS: u16 = 500;
 /// The HTTP status for a request that needs a fresh PIN.
-pub const NEEDS_PIN: u16 = 428;
+pub const NEEDS_PIN_STATUS: u16 = 428;
 
 /// A request's body.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Sent {
-    pub order: Order,
+pub struct HelpDeskRequestBody {
+    pub order: HelpDeskRequest,
     /// Stands in for `[help_desk]` of `verifier.toml`, but only for a caller that could use the operator socket anyway.
     pub help_desk: Option<HelpDesk>,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub enum Order {
-    /// Returns a [`Membership`].
+pub enum HelpDeskRequest {
+    /// Returns a [`ConsoleMembership`].
     Enter,
     // These return what an operator's request of the same name does.
     Status,
@@ -53,21 +53,21 @@ pub enum Order {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         filter: Option<EventFilter>,
     },
-    /// Returns an [`operator::Outcome`].
+    /// Returns an [`operator::InvitationOutcome`].
     Add {
-        user: Newcomer,
+        user: UserDetails,
         by_mail: bool,
     },
-    /// Returns an [`operator::Outcome`] for an invitation, and otherwise the user.
+    /// Returns an [`operator::InvitationOutcome`] for an invitation, and otherwise the user.
     Change {
         name: String,
-        change: Change,
+        change: HelpDeskChange,
     },
-    Administer(administration::Order),
+    Administer(administration::ConsoleAdminRequest),
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct Membership {
+pub struct ConsoleMembership {
     pub name: String,
     /// Without `admin_group`, which a console of an earlier release does not know. That group is among the protected ones.
     pub desk: HelpDesk,
@@ -94,15 +94,15 @@ pub fn socket_beside(operator_socket: &Path) -> PathBuf {
 }
 
 /// The status and the text of a refusal.
-pub(super) type Declined = (u16, String);
+pub(super) type HelpDeskRefusal = (u16, String);
 
 pub(super) async fn answer(
-    verifier: &Arc<Verifier>,
+    verifier: &Arc<VerifierServer>,
     is_an_operator: bool,
-    token: Option<Secret>,
+    token: Option<SecretText>,
     body: &[u8],
-) -> std::result::Result<Answer, Declined> {
-    let Sent { order, help_desk } = serde_json::from_slice(body).map_err(|_| {
+) -> std::result::Result<LoginOperatorResponse, HelpDeskRefusal> {
+    let HelpDeskRequestBody { order: request, help_desk } = serde_json::from_slice(body).map_err(|_| {
         let text = "the verifier does not recognise this order; restart it and the console after an upgrade";
         (500, text.to_owned())
     })?;
@@ -111,84 +111,108 @@ pub(super) async fn answer(
     let desk = configured.or(help_desk.filter(|_| is_an_operator));
     let desk = desk.ok_or((500, "verifier.toml has no `[help_desk]`".to_owned()))?;
     let token = token.ok_or((401, String::new()))?;
-    let badge = Badge {
+    let credentials = MemberCredentials {
         desk: &desk,
         token: &token,
     };
 
-    carry_out(verifier, badge, order)
+    execute(verifier, credentials, request)
         .await
         .map_err(|error| match error {
-            Error::Refused(Refusal::NotAllowed) => {
+            Error::Refused(LoginRefusal::NotAllowed) => {
                 let only = format!(
                     "the console is only for members of the group {}",
                     desk.group
                 );
                 (403, only)
             }
-            Error::Refused(Refusal::StaleRequest) => (NEEDS_PIN, String::new()),
+            Error::Refused(LoginRefusal::StaleRequest) => (NEEDS_PIN_STATUS, String::new()),
             Error::Refused(refusal) if refusal.status() < 500 => (401, refusal.to_string()),
             Error::Mistake(text) => (409, text),
             other => (500, other.to_string()),
         })
 }
 
-async fn carry_out(verifier: &Arc<Verifier>, badge: Badge<'_>, order: Order) -> Result<Answer> {
+async fn execute(
+    verifier: &Arc<VerifierServer>,
+    credentials: MemberCredentials<'_>,
+    request: HelpDeskRequest,
+) -> Result<LoginOperatorResponse> {
     // A change checks the token again, in its own transaction.
     let member = verifier
         .context("console")
-        .decide(|login| login.member(badge))?;
+        .decide(|login| login.authenticate_member(credentials))?;
     let context = &verifier.context(&format!("console {}", member.name));
 
-    let reading = match order {
-        Order::Enter => {
-            let mut desk = badge.desk.clone();
+    let reading = match request {
+        HelpDeskRequest::Enter => {
+            let mut desk = credentials.desk.clone();
             let admin_group = desk.admin_group.take();
             let administers = admin_group.iter().any(|group| member.is_in(group));
             desk.protected_groups.extend(admin_group.clone());
             let apps = context.settings.apps.iter();
             let apps = apps.map(|app| (app.id.clone(), app.title().to_owned()));
-            return Ok(Answer::Membership(Membership {
+            return Ok(LoginOperatorResponse::Membership(ConsoleMembership {
                 name: member.name,
                 desk,
                 administers,
                 admin_group,
                 apps: apps.collect(),
-                groups_imported_at: context.on_store(|login| login.groups_imported_at())?,
+                groups_imported_at: context.run_blocking(|login| login.groups_imported_at())?,
             }));
         }
-        Order::Administer(order) => {
-            return administration::carry_out(context, badge, order).map(Answer::Administration);
+        HelpDeskRequest::Administer(request) => {
+            return administration::execute(context, credentials, request)
+                .map(LoginOperatorResponse::Administration);
         }
-        Order::Status => operator::Order::Status,
-        Order::Days(count) => operator::Order::Days(count.min(MOST_ROWS)),
-        Order::Search { text, most, filter } => operator::Order::Search {
+        HelpDeskRequest::Status => operator::LoginOperatorRequest::Status,
+        HelpDeskRequest::Days(count) => operator::LoginOperatorRequest::Days(count.min(MAX_ROWS)),
+        HelpDeskRequest::Search {
+            text,
+            most: limit,
+            filter,
+        } => operator::LoginOperatorRequest::Search {
             text,
             filter,
-            most: most.min(MOST_ROWS.into()),
+            most: limit.min(MAX_ROWS.into()),
         },
-        Order::Show(name) => operator::Order::Show(name),
-        Order::Events { name, most, filter } => operator::Order::Events {
+        HelpDeskRequest::Show(name) => operator::LoginOperatorRequest::Show(name),
+        HelpDeskRequest::Events {
+            name,
+            most: limit,
+            filter,
+        } => operator::LoginOperatorRequest::Events {
             name,
             filter,
-            most: most.min(MOST_ROWS.into()),
+            most: limit.min(MAX_ROWS.into()),
         },
-        Order::Add { user, by_mail } => {
-            let made = context.on_store(|login| login.add_for(badge, &user, by_mail))?;
-            let changes = Changes {
-                added: vec![user.name],
-                ..Changes::default()
-            };
-            return deliver(context, (changes, vec![made]), None).await;
-        }
-        Order::Change { name, change } => {
+        HelpDeskRequest::Add { user, by_mail } => {
             let made = context
-                .on_store(|login| login.change_for(badge, login.named(&name)?.id, &change))?;
+                .run_blocking(|login| login.add_user_as_member(credentials, &user, by_mail))?;
+            let changes = ImportChanges {
+                added: vec![user.name],
+                ..ImportChanges::default()
+            };
+            return deliver_invitations(context, (changes, vec![made]), None).await;
+        }
+        HelpDeskRequest::Change { name, change } => {
+            let made = context.run_blocking(|login| {
+                login.change_user_as_member(credentials, login.require_user(&name)?.id, &change)
+            })?;
             if let Some(made) = made {
-                let is_own = matches!(made.maker, Maker::Member { id, .. } if id == member.id);
-                return match deliver(context, (Changes::default(), vec![made]), None).await? {
+                let is_own =
+                    matches!(made.invited_by, InvitedBy::Member { id, .. } if id == member.id);
+                return match deliver_invitations(
+                    context,
+                    (ImportChanges::default(), vec![made]),
+                    None,
+                )
+                .await?
+                {
                     // The invitation bears the name of whoever gave the address, so only that mailbox may get it.
-                    Answer::Outcome(sent) if !is_own && sent.invitations[0].mail_failed => {
+                    LoginOperatorResponse::Outcome(sent)
+                        if !is_own && sent.invitations[0].mail_failed =>
+                    {
                         Err(Error::Mistake(
                             "the mail could not be sent; try again, or invite with a QR code"
                                 .to_owned(),
@@ -198,12 +222,12 @@ async fn carry_out(verifier: &Arc<Verifier>, badge: Badge<'_>, order: Order) -> 
                 };
             }
 
-            if matches!(change, Change::Revoke { .. }) {
-                context.pay_revocations().await?;
+            if matches!(change, HelpDeskChange::Revoke { .. }) {
+                context.send_pending_revocations().await?;
             }
-            operator::Order::Show(name)
+            operator::LoginOperatorRequest::Show(name)
         }
     };
 
-    operator::carry_out(context, reading).await
+    operator::execute(context, reading).await
 }

@@ -5,50 +5,50 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use login::mail::{Mail, PhoneNumber, Sender};
-use login::names::visible;
-use login::outbox::Duty;
-use login::{Error, Secret};
+use login::email::{EmailMessage, PhoneNumber, Sender};
+use login::name_normalisation::strip_invisible;
+use login::outbox::MailerScope;
+use login::{Error, SecretText};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
-use super::state::{Context, Verifier, now};
+use super::state::{VerifierContext, VerifierServer, now};
 
-const SENT_WITHIN: Duration = Duration::from_secs(30);
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often a mailer looks for an email whose retry is due.
-const LOOK_EVERY: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_secs(20);
 /// How much of the command's standard error goes into the log, in bytes.
-const LONGEST_COMPLAINT: usize = 1_000;
+const MAX_STDERR_LEN: usize = 1_000;
 
-pub(super) const MAILERS: [Duty; 4] = [
-    Duty::Announcements,
-    Duty::Announcements,
-    Duty::All,
-    Duty::All,
+pub(super) const MAILERS: [MailerScope; 4] = [
+    MailerScope::Announcements,
+    MailerScope::Announcements,
+    MailerScope::All,
+    MailerScope::All,
 ];
 
 /// Sends one mail after another, for as long as the verifier runs.
-pub(super) async fn work(verifier: Arc<Verifier>, duty: Duty) {
-    let mut post = verifier.post.subscribe();
+pub(super) async fn run_mailer(verifier: Arc<VerifierServer>, scope: MailerScope) {
+    let mut outbox_wake = verifier.outbox_wake.subscribe();
     loop {
         let context = verifier.context("mailer");
         // The store logs its own failures, and the email is retried.
-        let next =
-            (verifier.works_for_all()).then(|| context.on_store(|login| login.next_mail(duty)));
-        let Some(Ok(Some((letter, mail)))) = next else {
-            let _ = tokio::time::timeout(LOOK_EVERY, post.changed()).await;
+        let next = (verifier.may_run_shared_jobs())
+            .then(|| context.run_blocking(|login| login.next_email(scope)));
+        let Some(Ok(Some((email_id, mail)))) = next else {
+            let _ = tokio::time::timeout(POLL_INTERVAL, outbox_wake.changed()).await;
             continue;
         };
 
-        if context.send(&mail).await {
-            let _ = context.on_store(|login| login.mailed(&[letter]));
+        if context.send_email(&mail).await {
+            let _ = context.run_blocking(|login| login.mark_sent(&[email_id]));
         }
     }
 }
 
-impl Context {
+impl VerifierContext {
     /// Refuses before anybody is invited.
-    pub(super) fn expect_sms(&self) -> login::Result<()> {
+    pub(super) fn ensure_sms_configured(&self) -> login::Result<()> {
         match self.loaded.config.sms_command.is_empty() {
             true => Err(Error::Mistake(
                 "no text message can be sent, because `sms_command` is not set".to_owned(),
@@ -58,12 +58,12 @@ impl Context {
     }
 
     /// Returns whether the command accepted it. The number is stored nowhere, so nothing tries again.
-    pub(super) async fn send_sms(&self, number: &PhoneNumber, text: Secret) -> bool {
+    pub(super) async fn send_sms(&self, number: &PhoneNumber, text: SecretText) -> bool {
         let Some((program, arguments)) = self.loaded.config.sms_command.split_first() else {
             return false;
         };
 
-        let sent = hand_over(
+        let sent = run_with_timeout(
             program,
             &[arguments, &[number.as_str().to_owned()]].concat(),
             text,
@@ -81,7 +81,7 @@ impl Context {
     }
 
     /// Returns whether the command accepted the mail. Without a command, nothing is sent.
-    pub(super) async fn send(&self, mail: &Mail) -> bool {
+    pub(super) async fn send_email(&self, mail: &EmailMessage) -> bool {
         let config = &self.loaded.config;
         let Some((program, arguments)) = config.mail_command.split_first() else {
             return false;
@@ -90,8 +90,8 @@ impl Context {
         let from = config
             .mail_from
             .clone()
-            .unwrap_or_else(|| Sender::at(config.page()));
-        let sent = hand_over(program, arguments, mail.message(&from, now())).await;
+            .unwrap_or_else(|| Sender::default_for(config.page()));
+        let sent = run_with_timeout(program, arguments, mail.render(&from, now())).await;
 
         self.verifier
             .mails
@@ -104,12 +104,16 @@ impl Context {
     }
 }
 
-async fn hand_over(program: &str, arguments: &[String], message: Secret) -> io::Result<()> {
-    tokio::time::timeout(SENT_WITHIN, run(program, arguments, message)).await?
+async fn run_with_timeout(
+    program: &str,
+    arguments: &[String],
+    message: SecretText,
+) -> io::Result<()> {
+    tokio::time::timeout(SEND_TIMEOUT, run_command(program, arguments, message)).await?
 }
 
 /// A failure comes with what the command wrote to standard error.
-async fn run(program: &str, arguments: &[String], message: Secret) -> io::Result<()> {
+async fn run_command(program: &str, arguments: &[String], message: SecretText) -> io::Result<()> {
     let mut child = Command::new(program)
         .args(arguments)
         .stdin(Stdio::piped())
@@ -125,15 +129,15 @@ async fn run(program: &str, arguments: &[String], message: Secret) -> io::Result
 
     // A child of the command may keep the pipe open, so nothing waits long for its end.
     let listening = tokio::spawn(async move {
-        let mut said = Vec::new();
-        let mut part = [0; LONGEST_COMPLAINT];
+        let mut stderr = Vec::new();
+        let mut part = [0; MAX_STDERR_LEN];
         while let Ok(Ok(length @ 1..)) =
-            tokio::time::timeout(SENT_WITHIN, errors.read(&mut part)).await
+            tokio::time::timeout(SEND_TIMEOUT, errors.read(&mut part)).await
         {
-            said.extend(&part[..length]);
-            said.drain(..said.len().saturating_sub(4 * LONGEST_COMPLAINT));
+            stderr.extend(&part[..length]);
+            stderr.drain(..stderr.len().saturating_sub(4 * MAX_STDERR_LEN));
         }
-        said
+        stderr
     });
 
     let written = input.write_all(message.0.as_bytes()).await;
@@ -143,17 +147,17 @@ async fn run(program: &str, arguments: &[String], message: Secret) -> io::Result
         return written;
     }
 
-    let said = tokio::time::timeout(Duration::from_secs(5), listening).await;
-    let said = said.ok().and_then(Result::ok).unwrap_or_default();
+    let stderr = tokio::time::timeout(Duration::from_secs(5), listening).await;
+    let stderr = stderr.ok().and_then(Result::ok).unwrap_or_default();
     Err(io::Error::other(format!(
         "{status}: {}",
-        without_codes(&String::from_utf8_lossy(&said))
+        redact_codes(&String::from_utf8_lossy(&stderr))
     )))
 }
 
 /// The end of the text, on one line. The command may have echoed the mail, so whatever could be part of an invitation is
 /// left out.
-fn without_codes(text: &str) -> String {
+fn redact_codes(text: &str) -> String {
     let is_code = |part: &str| part.len() >= 10;
     let has_code = |word: &&str| {
         word.split(|c: char| !(c.is_ascii_uppercase() || c.is_ascii_digit()))
@@ -163,6 +167,6 @@ fn without_codes(text: &str) -> String {
     let words = text
         .split_whitespace()
         .map(|word| if has_code(&word) { "..." } else { word });
-    let line = visible(&Vec::from_iter(words).join(" "));
-    line[line.floor_char_boundary(line.len().saturating_sub(LONGEST_COMPLAINT))..].to_owned()
+    let line = strip_invisible(&Vec::from_iter(words).join(" "));
+    line[line.floor_char_boundary(line.len().saturating_sub(MAX_STDERR_LEN))..].to_owned()
 }

@@ -4,28 +4,28 @@
 //! it over Unix sockets. The crate `login` makes the decisions. This module speaks HTTP, calls the D-TAs and sends mail.
 
 pub mod administration;
-mod applications;
-mod ask;
-mod call;
-mod chores;
+mod backchannel_logout;
+mod browser_api;
+pub mod cluster_sync;
 mod config;
 pub mod database;
-mod dtas;
+mod dta_health;
+mod dta_logs;
 mod enrolment_outage;
+mod forwarded_request;
 pub mod help_desk;
-mod logouts;
-mod logs;
+mod jobs;
 mod mailer;
 mod miracl;
-mod notes;
+mod oauth_endpoints;
 pub mod operator;
-mod people;
-mod relay;
+mod operator_client;
+mod permits_and_shares;
+mod redirect;
+mod request_records;
 mod revocations;
-pub mod standing;
 mod state;
-pub mod summary;
-mod troubles;
+pub mod status_text;
 
 use std::io::Write;
 use std::os::fd::AsFd;
@@ -39,44 +39,46 @@ use bytes::Bytes;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http_body_util::Either;
-use login::applications::{Form, bearer};
-use login::{Error, Refusal};
+use login::applications::{FormParams, bearer_token};
+use login::{Error, LoginRefusal};
 use server_support::http::{
-    Reply, ReplyBody, file_reply, json_reply, parts_reply, reply, serve_one, serve_until,
+    BufferedResponse, ReplyBody, file_reply, json_reply, reply, serve_one, serve_until,
+    streamed_reply,
 };
-use server_support::listen::Inherited;
-use server_support::monitor;
-use server_support::process::{self, Shutdown};
-use server_support::unix::{AllowedUsers, BoundSocket};
+use server_support::monitoring;
+use server_support::process::{self, ShutdownSignal};
+use server_support::tcp_listeners::InheritedListeners;
+use server_support::unix_socket::{AllowedUsers, BoundSocket};
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use self::call::Call;
-use self::operator::Answer;
-use self::state::Verifier;
-use crate::link::{
-    LONGEST_BODY, PEER, Part, SITE_PATH, SITE_WITHIN, Site, WRONG_HOST_PATH, refusal_reply,
+use self::forwarded_request::ForwardedPortalRequest;
+use self::operator::LoginOperatorResponse;
+use self::state::VerifierServer;
+use crate::portal_protocol::{
+    INSTANCE_INFO_PATH, INSTANCE_INFO_TIMEOUT, LoginInstanceInfo, MAX_BODY_LEN, PEER_HEADER,
+    PublicVerifierRoute, WRONG_HOST_PATH, refusal_reply,
 };
 
-pub use self::ask::{ask, back_up};
-pub use self::config::{Config, Database, Loaded, PreviousKey};
-pub use self::dtas::PermitOutage;
-pub use self::logs::{Account, Logs, Unchecked};
-pub use self::notes::ThroughVerifier;
-pub use self::state::{Cluster, Status, now};
+pub use self::config::{Config, LoadedVerifierConfig, PostgresConfig, PreviousKeyConfig};
+pub use self::dta_logs::{DtaCustomerAccount, DtaLogsStatus, UncheckedDtaLog};
+pub use self::operator_client::{back_up, call_verifier};
+pub use self::permits_and_shares::PermitOutage;
+pub use self::request_records::CommandRequestRecorder;
+pub use self::state::{LoginClusterStatus, VerifierStatus, now};
 
-const DRAIN_WITHIN: Duration = Duration::from_secs(20);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs the process until it is told to stop.
 pub fn run(file: PathBuf) -> Result {
-    let inherited = Inherited::take();
+    let inherited = InheritedListeners::take();
     let (hangup, hangups) = watch::channel(());
-    process::begin(move || hangup.send_replace(()))?;
-    crate::web::use_proxy_beside(&file);
+    process::init_server(move || hangup.send_replace(()))?;
+    crate::http_client::use_proxy_beside(&file);
 
-    let verifier = Verifier::open(file)?;
+    let verifier = VerifierServer::open(file)?;
     // On PostgreSQL it has many busy threads: one for each decision in progress.
     process::allow_huge_pages(verifier.database.is_shared());
     process::runtime()
@@ -85,14 +87,14 @@ pub fn run(file: PathBuf) -> Result {
 }
 
 async fn serve(
-    verifier: Arc<Verifier>,
-    inherited: Inherited,
+    verifier: Arc<VerifierServer>,
+    inherited: InheritedListeners,
     mut hangups: watch::Receiver<()>,
 ) -> Result {
-    let shutdown = Shutdown::on_signals().map_err(failed)?;
+    let shutdown = ShutdownSignal::on_signals().map_err(failed)?;
     let first = verifier.context("d-ta");
     let config = &first.loaded.config;
-    tokio::spawn(monitor::serve_to(
+    tokio::spawn(monitoring::serve_to(
         config.monitor_callers.clone(),
         inherited,
         config.monitor_listen,
@@ -103,23 +105,23 @@ async fn serve(
     let portals = BoundSocket::bind_with(&config.portal_socket, 0o666)?;
     let operators = BoundSocket::bind_with(&config.operator_socket, 0o600)?;
     let consoles = BoundSocket::bind_with(&config.console_socket(), 0o666)?;
-    tokio::spawn(revocations::follow_all(Arc::clone(&verifier)));
+    tokio::spawn(revocations::sync_all(Arc::clone(&verifier)));
 
     // Callers wait in the backlog meanwhile. This needs a task: on the main thread, a wait for PostgreSQL would use up
     // the wake-up of a call to a D-TA, and the start would never end.
     let starting = tokio::spawn(async move {
         // A new signing key begins a new era, and only that era's lists count.
-        first.try_key().await;
+        first.probe_signing_key().await;
         first.verifier.context("d-ta").await_lists().await;
     });
     starting.await.map_err(failed)?;
 
-    tokio::spawn(standing::follow(Arc::clone(&verifier)));
-    chores::start(&verifier);
-    for duty in mailer::MAILERS {
-        tokio::spawn(mailer::work(Arc::clone(&verifier), duty));
+    tokio::spawn(cluster_sync::run(Arc::clone(&verifier)));
+    jobs::start(&verifier);
+    for scope in mailer::MAILERS {
+        tokio::spawn(mailer::run_mailer(Arc::clone(&verifier), scope));
     }
-    tokio::spawn(logouts::work(Arc::clone(&verifier)));
+    tokio::spawn(backchannel_logout::run(Arc::clone(&verifier)));
 
     process::notify_ready();
     tracing::info!("ready");
@@ -149,9 +151,9 @@ async fn serve(
 
     process::notify_stopping();
     // The others find out by themselves if this fails, and the next start replays the log.
-    let _ = verifier.context("").on_store(|login| {
-        login.dismiss(&verifier.name)?;
-        verifier.database.empty_log()
+    let _ = verifier.context("").run_blocking(|login| {
+        login.deregister_verifier(&verifier.name)?;
+        verifier.database.truncate_wal()
     });
     Ok(())
 }
@@ -159,7 +161,7 @@ async fn serve(
 /// Serves until shutdown is requested, then lets what is in flight finish.
 async fn accept<F: Future<Output = ()> + Send + 'static>(
     mut socket: BoundSocket,
-    shutdown: &Shutdown,
+    shutdown: &ShutdownSignal,
     serve: impl Fn(UnixStream) -> F,
 ) {
     let mut open = JoinSet::new();
@@ -172,13 +174,13 @@ async fn accept<F: Future<Output = ()> + Send + 'static>(
     }
 
     drop(socket);
-    if timeout(DRAIN_WITHIN, open.join_all()).await.is_err() {
+    if timeout(DRAIN_TIMEOUT, open.join_all()).await.is_err() {
         tracing::warn!("cut off requests that did not finish in time");
     }
 }
 
-async fn serve_portal(verifier: Arc<Verifier>, stream: UnixStream, shutdown: Shutdown) {
-    let allowed = || AllowedUsers::own_and(&verifier.context("").loaded.config.portal_users);
+async fn serve_portal(verifier: Arc<VerifierServer>, stream: UnixStream, shutdown: ShutdownSignal) {
+    let allowed = || AllowedUsers::with_own_user(&verifier.context("").loaded.config.portal_users);
     let mut wake = verifier.wake.subscribe();
     let uid = match allowed().admit(&stream) {
         Ok(uid) => uid,
@@ -189,7 +191,7 @@ async fn serve_portal(verifier: Arc<Verifier>, stream: UnixStream, shutdown: Shu
         tokio::select! {
             () = shutdown.requested() => {}
             // A reload may have shut this user out.
-            _ = wake.wait_for(|()| !allowed().has(uid)) => {}
+            _ = wake.wait_for(|()| !allowed().contains(uid)) => {}
         }
     };
 
@@ -199,59 +201,65 @@ async fn serve_portal(verifier: Arc<Verifier>, stream: UnixStream, shutdown: Shu
     // been used elsewhere since, and would now look stolen. Even an empty write fails once the portal has hung up.
     let is_given_up = || copy.as_ref().is_ok_and(|mut copy| copy.write(&[]).is_err());
 
-    serve_until(stream, LONGEST_BODY, end, |head, body| async {
+    serve_until(stream, MAX_BODY_LEN, end, |head, body| async {
         match is_given_up() {
-            true => refusal_reply(Refusal::Unavailable),
+            true => refusal_reply(LoginRefusal::Unavailable),
             false => answer(&verifier, head, body).await,
         }
     })
     .await;
 }
 
-async fn serve_operator(verifier: Arc<Verifier>, stream: UnixStream) {
-    if let Ok(uid) = AllowedUsers::own_and(&[]).admit(&stream) {
+async fn serve_operator(verifier: Arc<VerifierServer>, stream: UnixStream) {
+    if let Ok(uid) = AllowedUsers::with_own_user(&[]).admit(&stream) {
         let verifier = &verifier;
-        serve_one(stream, operator::LONGEST_ORDER, |head, body| async move {
+        serve_one(stream, operator::MAX_REQUEST_LEN, |head, body| async move {
             // A console of an earlier release names the person that it acts for.
-            let query = Form::parse(head.uri.query().unwrap_or_default().as_bytes());
+            let query = FormParams::parse(head.uri.query().unwrap_or_default().as_bytes());
             let by = query
                 .get("for")
                 .map_or_else(|| format!("uid {uid}"), |name| format!("console {name}"));
-            verifier.catch_up();
+            verifier.refresh_if_stale();
             operator_reply(operator::answer(&verifier.context(&by), &body).await)
         })
         .await;
     }
 }
 
-async fn serve_console(verifier: Arc<Verifier>, stream: UnixStream) {
+async fn serve_console(verifier: Arc<VerifierServer>, stream: UnixStream) {
     let users = verifier.context("").loaded.config.console_users();
-    let uid = match AllowedUsers::own_and(&users).admit(&stream) {
+    let uid = match AllowedUsers::with_own_user(&users).admit(&stream) {
         Ok(uid) => uid,
         Err(error) => return tracing::warn!(%error, "refused a console; see `help_desk.users`"),
     };
 
     let verifier = &verifier;
-    let is_an_operator = AllowedUsers::own_and(&[]).has(uid);
-    serve_one(stream, help_desk::LONGEST_ORDER, |head, body| async move {
-        let field = head.headers.get(AUTHORIZATION);
-        let token = field.and_then(|field| bearer(field.to_str().ok()?));
-        verifier.catch_up();
-        match help_desk::answer(verifier, is_an_operator, token, &body).await {
-            Ok(answer) => json_reply(200, &answer),
-            Err((status, text)) => reply(status, "text/plain", text.into(), None),
-        }
-    })
+    let is_an_operator = AllowedUsers::with_own_user(&[]).contains(uid);
+    serve_one(
+        stream,
+        help_desk::MAX_REQUEST_LEN,
+        |head, body| async move {
+            let field = head.headers.get(AUTHORIZATION);
+            let token = field.and_then(|field| bearer_token(field.to_str().ok()?));
+            verifier.refresh_if_stale();
+            match help_desk::answer(verifier, is_an_operator, token, &body).await {
+                Ok(answer) => json_reply(200, &answer),
+                Err((status, text)) => reply(status, "text/plain", text.into(), None),
+            }
+        },
+    )
     .await;
 }
 
 /// Status 200 carries the result. Status 409 carries a mistake and 500 a failure, both as text.
-fn operator_reply(answer: login::Result<Answer>) -> http::Response<ReplyBody> {
+fn operator_reply(answer: login::Result<LoginOperatorResponse>) -> http::Response<ReplyBody> {
     let whole = match answer {
-        Ok(Answer::Backup(file, length)) => {
+        Ok(LoginOperatorResponse::Backup(file, length)) => {
             return file_reply("application/vnd.sqlite3", file, length);
         }
-        Ok(Answer::Parts(parts)) => return parts_reply("application/json", parts),
+        Ok(LoginOperatorResponse::Parts(parts)) => {
+            return streamed_reply("application/json", parts);
+        }
         Ok(value) => json_reply(200, &value),
         Err(error) => {
             let status = if matches!(error, Error::Mistake(_)) {
@@ -265,15 +273,15 @@ fn operator_reply(answer: login::Result<Answer>) -> http::Response<ReplyBody> {
     whole.map(Either::Left)
 }
 
-async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
+async fn answer(verifier: &Arc<VerifierServer>, head: Parts, body: Bytes) -> BufferedResponse {
     let peer = head
         .headers
-        .get(PEER)
+        .get(PEER_HEADER)
         .and_then(|field| field.to_str().ok())
         .filter(|text| text.parse::<std::net::IpAddr>().is_ok());
 
-    verifier.catch_up();
-    let call = Call {
+    verifier.refresh_if_stale();
+    let call = ForwardedPortalRequest {
         context: verifier.context(peer.unwrap_or_default()),
         head,
         body,
@@ -281,16 +289,22 @@ async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
 
     let settings = call.settings();
     let (_, path) = call.route();
-    match Part::of(path) {
-        Some(part @ (Part::Navigation | Part::Api)) => people::answer(&call, part).await,
-        Some(Part::Applications(route)) => applications::answer(&call, route).await,
-        Some(Part::Stock) if settings.stock.is_some() => miracl::answer(&call).await,
-        None if path == SITE_PATH => json_reply(
+    match PublicVerifierRoute::from_path(path) {
+        Some(route_kind @ (PublicVerifierRoute::Navigation | PublicVerifierRoute::Api)) => {
+            browser_api::answer(&call, route_kind).await
+        }
+        Some(PublicVerifierRoute::Applications(route)) => {
+            oauth_endpoints::answer(&call, route).await
+        }
+        Some(PublicVerifierRoute::Miracl) if settings.miracl.is_some() => {
+            miracl::answer(&call).await
+        }
+        None if path == INSTANCE_INFO_PATH => json_reply(
             200,
-            &Site {
+            &LoginInstanceInfo {
                 issuer: settings.issuer.clone(),
                 page: settings.page.clone(),
-                health: call.context.health(SITE_WITHIN * 3 / 4).await,
+                health: call.context.health(INSTANCE_INFO_TIMEOUT * 3 / 4).await,
             },
         ),
         None if path == WRONG_HOST_PATH => {
@@ -299,10 +313,10 @@ async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
                 200,
                 &call
                     .context
-                    .decide(|login| login.complain_of_host(&host))
+                    .decide(|login| login.record_wrong_host(&host))
                     .is_ok(),
             )
         }
-        _ => refusal_reply(Refusal::NotFound),
+        _ => refusal_reply(LoginRefusal::NotFound),
     }
 }

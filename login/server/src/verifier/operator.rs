@@ -7,40 +7,40 @@ use base::sync::lock;
 use client::AcceptedLog;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use login::addresses::{AddressSource, Provenance};
 use login::api::{DeviceView, SessionView};
-use login::crew::Member;
-pub use login::imports::Delivery;
-use login::imports::{Changes, List, shared_address};
+use login::app_registry::{AppChange, AppComparison, AppRegistryCommand, KnownApps};
+use login::cluster_members::ClusterMember;
+use login::email::{EmailMessage, PhoneNumber};
+pub use login::imports::InvitationDelivery;
+use login::imports::{ImportChanges, ImportList, shared_address_warning};
 use login::invitations::Invitation;
-use login::mail::{Mail, PhoneNumber};
-use login::registry::{AppChange, AppCommand, Comparison, KnownApps};
-use login::settings::App;
-use login::users::Person;
+use login::provenance::{EmailAddressSource, UserProvenance};
+use login::settings::RegisteredApp;
+use login::users::UserUpdate;
 use login::{
-    Ending, Error, Event, EventFilter, Lease, Login, Result, Seconds, Secret, Tally, User,
-    UserFilter,
+    DailyLoginCounts, DeviceEndReason, Error, EventFilter, JobLease, LoginContext, LoginEvent,
+    Result, Seconds, SecretText, User, UserFilter,
 };
 use serde::{Deserialize, Serialize};
 use sql::block_in_place;
 
-use super::help_desk::Membership;
-use super::standing::{OTHER_KEY, OTHER_KEY_REMEDY, Occasion};
-use super::state::{Context, Status};
+use super::cluster_sync::{ClusterSyncTrigger, OTHER_KEY, OTHER_KEY_REMEDY};
+use super::help_desk::ConsoleMembership;
+use super::state::{VerifierContext, VerifierStatus};
 
 /// Room for the JSON of any list within the limits of `login::roster`, even if every character needs an escape.
-pub(crate) const LONGEST_ORDER: usize = 1 << 30;
+pub(crate) const MAX_REQUEST_LEN: usize = 1 << 30;
 /// What every release answers to a request that it does not know.
-pub const UNKNOWN_ORDER: &str =
+pub const UNKNOWN_REQUEST: &str =
     "the verifier does not recognise this command; restart it after an upgrade";
 const NO_ADMINISTRATOR: &str = "no administrator gets into the console; that takes an enabled user with a device, who is in `help_desk.admin_group` and in a group of the console's application";
 /// After this many failures in a row, the remaining invitations are printed instead.
-const MAIL_PATIENCE: u32 = 3;
+const MAX_EMAIL_FAILURES: u32 = 3;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub enum Order {
-    /// These return a [`Status`].
+pub enum LoginOperatorRequest {
+    /// These return a [`VerifierStatus`].
     Status,
     /// Stops waiting for the D-TAs' lists after a restore.
     Resume,
@@ -71,7 +71,7 @@ pub enum Order {
     Reload,
     /// Returns a copy of the database, as an SQLite file.
     Backup,
-    /// These return [`Owner`]s: all users, or the affected users with their affected devices.
+    /// These return [`UserView`]s: all users, or the affected users with their affected devices.
     List,
     Search {
         text: String,
@@ -86,10 +86,10 @@ pub enum Order {
     },
     /// Returns the user as they were.
     Remove(String),
-    Change(Person),
+    Change(UserUpdate),
     /// Changes the user, and then adds and removes single groups.
     Regroup {
-        person: Person,
+        person: UserUpdate,
         join: Vec<String>,
         leave: Vec<String>,
         /// The version of the user that the operator was shown before a promotion.
@@ -113,36 +113,36 @@ pub enum Order {
         to: Seconds,
         dry_run: bool,
     },
-    /// These return an [`Outcome`].
-    Add(Person, Delivery),
-    Invite(String, Delivery),
+    /// These return an [`InvitationOutcome`].
+    Add(UserUpdate, InvitationDelivery),
+    Invite(String, InvitationDelivery),
     InviteBySms {
         name: String,
         life: Seconds,
         number: PhoneNumber,
     },
     Import {
-        people: Vec<Person>,
-        delivery: Delivery,
+        people: Vec<UserUpdate>,
+        delivery: InvitationDelivery,
         force: bool,
         dry_run: bool,
-        /// See [`List::spared`]. An earlier release refuses the request, since it would disable these users.
+        /// See [`ImportList::spared`]. An earlier release refuses the request, since it would disable these users.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        spared: Option<Vec<Person>>,
+        spared: Option<Vec<UserUpdate>>,
     },
     /// Returns nothing.
     ImportEnded {
         failure: Option<String>,
         next_within: Option<Seconds>,
     },
-    /// Returns [`Event`]s.
+    /// Returns [`LoginEvent`]s.
     Events {
         name: Option<String>,
         most: u32,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         filter: Option<EventFilter>,
     },
-    /// Returns a [`Tally`] for each of the last days.
+    /// Returns a [`DailyLoginCounts`] for each of the last days.
     Days(u16),
     /// Returns a warning for each of these groups that no user has.
     Doubts(Vec<String>),
@@ -151,22 +151,22 @@ pub enum Order {
     CheckSettings(Option<String>),
     /// Returns a warning if no administrator gets into the console.
     CheckAdministrators,
-    /// These return [`Apps`].
+    /// These return [`AppListResponse`].
     Apps,
-    ChangeApp(Box<AppCommand>),
+    ChangeApp(Box<AppRegistryCommand>),
     /// Puts the `[[app]]` tables of the last reload in force, as they are.
     ApplyTables,
-    /// Puts the file's tables in force and reloads the rest, unless [`Comparison::seen`] would now be another.
+    /// Puts the file's tables in force and reloads the rest, unless [`AppComparison::seen`] would now be another.
     ApplyAsSeen(Hash),
-    /// Returns a [`Comparison`] of the file's tables with the applications in force.
+    /// Returns a [`AppComparison`] of the file's tables with the applications in force.
     CompareTables,
-    /// Returns a [`Comparison`] with what a reload would change.
+    /// Returns a [`AppComparison`] with what a reload would change.
     CompareEdits,
 }
 
-impl Order {
+impl LoginOperatorRequest {
     /// A verifier whose signing key is not the instance's would create invitations that no other accepts.
-    fn needs_the_sites_key(&self) -> bool {
+    fn needs_instance_key(&self) -> bool {
         matches!(
             self,
             Self::Add(..) | Self::Invite(..) | Self::InviteBySms { .. } | Self::Import { .. }
@@ -175,28 +175,28 @@ impl Order {
 }
 
 #[derive(Default, Serialize, Deserialize)]
-pub struct Apps {
+pub struct AppListResponse {
     /// The applications in force.
-    pub apps: Vec<App>,
+    pub apps: Vec<RegisteredApp>,
     /// The ids for which this machine's tables say something else.
     pub differing: Vec<String>,
     /// The verifiers that read the applications only from their own files.
     pub of_earlier_releases: Vec<String>,
 }
 
-impl Apps {
-    pub(super) fn of(known: &KnownApps, crew: &[Member]) -> Self {
-        let earlier = crew.iter().filter(|one| one.is_of_an_earlier_release());
+impl AppListResponse {
+    pub(super) fn new(known: &KnownApps, members: &[ClusterMember]) -> Self {
+        let earlier = members.iter().filter(|one| one.is_older_release());
         Self {
             apps: known.apps(),
-            differing: known.differing(),
+            differing: known.differing_ids(),
             of_earlier_releases: earlier.map(|one| one.name.clone()).collect(),
         }
     }
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct Owner {
+pub struct UserView {
     #[serde(flatten)]
     pub user: User,
     pub devices: Vec<DeviceView>,
@@ -205,7 +205,7 @@ pub struct Owner {
     pub shares_address_with: Vec<String>,
     /// Only for a single user, and not from a verifier of an earlier release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub provenance: Option<Provenance>,
+    pub provenance: Option<UserProvenance>,
     /// Where the user is signed in. Only for a single user, and not from a verifier of 0.4.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sessions: Option<Vec<SessionView>>,
@@ -214,7 +214,7 @@ pub struct Owner {
     pub disabled_by_help_desk: Option<bool>,
 }
 
-impl From<(User, Vec<DeviceView>)> for Owner {
+impl From<(User, Vec<DeviceView>)> for UserView {
     fn from((user, devices): (User, Vec<DeviceView>)) -> Self {
         Self {
             user,
@@ -227,9 +227,9 @@ impl From<(User, Vec<DeviceView>)> for Owner {
     }
 }
 
-impl Owner {
+impl UserView {
     /// `None` unless somebody gave the user's mail address at the console.
-    pub fn address_source(&self) -> Option<&AddressSource> {
+    pub fn address_source(&self) -> Option<&EmailAddressSource> {
         self.provenance.as_ref()?.address.as_ref()
     }
 
@@ -247,37 +247,37 @@ impl Owner {
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct Outcome {
+pub struct InvitationOutcome {
     #[serde(flatten)]
-    pub changes: Changes,
-    pub invitations: Vec<Invited>,
+    pub changes: ImportChanges,
+    pub invitations: Vec<InvitationView>,
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct Invited {
+pub struct InvitationView {
     pub name: String,
     pub email: Option<String>,
     pub expires: Seconds,
     /// `None` if the invitation was mailed.
-    pub url: Option<Secret>,
+    pub url: Option<SecretText>,
     pub mail_failed: bool,
 }
 
 #[derive(Serialize)]
 #[serde(untagged)]
-pub(super) enum Answer {
+pub(super) enum LoginOperatorResponse {
     Nothing,
-    Status(Status),
-    Owner(Owner),
-    Owners(Vec<Owner>),
-    Outcome(Outcome),
-    Events(Vec<Event>),
-    Days(Vec<Tally>),
-    Apps(Apps),
-    Comparison(Comparison),
-    Membership(Membership),
+    Status(VerifierStatus),
+    Owner(UserView),
+    Owners(Vec<UserView>),
+    Outcome(InvitationOutcome),
+    Events(Vec<LoginEvent>),
+    Days(Vec<DailyLoginCounts>),
+    Apps(AppListResponse),
+    Comparison(AppComparison),
+    Membership(ConsoleMembership),
     Warnings(Vec<String>),
-    Administration(super::administration::Answer),
+    Administration(super::administration::ConsoleAdminResponse),
     /// The backup file and its length.
     #[serde(skip)]
     Backup(File, u64),
@@ -286,181 +286,240 @@ pub(super) enum Answer {
     Parts(BoxStream<'static, Vec<u8>>),
 }
 
-pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Answer> {
-    let order: Order =
-        serde_json::from_slice(body).map_err(|_| Error::Broken(UNKNOWN_ORDER.to_owned()))?;
-    if order.needs_the_sites_key() && context.verifier.keeps_out() {
+pub(super) async fn answer(
+    context: &VerifierContext,
+    body: &[u8],
+) -> Result<LoginOperatorResponse> {
+    let request: LoginOperatorRequest =
+        serde_json::from_slice(body).map_err(|_| Error::Broken(UNKNOWN_REQUEST.to_owned()))?;
+    if request.needs_instance_key() && context.verifier.has_wrong_key() {
         return Err(Error::Broken(format!("{OTHER_KEY}; {OTHER_KEY_REMEDY}")));
     }
-    carry_out(context, order).await
+    execute(context, request).await
 }
 
-pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer> {
-    Ok(match order {
-        Order::Status => {
+pub(super) async fn execute(
+    context: &VerifierContext,
+    request: LoginOperatorRequest,
+) -> Result<LoginOperatorResponse> {
+    Ok(match request {
+        LoginOperatorRequest::Status => {
             // Only a write shows that a standby confirms. A failure becomes the state.
             if context.verifier.database.is_shared() {
-                let _ = context.attend();
+                let _ = context.check_and_report();
             }
-            Answer::Status(context.status().await?)
+            LoginOperatorResponse::Status(context.status().await?)
         }
-        Order::Resume => Answer::Status(resume(context).await?),
-        Order::AcceptLog { dta, log, detail } => {
+        LoginOperatorRequest::Resume => LoginOperatorResponse::Status(resume(context).await?),
+        LoginOperatorRequest::AcceptLog { dta, log, detail } => {
             if let Some(log) = log {
                 let authority = log.authority.to_string();
-                context.on_store(|login| login.accept_log((&dta, &authority), &log, &detail))?;
+                context
+                    .run_blocking(|login| login.accept_log((&dta, &authority), &log, &detail))?;
             }
-            context.mend_revocations(&dta).await?;
-            Answer::Status(context.status().await?)
+            context.requeue_lost_revocations(&dta).await?;
+            LoginOperatorResponse::Status(context.status().await?)
         }
-        Order::Acknowledge(last) => {
-            context.on_store(|login| login.acknowledge(last))?;
-            Answer::Status(context.status().await?)
+        LoginOperatorRequest::Acknowledge(last) => {
+            context.run_blocking(|login| login.acknowledge(last))?;
+            LoginOperatorResponse::Status(context.status().await?)
         }
-        Order::Note { note, directory } => {
+        LoginOperatorRequest::Note { note, directory } => {
             if !context.loaded.config.has_customer_in(&directory) {
                 return Err(Error::Mistake(
                     "these files are a copy of the login's".to_owned(),
                 ));
             }
-            context.on_store(|login| login.note_request(note))?;
-            Answer::Nothing
+            context.run_blocking(|login| login.record_own_request(note))?;
+            LoginOperatorResponse::Nothing
         }
-        Order::ExpectKey { keyid, made } => {
-            context.on_store(|login| login.has_noted_since(&keyid, made))?;
-            Answer::Nothing
+        LoginOperatorRequest::ExpectKey { keyid, made } => {
+            context.run_blocking(|login| login.mark_recorded_since(&keyid, made))?;
+            LoginOperatorResponse::Nothing
         }
-        Order::AwaitSuspension(customers) => {
-            context.on_store(|login| login.await_suspension(&customers))?;
-            Answer::Nothing
+        LoginOperatorRequest::AwaitSuspension(customers) => {
+            context.run_blocking(|login| login.await_suspension(&customers))?;
+            LoginOperatorResponse::Nothing
         }
-        Order::ConfirmSuspension(customers) => {
-            context.on_store(|login| login.confirm_suspension(&customers))?;
-            Answer::Nothing
+        LoginOperatorRequest::ConfirmSuspension(customers) => {
+            context.run_blocking(|login| login.confirm_suspension(&customers))?;
+            LoginOperatorResponse::Nothing
         }
-        Order::Reload => {
+        LoginOperatorRequest::Reload => {
             reload(context, None).await?;
-            Answer::Nothing
+            LoginOperatorResponse::Nothing
         }
-        Order::Backup => {
-            let (file, length) = context.on_store(|login| login.backup())?;
-            Answer::Backup(file, length)
+        LoginOperatorRequest::Backup => {
+            let (file, length) = context.run_blocking(|login| login.backup())?;
+            LoginOperatorResponse::Backup(file, length)
         }
-        Order::Apps => change_apps(context, AppChange::None)?,
-        Order::ChangeApp(command) => change_apps(context, AppChange::Command(&command))?,
-        Order::ApplyTables => change_apps(context, AppChange::Apply)?,
-        Order::ApplyAsSeen(seen) => {
+        LoginOperatorRequest::Apps => change_apps(context, AppChange::None)?,
+        LoginOperatorRequest::ChangeApp(command) => {
+            change_apps(context, AppChange::Command(&command))?
+        }
+        LoginOperatorRequest::ApplyTables => change_apps(context, AppChange::Apply)?,
+        LoginOperatorRequest::ApplyAsSeen(seen) => {
             reload(context, Some(seen)).await?;
             change_apps(context, AppChange::None)?
         }
-        Order::CompareTables => compare(context, |known, tables, _| known.compare(tables))?,
-        Order::CompareEdits => compare(context, KnownApps::compare_edits)?,
-        Order::List => list(context.clone())?,
-        Order::Show(name) => change(context, &name, |_, _| Ok(()))?,
-        Order::Change(person) => change(context, &person.name, |login, _| {
+        LoginOperatorRequest::CompareTables => {
+            compare_apps(context, |known, tables, _| known.compare(tables))?
+        }
+        LoginOperatorRequest::CompareEdits => compare_apps(context, KnownApps::compare_edits)?,
+        LoginOperatorRequest::List => list_users(context.clone())?,
+        LoginOperatorRequest::Show(name) => change_user(context, &name, |_, _| Ok(()))?,
+        LoginOperatorRequest::Change(person) => change_user(context, &person.name, |login, _| {
             login.check_language(&person)?;
-            login.save(&person).map(drop)
+            login.save_user(&person).map(drop)
         })?,
-        Order::Regroup {
+        LoginOperatorRequest::Regroup {
             person,
             join,
             leave,
             seen,
-        } => change(context, &person.name, |login, user| {
+        } => change_user(context, &person.name, |login, user| {
             login.check_language(&person)?;
-            login.as_user(user.id, |_| {
+            login.with_user_lock(user.id, |_| {
                 seen.iter()
-                    .try_for_each(|seen| login.expect_as_seen(user.id, seen))?;
-                login.regroup(user.id, &person, &join, &leave).map(drop)
+                    .try_for_each(|seen| login.ensure_user_unchanged(user.id, seen))?;
+                login
+                    .update_user_and_groups(user.id, &person, &join, &leave)
+                    .map(drop)
             })
         })?,
-        Order::Doubts(groups) => {
-            Answer::Warnings(context.on_store(|login| login.doubts_about(&groups))?)
+        LoginOperatorRequest::Doubts(groups) => LoginOperatorResponse::Warnings(
+            context.run_blocking(|login| login.group_warnings(&groups))?,
+        ),
+        LoginOperatorRequest::CheckSettings(app) => LoginOperatorResponse::Warnings(
+            context.run_blocking(|login| login.settings_warnings(app.as_deref()))?,
+        ),
+        LoginOperatorRequest::CheckAdministrators => {
+            let lacks = context.run_blocking(|login| login.lacks_an_administrator())?;
+            LoginOperatorResponse::Warnings(Vec::from_iter(
+                lacks.then(|| NO_ADMINISTRATOR.to_owned()),
+            ))
         }
-        Order::CheckSettings(app) => {
-            Answer::Warnings(context.on_store(|login| login.doubts_about_settings(app.as_deref()))?)
-        }
-        Order::CheckAdministrators => {
-            let lacks = context.on_store(|login| login.lacks_an_administrator())?;
-            Answer::Warnings(Vec::from_iter(lacks.then(|| NO_ADMINISTRATOR.to_owned())))
-        }
-        Order::Search { text, most, filter } => {
+        LoginOperatorRequest::Search {
+            text,
+            most: limit,
+            filter,
+        } => {
             let filter = filter.unwrap_or_default();
-            let found = context.on_store(|login| login.search(&text, filter, most))?;
-            Answer::Owners(found.into_iter().map(Owner::from).collect())
+            let found = context.run_blocking(|login| login.search_users(&text, filter, limit))?;
+            LoginOperatorResponse::Owners(found.into_iter().map(UserView::from).collect())
         }
-        Order::Rename { name, to } => Answer::Owner(context.on_store(|login| {
-            owner(
-                login,
-                login.update(login.named(&name)?.id, &Person::named(&to))?,
-            )
-        })?),
-        Order::Remove(name) => Answer::Owner(context.on_store(|login| {
-            let user = login.named(&name)?;
-            let devices = login.devices(user.id)?;
-            login.remove(user.id).map(|()| Owner::from((user, devices)))
-        })?),
-        Order::Days(count) => Answer::Days(context.on_store(|login| login.days(count.into()))?),
-        Order::Disable(name) => change(context, &name, |login, user| login.disable(user.id))?,
-        Order::Enable(name) => change(context, &name, |login, user| login.enable(user.id))?,
-        Order::Revoke {
+        LoginOperatorRequest::Rename { name, to } => {
+            LoginOperatorResponse::Owner(context.run_blocking(|login| {
+                user_view(
+                    login,
+                    login.update_user(login.require_user(&name)?.id, &UserUpdate::named(&to))?,
+                )
+            })?)
+        }
+        LoginOperatorRequest::Remove(name) => {
+            LoginOperatorResponse::Owner(context.run_blocking(|login| {
+                let user = login.require_user(&name)?;
+                let devices = login.devices(user.id)?;
+                login
+                    .remove_user(user.id)
+                    .map(|()| UserView::from((user, devices)))
+            })?)
+        }
+        LoginOperatorRequest::Days(count) => LoginOperatorResponse::Days(
+            context.run_blocking(|login| login.daily_counts(count.into()))?,
+        ),
+        LoginOperatorRequest::Disable(name) => {
+            change_user(context, &name, |login, user| login.disable_user(user.id))?
+        }
+        LoginOperatorRequest::Enable(name) => {
+            change_user(context, &name, |login, user| login.enable_user(user.id))?
+        }
+        LoginOperatorRequest::Revoke {
             name,
             devices,
             lost,
         } => {
-            let ending = if lost { Ending::Lost } else { Ending::Replaced };
-            change(context, &name, |login, user| {
-                login.revoke(user, &devices, ending)
+            let reason = if lost {
+                DeviceEndReason::Lost
+            } else {
+                DeviceEndReason::Replaced
+            };
+            change_user(context, &name, |login, user| {
+                login.revoke(user, &devices, reason)
             })?;
-            context.pay_revocations().await?;
-            change(context, &name, |_, _| Ok(()))?
+            context.send_pending_revocations().await?;
+            change_user(context, &name, |_, _| Ok(()))?
         }
-        Order::EndSession { name, id } => change(context, &name, |login, user| {
-            login.end_one_session(user.id, &id)
-        })?,
-        Order::EndAllSessions(name) => change(context, &name, |login, user| {
-            login.end_all_sessions(user.id)
-        })?,
-        Order::Clean { from, to, dry_run } => {
-            let ended = context.on_store(|login| login.clean(from, to, dry_run))?;
+        LoginOperatorRequest::EndSession { name, id } => {
+            change_user(context, &name, |login, user| {
+                login.end_one_session(user.id, &id)
+            })?
+        }
+        LoginOperatorRequest::EndAllSessions(name) => {
+            change_user(context, &name, |login, user| {
+                login.end_all_sessions(user.id)
+            })?
+        }
+        LoginOperatorRequest::Clean { from, to, dry_run } => {
+            let ended =
+                context.run_blocking(|login| login.clean_up_compromise(from, to, dry_run))?;
             context.verifier.wake_up();
-            let with_one = |(user, device)| Owner::from((user, vec![device]));
-            Answer::Owners(ended.into_iter().map(with_one).collect())
+            let with_one = |(user, device)| UserView::from((user, vec![device]));
+            LoginOperatorResponse::Owners(ended.into_iter().map(with_one).collect())
         }
-        Order::Add(person, Delivery { life, by_mail }) => {
-            let (made, others) = context.on_store(|login| {
+        LoginOperatorRequest::Add(
+            person,
+            InvitationDelivery {
+                life: lifetime,
+                by_mail,
+            },
+        ) => {
+            let (made, others) = context.run_blocking(|login| {
                 login.check_language(&person)?;
-                let made =
-                    login.atomically(|| login.invite(login.add(&person)?.id, life, by_mail))?;
-                login.sharing_with(&made.user).map(|others| (made, others))
+                let made = login
+                    .atomically(|| login.invite(login.add_user(&person)?.id, lifetime, by_mail))?;
+                login
+                    .users_sharing_address(&made.user)
+                    .map(|others| (made, others))
             })?;
 
-            let changes = Changes {
+            let changes = ImportChanges {
                 warnings: others
                     .iter()
-                    .map(|other| shared_address(&person.name, other))
+                    .map(|other| shared_address_warning(&person.name, other))
                     .collect(),
                 added: vec![person.name],
-                ..Changes::default()
+                ..ImportChanges::default()
             };
-            deliver(context, (changes, vec![made]), None).await?
+            deliver_invitations(context, (changes, vec![made]), None).await?
         }
-        Order::Invite(name, Delivery { life, by_mail }) => {
-            let made =
-                context.on_store(|login| login.invite(login.named(&name)?.id, life, by_mail))?;
-            deliver(context, (Changes::default(), vec![made]), None).await?
+        LoginOperatorRequest::Invite(
+            name,
+            InvitationDelivery {
+                life: lifetime,
+                by_mail,
+            },
+        ) => {
+            let made = context.run_blocking(|login| {
+                login.invite(login.require_user(&name)?.id, lifetime, by_mail)
+            })?;
+            deliver_invitations(context, (ImportChanges::default(), vec![made]), None).await?
         }
-        Order::InviteBySms { name, life, number } => {
-            context.expect_sms()?;
-            let (made, text) = context.on_store(|login| {
-                let made = login.invite(login.named(&name)?.id, life, false)?;
+        LoginOperatorRequest::InviteBySms {
+            name,
+            life: lifetime,
+            number,
+        } => {
+            context.ensure_sms_configured()?;
+            let (made, text) = context.run_blocking(|login| {
+                let made = login.invite(login.require_user(&name)?.id, lifetime, false)?;
                 login.text_message(&made, false).map(|text| (made, text))
             })?;
 
             let is_sent = context.send_sms(&number, text).await;
             let expires = made.expires;
             let url = (!is_sent).then_some(made.url);
-            let invited = Invited {
+            let invited = InvitationView {
                 name: made.user.name,
                 email: None,
                 expires,
@@ -468,101 +527,115 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
                 mail_failed: !is_sent,
             };
 
-            let changes = Changes {
+            let changes = ImportChanges {
                 warnings: Vec::from_iter(context.invitation_warning().await),
-                ..Changes::default()
+                ..ImportChanges::default()
             };
-            Answer::Outcome(Outcome {
+            LoginOperatorResponse::Outcome(InvitationOutcome {
                 changes,
                 invitations: vec![invited],
             })
         }
-        Order::ImportEnded {
+        LoginOperatorRequest::ImportEnded {
             failure,
             next_within,
         } => {
-            context.on_store(|login| login.import_ended(failure.as_deref(), next_within))?;
-            Answer::Nothing
+            context
+                .run_blocking(|login| login.record_import_end(failure.as_deref(), next_within))?;
+            LoginOperatorResponse::Nothing
         }
-        Order::Import {
+        LoginOperatorRequest::Import {
             people,
             delivery,
             force,
             dry_run,
             spared,
         } => {
-            let list = List {
+            let list = ImportList {
                 people: &people,
                 force,
                 spared: spared.as_deref(),
             };
 
             if dry_run {
-                return Ok(Answer::Outcome(Outcome {
-                    changes: context.on_store(|login| login.changes_by(list))?,
+                return Ok(LoginOperatorResponse::Outcome(InvitationOutcome {
+                    changes: context.run_blocking(|login| login.preview_import(list))?,
                     invitations: Vec::new(),
                 }));
             }
 
-            let lease = context.on_store(|login| login.begin_import(&context.verifier.name))?;
+            let lease = context.run_blocking(|login| login.begin_import(&context.verifier.name))?;
             let importing = async {
-                let made = context.on_store(|login| login.import(&lease, list, delivery))?;
-                let answer = deliver(context, made, Some(&lease)).await?;
+                let made = context.run_blocking(|login| login.import(&lease, list, delivery))?;
+                let answer = deliver_invitations(context, made, Some(&lease)).await?;
                 context
-                    .on_store(|login| login.handed_out(&lease))
+                    .run_blocking(|login| login.confirm_handout(&lease))
                     .map(|()| answer)
             };
             let answer = importing.await;
 
             // If this fails, the lease runs out by itself.
-            let _ = context.on_store(|login| login.release(&lease));
+            let _ = context.run_blocking(|login| login.release_lease(&lease));
             answer?
         }
-        Order::Events { name, most, filter } => Answer::Events(context.on_store(|login| {
-            let user = name.map(|name| login.named(&name)).transpose()?;
-            login.events_by(user.map(|user| user.id), &filter.unwrap_or_default(), most)
+        LoginOperatorRequest::Events {
+            name,
+            most: limit,
+            filter,
+        } => LoginOperatorResponse::Events(context.run_blocking(|login| {
+            let user = name.map(|name| login.require_user(&name)).transpose()?;
+            login.filtered_events(user.map(|user| user.id), &filter.unwrap_or_default(), limit)
         })?),
     })
 }
 
-fn change_apps(context: &Context, change: AppChange<'_>) -> Result<Answer> {
+fn change_apps(context: &VerifierContext, change: AppChange<'_>) -> Result<LoginOperatorResponse> {
     block_in_place(|| {
-        context.noting(
+        context.record_if_failed(
             context
                 .verifier
-                .step(Occasion::Change(change), Some(&context.address)),
+                .synchronise(ClusterSyncTrigger::Change(change), Some(&context.address)),
         )?;
-        let standing = lock(&context.verifier.standing);
-        Ok(Answer::Apps(Apps::of(&standing.apps, &standing.crew)))
+        let cluster_state = lock(&context.verifier.cluster_state);
+        Ok(LoginOperatorResponse::Apps(AppListResponse::new(
+            &cluster_state.apps,
+            &cluster_state.members,
+        )))
     })
 }
 
 /// `how` gets the tables that the file has now, and whether this verifier is alone. Nothing of the file is put in force.
-fn compare(context: &Context, how: fn(&KnownApps, &[App], bool) -> Comparison) -> Result<Answer> {
+fn compare_apps(
+    context: &VerifierContext,
+    how: fn(&KnownApps, &[RegisteredApp], bool) -> AppComparison,
+) -> Result<LoginOperatorResponse> {
     let verifier = &context.verifier;
     change_apps(context, AppChange::None)?;
     block_in_place(|| {
         let (loaded, _) = verifier
             .read_again()
-            .map_err(|error| Error::Mistake(base::error::causes(&error)))?;
+            .map_err(|error| Error::Mistake(base::error::error_chain(&error)))?;
 
-        let standing = lock(&verifier.standing);
-        let is_alone = standing.recent.iter().all(|one| one.name == verifier.name);
-        Ok(Answer::Comparison(how(
-            &standing.apps,
+        let cluster_state = lock(&verifier.cluster_state);
+        let is_alone = cluster_state
+            .recent_members
+            .iter()
+            .all(|one| one.name == verifier.name);
+        Ok(LoginOperatorResponse::Comparison(how(
+            &cluster_state.apps,
             &loaded.config.app,
             is_alone,
         )))
     })
 }
 
-async fn reload(context: &Context, seen: Option<Hash>) -> Result<()> {
+async fn reload(context: &VerifierContext, seen: Option<Hash>) -> Result<()> {
     let reloaded = context.verifier.reload(Some(&context.address), seen).await;
     reloaded.map_err(Error::Mistake)
 }
 
-async fn resume(context: &Context) -> Result<Status> {
-    let unheard = context.on_store(|login| login.stop_waiting())?;
+async fn resume(context: &VerifierContext) -> Result<VerifierStatus> {
+    let unheard = context.run_blocking(|login| login.stop_awaiting_all())?;
     if unheard.is_empty() {
         return Err(Error::Mistake(
             "no restore is waiting for a D-TA; see `dta status LOGIN`".to_owned(),
@@ -574,13 +647,13 @@ async fn resume(context: &Context) -> Result<Status> {
         by = context.address,
         "logins go on without these D-TAs' revocations"
     );
-    context.hearing.let_people_in();
+    context.revocation_sync.allow_logins();
     context.status().await
 }
 
 /// All users as one JSON array, read a page at a time. After a failure the array stays open, which the caller notices.
-fn list(context: Context) -> Result<Answer> {
-    let first = context.on_store(|login| login.owners(None))?;
+fn list_users(context: VerifierContext) -> Result<LoginOperatorResponse> {
+    let first = context.run_blocking(|login| login.users_with_devices(None))?;
     let parts = stream::unfold(Some((first, b'[')), move |state| {
         let part = || {
             let (page, mut before) = state?;
@@ -589,26 +662,28 @@ fn list(context: Context) -> Result<Answer> {
                 return Some((end.to_vec(), None));
             };
 
-            let next = context.on_store(|login| login.owners(Some(last))).ok()?;
+            let next = context
+                .run_blocking(|login| login.users_with_devices(Some(last)))
+                .ok()?;
             let mut text = Vec::new();
             for owned in page {
                 text.push(std::mem::replace(&mut before, b','));
-                serde_json::to_writer(&mut text, &Owner::from(owned)).ok()?;
+                serde_json::to_writer(&mut text, &UserView::from(owned)).ok()?;
             }
             Some((text, Some((next, before))))
         };
         std::future::ready(part())
     });
 
-    Ok(Answer::Parts(parts.boxed()))
+    Ok(LoginOperatorResponse::Parts(parts.boxed()))
 }
 
-fn owner(login: &Login<'_>, user: User) -> Result<Owner> {
+fn user_view(login: &LoginContext<'_>, user: User) -> Result<UserView> {
     let by_help_desk = login.is_disabled_by_help_desk(&user)?;
-    Ok(Owner {
+    Ok(UserView {
         disabled_by_help_desk: user.is_disabled().then_some(by_help_desk),
         devices: login.devices(user.id)?,
-        shares_address_with: login.sharing_with(&user)?,
+        shares_address_with: login.users_sharing_address(&user)?,
         provenance: Some(login.provenance(&user)?),
         sessions: Some(login.sessions(user.id)?),
         user,
@@ -616,23 +691,23 @@ fn owner(login: &Login<'_>, user: User) -> Result<Owner> {
 }
 
 /// Runs `work` on an existing user, and returns the user as they are then.
-fn change(
-    context: &Context,
+fn change_user(
+    context: &VerifierContext,
     name: &str,
-    work: impl FnOnce(&Login<'_>, &User) -> Result<()>,
-) -> Result<Answer> {
-    context.on_store(|login| {
-        work(login, &login.named(name)?)?;
-        owner(login, login.named(name)?).map(Answer::Owner)
+    work: impl FnOnce(&LoginContext<'_>, &User) -> Result<()>,
+) -> Result<LoginOperatorResponse> {
+    context.run_blocking(|login| {
+        work(login, &login.require_user(name)?)?;
+        user_view(login, login.require_user(name)?).map(LoginOperatorResponse::Owner)
     })
 }
 
 /// Mails the invitations. The operator gets those that were not sent. An import keeps its lease meanwhile.
-pub(super) async fn deliver(
-    context: &Context,
-    (mut changes, made): (Changes, Vec<Invitation>),
-    lease: Option<&Lease>,
-) -> Result<Answer> {
+pub(super) async fn deliver_invitations(
+    context: &VerifierContext,
+    (mut changes, made): (ImportChanges, Vec<Invitation>),
+    lease: Option<&JobLease>,
+) -> Result<LoginOperatorResponse> {
     let mut invitations = Vec::new();
     let mut unsent = Vec::new();
     let mut failures = 0;
@@ -641,47 +716,47 @@ pub(super) async fn deliver(
         user,
         url,
         expires,
-        letter,
+        email_id,
         ..
     } in made
     {
         let mut is_sent = false;
-        if let Some(letter) = letter {
-            let mail = Mail::invitation(&user, &url, expires, &context.loaded.settings);
-            if let Some(mail) = mail.filter(|_| failures < MAIL_PATIENCE) {
-                is_sent = context.send(&mail).await;
+        if let Some(email_id) = email_id {
+            let mail = EmailMessage::invitation(&user, &url, expires, &context.loaded.settings);
+            if let Some(mail) = mail.filter(|_| failures < MAX_EMAIL_FAILURES) {
+                is_sent = context.send_email(&mail).await;
                 failures = if is_sent { 0 } else { failures + 1 };
                 if let Some(lease) = lease {
-                    context.on_store(|login| login.prolong(lease))?;
+                    context.run_blocking(|login| login.renew_lease(lease))?;
                 }
             }
             if is_sent {
-                context.on_store(|login| login.mailed(&[letter]))?;
+                context.run_blocking(|login| login.mark_sent(&[email_id]))?;
             } else {
-                unsent.push(letter);
+                unsent.push(email_id);
                 unreached.push(user.id);
             }
         }
 
-        invitations.push(Invited {
+        invitations.push(InvitationView {
             name: user.name,
             email: user.email,
             expires,
             url: (!is_sent).then_some(url),
-            mail_failed: letter.is_some() && !is_sent,
+            mail_failed: email_id.is_some() && !is_sent,
         });
     }
 
     if let Some(lease) = lease {
-        context.on_store(|login| login.not_reached(lease, &unreached))?;
+        context.run_blocking(|login| login.record_undelivered(lease, &unreached))?;
     }
-    context.on_store(|login| login.mailed(&unsent))?;
+    context.run_blocking(|login| login.mark_sent(&unsent))?;
 
     if !invitations.is_empty() {
         let warning = context.invitation_warning().await;
         changes.warnings.extend(warning);
     }
-    Ok(Answer::Outcome(Outcome {
+    Ok(LoginOperatorResponse::Outcome(InvitationOutcome {
         changes,
         invitations,
     }))

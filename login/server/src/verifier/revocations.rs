@@ -7,33 +7,35 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use base::error::causes;
+use base::error::error_chain;
 use base::sync::lock;
-use client::{AcceptedLog, Client, ClientError, Offer, PermitDate, Revocations, Source};
+use client::{
+    AcceptedLog, Client, ClientError, DtaCapabilities, DtaRevocations, DtaSelection, PermitDate,
+};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use login::ids::{DeviceId, Era, MasterId};
-use login::settings::Master;
-use login::{Error, Listing, Refusal, Result, Seconds};
+use login::ids::{DatabaseEra, DeviceId, MasterId};
+use login::settings::LoginMasterKey;
+use login::{Error, LoginRefusal, Result, RevocationListExtent, Seconds};
 use sql::block_in_place;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::chores::rest;
-use super::dtas::{Permits, at_dta, here, permit_days};
-use super::state::{Context, Verifier, now};
-use super::troubles::{is_shut_out, offer_of, remedy_for};
+use super::dta_health::{fetch_offer, is_shut_out, remedy_for};
+use super::jobs::wait_for_next_round;
+use super::permits_and_shares::{FetchedPermitChunk, permit_days, to_device_id, to_identity_hex};
+use super::state::{VerifierContext, VerifierServer, now};
 
 /// How long a start waits for the lists, before it makes do with one.
-const LISTS_WITHIN: Duration = Duration::from_secs(10);
+const LISTS_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an operator waits for the other members of a group, once a revocation is in force.
-const FOR_THE_REST: Duration = Duration::from_secs(2);
+const REMAINING_MEMBERS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What the D-TAs have said in one era of the database.
-pub(super) struct Hearing {
-    pub(super) era: Era,
-    pub(super) records: Mutex<HashMap<(MasterId, String), Record>>,
+pub(super) struct RevocationSyncState {
+    pub(super) era: DatabaseEra,
+    pub(super) records: Mutex<HashMap<(MasterId, String), DtaSyncRecord>>,
     /// Whether a D-TA has reported its revocations, and after a restore every D-TA, or t parties of a group.
     is_known: AtomicBool,
     /// Whether the wait for more lists is over.
@@ -42,8 +44,8 @@ pub(super) struct Hearing {
     asked: watch::Sender<()>,
 }
 
-impl Hearing {
-    pub(super) fn new(era: Era) -> Self {
+impl RevocationSyncState {
+    pub(super) fn new(era: DatabaseEra) -> Self {
         Self {
             era,
             records: Mutex::default(),
@@ -57,61 +59,61 @@ impl Hearing {
         self.is_known.load(Ordering::Relaxed)
     }
 
-    pub(super) fn let_people_in(&self) {
+    pub(super) fn allow_logins(&self) {
         self.is_known.store(true, Ordering::Relaxed);
     }
 }
 
 /// What this process has learnt from one D-TA about one master key.
 #[derive(Default)]
-pub(super) struct Record {
+pub(super) struct DtaSyncRecord {
     /// How the D-TA's last round went. `None` before the first.
     pub(super) outcome: Option<Result<(), String>>,
     /// What the operator can do about that round, if waiting does not help.
     pub(super) remedy: Option<String>,
     /// What it offered in that round, if it is a member of a group.
-    pub(super) offer: Option<Offer>,
+    pub(super) offer: Option<DtaCapabilities>,
     /// Whether it refused the signing key or the customer in that round.
     is_shut_out: bool,
     /// The extent of the most complete list that the D-TA has given.
-    listing: Option<Listing>,
+    extent: Option<RevocationListExtent>,
     /// The revocations that the D-TA has. They are not sent again while another D-TA lacks them.
     confirmed: HashSet<DeviceId>,
-    probe: Option<Probe>,
+    probe: Option<UnnamedRevocationProbe>,
 }
 
 /// The last answer of a D-TA that has revocations without names.
 #[derive(Clone)]
-struct Probe {
+struct UnnamedRevocationProbe {
     unnamed: u64,
     day: u32,
     refused: Vec<DeviceId>,
     /// Whether `refused` has every device of ours among them.
-    listing: Listing,
+    extent: RevocationListExtent,
 }
 
 /// One D-TA, for one master key.
 #[derive(Clone, Copy)]
-struct Contact<'a> {
-    context: &'a Context,
-    master: &'a Master,
+struct DtaRevocationSyncer<'a> {
+    context: &'a VerifierContext,
+    master: &'a LoginMasterKey,
     client: &'a Client,
     dta: &'a str,
 }
 
 /// Runs the loops of all D-TAs, and starts them anew after a reload and in a new era.
-pub(super) async fn follow_all(verifier: Arc<Verifier>) {
+pub(super) async fn sync_all(verifier: Arc<VerifierServer>) {
     let mut wake = verifier.wake.subscribe();
     loop {
         let context = verifier.context("d-ta");
         let masters = context.loaded.masters().into_iter();
-        let contacts = masters.flat_map(|(master, client)| context.contacts(master, client));
-        let loops = Vec::from_iter(contacts.map(Contact::follow));
+        let syncers = masters.flat_map(|(master, client)| context.syncers(master, client));
+        let loops = Vec::from_iter(syncers.map(DtaRevocationSyncer::run));
 
         let reloaded = async {
             while let latest = verifier.context("")
                 && Arc::ptr_eq(&context.loaded, &latest.loaded)
-                && Arc::ptr_eq(&context.hearing, &latest.hearing)
+                && Arc::ptr_eq(&context.revocation_sync, &latest.revocation_sync)
             {
                 let _ = wake.changed().await;
             }
@@ -123,47 +125,49 @@ pub(super) async fn follow_all(verifier: Arc<Verifier>) {
     }
 }
 
-impl Context {
+impl VerifierContext {
     /// Waits, at the start of an era, until each D-TA has been asked for its list, or until t parties of a group have given theirs.
     pub(super) async fn await_lists(&self) {
-        let mut asked = self.hearing.asked.subscribe();
-        let is_done = |(master, client): (&Master, &Client)| match client.group() {
-            Some(_) => self.are_enough(master, client, has_listed),
+        let mut asked = self.revocation_sync.asked.subscribe();
+        let is_done = |(master, client): (&LoginMasterKey, &Client)| match client.group() {
+            Some(_) => self.meets_threshold(master, client, has_listed),
             None => self
-                .contacts(master, client)
-                .all(|one| one.record(|record| record.outcome.is_some())),
+                .syncers(master, client)
+                .all(|one| one.with_record(|record| record.outcome.is_some())),
         };
 
         let all_done = asked.wait_for(|()| self.loaded.masters().into_iter().all(is_done));
-        if timeout(LISTS_WITHIN, all_done).await.is_err() && self.lacks_lists() {
+        if timeout(LISTS_TIMEOUT, all_done).await.is_err() && self.lacks_lists() {
             tracing::warn!("too few members of the group have given their revocations");
         }
 
-        self.hearing.has_waited.store(true, Ordering::SeqCst);
+        self.revocation_sync
+            .has_waited
+            .store(true, Ordering::SeqCst);
         // A failure is logged, and the next list tries again.
-        let _ = self.let_people_in();
+        let _ = self.allow_logins_if_ready();
     }
 
     /// Whether fewer than t parties of a group have given a list since the start. A revocation may then be in force
     /// and still be unknown here.
     pub(super) fn lacks_lists(&self) -> bool {
-        let lacks = |(master, client): (&Master, &Client)| {
-            client.group().is_some() && !self.are_enough(master, client, has_listed)
+        let lacks = |(master, client): (&LoginMasterKey, &Client)| {
+            client.group().is_some() && !self.meets_threshold(master, client, has_listed)
         };
         self.loaded.masters().into_iter().any(lacks)
     }
 
     /// Sends each D-TA the revocations that it has not confirmed. In a group, a member that hangs is left to its loop.
-    pub(super) async fn pay_revocations(&self) -> Result<()> {
+    pub(super) async fn send_pending_revocations(&self) -> Result<()> {
         for (master, client) in self.loaded.masters() {
-            let mut paying = FuturesUnordered::new();
-            for contact in self.contacts(master, client) {
-                paying.push(async move { (contact.dta, contact.pay().await) });
+            let mut sending = FuturesUnordered::new();
+            for syncer in self.syncers(master, client) {
+                sending.push(async move { (syncer.dta, syncer.send_pending().await) });
             }
 
             let mut lacking: Vec<_> = client.names().collect();
-            while let Some((dta, is_paid)) = paying.next().await {
-                if is_paid? {
+            while let Some((dta, is_sent)) = sending.next().await {
+                if is_sent? {
                     lacking.retain(|other| *other != dta);
                 }
                 if client
@@ -174,7 +178,10 @@ impl Context {
                 }
             }
 
-            if timeout(FOR_THE_REST, paying.count()).await.is_err() {
+            if timeout(REMAINING_MEMBERS_TIMEOUT, sending.count())
+                .await
+                .is_err()
+            {
                 self.verifier.wake_up();
             }
         }
@@ -182,11 +189,11 @@ impl Context {
     }
 
     /// Queues again the revocations that the D-TA's list lacks, since it has come back from a backup.
-    pub(super) async fn mend_revocations(&self, dta: &str) -> Result<()> {
+    pub(super) async fn requeue_lost_revocations(&self, dta: &str) -> Result<()> {
         for (master, client) in self.loaded.masters() {
-            for contact in self.contacts(master, client).filter(|one| one.dta == dta) {
-                if contact.read(true).await?.is_none() {
-                    let why = contact.record(|record| record.outcome.clone()?.err());
+            for syncer in self.syncers(master, client).filter(|one| one.dta == dta) {
+                if syncer.sync_list(true).await?.is_none() {
+                    let why = syncer.with_record(|record| record.outcome.clone()?.err());
                     return Err(Error::Broken(why.unwrap_or_default()));
                 }
             }
@@ -200,69 +207,74 @@ impl Context {
     ///
     /// If every D-TA has shut the login out, as after a theft, no list can come before the login has new keys. People
     /// then log in with the stored permits, as they would if this verifier had kept running.
-    fn let_people_in(&self) -> Result<()> {
-        let has_heard_enough = |(master, client): (&Master, &Client)| {
-            let contacts = || self.contacts(master, client);
-            contacts().any(|one| one.record(|record| has_listed(record)))
-                || contacts().all(|one| one.record(|record| record.is_shut_out))
+    fn allow_logins_if_ready(&self) -> Result<()> {
+        let has_heard_enough = |(master, client): (&LoginMasterKey, &Client)| {
+            let syncers = || self.syncers(master, client);
+            syncers().any(|one| one.with_record(|record| has_listed(record)))
+                || syncers().all(|one| one.with_record(|record| record.is_shut_out))
         };
 
-        let is_known = self.hearing.has_waited.load(Ordering::SeqCst)
+        let is_known = self.revocation_sync.has_waited.load(Ordering::SeqCst)
             && self.loaded.masters().into_iter().all(has_heard_enough)
-            && self.on_store(|login| login.waiting_for())?.is_empty();
+            && self.run_blocking(|login| login.awaited_dtas())?.is_empty();
         if is_known {
-            self.hearing.let_people_in();
+            self.revocation_sync.allow_logins();
         }
         Ok(())
     }
 
     /// Whether these D-TAs are a group, of which t parties have a record that `counts`.
-    fn are_enough(&self, master: &Master, client: &Client, counts: fn(&Record) -> bool) -> bool {
+    fn meets_threshold(
+        &self,
+        master: &LoginMasterKey,
+        client: &Client,
+        counts: fn(&DtaSyncRecord) -> bool,
+    ) -> bool {
         let counted = self
-            .contacts(master, client)
-            .filter(|one| one.record(|record| counts(record)));
+            .syncers(master, client)
+            .filter(|one| one.with_record(|record| counts(record)));
         client
             .group()
             .is_some_and(|group| group.spare(counted.map(|one| one.dta)) >= 0)
     }
 
-    fn contacts<'a>(
+    fn syncers<'a>(
         &'a self,
-        master: &'a Master,
+        master: &'a LoginMasterKey,
         client: &'a Client,
-    ) -> std::vec::IntoIter<Contact<'a>> {
-        let contact = |dta| Contact {
+    ) -> std::vec::IntoIter<DtaRevocationSyncer<'a>> {
+        let syncer = |dta| DtaRevocationSyncer {
             context: self,
             master,
             client,
             dta,
         };
-        Vec::from_iter(client.names().map(contact)).into_iter()
+        Vec::from_iter(client.names().map(syncer)).into_iter()
     }
 }
 
-impl Contact<'_> {
-    async fn follow(self) {
+impl DtaRevocationSyncer<'_> {
+    async fn run(self) {
         let Self { context, .. } = self;
         let mut wake = context.verifier.wake.subscribe();
         loop {
             // Each step logs its own failure, and is retried in the next round.
-            let list = self.read(self.client.group().is_some()).await;
-            let _ = self.pay().await;
-            context.troubles().await;
+            let list = self.sync_list(self.client.group().is_some()).await;
+            let _ = self.send_pending().await;
+            context.dta_health().await;
             if let Ok(Some((list, asked_at))) = list {
                 let _ = self.find_unnamed(&list, asked_at).await;
             }
 
-            let is_missed = context.lacks_lists() && !self.record(|record| has_listed(record));
-            let is_known = context.hearing.knows_revocations();
-            rest(&mut wake, is_known && !is_missed).await;
+            let is_missed = context.lacks_lists() && !self.with_record(|record| has_listed(record));
+            let is_known = context.revocation_sync.knows_revocations();
+            wait_for_next_round(&mut wake, is_known && !is_missed).await;
         }
     }
 
     /// Fetches and imports the D-TA's list, and returns it with the time at which it was asked for. `None` if it gives
     /// none. With `requeues`, the revocations that were made here and that the list lacks are sent once more.
-    async fn read(self, owes_again: bool) -> Result<Option<(Revocations, Seconds)>> {
+    async fn sync_list(self, requeues: bool) -> Result<Option<(DtaRevocations, Seconds)>> {
         let Self {
             context,
             master,
@@ -271,21 +283,21 @@ impl Contact<'_> {
         } = self;
 
         // The list need not have what is confirmed while it is on its way.
-        let confirmed = self.record(|record| record.confirmed.clone());
-        let before = context.on_store(|login| match owes_again {
-            true => Ok((login.now(), login.settled(master)?)),
+        let confirmed = self.with_record(|record| record.confirmed.clone());
+        let before = context.run_blocking(|login| match requeues {
+            true => Ok((login.now(), login.confirmed_revocations(master)?)),
             false => Ok((login.now(), Vec::new())),
         });
-        self.follow_accepted_logs();
+        self.apply_accepted_logs();
 
         let is_current = master.id == context.loaded.settings.master.id;
-        let (list, offered) = tokio::join!(self.fetch_list(), offer_of(client, dta, is_current));
+        let (list, offered) = tokio::join!(self.fetch_list(), fetch_offer(client, dta, is_current));
         let remedy = match &list {
             Err(error) => remedy_for(dta, error),
             Ok(_) => offered.remedy,
         };
         let is_shut_out = list.as_ref().is_err_and(is_shut_out);
-        let list = list.map_err(|error| causes(&error));
+        let list = list.map_err(|error| error_chain(&error));
 
         let imported = before.and_then(|(asked_at, settled)| {
             if let Ok(list) = &list {
@@ -298,32 +310,35 @@ impl Contact<'_> {
         });
 
         let trouble = list.as_ref().err().cloned().or(offered.trouble);
-        self.record(|record| {
+        self.with_record(|record| {
             record.outcome = Some(trouble.map_or(Ok(()), Err));
             record.remedy = remedy;
             record.offer = offered.offer;
             record.is_shut_out = is_shut_out;
         });
-        context.hearing.asked.send_replace(());
+        context.revocation_sync.asked.send_replace(());
 
         if is_shut_out {
-            context.let_people_in()?;
+            context.allow_logins_if_ready()?;
         }
         imported.map(|asked_at| list.ok().map(|list| (list, asked_at)))
     }
 
     /// An operator may have accepted a new log at any verifier. If this fails, the client goes on refusing that log.
-    fn follow_accepted_logs(self) {
-        let accepted = (self.context).on_store(|login| login.accepted_logs::<AcceptedLog>());
+    fn apply_accepted_logs(self) {
+        let accepted = (self.context).run_blocking(|login| login.accepted_logs::<AcceptedLog>());
         for log in accepted.unwrap_or_default().values() {
             if let Err(error) = block_in_place(|| self.client.accept_log(log)) {
-                tracing::warn!(error = causes(&error), "cannot accept a D-TA's new log");
+                tracing::warn!(
+                    error = error_chain(&error),
+                    "cannot accept a D-TA's new log"
+                );
             }
         }
     }
 
-    async fn fetch_list(self) -> Result<Revocations, ClientError> {
-        let mut answers = self.client.revocations(Source::One(self.dta)).await?;
+    async fn fetch_list(self) -> Result<DtaRevocations, ClientError> {
+        let mut answers = self.client.revocations(DtaSelection::One(self.dta)).await?;
         answers.remove(0).1
     }
 
@@ -331,17 +346,17 @@ impl Contact<'_> {
     /// ones is queued again.
     fn import(
         self,
-        list: &Revocations,
+        list: &DtaRevocations,
         asked_at: Seconds,
         confirmed: &HashSet<DeviceId>,
         mut settled: Vec<DeviceId>,
     ) -> Result<()> {
-        let today = self.context.on_store(|login| Ok(login.today()))?;
+        let today = self.context.run_blocking(|login| Ok(login.today()))?;
         let today = PermitDate::from_day_number(today);
-        let named = named(list);
+        let named = named_devices(list);
         let listed = HashSet::from_iter(named.iter().copied());
 
-        self.record(|record| {
+        self.with_record(|record| {
             for lost in confirmed.difference(&listed) {
                 record.confirmed.remove(lost);
             }
@@ -357,22 +372,23 @@ impl Contact<'_> {
                 .filter(|one| Some(one.effective_from) <= today);
             record
                 .confirmed
-                .extend(begun.map(|one| here(&one.identity)));
+                .extend(begun.map(|one| to_device_id(&one.identity)));
         });
 
         settled.retain(|device| !listed.contains(device));
         if !settled.is_empty() {
-            self.context.on_store(|login| login.owe_again(&settled))?;
+            self.context
+                .run_blocking(|login| login.requeue_revocations(&settled))?;
         }
 
-        let listing = match list.unnamed {
-            0 => Listing::Whole(asked_at),
-            _ => Listing::Part,
+        let extent = match list.unnamed {
+            0 => RevocationListExtent::Complete(asked_at),
+            _ => RevocationListExtent::Partial,
         };
-        self.heed(&named, listing)
+        self.apply_list(&named, extent)
     }
 
-    fn heed(self, named: &[DeviceId], listing: Listing) -> Result<()> {
+    fn apply_list(self, named: &[DeviceId], extent: RevocationListExtent) -> Result<()> {
         let Self {
             context,
             master,
@@ -380,27 +396,29 @@ impl Contact<'_> {
             dta,
         } = self;
 
-        let is_whole = |record: &Record| matches!(record.listing, Some(Listing::Whole(_)));
-        context.on_store(|login| match login.era() == context.hearing.era {
-            true => login.heed_list(master, dta, named, listing),
+        let is_whole = |record: &DtaSyncRecord| {
+            matches!(record.extent, Some(RevocationListExtent::Complete(_)))
+        };
+        context.run_blocking(|login| match login.era() == context.revocation_sync.era {
+            true => login.apply_revocation_list(master, dta, named, extent),
             // What this era's loops have heard says nothing about that database.
-            false => Err(Refusal::Unavailable.into()),
+            false => Err(LoginRefusal::Unavailable.into()),
         })?;
 
-        self.record(|record| {
+        self.with_record(|record| {
             if !is_whole(record) {
-                record.listing = Some(listing);
+                record.extent = Some(extent);
             }
         });
 
-        if context.are_enough(master, client, is_whole) {
-            context.on_store(|login| login.has_enough_lists(master))?;
+        if context.meets_threshold(master, client, is_whole) {
+            context.run_blocking(|login| login.stop_awaiting_group(master))?;
         }
-        context.let_people_in()
+        context.allow_logins_if_ready()
     }
 
     /// Sends the revocations that this D-TA has not confirmed, until it fails. Returns whether it has them all.
-    async fn pay(self) -> Result<bool> {
+    async fn send_pending(self) -> Result<bool> {
         let Self {
             context,
             master,
@@ -408,49 +426,58 @@ impl Contact<'_> {
             dta,
         } = self;
 
-        let mut owed = context.on_store(|login| login.owed(master))?;
+        let mut owed = context.run_blocking(|login| login.pending_revocations(master))?;
         let mut left = owed.len();
         for device in &owed {
-            if !self.has(device) {
+            if !self.has_confirmed(device) {
                 let answers = client
-                    .revoke(&at_dta(*device), None, Source::One(dta))
+                    .revoke(&to_identity_hex(*device), None, DtaSelection::One(dta))
                     .await;
                 if let Err(error) = answers.and_then(|mut answers| answers.remove(0).1) {
                     tracing::warn!(
-                        error = causes(&error),
+                        error = error_chain(&error),
                         owed = left,
                         "revocations are still unconfirmed"
                     );
                     break;
                 }
-                self.record(|record| record.confirmed.insert(*device));
+                self.with_record(|record| record.confirmed.insert(*device));
             }
             left -= 1;
         }
 
-        let settle = context.on_store(|login| {
-            owed.retain(|device| context.contacts(master, client).all(|one| one.has(device)));
-            login.settle(&owed)
+        let settle = context.run_blocking(|login| {
+            owed.retain(|device| {
+                context
+                    .syncers(master, client)
+                    .all(|one| one.has_confirmed(device))
+            });
+            login.confirm_revocations(&owed)
         });
         settle.map(|()| left == 0)
     }
 
     /// Finds the revocations that the D-TA cannot name, which can take long. After a failure the list counts as
     /// partial.
-    async fn find_unnamed(self, list: &Revocations, asked_at: Seconds) -> Result<()> {
+    async fn find_unnamed(self, list: &DtaRevocations, asked_at: Seconds) -> Result<()> {
         if list.unnamed == 0 {
             return Ok(());
         }
-        let mut named = named(list);
+        let mut named = named_devices(list);
         let found = self.probe(&named, list.unnamed, asked_at).await?;
         named.extend(found.refused);
-        self.heed(&named, found.listing)
+        self.apply_list(&named, found.extent)
     }
 
     /// A restored D-TA enforces revocations that it cannot name. So ask it, once a day, for every device's furthest
     /// permit, and see which it refuses. Today's revocations may begin only after that permit, so the first day's
     /// answer is whole only if it accounts for all of them.
-    async fn probe(self, named: &[DeviceId], unnamed: u64, asked_at: Seconds) -> Result<Probe> {
+    async fn probe(
+        self,
+        named: &[DeviceId],
+        unnamed: u64,
+        asked_at: Seconds,
+    ) -> Result<UnnamedRevocationProbe> {
         let Self {
             context,
             master,
@@ -458,25 +485,25 @@ impl Contact<'_> {
             dta,
         } = self;
 
-        let before = self.record(|record| record.probe.clone());
+        let before = self.with_record(|record| record.probe.clone());
         let before = before.filter(|probe| probe.unnamed == unnamed);
-        let day = context.on_store(|login| Ok(login.today()))?;
+        let day = context.run_blocking(|login| Ok(login.today()))?;
         if let Some(probe) = before.as_ref().filter(|probe| probe.day == day) {
             return Ok(probe.clone());
         }
 
-        let mut devices = context.on_store(|login| login.active_devices(master))?;
+        let mut devices = context.run_blocking(|login| login.active_devices(master))?;
         let named = HashSet::<_>::from_iter(named);
         devices.retain(|device| !named.contains(device));
 
-        let furthest = day + permit_days(client, Source::One(dta)).await? - 1;
+        let furthest = day + permit_days(client, DtaSelection::One(dta)).await? - 1;
         let mut refused = Vec::new();
-        Permits::fetch(
+        FetchedPermitChunk::fetch(
             client,
             &devices,
             furthest,
-            Source::One(dta),
-            &mut |chunk: Permits| {
+            DtaSelection::One(dta),
+            &mut |chunk: FetchedPermitChunk| {
                 refused.extend(chunk.refused.into_iter().map(|(_, device)| device));
                 Ok(())
             },
@@ -491,36 +518,43 @@ impl Contact<'_> {
         );
 
         let is_whole = before.is_some() || refused.len() as u64 >= unnamed;
-        let listing = if is_whole {
-            Listing::Whole(asked_at)
+        let extent = if is_whole {
+            RevocationListExtent::Complete(asked_at)
         } else {
-            Listing::Part
+            RevocationListExtent::Partial
         };
-        let probe = Probe {
+        let probe = UnnamedRevocationProbe {
             unnamed,
             day,
             refused,
-            listing,
+            extent,
         };
 
-        self.record(|record| record.probe = Some(probe.clone()));
+        self.with_record(|record| record.probe = Some(probe.clone()));
         Ok(probe)
     }
 
-    fn has(self, device: &DeviceId) -> bool {
-        self.record(|record| record.confirmed.contains(device))
+    fn has_confirmed(self, device: &DeviceId) -> bool {
+        self.with_record(|record| record.confirmed.contains(device))
     }
 
-    fn record<T>(self, work: impl FnOnce(&mut Record) -> T) -> T {
+    fn with_record<T>(self, work: impl FnOnce(&mut DtaSyncRecord) -> T) -> T {
         let key = (self.master.id, self.dta.to_owned());
-        work(lock(&self.context.hearing.records).entry(key).or_default())
+        work(
+            lock(&self.context.revocation_sync.records)
+                .entry(key)
+                .or_default(),
+        )
     }
 }
 
-fn has_listed(record: &Record) -> bool {
-    record.listing.is_some()
+fn has_listed(record: &DtaSyncRecord) -> bool {
+    record.extent.is_some()
 }
 
-fn named(list: &Revocations) -> Vec<DeviceId> {
-    list.named.iter().map(|one| here(&one.identity)).collect()
+fn named_devices(list: &DtaRevocations) -> Vec<DeviceId> {
+    list.named
+        .iter()
+        .map(|one| to_device_id(&one.identity))
+        .collect()
 }

@@ -6,60 +6,60 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use base::error::{causes, failed};
+use base::error::{error_chain, failed};
 use base::sync::lock;
 use base::time::unix_seconds;
 use base::{Hash, Result};
-use login::crew::Member;
-use login::devices::Counts;
-use login::ids::{Epoch, Era, UserId};
-use login::registry::AppChange;
-use login::settings::Settings;
-use login::{Database, Durability, Login, Refusal, Seconds};
+use login::app_registry::AppChange;
+use login::cluster_members::ClusterMember;
+use login::devices::LoginStoreStatistics;
+use login::ids::{DatabaseEra, PageEpoch, UserId};
+use login::settings::LoginSettings;
+use login::{LoginContext, LoginDatabase, LoginRefusal, PostgresDurability, Seconds};
 use prometheus::IntCounterVec;
 use serde::{Deserialize, Serialize};
-use server_support::backups::FolderMetrics;
-use server_support::fair::{Fair, Limits};
-use server_support::link::Health;
-use server_support::monitor::{Monitored, Scrape, counter};
-use server_support::reload::ConfigFile;
+use server_support::backup_stamps::BackupFolderMetrics;
+use server_support::config_reload::ServerConfigFile;
+use server_support::fair_queue::{FairQueue, FairQueueLimits};
+use server_support::monitoring::{MetricsScrape, MonitoredProcess, counter};
+use server_support::proxy_link::IssuingHealth;
 use sql::block_in_place;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::config::{Config, Loaded};
+use super::cluster_sync::{ClusterSyncState, ClusterSyncTrigger, OTHER_KEY_REASON};
+use super::config::{Config, LoadedVerifierConfig};
 use super::database;
-use super::dtas::PermitOutage;
+use super::dta_health::DtaHealthSummary;
+use super::dta_logs::{DtaLogsStatus, UncheckedDtaLog};
 use super::enrolment_outage::EnrolmentProbes;
-use super::logs::{Logs, Unchecked};
-use super::revocations::Hearing;
-use super::standing::{KEEPS_OUT, Occasion, Standing};
-use super::troubles::Troubles;
+use super::permits_and_shares::PermitOutage;
+use super::revocations::RevocationSyncState;
 
 /// The public requests that may wait for a D-TA, in all and for one user. A portal has more turns than this, so a D-TA
 /// that hangs leaves room for the logins that need none.
-const AT_DTAS: Limits = Limits {
-    places: 32,
-    places_each: 4,
+const DTA_CALL_LIMITS: FairQueueLimits = FairQueueLimits {
+    capacity: 32,
+    capacity_per_party: 4,
     turns: 0,
 };
 
 /// For an operator or a monitor, a database that takes longer is failing.
-const COMMIT_WITHIN: Duration = Duration::from_secs(4);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(4);
 
-pub(super) struct Verifier {
-    file: ConfigFile<Config>,
+pub(super) struct VerifierServer {
+    file: ServerConfigFile<Config>,
     /// The loaded files, and the settings that they give together with the registered applications.
-    pub(super) current: Mutex<(Arc<Loaded>, Arc<Settings>)>,
-    pub(super) standing: Mutex<Standing>,
+    pub(super) current: Mutex<(Arc<LoadedVerifierConfig>, Arc<LoginSettings>)>,
+    pub(super) cluster_state: Mutex<ClusterSyncState>,
     /// When the applications were last read.
-    pub(super) looked: Mutex<Instant>,
+    pub(super) polled_at: Mutex<Instant>,
     pub(super) has_other_key: AtomicBool,
-    pub(super) is_odd: AtomicBool,
+    pub(super) is_outlier: AtomicBool,
     /// What the other verifiers know it by.
     pub(super) name: String,
-    pub(super) database: Database,
+    pub(super) database: LoginDatabase,
     reloading: tokio::sync::Mutex<()>,
     /// The database has failed, and no check has succeeded since.
     pub(super) store_failed: AtomicBool,
@@ -67,42 +67,42 @@ pub(super) struct Verifier {
     probing: Arc<tokio::sync::Mutex<()>>,
     /// Counts the commits of logins, which show that the database works while that check waits behind them.
     commits: AtomicU64,
-    hearing: Mutex<Arc<Hearing>>,
+    revocation_sync: Mutex<Arc<RevocationSyncState>>,
     /// The page's epoch, as the last decision found it.
-    pub(super) epoch: Mutex<Option<Epoch>>,
+    pub(super) epoch: Mutex<Option<PageEpoch>>,
     /// What the log last said of each D-TA.
     pub(super) in_trouble: Mutex<BTreeMap<String, bool>>,
     /// The D-TAs whose logs the last round could not check.
-    pub(super) unchecked: Mutex<BTreeMap<String, Unchecked>>,
+    pub(super) unchecked_logs: Mutex<BTreeMap<String, UncheckedDtaLog>>,
     /// Triggers the jobs immediately.
     pub(super) wake: watch::Sender<()>,
-    pub(super) at_dtas: Arc<Fair<UserId>>,
+    pub(super) dta_calls: Arc<FairQueue<UserId>>,
     /// The invitations whose shares are being fetched.
     pub(super) enrolling: Mutex<HashSet<String>>,
     pub(super) enrolment_probes: EnrolmentProbes,
     /// Tells the mailers to look into the outbox.
-    pub(super) post: watch::Sender<()>,
+    pub(super) outbox_wake: watch::Sender<()>,
     pub(super) logins: IntCounterVec,
     pub(super) mails: IntCounterVec,
-    backups: FolderMetrics,
+    backups: BackupFolderMetrics,
 }
 
 /// The verifier as one request or one job sees it.
 #[derive(Clone)]
-pub(super) struct Context {
-    pub(super) verifier: Arc<Verifier>,
-    pub(super) loaded: Arc<Loaded>,
-    pub(super) settings: Arc<Settings>,
-    pub(super) hearing: Arc<Hearing>,
+pub(super) struct VerifierContext {
+    pub(super) verifier: Arc<VerifierServer>,
+    pub(super) loaded: Arc<LoadedVerifierConfig>,
+    pub(super) settings: Arc<LoginSettings>,
+    pub(super) revocation_sync: Arc<RevocationSyncState>,
     pub(super) address: String,
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct Status {
+pub struct VerifierStatus {
     #[serde(flatten)]
-    pub health: Health,
+    pub health: IssuingHealth,
     #[serde(flatten)]
-    pub counts: Counts,
+    pub counts: LoginStoreStatistics,
     pub dtas: BTreeMap<String, Option<String>>,
     /// What the operator must do about a D-TA, if its trouble does not pass by itself.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -121,13 +121,13 @@ pub struct Status {
     pub unapplied: Vec<String>,
     /// A verifier of an earlier release reports none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub logs: Option<Logs>,
+    pub logs: Option<DtaLogsStatus>,
     /// Only with PostgreSQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cluster: Option<Cluster>,
+    pub cluster: Option<LoginClusterStatus>,
 }
 
-impl Status {
+impl VerifierStatus {
     /// Whether some device cannot log in, because its permits have run out and no new ones arrive.
     pub fn is_out_of_permits(&self) -> bool {
         self.permit_outage.is_some_and(|outage| outage.shut_out > 0)
@@ -135,14 +135,14 @@ impl Status {
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct Cluster {
+pub struct LoginClusterStatus {
     #[serde(flatten)]
-    pub durability: Durability,
+    pub durability: PostgresDurability,
     /// Those that have reported in the last three minutes.
-    pub verifiers: Vec<Member>,
+    pub verifiers: Vec<ClusterMember>,
 }
 
-impl Cluster {
+impl LoginClusterStatus {
     /// Whether they all have the same release and settings.
     pub fn agrees(&self) -> bool {
         self.verifiers.windows(2).all(|pair| {
@@ -155,46 +155,46 @@ pub fn now() -> Seconds {
     unix_seconds().cast_signed()
 }
 
-impl Verifier {
+impl VerifierServer {
     pub(super) fn open(path: PathBuf) -> Result<Arc<Self>> {
-        let (file, config) = ConfigFile::<Config>::open(path)?;
-        let loaded = Loaded::new(config)?;
+        let (file, config) = ServerConfigFile::<Config>::open(path)?;
+        let loaded = LoadedVerifierConfig::new(config)?;
         let database = database::open(&loaded, file.path())?;
         let name = own_name(&loaded);
 
         let take_up = || {
-            let login = Login::new(&database, &loaded.settings, "import")?;
-            login.dismiss(&name)?;
-            login.tidy_up(&name, true)?;
+            let login = LoginContext::new(&database, &loaded.settings, "import")?;
+            login.deregister_verifier(&name)?;
+            login.recover_interrupted_work(&name, true)?;
             let apps = login.known_apps(&loaded.config.app);
             Ok((login.era(), login.epoch(), apps))
         };
-        let (era, epoch, apps) = take_up().map_err(database::explained)?;
+        let (era, epoch, apps) = take_up().map_err(database::add_remedy)?;
 
         let settings = Arc::new(loaded.settings.clone());
         let verifier = Arc::new(Self {
             file,
-            backups: FolderMetrics::of(&loaded.config.state_dir),
+            backups: BackupFolderMetrics::new(&loaded.config.state_dir),
             current: Mutex::new((Arc::new(loaded), settings)),
-            standing: Mutex::new(Standing::new(apps)),
-            looked: Mutex::new(Instant::now()),
+            cluster_state: Mutex::new(ClusterSyncState::new(apps)),
+            polled_at: Mutex::new(Instant::now()),
             has_other_key: AtomicBool::default(),
-            is_odd: AtomicBool::default(),
+            is_outlier: AtomicBool::default(),
             commits: AtomicU64::default(),
             name,
             database,
             reloading: tokio::sync::Mutex::default(),
             store_failed: AtomicBool::default(),
             probing: Arc::default(),
-            hearing: Mutex::new(Arc::new(Hearing::new(era))),
+            revocation_sync: Mutex::new(Arc::new(RevocationSyncState::new(era))),
             epoch: Mutex::new(epoch),
             in_trouble: Mutex::default(),
-            unchecked: Mutex::default(),
+            unchecked_logs: Mutex::default(),
             wake: watch::Sender::new(()),
-            at_dtas: Fair::new(AT_DTAS),
+            dta_calls: FairQueue::new(DTA_CALL_LIMITS),
             enrolling: Mutex::default(),
             enrolment_probes: EnrolmentProbes::default(),
-            post: watch::Sender::new(()),
+            outbox_wake: watch::Sender::new(()),
             logins: counter(
                 "dta_logins_total",
                 "Answers to a challenge, by result.",
@@ -209,24 +209,24 @@ impl Verifier {
 
         // The first report replaces that of an earlier release on this machine, so the notes come before it.
         verifier
-            .take_notes(&verifier.current().0)
-            .and_then(|()| verifier.step(Occasion::Start, None))
-            .map_err(database::explained)?;
+            .begin_recording_requests(&verifier.current().0)
+            .and_then(|()| verifier.synchronise(ClusterSyncTrigger::Start, None))
+            .map_err(database::add_remedy)?;
         Ok(verifier)
     }
 
-    pub(super) fn current(&self) -> (Arc<Loaded>, Arc<Settings>) {
+    pub(super) fn current(&self) -> (Arc<LoadedVerifierConfig>, Arc<LoginSettings>) {
         lock(&self.current).clone()
     }
 
     /// `address` is what events record as their origin.
-    pub(super) fn context(self: &Arc<Self>, address: &str) -> Context {
+    pub(super) fn context(self: &Arc<Self>, address: &str) -> VerifierContext {
         let (loaded, settings) = self.current();
-        Context {
+        VerifierContext {
             verifier: Arc::clone(self),
             loaded,
             settings,
-            hearing: Arc::clone(&lock(&self.hearing)),
+            revocation_sync: Arc::clone(&lock(&self.revocation_sync)),
             address: address.to_owned(),
         }
     }
@@ -243,51 +243,51 @@ impl Verifier {
         let read = block_in_place(|| self.read_again());
         if let (Ok((loaded, _)), Some(seen)) = (&read, seen) {
             let tables = &loaded.config.app;
-            let apply = Occasion::Change(AppChange::ApplyAsSeen { tables, seen });
-            block_in_place(|| self.step(apply, by)).map_err(|error| error.to_string())?;
+            let apply = ClusterSyncTrigger::Change(AppChange::ApplyAsSeen { tables, seen });
+            block_in_place(|| self.synchronise(apply, by)).map_err(|error| error.to_string())?;
         }
 
         let outcome = block_in_place(|| -> Result<_> {
             let (loaded, waiting) = read?;
             (loaded.server.iter())
-                .try_for_each(|server| self.database.follow(server))
-                .and_then(|()| self.take_notes(&loaded))
-                .and_then(|()| self.step(Occasion::Reload(&Arc::new(loaded)), by))
+                .try_for_each(|server| self.database.update_server(server))
+                .and_then(|()| self.begin_recording_requests(&loaded))
+                .and_then(|()| self.synchronise(ClusterSyncTrigger::Reload(&Arc::new(loaded)), by))
                 .map_err(|error| failed(error.to_string()))?;
             Ok(waiting)
         });
         if outcome.is_ok() {
-            self.context("").try_key().await;
+            self.context("").probe_signing_key().await;
             self.wake_up();
         }
 
         self.file.report(&outcome);
-        outcome.map(drop).map_err(|error| causes(&error))
+        outcome.map(drop).map_err(|error| error_chain(&error))
     }
 
     /// What a reload would put in force, and the keys that would wait.
-    pub(super) fn read_again(&self) -> Result<(Loaded, Vec<String>)> {
-        let reread = self.file.read_again()?;
-        let loaded = Loaded::new(reread.config)?;
+    pub(super) fn read_again(&self) -> Result<(LoadedVerifierConfig, Vec<String>)> {
+        let reread = self.file.reload()?;
+        let loaded = LoadedVerifierConfig::new(reread.config)?;
         database::check_secret_files(&self.database, &loaded)?;
-        Ok((loaded, reread.waiting))
+        Ok((loaded, reread.needs_restart))
     }
 
     /// Starts the jobs and the mailers now.
     pub(super) fn wake_up(&self) {
         self.wake.send_replace(());
-        self.post.send_replace(());
+        self.outbox_wake.send_replace(());
     }
 
     /// In a new era the database may have lost revocations, so they must be read again as after a start.
-    fn enter(self: &Arc<Self>, era: Era) {
-        let mut hearing = lock(&self.hearing);
-        if hearing.era == era {
+    fn enter_era(self: &Arc<Self>, era: DatabaseEra) {
+        let mut revocation_sync = lock(&self.revocation_sync);
+        if revocation_sync.era == era {
             return;
         }
 
-        *hearing = Arc::new(Hearing::new(era));
-        drop(hearing);
+        *revocation_sync = Arc::new(RevocationSyncState::new(era));
+        drop(revocation_sync);
         tracing::warn!(
             "the database has restarted, failed over, been restored or got a new key; asking the D-TAs for their revocations"
         );
@@ -297,16 +297,16 @@ impl Verifier {
         tokio::spawn(async move { context.await_lists().await });
     }
 
-    pub(super) fn last_health(&self) -> Health {
+    pub(super) fn last_health(&self) -> IssuingHealth {
         let reasons = [
             (self.store_failed.load(Ordering::Relaxed), "database"),
-            (self.keeps_out(), KEEPS_OUT),
+            (self.has_wrong_key(), OTHER_KEY_REASON),
             (
-                !lock(&self.hearing).knows_revocations(),
+                !lock(&self.revocation_sync).knows_revocations(),
                 "revocations-unknown",
             ),
         ];
-        Health::unless(
+        IssuingHealth::from_reason(
             reasons
                 .into_iter()
                 .find_map(|(holds, reason)| holds.then_some(reason)),
@@ -314,11 +314,11 @@ impl Verifier {
     }
 }
 
-impl Context {
+impl VerifierContext {
     /// Runs `work` for an operator's request or a job, which may take long.
-    pub(super) fn on_store<T>(
+    pub(super) fn run_blocking<T>(
         &self,
-        work: impl FnOnce(&Login<'_>) -> login::Result<T>,
+        work: impl FnOnce(&LoginContext<'_>) -> login::Result<T>,
     ) -> login::Result<T> {
         block_in_place(|| self.with_login(work))
     }
@@ -327,13 +327,14 @@ impl Context {
     /// the wrong signing key. The request keeps its thread, except while the database makes it wait.
     pub(super) fn decide<T>(
         &self,
-        work: impl FnOnce(&Login<'_>) -> login::Result<T>,
+        work: impl FnOnce(&LoginContext<'_>) -> login::Result<T>,
     ) -> login::Result<T> {
         self.with_login(|login| {
-            let is_informed = self.hearing.era == login.era() && self.hearing.knows_revocations();
-            match is_informed && !self.verifier.keeps_out() {
+            let is_informed =
+                self.revocation_sync.era == login.era() && self.revocation_sync.knows_revocations();
+            match is_informed && !self.verifier.has_wrong_key() {
                 true => work(login),
-                false => Err(Refusal::Unavailable.into()),
+                false => Err(LoginRefusal::Unavailable.into()),
             }
         })
     }
@@ -341,7 +342,7 @@ impl Context {
     /// Like [`Self::decide`], for the busiest requests: it also keeps its thread during the last commit.
     pub(super) async fn decide_in_task<T>(
         &self,
-        work: impl FnOnce(&Login<'_>) -> login::Result<T>,
+        work: impl FnOnce(&LoginContext<'_>) -> login::Result<T>,
     ) -> login::Result<T> {
         let decided = self.decide(|login| Ok(login.ahead_of_commit(|| work(login))))?;
         let done = decided
@@ -352,19 +353,19 @@ impl Context {
         if done.is_ok() {
             self.verifier.commits.fetch_add(1, Ordering::Relaxed);
         }
-        self.noting(done)
+        self.record_if_failed(done)
     }
 
     /// Once a minute, and after a failure: checks the database, and tells the other verifiers that this one runs.
-    pub(super) fn attend(&self) -> login::Result<()> {
+    pub(super) fn check_and_report(&self) -> login::Result<()> {
         let verifier = &self.verifier;
         let checked = block_in_place(|| verifier.database.check(&self.loaded.settings));
-        if self.noting(checked)? {
+        if self.record_if_failed(checked)? {
             database::warn_of_older_copy();
         }
 
-        self.on_store(|login| verifier.report(login))?;
-        self.look()?;
+        self.run_blocking(|login| verifier.send_heartbeat(login))?;
+        self.poll_cluster()?;
         if verifier.store_failed.swap(false, Ordering::Relaxed) {
             tracing::info!("the database works again");
         }
@@ -372,7 +373,7 @@ impl Context {
     }
 
     /// Whether a login could commit `within` this time. A check that takes longer goes on, and the next waits for it.
-    pub(super) async fn health(&self, within: Duration) -> Health {
+    pub(super) async fn health(&self, within: Duration) -> IssuingHealth {
         let commits = || self.verifier.commits.load(Ordering::Relaxed);
         let context = self.clone();
         let before = commits();
@@ -385,7 +386,7 @@ impl Context {
             // A failure is logged, and stays in `store_failed`.
             Ok(Ok(_)) => self.verifier.last_health(),
             _ if commits() != before => self.verifier.last_health(),
-            _ => Health::unless(Some("database")),
+            _ => IssuingHealth::from_reason(Some("database")),
         }
     }
 
@@ -393,28 +394,33 @@ impl Context {
     /// while its commits hang or are refused, so there it takes a commit to know.
     fn probe(&self) -> login::Result<()> {
         let verifier = &self.verifier;
-        let try_it = |login: &Login<'_>| {
-            Ok(!verifier.database.is_shared() || login.try_a_commit(&verifier.name)?)
+        let try_it = |login: &LoginContext<'_>| {
+            Ok(!verifier.database.is_shared() || login.probe_commit(&verifier.name)?)
         };
         match !verifier.store_failed.load(Ordering::Relaxed) && self.with_login(try_it)? {
             true => Ok(()),
-            false => self.attend(),
+            false => self.check_and_report(),
         }
     }
 
-    pub(super) async fn status(&self) -> login::Result<Status> {
-        let health = self.health(COMMIT_WITHIN).await;
-        let Troubles {
+    pub(super) async fn status(&self) -> login::Result<VerifierStatus> {
+        let health = self.health(COMMIT_TIMEOUT).await;
+        let DtaHealthSummary {
             dtas,
             remedies,
             spare,
             too_few_for_permits,
-        } = self.troubles().await;
+        } = self.dta_health().await;
         let permit_outage = self.permit_outage(too_few_for_permits).await?;
-        let (counts, durability, verifiers) =
-            self.on_store(|login| Ok((login.counts()?, login.durability()?, login.crew()?)))?;
+        let (counts, durability, verifiers) = self.run_blocking(|login| {
+            Ok((
+                login.statistics()?,
+                login.durability()?,
+                login.cluster_members()?,
+            ))
+        })?;
 
-        Ok(Status {
+        Ok(VerifierStatus {
             health,
             counts,
             dtas,
@@ -422,13 +428,13 @@ impl Context {
             spare,
             permit_outage,
             lacks_lists: spare.map(|_| self.lacks_lists()),
-            unapplied: block_in_place(|| lock(&self.verifier.standing).apps.waiting()),
-            logs: Some(Logs {
-                findings: self.on_store(|login| login.log_findings())?,
-                unchecked: lock(&self.verifier.unchecked).clone(),
+            unapplied: block_in_place(|| lock(&self.verifier.cluster_state).apps.pending_ids()),
+            logs: Some(DtaLogsStatus {
+                findings: self.run_blocking(|login| login.log_findings())?,
+                unchecked: lock(&self.verifier.unchecked_logs).clone(),
                 accounts: self.loaded.accounts.clone(),
             }),
-            cluster: durability.map(|durability| Cluster {
+            cluster: durability.map(|durability| LoginClusterStatus {
                 durability,
                 verifiers,
             }),
@@ -444,7 +450,7 @@ impl Context {
 
     pub(super) fn with_login<T>(
         &self,
-        work: impl FnOnce(&Login<'_>) -> login::Result<T>,
+        work: impl FnOnce(&LoginContext<'_>) -> login::Result<T>,
     ) -> login::Result<T> {
         // This shell is compiled for each closure, so it only erases their types.
         let mut work = Some(work);
@@ -460,26 +466,26 @@ impl Context {
 
     fn run_with_login(
         &self,
-        work: &mut dyn FnMut(&Login<'_>) -> login::Result<()>,
+        work: &mut dyn FnMut(&LoginContext<'_>) -> login::Result<()>,
     ) -> login::Result<()> {
         let verifier = &self.verifier;
         let mut decide = || {
-            let login = Login::new(&verifier.database, &self.settings, &self.address)?;
-            if login.era() != self.hearing.era {
-                verifier.enter(login.era());
+            let login = LoginContext::new(&verifier.database, &self.settings, &self.address)?;
+            if login.era() != self.revocation_sync.era {
+                verifier.enter_era(login.era());
             }
             *lock(&verifier.epoch) = login.epoch();
             work(&login)
         };
 
         // Each query waits for PostgreSQL, and freeing the thread once costs less than for each.
-        self.noting(match verifier.database.is_shared() {
+        self.record_if_failed(match verifier.database.is_shared() {
             true => block_in_place(decide),
             false => decide(),
         })
     }
 
-    pub(super) fn noting<T>(&self, done: login::Result<T>) -> login::Result<T> {
+    pub(super) fn record_if_failed<T>(&self, done: login::Result<T>) -> login::Result<T> {
         if let Err(error) = &done
             && error.is_failure()
             && !self.verifier.store_failed.swap(true, Ordering::Relaxed)
@@ -491,7 +497,7 @@ impl Context {
 }
 
 /// The host's name, and a hash that tells apart hosts of the same name, and several verifiers on one host.
-pub(super) fn own_name(loaded: &Loaded) -> String {
+pub(super) fn own_name(loaded: &LoadedVerifierConfig) -> String {
     let machine = std::fs::read_to_string("/etc/machine-id").unwrap_or_default();
     let directory = std::path::absolute(&loaded.config.state_dir).unwrap_or_default();
     let hash = base::sha256(format!("dta verifier {machine} {}", directory.display()).as_bytes());
@@ -504,29 +510,29 @@ pub(super) fn own_name(loaded: &Loaded) -> String {
 }
 
 pub(super) fn release() -> String {
-    let commit = server_support::monitor::COMMIT
+    let commit = server_support::monitoring::COMMIT
         .get()
         .copied()
         .unwrap_or_default();
     format!("{} ({commit})", env!("CARGO_PKG_VERSION"))
 }
 
-impl Monitored for Verifier {
+impl MonitoredProcess for VerifierServer {
     const ROLE: &str = "verifier";
 
-    async fn health(self: &Arc<Self>) -> Health {
-        self.context("").health(COMMIT_WITHIN).await
+    async fn health(self: &Arc<Self>) -> IssuingHealth {
+        self.context("").health(COMMIT_TIMEOUT).await
     }
 
-    async fn measure(self: &Arc<Self>, scrape: &mut Scrape) {
-        scrape.add(&self.logins);
-        scrape.add(&self.mails);
+    async fn measure(self: &Arc<Self>, scrape: &mut MetricsScrape) {
+        scrape.register(&self.logins);
+        scrape.register(&self.mails);
         let path = self.file.path().to_owned();
         let fingerprint = move || Config::read(&path).ok()?.fingerprint().ok();
         self.backups.measure(scrape, fingerprint).await;
         self.file.measure(scrape);
 
-        let Ok(Status {
+        let Ok(VerifierStatus {
             counts,
             dtas,
             spare,
@@ -544,7 +550,7 @@ impl Monitored for Verifier {
             counts.users,
         );
         for (state, count) in [("active", counts.devices), ("locked", counts.locked)] {
-            scrape.labelled(
+            scrape.labelled_gauge(
                 "dta_login_devices",
                 "Devices by state.",
                 &[("state", state)],
@@ -616,31 +622,31 @@ impl Monitored for Verifier {
         scrape.gauge(
             "dta_login_unknown_requests",
             "Requests under the login's signing key that it did not make, and that nobody has acknowledged.",
-            logs.findings.open() as f64,
+            logs.findings.unacknowledged() as f64,
         );
 
         for (name, trouble) in &dtas {
             let label = [("name", name.as_str())];
             let unchecked = logs.unchecked.get(name);
-            scrape.labelled(
+            scrape.labelled_gauge(
                 "dta_login_log_refused",
                 "Whether the D-TA's log contradicts what it has shown before.",
                 &label,
                 unchecked.is_some_and(|one| one.is_refused),
             );
-            scrape.labelled(
+            scrape.labelled_gauge(
                 "dta_login_log_crowded_out",
                 "Whether the D-TA has had too many requests to show its log, for two minutes or more.",
                 &label,
                 unchecked.is_some_and(|one| one.is_crowded_out && one.is_overdue()),
             );
-            scrape.labelled(
+            scrape.labelled_gauge(
                 "dta_login_log_unchecked_seconds",
                 "For how long the D-TA's log could not be proved or read.",
                 &label,
                 unchecked.map_or(0, |one| (now() - one.since).max(0)) as f64,
             );
-            scrape.labelled(
+            scrape.labelled_gauge(
                 "dta_login_dta_up",
                 "Whether the D-TA answered last time.",
                 &[("name", name)],

@@ -7,14 +7,14 @@ use tokio_postgres::Config;
 use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-const PORT: u16 = 5432;
-pub(super) const OUR_NAME: &str = "dta verifier";
+const DEFAULT_PORT: u16 = 5432;
+pub(super) const APPLICATION_NAME: &str = "dta verifier";
 /// A peer that has vanished is noticed after about twice this.
-const SILENCE: Duration = Duration::from_secs(10);
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
 
 /// `postgres://USER@HOST[:PORT][,HOST...]/DATABASE`, or `postgres://USER@/DATABASE?host=DIRECTORY` for a Unix socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Address {
+pub struct PostgresUrl {
     user: String,
     hosts: Vec<(Host, u16)>,
     database: String,
@@ -22,14 +22,14 @@ pub struct Address {
 
 /// An address, with what it takes to connect.
 #[derive(Clone)]
-pub struct Server {
+pub struct PostgresConnectOptions {
     /// Each host's name for messages, and its settings.
     pub(super) hosts: Vec<(String, Config)>,
     pub(super) tls: MakeRustlsConnect,
     pub(super) connections: usize,
 }
 
-impl FromStr for Address {
+impl FromStr for PostgresUrl {
     /// The error never repeats the URL, which may contain a password.
     type Err = &'static str;
 
@@ -66,7 +66,7 @@ impl FromStr for Address {
 
         let port = |at| match config.get_ports() {
             [only] => *only,
-            ports => ports.get(at).copied().unwrap_or(PORT),
+            ports => ports.get(at).copied().unwrap_or(DEFAULT_PORT),
         };
         let hosts = config.get_hosts().iter().enumerate();
         let hosts = Vec::from_iter(hosts.map(|(at, host)| (host.clone(), port(at))));
@@ -90,7 +90,7 @@ impl FromStr for Address {
     }
 }
 
-impl Address {
+impl PostgresUrl {
     /// Whether some server is reached over TLS, and not through a Unix socket.
     pub fn uses_tls(&self) -> bool {
         self.hosts
@@ -99,10 +99,10 @@ impl Address {
     }
 }
 
-impl Server {
+impl PostgresConnectOptions {
     /// Without `ca`, which is PEM, the servers' certificates must come from a public CA, or one of the system's.
     pub fn new(
-        address: &Address,
+        address: &PostgresUrl,
         password: Option<&str>,
         ca: Option<&str>,
         connections: usize,
@@ -113,11 +113,11 @@ impl Server {
                 .user(&address.user)
                 .dbname(&address.database)
                 .port(*port)
-                .application_name(OUR_NAME)
+                .application_name(APPLICATION_NAME)
                 .target_session_attrs(TargetSessionAttrs::ReadWrite)
-                .keepalives_idle(SILENCE)
-                .keepalives_interval(SILENCE / 2)
-                .tcp_user_timeout(2 * SILENCE);
+                .keepalives_idle(KEEPALIVE_IDLE)
+                .keepalives_interval(KEEPALIVE_IDLE / 2)
+                .tcp_user_timeout(2 * KEEPALIVE_IDLE);
             if let Some(password) = password {
                 config.password(password);
             }
@@ -136,7 +136,7 @@ impl Server {
             (name, config)
         };
 
-        let tls = super::trust::client(ca).ok_or("expected certificates in PEM")?;
+        let tls = super::tls::client_config(ca).ok_or("expected certificates in PEM")?;
         Ok(Self {
             hosts: address.hosts.iter().map(settings).collect(),
             tls: MakeRustlsConnect::new(tls),

@@ -3,7 +3,7 @@
 //! Gain: no answer has to pass from one thread to another. There is no separate figure.
 //!
 //! Invariant: the socket is read only while its session waits or probes. A queued statement thus gets no answer before
-//! the session waits, and the pool must probe an idle connection with [`Connection::is_closed`].
+//! the session waits, and the pool must probe an idle connection with [`PostgresConnection::is_closed`].
 
 use std::cell::RefCell;
 use std::sync::{Arc, Mutex};
@@ -17,14 +17,14 @@ use tokio_postgres::error::Severity;
 use tokio_postgres::types::Type;
 use tokio_postgres::{AsyncMessage, Client, Config, Error};
 
-use super::address::OUR_NAME;
-use super::statement::Prepared;
-use super::{RUNTIME, Server};
-use crate::{Value, block_in_place};
+use super::address::APPLICATION_NAME;
+use super::statement::PreparedStatementCache;
+use super::{PostgresConnectOptions, RUNTIME};
+use crate::{SqlValue, block_in_place};
 
 /// How long connecting to one host may take. The driver's own limit covers only TCP, and a frozen server still accepts
 /// TCP connections.
-const CONNECT_WITHIN: Duration = Duration::from_secs(4);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A query after a lock must see what the lock's last holder has committed, whatever the server's default is.
 const ISOLATION: &str = "ISOLATION LEVEL READ COMMITTED";
@@ -50,7 +50,7 @@ const SETTINGS: [&str; 7] = [
 
 /// What stands between a connection and the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Route {
+pub(crate) enum ConnectionRoute {
     /// No pooler, so settings and prepared statements last as long as the connection.
     Direct,
     /// A pooler that prepares our statements on whichever connection it lends us: PgBouncer 1.21 or later, with
@@ -60,36 +60,39 @@ pub(crate) enum Route {
     PlainPooler,
 }
 
-pub(super) struct Connection {
+pub(super) struct PostgresConnection {
     /// This field is dropped first, so that the driver ends the connection without closing each prepared statement.
     pub(super) client: Client,
-    pub(super) route: Route,
-    pub(super) prepared: Prepared,
-    /// The row from [`crate::Session::cache_row`], and when it expires.
-    pub(super) cached_row: RefCell<Option<(Vec<Value>, Instant)>>,
+    pub(super) route: ConnectionRoute,
+    pub(super) prepared: PreparedStatementCache,
+    /// The row from [`crate::SqlSession::cache_row`], and when it expires.
+    pub(super) cached_row: RefCell<Option<(Vec<SqlValue>, Instant)>>,
     /// The server's last warning.
     pub(super) warning: Arc<Mutex<Option<String>>>,
-    pub(super) driver: Driver,
+    pub(super) driver: ConnectionDriver,
 }
 
-pub(super) struct Driver {
+pub(super) struct ConnectionDriver {
     /// `None` only while the driver is being dropped.
     running: Option<(Runtime, JoinHandle<()>)>,
     /// The server may never answer again, so `drop` does not wait for it.
     pub(super) is_lost: bool,
 }
 
-pub(super) enum OpenError {
+pub(super) enum HostConnectError {
     Refused(Error),
-    Silent,
+    TimedOut,
     System(std::io::Error),
 }
 
-impl Connection {
+impl PostgresConnection {
     /// Connects to `host` and finds the route. This blocks the thread.
-    pub(super) fn open(server: &Server, host: &Config) -> Result<Self, OpenError> {
+    pub(super) fn open(
+        server: &PostgresConnectOptions,
+        host: &Config,
+    ) -> Result<Self, HostConnectError> {
         let runtime = Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(OpenError::System)?;
+        let runtime = runtime.map_err(HostConnectError::System)?;
         let warning = Arc::default();
         let noted = Arc::clone(&warning);
 
@@ -107,8 +110,8 @@ impl Connection {
                 }
             });
 
-            let route = Route::of(&client).await?;
-            if route == Route::Direct {
+            let route = ConnectionRoute::detect(&client).await?;
+            if route == ConnectionRoute::Direct {
                 let all = format!(
                     "SET SESSION CHARACTERISTICS AS TRANSACTION {ISOLATION}; {}",
                     settings("SET")
@@ -118,24 +121,24 @@ impl Connection {
             Ok((client, task, route))
         };
 
-        let opened = runtime.block_on(async { timeout(CONNECT_WITHIN, opening).await });
+        let opened = runtime.block_on(async { timeout(CONNECT_TIMEOUT, opening).await });
         match opened {
             Ok(Ok((client, task, route))) => Ok(Self {
                 client,
                 route,
-                prepared: Prepared::default(),
+                prepared: PreparedStatementCache::default(),
                 cached_row: RefCell::default(),
                 warning,
-                driver: Driver {
+                driver: ConnectionDriver {
                     running: Some((runtime, task)),
                     is_lost: false,
                 },
             }),
-            Ok(Err(error)) => Err(OpenError::Refused(error)),
+            Ok(Err(error)) => Err(HostConnectError::Refused(error)),
             Err(_) => {
                 // The search for the host's address may still hang.
                 runtime.shutdown_background();
-                Err(OpenError::Silent)
+                Err(HostConnectError::TimedOut)
             }
         }
     }
@@ -159,18 +162,18 @@ impl Connection {
     /// The SQL that begins a transaction that writes. Behind a pooler, it repeats the settings.
     pub(super) fn begin_statement(&self) -> String {
         match self.route {
-            Route::Direct => "BEGIN".to_owned(),
+            ConnectionRoute::Direct => "BEGIN".to_owned(),
             _ => format!("BEGIN {ISOLATION}; {}", settings("SET LOCAL")),
         }
     }
 }
 
-impl Route {
-    async fn of(client: &Client) -> Result<Self, Error> {
+impl ConnectionRoute {
+    async fn detect(client: &Client) -> Result<Self, Error> {
         // A pooler has opened the server's connection under its own name, and sets ours afterwards.
         let sql = "SELECT FROM pg_catalog.pg_settings WHERE name OPERATOR(pg_catalog.=) 'application_name'
                    AND source OPERATOR(pg_catalog.=) 'client' AND reset_val OPERATOR(pg_catalog.=) $1";
-        let name = (&OUR_NAME as _, Type::TEXT);
+        let name = (&APPLICATION_NAME as _, Type::TEXT);
         if !client.query_typed(sql, &[name]).await?.is_empty() {
             return Ok(Self::Direct);
         }
@@ -196,13 +199,13 @@ fn settings(set: &str) -> String {
         .join("; ")
 }
 
-impl Driver {
+impl ConnectionDriver {
     fn runtime(&self) -> &Runtime {
         &self.running.as_ref().expect("only `drop` takes it").0
     }
 }
 
-impl Drop for Driver {
+impl Drop for ConnectionDriver {
     /// Closes the socket. The driver never asks the server to cancel, because a commit whose wait for the standby is
     /// cancelled still takes effect.
     fn drop(&mut self) {
@@ -215,7 +218,7 @@ impl Drop for Driver {
 
         // If the driver gets to send `Terminate`, the server logs no error.
         RUNTIME.spawn_blocking(move || {
-            drop(runtime.block_on(async { timeout(CONNECT_WITHIN, task).await }));
+            drop(runtime.block_on(async { timeout(CONNECT_TIMEOUT, task).await }));
         });
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! Gain: under load, a code flow's three durable commits need about two syncs (`docs/design/performance.md`).
 //!
-//! Invariant: this module only delays a commit, by at most `LONGEST_WAIT`. Each session still sends its own `COMMIT`,
+//! Invariant: this module only delays a commit, by at most `MAX_WAIT`. Each session still sends its own `COMMIT`,
 //! and waits for the server's answer to it.
 
 use std::sync::{Condvar, Mutex};
@@ -13,7 +13,7 @@ use base::sync::lock;
 
 /// How many commits go together. With fewer sessions than that in use, no commit waits.
 pub(super) const GROUP_SIZE: usize = 8;
-const LONGEST_WAIT: Duration = Duration::from_millis(10);
+const MAX_WAIT: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
 pub(super) struct GroupCommit {
@@ -32,7 +32,7 @@ impl GroupCommit {
         if sessions >= GROUP_SIZE && count.1 < GROUP_SIZE {
             let waited = self
                 .released
-                .wait_timeout_while(count, LONGEST_WAIT, |count| count.0 == own);
+                .wait_timeout_while(count, MAX_WAIT, |count| count.0 == own);
             (count, _) = waited.unwrap_or_else(std::sync::PoisonError::into_inner);
         }
 

@@ -14,7 +14,7 @@ mod connection;
 mod group_commit;
 mod pool;
 mod statement;
-mod trust;
+mod tls;
 
 use std::cell::{Cell, Ref, RefCell};
 use std::pin::pin;
@@ -28,24 +28,27 @@ use tokio::runtime::Runtime;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 
-pub use self::address::{Address, Server};
-use self::connection::Connection;
-pub(crate) use self::connection::Route;
+pub use self::address::{PostgresConnectOptions, PostgresUrl};
+pub(crate) use self::connection::ConnectionRoute;
+use self::connection::PostgresConnection;
 use self::group_commit::{GROUP_SIZE, GroupCommit};
-use self::pool::{Connector, Pool, explain};
+use self::pool::{PostgresPool, PrimaryConnector, error_message};
 #[cfg(test)]
-pub(crate) use self::statement::translated;
-use self::statement::{Statement, owned};
-use crate::{Abort, Access, End, Error, Result, RowSink, Value, Work, block_in_place};
+pub(crate) use self::statement::translate;
+use self::statement::{PostgresStatement, row_to_values};
+use crate::{
+    AbortReason, Error, Result, RowSink, SqlValue, TransactionAccess, TransactionEnd,
+    TransactionWork, block_in_place,
+};
 
 /// How long a session waits for a connection, and for each answer. It is longer than `lock_timeout`, so that the
 /// server's own message comes first.
-const ANSWER_WITHIN: Duration = Duration::from_secs(20);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a snapshot or an exclusive transaction waits for each answer. Both may scan large tables.
-const SCAN_WITHIN: Duration = Duration::from_secs(120);
+const SCAN_TIMEOUT: Duration = Duration::from_secs(120);
 const NO_ANSWER: &str = "no answer in time";
 /// How many statements may wait to be sent together.
-const MOST_QUEUED: usize = 256;
+const MAX_QUEUED: usize = 256;
 /// Begins a snapshot. A snapshot may scan, so it gets the server's default settings for the planner.
 const BEGIN_SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL idle_in_transaction_session_timeout = '10min';
     SET LOCAL lock_timeout TO DEFAULT; SET LOCAL plan_cache_mode TO DEFAULT; SET LOCAL enable_seqscan TO DEFAULT";
@@ -66,29 +69,29 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
         .expect("the system starts a thread")
 });
 
-pub struct Postgres {
-    pool: Pool,
+pub struct PostgresDatabase {
+    pool: PostgresPool,
     group_commit: GroupCommit,
 }
 
-impl Postgres {
+impl PostgresDatabase {
     /// Makes a pool, which connects when a session first needs it.
-    pub fn new(server: Server) -> Self {
+    pub fn new(server: PostgresConnectOptions) -> Self {
         Self {
-            pool: Pool::new(server),
+            pool: PostgresPool::new(server),
             group_commit: GroupCommit::default(),
         }
     }
 
     /// Makes all further connections with the password and the root certificates of `server`.
-    pub fn follow(&self, server: Server) {
-        self.pool.follow(server);
+    pub fn update_server(&self, server: PostgresConnectOptions) {
+        self.pool.update_server(server);
     }
 
-    pub(crate) fn session(&self) -> Result<Session<'_>> {
+    pub(crate) fn session(&self) -> Result<PostgresSession<'_>> {
         let connection = block_in_place(|| {
             loop {
-                let connection = RUNTIME.block_on(self.pool.get(ANSWER_WITHIN))?;
+                let connection = RUNTIME.block_on(self.pool.get(ANSWER_TIMEOUT))?;
                 // A cached row shows that the server has just answered on this connection, so we save the probe (no
                 // separate figure). If the server has closed the connection since, the session fails with an error and
                 // commits nothing.
@@ -99,7 +102,7 @@ impl Postgres {
             }
         })?;
 
-        Ok(Session {
+        Ok(PostgresSession {
             database: self,
             connection: Some(connection),
             transaction: RefCell::default(),
@@ -109,59 +112,62 @@ impl Postgres {
         })
     }
 
-    fn cached_row_of<'c>(&self, connection: &'c Connection) -> Option<Ref<'c, Vec<Value>>> {
+    fn cached_row_of<'c>(
+        &self,
+        connection: &'c PostgresConnection,
+    ) -> Option<Ref<'c, Vec<SqlValue>>> {
         let held = Ref::filter_map(connection.cached_row.borrow(), |cached| {
             let (row, until) = cached.as_ref()?;
-            (Instant::now() < *until && self.pool.users() >= GROUP_SIZE).then_some(row)
+            (Instant::now() < *until && self.pool.active_callers() >= GROUP_SIZE).then_some(row)
         });
         held.ok()
     }
 }
 
-pub(crate) struct Session<'d> {
-    database: &'d Postgres,
+pub(crate) struct PostgresSession<'d> {
+    database: &'d PostgresDatabase,
     /// `None` only while the session is being dropped.
-    connection: Option<Object<Connector>>,
-    transaction: RefCell<Option<Transaction>>,
-    queued: RefCell<Vec<Queued>>,
+    connection: Option<Object<PrimaryConnector>>,
+    transaction: RefCell<Option<PostgresTransaction>>,
+    queued: RefCell<Vec<QueuedStatement>>,
     /// No transaction is open, so the next caller can have the connection.
     is_clean: Cell<bool>,
     is_lost: Cell<bool>,
 }
 
-struct Transaction {
-    access: Access,
+struct PostgresTransaction {
+    access: TransactionAccess,
     /// Whether the session has sent `BEGIN`.
     is_begun: bool,
     /// The key of the first named lock. The session takes it in one statement with the writers' lock.
-    first_lock: Option<Value>,
+    first_lock: Option<SqlValue>,
     is_asynchronous: bool,
     /// The transaction's error. Every later round trip fails with it, so a caller who overlooks an error commits
     /// nothing.
     failure: Option<Error>,
 }
 
-enum Queued {
+enum QueuedStatement {
     Script(String),
     /// A statement, its values, and the message for [`Error::Unmet`] if it must change or find a row.
-    Statement(Statement, Vec<Value>, Option<&'static str>),
+    Statement(PostgresStatement, Vec<SqlValue>, Option<&'static str>),
 }
 
 /// An error of the driver, with the message for [`Error::Unmet`] if its statement had one.
-type Fault = (tokio_postgres::Error, Option<&'static str>);
+type StatementError = (tokio_postgres::Error, Option<&'static str>);
 
-impl Session<'_> {
+impl PostgresSession<'_> {
     pub(crate) fn transaction(
         &self,
-        access: Access,
-        end: End,
-        work: Work<'_>,
-    ) -> Result<(), Abort> {
+        access: TransactionAccess,
+        end: TransactionEnd,
+        work: TransactionWork<'_>,
+    ) -> Result<(), AbortReason> {
         #[cfg(any(test, feature = "harness"))]
-        crate::harness::Traffic::count_transaction();
+        crate::harness::PostgresTraffic::count_transaction();
 
         self.is_clean.set(false);
-        self.transaction.replace(Some(Transaction {
+        self.transaction.replace(Some(PostgresTransaction {
             access,
             is_begun: false,
             first_lock: None,
@@ -171,7 +177,7 @@ impl Session<'_> {
 
         let done = work();
         let failure = self.in_transaction(|open| open.failure.take()).flatten();
-        if done.is_ok() && end == End::Commit && failure.is_none() {
+        if done.is_ok() && end == TransactionEnd::Commit && failure.is_none() {
             let committed = self.commit(access);
             self.transaction.take();
             self.is_clean
@@ -182,7 +188,7 @@ impl Session<'_> {
 
         self.queued.take();
         let ended = match self.transaction.take().is_some_and(|open| open.is_begun) {
-            true => self.script("ROLLBACK"),
+            true => self.run_script("ROLLBACK"),
             false => Ok(()),
         };
         self.is_clean.set(ended.is_ok());
@@ -193,18 +199,18 @@ impl Session<'_> {
 
     /// Commits, and treats a warning as a failure. If somebody cancels the server's wait for the standby, the server
     /// reports success with only a warning.
-    fn commit(&self, access: Access) -> Result<()> {
+    fn commit(&self, access: TransactionAccess) -> Result<()> {
         if self.in_transaction(|open| open.is_asynchronous) == Some(true) {
-            let setting = Queued::Script("SET LOCAL synchronous_commit = off".to_owned());
+            let setting = QueuedStatement::Script("SET LOCAL synchronous_commit = off".to_owned());
             self.queued.borrow_mut().push(setting);
-        } else if access == Access::Shared {
+        } else if access == TransactionAccess::Shared {
             self.database
                 .group_commit
-                .wait_for_group(self.database.pool.users());
+                .wait_for_group(self.database.pool.active_callers());
         }
 
         lock(&self.connection().warning).take();
-        let committed = self.round_trip(ANSWER_WITHIN, self.client().batch_execute("COMMIT"));
+        let committed = self.round_trip(ANSWER_TIMEOUT, self.client().batch_execute("COMMIT"));
         committed.map_err(|error| match error {
             Error::Postgres(why) if why == NO_ANSWER => Error::Postgres(format!(
                 "{why} to a commit; is a standby of `synchronous_standby_names` connected?"
@@ -224,7 +230,7 @@ impl Session<'_> {
 
     pub(crate) fn lock(&self, name: &str) -> Result<()> {
         let hash = base::sha256(name.as_bytes()).0;
-        let key = Value::Integer(i64::from_be_bytes(std::array::from_fn(|at| hash[at])));
+        let key = SqlValue::Integer(i64::from_be_bytes(std::array::from_fn(|at| hash[at])));
         if let Some(open) = &mut *self.transaction.borrow_mut()
             && !open.is_begun
             && open.first_lock.is_none()
@@ -236,9 +242,9 @@ impl Session<'_> {
         self.enqueue("SELECT pg_advisory_xact_lock(?1)", vec![key], None)
     }
 
-    pub(crate) fn run(&self, sql: &str, values: Vec<Value>) -> Result<()> {
+    pub(crate) fn run(&self, sql: &str, values: Vec<SqlValue>) -> Result<()> {
         self.enqueue(sql, values, None)?;
-        if self.queued.borrow().len() < MOST_QUEUED {
+        if self.queued.borrow().len() < MAX_QUEUED {
             return Ok(());
         }
         self.round_trip(self.time_limit(), async { Ok(()) })
@@ -250,7 +256,7 @@ impl Session<'_> {
     pub(crate) fn require_row(
         &self,
         sql: &str,
-        values: Vec<Value>,
+        values: Vec<SqlValue>,
         what: &'static str,
     ) -> Result<()> {
         let sql = format!(
@@ -259,7 +265,7 @@ impl Session<'_> {
         self.enqueue(&sql, values, Some(what))
     }
 
-    pub(crate) fn count(&self, sql: &str, values: &[Value]) -> Result<u64> {
+    pub(crate) fn count_changes(&self, sql: &str, values: &[SqlValue]) -> Result<u64> {
         let statement = self.statement(sql, values)?;
         self.round_trip(self.time_limit(), async {
             let mut rows = pin!(statement.send(self.client(), values).await?);
@@ -268,23 +274,28 @@ impl Session<'_> {
         })
     }
 
-    pub(crate) fn script(&self, sql: &str) -> Result<()> {
+    pub(crate) fn run_script(&self, sql: &str) -> Result<()> {
         self.round_trip(self.time_limit(), self.client().batch_execute(sql))
     }
 
     /// Caches nothing behind a pooler, where the next query may reach another server.
-    pub(crate) fn cache_row(&self, row: Vec<Value>, until: Instant) {
-        if self.connection().route == Route::Direct {
+    pub(crate) fn cache_row(&self, row: Vec<SqlValue>, until: Instant) {
+        if self.connection().route == ConnectionRoute::Direct {
             self.connection().cached_row.replace(Some((row, until)));
         }
     }
 
-    pub(crate) fn cached_row(&self) -> Option<Vec<Value>> {
+    pub(crate) fn cached_row(&self) -> Option<Vec<SqlValue>> {
         let row = self.database.cached_row_of(self.connection());
         row.as_deref().cloned()
     }
 
-    pub(crate) fn each(&self, sql: &str, values: &[Value], take: RowSink<'_>) -> Result<(), Abort> {
+    pub(crate) fn for_each_row(
+        &self,
+        sql: &str,
+        values: &[SqlValue],
+        take: RowSink<'_>,
+    ) -> Result<(), AbortReason> {
         block_in_place(|| {
             let statement = self.statement(sql, values)?;
             let query = statement.send(self.client(), values);
@@ -295,7 +306,7 @@ impl Session<'_> {
                     Some(next) => Some(next),
                     None => self.connection().wait(self.time_limit(), rows.try_next()),
                 };
-                let next = next.map(|next| next?.as_ref().map(owned).transpose());
+                let next = next.map(|next| next?.as_ref().map(row_to_values).transpose());
                 match self.check_answer(next.map(|next| next.map_err(|error| (error, None))))? {
                     Some(row) => take(row)?,
                     None => return Ok(()),
@@ -305,27 +316,27 @@ impl Session<'_> {
     }
 
     #[cfg(test)]
-    pub(crate) fn route(&self) -> Route {
+    pub(crate) fn route(&self) -> ConnectionRoute {
         self.connection().route
     }
 
-    fn enqueue(&self, sql: &str, values: Vec<Value>, what: Option<&'static str>) -> Result<()> {
-        let queued = Queued::Statement(self.statement(sql, &values)?, values, what);
+    fn enqueue(&self, sql: &str, values: Vec<SqlValue>, what: Option<&'static str>) -> Result<()> {
+        let queued = QueuedStatement::Statement(self.statement(sql, &values)?, values, what);
         self.queued.borrow_mut().push(queued);
         Ok(())
     }
 
     /// Prepares the statement only where the planner has our settings. Elsewhere the statement goes as text.
-    fn statement(&self, sql: &str, values: &[Value]) -> Result<Statement> {
+    fn statement(&self, sql: &str, values: &[SqlValue]) -> Result<PostgresStatement> {
         let connection = self.connection();
         let prepared = match (connection.route, self.in_transaction(|open| open.access)) {
-            (_, Some(Access::Snapshot))
-            | (Route::PlainPooler, _)
-            | (Route::PreparingPooler, None) => None,
+            (_, Some(TransactionAccess::Snapshot))
+            | (ConnectionRoute::PlainPooler, _)
+            | (ConnectionRoute::PreparingPooler, None) => None,
             _ => Some(match connection.prepared.get(sql) {
                 Some(known) => known,
                 None => {
-                    self.expect_no_failure()?;
+                    self.ensure_no_failure()?;
                     let adding = connection.prepared.add(self.client(), sql, values);
                     let added = connection.wait(self.time_limit(), adding);
                     self.check_answer(added.map(|added| added.map_err(|error| (error, None))))?
@@ -333,11 +344,11 @@ impl Session<'_> {
             }),
         };
 
-        Ok(Statement::new(sql, values, prepared))
+        Ok(PostgresStatement::new(sql, values, prepared))
     }
 
     /// Takes the queue. If the transaction has not begun on the server yet, `BEGIN` and the writers' lock come first.
-    fn outgoing(&self) -> Result<Vec<Queued>> {
+    fn take_queued(&self) -> Result<Vec<QueuedStatement>> {
         let unsent = self.in_transaction(|open| {
             (!open.is_begun).then(|| (open.access, open.first_lock.clone()))
         });
@@ -346,17 +357,20 @@ impl Session<'_> {
         };
 
         let entry = match (access, &first_lock) {
-            (Access::Snapshot, _) => None,
-            (Access::Exclusive, _) => Some(LOCK_EXCLUSIVE),
-            (Access::Shared, None) => Some(LOCK_SHARED),
-            (Access::Shared, Some(_)) => Some(LOCK_SHARED_AND_NAME),
+            (TransactionAccess::Snapshot, _) => None,
+            (TransactionAccess::Exclusive, _) => Some(LOCK_EXCLUSIVE),
+            (TransactionAccess::Shared, None) => Some(LOCK_SHARED),
+            (TransactionAccess::Shared, Some(_)) => Some(LOCK_SHARED_AND_NAME),
         };
         let mut all = match entry {
-            None => vec![Queued::Script(BEGIN_SNAPSHOT.to_owned())],
+            None => vec![QueuedStatement::Script(BEGIN_SNAPSHOT.to_owned())],
             Some(sql) => {
                 let values = Vec::from_iter(first_lock);
-                let entry = Queued::Statement(self.statement(sql, &values)?, values, None);
-                vec![Queued::Script(self.connection().begin_statement()), entry]
+                let entry = QueuedStatement::Statement(self.statement(sql, &values)?, values, None);
+                vec![
+                    QueuedStatement::Script(self.connection().begin_statement()),
+                    entry,
+                ]
             }
         };
 
@@ -371,10 +385,10 @@ impl Session<'_> {
         time_limit: Duration,
         last: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T> {
-        self.expect_no_failure()?;
-        let queued = self.outgoing()?;
+        self.ensure_no_failure()?;
+        let queued = self.take_queued()?;
         #[cfg(any(test, feature = "harness"))]
-        crate::harness::Traffic::count_round_trip(queued.len() + 1);
+        crate::harness::PostgresTraffic::count_round_trip(queued.len() + 1);
 
         let answers = async {
             let mut sent = Vec::new();
@@ -400,7 +414,7 @@ impl Session<'_> {
         self.check_answer(self.connection().wait(time_limit, answers))
     }
 
-    fn expect_no_failure(&self) -> Result<()> {
+    fn ensure_no_failure(&self) -> Result<()> {
         if self.is_lost.get() {
             return Err(Error::Postgres("the connection is lost".to_owned()));
         }
@@ -412,7 +426,7 @@ impl Session<'_> {
     ///
     /// If the server is gone, is no longer the primary, or has lost our prepared statements, the pool's idle
     /// connections have the same fault. So this closes them too.
-    fn check_answer<T>(&self, answer: Option<Result<T, Fault>>) -> Result<T> {
+    fn check_answer<T>(&self, answer: Option<Result<T, StatementError>>) -> Result<T> {
         let (error, is_lost) = match answer {
             Some(Ok(answer)) => return Ok(answer),
             Some(Err((error, Some(what))))
@@ -428,7 +442,7 @@ impl Session<'_> {
                     SqlState::FEATURE_NOT_SUPPORTED,
                 ];
                 let is_lost = error.code().is_none_or(|code| fatal.contains(code));
-                (Error::Postgres(explain(&error)), is_lost)
+                (Error::Postgres(error_message(&error)), is_lost)
             }
             None => (Error::Postgres(NO_ANSWER.to_owned()), true),
         };
@@ -443,12 +457,12 @@ impl Session<'_> {
 
     fn time_limit(&self) -> Duration {
         match self.in_transaction(|open| open.access) {
-            Some(Access::Snapshot | Access::Exclusive) => SCAN_WITHIN,
-            _ => ANSWER_WITHIN,
+            Some(TransactionAccess::Snapshot | TransactionAccess::Exclusive) => SCAN_TIMEOUT,
+            _ => ANSWER_TIMEOUT,
         }
     }
 
-    fn in_transaction<T>(&self, work: impl FnOnce(&mut Transaction) -> T) -> Option<T> {
+    fn in_transaction<T>(&self, work: impl FnOnce(&mut PostgresTransaction) -> T) -> Option<T> {
         self.transaction.borrow_mut().as_mut().map(work)
     }
 
@@ -456,12 +470,12 @@ impl Session<'_> {
         &self.connection().client
     }
 
-    fn connection(&self) -> &Connection {
+    fn connection(&self) -> &PostgresConnection {
         self.connection.as_ref().expect("only `drop` takes it")
     }
 }
 
-impl Drop for Session<'_> {
+impl Drop for PostgresSession<'_> {
     fn drop(&mut self) {
         match self.connection.take() {
             Some(connection) if self.is_lost.get() || !self.is_clean.get() => {
@@ -473,8 +487,8 @@ impl Drop for Session<'_> {
     }
 }
 
-impl Queued {
-    async fn send(&self, client: &Client) -> Result<(), Fault> {
+impl QueuedStatement {
+    async fn send(&self, client: &Client) -> Result<(), StatementError> {
         match self {
             Self::Script(sql) => client
                 .batch_execute(sql)

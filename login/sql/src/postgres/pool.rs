@@ -10,7 +10,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use base::error::causes;
+use base::error::error_chain;
 use base::sync::lock;
 use deadpool::managed::{self, Manager, Metrics, Object, PoolError, QueueMode, RecycleResult};
 use tokio::sync::Notify;
@@ -18,40 +18,40 @@ use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 use tokio_postgres::error::SqlState;
 
-use super::connection::{Connection, OpenError};
-use super::trust::Flaw;
-use super::{RUNTIME, Server};
+use super::connection::{HostConnectError, PostgresConnection};
+use super::tls::PostgresCertificateError;
+use super::{PostgresConnectOptions, RUNTIME};
 use crate::{Error, Result};
 
 /// How often a full server is asked for one more connection. Each refusal costs it a process.
-const ASK_EVERY: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// A spare connection is closed after this time, or at most twice that.
-const IDLE_FOR: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) struct Pool {
-    connections: managed::Pool<Connector>,
+pub(super) struct PostgresPool {
+    connections: managed::Pool<PrimaryConnector>,
     /// The callers who have found the server full wait for this lock, in their order.
     queue: tokio::sync::Mutex<()>,
     freed: Notify,
     closer: JoinHandle<()>,
 }
 
-pub(super) struct Connector {
-    server: Mutex<Server>,
+pub(super) struct PrimaryConnector {
+    server: Mutex<PostgresConnectOptions>,
     /// The index of the last known primary. The connector asks that host first, so it waits for a dead host only once.
     primary: Mutex<Option<usize>>,
 }
 
-pub(super) enum ConnectError {
+pub(super) enum PrimaryConnectError {
     /// The server allows no more connections. The text is the server's message.
     Full(String),
     Failed(Error),
 }
 
-impl Pool {
-    pub(super) fn new(server: Server) -> Self {
+impl PostgresPool {
+    pub(super) fn new(server: PostgresConnectOptions) -> Self {
         let size = server.connections;
-        let connector = Connector {
+        let connector = PrimaryConnector {
             server: Mutex::new(server),
             primary: Mutex::default(),
         };
@@ -69,11 +69,11 @@ impl Pool {
         }
     }
 
-    pub(super) fn follow(&self, server: Server) {
+    pub(super) fn update_server(&self, server: PostgresConnectOptions) {
         *lock(&self.connections.manager().server) = server;
     }
 
-    pub(super) async fn get(&self, within: Duration) -> Result<Object<Connector>> {
+    pub(super) async fn get(&self, within: Duration) -> Result<Object<PrimaryConnector>> {
         let mut why = "no connection became free".to_owned();
         let waiting = async {
             let mut turn = None;
@@ -84,15 +84,17 @@ impl Pool {
                 }
                 let freed = self.freed.notified();
                 if is_full && self.connections.status().available == 0 {
-                    let _ = timeout(ASK_EVERY, freed).await;
+                    let _ = timeout(RETRY_INTERVAL, freed).await;
                 }
 
                 match self.connections.get().await {
                     Ok(connection) => return Ok(connection),
-                    Err(PoolError::Backend(ConnectError::Full(limit))) => {
+                    Err(PoolError::Backend(PrimaryConnectError::Full(limit))) => {
                         (is_full, why) = (true, format!("no connection became free ({limit})"));
                     }
-                    Err(PoolError::Backend(ConnectError::Failed(error))) => return Err(error),
+                    Err(PoolError::Backend(PrimaryConnectError::Failed(error))) => {
+                        return Err(error);
+                    }
                     Err(_) => return Err(Error::Postgres("the pool is closed".to_owned())),
                 }
             }
@@ -106,13 +108,13 @@ impl Pool {
         })
     }
 
-    pub(super) fn give_back(&self, connection: Object<Connector>) {
+    pub(super) fn give_back(&self, connection: Object<PrimaryConnector>) {
         drop(connection);
         self.freed.notify_waiters();
     }
 
     /// How many callers have a connection, or wait for one.
-    pub(super) fn users(&self) -> usize {
+    pub(super) fn active_callers(&self) -> usize {
         let status = self.connections.status();
         status.size - status.available + status.waiting
     }
@@ -122,7 +124,7 @@ impl Pool {
     }
 }
 
-impl Drop for Pool {
+impl Drop for PostgresPool {
     fn drop(&mut self) {
         self.closer.abort();
         self.connections.close();
@@ -131,23 +133,23 @@ impl Drop for Pool {
 
 /// Closes idle connections, but leaves one open. A running verifier thus keeps a connection when other verifiers fill
 /// the server.
-async fn close_spares(connections: managed::Pool<Connector>) {
+async fn close_spares(connections: managed::Pool<PrimaryConnector>) {
     loop {
-        sleep(IDLE_FOR).await;
+        sleep(IDLE_TIMEOUT).await;
         let mut open = connections.status().size;
         connections.retain(|_, metrics| {
-            let is_spare = open > 1 && metrics.last_used() > IDLE_FOR;
+            let is_spare = open > 1 && metrics.last_used() > IDLE_TIMEOUT;
             open -= usize::from(is_spare);
             !is_spare
         });
     }
 }
 
-impl Manager for Connector {
-    type Type = Connection;
-    type Error = ConnectError;
+impl Manager for PrimaryConnector {
+    type Type = PostgresConnection;
+    type Error = PrimaryConnectError;
 
-    async fn create(&self) -> Result<Connection, ConnectError> {
+    async fn create(&self) -> Result<PostgresConnection, PrimaryConnectError> {
         let server = lock(&self.server).clone();
         let known = *lock(&self.primary);
         let hosts = &server.hosts;
@@ -159,22 +161,26 @@ impl Manager for Connector {
         for at in (first..hosts.len()).chain(0..first) {
             let name = &hosts[at].0;
             let server = server.clone();
-            let opened = spawn_blocking(move || Connection::open(&server, &server.hosts[at].1));
+            let opened =
+                spawn_blocking(move || PostgresConnection::open(&server, &server.hosts[at].1));
             let panicked = |panic| std::panic::resume_unwind(JoinError::into_panic(panic));
             match opened.await.unwrap_or_else(panicked) {
                 Ok(connection) => {
                     *lock(&self.primary) = Some(at);
                     return Ok(connection);
                 }
-                Err(OpenError::Refused(error)) => {
-                    let flaw = Flaw::behind(&error);
-                    let why = flaw.map_or_else(|| explain(&error), Flaw::to_string);
+                Err(HostConnectError::Refused(error)) => {
+                    let flaw = PostgresCertificateError::find_in(&error);
+                    let why = flaw.map_or_else(
+                        || error_message(&error),
+                        PostgresCertificateError::to_string,
+                    );
                     reasons.push(format!("{name}: {why}"));
                     remedy = remedy.or(flaw.map(|flaw| flaw.remedy.clone()));
                     is_full |= error.code() == Some(&SqlState::TOO_MANY_CONNECTIONS);
                 }
-                Err(OpenError::Silent) => reasons.push(format!("{name}: no answer")),
-                Err(OpenError::System(error)) => reasons.push(format!("{name}: {error}")),
+                Err(HostConnectError::TimedOut) => reasons.push(format!("{name}: no answer")),
+                Err(HostConnectError::System(error)) => reasons.push(format!("{name}: {error}")),
             }
 
             if is_full && known == Some(at) {
@@ -185,21 +191,26 @@ impl Manager for Connector {
         let reasons = reasons.join("; ");
         let what = format!("cannot reach a primary ({reasons})");
         Err(match remedy {
-            _ if is_full => ConnectError::Full(reasons),
-            Some(remedy) => ConnectError::Failed(Error::Certificate { what, remedy }),
-            None => ConnectError::Failed(Error::Postgres(what)),
+            _ if is_full => PrimaryConnectError::Full(reasons),
+            Some(remedy) => PrimaryConnectError::Failed(Error::Certificate { what, remedy }),
+            None => PrimaryConnectError::Failed(Error::Postgres(what)),
         })
     }
 
-    /// Checks nothing: [`Connection::is_closed`] blocks, so the session calls it on its own thread.
-    async fn recycle(&self, _: &mut Connection, _: &Metrics) -> RecycleResult<ConnectError> {
+    /// Checks nothing: [`PostgresConnection::is_closed`] blocks, so the session calls it on its own thread.
+    async fn recycle(
+        &self,
+        _: &mut PostgresConnection,
+        _: &Metrics,
+    ) -> RecycleResult<PrimaryConnectError> {
         Ok(())
     }
 }
 
 /// The message of `error`, without the server's details, which can quote a row.
-pub(super) fn explain(error: &tokio_postgres::Error) -> String {
-    error
-        .as_db_error()
-        .map_or_else(|| causes(error), |refusal| refusal.message().to_owned())
+pub(super) fn error_message(error: &tokio_postgres::Error) -> String {
+    error.as_db_error().map_or_else(
+        || error_chain(error),
+        |refusal| refusal.message().to_owned(),
+    )
 }

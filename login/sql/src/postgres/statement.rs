@@ -13,22 +13,22 @@ use std::fmt::Write;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Error, Row, RowStream};
 
-use crate::Value;
+use crate::SqlValue;
 
 /// How many prepared statements a connection keeps. Lists of different lengths make different statements, so the cache
 /// needs a limit.
-const MOST_PREPARED: usize = 256;
+const MAX_PREPARED: usize = 256;
 
 /// A connection's prepared statements, by their text before translation.
 #[derive(Default)]
-pub(super) struct Prepared(RefCell<HashMap<String, tokio_postgres::Statement>>);
+pub(super) struct PreparedStatementCache(RefCell<HashMap<String, tokio_postgres::Statement>>);
 
-pub(super) enum Statement {
+pub(super) enum PostgresStatement {
     Prepared(tokio_postgres::Statement),
     Text(String),
 }
 
-impl Prepared {
+impl PreparedStatementCache {
     pub(super) fn get(&self, sql: &str) -> Option<tokio_postgres::Statement> {
         self.0.borrow().get(sql).cloned()
     }
@@ -38,13 +38,13 @@ impl Prepared {
         &self,
         client: &Client,
         sql: &str,
-        values: &[Value],
+        values: &[SqlValue],
     ) -> Result<tokio_postgres::Statement, Error> {
         let types = Vec::from_iter(values.iter().map(type_of));
-        let statement = client.prepare_typed(&translated(sql), &types).await?;
+        let statement = client.prepare_typed(&translate(sql), &types).await?;
 
         let mut all = self.0.borrow_mut();
-        if all.len() == MOST_PREPARED {
+        if all.len() == MAX_PREPARED {
             all.clear();
         }
         all.insert(sql.to_owned(), statement.clone());
@@ -52,25 +52,29 @@ impl Prepared {
     }
 }
 
-impl Statement {
+impl PostgresStatement {
     /// Uses `prepared` if its types fit `values`, and the translated text otherwise.
     pub(super) fn new(
         sql: &str,
-        values: &[Value],
+        values: &[SqlValue],
         prepared: Option<tokio_postgres::Statement>,
     ) -> Self {
-        let fits = |(value, wanted): (&Value, &Type)| match value {
-            Value::Null => [Type::INT8, Type::TEXT, Type::BYTEA].contains(wanted),
+        let fits = |(value, wanted): (&SqlValue, &Type)| match value {
+            SqlValue::Null => [Type::INT8, Type::TEXT, Type::BYTEA].contains(wanted),
             _ => type_of(value) == *wanted,
         };
         match prepared {
             Some(one) if values.iter().zip(one.params()).all(fits) => Self::Prepared(one),
-            _ => Self::Text(translated(sql)),
+            _ => Self::Text(translate(sql)),
         }
     }
 
     /// The first poll of this future sends the statement.
-    pub(super) async fn send(&self, client: &Client, values: &[Value]) -> Result<RowStream, Error> {
+    pub(super) async fn send(
+        &self,
+        client: &Client,
+        values: &[SqlValue],
+    ) -> Result<RowStream, Error> {
         match self {
             Self::Prepared(statement) => {
                 let pairs = values.iter().zip(statement.params());
@@ -85,30 +89,30 @@ impl Statement {
     }
 }
 
-fn type_of(value: &Value) -> Type {
+fn type_of(value: &SqlValue) -> Type {
     match value {
         // The server infers the type of a NULL from the statement.
-        Value::Null => Type::UNKNOWN,
-        Value::Integer(_) => Type::INT8,
-        Value::Text(_) => Type::TEXT,
-        Value::Bytes(_) => Type::BYTEA,
+        SqlValue::Null => Type::UNKNOWN,
+        SqlValue::Integer(_) => Type::INT8,
+        SqlValue::Text(_) => Type::TEXT,
+        SqlValue::Bytes(_) => Type::BYTEA,
     }
 }
 
-fn as_sql<'v>(value: &'v Value, wanted: &Type) -> &'v (dyn ToSql + Sync) {
+fn as_sql<'v>(value: &'v SqlValue, wanted: &Type) -> &'v (dyn ToSql + Sync) {
     match (value, wanted) {
-        (Value::Null, &Type::INT8) => &None::<i64>,
-        (Value::Null, &Type::BYTEA) => &None::<&[u8]>,
-        (Value::Null, _) => &None::<&str>,
-        (Value::Integer(number), _) => number,
-        (Value::Text(text), _) => text,
-        (Value::Bytes(bytes), _) => bytes,
+        (SqlValue::Null, &Type::INT8) => &None::<i64>,
+        (SqlValue::Null, &Type::BYTEA) => &None::<&[u8]>,
+        (SqlValue::Null, _) => &None::<&str>,
+        (SqlValue::Integer(number), _) => number,
+        (SqlValue::Text(text), _) => text,
+        (SqlValue::Bytes(bytes), _) => bytes,
     }
 }
 
 /// Turns `?1` into `$1`, and quotes the word `user`. PostgreSQL would read an unquoted `user` as the role's name,
 /// without any error.
-pub(crate) fn translated(sql: &str) -> String {
+pub(crate) fn translate(sql: &str) -> String {
     let mut out = String::with_capacity(sql.len() + 16);
     let mut is_text = false;
     let is_in_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
@@ -125,17 +129,17 @@ pub(crate) fn translated(sql: &str) -> String {
     out
 }
 
-pub(super) fn owned(row: &Row) -> Result<Vec<Value>, Error> {
+pub(super) fn row_to_values(row: &Row) -> Result<Vec<SqlValue>, Error> {
     let one = |at: usize| {
         let value = match *row.columns()[at].type_() {
-            Type::INT8 => row.try_get::<_, Option<_>>(at)?.map(Value::Integer),
+            Type::INT8 => row.try_get::<_, Option<_>>(at)?.map(SqlValue::Integer),
             Type::INT4 => row
                 .try_get::<_, Option<i32>>(at)?
-                .map(|number| Value::Integer(number.into())),
-            Type::BYTEA => row.try_get::<_, Option<_>>(at)?.map(Value::Bytes),
-            _ => row.try_get::<_, Option<_>>(at)?.map(Value::Text),
+                .map(|number| SqlValue::Integer(number.into())),
+            Type::BYTEA => row.try_get::<_, Option<_>>(at)?.map(SqlValue::Bytes),
+            _ => row.try_get::<_, Option<_>>(at)?.map(SqlValue::Text),
         };
-        Ok(value.unwrap_or(Value::Null))
+        Ok(value.unwrap_or(SqlValue::Null))
     };
 
     (0..row.len()).map(one).collect()

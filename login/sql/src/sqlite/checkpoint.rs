@@ -16,36 +16,36 @@ use std::time::Duration;
 use base::sync::lock;
 use rusqlite::Connection;
 
-use super::writer::{Hooks, Writer};
-use super::{CommitObserver, connect, failed};
+use super::writer::{CommitHooks, SqliteWriter};
+use super::{CommitObserver, connect, io_error};
 use crate::Result;
 
 /// So many pages take a few milliseconds to copy.
 const FEW_PAGES: i64 = 500;
-const MOST_PASSES: usize = 4;
+const MAX_PASSES: usize = 4;
 /// How long a checkpoint waits for readers. This is long enough for the queries of a login.
-const WAIT_FOR_READERS: Duration = Duration::from_millis(10);
+const READER_TIMEOUT: Duration = Duration::from_millis(10);
 
-pub(super) struct Checkpointer {
-    log: Arc<Log>,
+pub(super) struct WalCheckpointer {
+    log: Arc<WriteAheadLog>,
     thread: Option<JoinHandle<()>>,
 }
 
-struct Log {
+struct WriteAheadLog {
     db: Mutex<Connection>,
-    writer: Arc<Writer>,
+    writer: Arc<SqliteWriter>,
     observer: Arc<dyn CommitObserver>,
 }
 
-impl Checkpointer {
+impl WalCheckpointer {
     pub(super) fn start(
         path: &Path,
-        writer: &Arc<Writer>,
+        writer: &Arc<SqliteWriter>,
         observer: Arc<dyn CommitObserver>,
     ) -> Result<Self> {
         let db = connect(path)?;
-        db.busy_timeout(WAIT_FOR_READERS)?;
-        let log = Arc::new(Log {
+        db.busy_timeout(READER_TIMEOUT)?;
+        let log = Arc::new(WriteAheadLog {
             db: Mutex::new(db),
             writer: Arc::clone(writer),
             observer: Arc::clone(&observer),
@@ -57,13 +57,13 @@ impl Checkpointer {
             .name("checkpointer".to_owned())
             .spawn(move || {
                 for () in calls {
-                    // Nothing is lost if a checkpoint fails, and `empty_log` reports a lasting cause.
+                    // Nothing is lost if a checkpoint fails, and `truncate_wal` reports a lasting cause.
                     let _ = own.checkpoint("RESTART");
                 }
             })
-            .map_err(failed)?;
+            .map_err(io_error)?;
 
-        writer.between_batches().hooks = Some(Hooks {
+        writer.between_batches().hooks = Some(CommitHooks {
             observer,
             checkpointer,
         });
@@ -73,19 +73,19 @@ impl Checkpointer {
         })
     }
 
-    pub(super) fn empty_log(&self) -> Result<()> {
+    pub(super) fn truncate_wal(&self) -> Result<()> {
         self.log.checkpoint("TRUNCATE")
     }
 }
 
-impl Drop for Checkpointer {
+impl Drop for WalCheckpointer {
     fn drop(&mut self) {
         self.log.writer.between_batches().hooks = None;
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }
 
-impl Log {
+impl WriteAheadLog {
     fn checkpoint(&self, last_mode: &str) -> Result<()> {
         let db = lock(&self.db);
         if !self.observer.is_in_place() {
@@ -99,7 +99,7 @@ impl Log {
         };
 
         let mut before = 0;
-        for _ in 0..MOST_PASSES {
+        for _ in 0..MAX_PASSES {
             let (length, copied) = pass("PASSIVE")?;
             if length - copied > 4 * FEW_PAGES {
                 // A long reader still needs the old pages.
@@ -114,7 +114,7 @@ impl Log {
         let _stopped = self.writer.between_batches();
         match pass(last_mode)? {
             (length @ 0.., copied) if length == copied => {
-                self.observer.checkpointed().map_err(failed)
+                self.observer.checkpointed().map_err(io_error)
             }
             _ => Ok(()),
         }

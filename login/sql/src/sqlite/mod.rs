@@ -16,19 +16,22 @@ use rusqlite::config::DbConfig;
 use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::{Connection, OpenFlags, ToSql, params_from_iter};
 
-use self::checkpoint::Checkpointer;
-pub(crate) use self::writer::Outcome;
-use self::writer::{Waiter, WriteConnection, Writer};
-use crate::{Abort, Access, End, Error, Result, RowSink, Value, Work, block_in_place};
+use self::checkpoint::WalCheckpointer;
+pub(crate) use self::writer::CommitOutcome;
+use self::writer::{CommitWaiter, SqliteWriter, WriteConnection};
+use crate::{
+    AbortReason, Error, Result, RowSink, SqlValue, TransactionAccess, TransactionEnd,
+    TransactionWork, block_in_place,
+};
 
 /// How long a connection waits for SQLite's write lock. A replicator holds that lock for moments.
-const WAIT_FOR_LOCK: Duration = Duration::from_secs(5);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub struct Sqlite {
+pub struct SqliteDatabase {
     path: PathBuf,
-    checkpointer: Option<Checkpointer>,
+    checkpointer: Option<WalCheckpointer>,
     readers: Mutex<Vec<Connection>>,
-    writer: Arc<Writer>,
+    writer: Arc<SqliteWriter>,
 }
 
 /// Records outside the database how many commits the database has, so that an older copy can be noticed.
@@ -42,7 +45,7 @@ pub trait CommitObserver: Send + Sync {
     fn is_in_place(&self) -> bool;
 }
 
-impl Sqlite {
+impl SqliteDatabase {
     /// Opens a file that exists, in the journal mode that it has.
     pub fn open(path: &Path) -> Result<Self> {
         let db = connect(path)?;
@@ -51,17 +54,17 @@ impl Sqlite {
             path: path.to_owned(),
             checkpointer: None,
             readers: Mutex::default(),
-            writer: Arc::new(Writer::new(db)),
+            writer: Arc::new(SqliteWriter::new(db)),
         })
     }
 
     /// Turns on the write-ahead log, with which readers and the writer do not wait for each other.
-    pub fn serve(&mut self, observer: Arc<dyn CommitObserver>) -> Result<()> {
+    pub fn enable_wal(&mut self, observer: Arc<dyn CommitObserver>) -> Result<()> {
         self.execute_standalone(
             "PRAGMA journal_mode = WAL; PRAGMA wal_autocheckpoint = 0; PRAGMA temp_store = MEMORY; PRAGMA cache_size = -8192",
         )?;
-        self.checkpointer = Some(Checkpointer::start(&self.path, &self.writer, observer)?);
-        self.empty_log()
+        self.checkpointer = Some(WalCheckpointer::start(&self.path, &self.writer, observer)?);
+        self.truncate_wal()
     }
 
     /// Runs statements that allow neither a transaction nor another connection, such as `VACUUM`.
@@ -72,88 +75,96 @@ impl Sqlite {
 
     /// Moves the log into the main file and truncates the log, so that no deleted data stays in it. If a long reader
     /// still needs the log, such as a backup or a replicator, the log stays as it is.
-    pub fn empty_log(&self) -> Result<()> {
+    pub fn truncate_wal(&self) -> Result<()> {
         self.checkpointer.as_ref().map_or(Ok(()), |checkpointer| {
-            block_in_place(|| checkpointer.empty_log())
+            block_in_place(|| checkpointer.truncate_wal())
         })
     }
 
-    pub(crate) fn session(&self) -> Result<Session<'_>> {
+    pub(crate) fn session(&self) -> Result<SqliteSession<'_>> {
         let idle = lock(&self.readers).pop();
         let reader = idle.map_or_else(|| connect_to_read(&self.path), Ok)?;
         self.writer.add_session();
 
-        Ok(Session {
+        Ok(SqliteSession {
             sqlite: self,
             reader: Some(reader),
             connection: RefCell::new(None),
-            waiter: Cell::new(Waiter::Thread),
+            waiter: Cell::new(CommitWaiter::Thread),
             pending_commit: Cell::new(None),
         })
     }
 }
 
-pub(crate) struct Session<'d> {
-    sqlite: &'d Sqlite,
+pub(crate) struct SqliteSession<'d> {
+    sqlite: &'d SqliteDatabase,
     /// `None` only while the session is being dropped.
     reader: Option<Connection>,
     /// The writer's connection, while it is this session's turn.
     connection: RefCell<Option<MutexGuard<'d, WriteConnection>>>,
-    waiter: Cell<Waiter>,
+    waiter: Cell<CommitWaiter>,
     /// The commit of this session's last transaction, if nobody has waited for it yet.
-    pending_commit: Cell<Option<Arc<Outcome>>>,
+    pending_commit: Cell<Option<Arc<CommitOutcome>>>,
 }
 
-impl Session<'_> {
+impl SqliteSession<'_> {
     pub(crate) fn transaction(
         &self,
-        access: Access,
-        end: End,
-        work: Work<'_>,
-    ) -> Result<(), Abort> {
+        access: TransactionAccess,
+        end: TransactionEnd,
+        work: TransactionWork<'_>,
+    ) -> Result<(), AbortReason> {
         self.wait_for_pending_commit()?;
         let writer = &self.sqlite.writer;
         let waiter = self.waiter.get();
-        if access == Access::Snapshot {
+        if access == TransactionAccess::Snapshot {
             let _snapshot = self.reader().unchecked_transaction().map_err(Error::from)?;
             return block_in_place(work);
         }
 
-        let mut take_turn = || {
-            let (done, outcome) = writer.take_turn(&self.connection, (end, waiter), work)?;
+        let mut run_in_batch = || {
+            let (done, outcome) = writer.run_in_batch(&self.connection, (end, waiter), work)?;
             match waiter {
-                Waiter::Thread => outcome.block()?,
-                Waiter::Task => self.pending_commit.set(Some(outcome)),
+                CommitWaiter::Thread => outcome.block()?,
+                CommitWaiter::Task => self.pending_commit.set(Some(outcome)),
             }
             done
         };
 
         // A lone session skips `block_in_place`, which costs as much as the sync. The thread has no other logins to
         // hand on then, and only the scheduling differs.
-        match waiter == Waiter::Task || writer.is_quiet() {
-            true => take_turn(),
-            false => block_in_place(take_turn),
+        match waiter == CommitWaiter::Task || writer.is_quiet() {
+            true => run_in_batch(),
+            false => block_in_place(run_in_batch),
         }
     }
 
-    pub(crate) fn ahead_of_commit<T>(&self, work: impl FnOnce() -> T) -> (T, Option<Arc<Outcome>>) {
-        self.waiter.set(Waiter::Task);
+    pub(crate) fn with_deferred_commit<T>(
+        &self,
+        work: impl FnOnce() -> T,
+    ) -> (T, Option<Arc<CommitOutcome>>) {
+        self.waiter.set(CommitWaiter::Task);
         let done = work();
-        self.waiter.set(Waiter::Thread);
+        self.waiter.set(CommitWaiter::Thread);
         (done, self.pending_commit.take())
     }
 
-    pub(crate) fn count(&self, sql: &str, values: &[Value]) -> Result<u64> {
+    pub(crate) fn count_changes(&self, sql: &str, values: &[SqlValue]) -> Result<u64> {
         self.on_connection(|db| {
             Ok(db.prepare_cached(sql)?.execute(params_from_iter(values))? as u64)
         })
     }
 
-    pub(crate) fn script(&self, sql: &str) -> Result<()> {
+    pub(crate) fn run_script(&self, sql: &str) -> Result<()> {
         self.on_connection(|db| Ok(db.execute_batch(sql)?))
     }
 
-    pub(crate) fn each(&self, sql: &str, values: &[Value], take: RowSink<'_>) -> Result<(), Abort> {
+    pub(crate) fn for_each_row(
+        &self,
+        sql: &str,
+        values: &[SqlValue],
+        take: RowSink<'_>,
+    ) -> Result<(), AbortReason> {
         self.on_connection(|db| {
             let mut statement = db.prepare_cached(sql).map_err(Error::from)?;
             let columns = statement.column_count();
@@ -164,7 +175,7 @@ impl Session<'_> {
             while let Some(row) = rows.next().map_err(Error::from)? {
                 take(
                     (0..columns)
-                        .map(|at| owned(row.get_ref_unwrap(at)))
+                        .map(|at| to_value(row.get_ref_unwrap(at)))
                         .collect(),
                 )?;
             }
@@ -199,7 +210,7 @@ impl Session<'_> {
     }
 }
 
-impl Drop for Session<'_> {
+impl Drop for SqliteSession<'_> {
     fn drop(&mut self) {
         self.sqlite.writer.remove_session();
         lock(&self.sqlite.readers).extend(self.reader.take());
@@ -229,7 +240,7 @@ fn connect(path: &Path) -> Result<Connection> {
         db.set_db_config(setting, is_on)?;
     }
 
-    db.busy_timeout(WAIT_FOR_LOCK)?;
+    db.busy_timeout(LOCK_TIMEOUT)?;
     db.set_prepared_statement_cache_capacity(128);
     db.execute_batch("PRAGMA cell_size_check = ON; PRAGMA synchronous = FULL")?;
     Ok(db)
@@ -246,18 +257,18 @@ fn connect_to_read(path: &Path) -> Result<Connection> {
 }
 
 /// Converts a column. A real number or invalid text becomes bytes, which no caller accepts as a number or as text.
-fn owned(value: ValueRef<'_>) -> Value {
+fn to_value(value: ValueRef<'_>) -> SqlValue {
     match value {
-        ValueRef::Null => Value::Null,
-        ValueRef::Integer(number) => Value::Integer(number),
-        ValueRef::Real(number) => Value::Bytes(number.to_be_bytes().to_vec()),
+        ValueRef::Null => SqlValue::Null,
+        ValueRef::Integer(number) => SqlValue::Integer(number),
+        ValueRef::Real(number) => SqlValue::Bytes(number.to_be_bytes().to_vec()),
         ValueRef::Text(text) => String::from_utf8(text.to_vec())
-            .map_or_else(|error| Value::Bytes(error.into_bytes()), Value::Text),
-        ValueRef::Blob(bytes) => Value::Bytes(bytes.to_vec()),
+            .map_or_else(|error| SqlValue::Bytes(error.into_bytes()), SqlValue::Text),
+        ValueRef::Blob(bytes) => SqlValue::Bytes(bytes.to_vec()),
     }
 }
 
-impl ToSql for Value {
+impl ToSql for SqlValue {
     fn to_sql(&self) -> rusqlite::Result<ToSqlOutput<'_>> {
         Ok(ToSqlOutput::Borrowed(match self {
             Self::Null => ValueRef::Null,
@@ -268,6 +279,6 @@ impl ToSql for Value {
     }
 }
 
-fn failed(error: std::io::Error) -> Error {
+fn io_error(error: std::io::Error) -> Error {
     Error::Sqlite(Arc::new(error))
 }

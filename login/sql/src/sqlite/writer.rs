@@ -22,8 +22,8 @@ use rusqlite::Connection;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 
-use super::{CommitObserver, failed};
-use crate::{Abort, End, Result, Work, block_in_place};
+use super::{CommitObserver, io_error};
+use crate::{AbortReason, Result, TransactionEnd, TransactionWork, block_in_place};
 
 /// While other sessions are open, a batch stays open this long for each member of the last batch. A lone session never
 /// waits.
@@ -31,9 +31,9 @@ const DELAY_PER_MEMBER: Duration = Duration::from_millis(1);
 /// The least and the most members that count for the delay.
 const DELAY_STEPS: (u32, u32) = (2, 10);
 /// After this many changed rows, the log is due for a checkpoint.
-const LONG_LOG: u64 = 4_000;
+const ROWS_PER_CHECKPOINT: u64 = 4_000;
 
-pub(super) struct Writer {
+pub(super) struct SqliteWriter {
     connection: Mutex<WriteConnection>,
     sessions: AtomicUsize,
     /// How many members the last batch had. After a batch of several, the next batch is likely to have several too.
@@ -42,19 +42,19 @@ pub(super) struct Writer {
 
 pub(super) struct WriteConnection {
     pub(super) db: Connection,
-    pub(super) hooks: Option<Hooks>,
-    batch: Option<Batch>,
+    pub(super) hooks: Option<CommitHooks>,
+    batch: Option<CommitBatch>,
     /// The connection's count of changed rows at the last call for a checkpoint.
     logged_from: u64,
 }
 
-pub(super) struct Hooks {
+pub(super) struct CommitHooks {
     pub(super) observer: Arc<dyn CommitObserver>,
     pub(super) checkpointer: SyncSender<()>,
 }
 
-struct Batch {
-    outcome: Arc<Outcome>,
+struct CommitBatch {
+    outcome: Arc<CommitOutcome>,
     members: u32,
     /// The connection's count of changed rows at its beginning.
     began_at: u64,
@@ -62,19 +62,19 @@ struct Batch {
 
 /// How a batch has ended.
 #[derive(Default)]
-pub(crate) struct Outcome {
+pub(crate) struct CommitOutcome {
     result: OnceLock<Result<()>>,
     tasks: Notify,
 }
 
 /// Whether a member's thread or its task waits for the commit.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Waiter {
+pub(super) enum CommitWaiter {
     Thread,
     Task,
 }
 
-impl Outcome {
+impl CommitOutcome {
     pub(super) fn block(&self) -> Result<()> {
         self.result.wait().clone()
     }
@@ -88,7 +88,7 @@ impl Outcome {
     }
 }
 
-impl Writer {
+impl SqliteWriter {
     pub(super) fn new(db: Connection) -> Self {
         Self {
             connection: Mutex::new(WriteConnection {
@@ -125,34 +125,34 @@ impl Writer {
 
     /// Runs `work` as a member of the open batch, or of a new batch. `work` finds the connection in `slot`. The result
     /// of `work` counts only once the returned outcome is `Ok`.
-    pub(super) fn take_turn<'w>(
+    pub(super) fn run_in_batch<'w>(
         self: &'w Arc<Self>,
         slot: &RefCell<Option<MutexGuard<'w, WriteConnection>>>,
-        (end, waiter): (End, Waiter),
-        work: Work<'_>,
-    ) -> Result<(Result<(), Abort>, Arc<Outcome>)> {
+        (end, waiter): (TransactionEnd, CommitWaiter),
+        work: TransactionWork<'_>,
+    ) -> Result<(Result<(), AbortReason>, Arc<CommitOutcome>)> {
         let mut connection = match (self.connection.try_lock().ok(), waiter) {
             (Some(connection), _) => connection,
-            (None, Waiter::Thread) => lock(&self.connection),
+            (None, CommitWaiter::Thread) => lock(&self.connection),
             // A sync may be under way.
-            (None, Waiter::Task) => block_in_place(|| lock(&self.connection)),
+            (None, CommitWaiter::Task) => block_in_place(|| lock(&self.connection)),
         };
 
         let is_first = connection.batch.is_none();
-        let outcome = connection.join()?;
+        let outcome = connection.join_batch()?;
         slot.replace(Some(connection));
 
         // The other members wait for this batch, so the batch must end even after a panic.
         let done = catch_unwind(AssertUnwindSafe(work));
         let mut connection = slot.take().expect("nobody else takes it");
 
-        let is_kept = end == End::Commit && matches!(done, Ok(Ok(())));
+        let is_kept = end == TransactionEnd::Commit && matches!(done, Ok(Ok(())));
         let is_delayed = is_first && is_kept && !self.is_quiet() && connection.has_changes();
         match (is_first, is_kept) {
             (true, true) if is_delayed => {}
             (true, true) => self.commit(&mut connection),
-            (true, false) => connection.close(Ok(())),
-            (false, _) => connection.release(is_kept),
+            (true, false) => connection.close_batch(Ok(())),
+            (false, _) => connection.release_savepoint(is_kept),
         }
         drop(connection);
 
@@ -161,15 +161,15 @@ impl Writer {
             let outcome = Arc::clone(&outcome);
             let commit_after_delay = move || writer.commit_after_delay(&outcome);
             match waiter {
-                Waiter::Thread => commit_after_delay(),
-                Waiter::Task => drop(spawn_blocking(commit_after_delay)),
+                CommitWaiter::Thread => commit_after_delay(),
+                CommitWaiter::Task => drop(spawn_blocking(commit_after_delay)),
             }
         }
 
         Ok((done.unwrap_or_else(|panic| resume_unwind(panic)), outcome))
     }
 
-    fn commit_after_delay(&self, outcome: &Outcome) {
+    fn commit_after_delay(&self, outcome: &CommitOutcome) {
         let (least, most) = DELAY_STEPS;
         std::thread::sleep(
             DELAY_PER_MEMBER
@@ -193,14 +193,14 @@ impl Writer {
 }
 
 impl WriteConnection {
-    fn join(&mut self) -> Result<Arc<Outcome>> {
+    fn join_batch(&mut self) -> Result<Arc<CommitOutcome>> {
         // `IMMEDIATE`, because SQLite waits for a replicator's lock only at the beginning.
         self.execute(match self.batch {
             None => "BEGIN IMMEDIATE",
             Some(_) => "SAVEPOINT member",
         })?;
 
-        let batch = self.batch.get_or_insert_with(|| Batch {
+        let batch = self.batch.get_or_insert_with(|| CommitBatch {
             outcome: Arc::default(),
             members: 0,
             began_at: self.db.total_changes(),
@@ -211,20 +211,20 @@ impl WriteConnection {
 
     /// Ends a member's savepoint. If the savepoint is gone, the whole batch fails: after a full disk, SQLite rolls
     /// everything back by itself.
-    fn release(&mut self, is_kept: bool) {
+    fn release_savepoint(&mut self, is_kept: bool) {
         let undone = match is_kept {
             true => Ok(()),
             false => self.execute("ROLLBACK TO member"),
         };
         if let Err(error) = undone.and_then(|()| self.execute("RELEASE member")) {
-            self.close(Err(error));
+            self.close_batch(Err(error));
         }
     }
 
     fn commit(&mut self) {
         if self.batch.is_some() {
             let committed = self.count_and_commit();
-            self.close(committed);
+            self.close_batch(committed);
         }
     }
 
@@ -239,16 +239,16 @@ impl WriteConnection {
             .query_one([], |row| row.get(0))?;
         self.execute("COMMIT")?;
 
-        if self.db.total_changes() - self.logged_from > LONG_LOG {
+        if self.db.total_changes() - self.logged_from > ROWS_PER_CHECKPOINT {
             self.logged_from = self.db.total_changes();
             // If the channel is full, the checkpointer has a request waiting already.
             let _ = hooks.checkpointer.try_send(());
         }
-        hooks.observer.committed(number).map_err(failed)
+        hooks.observer.committed(number).map_err(io_error)
     }
 
     /// Rolls back what is not committed, and answers the members.
-    fn close(&mut self, outcome: Result<()>) {
+    fn close_batch(&mut self, outcome: Result<()>) {
         let undone = match self.db.is_autocommit() {
             true => Ok(()),
             false => self.execute("ROLLBACK"),

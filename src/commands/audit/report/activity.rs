@@ -2,11 +2,11 @@
 
 use std::cmp::Reverse;
 
-use base::words::counted;
+use base::plural::pluralise;
 use maud::{Markup, html};
 
-use super::chart::{Strip, chart};
-use super::facts::{Days, Facts, Issued, Kind, sum};
+use super::chart::{ChartStrip, chart};
+use super::facts::{ActivityByDay, ActivityMetric, DailyActivity, ReportFacts, sum};
 use super::html::table;
 
 /// How many customers have a chart of their own.
@@ -15,18 +15,20 @@ const MAX_CHARTS: usize = 12;
 const UNSIGNED: &str = "refused before a signature";
 
 /// The chart of all customers together.
-pub(super) fn overview(days: &[String], facts: &Facts) -> Markup {
-    served("Each day, all customers", days, &facts.by_day())
+pub(super) fn overview(days: &[String], facts: &ReportFacts) -> Markup {
+    served_chart("Each day, all customers", days, &facts.by_day())
 }
 
 /// A table of the customers, and charts of the busiest.
-pub(super) fn customers(days: &[String], facts: &Facts) -> Markup {
+pub(super) fn customers(days: &[String], facts: &ReportFacts) -> Markup {
     let mut customers: Vec<_> = facts.customers.iter().collect();
     // Busiest first, then by name.
-    customers.sort_by_cached_key(|(_, active)| Reverse(sum(active.values().map(Issued::total))));
+    customers
+        .sort_by_cached_key(|(_, active)| Reverse(sum(active.values().map(DailyActivity::total))));
 
-    let row_of =
-        |customer: &str, active: &Days| row(customer, |kind| sum(active.values().map(kind.of)));
+    let row_of = |customer: &str, active: &ActivityByDay| {
+        row(customer, |kind| sum(active.values().map(kind.value_of)))
+    };
     let mut rows: Vec<_> = customers
         .iter()
         .map(|(customer, active)| row_of(customer, active))
@@ -35,14 +37,14 @@ pub(super) fn customers(days: &[String], facts: &Facts) -> Markup {
         rows.push(row_of("(all other customers)", &facts.other_customers));
     }
 
-    let chart_of = |customer: &str, active: &Days| {
+    let chart_of = |customer: &str, active: &ActivityByDay| {
         let on = |day| active.get(&day).copied().unwrap_or_default();
         let issued: Vec<_> = (0..days.len()).map(on).collect();
-        served(&format!("Each day of {customer}"), days, &issued)
+        served_chart(&format!("Each day of {customer}"), days, &issued)
     };
 
     html! {
-        (table(&head("customer"), &rows, "No customer was issued anything."))
+        (table(&table_head("customer"), &rows, "No customer was issued anything."))
         @for (customer, active) in customers.iter().take(MAX_CHARTS) {
             (chart_of(customer, active))
         }
@@ -53,22 +55,22 @@ pub(super) fn customers(days: &[String], facts: &Facts) -> Markup {
 }
 
 /// A chart of the refusals, and their numbers by problem.
-pub(super) fn refusals(days: &[String], facts: &Facts) -> Markup {
+pub(super) fn refusals(days: &[String], facts: &ReportFacts) -> Markup {
     let strips = [
-        strip(Kind::REFUSED, &facts.by_day()),
-        Strip {
+        strip(ActivityMetric::REFUSED, &facts.by_day()),
+        ChartStrip {
             name: "requests refused before a signature",
             values: facts.unsigned_refusals.clone(),
         },
     ];
 
-    let signed = facts.refusals.of.iter();
+    let signed = facts.refusals.by_name.iter();
     let signed: Vec<_> = signed
         .map(|((customer, problem), count)| {
             vec![customer.clone(), problem.clone(), count.to_string()]
         })
         .collect();
-    let unsigned = facts.counted.of.iter();
+    let unsigned = facts.unsigned_by_problem.by_name.iter();
     let unsigned: Vec<_> = unsigned
         .map(|(problem, count)| vec![problem.clone(), count.to_string()])
         .collect();
@@ -80,13 +82,13 @@ pub(super) fn refusals(days: &[String], facts: &Facts) -> Markup {
         (left_out(facts.refusals.others))
         h3 { "Before a valid signature, or counted only" }
         (table(&["problem", "number"], &unsigned, "None was refused."))
-        (left_out(facts.counted.others))
+        (left_out(facts.unsigned_by_problem.others))
     }
 }
 
 /// A table of the days on which anything was issued or refused.
-pub(super) fn each_day(days: &[String], facts: &Facts) -> Markup {
-    let mut head = head("day");
+pub(super) fn each_day(days: &[String], facts: &ReportFacts) -> Markup {
+    let mut head = table_head("day");
     head.push(UNSIGNED);
 
     let mut rows = Vec::new();
@@ -95,8 +97,8 @@ pub(super) fn each_day(days: &[String], facts: &Facts) -> Markup {
         .zip(facts.by_day())
         .zip(&facts.unsigned_refusals)
     {
-        if issued != Issued::default() || *unsigned > 0 {
-            let mut row = row(day, |kind| (kind.of)(&issued));
+        if issued != DailyActivity::default() || *unsigned > 0 {
+            let mut row = row(day, |kind| (kind.value_of)(&issued));
             row.push(unsigned.to_string());
             rows.push(row);
         }
@@ -106,33 +108,39 @@ pub(super) fn each_day(days: &[String], facts: &Facts) -> Markup {
     html! {
         (table(&head, &rows, ""))
         @if quiet > 0 {
-            p { "On " (counted(quiet, "day")) " the log shows nothing issued or refused." }
+            p { "On " (pluralise(quiet, "day")) " the log shows nothing issued or refused." }
         }
     }
 }
 
 /// The chart of the requests that the D-TA served.
-fn served(title: &str, days: &[String], issued: &[Issued]) -> Markup {
-    chart(title, days, &Kind::SERVED.map(|kind| strip(kind, issued)))
+fn served_chart(title: &str, days: &[String], issued: &[DailyActivity]) -> Markup {
+    chart(
+        title,
+        days,
+        &ActivityMetric::SERVED.map(|kind| strip(kind, issued)),
+    )
 }
 
-fn strip(kind: Kind, issued: &[Issued]) -> Strip {
-    Strip {
+fn strip(kind: ActivityMetric, issued: &[DailyActivity]) -> ChartStrip {
+    ChartStrip {
         name: kind.name,
-        values: issued.iter().map(kind.of).collect(),
+        values: issued.iter().map(kind.value_of).collect(),
     }
 }
 
-fn columns() -> impl Iterator<Item = Kind> {
-    Kind::SERVED.into_iter().chain([Kind::REFUSED])
+fn columns() -> impl Iterator<Item = ActivityMetric> {
+    ActivityMetric::SERVED
+        .into_iter()
+        .chain([ActivityMetric::REFUSED])
 }
 
-fn head(first: &'static str) -> Vec<&'static str> {
+fn table_head(first: &'static str) -> Vec<&'static str> {
     let names = columns().map(|kind| kind.name);
     [first].into_iter().chain(names).collect()
 }
 
-fn row(first: &str, count: impl Fn(Kind) -> u64) -> Vec<String> {
+fn row(first: &str, count: impl Fn(ActivityMetric) -> u64) -> Vec<String> {
     let counts = columns().map(|kind| count(kind).to_string());
     [first.to_owned()].into_iter().chain(counts).collect()
 }

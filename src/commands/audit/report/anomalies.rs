@@ -1,15 +1,15 @@
 //! Anomalies for an auditor to review. The rules are fixed and named, so that two auditors get the same findings.
 
-use audit::{Entry, EventName};
-use base::words::agreeing;
+use audit::{EventName, LogEntry};
+use base::plural::pluralise_with;
 use serde_json::{Map, Value};
 
-use super::customer_watch::CustomerWatch;
-use super::enrolments::Enrolments;
-use super::facts::text;
-use super::html::moment;
-use super::place::operator;
-use super::uptime::{Gap, GapKind};
+use super::customer_rules::CustomerAnomalyDetector;
+use super::facts::field_text;
+use super::html::format_time;
+use super::refetched_shares::EnrolmentTracker;
+use super::sections::describe_operator;
+use super::uptime::{UptimeGap, UptimeGapKind};
 
 /// The rules and their meanings, the gravest first. They also appear at the end of the page and in docs/reference/dta/audit.md.
 pub(super) const RULES: [(&str, &str); 20] = [
@@ -98,16 +98,16 @@ pub(super) struct Anomaly {
 
 impl Anomaly {
     /// The finding for an `hsm-change-opened` entry that no commit follows.
-    pub(super) fn uncommitted(entry: &Entry<'_>, fields: &Map<String, Value>) -> Self {
+    pub(super) fn uncommitted(entry: &LogEntry<'_>, fields: &Map<String, Value>) -> Self {
         Self {
             rule: "hsm-change",
             index: Some(entry.index),
-            time: moment(entry.time),
+            time: format_time(entry.time),
             what: format!(
                 "{} opened a change to {} HSM {}, and the log shows no commit",
-                operator(fields),
-                text(fields, "change"),
-                text(fields, "hsm")
+                describe_operator(fields),
+                field_text(fields, "change"),
+                field_text(fields, "hsm")
             ),
         }
     }
@@ -120,64 +120,70 @@ impl Anomaly {
 
 /// The state that the rules keep from earlier entries.
 #[derive(Debug, Default)]
-pub(super) struct Watch {
+pub(super) struct AnomalyDetector {
     /// Binary and configuration of the last start.
     program: Option<(String, String)>,
     /// The check value of the log key at the last unlock.
     log_key: Option<String>,
-    customers: CustomerWatch,
-    pub(super) enrolments: Enrolments,
+    customers: CustomerAnomalyDetector,
+    pub(super) enrolments: EnrolmentTracker,
 }
 
-impl Watch {
+impl AnomalyDetector {
     /// Applies the rules to one entry and the time before it.
-    pub(super) fn look_at(
+    pub(super) fn apply(
         &mut self,
-        entry: &Entry<'_>,
+        entry: &LogEntry<'_>,
         fields: &Map<String, Value>,
-        gap: Option<&Gap>,
+        gap: Option<&UptimeGap>,
     ) -> Vec<Anomaly> {
         use EventName::*;
 
         let mut found = Vec::new();
-        let mut say = |rule, what: String| {
+        let mut report = |rule, what: String| {
             found.push(Anomaly {
                 rule,
                 index: Some(entry.index),
-                time: moment(entry.time),
+                time: format_time(entry.time),
                 what,
             });
         };
 
-        if let Some((rule, what)) = self.customers.look_at(entry, fields) {
-            say(rule, what);
+        if let Some((rule, what)) = self.customers.apply(entry, fields) {
+            report(rule, what);
         }
-        if let Some(what) = self.enrolments.look_at(entry, fields) {
-            say("client-share", what);
+        if let Some(what) = self.enrolments.apply(entry, fields) {
+            report("client-share", what);
         }
 
-        let said = |name: &str| text(fields, name);
+        let field = |name: &str| field_text(fields, name);
         let unsigned = |first| format!("the entries from {first} up to this one had no checkpoint");
-        let of_hsm = |done: &str| format!("HSM {} was {done} by {}", said("hsm"), operator(fields));
+        let of_hsm = |done: &str| {
+            format!(
+                "HSM {} was {done} by {}",
+                field("hsm"),
+                describe_operator(fields)
+            )
+        };
 
         let Some(event) = entry.event else {
             return found;
         };
         match event {
-            UnsignedFound => say("unsigned", unsigned(said("first"))),
+            UnsignedFound => report("unsigned", unsigned(field("first"))),
             Start => {
                 if fields.contains_key("unsigned") {
-                    say("unsigned", unsigned(said("unsigned")));
+                    report("unsigned", unsigned(field("unsigned")));
                 }
-                if let Some(gap) = gap.filter(|gap| gap.kind == GapKind::Killed) {
+                if let Some(gap) = gap.filter(|gap| gap.kind == UptimeGapKind::Killed) {
                     let what = format!(
                         "restarted without a clean stop; the last entry before was at {}",
-                        moment(gap.from)
+                        format_time(gap.from)
                     );
-                    say("killed", what);
+                    report("killed", what);
                 }
 
-                let program = (said("binary"), said("config"));
+                let program = (field("binary"), field("config"));
                 let before = self.program.replace(program.clone());
                 if let Some(before) = before.filter(|before| *before != program) {
                     let what = match (before.0 == program.0, before.1 == program.1) {
@@ -188,15 +194,15 @@ impl Watch {
                             program.0
                         ),
                     };
-                    say("other-program", what);
+                    report("other-program", what);
                 }
             }
             Unlocked if fields.contains_key("log_key_check") => {
-                let key = said("log_key_check");
+                let key = field("log_key_check");
                 let before = self.log_key.replace(key.clone());
                 if before.is_some_and(|before| before != key) {
                     let what = "the log key changed: finding identities before and after this entry needs different keys";
-                    say("log-trouble", what.to_owned());
+                    report("log-trouble", what.to_owned());
                 }
             }
             ConfigReloaded => {
@@ -207,144 +213,148 @@ impl Watch {
                     true => String::new(),
                     false => format!("; these keys wait for a restart: {}", keys.join(", ")),
                 };
-                say(
+                report(
                     "other-program",
                     format!(
                         "the configuration was reloaded, SHA-256 {}{rest}",
-                        said("config")
+                        field("config")
                     ),
                 );
             }
             CustomerResumed => {
-                let what = format!("{} was resumed by {}", said("customer"), operator(fields));
-                say("resumed", what);
+                let what = format!(
+                    "{} was resumed by {}",
+                    field("customer"),
+                    describe_operator(fields)
+                );
+                report("resumed", what);
             }
-            StartRefused => say("refused-start", said("reason")),
-            UnlockShare if !matches!(said("verdict").as_str(), "accepted" | "duplicate") => {
+            StartRefused => report("refused-start", field("reason")),
+            UnlockShare if !matches!(field("verdict").as_str(), "accepted" | "duplicate") => {
                 let what = format!(
                     "share {} of {}: {}",
-                    said("slot"),
-                    said("holder"),
-                    said("verdict")
+                    field("slot"),
+                    field("holder"),
+                    field("verdict")
                 );
-                say("share-refused", what);
+                report("share-refused", what);
             }
-            UnlockFailed => say("unlock-failed", said("reason")),
+            UnlockFailed => report("unlock-failed", field("reason")),
             LogRepaired => {
-                say(
+                report(
                     "log-trouble",
                     format!(
                         "repaired: {} truncated",
-                        agreeing(said("removed"), "byte was", "bytes were")
+                        pluralise_with(field("removed"), "byte was", "bytes were")
                     ),
                 );
             }
             LogUnblocked => {
                 let what = format!(
                     "{} failed: {}; {} unblocked the log",
-                    said("operation"),
-                    said("error"),
-                    operator(fields)
+                    field("operation"),
+                    field("error"),
+                    describe_operator(fields)
                 );
-                say("log-trouble", what);
+                report("log-trouble", what);
             }
             ClockFault => {
                 let what = format!(
                     "clock fault ({}): it read {}, expected about {}",
-                    said("fault"),
-                    said("wall"),
-                    said("expected")
+                    field("fault"),
+                    field("wall"),
+                    field("expected")
                 );
-                say("log-trouble", what);
+                report("log-trouble", what);
             }
-            ClockConfirmed => say(
+            ClockConfirmed => report(
                 "log-trouble",
                 format!(
                     "{} confirmed that {} is the correct time",
-                    operator(fields),
-                    said("wall")
+                    describe_operator(fields),
+                    field("wall")
                 ),
             ),
-            Outage => say(
+            Outage => report(
                 "log-trouble",
                 format!(
                     "nothing was issued for {} s: {}",
-                    said("seconds"),
-                    said("reason")
+                    field("seconds"),
+                    field("reason")
                 ),
             ),
-            ChangeRecovered => say(
+            ChangeRecovered => report(
                 "log-trouble",
-                format!("found after a crash: {}", said("change")),
+                format!("found after a crash: {}", field("change")),
             ),
-            Restored => say(
+            Restored => report(
                 "recovery",
-                format!("restored from backup {}", said("backup")),
+                format!("restored from backup {}", field("backup")),
             ),
-            CeremonyRecover => say(
+            CeremonyRecover => report(
                 "recovery",
-                format!("recovered on another HSM from backup {}", said("backup")),
+                format!("recovered on another HSM from backup {}", field("backup")),
             ),
-            HsmAdded => say("hsm-change", of_hsm("added")),
-            HsmRemoved => say("hsm-change", of_hsm("removed")),
-            HsmDeclaredGone => say("hsm-change", of_hsm("declared gone")),
+            HsmAdded => report("hsm-change", of_hsm("added")),
+            HsmRemoved => report("hsm-change", of_hsm("removed")),
+            HsmDeclaredGone => report("hsm-change", of_hsm("declared gone")),
             HsmReclaimed => {
                 let what = format!(
                     "{} reclaimed HSM {} for this machine",
-                    operator(fields),
-                    said("hsms")
+                    describe_operator(fields),
+                    field("hsms")
                 );
-                say("hsm-change", what);
+                report("hsm-change", what);
             }
             MasterKeyRetired => {
                 let by = if fields.contains_key("split") {
-                    format!("split {}", said("split"))
+                    format!("split {}", field("split"))
                 } else {
-                    operator(fields)
+                    describe_operator(fields)
                 };
                 let what = format!(
                     "master key {} of {} was retired by {by}",
-                    said("key"),
-                    said("customer")
+                    field("key"),
+                    field("customer")
                 );
-                say("key-retired", what);
+                report("key-retired", what);
             }
-            AdminPinUsed => say(
+            AdminPinUsed => report(
                 "powerful-act",
-                format!("the SO PIN was used for {}", said("purpose")),
+                format!("the SO PIN was used for {}", field("purpose")),
             ),
-            UserPinReset => say(
+            UserPinReset => report(
                 "powerful-act",
-                format!("the user PIN of {} was reset", said("hsm")),
+                format!("the user PIN of {} was reset", field("hsm")),
             ),
-            SplitDealt => say(
+            SplitDealt => report(
                 "powerful-act",
                 format!(
                     "master key {} of {} was dealt to the members of split {}",
-                    said("key"),
-                    said("customer"),
-                    said("split")
+                    field("key"),
+                    field("customer"),
+                    field("split")
                 ),
             ),
             LogKeyExported => {
-                say(
+                report(
                     "powerful-act",
-                    format!("the log key was exported to {}", operator(fields)),
+                    format!("the log key was exported to {}", describe_operator(fields)),
                 );
             }
-            Drill if said("outcome") != "good" => {
-                say(
+            Drill if field("outcome") != "good" => {
+                report(
                     "drill",
                     format!(
                         "the {} set's drill failed: {}",
-                        said("kind"),
-                        said("reason")
+                        field("kind"),
+                        field("reason")
                     ),
                 );
             }
-            DrillOverdue => say(
+            DrillOverdue => report(
                 "drill",
-                format!("the {} set's drill is overdue", said("kind")),
+                format!("the {} set's drill is overdue", field("kind")),
             ),
             CeremonyInit | Stop | SessionOpened | SessionExtended | SessionClosed | UnlockShare
             | Unlocked | Locked | CustomerAdded | CustomerSuspended | PolicyChanged | KeyAdded

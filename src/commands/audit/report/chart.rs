@@ -4,10 +4,10 @@
 use maud::{Markup, html};
 
 use super::facts::sum;
-use super::html::Text;
+use super::html::UntrustedText;
 
 /// One strip of a chart.
-pub(super) struct Strip {
+pub(super) struct ChartStrip {
     pub(super) name: &'static str,
     /// A number for each day.
     pub(super) values: Vec<u64>,
@@ -17,20 +17,20 @@ const WIDTH: f64 = 900.0;
 /// The room on each side for half of a date.
 const MARGIN: f64 = 20.0;
 /// The height of a strip's heading, and of the dates below the last strip.
-const LINE: f64 = 20.0;
+const LINE_HEIGHT: f64 = 20.0;
 /// The height of a strip's tallest bar.
-const TALLEST: f64 = 36.0;
+const MAX_BAR_HEIGHT: f64 = 36.0;
 /// The room above a heading, which sets it apart from the strip before.
 const GAP: f64 = 10.0;
 
 /// Draws a strip for each kind that occurred on these days (`YYYY-MM-DD`), and names the other kinds below.
-pub(super) fn chart(title: &str, days: &[String], strips: &[Strip]) -> Markup {
+pub(super) fn chart(title: &str, days: &[String], strips: &[ChartStrip]) -> Markup {
     let (drawn, empty): (Vec<_>, Vec<_>) = strips.iter().partition(|strip| strip.peak() > 0);
     if drawn.is_empty() {
-        return html! { p.none { (Text(title)) ": none." } };
+        return html! { p.none { (UntrustedText(title)) ": none." } };
     }
 
-    let floor_of = |number: usize| (number + 1) as f64 * (GAP + LINE + TALLEST) - GAP;
+    let floor_of = |number: usize| (number + 1) as f64 * (GAP + LINE_HEIGHT + MAX_BAR_HEIGHT) - GAP;
     let bottom = floor_of(drawn.len() - 1);
     let summaries: Vec<_> = drawn.iter().map(|strip| strip.summary()).collect();
     let empty: Vec<_> = empty.iter().map(|strip| strip.name).collect();
@@ -38,12 +38,12 @@ pub(super) fn chart(title: &str, days: &[String], strips: &[Strip]) -> Markup {
 
     html! {
         figure {
-            figcaption { (Text(title)) }
-            svg viewBox={ "0 0 " (WIDTH) " " (bottom + LINE) } role="img" aria-label=(summaries.join("; ")) {
+            figcaption { (UntrustedText(title)) }
+            svg viewBox={ "0 0 " (WIDTH) " " (bottom + LINE_HEIGHT) } role="img" aria-label=(summaries.join("; ")) {
                 @for (number, day) in days.iter().enumerate().step_by(every) {
                     @let x = tenths(middle_of(number, days.len()));
                     line x1=(x) x2=(x) y1=(bottom) y2=(bottom + 4.0) {}
-                    text x=(x) y=(bottom + LINE - 4.0) text-anchor="middle" { (day.get(5..).unwrap_or(day)) }
+                    text x=(x) y=(bottom + LINE_HEIGHT - 4.0) text-anchor="middle" { (day.get(5..).unwrap_or(day)) }
                 }
                 @for (number, strip) in drawn.iter().enumerate() {
                     (strip.draw(days, floor_of(number)))
@@ -56,7 +56,7 @@ pub(super) fn chart(title: &str, days: &[String], strips: &[Strip]) -> Markup {
     }
 }
 
-impl Strip {
+impl ChartStrip {
     fn peak(&self) -> u64 {
         self.values.iter().copied().max().unwrap_or_default()
     }
@@ -71,14 +71,14 @@ impl Strip {
     fn draw(&self, days: &[String], floor: f64) -> Markup {
         let peak = self.peak() as f64;
         // Cap the width, so that a single day does not fill the chart.
-        let width = (step(days.len()) * 0.8).min(48.0);
+        let width = (day_width(days.len()) * 0.8).min(48.0);
 
         html! {
-            text x=(MARGIN) y=(floor - TALLEST - 4.0) { (self.summary()) }
+            text x=(MARGIN) y=(floor - MAX_BAR_HEIGHT - 4.0) { (self.summary()) }
             line x1=(MARGIN) x2=(WIDTH - MARGIN) y1=(floor) y2=(floor) {}
             @for (number, (day, value)) in days.iter().zip(&self.values).enumerate() {
                 @if *value > 0 {
-                    @let height = (*value as f64 / peak * TALLEST).max(1.5);
+                    @let height = (*value as f64 / peak * MAX_BAR_HEIGHT).max(1.5);
                     @let x = middle_of(number, days.len()) - width / 2.0;
                     rect x=(tenths(x)) y=(tenths(floor - height)) width=(tenths(width)) height=(tenths(height)) {
                         title { (day) ", " (self.name) ": " (value) }
@@ -90,12 +90,12 @@ impl Strip {
 }
 
 /// The width available to each day, in a chart of `days` days.
-fn step(days: usize) -> f64 {
+fn day_width(days: usize) -> f64 {
     (WIDTH - 2.0 * MARGIN) / days as f64
 }
 
 fn middle_of(day: usize, days: usize) -> f64 {
-    MARGIN + step(days) * (day as f64 + 0.5)
+    MARGIN + day_width(days) * (day as f64 + 0.5)
 }
 
 /// Rounds a coordinate, to keep the file small.
@@ -115,7 +115,7 @@ mod tests {
             ("shares", [0, 1]),
             ("lifts", [0, 0]),
         ];
-        let strips = strips.map(|(name, values)| Strip {
+        let strips = strips.map(|(name, values)| ChartStrip {
             name,
             values: values.into(),
         });

@@ -3,34 +3,34 @@
 
 use std::collections::BTreeMap;
 
-use audit::{Entry, EventName, Timestamp};
-use auditor::Impossible;
+use audit::{EventName, LogEntry, Timestamp};
+use auditor::ImpossibleEntry;
 use serde_json::{Map, Value};
 
-use super::anomalies::{Anomaly, Watch};
-use super::daily;
-use super::findings::Findings;
-use super::html::moment;
-use super::place::{Place, details, operator, plain};
-use super::routine::{Backups, Gaps};
-use super::uptime::Uptime;
+use super::anomalies::{Anomaly, AnomalyDetector};
+use super::daily_rules;
+use super::findings::ReportFindings;
+use super::gaps_and_backups::{BackupTable, GapTable};
+use super::html::format_time;
+use super::sections::{ReportSection, describe_operator, details, plain_text};
+use super::uptime::UptimeTracker;
 
-const A_DAY: u64 = 86_400_000;
+const DAY_MILLIS: u64 = 86_400_000;
 /// Row limit per table. Further rows are only counted.
 pub(super) const MAX_ROWS: usize = 1_000;
 
 /// A period of whole days in UTC, both ends included.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Period {
+pub(super) struct ReportPeriod {
     from: u64,
     to: u64,
 }
 
-impl Period {
+impl ReportPeriod {
     /// From the start of the first day to the start of the day after the last. A period has 1 to 366 days.
     pub(super) fn new(from: Timestamp, until: Timestamp) -> Option<Self> {
-        let from = from.unix_millis() / A_DAY;
-        let end = until.unix_millis() / A_DAY;
+        let from = from.unix_millis() / DAY_MILLIS;
+        let end = until.unix_millis() / DAY_MILLIS;
         let days = end.checked_sub(from)?;
         (1..=366)
             .contains(&days)
@@ -39,36 +39,36 @@ impl Period {
 
     /// The period's days, `YYYY-MM-DD`.
     pub(super) fn days(self) -> Vec<String> {
-        (self.from..=self.to).map(name_of).collect()
+        (self.from..=self.to).map(format_day).collect()
     }
 
     fn day_of(self, time: Timestamp) -> Option<usize> {
-        let day = time.unix_millis() / A_DAY;
+        let day = time.unix_millis() / DAY_MILLIS;
         let inside = (self.from..=self.to).contains(&day);
         inside.then(|| usize::try_from(day - self.from).expect("at most 366"))
     }
 
     /// Whether any of the time between these moments is in the period.
     pub(super) fn overlaps(self, from: Timestamp, to: Timestamp) -> bool {
-        !self.is_after(from) && !self.is_before(to)
+        !self.ends_before(from) && !self.starts_after(to)
     }
 
-    fn is_before(self, time: Timestamp) -> bool {
-        time.unix_millis() / A_DAY < self.from
+    fn starts_after(self, time: Timestamp) -> bool {
+        time.unix_millis() / DAY_MILLIS < self.from
     }
 
-    fn is_after(self, time: Timestamp) -> bool {
-        time.unix_millis() / A_DAY > self.to
+    fn ends_before(self, time: Timestamp) -> bool {
+        time.unix_millis() / DAY_MILLIS > self.to
     }
 }
 
-fn name_of(day: u64) -> String {
-    Timestamp::from_unix_millis(day * A_DAY).to_string()[..10].to_owned()
+fn format_day(day: u64) -> String {
+    Timestamp::from_unix_millis(day * DAY_MILLIS).to_string()[..10].to_owned()
 }
 
 /// What was issued to a customer on a day.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Issued {
+pub(super) struct DailyActivity {
     pub(super) client_shares: u64,
     pub(super) server_shares: u64,
     /// Single permits: identities times days.
@@ -81,7 +81,7 @@ pub(super) struct Issued {
     pub(super) lifts: u64,
 }
 
-impl Issued {
+impl DailyActivity {
     pub(super) fn total(&self) -> u64 {
         sum([self.client_shares, self.server_shares, self.permits])
     }
@@ -96,14 +96,14 @@ impl Issued {
     }
 }
 
-/// One of the numbers in [`Issued`], with its name on the page.
+/// One of the numbers in [`DailyActivity`], with its name on the page.
 #[derive(Clone, Copy)]
-pub(super) struct Kind {
+pub(super) struct ActivityMetric {
     pub(super) name: &'static str,
-    pub(super) of: fn(&Issued) -> u64,
+    pub(super) value_of: fn(&DailyActivity) -> u64,
 }
 
-impl Kind {
+impl ActivityMetric {
     pub(super) const CLIENT_SHARES: Self = Self::new("client shares", |day| day.client_shares);
     pub(super) const SERVER_SHARES: Self = Self::new("server shares", |day| day.server_shares);
     pub(super) const PERMITS: Self = Self::new("time permits", |day| day.permits);
@@ -120,13 +120,13 @@ impl Kind {
         Self::LIFTS,
     ];
 
-    const fn new(name: &'static str, of: fn(&Issued) -> u64) -> Self {
-        Self { name, of }
+    const fn new(name: &'static str, value_of: fn(&DailyActivity) -> u64) -> Self {
+        Self { name, value_of }
     }
 }
 
 /// The days that had activity, by their index in the period.
-pub(super) type Days = BTreeMap<usize, Issued>;
+pub(super) type ActivityByDay = BTreeMap<usize, DailyActivity>;
 
 /// Saturates, because a log can contain any number.
 pub(super) fn sum(values: impl IntoIterator<Item = u64>) -> u64 {
@@ -139,24 +139,24 @@ fn add(sum: &mut u64, value: u64) {
 
 /// Counts by name, for as many names as a table shows. All other names share one sum.
 #[derive(Debug)]
-pub(super) struct Counts<K> {
-    pub(super) of: BTreeMap<K, u64>,
+pub(super) struct CappedCounts<K> {
+    pub(super) by_name: BTreeMap<K, u64>,
     pub(super) others: u64,
 }
 
-impl<K> Default for Counts<K> {
+impl<K> Default for CappedCounts<K> {
     fn default() -> Self {
         Self {
-            of: BTreeMap::new(),
+            by_name: BTreeMap::new(),
             others: 0,
         }
     }
 }
 
-impl<K: Ord> Counts<K> {
+impl<K: Ord> CappedCounts<K> {
     fn add(&mut self, name: K, count: u64) {
-        match self.of.len() < MAX_ROWS || self.of.contains_key(&name) {
-            true => add(self.of.entry(name).or_default(), count),
+        match self.by_name.len() < MAX_ROWS || self.by_name.contains_key(&name) {
+            true => add(self.by_name.entry(name).or_default(), count),
             false => add(&mut self.others, count),
         }
     }
@@ -164,12 +164,12 @@ impl<K: Ord> Counts<K> {
 
 /// The rows of a table, and the number of rows left out.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Rows {
+pub(super) struct CappedRows {
     pub(super) rows: Vec<Vec<String>>,
     pub(super) more: u64,
 }
 
-impl Rows {
+impl CappedRows {
     /// The number of rows, shown or not.
     pub(super) fn count(&self) -> u64 {
         self.rows.len() as u64 + self.more
@@ -185,83 +185,83 @@ impl Rows {
 
 /// The facts that the log records for a period.
 #[derive(Debug)]
-pub(super) struct Facts {
-    period: Period,
+pub(super) struct ReportFacts {
+    period: ReportPeriod,
     /// The name of the D-TA, if its ceremony is in these shards.
     pub(super) name: Option<String>,
     /// The number of entries in the period, and the first and last of them.
     pub(super) entries: u64,
     pub(super) range: Option<(u64, u64)>,
     /// Daily issuance by customer, for as many customers as a table shows.
-    pub(super) customers: BTreeMap<String, Days>,
+    pub(super) customers: BTreeMap<String, ActivityByDay>,
     /// Daily issuance of all remaining customers together.
-    pub(super) other_customers: Days,
+    pub(super) other_customers: ActivityByDay,
     /// Refusals before a valid signature, on each day.
     pub(super) unsigned_refusals: Vec<u64>,
     /// Refused signed requests, by customer and problem.
-    pub(super) refusals: Counts<(String, String)>,
+    pub(super) refusals: CappedCounts<(String, String)>,
     /// Requests refused before a valid signature, by problem.
-    pub(super) counted: Counts<String>,
+    pub(super) unsigned_by_problem: CappedCounts<String>,
     /// Entries that are listed individually, by their section of the page.
-    pub(super) lists: BTreeMap<Place, Rows>,
-    pub(super) gaps: Gaps,
-    pub(super) backups: Backups,
-    pub(super) findings: Findings,
-    watch: Watch,
+    pub(super) lists: BTreeMap<ReportSection, CappedRows>,
+    pub(super) gaps: GapTable,
+    pub(super) backups: BackupTable,
+    pub(super) findings: ReportFindings,
+    detector: AnomalyDetector,
     /// The finding for a change of HSMs that was opened in the period. A commit drops it, even after the period.
     uncommitted: Option<Anomaly>,
-    uptime: Uptime,
+    uptime: UptimeTracker,
     /// The index and time of the first entry read, even if it is outside the period.
     begin: Option<(u64, Timestamp)>,
     /// The time of the last entry read.
     end: Option<Timestamp>,
 }
 
-impl Facts {
-    pub(super) fn of(period: Period) -> Self {
+impl ReportFacts {
+    pub(super) fn new(period: ReportPeriod) -> Self {
         Self {
             period,
             name: None,
             entries: 0,
             range: None,
             customers: BTreeMap::new(),
-            other_customers: Days::new(),
+            other_customers: ActivityByDay::new(),
             unsigned_refusals: vec![0; period.days().len()],
-            refusals: Counts::default(),
-            counted: Counts::default(),
+            refusals: CappedCounts::default(),
+            unsigned_by_problem: CappedCounts::default(),
             lists: BTreeMap::new(),
-            gaps: Gaps::default(),
-            backups: Backups::default(),
-            findings: Findings::default(),
-            watch: Watch::default(),
+            gaps: GapTable::default(),
+            backups: BackupTable::default(),
+            findings: ReportFindings::default(),
+            detector: AnomalyDetector::default(),
             uncommitted: None,
-            uptime: Uptime::default(),
+            uptime: UptimeTracker::default(),
             begin: None,
             end: None,
         }
     }
 
     /// Takes the next entry of the log, even if it is outside the period.
-    pub(super) fn take(&mut self, entry: &Entry<'_>) {
+    pub(super) fn apply(&mut self, entry: &LogEntry<'_>) {
         if self.begin.is_none() {
             self.begin = Some((entry.index, entry.time));
             self.backups.begin(entry.time);
         }
         self.end = Some(entry.time);
 
-        let gap = self.uptime.take(entry.event, entry.time);
+        let gap = self.uptime.apply(entry.event, entry.time);
         if let Some(gap) = &gap
             && self.period.overlaps(gap.from, gap.to)
         {
-            self.gaps.take(gap);
+            self.gaps.add(gap);
         }
 
         // Entries before the period set the baseline for anomalies in it. Most entries are only counted, and among
         // those the rules need to parse only the shares.
-        self.watch.enrolments.take_permits(entry);
-        let day = self.period.day_of(entry.wall());
-        let place = Place::of(entry.event);
-        let is_counted = matches!(place, Place::Activity | Place::Refusals);
+        self.detector.enrolments.apply_permits(entry);
+        let day = self.period.day_of(entry.wall_time());
+        let section = ReportSection::from_event(entry.event);
+        let is_counted = matches!(section, ReportSection::Activity | ReportSection::Refusals);
         if day.is_none()
             && is_counted
             && !matches!(
@@ -274,19 +274,19 @@ impl Facts {
 
         let fields = entry.fields();
         if let Some(EventName::CeremonyInit | EventName::CeremonyRecover) = entry.event {
-            self.name = Some(text(&fields, "name"));
+            self.name = Some(field_text(&fields, "name"));
         }
-        if place == Place::Backups {
+        if section == ReportSection::Backups {
             self.backups
-                .take(self.period, entry.time, operator(&fields));
+                .add(self.period, entry.time, describe_operator(&fields));
         }
-        let found = self.watch.look_at(entry, &fields, gap.as_ref());
+        let found = self.detector.apply(entry, &fields, gap.as_ref());
 
         // A start does not settle a change of HSMs: after a crash, the authority may still log the commit.
         match entry.event {
             Some(EventName::HsmAdded | EventName::HsmRemoved) => self.uncommitted = None,
             Some(EventName::HsmChangeOpened | EventName::HsmChangeClosed) => {
-                self.notice_uncommitted()
+                self.record_uncommitted()
             }
             _ => {}
         }
@@ -297,7 +297,7 @@ impl Facts {
         if entry.event == Some(EventName::HsmChangeOpened) {
             self.uncommitted = Some(Anomaly::uncommitted(entry, &fields));
         }
-        self.notice(found);
+        self.record_anomalies(found);
 
         self.entries += 1;
         let first = self.range.map_or(entry.index, |(first, _)| first);
@@ -308,14 +308,14 @@ impl Facts {
 
     /// Records the impossible entries that verification found anywhere in the log. There are `count` in all, starting
     /// with `first`.
-    pub(super) fn notice_impossible(&mut self, first: &[Impossible], count: u64) {
-        let anomaly = |found: &Impossible| Anomaly {
+    pub(super) fn record_impossible(&mut self, first: &[ImpossibleEntry], count: u64) {
+        let anomaly = |found: &ImpossibleEntry| Anomaly {
             rule: "impossible",
             index: Some(found.index),
-            time: moment(found.time),
+            time: format_time(found.time),
             what: found.what.clone(),
         };
-        self.notice(first.iter().map(anomaly).collect());
+        self.record_anomalies(first.iter().map(anomaly).collect());
         self.findings
             .leave_out("impossible", count - first.len() as u64);
     }
@@ -325,55 +325,58 @@ impl Facts {
         if let Some(end) = self.end {
             self.backups.end_pause(self.period, end);
         }
-        self.notice_uncommitted();
-        self.notice(daily::judge(&self.period.days(), &self.customers));
+        self.record_uncommitted();
+        self.record_anomalies(daily_rules::find_anomalies(
+            &self.period.days(),
+            &self.customers,
+        ));
     }
 
-    fn notice_uncommitted(&mut self) {
+    fn record_uncommitted(&mut self) {
         if let Some(anomaly) = self.uncommitted.take() {
             self.findings.add(anomaly);
         }
     }
 
-    fn notice(&mut self, found: Vec<Anomaly>) {
+    fn record_anomalies(&mut self, found: Vec<Anomaly>) {
         for anomaly in found {
             self.findings.add(anomaly);
         }
     }
 
     /// Describes the gaps in the period, so that readers do not assume the page is complete.
-    pub(super) fn lacks(&self) -> Vec<String> {
-        let mut said = Vec::new();
+    pub(super) fn omissions(&self) -> Vec<String> {
+        let mut sentences = Vec::new();
         match self.begin {
-            Some((index @ 1.., time)) if !self.period.is_before(time) => said.push(format!(
+            Some((index @ 1.., time)) if !self.period.starts_after(time) => sentences.push(format!(
                 "This report omits the entries before {} (0 to {}): their shards were not supplied.",
-                moment(time),
+                format_time(time),
                 index - 1
             )),
-            Some((0, time)) if self.period.is_after(time) => said.push(format!(
+            Some((0, time)) if self.period.ends_before(time) => sentences.push(format!(
                 "The log begins at {}, after this period.",
-                moment(time)
+                format_time(time)
             )),
             _ => {}
         }
 
         if !self.other_customers.is_empty() {
-            said.push(format!(
+            sentences.push(format!(
                 "There are more than {MAX_ROWS} customers. Those after the first {MAX_ROWS} are counted together, \
                  and the rules about a day's numbers do not check them."
             ));
         }
 
         match self.end {
-            None => said.push("There are no entries.".to_owned()),
-            Some(time) if !self.period.is_after(time) => said.push(format!(
+            None => sentences.push("There are no entries.".to_owned()),
+            Some(time) if !self.period.ends_before(time) => sentences.push(format!(
                 "The supplied log ends at {}, so this report covers nothing later.",
-                moment(time)
+                format_time(time)
             )),
             Some(_) => {}
         }
 
-        said
+        sentences
     }
 
     /// Describes the parts of the period before the first entry and after the last, for which uptime is unknown. `None`
@@ -382,12 +385,13 @@ impl Facts {
         let (Some((_, begin)), Some(end)) = (self.begin, self.end) else {
             return Some("Nothing is known about this period: there are no entries.".to_owned());
         };
-        if self.period.is_after(begin) || self.period.is_before(end) {
+        if self.period.ends_before(begin) || self.period.starts_after(end) {
             return Some("Nothing is known about this period: the entries that were read all lie before it or all after it.".to_owned());
         }
 
-        let from = (!self.period.is_before(begin)).then(|| format!("before {}", moment(begin)));
-        let to = (!self.period.is_after(end)).then(|| format!("after {}", moment(end)));
+        let from =
+            (!self.period.starts_after(begin)).then(|| format!("before {}", format_time(begin)));
+        let to = (!self.period.ends_before(end)).then(|| format!("after {}", format_time(end)));
         let parts: Vec<_> = from.into_iter().chain(to).collect();
         (!parts.is_empty()).then(|| {
             format!(
@@ -398,8 +402,8 @@ impl Facts {
     }
 
     /// What was issued on each day, summed over all customers.
-    pub(super) fn by_day(&self) -> Vec<Issued> {
-        let mut sums = vec![Issued::default(); self.unsigned_refusals.len()];
+    pub(super) fn by_day(&self) -> Vec<DailyActivity> {
+        let mut sums = vec![DailyActivity::default(); self.unsigned_refusals.len()];
         for days in self.customers.values().chain([&self.other_customers]) {
             for (day, issued) in days {
                 sums[*day].add(issued);
@@ -413,17 +417,20 @@ impl Facts {
             let counts = fields.get("counts").and_then(Value::as_object);
             for (problem, count) in counts.into_iter().flatten() {
                 let count = count.as_u64().unwrap_or_default();
-                self.counted.add(problem.clone(), count);
+                self.unsigned_by_problem.add(problem.clone(), count);
                 add(&mut self.unsigned_refusals[day], count);
             }
             return;
         }
 
-        if !matches!(Place::of(event), Place::Activity | Place::Refusals) {
+        if !matches!(
+            ReportSection::from_event(event),
+            ReportSection::Activity | ReportSection::Refusals
+        ) {
             return;
         }
 
-        let customer = text(fields, "customer");
+        let customer = field_text(fields, "customer");
         let is_shown = self.customers.len() < MAX_ROWS || self.customers.contains_key(&customer);
         let days = match is_shown {
             true => self.customers.entry(customer.clone()).or_default(),
@@ -459,27 +466,27 @@ impl Facts {
             }
             _ => {
                 issued.refused += 1;
-                let problem = text(fields, "problem");
+                let problem = field_text(fields, "problem");
                 self.refusals.add((customer, problem), 1);
             }
         }
     }
 
-    fn list(&mut self, entry: &Entry<'_>, fields: &Map<String, Value>) {
+    fn list(&mut self, entry: &LogEntry<'_>, fields: &Map<String, Value>) {
         let row = |details: String| {
             vec![
                 entry.index.to_string(),
-                moment(entry.wall()),
+                format_time(entry.wall_time()),
                 entry.event_text().to_owned(),
-                auditor::holders(fields).join(", "),
+                auditor::named_holders(fields).join(", "),
                 details,
             ]
         };
 
-        match Place::of(entry.event) {
-            Place::Activity | Place::Refusals | Place::Backups => {}
-            place => {
-                let rows = self.lists.entry(place).or_default();
+        match ReportSection::from_event(entry.event) {
+            ReportSection::Activity | ReportSection::Refusals | ReportSection::Backups => {}
+            section => {
+                let rows = self.lists.entry(section).or_default();
                 rows.push(row(details(fields)));
             }
         }
@@ -487,6 +494,6 @@ impl Facts {
 }
 
 /// A field as people read it, or nothing if the entry lacks it.
-pub(super) fn text(fields: &Map<String, Value>, name: &str) -> String {
-    fields.get(name).map(plain).unwrap_or_default()
+pub(super) fn field_text(fields: &Map<String, Value>, name: &str) -> String {
+    fields.get(name).map(plain_text).unwrap_or_default()
 }

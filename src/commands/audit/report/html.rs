@@ -5,21 +5,21 @@ use maud::{Markup, Render, html};
 
 /// Text from a log or a file. `maud` escapes only markup. This type also replaces the characters that XML forbids or
 /// that change the direction of the text.
-pub(super) struct Text<'a>(pub(super) &'a str);
+pub(super) struct UntrustedText<'a>(pub(super) &'a str);
 
-impl Render for Text<'_> {
+impl Render for UntrustedText<'_> {
     fn render_to(&self, page: &mut String) {
         page.push_str(&base::html::escape(self.0));
     }
 }
 
 /// Formats a time for people, in UTC: `2026-11-20 18:48:00`.
-pub(super) fn moment(time: Timestamp) -> String {
+pub(super) fn format_time(time: Timestamp) -> String {
     time.to_string()[..19].replace('T', " ")
 }
 
 /// Formats the time between two moments: `1 d 02 h 03 min 04 s`.
-pub(super) fn duration(from: Timestamp, to: Timestamp) -> String {
+pub(super) fn format_duration(from: Timestamp, to: Timestamp) -> String {
     let seconds = to.unix_millis().saturating_sub(from.unix_millis()) / 1_000;
     format!(
         "{} d {:02} h {:02} min {:02} s",
@@ -38,7 +38,7 @@ pub(super) fn table(head: &[&str], rows: &[Vec<String>], when_empty: &str) -> Ma
                 thead { tr { @for name in head { th scope="col" { (name) } } } }
                 tbody {
                     @for row in rows {
-                        tr { @for cell in row { td class=[class_of(cell)] { (Text(cell)) } } }
+                        tr { @for cell in row { td class=[class_of(cell)] { (UntrustedText(cell)) } } }
                     }
                 }
             }

@@ -3,50 +3,52 @@
 mod activity;
 mod anomalies;
 mod chart;
-mod customer_watch;
-mod daily;
-mod enrolments;
+mod customer_rules;
+mod daily_rules;
 mod facts;
 mod findings;
+mod gaps_and_backups;
 mod html;
 mod page;
-mod place;
-mod routine;
+mod refetched_shares;
+mod sections;
 #[cfg(test)]
 mod testing;
 mod uptime;
 
 use std::path::{Path, PathBuf};
 
-use audit::{Checkpoint, Clock, Progress, SystemClock, Timestamp, TreeHead, VerifierKey};
-use auditor::{Entries, SignedEntries, VerifyError, VerifyOptions, VerifyReport};
-use base::files::{self, Privacy};
-use base::words::{agreeing, counted};
-use base::{Error, Exit, Result};
+use audit::{Checkpoint, Clock, ReadProgress, SystemClock, Timestamp, TreeHead, VerifierKey};
+use auditor::{
+    LogVerifyError, LogVerifyOptions, LogVerifyReport, SignedEntries, UnverifiedEntries,
+};
+use base::files::{self, FileVisibility};
+use base::plural::{pluralise, pluralise_with};
+use base::{Error, ExitKind, Result};
 use cli_support::output::{is_json, print_json};
 use serde_json::json;
 
-use self::facts::{Facts, Period};
-use self::html::moment;
-use self::page::{Heading, Verdict};
-use super::ended_log::Comparison;
+use self::facts::{ReportFacts, ReportPeriod};
+use self::html::format_time;
+use self::page::{LogVerdict, ReportHeading};
+use super::ended_log::EndedLogComparison;
 use super::filter::{parse_first_day, parse_last_day};
-use super::out::as_text;
-use super::reading::{
-    Bar, OUTDATED, is_of_the_log, missing, outdated_fields, refusal, refusal_with,
-    refuse_impossible, said_of,
+use super::json_path::lossy_path;
+use super::log_location::LogLocationArgs;
+use super::log_reading::{
+    OUTDATED, VerifyProgressBar, describe_missing_shards, describe_outdated, ensure_plausible,
+    is_log_at_fault, outdated_fields, read_error, read_error_with,
 };
-use super::which_log::WhichLog;
-use super::{seen, words};
+use super::{entry_counts, seen_checkpoints};
 
 /// Arguments of `dta audit report`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct ReportArgs {
+pub(crate) struct AuditReportArgs {
     /// The directory of an archived shard, or a whole archive (repeatable).
     #[arg(long, value_name = "DIR")]
     shard: Vec<PathBuf>,
     #[command(flatten)]
-    log: WhichLog,
+    log: LogLocationArgs,
     /// A checkpoint that you saw earlier, a holder's NAME.holder.seen, or a customer's or a follower's directory. The
     /// log must contain everything it covers (repeatable).
     #[arg(long, value_name = "FILE")]
@@ -64,137 +66,139 @@ pub(crate) struct ReportArgs {
 
 /// Verifies the log and writes the page. If verification fails, it still writes the page, and both the page and the
 /// exit code report the failure.
-pub(super) fn report(args: ReportArgs) -> Result {
-    files::refuse_existing(&args.out)?;
-    let period = Period::new(args.from, args.to).ok_or_else(|| {
-        Error::new(Exit::Usage, "a report must cover 1 to 366 days")
+pub(super) fn report(args: AuditReportArgs) -> Result {
+    files::ensure_absent(&args.out)?;
+    let period = ReportPeriod::new(args.from, args.to).ok_or_else(|| {
+        Error::new(ExitKind::Usage, "a report must cover 1 to 366 days")
             .remedy_is("pass the first day to --from and the last day to --to")
     })?;
 
     let (log, key) = args.log.open(&args.shard)?;
-    let seen = seen::read_all(&args.seen, &key)?;
+    let seen = seen_checkpoints::read_all(&args.seen, &key)?;
     let known = seen.checkpoints;
 
-    let mut facts = Facts::of(period);
+    let mut facts = ReportFacts::new(period);
     let mut fields = json!({});
     let mut impossible = 0;
     let mut signed = None;
-    let (verdict, failure) = match verified(&log, &args.shard, &key, known, &mut facts) {
-        Ok((report, told)) => {
+    let (verdict, failure) = match verify_and_collect(&log, &args.shard, &key, known, &mut facts) {
+        Ok((report, reported)) => {
             fields = json!({
-                "begin": report.begin, "size": told, "unsigned_tail": report.size - told,
+                "begin": report.begin, "size": reported, "unsigned_tail": report.size - reported,
                 "lacks_shards": report.lacks_shards,
             });
             if let Some(outdated) = &report.outdated {
                 fields["outdated"] = outdated_fields(outdated);
             }
 
-            let missing = report.lacks_shards.then(|| missing(&report).join("; "));
-            let checked = checked(&report, told);
+            let missing = report
+                .lacks_shards
+                .then(|| describe_missing_shards(&report).join("; "));
+            let checked = verification_rows(&report, reported);
             signed = Some(TreeHead {
                 size: report.signed,
                 root: report.root,
             });
             impossible = report.impossible_count;
             match impossible {
-                0 => (Verdict::Verified { checked, missing }, None),
-                _ => (Verdict::Impossible, None),
+                0 => (LogVerdict::Verified { checked, missing }, None),
+                _ => (LogVerdict::Impossible, None),
             }
         }
-        Err(error) if is_of_the_log(&error, &args.shard) => {
-            facts = Facts::of(period);
-            read_what_is_there(&log, &args.shard, &mut facts);
-            (Verdict::Refused(said(&error)), Some(error))
+        Err(error) if is_log_at_fault(&error, &args.shard) => {
+            facts = ReportFacts::new(period);
+            collect_unverified(&log, &args.shard, &mut facts);
+            (LogVerdict::Refused(describe_error(&error)), Some(error))
         }
-        Err(error) => return Err(refusal_with(&args.shard)(error)),
+        Err(error) => return Err(read_error_with(&args.shard)(error)),
     };
 
     facts.finish();
     let accepted = Vec::from_iter(seen.ended.iter().map(|old| old.compare(&log, signed)));
 
-    let heading = Heading {
+    let heading = ReportHeading {
         origin: key.origin().to_string(),
         days: period.days(),
-        made: SystemClock.now().wall,
+        generated: SystemClock.now().wall,
         verifier_key: key.to_file(),
         verdict,
         accepted: &accepted,
     };
-    let page = page::write(&heading, &facts);
-    files::create(&args.out, page.as_bytes(), Privacy::Secret)?;
+    let page = page::render(&heading, &facts);
+    files::create(&args.out, page.as_bytes(), FileVisibility::Secret)?;
 
     if is_json() {
-        fields["out"] = json!(as_text(&args.out));
+        fields["out"] = json!(lossy_path(&args.out));
         fields["verified"] = (failure.is_none() && impossible == 0).into();
         fields["entries"] = facts.entries.into();
         fields["anomalies"] = facts.findings.count().into();
         fields["findings"] = facts.findings.to_json();
         if !accepted.is_empty() {
-            fields["accepted"] = accepted.iter().map(Comparison::to_json).collect();
+            fields["accepted"] = accepted.iter().map(EndedLogComparison::to_json).collect();
         }
         print_json(&fields)?;
     } else {
         println!("written:  {}", args.out.display());
         println!(
             "period:   {}, {} to look at",
-            counted(facts.entries, "entry"),
-            counted(facts.findings.count(), "thing")
+            pluralise(facts.entries, "entry"),
+            pluralise(facts.findings.count(), "thing")
         );
-        accepted.iter().for_each(Comparison::print);
+        accepted.iter().for_each(EndedLogComparison::print);
     }
 
     failure.map_or_else(
-        || refuse_impossible(impossible),
-        |error| Err(refusal(error)),
+        || ensure_plausible(impossible),
+        |error| Err(read_error(error)),
     )
 }
 
 /// Verifies the whole log, including its tiles, then reads the signed entries again. Also returns their number.
-fn verified(
+fn verify_and_collect(
     log: &Path,
     shards: &[PathBuf],
     key: &VerifierKey,
     known: Vec<(PathBuf, Checkpoint)>,
-    facts: &mut Facts,
-) -> Result<(VerifyReport, u64), VerifyError> {
-    let mut bar = Bar::default();
-    let mut progress = |progress: Progress| bar.at(progress);
-    let options = VerifyOptions {
+    facts: &mut ReportFacts,
+) -> Result<(LogVerifyReport, u64), LogVerifyError> {
+    let mut bar = VerifyProgressBar::default();
+    let mut progress = |progress: ReadProgress| bar.update(progress);
+    let options = LogVerifyOptions {
         known: known.clone(),
         shards: shards.to_vec(),
         progress: Some(&mut progress),
-        ..VerifyOptions::default()
+        ..LogVerifyOptions::default()
     };
     let report = auditor::verify(log, key, options);
     bar.clear();
 
     let report = report?;
-    facts.notice_impossible(&report.impossible, report.impossible_count);
+    facts.record_impossible(&report.impossible, report.impossible_count);
 
     let mut entries = SignedEntries::open(log, key, shards)?.with_seen(known);
     while let Some(entry) = entries.next_entry()? {
-        facts.take(&entry);
+        facts.apply(&entry);
     }
     Ok((report, entries.checkpoint().head().size))
 }
 
 /// Reads up to the first damaged entry.
-fn read_what_is_there(log: &Path, shards: &[PathBuf], facts: &mut Facts) {
-    let Ok(mut entries) = Entries::open(log, shards) else {
+fn collect_unverified(log: &Path, shards: &[PathBuf], facts: &mut ReportFacts) {
+    let Ok(mut entries) = UnverifiedEntries::open(log, shards) else {
         return;
     };
     while let Ok(Some(entry)) = entries.next_entry() {
-        facts.take(&entry);
+        facts.apply(&entry);
     }
 }
 
 /// The verification results, with a note if the page covers only the first `reported` entries.
-fn checked(report: &VerifyReport, told: u64) -> Vec<(&'static str, String)> {
+fn verification_rows(report: &LogVerifyReport, reported: u64) -> Vec<(&'static str, String)> {
     let mut lines = vec![
         ("entries", report.size.to_string()),
-        ("times", times(report)),
+        ("times", time_range(report)),
         ("first read", format!("entry {}", report.begin)),
-        ("signed", words::entries(report.signed)),
+        ("signed", entry_counts::entries(report.signed)),
         ("root", report.root.to_string()),
         (
             "earlier checkpoints",
@@ -211,12 +215,12 @@ fn checked(report: &VerifyReport, told: u64) -> Vec<(&'static str, String)> {
             "tiles",
             format!(
                 "{} the entries",
-                agreeing(tiles, "file matches", "files match")
+                pluralise_with(tiles, "file matches", "files match")
             ),
         ));
     }
     if let Some(path) = &report.underived_tile {
-        let signed = words::which_are_signed(report.signed, report.size);
+        let signed = entry_counts::describe_signed(report.signed, report.size);
         lines.push((
             "tile not derived yet",
             format!("{}; {signed}", path.display()),
@@ -224,32 +228,32 @@ fn checked(report: &VerifyReport, told: u64) -> Vec<(&'static str, String)> {
     }
 
     if let Some(outdated) = &report.outdated {
-        let said = format!("{}: {OUTDATED}", said_of(outdated));
-        lines.push(("older checkpoint", said));
+        let text = format!("{}: {OUTDATED}", describe_outdated(outdated));
+        lines.push(("older checkpoint", text));
     }
     if !report.passed_over.is_empty() {
         lines.push(("ignored, not part of a log", report.passed_over.join(", ")));
     }
-    if told < report.size {
-        let said = format!(
+    if reported < report.size {
+        let text = format!(
             "the last {}, which no checkpoint here covers",
-            words::entries(report.size - told)
+            entry_counts::entries(report.size - reported)
         );
-        lines.push(("not in this report", said));
+        lines.push(("not in this report", text));
     }
 
     lines
 }
 
-fn times(report: &VerifyReport) -> String {
+fn time_range(report: &LogVerifyReport) -> String {
     match (report.first, report.last) {
-        (Some(first), Some(last)) => format!("{} to {}", moment(first), moment(last)),
+        (Some(first), Some(last)) => format!("{} to {}", format_time(first), format_time(last)),
         _ => "none".to_owned(),
     }
 }
 
 /// An error with its causes.
-fn said(error: &dyn std::error::Error) -> String {
+fn describe_error(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {

@@ -3,14 +3,14 @@
 use audit::Timestamp;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-use super::super::ended_log::Comparison;
+use super::super::ended_log::EndedLogComparison;
 use super::activity;
 use super::anomalies::RULES;
-use super::daily::ENOUGH_DAYS;
-use super::facts::{Facts, Kind, Rows, sum};
-use super::findings::Finding;
-use super::html::{Text, moment, table};
-use super::place::Place;
+use super::daily_rules::MIN_BASELINE_DAYS;
+use super::facts::{ActivityMetric, CappedRows, ReportFacts, sum};
+use super::findings::FindingRow;
+use super::html::{UntrustedText, format_time, table};
+use super::sections::ReportSection;
 use crate::VERSION;
 
 /// `maud` cannot write `<meta/>`, which both HTML and XML accept.
@@ -23,20 +23,20 @@ const META: PreEscaped<&str> = PreEscaped(
 const STYLE: PreEscaped<&str> = PreEscaped(include_str!("page.css"));
 
 /// The page's content apart from the facts.
-pub(super) struct Heading<'a> {
+pub(super) struct ReportHeading<'a> {
     /// The log's name.
     pub(super) origin: String,
     pub(super) days: Vec<String>,
-    pub(super) made: Timestamp,
+    pub(super) generated: Timestamp,
     /// The text of `authority.vkey`.
     pub(super) verifier_key: String,
-    pub(super) verdict: Verdict,
+    pub(super) verdict: LogVerdict,
     /// The logs in whose place somebody has accepted a new one.
-    pub(super) accepted: &'a [Comparison<'a>],
+    pub(super) accepted: &'a [EndedLogComparison<'a>],
 }
 
 /// The result of the verification.
-pub(super) enum Verdict {
+pub(super) enum LogVerdict {
     /// The supplied part of the log is valid.
     Verified {
         /// What was checked, as labels and values.
@@ -51,7 +51,7 @@ pub(super) enum Verdict {
 }
 
 /// A part of the page.
-struct Section {
+struct RenderedSection {
     id: &'static str,
     title: &'static str,
     /// How many things the section lists. The top of the page links to each section that lists any.
@@ -60,12 +60,12 @@ struct Section {
 }
 
 /// Writes the page.
-pub(super) fn write(heading: &Heading<'_>, facts: &Facts) -> String {
+pub(super) fn render(heading: &ReportHeading<'_>, facts: &ReportFacts) -> String {
     let first = heading.days.first().map_or("", String::as_str);
     let last = heading.days.last().map_or("", String::as_str);
     let title = html! {
         "Audit report"
-        @if let Some(name) = &facts.name { " of " (Text(name)) }
+        @if let Some(name) = &facts.name { " of " (UntrustedText(name)) }
         ", " (first) " to " (last)
     };
     let verifier_key = heading.verifier_key.trim().replace('\n', " ");
@@ -78,15 +78,15 @@ pub(super) fn write(heading: &Heading<'_>, facts: &Facts) -> String {
             body {
                 header {
                     h1 { (title) }
-                    p.origin { (Text(&heading.origin)) }
-                    p.made {
-                        "Generated " (moment(heading.made)) " UTC by dta " (VERSION) ", with the verifier key "
-                        span.origin { (Text(&verifier_key)) }
+                    p.origin { (UntrustedText(&heading.origin)) }
+                    p.generated {
+                        "Generated " (format_time(heading.generated)) " UTC by dta " (VERSION) ", with the verifier key "
+                        span.origin { (UntrustedText(&verifier_key)) }
                     }
                     (verdict(&heading.verdict))
                     @for old in heading.accepted { (acceptance(old)) }
-                    @for lack in facts.lacks() { p.lack { (lack) } }
-                    (tiles(facts))
+                    @for lack in facts.omissions() { p.lack { (lack) } }
+                    (summary_numbers(facts))
                     nav {
                         @for section in sections.iter().filter(|section| section.count > 0) {
                             a href={ "#" (section.id) } { (section.title) " (" (section.count) ")" } " "
@@ -117,7 +117,7 @@ pub(super) fn write(heading: &Heading<'_>, facts: &Facts) -> String {
 }
 
 /// The sections in the order of the auditor's guide: findings, then changes, then routine.
-fn sections(days: &[String], facts: &Facts) -> Vec<Section> {
+fn sections(days: &[String], facts: &ReportFacts) -> Vec<RenderedSection> {
     let is_whole = facts.unknown_time().is_none();
     let or_unknown = |none| {
         if is_whole {
@@ -127,16 +127,16 @@ fn sections(days: &[String], facts: &Facts) -> Vec<Section> {
         }
     };
 
-    let listing = |place: Place, id, title, none| {
-        let rows = facts.lists.get(&place).cloned().unwrap_or_default();
-        Section {
+    let listing = |section: ReportSection, id, title, none| {
+        let rows = facts.lists.get(&section).cloned().unwrap_or_default();
+        RenderedSection {
             id,
             title,
             count: rows.count(),
-            content: entries(rows, or_unknown(none)),
+            content: entry_table(rows, or_unknown(none)),
         }
     };
-    let unlinked = |id, title, content| Section {
+    let unlinked = |id, title, content| RenderedSection {
         id,
         title,
         count: 0,
@@ -145,34 +145,39 @@ fn sections(days: &[String], facts: &Facts) -> Vec<Section> {
 
     let unchanged = "Nothing was changed.";
     let backups = facts.backups.rows();
-    let backups = listed(&["from", "to", "what"], &backups, or_unknown("None."));
+    let backups = capped_table(&["from", "to", "what"], &backups, or_unknown("None."));
     let rules = RULES.map(|(name, meaning)| vec![name.to_owned(), meaning.to_owned()]);
     let rules = table(&["rule", "triggered when"], &rules, "");
 
     let mut sections = vec![
         findings(days, facts),
-        listing(Place::Changes, "changes", "Customers and keys", unchanged),
         listing(
-            Place::Hsms,
+            ReportSection::Changes,
+            "changes",
+            "Customers and keys",
+            unchanged,
+        ),
+        listing(
+            ReportSection::Hsms,
             "hsms",
             "HSMs, their keys and their PINs",
             unchanged,
         ),
         listing(
-            Place::Ceremonies,
+            ReportSection::Ceremonies,
             "ceremonies",
             "Ceremonies, drills and restores",
             "There were none.",
         ),
         listing(
-            Place::Unlocks,
+            ReportSection::Unlocks,
             "unlocks",
             "Unlocks and locks",
             "Nobody unlocked or locked it.",
         ),
         gaps(facts),
         listing(
-            Place::Service,
+            ReportSection::Service,
             "service",
             "The service and its log",
             "The service was neither started nor stopped.",
@@ -180,9 +185,9 @@ fn sections(days: &[String], facts: &Facts) -> Vec<Section> {
     ];
 
     // Events from a later version get a section only if there are any.
-    if facts.lists.contains_key(&Place::Unknown) {
+    if facts.lists.contains_key(&ReportSection::Unknown) {
         let title = "Events that this program does not recognise";
-        sections.push(listing(Place::Unknown, "unknown", title, ""));
+        sections.push(listing(ReportSection::Unknown, "unknown", title, ""));
     }
 
     sections.extend([
@@ -195,21 +200,21 @@ fn sections(days: &[String], facts: &Facts) -> Vec<Section> {
     sections
 }
 
-fn verdict(verdict: &Verdict) -> Markup {
+fn verdict(verdict: &LogVerdict) -> Markup {
     html! {
         @match verdict {
-            Verdict::Verified { checked, missing } => {
+            LogVerdict::Verified { checked, missing } => {
                 div.verdict.missing[missing.is_some()] {
                     @if let Some(missing) = missing {
                         strong { "The supplied entries verify, but part of the log is MISSING." }
-                        p { (Text(missing)) }
+                        p { (UntrustedText(missing)) }
                     } @else {
                         strong { "The log verifies." }
                     }
-                    dl { @for (name, value) in checked { dt { (name) } dd { (Text(value)) } } }
+                    dl { @for (name, value) in checked { dt { (name) } dd { (UntrustedText(value)) } } }
                 }
             }
-            Verdict::Impossible => {
+            LogVerdict::Impossible => {
                 div.verdict.refused {
                     strong { "The log records an IMPOSSIBLE history." }
                     p {
@@ -218,10 +223,10 @@ fn verdict(verdict: &Verdict) -> Markup {
                     }
                 }
             }
-            Verdict::Refused(why) => {
+            LogVerdict::Refused(why) => {
                 div.verdict.refused {
                     strong { "The log does NOT verify." }
-                    p { (Text(why)) }
+                    p { (UntrustedText(why)) }
                     p { "The rest of this page shows what was read up to that point, and proves nothing." }
                 }
             }
@@ -231,25 +236,25 @@ fn verdict(verdict: &Verdict) -> Markup {
 
 /// The notice that somebody has accepted a new log. It stands beside the verdict, because the log that verifies may be
 /// a rewritten one.
-fn acceptance(old: &Comparison<'_>) -> Markup {
+fn acceptance(old: &EndedLogComparison<'_>) -> Markup {
     html! {
         div.verdict.accepted {
-            strong { (Text(&old.headline())) }
-            @for line in old.evidence() { p { (Text(&line)) } }
+            strong { (UntrustedText(&old.headline())) }
+            @for line in old.evidence() { p { (UntrustedText(&line)) } }
         }
     }
 }
 
-fn tiles(facts: &Facts) -> Markup {
+fn summary_numbers(facts: &ReportFacts) -> Markup {
     let days = facts.by_day();
-    let all = |kind: Kind| (kind.name, sum(days.iter().map(kind.of)));
+    let all = |kind: ActivityMetric| (kind.name, sum(days.iter().map(kind.value_of)));
     let unsigned = sum(facts.unsigned_refusals.iter().copied());
     let numbers = [
         ("entries", facts.entries),
-        all(Kind::CLIENT_SHARES),
-        all(Kind::SERVER_SHARES),
-        all(Kind::PERMITS),
-        all(Kind::REFUSED),
+        all(ActivityMetric::CLIENT_SHARES),
+        all(ActivityMetric::SERVER_SHARES),
+        all(ActivityMetric::PERMITS),
+        all(ActivityMetric::REFUSED),
         ("refused before a signature", unsigned),
         ("things to look at", facts.findings.count()),
     ];
@@ -263,15 +268,15 @@ fn tiles(facts: &Facts) -> Markup {
 }
 
 /// What the rules found, above the chart that shows those days among the others.
-fn findings(days: &[String], facts: &Facts) -> Section {
-    let row = |finding: &Finding| {
+fn findings(days: &[String], facts: &ReportFacts) -> RenderedSection {
+    let row = |finding: &FindingRow| {
         let first = &finding.first;
         let index = first.index.map(|index| index.to_string());
         vec![
             first.rule.to_owned(),
             index.unwrap_or_default(),
             first.time.clone(),
-            finding.what(),
+            finding.describe(),
             // Left blank for a handwritten explanation.
             String::new(),
         ]
@@ -279,7 +284,7 @@ fn findings(days: &[String], facts: &Facts) -> Section {
     let rows: Vec<_> = facts.findings.rows().map(row).collect();
     let head = ["rule", "entry", "time", "what", "explained by"];
 
-    Section {
+    RenderedSection {
         id: "anomalies",
         title: "What to look at",
         count: facts.findings.count(),
@@ -288,9 +293,9 @@ fn findings(days: &[String], facts: &Facts) -> Section {
             @for (rule, count) in &facts.findings.left_out {
                 p { "The rule " code { (rule) } " found " (count) " more." }
             }
-            @if days.len() < ENOUGH_DAYS {
+            @if days.len() < MIN_BASELINE_DAYS {
                 p.lack {
-                    "A period of fewer than " (ENOUGH_DAYS) " days does not show what is usual, "
+                    "A period of fewer than " (MIN_BASELINE_DAYS) " days does not show what is usual, "
                     "so this report cannot find a burst."
                 }
             }
@@ -300,7 +305,7 @@ fn findings(days: &[String], facts: &Facts) -> Section {
 }
 
 /// Lists when the authority was down or had nothing to log, and any time that the log does not cover.
-fn gaps(facts: &Facts) -> Section {
+fn gaps(facts: &ReportFacts) -> RenderedSection {
     let rows = facts.gaps.rows();
     let unknown = facts.unknown_time();
     let none = match unknown {
@@ -308,19 +313,19 @@ fn gaps(facts: &Facts) -> Section {
         Some(_) => "",
     };
 
-    Section {
+    RenderedSection {
         id: "gaps",
         title: "Gaps",
         count: rows.count(),
         content: html! {
-            (listed(&["from", "to", "how long", "what"], &rows, none))
+            (capped_table(&["from", "to", "how long", "what"], &rows, none))
             @if let Some(unknown) = &unknown { p { (unknown) } }
         },
     }
 }
 
 /// Lists entries individually. Omits the column for people if nobody took part.
-fn entries(mut rows: Rows, none: &str) -> Markup {
+fn entry_table(mut rows: CappedRows, none: &str) -> Markup {
     const PEOPLE: usize = 3;
     let mut head = vec!["entry", "time", "event", "who took part", "details"];
 
@@ -331,10 +336,10 @@ fn entries(mut rows: Rows, none: &str) -> Markup {
         }
     }
 
-    html! { div.entries { (listed(&head, &rows, none)) } }
+    html! { div.entries { (capped_table(&head, &rows, none)) } }
 }
 
-fn listed(head: &[&str], rows: &Rows, none: &str) -> Markup {
+fn capped_table(head: &[&str], rows: &CappedRows, none: &str) -> Markup {
     html! {
         (table(head, &rows.rows, none))
         @if rows.more > 0 {

@@ -6,36 +6,39 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use audit::{Clock, Entry, Event, Log, Options, Origin, Reading, Timestamp, VerifierKey};
+use audit::{
+    AuditEvent, AuditLog, Clock, ClockReading, LogEntry, LogOptions, LogOrigin, Timestamp,
+    VerifierKey,
+};
 use auditor::SignedEntries;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 
-use super::facts::{Facts, Period};
+use super::facts::{ReportFacts, ReportPeriod};
 
 /// 2026-11-01T00:00:00Z.
-const FIRST: u64 = 1_793_491_200_000;
+const MONTH_START_MILLIS: u64 = 1_793_491_200_000;
 const AN_HOUR: u64 = 3_600_000;
 
 /// Parses an event as it appears in an entry, without index and time.
-pub(super) fn event(text: &str) -> Event {
+pub(super) fn event(text: &str) -> AuditEvent {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{text}: {error}"))
 }
 
 /// The facts for November from a log of these events. Each event comes with its offset in hours from the start of the
 /// month.
-pub(super) fn november(events: impl IntoIterator<Item = (u64, Event)>) -> Facts {
-    let from = Timestamp::from_unix_millis(FIRST);
-    let until = Timestamp::from_unix_millis(FIRST + 30 * 24 * AN_HOUR);
-    let mut facts = Facts::of(Period::new(from, until).unwrap());
-    each_entry(events, |entry| facts.take(entry));
+pub(super) fn november_facts(events: impl IntoIterator<Item = (u64, AuditEvent)>) -> ReportFacts {
+    let from = Timestamp::from_unix_millis(MONTH_START_MILLIS);
+    let until = Timestamp::from_unix_millis(MONTH_START_MILLIS + 30 * 24 * AN_HOUR);
+    let mut facts = ReportFacts::new(ReportPeriod::new(from, until).unwrap());
+    each_entry(events, |entry| facts.apply(entry));
     facts.finish();
     facts
 }
 
 /// Writes a log of these events, and reads it back.
 pub(super) fn each_entry(
-    events: impl IntoIterator<Item = (u64, Event)>,
-    mut take: impl FnMut(&Entry<'_>),
+    events: impl IntoIterator<Item = (u64, AuditEvent)>,
+    mut take: impl FnMut(&LogEntry<'_>),
 ) {
     let directory = tempfile::tempdir().unwrap();
     let log = directory.path().join("audit");
@@ -47,18 +50,18 @@ pub(super) fn each_entry(
     }
 }
 
-fn write(directory: &Path, events: impl IntoIterator<Item = (u64, Event)>) -> VerifierKey {
+fn write(directory: &Path, events: impl IntoIterator<Item = (u64, AuditEvent)>) -> VerifierKey {
     let pair = Ed25519KeyPair::from_seed_unchecked(&[7; 32]).unwrap();
     let public = pair.public_key().as_ref().try_into().unwrap();
-    let key = VerifierKey::ed25519(Origin::of_authority(&[7; 32]), public);
+    let key = VerifierKey::ed25519(LogOrigin::of_authority(&[7; 32]), public);
     let sign = |text: &[u8]| Ok::<_, Infallible>(pair.sign(text).as_ref().to_vec());
-    let clock = Arc::new(Hours::default());
-    let options = Options {
+    let clock = Arc::new(MonthClock::default());
+    let options = LogOptions {
         clock: Arc::clone(&clock) as _,
         reserve_bytes: 4_096,
-        ..Options::default()
+        ..LogOptions::default()
     };
-    let log = Log::create(directory, &key, options, sign).unwrap();
+    let log = AuditLog::create(directory, &key, options, sign).unwrap();
     for (hour, event) in events {
         clock.0.fetch_max(hour * AN_HOUR, Ordering::SeqCst);
         log.append_blocking(event).unwrap();
@@ -69,13 +72,13 @@ fn write(directory: &Path, events: impl IntoIterator<Item = (u64, Event)>) -> Ve
 
 /// Milliseconds since the start of the month. Each read adds one.
 #[derive(Default)]
-struct Hours(AtomicU64);
+struct MonthClock(AtomicU64);
 
-impl Clock for Hours {
-    fn now(&self) -> Reading {
+impl Clock for MonthClock {
+    fn now(&self) -> ClockReading {
         let passed = self.0.fetch_add(1, Ordering::SeqCst);
-        Reading {
-            wall: Timestamp::from_unix_millis(FIRST + passed),
+        ClockReading {
+            wall: Timestamp::from_unix_millis(MONTH_START_MILLIS + passed),
             monotonic_millis: passed,
         }
     }

@@ -2,7 +2,7 @@
 
 use audit::{EventName, Timestamp};
 
-const A_DAY: u64 = 86_400_000;
+const DAY_MILLIS: u64 = 86_400_000;
 
 /// Whether the event is written while the authority is down, or by the authority before it logs its start.
 fn precedes_start(event: EventName) -> bool {
@@ -26,7 +26,7 @@ fn precedes_start(event: EventName) -> bool {
 
 /// Whether the authority is running.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum State {
+enum AuthorityRunState {
     /// The log does not say.
     #[default]
     Unknown,
@@ -40,15 +40,15 @@ enum State {
 
 /// A period in which the authority logged nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Gap {
+pub(super) struct UptimeGap {
     pub(super) from: Timestamp,
     pub(super) to: Timestamp,
-    pub(super) kind: GapKind,
+    pub(super) kind: UptimeGapKind,
 }
 
 /// The reason for a gap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum GapKind {
+pub(super) enum UptimeGapKind {
     /// The authority stopped cleanly.
     Stopped,
     /// The authority restarted without a clean stop.
@@ -57,9 +57,9 @@ pub(super) enum GapKind {
     Quiet,
 }
 
-impl GapKind {
+impl UptimeGapKind {
     /// The description in the report.
-    pub(super) fn said(self) -> &'static str {
+    pub(super) fn description(self) -> &'static str {
         match self {
             Self::Stopped => "down, stopped cleanly",
             Self::Killed => "down without a clean stop: killed, crashed or lost power",
@@ -70,13 +70,13 @@ impl GapKind {
 
 /// Follows the authority through its starts and stops.
 #[derive(Debug, Default)]
-pub(super) struct Uptime(State);
+pub(super) struct UptimeTracker(AuthorityRunState);
 
-impl Uptime {
+impl UptimeTracker {
     /// Takes the next entry, and returns the gap before it, if any.
-    pub(super) fn take(&mut self, event: Option<EventName>, time: Timestamp) -> Option<Gap> {
+    pub(super) fn apply(&mut self, event: Option<EventName>, time: Timestamp) -> Option<UptimeGap> {
         let gap = |from, kind| {
-            Some(Gap {
+            Some(UptimeGap {
                 from,
                 to: time,
                 kind,
@@ -85,23 +85,34 @@ impl Uptime {
 
         let before = self.0;
         self.0 = match (event, before) {
-            (Some(EventName::CeremonyInit), _) => State::New,
-            (Some(EventName::Stop), _) => State::Stopped(time),
-            (Some(EventName::Start), _) => State::Up(time),
+            (Some(EventName::CeremonyInit), _) => AuthorityRunState::New,
+            (Some(EventName::Stop), _) => AuthorityRunState::Stopped(time),
+            (Some(EventName::Start), _) => AuthorityRunState::Up(time),
             // This may be the first entry of a new log.
-            (Some(EventName::Restored | EventName::CeremonyRecover), State::Unknown) => State::New,
+            (
+                Some(EventName::Restored | EventName::CeremonyRecover),
+                AuthorityRunState::Unknown,
+            ) => AuthorityRunState::New,
             (Some(event), state) if precedes_start(event) => state,
-            (_, State::Unknown | State::Up(_)) => State::Up(time),
+            (_, AuthorityRunState::Unknown | AuthorityRunState::Up(_)) => {
+                AuthorityRunState::Up(time)
+            }
             (_, state) => state,
         };
 
         match (event, before, self.0) {
-            (Some(EventName::Start), State::Up(last), _) => gap(last, GapKind::Killed),
-            (Some(EventName::Start), State::Stopped(since), _) => gap(since, GapKind::Stopped),
-            (_, State::Up(last), State::Up(now) | State::Stopped(now))
-                if now.unix_millis() - last.unix_millis() >= A_DAY =>
-            {
-                gap(last, GapKind::Quiet)
+            (Some(EventName::Start), AuthorityRunState::Up(last), _) => {
+                gap(last, UptimeGapKind::Killed)
+            }
+            (Some(EventName::Start), AuthorityRunState::Stopped(since), _) => {
+                gap(since, UptimeGapKind::Stopped)
+            }
+            (
+                _,
+                AuthorityRunState::Up(last),
+                AuthorityRunState::Up(now) | AuthorityRunState::Stopped(now),
+            ) if now.unix_millis() - last.unix_millis() >= DAY_MILLIS => {
+                gap(last, UptimeGapKind::Quiet)
             }
             _ => None,
         }
@@ -113,11 +124,11 @@ mod tests {
     use super::*;
 
     /// The gaps between these events. Times are in hours since 1970.
-    fn gaps(events: &[(&str, u64)]) -> Vec<(u64, u64, GapKind)> {
-        let mut uptime = Uptime::default();
+    fn gaps(events: &[(&str, u64)]) -> Vec<(u64, u64, UptimeGapKind)> {
+        let mut uptime = UptimeTracker::default();
         let hour = |time: Timestamp| time.unix_millis() / 3_600_000;
         let found = events.iter().filter_map(|(event, hours)| {
-            uptime.take(
+            uptime.apply(
                 EventName::parse(event),
                 Timestamp::from_unix_millis(hours * 3_600_000),
             )
@@ -142,7 +153,7 @@ mod tests {
 
     #[test]
     fn a_stop_a_crash_and_a_quiet_day_are_told_apart() {
-        use GapKind::{Killed, Quiet, Stopped};
+        use UptimeGapKind::{Killed, Quiet, Stopped};
         let events = [
             ("start", 0),
             ("client-share", 1),
@@ -173,6 +184,6 @@ mod tests {
             1
         );
         let killed = gaps(&[("shard-opened", 0), ("start", 2)]);
-        assert_eq!(killed, [(0, 2, GapKind::Killed)]);
+        assert_eq!(killed, [(0, 2, UptimeGapKind::Killed)]);
     }
 }

@@ -8,20 +8,20 @@ use std::path::Path;
 use std::str::FromStr;
 
 use holder::keys::HolderSecrets;
-use operator_protocol::operator::Reply;
+use operator_protocol::operator::OperatorSocketReply;
 use operator_protocol::plan::{ApprovalPlan, Approver};
 use serde_json::Value;
 use wire::{Problem, ProblemType};
 
 /// The expected refusal, and the one change to a valid input that causes it.
-pub type Row<T> = (&'static str, fn(&mut T));
+pub type RefusalCase<T> = (&'static str, fn(&mut T));
 
 /// Asserts that `check` accepts `valid`, and refuses it after the change of each row.
 #[track_caller]
 pub fn assert_each_refused<T: Clone, V, E: Error>(
     valid: &T,
     check: impl Fn(&T) -> Result<V, E>,
-    rows: &[Row<T>],
+    rows: &[RefusalCase<T>],
 ) {
     for (refusal, change) in rows {
         let mut input = valid.clone();
@@ -41,7 +41,7 @@ pub fn assert_refused<V>(outcome: Result<V, impl Error>, refusal: &str) {
     let Err(error) = outcome else {
         panic!("expected {refusal:?}, but the input was accepted");
     };
-    let said = base::error::causes(&error);
+    let said = base::error::error_chain(&error);
 
     let mut parts = refusal.split('*');
     let mut rest = said.strip_prefix(parts.next().unwrap());
@@ -52,7 +52,7 @@ pub fn assert_refused<V>(outcome: Result<V, impl Error>, refusal: &str) {
 }
 
 /// A name that no fixture uses.
-pub fn other<T: FromStr<Err: Debug>>() -> T {
+pub fn other_name<T: FromStr<Err: Debug>>() -> T {
     "other".parse().unwrap()
 }
 
@@ -66,8 +66,8 @@ pub fn other_set() -> quorum::SetId {
 }
 
 /// A person who is in no set.
-pub fn stranger() -> HolderSecrets {
-    HolderSecrets::generate(&other()).unwrap()
+pub fn unknown_holder() -> HolderSecrets {
+    HolderSecrets::generate(&other_name()).unwrap()
 }
 
 /// The `[approval]` table of a plan that needs this one person's approval.
@@ -96,7 +96,7 @@ pub fn mock_authority(socket: &Path, replies: Vec<Value>) {
                 Value::Null => Err(Problem::new(ProblemType::NotFound, "nothing is open")),
                 value => Ok(value),
             };
-            let reply = Reply { id: 1, result };
+            let reply = OperatorSocketReply { id: 1, result };
             stream.write_all(&reply.to_line()).unwrap();
         }
     });

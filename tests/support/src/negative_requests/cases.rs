@@ -2,27 +2,27 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::draft::{Draft, Message, Target};
-use super::{content, coverage, forgeries, later, shape};
+use super::draft::{TargetDta, VectorRequest, VectorRequestDraft};
+use super::{appended_cases, content, coverage, forgeries, malformed_fields};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Case {
+pub struct RequestCase {
     pub name: String,
     pub expect: String,
     /// A substring of the expected detail.
     pub detail: String,
-    pub request: Message,
+    pub request: VectorRequest,
 }
 
-pub struct Cases {
-    pub target: Target,
-    cases: Vec<Case>,
+pub struct RequestSuite {
+    pub target: TargetDta,
+    cases: Vec<RequestCase>,
 }
 
-impl Cases {
-    pub fn add(&mut self, name: &str, expect: &str, detail: &str, request: Message) {
-        self.cases.push(Case {
+impl RequestSuite {
+    pub fn add(&mut self, name: &str, expect: &str, detail: &str, request: VectorRequest) {
+        self.cases.push(RequestCase {
             name: name.into(),
             expect: expect.into(),
             detail: detail.into(),
@@ -31,44 +31,44 @@ impl Cases {
     }
 
     /// A change before signing: the signature is valid for what is sent.
-    pub fn before(
+    pub fn before_signing(
         &mut self,
         name: &str,
         expect: &str,
         detail: &str,
-        change: impl FnOnce(&mut Draft),
+        change: impl FnOnce(&mut VectorRequestDraft),
     ) {
-        let mut draft = Draft::new(&self.target.authority_id);
+        let mut draft = VectorRequestDraft::new(&self.target.authority_id);
         change(&mut draft);
         self.add(name, expect, detail, draft.sign());
     }
 
     /// A change after signing.
-    pub fn after(
+    pub fn after_signing(
         &mut self,
         name: &str,
         expect: &str,
         detail: &str,
-        change: impl FnOnce(&mut Message),
+        change: impl FnOnce(&mut VectorRequest),
     ) {
-        let mut message = Draft::new(&self.target.authority_id).sign();
+        let mut message = VectorRequestDraft::new(&self.target.authority_id).sign();
         change(&mut message);
         self.add(name, expect, detail, message);
     }
 }
 
 /// The whole suite, made for this D-TA.
-pub fn cases(target: Target) -> Vec<Case> {
-    let mut cases = Cases {
+pub fn cases(target: TargetDta) -> Vec<RequestCase> {
+    let mut cases = RequestSuite {
         target,
         cases: Vec::new(),
     };
-    shape::fields(&mut cases);
+    malformed_fields::fields(&mut cases);
     coverage::coverage(&mut cases);
     coverage::parameters(&mut cases);
     content::content(&mut cases);
     content::target(&mut cases);
     forgeries::forgeries(&mut cases);
-    later::later(&mut cases);
+    appended_cases::appended_cases(&mut cases);
     cases.cases
 }

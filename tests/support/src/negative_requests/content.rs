@@ -2,27 +2,27 @@
 
 use wire::signature::content_digest;
 
-use super::cases::Cases;
-use super::draft::Draft;
+use super::cases::RequestSuite;
+use super::draft::VectorRequestDraft;
 
-pub(crate) fn content(c: &mut Cases) {
+pub(crate) fn content(c: &mut RequestSuite) {
     const D: &str = "content-digest";
     let set = |name: &'static str, value: &'static str| {
-        move |d: &mut Draft| *d.message.header(name) = value.to_owned()
+        move |d: &mut VectorRequestDraft| *d.message.header(name) = value.to_owned()
     };
-    c.before(
+    c.before_signing(
         "a plain-text body",
         "malformed",
         "must be application/json",
         set("content-type", "text/plain"),
     );
-    c.before(
+    c.before_signing(
         "a charset",
         "malformed",
         "must be application/json",
         set("content-type", "application/json; charset=utf-16"),
     );
-    c.before(
+    c.before_signing(
         "two content types",
         "malformed",
         "occurs more than once",
@@ -30,7 +30,7 @@ pub(crate) fn content(c: &mut Cases) {
             d.message.add("content-type", "application/json");
         },
     );
-    c.after(
+    c.after_signing(
         "the content type taken away",
         "malformed",
         "must be application/json",
@@ -38,13 +38,13 @@ pub(crate) fn content(c: &mut Cases) {
             m.remove("content-type");
         },
     );
-    c.after(
+    c.after_signing(
         "the digest taken away",
         "malformed",
         "`content-digest` is missing",
         |m| m.remove(D),
     );
-    c.before(
+    c.before_signing(
         "two lines of digest",
         "malformed",
         "occurs more than once",
@@ -53,7 +53,7 @@ pub(crate) fn content(c: &mut Cases) {
             d.message.add(D, &copy);
         },
     );
-    c.before(
+    c.before_signing(
         "two digests in one line",
         "malformed",
         "exactly one member",
@@ -62,31 +62,31 @@ pub(crate) fn content(c: &mut Cases) {
             d.message.header(D).push_str(&format!(", {copy}"));
         },
     );
-    c.before(
+    c.before_signing(
         "a digest by another hash",
         "malformed",
         "one sha-256 of 32 bytes",
         set(D, "sha-512=:AAAA:"),
     );
-    c.before(
+    c.before_signing(
         "a digest by MD5",
         "malformed",
         "one sha-256 of 32 bytes",
         set(D, "md5=:AAAA:"),
     );
-    c.before(
+    c.before_signing(
         "a digest of 3 bytes",
         "malformed",
         "one sha-256 of 32 bytes",
         set(D, "sha-256=:AAAA:"),
     );
-    c.before(
+    c.before_signing(
         "a digest in hex",
         "malformed",
         "expected `:`",
         set(D, "sha-256=00ff"),
     );
-    c.before(
+    c.before_signing(
         "a compressed body",
         "malformed",
         "`content-encoding` is not supported",
@@ -94,7 +94,7 @@ pub(crate) fn content(c: &mut Cases) {
             d.message.add("content-encoding", "gzip");
         },
     );
-    c.before(
+    c.before_signing(
         "a digest of another body",
         "bad-signature",
         "not the SHA-256 of the body",
@@ -102,7 +102,7 @@ pub(crate) fn content(c: &mut Cases) {
             *d.message.header(D) = content_digest(b"{}");
         },
     );
-    c.after(
+    c.after_signing(
         "another body",
         "bad-signature",
         "not the SHA-256 of the body",
@@ -110,13 +110,13 @@ pub(crate) fn content(c: &mut Cases) {
             m.body = m.body.replace("5a", "5b");
         },
     );
-    c.after(
+    c.after_signing(
         "a space added to the body",
         "bad-signature",
         "not the SHA-256",
         |m| m.body.push(' '),
     );
-    c.after(
+    c.after_signing(
         "another body with its digest",
         "bad-signature",
         "does not fit",
@@ -127,17 +127,17 @@ pub(crate) fn content(c: &mut Cases) {
     );
 }
 
-pub(crate) fn target(c: &mut Cases) {
+pub(crate) fn target(c: &mut RequestSuite) {
     const A: &str = "dta-authority";
     let id = c.target.authority_id.clone();
     let must = format!("must be {}", &id[..4]);
-    c.after(
+    c.after_signing(
         "dta-authority taken away",
         "malformed",
         "`dta-authority` is missing",
         |m| m.remove(A),
     );
-    c.before(
+    c.before_signing(
         "dta-authority twice",
         "malformed",
         "occurs more than once",
@@ -145,10 +145,10 @@ pub(crate) fn target(c: &mut Cases) {
             d.message.add(A, &"bb".repeat(32));
         },
     );
-    c.before("signed for another D-TA", "wrong-authority", &must, |d| {
+    c.before_signing("signed for another D-TA", "wrong-authority", &must, |d| {
         *d.message.header(A) = "bb".repeat(32);
     });
-    c.before(
+    c.before_signing(
         "dta-authority in upper case",
         "wrong-authority",
         &must,
@@ -156,22 +156,22 @@ pub(crate) fn target(c: &mut Cases) {
             *d.message.header(A) = id.to_uppercase();
         },
     );
-    c.before("two ids in dta-authority", "wrong-authority", &must, |d| {
+    c.before_signing("two ids in dta-authority", "wrong-authority", &must, |d| {
         *d.message.header(A) = format!("{id}, {}", "bb".repeat(32));
     });
-    c.after(
+    c.after_signing(
         "forwarded to the other D-TA under its id",
         "bad-signature",
         "does not fit",
         |m| {
             // Signed for bb..., then relabelled in transit.
-            let mut draft = Draft::new(&id);
+            let mut draft = VectorRequestDraft::new(&id);
             *draft.message.header(A) = "bb".repeat(32);
             *m = draft.sign();
             *m.header(A) = id.clone();
         },
     );
-    c.before(
+    c.before_signing(
         "signed for another host",
         "bad-signature",
         "does not fit",
@@ -179,7 +179,7 @@ pub(crate) fn target(c: &mut Cases) {
             d.authority = "other.example".into();
         },
     );
-    c.before(
+    c.before_signing(
         "signed for another port",
         "bad-signature",
         "does not fit",
@@ -187,7 +187,7 @@ pub(crate) fn target(c: &mut Cases) {
             d.authority = "dta.example:8443".into();
         },
     );
-    c.before(
+    c.before_signing(
         "signed for a host in upper case",
         "bad-signature",
         "does not fit",
@@ -195,7 +195,7 @@ pub(crate) fn target(c: &mut Cases) {
             d.authority = "DTA.example".into();
         },
     );
-    c.before(
+    c.before_signing(
         "a method in lower case",
         "malformed",
         "upper-case letters",
@@ -203,7 +203,7 @@ pub(crate) fn target(c: &mut Cases) {
             d.message.method = "post".into();
         },
     );
-    c.before(
+    c.before_signing(
         "an absolute URI for a path",
         "malformed",
         "must be absolute",
@@ -211,7 +211,7 @@ pub(crate) fn target(c: &mut Cases) {
             d.message.path = "https://dta.example/v1/client-shares".into();
         },
     );
-    c.before(
+    c.before_signing(
         "a fragment in the path",
         "malformed",
         "must be absolute",
@@ -219,7 +219,7 @@ pub(crate) fn target(c: &mut Cases) {
             d.message.path.push_str("#x");
         },
     );
-    c.before(
+    c.before_signing(
         "a line feed in the path",
         "malformed",
         "must be absolute",
@@ -227,19 +227,19 @@ pub(crate) fn target(c: &mut Cases) {
             d.message.path = "/v1/client-shares\n\"@query\": ?".into();
         },
     );
-    c.before("a space in the query", "malformed", "the query", |d| {
+    c.before_signing("a space in the query", "malformed", "the query", |d| {
         d.message.query = Some("a b".into());
     });
-    c.after("another path", "bad-signature", "does not fit", |m| {
+    c.after_signing("another path", "bad-signature", "does not fit", |m| {
         m.path = "/v1/server-shares".into()
     });
-    c.after("another method", "bad-signature", "does not fit", |m| {
+    c.after_signing("another method", "bad-signature", "does not fit", |m| {
         m.method = "PUT".into()
     });
-    c.after("a query added", "bad-signature", "does not fit", |m| {
+    c.after_signing("a query added", "bad-signature", "does not fit", |m| {
         m.query = Some("x=1".into())
     });
-    c.after(
+    c.after_signing(
         "a path written otherwise",
         "bad-signature",
         "does not fit",

@@ -1,20 +1,20 @@
 //! Signatures with the wrong coverage or the wrong parameters.
 
-use super::cases::Cases;
+use super::cases::RequestSuite;
 use super::draft::{COMPONENTS, NOW};
 
-pub(crate) fn coverage(c: &mut Cases) {
+pub(crate) fn coverage(c: &mut RequestSuite) {
     let insufficient = "insufficient-coverage";
     for name in COMPONENTS {
         let detail = format!("\"{name}\" is not covered");
-        c.before(&format!("without {name}"), insufficient, &detail, |d| {
+        c.before_signing(&format!("without {name}"), insufficient, &detail, |d| {
             d.uncover(name)
         });
     }
-    c.before("nothing covered", insufficient, "is not covered", |d| {
+    c.before_signing("nothing covered", insufficient, "is not covered", |d| {
         d.components.clear()
     });
-    c.before(
+    c.before_signing(
         "date covered as well",
         insufficient,
         "\"date\" must not be covered",
@@ -22,7 +22,7 @@ pub(crate) fn coverage(c: &mut Cases) {
             d.components.push("\"date\"".into());
         },
     );
-    c.before(
+    c.before_signing(
         "the target URI for its parts",
         insufficient,
         "must not be covered",
@@ -30,7 +30,7 @@ pub(crate) fn coverage(c: &mut Cases) {
             d.components = vec!["\"@method\"".into(), "\"@target-uri\"".into()];
         },
     );
-    c.before(
+    c.before_signing(
         "a component in upper case",
         insufficient,
         "\"Content-Type\" must not",
@@ -38,7 +38,7 @@ pub(crate) fn coverage(c: &mut Cases) {
             d.components[5] = "\"Content-Type\"".into();
         },
     );
-    c.before(
+    c.before_signing(
         "a component of the request",
         insufficient,
         "must have no parameters",
@@ -46,7 +46,7 @@ pub(crate) fn coverage(c: &mut Cases) {
             d.components[0] = "\"@method\";req".into();
         },
     );
-    c.before(
+    c.before_signing(
         "a re-serialised field",
         insufficient,
         "must have no parameters",
@@ -54,7 +54,7 @@ pub(crate) fn coverage(c: &mut Cases) {
             d.components[4] = "\"content-digest\";sf".into();
         },
     );
-    c.before(
+    c.before_signing(
         "a byte-sequence field",
         insufficient,
         "must have no parameters",
@@ -62,7 +62,7 @@ pub(crate) fn coverage(c: &mut Cases) {
             d.components[6] = "\"dta-authority\";bs".into();
         },
     );
-    c.before(
+    c.before_signing(
         "a trailer field",
         insufficient,
         "must have no parameters",
@@ -70,7 +70,7 @@ pub(crate) fn coverage(c: &mut Cases) {
             d.components[5] = "\"content-type\";tr".into();
         },
     );
-    c.before(
+    c.before_signing(
         "one member of a field",
         "malformed",
         "parameter with a value",
@@ -78,7 +78,7 @@ pub(crate) fn coverage(c: &mut Cases) {
             d.components[4] = "\"content-digest\";key=\"sha-256\"".into();
         },
     );
-    c.before(
+    c.before_signing(
         "one query parameter",
         "malformed",
         "parameter with a value",
@@ -86,10 +86,10 @@ pub(crate) fn coverage(c: &mut Cases) {
             d.components[3] = "\"@query-param\";name=\"x\"".into();
         },
     );
-    c.before("a component twice", "malformed", "is covered twice", |d| {
+    c.before_signing("a component twice", "malformed", "is covered twice", |d| {
         d.components.push("\"@method\"".into());
     });
-    c.before(
+    c.before_signing(
         "the body's digest, but no body",
         insufficient,
         "must not be covered",
@@ -97,13 +97,13 @@ pub(crate) fn coverage(c: &mut Cases) {
             d.message.body.clear();
         },
     );
-    c.after(
+    c.after_signing(
         "the body cut away",
         insufficient,
         "must not be covered",
         |m| m.body.clear(),
     );
-    c.before(
+    c.before_signing(
         "a body put under a request without one",
         insufficient,
         "is not covered",
@@ -114,21 +114,21 @@ pub(crate) fn coverage(c: &mut Cases) {
     );
 }
 
-pub(crate) fn parameters(c: &mut Cases) {
+pub(crate) fn parameters(c: &mut RequestSuite) {
     for name in ["created", "expires", "nonce", "keyid", "alg", "tag"] {
         let detail = format!("`{name}` is missing");
         let name_of_case = format!("without {name}");
-        c.before(&name_of_case, "insufficient-coverage", &detail, |d| {
-            d.forget(name)
+        c.before_signing(&name_of_case, "insufficient-coverage", &detail, |d| {
+            d.remove_parameter(name)
         });
     }
-    c.before(
+    c.before_signing(
         "no parameters",
         "insufficient-coverage",
         "is missing",
         |d| d.parameters.clear(),
     );
-    c.before(
+    c.before_signing(
         "created twice",
         "malformed",
         "`created` occurs twice",
@@ -136,7 +136,7 @@ pub(crate) fn parameters(c: &mut Cases) {
             d.parameters.push(format!("created={NOW}"));
         },
     );
-    c.before(
+    c.before_signing(
         "an unknown parameter",
         "malformed",
         "`origin` is unknown",
@@ -226,9 +226,9 @@ pub(crate) fn parameters(c: &mut Cases) {
         } else {
             detail
         };
-        c.before(name, "malformed", detail, |d| d.set(parameter));
+        c.before_signing(name, "malformed", detail, |d| d.set(parameter));
     }
-    c.before(
+    c.before_signing(
         "a nonce of 65 characters",
         "malformed",
         "16 to 64 base64url",
@@ -236,7 +236,7 @@ pub(crate) fn parameters(c: &mut Cases) {
             d.set(&format!("nonce=\"{}\"", "A".repeat(65)));
         },
     );
-    c.before(
+    c.before_signing(
         "a keyid of 65 characters",
         "malformed",
         "1 to 64 characters",

@@ -27,15 +27,15 @@ const P256_SIGNATURE: &str = "5d8137d638c8483c95b965583270563bb848116c1cea8cead6
 
 /// The D-TA that the requests are made for. The time, host and keys come from the vectors.
 #[derive(Clone, Debug)]
-pub struct Target {
+pub struct TargetDta {
     pub authority_id: String,
     /// A valid signature by `P256` over this D-TA's good request: `r || s` in hex.
     pub p256_signature: String,
 }
 
-impl Target {
-    pub fn of_the_vectors() -> Target {
-        Target {
+impl TargetDta {
+    pub fn from_vectors() -> TargetDta {
+        TargetDta {
             authority_id: ID.into(),
             p256_signature: P256_SIGNATURE.into(),
         }
@@ -44,7 +44,7 @@ impl Target {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Message {
+pub struct VectorRequest {
     pub method: String,
     pub path: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -53,7 +53,7 @@ pub struct Message {
     pub body: String,
 }
 
-impl Message {
+impl VectorRequest {
     pub fn header(&mut self, name: &str) -> &mut String {
         &mut self
             .headers
@@ -89,20 +89,20 @@ impl Message {
 }
 
 /// An unsigned request, for a signer that signs whatever it is told.
-pub struct Draft {
-    pub message: Message,
+pub struct VectorRequestDraft {
+    pub message: VectorRequest,
     pub authority: String,
     pub components: Vec<String>,
     pub parameters: Vec<String>,
 }
 
-impl Draft {
-    pub fn new(authority_id: &str) -> Draft {
+impl VectorRequestDraft {
+    pub fn new(authority_id: &str) -> VectorRequestDraft {
         let body = format!("{{\"identity\":\"{}\"}}", "5a".repeat(32));
         let key = SigningKey::from_pem(KEY).unwrap().verifying_key().keyid();
         let quoted = |name: &&str| format!("\"{name}\"");
-        Draft {
-            message: Message {
+        VectorRequestDraft {
+            message: VectorRequest {
                 method: "POST".into(),
                 path: "/v1/client-shares".into(),
                 query: None,
@@ -133,7 +133,7 @@ impl Draft {
         *found.unwrap() = parameter.to_owned();
     }
 
-    pub fn forget(&mut self, name: &str) {
+    pub fn remove_parameter(&mut self, name: &str) {
         self.parameters
             .retain(|parameter| !parameter.starts_with(&format!("{name}=")));
     }
@@ -151,7 +151,7 @@ impl Draft {
         }
     }
 
-    pub fn sign(mut self) -> Message {
+    pub fn sign(mut self) -> VectorRequest {
         let signature = SigningKey::from_pem(KEY)
             .unwrap()
             .sign(self.base().as_bytes());

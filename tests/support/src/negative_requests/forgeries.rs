@@ -2,11 +2,11 @@
 
 use wire::keys::VerifyingKey;
 
-use super::cases::Cases;
+use super::cases::RequestSuite;
 use super::draft::{NOW, P256};
 
-pub(crate) fn forgeries(c: &mut Cases) {
-    c.before(
+pub(crate) fn forgeries(c: &mut RequestSuite) {
+    c.before_signing(
         "a key that nobody registered",
         "unknown-key",
         "no signing key \"nobody\"",
@@ -15,7 +15,7 @@ pub(crate) fn forgeries(c: &mut Cases) {
         },
     );
     let p256 = VerifyingKey::from_pem(P256).unwrap().keyid();
-    c.before(
+    c.before_signing(
         "another algorithm than the key's",
         "bad-signature",
         "`alg` must be",
@@ -23,7 +23,7 @@ pub(crate) fn forgeries(c: &mut Cases) {
             d.set("alg=\"ecdsa-p256-sha256\"");
         },
     );
-    c.before(
+    c.before_signing(
         "the keyid of another customer",
         "bad-signature",
         "`alg` must be",
@@ -31,7 +31,7 @@ pub(crate) fn forgeries(c: &mut Cases) {
             d.set(&format!("keyid=\"{p256}\""));
         },
     );
-    c.before(
+    c.before_signing(
         "the keyid and algorithm of another",
         "bad-signature",
         "does not fit",
@@ -40,7 +40,7 @@ pub(crate) fn forgeries(c: &mut Cases) {
             d.set("alg=\"ecdsa-p256-sha256\"");
         },
     );
-    c.before(
+    c.before_signing(
         "expired six seconds ago",
         "expired",
         "`expires` was 1795199994",
@@ -49,11 +49,11 @@ pub(crate) fn forgeries(c: &mut Cases) {
             d.set(&format!("expires={}", NOW - 6));
         },
     );
-    c.before("from ten years ago", "expired", "`expires` was", |d| {
+    c.before_signing("from ten years ago", "expired", "`expires` was", |d| {
         d.set("created=1479580000");
         d.set("expires=1479580060");
     });
-    c.before(
+    c.before_signing(
         "six seconds too early",
         "too-early",
         "`created` is 1795200006",
@@ -62,7 +62,7 @@ pub(crate) fn forgeries(c: &mut Cases) {
             d.set(&format!("expires={}", NOW + 66));
         },
     );
-    c.before("from the far future", "too-early", "`created` is", |d| {
+    c.before_signing("from the far future", "too-early", "`created` is", |d| {
         d.set("created=999999999000");
         d.set("expires=999999999060");
     });
@@ -86,11 +86,11 @@ pub(crate) fn forgeries(c: &mut Cases) {
         ),
     ];
     for (name, from, to) in changes {
-        c.after(name, "bad-signature", "does not fit", |m| {
+        c.after_signing(name, "bad-signature", "does not fit", |m| {
             m.replace("signature-input", from, to)
         });
     }
-    c.after(
+    c.after_signing(
         "a flipped bit of the signature",
         "bad-signature",
         "does not fit",
@@ -98,7 +98,7 @@ pub(crate) fn forgeries(c: &mut Cases) {
             m.signature(|bytes| bytes[0] ^= 1);
         },
     );
-    c.after(
+    c.after_signing(
         "a signature of 63 bytes",
         "bad-signature",
         "does not fit",
@@ -106,7 +106,7 @@ pub(crate) fn forgeries(c: &mut Cases) {
             m.signature(|bytes| bytes.truncate(63));
         },
     );
-    c.after(
+    c.after_signing(
         "a signature of 65 bytes",
         "bad-signature",
         "does not fit",
@@ -114,10 +114,10 @@ pub(crate) fn forgeries(c: &mut Cases) {
             m.signature(|bytes| bytes.push(0));
         },
     );
-    c.after("an empty signature", "bad-signature", "does not fit", |m| {
+    c.after_signing("an empty signature", "bad-signature", "does not fit", |m| {
         m.signature(Vec::clear)
     });
-    c.after(
+    c.after_signing(
         "a signature of zeros",
         "bad-signature",
         "does not fit",
@@ -125,7 +125,7 @@ pub(crate) fn forgeries(c: &mut Cases) {
             m.signature(|bytes| bytes.fill(0));
         },
     );
-    c.after(
+    c.after_signing(
         "a signature with S raised by the group order",
         "bad-signature",
         "does not fit",

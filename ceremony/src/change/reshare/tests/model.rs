@@ -1,7 +1,7 @@
 //! Model-checks an open reshare for small M and N: every order of holders' messages, strangers' messages and passing
 //! time.
 //!
-//! Each transition replays a state's messages to a real [`Reshare`] and adds one. Keys, shares, envelopes and
+//! Each transition replays a state's messages to a real [`ReshareStateMachine`] and adds one. Keys, shares, envelopes and
 //! signatures are real. A message that must change nothing is checked at once and yields no new state. A state is all
 //! that the reshare exposes, without the messages that led there, so the search ends.
 #![allow(clippy::unwrap_used)]
@@ -10,16 +10,16 @@ use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use operator_protocol::change::SignedProposal;
-use operator_protocol::change::reshare::machine::{Beginning, Slot};
+use operator_protocol::change::reshare::state_machine::{NewShareSlot, ReshareInputs};
 use operator_protocol::change::reshare::*;
-use operator_protocol::session::Envelope;
+use operator_protocol::session::ShareEnvelope;
 use quorum::{HolderSignature, ManifestSignature, NodeSignature, ShareIndex};
 use stateright::{Checker, Model, Property};
 use zeroize::Zeroizing;
 
-use crate::change::reshare::testroom::{Room, open_session};
+use crate::change::reshare::testing::{ReshareFixture, open_session};
 use crate::keys::HolderSecrets;
-use crate::terminal::Agreed;
+use crate::terminal::HolderAgreement;
 use crate::testing::{node_key, node_sign};
 
 /// What can happen to an open reshare.
@@ -57,7 +57,7 @@ enum Intrusion {
 
 /// Everything that an open reshare exposes, with one bit for each holder's answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-struct Shown {
+struct ObservedReshare {
     consents: u16,
     confirmed: u16,
     /// Four bits of signers for each new holder.
@@ -68,7 +68,7 @@ struct Shown {
 
 #[derive(Clone, Debug)]
 struct State {
-    shown: Shown,
+    shown: ObservedReshare,
     fault: Option<&'static str>,
     path: Vec<Action>,
 }
@@ -87,70 +87,72 @@ impl Hash for State {
     }
 }
 
-struct World {
-    room: Room,
+struct ReshareModel {
+    fixture: ReshareFixture,
     old: (u8, u8),
     new: (u8, u8),
     proposal: SignedProposal,
     node_signature: NodeSignature,
     shares: Vec<Zeroizing<Vec<u8>>>,
-    confirmations: Vec<Confirmation>,
-    elsewhere: Vec<Confirmation>,
-    waivers: Vec<Vec<Waiver>>,
+    confirmations: Vec<NewShareConfirmation>,
+    elsewhere: Vec<NewShareConfirmation>,
+    waivers: Vec<Vec<ConfirmationWaiver>>,
     signatures: Vec<ManifestSignature>,
 }
 
-impl World {
+impl ReshareModel {
     fn new(old: (u8, u8), new: (u8, u8)) -> Self {
-        let room = Room::new(old, new);
-        let other = Room::new(old, new);
-        let manifest = room.reshare.manifest();
+        let fixture = ReshareFixture::new(old, new);
+        let other = ReshareFixture::new(old, new);
+        let manifest = fixture.reshare.manifest();
         let signature = node_sign(&node_key(), &manifest.signed_bytes());
         let node_signature = NodeSignature {
             node: manifest.node_keys[0].node.clone(),
             signature: HolderSignature::from_bytes(signature.try_into().unwrap()),
         };
-        let share = |number| Zeroizing::new(room.new_share(number).encoded().to_vec());
+        let share = |number| Zeroizing::new(fixture.new_share(number).encoded().to_vec());
         let signature = |number: &HolderSecrets| {
-            Agreed::assumed(number, &room.reviewed())
+            HolderAgreement::assumed(number, &fixture.reviewed())
                 .sign_successor()
                 .unwrap()
         };
         Self {
             old,
             new,
-            proposal: room.reshare.proposal().clone(),
+            proposal: fixture.reshare.proposal().clone(),
             node_signature,
             shares: (1..=new.1).map(share).collect(),
-            confirmations: (1..=new.1).map(|n| room.confirmation_of(n)).collect(),
+            confirmations: (1..=new.1).map(|n| fixture.confirmation_of(n)).collect(),
             elsewhere: (1..=new.1).map(|n| other.confirmation_of(n)).collect(),
             waivers: (1..=old.1)
-                .map(|signer| (1..=new.1).map(|n| room.waiver_of(signer, n)).collect())
+                .map(|signer| (1..=new.1).map(|n| fixture.waiver_of(signer, n)).collect())
                 .collect(),
-            signatures: room.old.holders.iter().map(signature).collect(),
-            room,
+            signatures: fixture.old.holders.iter().map(signature).collect(),
+            fixture,
         }
     }
 
     /// A freshly opened reshare, in its own session.
-    fn begin(&self) -> Reshare {
-        let slots = self.shares.iter().zip(&self.room.plan.unlock.holders);
-        let slots = slots.zip(1..).map(|((encoded, planned), number)| Slot {
-            kind: quorum::SetKind::Unlock,
-            index: index(number),
-            encoded: encoded.clone(),
-            holder: planned.clone(),
-        });
-        Reshare::begin(Beginning {
-            session: open_session(&self.room.old, self.room.opened),
-            chain: self.room.old.chain.clone(),
+    fn begin(&self) -> ReshareStateMachine {
+        let slots = self.shares.iter().zip(&self.fixture.plan.unlock.holders);
+        let slots = slots
+            .zip(1..)
+            .map(|((encoded, planned), number)| NewShareSlot {
+                kind: quorum::SetKind::Unlock,
+                index: index(number),
+                encoded: encoded.clone(),
+                holder: planned.clone(),
+            });
+        ReshareStateMachine::begin(ReshareInputs {
+            session: open_session(&self.fixture.old, self.fixture.opened),
+            chain: self.fixture.old.chain.clone(),
             proposal: self.proposal.clone(),
             node_signature: self.node_signature.clone(),
             shares: slots.collect(),
         })
     }
 
-    fn play(&self, reshare: &mut Reshare, action: Action) {
+    fn play(&self, reshare: &mut ReshareStateMachine, action: Action) {
         let at = |number: u8| usize::from(number) - 1;
         // Other tests check the reply. Only the effect matters here.
         match action {
@@ -158,9 +160,10 @@ impl World {
                 reshare.expire(reshare.deadline());
             }
             Action::Consent(number) => {
-                let share = self.room.old.shares[at(number)].encode();
+                let share = self.fixture.old.shares[at(number)].encode();
                 let envelope = self.envelope(reshare, number, &share);
-                let _ = reshare.consent(&envelope, &self.signatures[at(number)], self.room.opened);
+                let _ =
+                    reshare.consent(&envelope, &self.signatures[at(number)], self.fixture.opened);
             }
             Action::Confirm(number) => {
                 let _ = reshare.confirm(&self.confirmations[at(number)]);
@@ -172,16 +175,16 @@ impl World {
         }
     }
 
-    fn intrude(&self, reshare: &mut Reshare, number: u8, how: Intrusion) {
+    fn intrude(&self, reshare: &mut ReshareStateMachine, number: u8, how: Intrusion) {
         let at = usize::from(number) - 1;
-        let good = |reshare: &Reshare| {
-            let share = self.room.old.shares[at].encode();
+        let good = |reshare: &ReshareStateMachine| {
+            let share = self.fixture.old.shares[at].encode();
             self.envelope(reshare, number, &share)
         };
-        let opened = self.room.opened;
+        let opened = self.fixture.opened;
         match how {
             Intrusion::WithoutShare => {
-                let mut share = self.room.old.shares[at].encode();
+                let mut share = self.fixture.old.shares[at].encode();
                 share[80] ^= 1;
                 let envelope = self.envelope(reshare, number, &share);
                 let _ = reshare.consent(&envelope, &self.signatures[at], opened);
@@ -195,7 +198,7 @@ impl World {
                 let mut envelope = good(reshare);
                 let next = number % self.old.1 + 1;
                 envelope.index = index(next);
-                envelope.holder = self.room.old.holders[usize::from(next) - 1]
+                envelope.holder = self.fixture.old.holders[usize::from(next) - 1]
                     .name()
                     .to_name();
                 let mut signature = self.signatures[at].clone();
@@ -226,9 +229,9 @@ impl World {
         }
     }
 
-    fn envelope(&self, reshare: &Reshare, number: u8, share: &[u8]) -> Envelope {
-        let holder = &self.room.old.holders[usize::from(number) - 1];
-        crate::unlock::testroom::forge(
+    fn envelope(&self, reshare: &ReshareStateMachine, number: u8, share: &[u8]) -> ShareEnvelope {
+        let holder = &self.fixture.old.holders[usize::from(number) - 1];
+        crate::unlock::testing::forge(
             &reshare.session().document().session,
             index(number),
             holder,
@@ -236,20 +239,21 @@ impl World {
         )
     }
 
-    fn show(&self, reshare: &mut Reshare) -> Shown {
+    fn show(&self, reshare: &mut ReshareStateMachine) -> ObservedReshare {
         let bit = |index: ShareIndex| 1 << (index.get() - 1);
-        let waiver = |waiver: &Waiver| bit(waiver.signer) << (4 * (waiver.index.get() - 1));
-        Shown {
+        let waiver =
+            |waiver: &ConfirmationWaiver| bit(waiver.signer) << (4 * (waiver.index.get() - 1));
+        ObservedReshare {
             consents: reshare.consented().map(|holder| bit(holder.index)).sum(),
             confirmed: reshare.confirmed().map(|holder| bit(holder.index)).sum(),
             waivers: reshare.waivers().map(waiver).sum(),
-            over: reshare.expire(self.room.opened),
-            finishes: reshare.finish(self.room.opened).is_ok(),
+            over: reshare.expire(self.fixture.opened),
+            finishes: reshare.finish(self.fixture.opened).is_ok(),
         }
     }
 
     /// The expected state after `action`, computed from the rules without the state machine.
-    fn expected(&self, before: Shown, action: Action) -> Shown {
+    fn expected(&self, before: ObservedReshare, action: Action) -> ObservedReshare {
         let mut after = before;
         match action {
             // Expiry stops only consents. Accepting confirmations and waivers afterwards does no harm.
@@ -277,7 +281,7 @@ fn index(number: u8) -> ShareIndex {
     ShareIndex::new(number).unwrap()
 }
 
-impl Model for World {
+impl Model for ReshareModel {
     type State = State;
     type Action = Action;
 
@@ -361,24 +365,24 @@ impl Model for World {
 #[test]
 fn what_came_of_it_opens_with_m_new_shares_and_with_no_old_one() {
     for m in 1..=3u8 {
-        let mut room = Room::new((2, 3), (m, 3));
+        let mut fixture = ReshareFixture::new((2, 3), (m, 3));
         for number in [1, 2] {
-            room.consent(number);
+            fixture.consent(number);
         }
         for number in 1..=3 {
-            let confirmation = room.confirmation_of(number);
-            room.reshare.confirm(&confirmation).unwrap();
+            let confirmation = fixture.confirmation_of(number);
+            fixture.reshare.confirm(&confirmation).unwrap();
         }
-        let late = room.opened + Duration::from_secs(600);
-        let successor = room.reshare.finish(room.opened).unwrap();
-        assert!(room.reshare.finish(late).is_err());
+        let late = fixture.opened + Duration::from_secs(600);
+        let successor = fixture.reshare.finish(fixture.opened).unwrap();
+        assert!(fixture.reshare.finish(late).is_err());
         for present in 0..8_u8 {
-            let mut collector = quorum::Collector::new(&successor.chain);
+            let mut collector = quorum::ShareCollector::new(&successor.chain);
             for number in 1..=3 {
-                let old = &room.old.shares[usize::from(number) - 1];
+                let old = &fixture.old.shares[usize::from(number) - 1];
                 assert!(!collector.offer(old.index(), &old.encode()).is_accepted());
                 if present >> (number - 1) & 1 == 1 {
-                    let share = room.new_share(number);
+                    let share = fixture.new_share(number);
                     collector.offer(share.share().index(), share.encoded());
                 }
             }
@@ -408,8 +412,8 @@ mod slow {
             ]);
         }
         for (old, new) in sizes {
-            let world = World::new(old, new);
-            let checked = world.checker().threads(2).spawn_bfs().join();
+            let fixture = ReshareModel::new(old, new);
+            let checked = fixture.checker().threads(2).spawn_bfs().join();
             checked.assert_properties();
             let words = u32::from(old.1) + u32::from(new.1) + u32::from(old.1) * u32::from(new.1);
             // Every combination of answers is reached, both before and after expiry.

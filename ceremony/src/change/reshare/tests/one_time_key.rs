@@ -1,97 +1,104 @@
-//! The authority's side. No plugin is installed here, so a key file's X25519 key stands in for the hardware.
+//! The authority's handling of one-time keys. No plugin is installed here, so a key file's X25519 key stands in for the
+//! hardware.
 #![allow(clippy::unwrap_used)]
 
-use holder::reshare::make_one_time_key;
-use operator_protocol::change::reshare::papers::slot_of;
+use holder::reshare::generate_one_time_key;
+use operator_protocol::change::reshare::confirmations::slot_message;
 use operator_protocol::change::reshare::{
-    CONFIRMATION, Confirmation, LONGEST_SEALED_KEY, OneTimeKey, SignedOneTimeKey, WAIVER, Waiver,
-    awaits_key, split_new_share,
+    CONFIRMATION_PURPOSE, ConfirmationWaiver, MAX_ENCRYPTED_KEY_LEN, NewShareConfirmation,
+    OneTimeKey, SignedOneTimeKey, WAIVER_PURPOSE, awaits_key, split_new_share,
 };
-use quorum::Version1;
+use quorum::FormatVersion1;
 
-use crate::change::reshare::open_new_share;
-use crate::change::reshare::testroom::{Room, plan_text, propose, sign};
-use crate::change::reshare::{ResharePapers, verify_reshare};
-use crate::keys::{HolderSecrets, PluginIdentity};
-use crate::terminal::Agreed;
+use crate::change::reshare::decrypt_new_share;
+use crate::change::reshare::testing::{ReshareFixture, plan_text, propose, sign};
+use crate::change::reshare::{ReshareDocuments, verify_reshare};
+use crate::keys::{AgePluginIdentity, HolderSecrets};
+use crate::terminal::HolderAgreement;
 
 const RECIPIENT: &str = "age1test1wfjkx6tsd9jkuaqra6j3p";
 const IDENTITY: &str = "AGE-PLUGIN-TEST-1D9JX2MN5D968JAGUYQJ";
 
 /// A reshare to new-1, dora and erin. Dora's key needs a plugin.
-fn room() -> Room {
-    let mut room = Room::new((1, 1), (1, 1));
-    let identity = PluginIdentity::new(IDENTITY, RECIPIENT.parse().unwrap()).unwrap();
+fn room() -> ReshareFixture {
+    let mut fixture = ReshareFixture::new((1, 1), (1, 1));
+    let identity = AgePluginIdentity::new(IDENTITY, RECIPIENT.parse().unwrap()).unwrap();
     let dora = HolderSecrets::generate_with(&"dora".parse().unwrap(), identity).unwrap();
     let erin = HolderSecrets::generate(&"erin".parse().unwrap()).unwrap();
-    room.new.extend([dora, erin]);
-    room.text = plan_text(&room.old, 2, &room.new);
-    room.plan = operator_protocol::plan::check(&room.text).unwrap();
-    room.reshare = propose(&room.old, &room.plan, room.opened);
-    room
+    fixture.new.extend([dora, erin]);
+    fixture.text = plan_text(&fixture.old, 2, &fixture.new);
+    fixture.plan = operator_protocol::plan::parse_plan(&fixture.text).unwrap();
+    fixture.reshare = propose(&fixture.old, &fixture.plan, fixture.opened);
+    fixture
 }
 
 /// A one-time key for dora, and the key that opens its secret half.
-fn key_of_dora(room: &Room) -> (OneTimeKey, HolderSecrets) {
-    let hardware = HolderSecrets::generate(room.new[1].name()).unwrap();
-    let mut key = make_one_time_key(room.reshare.manifest().hash(), &hardware).unwrap();
-    key.sign_key = room.new[1].public().sign_key;
+fn key_of_dora(fixture: &ReshareFixture) -> (OneTimeKey, HolderSecrets) {
+    let hardware = HolderSecrets::generate(fixture.new[1].name()).unwrap();
+    let mut key = generate_one_time_key(fixture.reshare.manifest().hash(), &hardware).unwrap();
+    key.sign_key = fixture.new[1].public().sign_key;
     (key, hardware)
 }
 
-fn entry_of_dora(room: &Room) -> String {
-    room.reshare.sealed_shares().unwrap().remove(1)
+fn entry_of_dora(fixture: &ReshareFixture) -> String {
+    fixture.reshare.encrypted_shares().unwrap().remove(1)
 }
 
 /// The waiver that the holders' tool refuses to sign.
-fn waiver_for_dora(room: &Room) -> Waiver {
-    let manifest = room.reshare.manifest();
+fn waiver_for_dora(fixture: &ReshareFixture) -> ConfirmationWaiver {
+    let manifest = fixture.reshare.manifest();
     let dora = &manifest.unlock.roster()[1];
-    Waiver {
-        v: Version1,
+    ConfirmationWaiver {
+        v: FormatVersion1,
         manifest: manifest.hash(),
         index: dora.index,
         holder: dora.name.clone(),
-        signer: room.old.shares[0].index(),
-        signature: room.old.holders[0]
+        signer: fixture.old.shares[0].index(),
+        signature: fixture.old.holders[0]
             .signing_key()
-            .sign(WAIVER, &slot_of(&manifest.hash(), dora.index)),
+            .sign(WAIVER_PURPOSE, &slot_message(&manifest.hash(), dora.index)),
     }
 }
 
 #[test]
 fn the_share_leaves_only_after_the_key_came_and_only_the_hardware_opens_it() {
-    let mut room = room();
-    assert!(awaits_key(&entry_of_dora(&room)));
-    let missing = room.reshare.missing().unwrap().to_string();
+    let mut fixture = room();
+    assert!(awaits_key(&entry_of_dora(&fixture)));
+    let missing = fixture.reshare.missing().unwrap().to_string();
     assert!(
         missing.ends_with("; no one-time key yet from dora"),
         "{missing}"
     );
-    let (key, hardware) = key_of_dora(&room);
-    let key = key.sign(room.new[1].signing_key());
-    assert!(room.reshare.take_key(&key).unwrap().first);
-    assert!(!room.reshare.take_key(&key).unwrap().first, "a replay");
-    assert!(room.reshare.missing().unwrap().keys.is_empty());
+    let (key, hardware) = key_of_dora(&fixture);
+    let key = key.sign(fixture.new[1].signing_key());
+    assert!(fixture.reshare.accept_one_time_key(&key).unwrap().is_new);
+    assert!(
+        !fixture.reshare.accept_one_time_key(&key).unwrap().is_new,
+        "a replay"
+    );
+    assert!(fixture.reshare.missing().unwrap().keys.is_empty());
 
-    let entry = entry_of_dora(&room);
-    let error = open_new_share(&entry, &room.new[0]).unwrap_err();
+    let entry = entry_of_dora(&fixture);
+    let error = decrypt_new_share(&entry, &fixture.new[0]).unwrap_err();
     assert_eq!(error.verdict(), Some("wrong-holder"), "{error}");
-    let opened = open_new_share(&entry, &hardware).unwrap();
-    let confirmation = Agreed::assumed(&room.new[1], &room.reviewed())
+    let opened = decrypt_new_share(&entry, &hardware).unwrap();
+    let confirmation = HolderAgreement::assumed(&fixture.new[1], &fixture.reviewed())
         .confirm(&opened)
         .unwrap();
-    room.reshare.confirm(&confirmation).unwrap();
+    fixture.reshare.confirm(&confirmation).unwrap();
     for number in [1, 3] {
-        room.reshare.confirm(&room.confirmation_of(number)).unwrap();
+        fixture
+            .reshare
+            .confirm(&fixture.confirmation_of(number))
+            .unwrap();
     }
-    room.consent(1);
-    let (signed, successor) = room.transcript();
+    fixture.consent(1);
+    let (signed, successor) = fixture.transcript();
     let verify = |transcript| {
-        verify_reshare(ResharePapers {
+        verify_reshare(ReshareDocuments {
             transcript,
             chain: &successor.chain,
-            plan: &room.plan,
+            plan: &fixture.plan,
             verifier: None,
         })
     };
@@ -104,7 +111,7 @@ fn the_share_leaves_only_after_the_key_came_and_only_the_hardware_opens_it() {
     // A transcript in which a waiver replaces her confirmation does not verify.
     let mut waived = signed.transcript.clone();
     waived.confirmations.remove(1);
-    waived.waivers.push(waiver_for_dora(&room));
+    waived.waivers.push(waiver_for_dora(&fixture));
     let waived = sign(waived);
     let error = verify(&waived).unwrap_err().to_string();
     assert_eq!(error, "the confirmation of dora does not verify");
@@ -112,16 +119,16 @@ fn the_share_leaves_only_after_the_key_came_and_only_the_hardware_opens_it() {
 
 #[test]
 fn a_key_that_is_not_the_holders_own_for_this_reshare_releases_nothing() {
-    let mut room = room();
-    let (good, _) = key_of_dora(&room);
-    let dora = &room.new[1];
-    let other = &room.new[0];
+    let mut fixture = room();
+    let (good, _) = key_of_dora(&fixture);
+    let dora = &fixture.new[1];
+    let other = &fixture.new[0];
     let changed = |change: &dyn Fn(&mut OneTimeKey)| {
         let mut key = good.clone();
         change(&mut key);
         key
     };
-    let earlier = propose(&room.old, &room.plan, room.opened)
+    let earlier = propose(&fixture.old, &fixture.plan, fixture.opened)
         .manifest()
         .hash();
     let zero =
@@ -160,57 +167,69 @@ fn a_key_that_is_not_the_holders_own_for_this_reshare_releases_nothing() {
             secret,
         ),
         (
-            changed(&|key| key.sealed += &"A".repeat(LONGEST_SEALED_KEY)).sign(dora.signing_key()),
+            changed(&|key| key.sealed += &"A".repeat(MAX_ENCRYPTED_KEY_LEN))
+                .sign(dora.signing_key()),
             secret,
         ),
     ] {
-        let error = room.reshare.take_key(&key).unwrap_err().to_string();
+        let error = fixture
+            .reshare
+            .accept_one_time_key(&key)
+            .unwrap_err()
+            .to_string();
         assert!(error.contains(wanted), "{wanted}: {error}");
-        assert!(awaits_key(&entry_of_dora(&room)), "{wanted}");
+        assert!(awaits_key(&entry_of_dora(&fixture)), "{wanted}");
     }
 }
 
 #[test]
 fn the_first_key_stays_and_a_second_is_refused() {
-    let mut room = room();
-    let (first, hardware) = key_of_dora(&room);
-    let (second, _) = key_of_dora(&room);
-    room.reshare
-        .take_key(&first.sign(room.new[1].signing_key()))
-        .unwrap();
-    let error = room
+    let mut fixture = room();
+    let (first, hardware) = key_of_dora(&fixture);
+    let (second, _) = key_of_dora(&fixture);
+    fixture
         .reshare
-        .take_key(&second.sign(room.new[1].signing_key()))
+        .accept_one_time_key(&first.sign(fixture.new[1].signing_key()))
+        .unwrap();
+    let error = fixture
+        .reshare
+        .accept_one_time_key(&second.sign(fixture.new[1].signing_key()))
         .unwrap_err();
     assert_eq!(
         error.to_string(),
         "dora has already brought a different one-time key"
     );
     assert!(error.remedy().unwrap().contains("abort the reshare"));
-    open_new_share(&entry_of_dora(&room), &hardware).unwrap();
+    decrypt_new_share(&entry_of_dora(&fixture), &hardware).unwrap();
 }
 
 #[test]
 fn a_share_that_nobody_has_is_neither_confirmed_nor_waived() {
-    let mut room = room();
-    let dora = room.reshare.manifest().unlock.roster()[1].clone();
-    let manifest = room.reshare.manifest().hash();
-    let old = &room.old.holders[0];
-    let message = slot_of(&manifest, dora.index);
-    let confirmation = Confirmation {
-        v: Version1,
+    let mut fixture = room();
+    let dora = fixture.reshare.manifest().unlock.roster()[1].clone();
+    let manifest = fixture.reshare.manifest().hash();
+    let old = &fixture.old.holders[0];
+    let message = slot_message(&manifest, dora.index);
+    let confirmation = NewShareConfirmation {
+        v: FormatVersion1,
         manifest,
         index: dora.index,
         holder: dora.name.clone(),
-        signature: room.new[1].signing_key().sign(CONFIRMATION, &message),
+        signature: fixture.new[1]
+            .signing_key()
+            .sign(CONFIRMATION_PURPOSE, &message),
     };
-    let error = room.reshare.confirm(&confirmation).unwrap_err().to_string();
+    let error = fixture
+        .reshare
+        .confirm(&confirmation)
+        .unwrap_err()
+        .to_string();
     assert!(
         error.starts_with("dora cannot have the new share yet"),
         "{error}"
     );
 
-    let by_the_tool = Agreed::assumed(old, &room.reviewed())
+    let by_the_tool = HolderAgreement::assumed(old, &fixture.reviewed())
         .waive(&dora)
         .unwrap_err()
         .to_string();
@@ -218,24 +237,27 @@ fn a_share_that_nobody_has_is_neither_confirmed_nor_waived() {
         by_the_tool.starts_with("dora cannot be waived"),
         "{by_the_tool}"
     );
-    let waiver = waiver_for_dora(&room);
+    let waiver = waiver_for_dora(&fixture);
     assert_eq!(
-        room.reshare.waive(&waiver).unwrap_err().to_string(),
+        fixture.reshare.waive(&waiver).unwrap_err().to_string(),
         by_the_tool
     );
 }
 
 #[test]
 fn a_damaged_entry_is_refused_without_showing_what_it_contains() {
-    let mut room = room();
-    let (key, hardware) = key_of_dora(&room);
-    room.reshare
-        .take_key(&key.clone().sign(room.new[1].signing_key()))
+    let mut fixture = room();
+    let (key, hardware) = key_of_dora(&fixture);
+    fixture
+        .reshare
+        .accept_one_time_key(&key.clone().sign(fixture.new[1].signing_key()))
         .unwrap();
-    let entry = entry_of_dora(&room);
+    let entry = entry_of_dora(&fixture);
     let (_, share) = split_new_share(&entry);
-    let no_key = hardware.public().recipient.seal(b"a secret").unwrap();
-    let other_key = make_one_time_key(key.manifest, &hardware).unwrap().sealed;
+    let no_key = hardware.public().recipient.encrypt(b"a secret").unwrap();
+    let other_key = generate_one_time_key(key.manifest, &hardware)
+        .unwrap()
+        .sealed;
     for (text, wanted) in [
         (
             format!("{no_key}{share}"),
@@ -249,7 +271,7 @@ fn a_damaged_entry_is_refused_without_showing_what_it_contains() {
         (entry[..entry.len() - 90].to_owned(), "is damaged"),
         (String::new(), "is not a share file"),
     ] {
-        let error = open_new_share(&text, &hardware).unwrap_err().to_string();
+        let error = decrypt_new_share(&text, &hardware).unwrap_err().to_string();
         assert!(
             error.contains(wanted) && !error.contains("a secret"),
             "{wanted}: {error}"

@@ -2,42 +2,43 @@
 
 use std::rc::Rc;
 
-use operator_protocol::change::reshare::{CONFIRMATION, WAIVER};
-use operator_protocol::confirmation::SetConfirmation;
-use operator_protocol::logbook::verifier_key;
+use operator_protocol::change::reshare::{CONFIRMATION_PURPOSE, WAIVER_PURPOSE};
+use operator_protocol::log_names::verifier_key;
+use operator_protocol::share_confirmation::SetConfirmation;
 use quorum::{Epoch, Manifest, ManifestHash, ShareIndex};
 use test_ceremony::refusal::{
-    Row, approval_by, assert_each_refused, other, other_hash, other_set, stranger,
+    RefusalCase, approval_by, assert_each_refused, other_hash, other_name, other_set,
+    unknown_holder,
 };
 
 use super::*;
-use crate::change::reshare::testroom::{Room, plan_with_domain, propose, sign};
+use crate::change::reshare::testing::{ReshareFixture, plan_with_domain, propose, sign};
 use crate::keys::HolderSecrets;
 use crate::testing::hardware_recipient;
 
 /// Everybody answered except one new holder, whom all the old holders waived.
-fn room() -> Room {
-    let mut room = Room::new((2, 3), (2, 3));
+fn room() -> ReshareFixture {
+    let mut fixture = ReshareFixture::new((2, 3), (2, 3));
     for number in [1, 3] {
-        room.consent(number);
-        let waiver = room.waiver_of(number, 3);
-        room.reshare.waive(&waiver).unwrap();
+        fixture.consent(number);
+        let waiver = fixture.waiver_of(number, 3);
+        fixture.reshare.waive(&waiver).unwrap();
     }
     for number in [1, 2] {
-        let confirmation = room.confirmation_of(number);
-        room.reshare.confirm(&confirmation).unwrap();
+        let confirmation = fixture.confirmation_of(number);
+        fixture.reshare.confirm(&confirmation).unwrap();
     }
-    room
+    fixture
 }
 
 /// The refusal for a transcript that was changed and then signed by the node.
-fn refusal(room: &mut Room, change: impl FnOnce(&mut ReshareTranscript)) -> String {
-    let (mut signed, successor) = room.transcript();
+fn refusal(fixture: &mut ReshareFixture, change: impl FnOnce(&mut ReshareTranscript)) -> String {
+    let (mut signed, successor) = fixture.transcript();
     change(&mut signed.transcript);
-    let error = verify_reshare(ResharePapers {
+    let error = verify_reshare(ReshareDocuments {
         transcript: &sign(signed.transcript),
         chain: &successor.chain,
-        plan: &room.plan,
+        plan: &fixture.plan,
         verifier: None,
     })
     .unwrap_err();
@@ -47,22 +48,22 @@ fn refusal(room: &mut Room, change: impl FnOnce(&mut ReshareTranscript)) -> Stri
 
 #[test]
 fn the_papers_of_a_reshare_prove_who_consented_confirmed_and_waived() {
-    let mut room = room();
-    let (signed, successor) = room.transcript();
+    let mut fixture = room();
+    let (signed, successor) = fixture.transcript();
     let read = SignedReshareTranscript::parse(&signed.to_bytes()).unwrap();
     assert_eq!(read, signed);
-    let kind = CeremonyKind::of_transcript(&signed.to_bytes()).unwrap();
+    let kind = CeremonyKind::from_transcript(&signed.to_bytes()).unwrap();
     assert_eq!(kind, CeremonyKind::Reshare);
     let key = &successor.chain.current().node_keys[0];
     let verifier = verifier_key(successor.chain.authority_id(), key);
-    let proven = verify_reshare(ResharePapers {
+    let proven = verify_reshare(ReshareDocuments {
         transcript: &read,
         chain: &successor.chain,
-        plan: &room.plan,
+        plan: &fixture.plan,
         verifier: Some(&verifier),
     })
     .unwrap();
-    let said = proven.0.join("\n");
+    let message = proven.0.join("\n");
     for wanted in [
         "form a chain from genesis to epoch 2, signed by holder-1, holder-3",
         "unlock set: 2 of 3 as before; joining: new-1, new-2, new-3; leaving: holder-1, holder-2, holder-3",
@@ -72,97 +73,97 @@ fn the_papers_of_a_reshare_prove_who_consented_confirmed_and_waived() {
         "seal key seal-1 on HSM 7f3a is superseded",
         "authority.vkey matches the manifest's node key",
     ] {
-        assert!(said.contains(wanted), "{wanted}: {said}");
+        assert!(message.contains(wanted), "{wanted}: {message}");
     }
 }
 
 #[test]
 fn whatever_is_changed_in_the_account_is_named() {
-    let mut room = room();
-    let (signed, successor) = room.transcript();
+    let mut fixture = room();
+    let (signed, successor) = fixture.transcript();
     let mut changed = signed.clone();
     changed.transcript.tool.push('!');
-    let unsigned = verify_reshare(ResharePapers {
+    let unsigned = verify_reshare(ReshareDocuments {
         transcript: &changed,
         chain: &successor.chain,
-        plan: &room.plan,
+        plan: &fixture.plan,
         verifier: None,
     });
-    assert!(matches!(unsigned, Err(Misfit::Signature)));
+    assert!(matches!(unsigned, Err(TranscriptMismatch::Signature)));
 
     assert_eq!(
-        refusal(&mut room, |t| t.waivers.truncate(1)),
+        refusal(&mut fixture, |t| t.waivers.truncate(1)),
         "new-3 has not confirmed the new share, and 1 of 2 old holders have waived it"
     );
     assert_eq!(
-        refusal(&mut room, |t| t.confirmations[0].signature =
+        refusal(&mut fixture, |t| t.confirmations[0].signature =
             t.confirmations[1].signature),
         "the confirmation of new-1 does not verify"
     );
     assert_eq!(
-        refusal(&mut room, |t| t.waivers[1].signer = t.waivers[0].signer),
+        refusal(&mut fixture, |t| t.waivers[1].signer = t.waivers[0].signer),
         "the waiver of new-3 does not verify"
     );
-    assert!(refusal(&mut room, |t| t.consented.truncate(1)).starts_with("consented: "));
-    assert!(refusal(&mut room, |t| t.left_behind.clear()).starts_with("left_behind: "));
-    assert!(refusal(&mut room, |t| t.tokens[0].serial.push('1')).starts_with("tokens: "));
+    assert!(refusal(&mut fixture, |t| t.consented.truncate(1)).starts_with("consented: "));
+    assert!(refusal(&mut fixture, |t| t.left_behind.clear()).starts_with("left_behind: "));
+    assert!(refusal(&mut fixture, |t| t.tokens[0].serial.push('1')).starts_with("tokens: "));
     assert_eq!(
-        refusal(&mut room, |t| {
+        refusal(&mut fixture, |t| {
             t.changes[0].leaving.pop();
         }),
         "changes: the transcript says unlock set: 2 of 3 as before; joining: new-1, new-2, new-3; leaving: \
          holder-1, holder-2, the manifest says unlock set: 2 of 3 as before; joining: new-1, new-2, new-3; \
          leaving: holder-1, holder-2, holder-3"
     );
-    assert!(refusal(&mut room, |t| t.changes.clear()).starts_with("changes: "));
-    assert!(refusal(&mut room, |t| t.m = 1).starts_with("m: the transcript says 1"));
-    assert!(refusal(&mut room, |t| t.plan.0[0] ^= 1).starts_with("plan: "));
+    assert!(refusal(&mut fixture, |t| t.changes.clear()).starts_with("changes: "));
+    assert!(refusal(&mut fixture, |t| t.m = 1).starts_with("m: the transcript says 1"));
+    assert!(refusal(&mut fixture, |t| t.plan.0[0] ^= 1).starts_with("plan: "));
     assert_eq!(
-        refusal(&mut room, |t| {
+        refusal(&mut fixture, |t| {
             t.steps.remove(0);
         }),
         "step 1: the transcript has 2 token, a ceremony for this plan has 1 plan"
     );
     assert_eq!(
-        refusal(&mut room, |t| {
+        refusal(&mut fixture, |t| {
             t.steps.pop();
         }),
         "step 13: the transcript has nothing, a ceremony for this plan has 13 open-set"
     );
     assert_eq!(
-        refusal(&mut room, |t| t.steps[7].step = "share".to_owned()),
+        refusal(&mut fixture, |t| t.steps[7].step = "share".to_owned()),
         "step 12: the transcript has 12 share, a ceremony for this plan has 12 waiver"
     );
 }
 
 #[test]
 fn the_chain_must_lead_to_the_manifest_of_the_transcript() {
-    let mut room = room();
-    let (signed, _) = room.transcript();
-    let error = verify_reshare(ResharePapers {
+    let mut fixture = room();
+    let (signed, _) = fixture.transcript();
+    let error = verify_reshare(ReshareDocuments {
         transcript: &signed,
-        chain: &room.old.chain,
-        plan: &room.plan,
+        chain: &fixture.old.chain,
+        plan: &fixture.plan,
         verifier: None,
     })
     .unwrap_err();
-    let said = error.to_string();
+    let message = error.to_string();
     assert!(
-        said.starts_with("the transcript names ")
-            && said.ends_with(" as its result, but that is not among the 1 manifest passed"),
+        message.starts_with("the transcript names ")
+            && message.ends_with(" as its result, but that is not among the 1 manifest passed"),
         "{error}"
     );
 }
 
 #[test]
 fn a_clock_set_back_meanwhile_is_said_and_proves_nothing_wrong() {
-    let mut room = room();
-    let (mut signed, successor) = room.transcript();
+    let mut fixture = room();
+    let (mut signed, successor) = fixture.transcript();
     signed.transcript.steps[3].time = "2020-01-01T00:00:00Z".parse().unwrap();
-    let proven = verify_reshare(ResharePapers {
+    let proven = verify_reshare(ReshareDocuments {
         transcript: &sign(signed.transcript),
         chain: &successor.chain,
-        plan: &room.plan,
+        plan: &fixture.plan,
         verifier: None,
     })
     .unwrap();
@@ -170,23 +171,27 @@ fn a_clock_set_back_meanwhile_is_said_and_proves_nothing_wrong() {
     assert!(last.contains("clock was set back"), "{last}");
 }
 
-const FALSE_STATEMENTS: &[Row<Papers>] = &[
+const FALSE_STATEMENTS: &[RefusalCase<ReshareEvidence>] = &[
     ("*a ceremony after the founding", |it| {
-        it.told.ceremony = CeremonyKind::Init
+        it.transcript.ceremony = CeremonyKind::Init
     }),
     ("*not among the 2 manifests", |it| {
-        it.told.manifest_hash = other_hash()
+        it.transcript.manifest_hash = other_hash()
     }),
-    ("authority_id:", |it| it.told.authority_id = other_hash()),
+    ("authority_id:", |it| {
+        it.transcript.authority_id = other_hash()
+    }),
     ("predecessor: * manifest", |it| {
-        it.told.predecessor = other_hash()
+        it.transcript.predecessor = other_hash()
     }),
-    ("authority: * manifest", |it| it.told.authority = other()),
-    ("set_id:", |it| it.told.set_id = other_set()),
-    ("epoch:", |it| it.told.epoch = Epoch::new(9)),
-    ("n:", |it| it.told.n = 9),
-    ("tokens:", |it| it.told.tokens[0].label = other()),
-    ("authority: * plan", |it| it.plan.authority = other()),
+    ("authority: * manifest", |it| {
+        it.transcript.authority = other_name()
+    }),
+    ("set_id:", |it| it.transcript.set_id = other_set()),
+    ("epoch:", |it| it.transcript.epoch = Epoch::new(9)),
+    ("n:", |it| it.transcript.n = 9),
+    ("tokens:", |it| it.transcript.tokens[0].label = other_name()),
+    ("authority: * plan", |it| it.plan.authority = other_name()),
     ("predecessor: * plan", |it| {
         it.plan.succeeds = Some(other_hash())
     }),
@@ -195,54 +200,60 @@ const FALSE_STATEMENTS: &[Row<Papers>] = &[
         it.reissue(|manifest| manifest.suites = None)
     }),
     ("*node keys differs", |it| {
-        it.reissue(|manifest| manifest.node_keys[0].node = other())
+        it.reissue(|manifest| manifest.node_keys[0].node = other_name())
     }),
     ("*too few valid approvals", |it| {
-        it.plan.approval = approval_by(&stranger())
+        it.plan.approval = approval_by(&unknown_holder())
     }),
-    ("consented:", |it| it.told.consented[0].name = other()),
     ("consented:", |it| {
-        it.told.consented[0].sign_key = stranger().public().sign_key
+        it.transcript.consented[0].name = other_name()
+    }),
+    ("consented:", |it| {
+        it.transcript.consented[0].sign_key = unknown_holder().public().sign_key
     }),
     ("the confirmation of other", |it| {
-        it.told.confirmations[0].holder = other()
+        it.transcript.confirmations[0].holder = other_name()
     }),
     ("the confirmation of new-1", |it| it.confirm(other_hash())),
     ("the waiver of other", |it| {
-        it.told.waivers[0].holder = other()
+        it.transcript.waivers[0].holder = other_name()
     }),
     ("the waiver of new-3", |it| it.waive(other_hash())),
     ("new-3 has not confirmed * 1 of 2", |it| {
-        it.told.waivers[1] = it.told.waivers[0].clone()
+        it.transcript.waivers[1] = it.transcript.waivers[0].clone()
     }),
     ("new-2 has not confirmed * 0 of 2", |it| {
-        it.told.confirmations.truncate(1)
+        it.transcript.confirmations.truncate(1)
     }),
     ("only 1 new holder has confirmed", |it| {
-        it.told.confirmations[1] = it.told.confirmations[0].clone();
-        let waivers = [1, 3].map(|signer| it.room.waiver_of(signer, 2));
-        it.told.waivers.extend(waivers);
+        it.transcript.confirmations[1] = it.transcript.confirmations[0].clone();
+        let waivers = [1, 3].map(|signer| it.fixture.waiver_of(signer, 2));
+        it.transcript.waivers.extend(waivers);
     }),
     // Nobody may waive a holder with a hardware key.
     ("the confirmation of new-3", |it| {
         it.plan.unlock.holders[2].recipient = hardware_recipient();
         let set = &it.chain.current().unlock;
-        let set = it
-            .plan
-            .unlock
-            .describe(set.set_id(), set.epoch(), set.commitments().clone());
+        let set =
+            it.plan
+                .unlock
+                .to_holder_set(set.set_id(), set.epoch(), set.commitments().clone());
         it.reissue(|manifest| manifest.unlock = set.unwrap());
     }),
     // This reshare dealt no domain set.
     ("the domain confirmation of new-1", |it| {
         let set = (SetKind::Domain, &it.chain.current().unlock);
-        let word = SetConfirmation::sign(it.told.manifest_hash, set, it.room.new[0].signing_key());
-        it.told.domain_confirmations.extend(word);
+        let word = SetConfirmation::sign(
+            it.transcript.manifest_hash,
+            set,
+            it.fixture.new[0].signing_key(),
+        );
+        it.transcript.domain_confirmations.extend(word);
     }),
-    ("step 2:", |it| it.told.steps[1].step = other()),
-    ("step 2:", |it| it.told.steps[1].number = 9),
-    ("step 13:", |it| it.told.steps[12].step = other()),
-    ("step 14:", |it| it.told.steps.extend_from_within(..1)),
+    ("step 2:", |it| it.transcript.steps[1].step = other_name()),
+    ("step 2:", |it| it.transcript.steps[1].number = 9),
+    ("step 13:", |it| it.transcript.steps[12].step = other_name()),
+    ("step 14:", |it| it.transcript.steps.extend_from_within(..1)),
     ("authority.vkey does not match", |it| {
         it.verifier = Some(verifier_key(other_hash(), &it.chain.current().node_keys[0]))
     }),
@@ -250,19 +261,19 @@ const FALSE_STATEMENTS: &[Row<Papers>] = &[
 
 #[test]
 fn each_false_statement_about_a_reshare_is_named() {
-    let mut room = room();
-    let (signed, successor) = room.transcript();
-    let valid = Papers {
-        told: signed.transcript,
+    let mut fixture = room();
+    let (signed, successor) = fixture.transcript();
+    let valid = ReshareEvidence {
+        transcript: signed.transcript,
         chain: successor.chain.clone(),
-        plan: room.plan.clone(),
+        plan: fixture.plan.clone(),
         verifier: None,
-        room: Rc::new(room),
+        fixture: Rc::new(fixture),
     };
 
-    let verify = |it: &Papers| {
-        verify_reshare(ResharePapers {
-            transcript: &sign(it.told.clone()),
+    let verify = |it: &ReshareEvidence| {
+        verify_reshare(ReshareDocuments {
+            transcript: &sign(it.transcript.clone()),
             chain: &it.chain,
             plan: &it.plan,
             verifier: it.verifier.as_ref(),
@@ -273,20 +284,20 @@ fn each_false_statement_about_a_reshare_is_named() {
 
 #[test]
 fn a_new_domain_set_needs_a_valid_confirmation_from_each_holder() {
-    let mut room = room();
+    let mut fixture = room();
     let holders =
         ["dora", "emil"].map(|name| HolderSecrets::generate(&name.parse().unwrap()).unwrap());
     let public = holders.each_ref().map(|key| key.public().clone());
-    let text = plan_with_domain(&room.old, (2, &room.new), Some((2, &public)));
+    let text = plan_with_domain(&fixture.old, (2, &fixture.new), Some((2, &public)));
     let reshare = propose(
-        &room.old,
-        &operator_protocol::plan::check(&text).unwrap(),
-        room.opened,
+        &fixture.old,
+        &operator_protocol::plan::parse_plan(&text).unwrap(),
+        fixture.opened,
     );
 
     let after = reshare.manifest();
     let set = (SetKind::Domain, after.set(SetKind::Domain).unwrap());
-    let mut valid = room.transcript().0.transcript;
+    let mut valid = fixture.transcript().0.transcript;
     for key in &holders {
         valid.domain_confirmations.extend(SetConfirmation::sign(
             after.hash(),
@@ -295,12 +306,12 @@ fn a_new_domain_set_needs_a_valid_confirmation_from_each_holder() {
         ));
     }
 
-    let change = Change {
-        before: room.old.chain.current(),
+    let change = ManifestTransition {
+        before: fixture.old.chain.current(),
         after,
         signatures: &[],
     };
-    let rows: &[Row<ReshareTranscript>] = &[
+    let rows: &[RefusalCase<ReshareTranscript>] = &[
         ("the domain confirmation of emil", |it| {
             it.domain_confirmations[1] = it.domain_confirmations[0].clone()
         }),
@@ -308,48 +319,55 @@ fn a_new_domain_set_needs_a_valid_confirmation_from_each_holder() {
             it.domain_confirmations[1].signature = it.domain_confirmations[0].signature
         }),
     ];
-    assert_each_refused(&valid, |told| check_domain(told, &change), rows);
+    assert_each_refused(&valid, |transcript| check_domain(transcript, &change), rows);
 }
 
 #[derive(Clone)]
-struct Papers {
-    room: Rc<Room>,
-    told: ReshareTranscript,
+struct ReshareEvidence {
+    fixture: Rc<ReshareFixture>,
+    transcript: ReshareTranscript,
     chain: ManifestChain,
-    plan: Plan,
+    plan: CeremonyPlan,
     verifier: Option<VerifierKey>,
 }
 
-impl Papers {
+impl ReshareEvidence {
     /// Changes the new manifest, and has everybody sign for it again.
     fn reissue(&mut self, change: impl FnOnce(&mut Manifest)) {
         let mut manifest = self.chain.current().clone();
         change(&mut manifest);
-        let manifest = manifest.pinned();
-        self.chain = self.room.old.followed_by(&manifest, &[1, 3]);
+        let manifest = manifest.with_pinning_set_id();
+        self.chain = self.fixture.old.followed_by(&manifest, &[1, 3]);
 
-        self.told.manifest_hash = manifest.hash();
-        self.told.set_id = manifest.unlock.set_id();
+        self.transcript.manifest_hash = manifest.hash();
+        self.transcript.set_id = manifest.unlock.set_id();
         self.confirm(manifest.hash());
         self.waive(manifest.hash());
     }
 
     /// Replaces the confirmations with valid ones for this manifest.
     fn confirm(&mut self, manifest: ManifestHash) {
-        for (word, key) in self.told.confirmations.iter_mut().zip(&self.room.new) {
+        for (word, key) in self
+            .transcript
+            .confirmations
+            .iter_mut()
+            .zip(&self.fixture.new)
+        {
             word.manifest = manifest;
             word.signature = key
                 .signing_key()
-                .sign(CONFIRMATION, &slot(manifest, word.index));
+                .sign(CONFIRMATION_PURPOSE, &slot(manifest, word.index));
         }
     }
 
     /// Replaces the waivers with valid ones for this manifest.
     fn waive(&mut self, manifest: ManifestHash) {
-        for word in &mut self.told.waivers {
-            let key = &self.room.old.holders[usize::from(word.signer.get()) - 1];
+        for word in &mut self.transcript.waivers {
+            let key = &self.fixture.old.holders[usize::from(word.signer.get()) - 1];
             word.manifest = manifest;
-            word.signature = key.signing_key().sign(WAIVER, &slot(manifest, word.index));
+            word.signature = key
+                .signing_key()
+                .sign(WAIVER_PURPOSE, &slot(manifest, word.index));
         }
     }
 }

@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
-use base::Exit;
+use base::ExitKind;
 #[cfg(unix)]
 use base::files::FileError;
-use quorum::ShareError;
+use quorum::ShareDecodeError;
 
-use crate::keys::MissingPlugin;
-use crate::keys::pin::PinError;
+use crate::keys::MissingAgePlugin;
+use crate::keys::share_pin::SharePinError;
 
 /// Why a share file could not be written or opened.
 #[derive(Debug, thiserror::Error)]
@@ -21,7 +21,7 @@ pub enum ShareFileError {
     NotAShareFile(PathBuf),
     /// An age file encrypted with a passphrase, such as a holder's key file.
     #[error("{} is not a share file: it is sealed to a passphrase, not to a holder (it may be a holder key file)", .0.display())]
-    SealedToAPassphrase(PathBuf),
+    EncryptedWithPassphrase(PathBuf),
     #[error("{} is not sealed to the key of {holder}: it is another holder's share", path.display())]
     NotForThisHolder { path: PathBuf, holder: String },
     /// The key and the recipient do not belong together, or the wrong hardware key is plugged in.
@@ -29,7 +29,7 @@ pub enum ShareFileError {
     OtherKey { holder: String },
     /// The age plugin that the holder's key needs is not installed.
     #[error(transparent)]
-    NoPlugin(#[from] MissingPlugin),
+    NoPlugin(#[from] MissingAgePlugin),
     #[error("the age plugin for the holder's key failed: {0}")]
     Plugin(String),
     /// The file was changed or truncated.
@@ -44,7 +44,7 @@ pub enum ShareFileError {
     Pin {
         path: PathBuf,
         #[source]
-        source: PinError,
+        source: SharePinError,
     },
     /// A share file with a newer version or an unknown form.
     #[error("{} has a form that this version of dta does not support: {form}", path.display())]
@@ -57,10 +57,10 @@ pub enum ShareFileError {
     Share {
         path: PathBuf,
         #[source]
-        source: ShareError,
+        source: ShareDecodeError,
     },
     #[error("cannot seal the share for {}", path.display())]
-    Seal {
+    Encrypt {
         path: PathBuf,
         #[source]
         source: Box<age::EncryptError>,
@@ -70,11 +70,11 @@ pub enum ShareFileError {
 base::into_error!(ShareFileError => ShareFileError::exit);
 
 impl ShareFileError {
-    pub fn exit(&self) -> Exit {
+    pub fn exit(&self) -> ExitKind {
         match self {
             #[cfg(unix)]
             Self::File(error) => error.exit(),
-            _ => Exit::Refused,
+            _ => ExitKind::Refused,
         }
     }
 
@@ -93,7 +93,7 @@ impl ShareFileError {
         match self {
             #[cfg(unix)]
             Self::File(error) => error.remedy(),
-            Self::NotAShareFile(_) | Self::SealedToAPassphrase(_) => {
+            Self::NotAShareFile(_) | Self::EncryptedWithPassphrase(_) => {
                 Some("pass the file that ends in .share")
             }
             Self::NotForThisHolder { .. } => {
@@ -115,7 +115,7 @@ impl ShareFileError {
             Self::UnknownForm { .. } => {
                 Some("use the version of dta that wrote it, or a newer one")
             }
-            Self::Seal { .. } => None,
+            Self::Encrypt { .. } => None,
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Share files: one share, encrypted to its holder.
 //!
 //! `LABEL-SETID-EPOCH-INDEX-COPY.share` is an armoured age file for the holder's recipient. Its plaintext is either the
-//! line `dta share file v1 plain\n` followed by an encoded [`quorum::Share`], or the line `dta share file v1 pin\n`
-//! followed by that encoding encrypted with a PIN ([`super::pin`]). A share has one or more copies, and each may have
+//! line `dta share file v1 plain\n` followed by an encoded [`quorum::HolderShare`], or the line `dta share file v1 pin\n`
+//! followed by that encoding encrypted with a PIN ([`super::share_pin`]). A share has one or more copies, and each may have
 //! its own PIN. This module neither verifies a share nor decides who gets it.
 
 #[cfg(unix)]
@@ -14,34 +14,36 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use age::armor::ArmoredReader;
-use operator_protocol::holder::{ARMOR_BEGINS, HolderName, PLAIN, ShareRecipient};
-use quorum::{Share, ShareHeader};
+use operator_protocol::holder::{
+    AGE_ARMOUR_HEADER, HolderName, PLAIN_SHARE_HEADER, ShareRecipient,
+};
+use quorum::{HolderShare, ShareHeader};
 use zeroize::Zeroizing;
 
-use super::identity::OwnIdentity;
-use super::pin::{self, PinCost, PinnedShare, SharePin};
-use super::{HolderSecrets, PluginDialogue, leaving_no_trace, plugin};
+use super::age_identity::HolderAgeIdentity;
+use super::share_pin::{self, PinEncryptedShare, PinKdfCost, SharePin};
+use super::{AgePluginPrompts, HolderSecrets, plugin, with_stack_wipe};
 
 #[cfg(unix)]
-pub use disk::{Outside, look_at, open, unseal, write};
+pub use disk::{ShareFileMetadata, decrypt_file, inspect, open, write};
 pub use error::ShareFileError;
-pub use name::{BadShareFileName, ShareFileName, ShareLabel};
+pub use name::{ShareFileLabel, ShareFileName, ShareFileNameError};
 
-const UNDER_PIN: &[u8] = b"dta share file v1 pin\n";
-const HEADER_BEGINS: &[u8] = b"dta share file ";
+const PIN_SHARE_HEADER: &[u8] = b"dta share file v1 pin\n";
+const HEADER_PREFIX: &[u8] = b"dta share file ";
 /// The size limit of a share file, in bytes.
-pub const LONGEST_FILE: u64 = 256 * 1024;
-const LONGEST_PLAINTEXT: usize = 1024;
+pub const MAX_FILE_LEN: u64 = 256 * 1024;
+const MAX_PLAINTEXT_LEN: usize = 1024;
 
 /// Which copy of a share is written, and what protects it.
 #[derive(Clone, Copy, Debug)]
-pub struct ShareCopy<'a> {
+pub struct ShareCopyOptions<'a> {
     number: u8,
-    pin: Option<(&'a SharePin, PinCost)>,
-    label: Option<&'a ShareLabel>,
+    pin: Option<(&'a SharePin, PinKdfCost)>,
+    label: Option<&'a ShareFileLabel>,
 }
 
-impl From<u8> for ShareCopy<'_> {
+impl From<u8> for ShareCopyOptions<'_> {
     /// Copy `number`, from 1, without a PIN.
     fn from(number: u8) -> Self {
         Self {
@@ -52,20 +54,20 @@ impl From<u8> for ShareCopy<'_> {
     }
 }
 
-impl<'a> ShareCopy<'a> {
+impl<'a> ShareCopyOptions<'a> {
     /// Copy `number`, from 1, protected by `pin` if given.
     #[must_use]
     pub fn new(number: u8, pin: Option<&'a SharePin>) -> Self {
         Self {
             number,
-            pin: pin.map(|pin| (pin, PinCost::of_a_new_layer())),
+            pin: pin.map(|pin| (pin, PinKdfCost::for_new_layer())),
             label: None,
         }
     }
 
     /// Prefixes the file name with `label`.
     #[must_use]
-    pub fn labelled(self, label: &'a ShareLabel) -> Self {
+    pub fn with_label(self, label: &'a ShareFileLabel) -> Self {
         Self {
             label: Some(label),
             ..self
@@ -74,33 +76,35 @@ impl<'a> ShareCopy<'a> {
 
     /// The name of this copy's file.
     #[must_use]
-    pub fn file_name(&self, share: &Share) -> String {
+    pub fn file_name(&self, share: &HolderShare) -> String {
         let end = ShareFileName {
             set_id: share.set_id,
             epoch: share.epoch,
             index: share.index(),
             copy: self.number,
         };
-        self.label.unwrap_or(&ShareLabel::default()).file_name(end)
+        self.label
+            .unwrap_or(&ShareFileLabel::default())
+            .file_name(end)
     }
 
     /// The contents of this copy's file. `path` names it in errors.
-    pub fn seal(
+    pub fn encrypt(
         self,
-        share: &Share,
+        share: &HolderShare,
         recipient: &ShareRecipient,
         path: &Path,
     ) -> Result<String, ShareFileError> {
-        seal(&plaintext(self, share, path)?, recipient, path)
+        encrypt(&plaintext(self, share, path)?, recipient, path)
     }
 
-    /// Like [`ShareCopy::new`], but with minimal key derivation for the PIN to keep tests fast. Not in release builds.
+    /// Like [`ShareCopyOptions::new`], but with minimal key derivation for the PIN to keep tests fast. Not in release builds.
     #[cfg(any(test, debug_assertions))]
     #[must_use]
-    pub fn weakly(number: u8, pin: &'a SharePin) -> Self {
+    pub fn with_cheap_kdf(number: u8, pin: &'a SharePin) -> Self {
         Self {
             number,
-            pin: Some((pin, PinCost::CHEAP)),
+            pin: Some((pin, PinKdfCost::CHEAP)),
             label: None,
         }
     }
@@ -108,15 +112,15 @@ impl<'a> ShareCopy<'a> {
 
 /// A decrypted share. Zeroised on drop.
 #[derive(Debug)]
-pub struct OpenedShare {
-    share: Share,
+pub struct DecryptedShare {
+    share: HolderShare,
     encoded: Zeroizing<Vec<u8>>,
 }
 
-impl OpenedShare {
+impl DecryptedShare {
     /// Decodes a share. `path` names its source in errors.
     pub fn decode(encoded: Zeroizing<Vec<u8>>, path: &Path) -> Result<Self, ShareFileError> {
-        match Share::decode(&encoded) {
+        match HolderShare::decode(&encoded) {
             Ok(share) => Ok(Self { share, encoded }),
             Err(source) => Err(ShareFileError::Share {
                 path: path.to_owned(),
@@ -127,11 +131,11 @@ impl OpenedShare {
 
     /// The decoded share.
     #[must_use]
-    pub fn share(&self) -> &Share {
+    pub fn share(&self) -> &HolderShare {
         &self.share
     }
 
-    /// The encoded share, as a [`quorum::Collector`] takes it.
+    /// The encoded share, as a [`quorum::ShareCollector`] takes it.
     #[must_use]
     pub fn encoded(&self) -> &[u8] {
         &self.encoded
@@ -145,57 +149,57 @@ impl OpenedShare {
 
 /// A share file decrypted with its holder's key. The share may still need a PIN.
 #[derive(Debug)]
-pub enum Unsealed {
+pub enum ShareFileContents {
     /// The share has no PIN.
-    Plain(OpenedShare),
+    Plain(DecryptedShare),
     /// The share needs a PIN.
-    UnderPin(UnderPin),
+    PinProtected(PinProtectedShareFile),
 }
 
-impl Unsealed {
+impl ShareFileContents {
     /// Decrypts the contents of the share file `path` with a holder's key, except for any PIN layer.
     pub fn from_file(
         path: &Path,
-        sealed: &[u8],
+        encrypted: &[u8],
         holder: &HolderSecrets,
     ) -> Result<Self, ShareFileError> {
-        Self::parse(&decrypt(path, sealed, holder)?, path)
+        Self::parse(&decrypt(path, encrypted, holder)?, path)
     }
 
     /// The share's header, which can be read without the PIN.
     #[must_use]
     pub fn header(&self) -> ShareHeader {
         match self {
-            Self::Plain(opened) => opened.share.header(),
-            Self::UnderPin(closed) => closed.pinned.header().clone(),
+            Self::Plain(decrypted) => decrypted.share.header(),
+            Self::PinProtected(protected) => protected.share.header().clone(),
         }
     }
 
     /// The share, if it needs no PIN.
-    pub fn without_pin(self) -> Result<OpenedShare, ShareFileError> {
+    pub fn without_pin(self) -> Result<DecryptedShare, ShareFileError> {
         match self {
-            Self::Plain(opened) => Ok(opened),
-            Self::UnderPin(closed) => Err(closed.pin_needed()),
+            Self::Plain(decrypted) => Ok(decrypted),
+            Self::PinProtected(protected) => Err(protected.pin_needed()),
         }
     }
 
     /// The share, decrypted with `pin` if it needs one.
-    pub fn with_pin(self, pin: Option<&SharePin>) -> Result<OpenedShare, ShareFileError> {
+    pub fn with_pin(self, pin: Option<&SharePin>) -> Result<DecryptedShare, ShareFileError> {
         match (self, pin) {
-            (Self::UnderPin(closed), Some(pin)) => closed.open(pin),
+            (Self::PinProtected(protected), Some(pin)) => protected.decrypt(pin),
             (plain, _) => plain.without_pin(),
         }
     }
 
     /// Parses the decrypted contents. `path` names the file in errors.
     pub(crate) fn parse(plaintext: &[u8], path: &Path) -> Result<Self, ShareFileError> {
-        if let Some(encoded) = plaintext.strip_prefix(PLAIN) {
+        if let Some(encoded) = plaintext.strip_prefix(PLAIN_SHARE_HEADER) {
             let encoded = Zeroizing::new(encoded.to_vec());
-            return OpenedShare::decode(encoded, path).map(Self::Plain);
+            return DecryptedShare::decode(encoded, path).map(Self::Plain);
         }
 
-        match plaintext.strip_prefix(UNDER_PIN) {
-            Some(layer) => UnderPin::parse(layer, path).map(Self::UnderPin),
+        match plaintext.strip_prefix(PIN_SHARE_HEADER) {
+            Some(layer) => PinProtectedShareFile::parse(layer, path).map(Self::PinProtected),
             None => Err(unknown_form(path, plaintext)),
         }
     }
@@ -203,12 +207,12 @@ impl Unsealed {
 
 /// A share protected by a PIN. A wrong PIN leaves it unchanged.
 #[derive(Debug)]
-pub struct UnderPin {
-    pinned: PinnedShare,
+pub struct PinProtectedShareFile {
+    share: PinEncryptedShare,
     path: PathBuf,
 }
 
-impl UnderPin {
+impl PinProtectedShareFile {
     #[must_use]
     pub fn pin_needed(&self) -> ShareFileError {
         ShareFileError::PinNeeded(self.path.clone())
@@ -216,9 +220,9 @@ impl UnderPin {
 
     /// Parses a PIN layer. `path` names its source in errors.
     pub fn parse(layer: &[u8], path: &Path) -> Result<Self, ShareFileError> {
-        match PinnedShare::parse(layer) {
-            Ok(pinned) => Ok(Self {
-                pinned,
+        match PinEncryptedShare::parse(layer) {
+            Ok(share) => Ok(Self {
+                share,
                 path: path.to_owned(),
             }),
             Err(source) => Err(ShareFileError::Pin {
@@ -232,9 +236,9 @@ impl UnderPin {
     ///
     /// # Errors
     /// [`ShareFileError::WrongPin`]. Also fails if the machine lacks the memory to derive the key.
-    pub fn open(&self, pin: &SharePin) -> Result<OpenedShare, ShareFileError> {
-        match self.pinned.open(pin) {
-            Ok(Ok(encoded)) => OpenedShare::decode(encoded, &self.path),
+    pub fn decrypt(&self, pin: &SharePin) -> Result<DecryptedShare, ShareFileError> {
+        match self.share.decrypt(pin) {
+            Ok(Ok(encoded)) => DecryptedShare::decode(encoded, &self.path),
             Ok(Err(_)) => Err(ShareFileError::WrongPin(self.path.clone())),
             Err(source) => Err(ShareFileError::Pin {
                 path: self.path.clone(),
@@ -246,57 +250,58 @@ impl UnderPin {
 
 /// Encrypts `plaintext` as an armoured age file, through the recipient's plugin if it has one. `path` names it in
 /// errors.
-pub fn seal(
+pub fn encrypt(
     plaintext: &[u8],
     recipient: &ShareRecipient,
     path: &Path,
 ) -> Result<String, ShareFileError> {
     match recipient.plugin() {
-        Some(name) => plugin::seal(name, recipient, plaintext),
+        Some(name) => plugin::encrypt(name, recipient, plaintext),
         None => recipient
-            .seal(plaintext)
-            .map_err(|source| ShareFileError::Seal {
+            .encrypt(plaintext)
+            .map_err(|source| ShareFileError::Encrypt {
                 path: path.to_owned(),
                 source: Box::new(source),
             }),
     }
 }
 
-/// Like [`seal`], and checks that the holder's key decrypts the result.
-pub fn seal_and_open(
+/// Like [`encrypt`], and checks that the holder's key decrypts the result.
+pub fn encrypt_and_verify(
     plaintext: &[u8],
     recipient: &ShareRecipient,
     holder: &HolderSecrets,
     path: &Path,
 ) -> Result<String, ShareFileError> {
-    let sealed = seal(plaintext, recipient, path)?;
-    match decrypt(path, sealed.as_bytes(), holder) {
+    let encrypted = encrypt(plaintext, recipient, path)?;
+    match decrypt(path, encrypted.as_bytes(), holder) {
         Err(ShareFileError::NotForThisHolder { holder, .. }) => {
             Err(ShareFileError::OtherKey { holder })
         }
-        opened => opened.map(|_| sealed),
+        decrypted => decrypted.map(|_| encrypted),
     }
 }
 
 /// The plaintext of a share file. `path` names the file in errors.
 fn plaintext(
-    copy: ShareCopy<'_>,
-    share: &Share,
+    copy: ShareCopyOptions<'_>,
+    share: &HolderShare,
     path: &Path,
 ) -> Result<Zeroizing<Vec<u8>>, ShareFileError> {
     let encoded = share.encode();
-    let mut plaintext = Zeroizing::new(Vec::with_capacity(LONGEST_PLAINTEXT));
+    let mut plaintext = Zeroizing::new(Vec::with_capacity(MAX_PLAINTEXT_LEN));
     match copy.pin {
         None => {
-            plaintext.extend_from_slice(PLAIN);
+            plaintext.extend_from_slice(PLAIN_SHARE_HEADER);
             plaintext.extend_from_slice(&encoded);
         }
         Some((pin, cost)) => {
-            let layer = pin::seal(&encoded, pin, cost).map_err(|source| ShareFileError::Pin {
-                path: path.to_owned(),
-                source,
-            })?;
-            plaintext.extend_from_slice(UNDER_PIN);
+            let layer =
+                share_pin::encrypt(&encoded, pin, cost).map_err(|source| ShareFileError::Pin {
+                    path: path.to_owned(),
+                    source,
+                })?;
+            plaintext.extend_from_slice(PIN_SHARE_HEADER);
             plaintext.extend_from_slice(&layer);
         }
     }
@@ -305,43 +310,44 @@ fn plaintext(
 }
 
 /// Decrypts a share file without a PIN that arrived as part of a text. `display_name` names it in errors.
-pub fn open_text(
+pub fn decrypt_text(
     text: &str,
-    called: &str,
+    display_name: &str,
     holder: &HolderSecrets,
-) -> Result<OpenedShare, ShareFileError> {
-    let path = Path::new(called);
-    if text.len() as u64 > LONGEST_FILE {
+) -> Result<DecryptedShare, ShareFileError> {
+    let path = Path::new(display_name);
+    if text.len() as u64 > MAX_FILE_LEN {
         return Err(ShareFileError::NotAShareFile(path.to_owned()));
     }
-    Unsealed::from_file(path, text.as_bytes(), holder)?.without_pin()
+    ShareFileContents::from_file(path, text.as_bytes(), holder)?.without_pin()
 }
 
 /// Checks that the bytes are a share file, as far as possible without the key. `path` names it in errors.
-pub fn check_file(path: &Path, sealed: &[u8]) -> Result<(), ShareFileError> {
-    decryptor(path, sealed).map(drop)
+pub fn check_file(path: &Path, encrypted: &[u8]) -> Result<(), ShareFileError> {
+    decryptor(path, encrypted).map(drop)
 }
 
 /// Decrypts an age file with a holder's key. At a terminal, the holder may try a hardware key again.
 pub(crate) fn decrypt(
     path: &Path,
-    sealed: &[u8],
+    encrypted: &[u8],
     holder: &HolderSecrets,
 ) -> Result<Zeroizing<Vec<u8>>, ShareFileError> {
-    decrypt_as(path, sealed, holder.identity(), holder.name())
+    decrypt_as(path, encrypted, holder.identity(), holder.name())
 }
 
 /// Like [`decrypt`], with the identity of a key that may not be open yet.
 pub(super) fn decrypt_as(
     path: &Path,
-    sealed: &[u8],
-    identity: &OwnIdentity,
+    encrypted: &[u8],
+    identity: &HolderAgeIdentity,
     holder: &HolderName,
 ) -> Result<Zeroizing<Vec<u8>>, ShareFileError> {
     loop {
-        match leaving_no_trace(|| decrypt_with(path, sealed, identity.to_age()?.as_ref(), holder)) {
+        match with_stack_wipe(|| decrypt_with(path, encrypted, identity.to_age()?.as_ref(), holder))
+        {
             Err(error @ (ShareFileError::Plugin(_) | ShareFileError::NoPlugin(_)))
-                if PluginDialogue::tries_again(&error) => {}
+                if AgePluginPrompts::confirm_retry(&error) => {}
             outcome => return outcome,
         }
     }
@@ -350,11 +356,11 @@ pub(super) fn decrypt_as(
 /// Decrypts an age file with an identity that belongs to `holder`.
 pub(crate) fn decrypt_with(
     path: &Path,
-    sealed: &[u8],
+    encrypted: &[u8],
     identity: &dyn age::Identity,
     holder: &HolderName,
 ) -> Result<Zeroizing<Vec<u8>>, ShareFileError> {
-    let decryptor = decryptor(path, sealed)?;
+    let decryptor = decryptor(path, encrypted)?;
     let path = || path.to_owned();
 
     let reader = decryptor
@@ -382,9 +388,9 @@ pub(crate) fn decrypt_with(
             },
         })?;
 
-    let mut plaintext = Zeroizing::new(Vec::with_capacity(LONGEST_PLAINTEXT + 1));
+    let mut plaintext = Zeroizing::new(Vec::with_capacity(MAX_PLAINTEXT_LEN + 1));
     reader
-        .take(LONGEST_PLAINTEXT as u64 + 1)
+        .take(MAX_PLAINTEXT_LEN as u64 + 1)
         .read_to_end(&mut plaintext)
         .map_err(|_| ShareFileError::Damaged {
             path: path(),
@@ -396,21 +402,22 @@ pub(crate) fn decrypt_with(
 /// Distinguishes a share file from other files.
 fn decryptor<'s>(
     path: &Path,
-    sealed: &'s [u8],
+    encrypted: &'s [u8],
 ) -> Result<age::Decryptor<impl Read + 's>, ShareFileError> {
     let path = || path.to_owned();
-    let decryptor = age::Decryptor::new_buffered(ArmoredReader::new(sealed)).map_err(|_| {
-        match sealed.starts_with(ARMOR_BEGINS.as_bytes()) {
+    let decryptor =
+        age::Decryptor::new_buffered(ArmoredReader::new(encrypted)).map_err(|_| match encrypted
+            .starts_with(AGE_ARMOUR_HEADER.as_bytes())
+        {
             true => ShareFileError::Damaged {
                 path: path(),
                 reason: "its text was changed or truncated",
             },
             false => ShareFileError::NotAShareFile(path()),
-        }
-    })?;
+        })?;
 
     if decryptor.is_scrypt() {
-        return Err(ShareFileError::SealedToAPassphrase(path()));
+        return Err(ShareFileError::EncryptedWithPassphrase(path()));
     }
     Ok(decryptor)
 }
@@ -418,7 +425,7 @@ fn decryptor<'s>(
 fn unknown_form(path: &Path, plaintext: &[u8]) -> ShareFileError {
     let path = path.to_owned();
     match plaintext
-        .strip_prefix(HEADER_BEGINS)
+        .strip_prefix(HEADER_PREFIX)
         .and_then(|rest| rest.split(|byte| *byte == b'\n').next())
     {
         Some(form) => ShareFileError::UnknownForm {

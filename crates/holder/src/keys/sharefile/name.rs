@@ -9,36 +9,36 @@ use unicode_normalization::UnicodeNormalization;
 
 /// The beginning of the name, for people: `east-unlock-alice-`. No program relies on it, and older files have none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ShareLabel(String);
+pub struct ShareFileLabel(String);
 
-impl ShareLabel {
+impl ShareFileLabel {
     /// Drops accents and replaces other special characters with `_`, so that the name can be typed on any keyboard and
     /// needs no shell quoting.
     #[must_use]
     pub fn new(authority: &Name, set: SetKind, holder: &Name) -> Self {
-        Self::spelled(&format!("{authority}-{set}-{holder}-"))
+        Self::sanitise(&format!("{authority}-{set}-{holder}-"))
     }
 
     /// Whether the label names this D-TA and this kind of set.
     #[must_use]
     pub fn is_for(&self, authority: &Name, set: SetKind) -> bool {
         self.0
-            .starts_with(&Self::spelled(&format!("{authority}-{set}-")).0)
+            .starts_with(&Self::sanitise(&format!("{authority}-{set}-")).0)
     }
 
-    fn spelled(label: &str) -> Self {
+    fn sanitise(label: &str) -> Self {
         Self(
             label
                 .trim_start_matches(['-', '.'])
                 .chars()
-                .map(plain)
+                .map(sanitise_char)
                 .collect(),
         )
     }
 
     /// The part before the set id in the name of a share file or page.
     #[must_use]
-    pub fn of(path: &Path, set_id: SetId) -> Self {
+    pub fn from_path(path: &Path, set_id: SetId) -> Self {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let parts = name.rsplit_once(&set_id.to_string());
         parts
@@ -46,12 +46,15 @@ impl ShareLabel {
             .unwrap_or_default()
     }
 
-    /// The D-TA's name and the kind of set in a label that [`ShareLabel::new`] has made for this holder. A share itself
+    /// The D-TA's name and the kind of set in a label that [`ShareFileLabel::new`] has made for this holder. A share itself
     /// has neither. Anybody can rename a file, so both are only for people to read.
     #[must_use]
-    pub fn names(&self, holder: &Name) -> Option<(&str, SetKind)> {
+    pub fn authority_and_kind(&self, holder: &Name) -> Option<(&str, SetKind)> {
         SetKind::ALL.into_iter().find_map(|kind| {
-            let end: String = format!("-{kind}-{holder}-").chars().map(plain).collect();
+            let end: String = format!("-{kind}-{holder}-")
+                .chars()
+                .map(sanitise_char)
+                .collect();
             Some((self.0.strip_suffix(end.as_str())?, kind))
         })
     }
@@ -62,7 +65,7 @@ impl ShareLabel {
     }
 }
 
-fn plain(c: char) -> char {
+fn sanitise_char(c: char) -> char {
     match c.nfd().next() {
         Some(letter) if letter.is_ascii_alphanumeric() => letter,
         _ if c.is_alphanumeric() || "-.".contains(c) => c,
@@ -96,38 +99,38 @@ impl fmt::Display for ShareFileName {
 /// A string that is not a share file name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a share file name; expected SETID-EPOCH-INDEX-COPY.share")]
-pub struct BadShareFileName;
+pub struct ShareFileNameError;
 
 impl FromStr for ShareFileName {
-    type Err = BadShareFileName;
+    type Err = ShareFileNameError;
 
-    fn from_str(text: &str) -> Result<Self, BadShareFileName> {
+    fn from_str(text: &str) -> Result<Self, ShareFileNameError> {
         let mut parts = text
             .strip_suffix(".share")
-            .ok_or(BadShareFileName)?
+            .ok_or(ShareFileNameError)?
             .rsplit('-');
-        let mut part = || parts.next().ok_or(BadShareFileName);
+        let mut part = || parts.next().ok_or(ShareFileNameError);
         let copy = part()?;
         let index = part()?;
         let epoch = part()?;
         let set_id = part()?;
 
         let name = Self {
-            set_id: set_id.parse().map_err(|_| BadShareFileName)?,
-            epoch: Epoch::new(epoch.parse().map_err(|_| BadShareFileName)?),
+            set_id: set_id.parse().map_err(|_| ShareFileNameError)?,
+            epoch: Epoch::new(epoch.parse().map_err(|_| ShareFileNameError)?),
             index: index
                 .parse()
                 .ok()
                 .and_then(|i| ShareIndex::new(i).ok())
-                .ok_or(BadShareFileName)?,
-            copy: copy.parse().map_err(|_| BadShareFileName)?,
+                .ok_or(ShareFileNameError)?,
+            copy: copy.parse().map_err(|_| ShareFileNameError)?,
         };
 
         // Accept only the canonical spelling, without leading zeros or signs.
         if text.ends_with(&name.to_string()) {
             Ok(name)
         } else {
-            Err(BadShareFileName)
+            Err(ShareFileNameError)
         }
     }
 }

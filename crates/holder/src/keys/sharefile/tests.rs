@@ -5,24 +5,24 @@ use std::os::unix::fs::MetadataExt;
 use base::files::FileError;
 
 use super::*;
-use crate::testing::Dealt;
+use crate::testing::HoldersWithShares;
 
 #[test]
 fn a_share_file_opens_for_its_holder_with_mode_0600() {
-    let dealt = Dealt::new(2, 3);
+    let dealt = HoldersWithShares::new(2, 3);
     let dir = tempfile::tempdir().unwrap();
     let path = dealt.write_share(dir.path(), 2);
     assert_eq!(std::fs::metadata(&path).unwrap().mode() & 0o777, 0o600);
     let name: ShareFileName = path.file_name().unwrap().to_str().unwrap().parse().unwrap();
     assert_eq!((name.index.get(), name.copy), (2, 1));
-    let opened = open(&path, &dealt.holders[1]).unwrap();
-    assert_eq!(opened.encoded(), dealt.shares[1].encode().as_slice());
-    assert!(!format!("{opened:?}").contains(&hex::encode(&opened.encoded()[71..103])));
+    let decrypted = open(&path, &dealt.holders[1]).unwrap();
+    assert_eq!(decrypted.encoded(), dealt.shares[1].encode().as_slice());
+    assert!(!format!("{decrypted:?}").contains(&hex::encode(&decrypted.encoded()[71..103])));
 }
 
 #[test]
 fn a_colleagues_share_is_refused_and_named() {
-    let dealt = Dealt::new(2, 3);
+    let dealt = HoldersWithShares::new(2, 3);
     let dir = tempfile::tempdir().unwrap();
     let path = dealt.write_share(dir.path(), 2);
     let error = open(&path, &dealt.holders[0]).unwrap_err();
@@ -40,7 +40,7 @@ fn a_colleagues_share_is_refused_and_named() {
 
 #[test]
 fn a_share_file_is_never_overwritten() {
-    let dealt = Dealt::new(1, 2);
+    let dealt = HoldersWithShares::new(1, 2);
     let dir = tempfile::tempdir().unwrap();
     dealt.write_share(dir.path(), 1);
     let again = write(
@@ -57,7 +57,7 @@ fn a_share_file_is_never_overwritten() {
 
 #[test]
 fn damage_and_other_files_are_told_apart() {
-    let dealt = Dealt::new(1, 1);
+    let dealt = HoldersWithShares::new(1, 1);
     let dir = tempfile::tempdir().unwrap();
     let path = dealt.write_share(dir.path(), 1);
     let bytes = std::fs::read(&path).unwrap();
@@ -74,28 +74,28 @@ fn damage_and_other_files_are_told_apart() {
     assert!(attempt("damaged", &damaged).contains("is damaged"));
     assert!(attempt("cut", &bytes[..bytes.len() - 60]).contains("is damaged"));
     let recipient = &dealt.holders[0].public().recipient;
-    let sealed = |plain: &[u8]| recipient.seal(plain).unwrap().into_bytes();
+    let encrypted = |plain: &[u8]| recipient.encrypt(plain).unwrap().into_bytes();
     assert!(
-        attempt("newer", &sealed(b"dta share file v1 pon\nx"))
+        attempt("newer", &encrypted(b"dta share file v1 pon\nx"))
             .ends_with("does not support: v1 pon")
     );
     assert!(
-        attempt("not", &sealed(b"dta share file v1 plain\nx"))
+        attempt("not", &encrypted(b"dta share file v1 plain\nx"))
             .ends_with("does not contain a share")
     );
 }
 
 #[test]
 fn a_share_under_a_pin_opens_with_it_alone_and_is_unharmed_by_another() {
-    let dealt = Dealt::new(2, 3);
+    let dealt = HoldersWithShares::new(2, 3);
     let dir = tempfile::tempdir().unwrap();
-    let pin = |text: &str| SharePin::entered(text.into()).unwrap();
+    let pin = |text: &str| SharePin::existing(text.into()).unwrap();
     let holder = &dealt.holders[1];
     let share = &dealt.shares[1];
     let recipient = &holder.public().recipient;
     let path = write(
         dir.path(),
-        ShareCopy::weakly(2, &pin("2468")),
+        ShareCopyOptions::with_cheap_kdf(2, &pin("2468")),
         share,
         recipient,
     )
@@ -108,7 +108,7 @@ fn a_share_under_a_pin_opens_with_it_alone_and_is_unharmed_by_another() {
             .ends_with("needs a PIN, but none was given")
     );
     let before = std::fs::read(&path).unwrap();
-    let unsealed = unseal(&path, holder).unwrap();
+    let unsealed = decrypt_file(&path, holder).unwrap();
     assert_eq!(unsealed.header(), share.header());
     let error = unsealed.with_pin(Some(&pin("2469"))).unwrap_err();
     assert!(
@@ -119,30 +119,30 @@ fn a_share_under_a_pin_opens_with_it_alone_and_is_unharmed_by_another() {
     );
     assert_eq!(error.verdict(), None);
     assert_eq!(std::fs::read(&path).unwrap(), before);
-    let opened = unseal(&path, holder)
+    let decrypted = decrypt_file(&path, holder)
         .unwrap()
         .with_pin(Some(&pin("2468")))
         .unwrap();
-    assert_eq!(opened.encoded(), share.encode().as_slice());
+    assert_eq!(decrypted.encoded(), share.encode().as_slice());
     // The PIN alone is useless: another holder fails before being asked for it.
     assert!(matches!(
-        unseal(&path, &dealt.holders[0]),
+        decrypt_file(&path, &dealt.holders[0]),
         Err(ShareFileError::NotForThisHolder { .. })
     ));
 }
 
 #[test]
 fn a_share_file_can_be_looked_at_without_a_key() {
-    let dealt = Dealt::new(2, 3);
+    let dealt = HoldersWithShares::new(2, 3);
     let dir = tempfile::tempdir().unwrap();
     let path = dealt.write_share(dir.path(), 3);
-    assert_eq!(look_at(&path).unwrap().name.unwrap().index.get(), 3);
+    assert_eq!(inspect(&path).unwrap().name.unwrap().index.get(), 3);
     let renamed = dir.path().join("mine");
     std::fs::rename(&path, &renamed).unwrap();
-    assert_eq!(look_at(&renamed).unwrap().name, None);
+    assert_eq!(inspect(&renamed).unwrap().name, None);
     std::fs::write(&path, "hello").unwrap();
     assert!(matches!(
-        look_at(&path),
+        inspect(&path),
         Err(ShareFileError::NotAShareFile(_))
     ));
 }

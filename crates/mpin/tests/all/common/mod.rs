@@ -1,6 +1,6 @@
 //! Shared test helpers: both backends, vectors, and numbered secrets.
 
-pub mod world;
+pub mod fixture;
 
 use std::path::Path;
 

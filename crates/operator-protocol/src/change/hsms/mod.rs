@@ -2,28 +2,30 @@
 //!
 //! Nobody presents a share: the sets, k_hsm and all sealed data stay the same. The running authority opens a session
 //! for the change and proposes the manifest. Its node key signs both. A holder's tool signs the manifest only if the
-//! sole change is the HSM named in the approved [`HsmPlan`], with its node.
+//! sole change is the HSM named in the approved [`HsmChangePlan`], with its node.
 //!
-//! Holders who cannot reach the authority get a request as in a reshare ([`ChangeRequest`]) and send
-//! back an [`HsmAnswer`]. The node key signs an [`HsmTranscript`] of the change.
+//! Holders who cannot reach the authority get a request as in a reshare ([`ManifestChangeRequest`]) and send
+//! back an [`HsmChangeAnswer`]. The node key signs an [`HsmTranscript`] of the change.
 //!
-//! [`ChangeRequest`]: super::ChangeRequest
+//! [`ManifestChangeRequest`]: super::ManifestChangeRequest
 
 #[cfg(feature = "texts")]
-mod remote;
+mod answer;
 pub mod steps;
 mod transcript;
 
 use quorum::{AuthorityId, HsmKey, Manifest, Name, NodeKey};
 
-use super::{ChangePlan, ExamineError, Examined};
-use crate::plan::{HsmPlan, Mistakes, PlannedChange, TokenChoice, check_hsm};
+use super::{ChangePlan, ProposalError, VerifiedProposal};
+use crate::plan::{HsmChangeKind, HsmChangePlan, PlanMistakes, PlannedHsmToken, parse_hsm_plan};
 use crate::session::SessionPurpose;
-use crate::steps::Step;
+use crate::steps::CeremonyStep;
 
 #[cfg(feature = "texts")]
-pub use self::remote::{HsmAnswer, HsmAnswerFault};
-pub use self::transcript::{HSM_TRANSCRIPT, HsmRecord, HsmTranscript, SignedHsmTranscript};
+pub use self::answer::{HsmChangeAnswer, HsmChangeAnswerError};
+pub use self::transcript::{
+    HSM_TRANSCRIPT_PURPOSE, HsmTranscript, HsmTranscriptInput, SignedHsmTranscript,
+};
 
 /// The name of the node on an added HSM, which is also the label of its key. The name identifies the D-TA, because
 /// several may share the token.
@@ -60,7 +62,7 @@ fn is_named_for(node: &Name, serial: &Name) -> bool {
 /// The node whose key is on the HSM with this serial number. A node is named after its HSM, or after a set if the
 /// initial key ceremony or a recovery created it.
 #[must_use]
-pub fn node_on<'m>(manifest: &'m Manifest, serial: &Name) -> Option<&'m NodeKey> {
+pub fn node_on_hsm<'m>(manifest: &'m Manifest, serial: &Name) -> Option<&'m NodeKey> {
     let mut nodes = manifest.node_keys.iter();
     nodes
         .find(|node| is_named_for(&node.node, serial))
@@ -100,28 +102,28 @@ impl HsmChange<'_> {
 
     /// Whether this adds or removes an HSM.
     #[must_use]
-    pub fn planned(&self) -> PlannedChange {
+    pub fn kind(&self) -> HsmChangeKind {
         match self {
-            Self::Added(..) => PlannedChange::Add,
-            Self::Removed(..) => PlannedChange::Remove,
+            Self::Added(..) => HsmChangeKind::Add,
+            Self::Removed(..) => HsmChangeKind::Remove,
         }
     }
 
     /// The first detail that differs from the plan.
-    pub fn differs_from(&self, plan: &HsmPlan) -> Option<&'static str> {
-        let TokenChoice {
+    pub fn plan_mismatch(&self, plan: &HsmChangePlan) -> Option<&'static str> {
+        let PlannedHsmToken {
             label,
             serial,
             seal,
         } = &plan.token;
 
         let parts = [
-            ("change", self.planned() != plan.change),
+            ("change", self.kind() != plan.change),
             ("token serial", self.key().hsm.as_str() != serial),
             ("token label", self.key().token_label.as_str() != label),
             (
                 "sealing method",
-                matches!(self, Self::Added(key, _) if key.seal.way() != *seal),
+                matches!(self, Self::Added(key, _) if key.seal.mechanism() != *seal),
             ),
         ];
 
@@ -130,45 +132,45 @@ impl HsmChange<'_> {
     }
 }
 
-impl ChangePlan for HsmPlan {
-    fn read(text: &str) -> Result<Self, Mistakes> {
-        check_hsm(text)
+impl ChangePlan for HsmChangePlan {
+    fn read(text: &str) -> Result<Self, PlanMistakes> {
+        parse_hsm_plan(text)
     }
 
     fn purpose(&self) -> SessionPurpose {
         self.change.purpose()
     }
 
-    fn check_against(&self, current: &Manifest) -> Result<(), ExamineError> {
+    fn check_against(&self, current: &Manifest) -> Result<(), ProposalError> {
         if self.authority != current.authority {
-            return Err(ExamineError::NotThePlan("authority"));
+            return Err(ProposalError::PlanMismatch("authority"));
         }
         if self.succeeds != current.hash() {
-            return Err(ExamineError::OtherPredecessor(current.hash()));
+            return Err(ProposalError::OtherPredecessor(current.hash()));
         }
 
         let holders = current.sets().flat_map(|(_, set)| set.roster());
         match self.approver_among(holders.map(|holder| holder.sign_key)) {
             None => Ok(()),
-            Some(both) => Err(ExamineError::HolderApproves(both.to_owned())),
+            Some(both) => Err(ProposalError::HolderApproves(both.to_owned())),
         }
     }
 
-    fn check_successor(&self, next: &Manifest, current: &Manifest) -> Result<(), ExamineError> {
-        let differs = change_between(next, current)?.differs_from(self);
-        differs.map_or(Ok(()), |part| Err(ExamineError::NotThePlan(part)))
+    fn check_successor(&self, next: &Manifest, current: &Manifest) -> Result<(), ProposalError> {
+        let differs = change_between(next, current)?.plan_mismatch(self);
+        differs.map_or(Ok(()), |part| Err(ProposalError::PlanMismatch(part)))
     }
 
-    fn checked(&self) -> Step {
+    fn plan_checked_step(&self) -> CeremonyStep {
         let line = format!(
             "plan for {} checked: {} HSM {}, sha256 {}",
             self.authority, self.change, self.token.serial, self.hash
         );
-        Step::new("plan", line)
+        CeremonyStep::new("plan", line)
     }
 }
 
-impl<'a> Examined<'a, HsmPlan> {
+impl<'a> VerifiedProposal<'a, HsmChangePlan> {
     /// The HSM that is added or removed.
     #[must_use]
     pub fn change(&self) -> HsmChange<'a> {
@@ -180,12 +182,12 @@ impl<'a> Examined<'a, HsmPlan> {
 pub fn change_between<'m>(
     next: &'m Manifest,
     current: &'m Manifest,
-) -> Result<HsmChange<'m>, ExamineError> {
+) -> Result<HsmChange<'m>, ProposalError> {
     if next.predecessor != Some(current.hash()) {
         let predecessor = next
             .predecessor
             .map_or("nothing".to_owned(), |h| h.to_string());
-        return Err(ExamineError::Follows(predecessor));
+        return Err(ProposalError::FollowsOtherManifest(predecessor));
     }
 
     let differs = [
@@ -198,10 +200,10 @@ pub fn change_between<'m>(
         ("suites", next.suites != current.suites),
     ];
     if let Some((what, _)) = differs.iter().find(|(_, wrong)| *wrong) {
-        return Err(ExamineError::More(what));
+        return Err(ProposalError::ExtraChange(what));
     }
 
-    difference(next, current).ok_or(ExamineError::More("list of HSMs"))
+    difference(next, current).ok_or(ProposalError::ExtraChange("list of HSMs"))
 }
 
 /// Finds the one HSM and node that only one of the manifests lists.
@@ -211,11 +213,11 @@ fn difference<'m>(next: &'m Manifest, current: &'m Manifest) -> Option<HsmChange
         false => (current, next),
     };
 
-    let hsm = only_more(&longer.hsm_keys, &shorter.hsm_keys)?;
-    let node = only_more(&longer.node_keys, &shorter.node_keys)?;
+    let hsm = single_extra_item(&longer.hsm_keys, &shorter.hsm_keys)?;
+    let node = single_extra_item(&longer.node_keys, &shorter.node_keys)?;
 
     let taken = |other: &HsmKey| other.hsm == hsm.hsm;
-    if shorter.hsm_keys.iter().any(taken) || node_on(longer, &hsm.hsm) != Some(node) {
+    if shorter.hsm_keys.iter().any(taken) || node_on_hsm(longer, &hsm.hsm) != Some(node) {
         return None;
     }
 
@@ -226,7 +228,7 @@ fn difference<'m>(next: &'m Manifest, current: &'m Manifest) -> Option<HsmChange
 }
 
 /// The one extra item in the longer list, if all the others are equal and in the same order.
-fn only_more<'m, T: PartialEq>(longer: &'m [T], shorter: &[T]) -> Option<&'m T> {
+fn single_extra_item<'m, T: PartialEq>(longer: &'m [T], shorter: &[T]) -> Option<&'m T> {
     if longer.len() != shorter.len() + 1 {
         return None;
     }

@@ -9,26 +9,29 @@
 
 use base::{Hex, json};
 use quorum::{
-    AuthorityId, Holder, HsmKey, ManifestChain, ManifestHash, Name, NodeKey, Purpose, Version1,
+    AuthorityId, FormatVersion1, Holder, HsmKey, ManifestChain, ManifestHash, Name, NodeKey,
+    SignaturePurpose,
 };
 use serde::{Deserialize, Serialize};
 
 use super::HsmChange;
-use crate::approval::{Approved, SignedApproval};
-use crate::change::reshare::Consenting;
-use crate::plan::HsmPlan;
+use crate::approval::{SignedApproval, VerifiedApprovals};
+use crate::change::reshare::ConsentingHolder;
+use crate::plan::HsmChangePlan;
 use crate::session::SessionId;
-use crate::steps::Steps;
-use crate::transcript::{Account, CeremonyKind, Signed, StepRecord, TranscriptToken};
+use crate::steps::CompletedSteps;
+use crate::transcript::{
+    CeremonyKind, NodeSignedTranscript, SignableTranscript, StepRecord, TranscriptHsmToken,
+};
 
 /// The domain separator for the node key's signature on this transcript.
-pub const HSM_TRANSCRIPT: Purpose = Purpose::new("dta hsm transcript v1");
+pub const HSM_TRANSCRIPT_PURPOSE: SignaturePurpose = SignaturePurpose::new("dta hsm transcript v1");
 
 /// The record of adding or removing an HSM.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HsmTranscript {
-    pub v: Version1,
+    pub v: FormatVersion1,
     /// `hsm-add` or `hsm-remove`.
     pub ceremony: CeremonyKind,
     pub tool: String,
@@ -50,9 +53,9 @@ pub struct HsmTranscript {
     pub hsm_node: NodeKey,
     /// The token's description of itself. Absent when an unreachable HSM was removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub token: Option<TranscriptToken>,
+    pub token: Option<TranscriptHsmToken>,
     /// The holders who signed the manifest.
-    pub signed: Vec<Consenting>,
+    pub signed: Vec<ConsentingHolder>,
     /// The numeric user id of the operator who requested the change.
     pub operator: u32,
     /// Every step, in order.
@@ -62,22 +65,22 @@ pub struct HsmTranscript {
 }
 
 /// The signed transcript of an HSM change.
-pub type SignedHsmTranscript = Signed<HsmTranscript>;
+pub type SignedHsmTranscript = NodeSignedTranscript<HsmTranscript>;
 
 /// The inputs for a transcript.
 #[derive(Clone, Copy, Debug)]
-pub struct HsmRecord<'a> {
-    pub plan: &'a HsmPlan,
-    pub approved: &'a Approved,
+pub struct HsmTranscriptInput<'a> {
+    pub plan: &'a HsmChangePlan,
+    pub approved: &'a VerifiedApprovals,
     /// The manifest chain, including the manifest about to take effect.
     pub chain: &'a ManifestChain,
     pub change: HsmChange<'a>,
     /// The token's description of itself, if it was reachable.
-    pub token: Option<&'a TranscriptToken>,
+    pub token: Option<&'a TranscriptHsmToken>,
     /// The session for this change.
     pub session: SessionId,
     /// Every step.
-    pub steps: &'a Steps,
+    pub steps: &'a CompletedSteps,
     /// The operator who requested the change.
     pub operator: u32,
     pub tool: &'a str,
@@ -88,14 +91,14 @@ pub struct HsmRecord<'a> {
 impl HsmTranscript {
     /// Records the change that is about to be committed.
     #[must_use]
-    pub fn write(record: HsmRecord<'_>) -> Self {
-        let HsmRecord {
+    pub fn new(input: HsmTranscriptInput<'_>) -> Self {
+        let HsmTranscriptInput {
             plan,
             approved,
             chain,
             change,
             ..
-        } = record;
+        } = input;
 
         let manifest = chain.current();
         let signatures = chain.manifests().last().map(|last| &last.signatures);
@@ -105,30 +108,30 @@ impl HsmTranscript {
         let signers = signatures.into_iter().flatten().filter_map(holder);
 
         Self {
-            v: Version1,
+            v: FormatVersion1,
             ceremony: plan.change.into(),
-            tool: record.tool.to_owned(),
+            tool: input.tool.to_owned(),
             authority: manifest.authority.clone(),
             authority_id: chain.authority_id(),
-            session: record.session,
+            session: input.session,
             plan: Hex(*plan.hash.as_bytes()),
             approvals: approved.approvals().to_vec(),
             predecessor: plan.succeeds,
             manifest_hash: manifest.hash(),
             hsm: change.key().clone(),
             hsm_node: change.node().clone(),
-            token: record.token.cloned(),
-            signed: signers.map(Consenting::from).collect(),
-            operator: record.operator,
-            steps: record.steps.records().to_vec(),
-            node: record.node.clone(),
+            token: input.token.cloned(),
+            signed: signers.map(ConsentingHolder::from).collect(),
+            operator: input.operator,
+            steps: input.steps.records().to_vec(),
+            node: input.node.clone(),
         }
     }
 }
 
-impl Account for HsmTranscript {
+impl SignableTranscript for HsmTranscript {
     fn signed_bytes(&self) -> Vec<u8> {
-        HSM_TRANSCRIPT.frame(&json::canonical(self))
+        HSM_TRANSCRIPT_PURPOSE.frame(&json::canonical(self))
     }
 
     fn manifest_hash(&self) -> ManifestHash {

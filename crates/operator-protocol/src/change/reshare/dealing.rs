@@ -2,39 +2,39 @@
 //! describes them.
 
 use quorum::{
-    AuthorityId, CheckValue, DomainSet, Epoch, HsmKey, Manifest, ManifestChain, QuorumSecret,
-    SetDescription, SetError, SetId, SetKind, Share, ShareValue, Timestamp, split,
+    AuthorityId, CheckValue, DomainSet, Epoch, HolderSet, HolderSetError, HolderShare, HsmKey,
+    Manifest, ManifestChain, QuorumSecret, SetId, SetKind, ShareValue, Timestamp, split,
 };
 use rand_core::CryptoRng;
 
 use super::error::ReshareError;
-use super::machine::{Beginning, Reshare, Slot};
-use crate::approval::Approved;
+use super::state_machine::{NewShareSlot, ReshareInputs, ReshareStateMachine};
+use crate::approval::VerifiedApprovals;
 use crate::change::SignedProposal;
-use crate::plan::{Plan, PlannedHolder, SetPlan};
+use crate::plan::{CeremonyPlan, HolderSetPlan, PlannedHolder};
 use crate::session::QuorumSession;
 
 /// Fresh shares for a plan's holders, before their manifest is complete.
 #[derive(Debug)]
-pub struct Dealing<'a> {
-    plan: &'a Plan,
+pub struct ReshareDealing<'a> {
+    plan: &'a CeremonyPlan,
     chain: &'a ManifestChain,
-    /// The successor manifest, which still has the current manifest's [`Facts`].
+    /// The successor manifest, which still has the current manifest's [`UnpinnedManifestFields`].
     manifest: Manifest,
-    unlock: Split<'a>,
-    domain: Option<Split<'a>>,
+    unlock: DealtShares<'a>,
+    domain: Option<DealtShares<'a>>,
 }
 
 /// The shares of one dealt set.
 #[derive(Debug)]
-struct Split<'a> {
-    plan: &'a SetPlan,
+struct DealtShares<'a> {
+    plan: &'a HolderSetPlan,
     values: Vec<ShareValue>,
 }
 
 /// The members of a successor manifest that its set id does not pin.
 #[derive(Clone, Debug)]
-pub struct Facts {
+pub struct UnpinnedManifestFields {
     /// The new seal key on each HSM.
     pub hsm_keys: Vec<HsmKey>,
     /// The check value of the new `k_hsm`.
@@ -43,15 +43,15 @@ pub struct Facts {
     pub created: Timestamp,
 }
 
-impl<'a> Dealing<'a> {
+impl<'a> ReshareDealing<'a> {
     /// Splits fresh secrets as `plan` says, for the next epoch. The unlock set's id pins the successor manifest.
     ///
     /// # Errors
     /// [`ReshareError::NotApproved`] when this exact plan has too few approvals; [`ReshareError::LastEpoch`];
     /// [`ReshareError::Set`].
     pub fn deal(
-        plan: &'a Plan,
-        approved: &Approved,
+        plan: &'a CeremonyPlan,
+        approved: &VerifiedApprovals,
         chain: &'a ManifestChain,
         rng: &mut impl CryptoRng,
     ) -> Result<Self, ReshareError> {
@@ -65,7 +65,7 @@ impl<'a> Dealing<'a> {
             .next()
             .ok_or(ReshareError::LastEpoch)?;
 
-        let (unlock, unlock_set, _) = Split::deal(&plan.unlock, epoch, rng)?;
+        let (unlock, unlock_set, _) = DealtShares::deal(&plan.unlock, epoch, rng)?;
         let mut manifest = Manifest {
             predecessor: Some(current.hash()),
             authorised_by: None,
@@ -76,7 +76,7 @@ impl<'a> Dealing<'a> {
 
         let mut domain = None;
         if let Some(planned) = &plan.domain {
-            let (split, set, secret) = Split::deal(planned, epoch, rng)?;
+            let (split, set, secret) = DealtShares::deal(planned, epoch, rng)?;
             let public_key = secret.domain_key(&set.set_id()).public();
             manifest.domain = Some(DomainSet { set, public_key });
             domain = Some(split);
@@ -85,7 +85,7 @@ impl<'a> Dealing<'a> {
         Ok(Self {
             plan,
             chain,
-            manifest: manifest.pinned(),
+            manifest: manifest.with_pinning_set_id(),
             unlock,
             domain,
         })
@@ -109,28 +109,28 @@ impl<'a> Dealing<'a> {
     /// When `sign` fails.
     pub fn propose<E>(
         self,
-        facts: Facts,
+        unpinned: UnpinnedManifestFields,
         session: QuorumSession,
         sign: impl FnMut(&[u8]) -> Result<[u8; 64], E>,
-    ) -> Result<Reshare, E> {
+    ) -> Result<ReshareStateMachine, E> {
         let manifest = Manifest {
-            hsm_keys: facts.hsm_keys,
-            check_value: facts.check_value,
-            created: facts.created,
+            hsm_keys: unpinned.hsm_keys,
+            check_value: unpinned.check_value,
+            created: unpinned.created,
             ..self.manifest
         };
 
         let authority = self.chain.authority_id();
-        let mut shares = self
-            .unlock
-            .address(SetKind::Unlock, authority, &manifest.unlock);
+        let mut shares =
+            self.unlock
+                .assign_to_holders(SetKind::Unlock, authority, &manifest.unlock);
         if let (Some(split), Some(domain)) = (self.domain, &manifest.domain) {
-            shares.extend(split.address(SetKind::Domain, authority, &domain.set));
+            shares.extend(split.assign_to_holders(SetKind::Domain, authority, &domain.set));
         }
 
         let (proposal, node_signature) =
             SignedProposal::sign(manifest, self.plan.hash, &session, sign)?;
-        Ok(Reshare::begin(Beginning {
+        Ok(ReshareStateMachine::begin(ReshareInputs {
             session,
             chain: self.chain.clone(),
             proposal,
@@ -140,23 +140,28 @@ impl<'a> Dealing<'a> {
     }
 }
 
-impl<'a> Split<'a> {
+impl<'a> DealtShares<'a> {
     /// Splits a fresh secret, and describes its set under a random id.
     fn deal(
-        plan: &'a SetPlan,
+        plan: &'a HolderSetPlan,
         epoch: Epoch,
         rng: &mut impl CryptoRng,
-    ) -> Result<(Self, SetDescription, QuorumSecret), SetError> {
+    ) -> Result<(Self, HolderSet, QuorumSecret), HolderSetError> {
         let secret = QuorumSecret::random(rng);
         let (values, commitments) = split(&secret, plan.threshold, rng);
-        let set = plan.describe(SetId::random(rng), epoch, commitments)?;
+        let set = plan.to_holder_set(SetId::random(rng), epoch, commitments)?;
         Ok((Self { plan, values }, set, secret))
     }
 
     /// Pairs each share with its holder.
-    fn address(self, kind: SetKind, genesis: AuthorityId, set: &SetDescription) -> Vec<Slot> {
+    fn assign_to_holders(
+        self,
+        kind: SetKind,
+        genesis: AuthorityId,
+        set: &HolderSet,
+    ) -> Vec<NewShareSlot> {
         let slot = |(value, planned): (ShareValue, &PlannedHolder)| {
-            let share = Share {
+            let share = HolderShare {
                 genesis,
                 set_id: set.set_id(),
                 epoch: set.epoch(),
@@ -164,7 +169,7 @@ impl<'a> Split<'a> {
                 holder: planned.name.to_name(),
                 value,
             };
-            Slot {
+            NewShareSlot {
                 kind,
                 index: share.index(),
                 encoded: share.encode(),

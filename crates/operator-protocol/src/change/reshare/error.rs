@@ -2,11 +2,14 @@
 
 use std::fmt;
 
-use quorum::{ChainError, CombineError, HolderKey, Name, SetError, ShareIndex, Verdict};
+use quorum::{
+    CombineSharesError, HolderKey, HolderSetError, ManifestChainError, Name, ShareIndex,
+    ShareVerdict,
+};
 
-use super::sealed::CannotSeal;
-use crate::approval::NotApproved;
-use crate::session::Refused;
+use super::share_encryption::EncryptShareError;
+use crate::approval::TooFewApprovals;
+use crate::session::EnvelopeRefusal;
 
 /// Why a reshare refused an input. Earlier inputs are unaffected.
 #[derive(Debug, thiserror::Error)]
@@ -17,32 +20,32 @@ pub enum ReshareError {
     LastEpoch,
     /// Too few approvers signed the plan.
     #[error(transparent)]
-    NotApproved(#[from] NotApproved),
+    NotApproved(#[from] TooFewApprovals),
     #[error("the planned set is not valid")]
-    Set(#[from] SetError),
+    Set(#[from] HolderSetError),
     #[error(transparent)]
-    Refused(#[from] Refused),
+    Refused(#[from] EnvelopeRefusal),
     #[error("{0}")]
-    Share(Verdict),
+    Share(ShareVerdict),
     /// The holder who sent the share did not sign the successor manifest.
     #[error("the consent of {0} is not a valid signature on the proposed manifest")]
-    NotConsent(Name),
+    InvalidConsent(Name),
     #[error("this answer is not for the open proposal")]
     OtherProposal,
     /// The signature is not the named holder's.
     #[error("this answer is not signed by {0}")]
     NotSigned(Name),
     #[error("there is no holder {name} with index {index}")]
-    Stranger { index: ShareIndex, name: Name },
+    UnknownHolder { index: ShareIndex, name: Name },
     #[error("{0}")]
-    Incomplete(Missing),
+    Incomplete(MissingReshareAnswers),
     #[error("the successor manifest does not verify")]
-    Chain(#[from] ChainError),
+    Chain(#[from] ManifestChainError),
     /// A new share is not accepted by its own set.
     #[error("new share {0} does not open the new set")]
     NewShare(ShareIndex),
     #[error("the new shares do not open the new set")]
-    Combine(#[from] CombineError),
+    Combine(#[from] CombineSharesError),
     /// The plan deals no domain set, so there is no domain share to confirm.
     #[error("this reshare deals no domain set")]
     NoDomainSet,
@@ -61,12 +64,12 @@ pub enum ReshareError {
     )]
     NoKeyYet(Name),
     #[error(transparent)]
-    NotWaivable(#[from] NotWaivable),
+    NotWaivable(#[from] HolderNotWaivable),
     #[error("cannot seal share {index} to its holder")]
-    Seal {
+    Encrypt {
         index: ShareIndex,
         #[source]
-        source: Box<CannotSeal>,
+        source: Box<EncryptShareError>,
     },
 }
 
@@ -77,7 +80,7 @@ impl ReshareError {
             Self::NotApproved(error) => error.remedy(),
             Self::Refused(refused) => refused.remedy(),
             Self::Share(verdict) => verdict.remedy(),
-            Self::Seal { .. } => Some("check this holder's recipient in the plan"),
+            Self::Encrypt { .. } => Some("check this holder's recipient in the plan"),
             Self::KeyNotNeeded(_) | Self::BadKey { .. } | Self::NoKeyYet(_) => Some(
                 "send the holder the request again, and have them answer with the key that the plan names",
             ),
@@ -110,9 +113,9 @@ impl ReshareError {
 #[error(
     "{0} cannot be waived: their key needs an age plugin, so only their own tool can write the share"
 )]
-pub struct NotWaivable(pub(super) Name);
+pub struct HolderNotWaivable(pub(super) Name);
 
-impl NotWaivable {
+impl HolderNotWaivable {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some(
@@ -123,7 +126,7 @@ impl NotWaivable {
 
 /// The consents, confirmations and one-time keys for which a reshare is still waiting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Missing {
+pub struct MissingReshareAnswers {
     /// How many old holders must still consent.
     pub consents: usize,
     /// The new holders who have neither confirmed nor been waived.
@@ -136,7 +139,7 @@ pub struct Missing {
     pub keys: Vec<Name>,
 }
 
-impl fmt::Display for Missing {
+impl fmt::Display for MissingReshareAnswers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the reshare is not complete")?;
         if self.consents > 0 {

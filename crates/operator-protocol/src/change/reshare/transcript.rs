@@ -9,28 +9,31 @@
 
 use base::{Hex, json};
 use quorum::{
-    AuthorityId, Epoch, Holder, HolderKey, HsmKey, ManifestHash, Name, Purpose, SetId, ShareIndex,
-    Version1,
+    AuthorityId, Epoch, FormatVersion1, Holder, HolderKey, HsmKey, ManifestHash, Name, SetId,
+    ShareIndex, SignaturePurpose,
 };
 use serde::{Deserialize, Serialize};
 
-use super::change::SetChange;
-use super::machine::Successor;
-use super::papers::{Confirmation, Waiver};
-use crate::approval::{Approved, SignedApproval};
-use crate::confirmation::SetConfirmation;
-use crate::plan::Plan;
+use super::confirmations::{ConfirmationWaiver, NewShareConfirmation};
+use super::set_change::HolderSetChange;
+use super::state_machine::CompletedReshare;
+use crate::approval::{SignedApproval, VerifiedApprovals};
+use crate::plan::CeremonyPlan;
 use crate::session::SessionId;
-use crate::steps::Steps;
-use crate::transcript::{Account, CeremonyKind, Signed, StepRecord, TranscriptToken};
+use crate::share_confirmation::SetConfirmation;
+use crate::steps::CompletedSteps;
+use crate::transcript::{
+    CeremonyKind, NodeSignedTranscript, SignableTranscript, StepRecord, TranscriptHsmToken,
+};
 
 /// The domain separator for the node key's signature on a reshare transcript.
-pub const RESHARE_TRANSCRIPT: Purpose = Purpose::new("dta reshare transcript v1");
+pub const RESHARE_TRANSCRIPT_PURPOSE: SignaturePurpose =
+    SignaturePurpose::new("dta reshare transcript v1");
 
 /// An old holder who took part; the signature itself is in the manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Consenting {
+pub struct ConsentingHolder {
     /// The holder's index in the old roster.
     pub index: ShareIndex,
     pub name: Name,
@@ -38,7 +41,7 @@ pub struct Consenting {
     pub sign_key: HolderKey,
 }
 
-impl From<&Holder> for Consenting {
+impl From<&Holder> for ConsentingHolder {
     fn from(holder: &Holder) -> Self {
         Self {
             index: holder.index,
@@ -49,8 +52,8 @@ impl From<&Holder> for Consenting {
 }
 
 #[cfg(unix)]
-impl From<&Consenting> for audit::Participant {
-    fn from(holder: &Consenting) -> Self {
+impl From<&ConsentingHolder> for audit::LoggedHolder {
+    fn from(holder: &ConsentingHolder) -> Self {
         Self {
             index: holder.index.get(),
             holder: holder.name.to_string(),
@@ -62,7 +65,7 @@ impl From<&Consenting> for audit::Participant {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReshareTranscript {
-    pub v: Version1,
+    pub v: FormatVersion1,
     pub ceremony: CeremonyKind,
     pub tool: String,
     pub authority: Name,
@@ -85,18 +88,18 @@ pub struct ReshareTranscript {
     pub m: u8,
     pub n: u8,
     /// How each dealt set changed: M of N, who joined and who left.
-    pub changes: Vec<SetChange>,
+    pub changes: Vec<HolderSetChange>,
     /// The tokens, in the order of the manifest.
-    pub tokens: Vec<TranscriptToken>,
+    pub tokens: Vec<TranscriptHsmToken>,
     /// The old holders who presented their shares and signed.
-    pub consented: Vec<Consenting>,
+    pub consented: Vec<ConsentingHolder>,
     /// The new holders' signed confirmations.
-    pub confirmations: Vec<Confirmation>,
+    pub confirmations: Vec<NewShareConfirmation>,
     /// The confirmations of all new domain holders. Empty when the domain set stays.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub domain_confirmations: Vec<SetConfirmation>,
     /// The old holders' waivers for new holders who did not confirm.
-    pub waivers: Vec<Waiver>,
+    pub waivers: Vec<ConfirmationWaiver>,
     /// The old seal keys, which are destroyed after the commit.
     pub left_behind: Vec<HsmKey>,
     /// Every step, in order.
@@ -107,54 +110,54 @@ pub struct ReshareTranscript {
 
 /// The inputs for a transcript.
 #[derive(Clone, Copy, Debug)]
-pub struct ReshareRecord<'a> {
-    pub plan: &'a Plan,
-    pub approved: &'a Approved,
+pub struct ReshareTranscriptInput<'a> {
+    pub plan: &'a CeremonyPlan,
+    pub approved: &'a VerifiedApprovals,
     /// What is about to be committed.
-    pub successor: &'a Successor,
+    pub successor: &'a CompletedReshare,
     /// The reshare's session.
     pub session: SessionId,
     /// The tokens, in the order of the manifest.
-    pub tokens: &'a [TranscriptToken],
+    pub tokens: &'a [TranscriptHsmToken],
     /// Every step.
-    pub steps: &'a Steps,
+    pub steps: &'a CompletedSteps,
     pub tool: &'a str,
     /// The node that signs.
     pub node: &'a Name,
 }
 
 /// The signed transcript of a reshare.
-pub type SignedReshareTranscript = Signed<ReshareTranscript>;
+pub type SignedReshareTranscript = NodeSignedTranscript<ReshareTranscript>;
 
 impl ReshareTranscript {
     /// Records the reshare that is about to be committed.
     #[must_use]
-    pub fn write(record: ReshareRecord<'_>) -> Self {
-        let ReshareRecord {
+    pub fn new(input: ReshareTranscriptInput<'_>) -> Self {
+        let ReshareTranscriptInput {
             plan,
             approved,
             successor,
             ..
-        } = record;
+        } = input;
 
         let manifests = successor.chain.manifests();
         let manifest = successor.chain.current();
         let (left_behind, changes) = match manifests {
             [.., before, _] => (
                 before.manifest.hsm_keys.clone(),
-                SetChange::between(&before.manifest, manifest),
+                HolderSetChange::between(&before.manifest, manifest),
             ),
             _ => (Vec::new(), Vec::new()),
         };
 
         let set = &manifest.unlock;
         Self {
-            v: Version1,
+            v: FormatVersion1,
             ceremony: CeremonyKind::Reshare,
-            tool: record.tool.to_owned(),
+            tool: input.tool.to_owned(),
             authority: manifest.authority.clone(),
             authority_id: successor.chain.authority_id(),
-            session: record.session,
+            session: input.session,
             plan: Hex(*plan.hash.as_bytes()),
             approvals: approved.approvals().to_vec(),
             predecessor: manifest
@@ -166,21 +169,25 @@ impl ReshareTranscript {
             m: set.threshold().m(),
             n: set.threshold().n(),
             changes,
-            tokens: record.tokens.to_vec(),
-            consented: successor.consented.iter().map(Consenting::from).collect(),
+            tokens: input.tokens.to_vec(),
+            consented: successor
+                .consented
+                .iter()
+                .map(ConsentingHolder::from)
+                .collect(),
             confirmations: successor.confirmations.clone(),
             domain_confirmations: successor.domain_confirmations.clone(),
             waivers: successor.waivers.clone(),
             left_behind,
-            steps: record.steps.records().to_vec(),
-            node: record.node.clone(),
+            steps: input.steps.records().to_vec(),
+            node: input.node.clone(),
         }
     }
 }
 
-impl Account for ReshareTranscript {
+impl SignableTranscript for ReshareTranscript {
     fn signed_bytes(&self) -> Vec<u8> {
-        RESHARE_TRANSCRIPT.frame(&json::canonical(self))
+        RESHARE_TRANSCRIPT_PURPOSE.frame(&json::canonical(self))
     }
 
     fn manifest_hash(&self) -> ManifestHash {

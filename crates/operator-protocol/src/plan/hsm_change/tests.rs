@@ -1,24 +1,24 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
-use crate::holder::HolderPublic;
-use crate::person::Person;
-use crate::plan::{AnyPlan, HsmTemplate, check_any, hsm_template};
+use crate::holder::HolderPublicKeys;
+use crate::plan::{AnyPlan, HsmTemplateInput, hsm_template, parse_any_plan};
+use crate::test_holder::TestHolder;
 
-fn people(names: &[&str]) -> Vec<HolderPublic> {
-    let make = |name: &&str| Person::called(name);
+fn people(names: &[&str]) -> Vec<HolderPublicKeys> {
+    let make = |name: &&str| TestHolder::named(name);
     names
         .iter()
         .map(|name| make(name).public().clone())
         .collect()
 }
 
-fn written(approvers: &[HolderPublic]) -> String {
-    hsm_template(HsmTemplate {
+fn written(approvers: &[HolderPublicKeys]) -> String {
+    hsm_template(HsmTemplateInput {
         authority: &"east".parse().unwrap(),
         succeeds: &ManifestHash::from_bytes([7; 32]),
-        change: PlannedChange::Add,
-        token: &TokenChoice {
+        change: HsmChangeKind::Add,
+        token: &PlannedHsmToken {
             label: "spare".into(),
             serial: "8a4b".into(),
             seal: Default::default(),
@@ -29,7 +29,7 @@ fn written(approvers: &[HolderPublic]) -> String {
 }
 
 fn mistakes(text: &str) -> Vec<String> {
-    let Err(Mistakes(found)) = check_any(text) else {
+    let Err(PlanMistakes(found)) = parse_any_plan(text) else {
         panic!("no mistakes: {text}");
     };
     found.iter().map(ToString::to_string).collect()
@@ -38,18 +38,18 @@ fn mistakes(text: &str) -> Vec<String> {
 #[test]
 fn a_template_is_a_plan_without_mistakes_and_says_who_comes() {
     let approvers = people(&["xena", "yara"]);
-    let plan = match check_any(&written(&approvers)).unwrap() {
+    let plan = match parse_any_plan(&written(&approvers)).unwrap() {
         AnyPlan::Hsm(plan) => plan,
         AnyPlan::Ceremony(plan) => panic!("{plan:?}"),
     };
-    assert_eq!(plan.change, PlannedChange::Add);
+    assert_eq!(plan.change, HsmChangeKind::Add);
     assert_eq!(plan.succeeds, ManifestHash::from_bytes([7; 32]));
     assert_eq!(plan.token.serial, "8a4b");
     assert_eq!(plan.approval().unwrap().m, 2);
     assert_eq!(plan.notices().len(), 1, "all of them must approve");
     let less = written(&[]).replace("\"add\"", "\"remove\"");
-    let plan = check_hsm(&less).unwrap();
-    assert_eq!(plan.change, PlannedChange::Remove);
+    let plan = parse_hsm_plan(&less).unwrap();
+    assert_eq!(plan.change, HsmChangeKind::Remove);
     assert!(plan.notices()[0].contains("No approvers are named"));
 }
 
@@ -87,12 +87,12 @@ fn a_holder_approves_only_if_the_plan_says_so() {
     let text = written(&approvers);
     let both = |text: &str| {
         let keys = [approvers[1].sign_key].into_iter();
-        let plan = check_hsm(text).unwrap();
+        let plan = parse_hsm_plan(text).unwrap();
         plan.approver_among(keys).map(str::to_owned)
     };
     assert_eq!(both(&text).as_deref(), Some("yara"));
-    let said = format!("[approval]\nholders_approve = {HOLDERS_APPROVE:?}");
-    assert_eq!(both(&text.replace("[approval]", &said)), None);
+    let message = format!("[approval]\nholders_approve = {HOLDERS_APPROVE_PHRASE:?}");
+    assert_eq!(both(&text.replace("[approval]", &message)), None);
     let wrong = text.replace("[approval]", "[approval]\nholders_approve = \"yes\"");
     assert!(mistakes(&wrong)[0].contains("`approval.holders_approve` must read exactly"));
 }

@@ -76,9 +76,9 @@ fn chunks_hold_whole_identities_and_at_most_256_permits_and_nobody_is_left_out()
 #[test]
 fn a_request_that_goes_on_counts_what_is_left_and_never_begins_behind_the_end() {
     let mut asked = request(9, 31);
-    assert_eq!(asked.permits_in(&asked.wanted()), 9 * 31);
+    assert_eq!(asked.permits_in(&asked.requested_chunks()), 9 * 31);
     asked.first_chunk = 1;
-    assert_eq!(asked.permits_in(&asked.wanted()), 31);
+    assert_eq!(asked.permits_in(&asked.requested_chunks()), 31);
     assert_eq!(TimePermitRequest::parse(&asked.to_json()).unwrap(), asked);
     asked.first_chunk = 2;
     assert_eq!(
@@ -105,7 +105,7 @@ fn documents_that_go_on_from_one_another_hold_each_chunk_once() {
     let mut asked = request(1000, 31);
     let mut documents = Vec::new();
     while asked.first_chunk < asked.chunk_count() {
-        let chunks = asked.wanted_in_a_document();
+        let chunks = asked.document_chunks();
         documents.push((chunks.clone(), asked.permits_in(&chunks)));
         asked.first_chunk = chunks.end;
     }
@@ -120,7 +120,7 @@ fn documents_that_go_on_from_one_another_hold_each_chunk_once() {
 fn the_longest_request_fits_its_body_limit() {
     let longest = TimePermitRequest {
         recipient: Some(RecipientHex::from_bytes([1; 32])),
-        encoding: Some(Encoding::Uncompressed),
+        encoding: Some(PointEncoding::Uncompressed),
         key: KeyVersion::new(u32::MAX),
         first_chunk: 124,
         ..request(1000, 31)
@@ -152,7 +152,7 @@ fn chunk() -> PermitChunk {
 fn a_document_holds_its_chunks_in_order_and_leaves_no_copies() {
     let contents = [chunk().to_json(), chunk().to_json()];
     for next_chunk in [None, Some(2)] {
-        let document = chunks_document(&contents, next_chunk);
+        let document = build_chunks_document(&contents, next_chunk);
         assert_eq!(document.capacity(), document.len() + 1);
         let reply: TimePermitReply = TimePermitReply::parse(&document).unwrap();
         assert_eq!(reply.chunks, [chunk(), chunk()]);

@@ -5,14 +5,14 @@ fn authority() -> AuthorityIdHex {
 }
 
 fn certified(node: &SigningKey, response: &VerifyingKey) -> ResponseCertificate {
-    let statement = ResponseStatement::new(authority(), "node-1", response, NOW);
+    let statement = ResponseKeyStatement::new(authority(), "node-1", response, NOW);
     let signature = node.sign(&statement.message()).unwrap();
     statement.certify(&signature)
 }
 
 #[test]
 fn the_signed_statement_is_pinned() {
-    let statement = ResponseStatement::new(authority(), "node-1", key().verifying_key(), NOW);
+    let statement = ResponseKeyStatement::new(authority(), "node-1", key().verifying_key(), NOW);
     let expected = format!(
         "dta response key v1\n{{\"authority\":\"{ID}\",\"created\":1795200000,\
          \"node\":\"node-1\",\"public_key\":\
@@ -23,7 +23,10 @@ fn the_signed_statement_is_pinned() {
 
 #[test]
 fn a_certificate_by_the_pinned_node_key_gives_the_response_key() {
-    for algorithm in [Algorithm::Ed25519, Algorithm::EcdsaP256Sha256] {
+    for algorithm in [
+        SignatureAlgorithm::Ed25519,
+        SignatureAlgorithm::EcdsaP256Sha256,
+    ] {
         let node = SigningKey::generate(algorithm).unwrap();
         let certificate = certified(&node, key().verifying_key());
         let found = certificate
@@ -35,9 +38,9 @@ fn a_certificate_by_the_pinned_node_key_gives_the_response_key() {
 
 #[test]
 fn a_certificate_that_does_not_hold_is_refused_and_the_reason_said() {
-    let node = SigningKey::generate(Algorithm::Ed25519).unwrap();
+    let node = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
     let certificate = certified(&node, key().verifying_key());
-    let other = SigningKey::generate(Algorithm::Ed25519).unwrap();
+    let other = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
     let error = certificate
         .verify(&authority(), other.verifying_key())
         .unwrap_err();
@@ -61,7 +64,7 @@ fn a_certificate_that_does_not_hold_is_refused_and_the_reason_said() {
         .unwrap_err();
     assert_eq!(error, CertificateError::Signature);
 
-    let p256 = SigningKey::generate(Algorithm::EcdsaP256Sha256).unwrap();
+    let p256 = SigningKey::generate(SignatureAlgorithm::EcdsaP256Sha256).unwrap();
     let wrong_kind = certified(&node, p256.verifying_key());
     let error = wrong_kind
         .verify(&authority(), node.verifying_key())
@@ -72,9 +75,9 @@ fn a_certificate_that_does_not_hold_is_refused_and_the_reason_said() {
 #[test]
 fn a_node_key_certifies_neither_another_version_nor_a_weak_key() {
     let verify = |v, response: &VerifyingKey| {
-        let statement = ResponseStatement {
+        let statement = ResponseKeyStatement {
             v,
-            ..ResponseStatement::new(authority(), "node-1", response, NOW)
+            ..ResponseKeyStatement::new(authority(), "node-1", response, NOW)
         };
         let signature = key().sign(&statement.message()).unwrap();
         statement

@@ -3,7 +3,7 @@ use super::*;
 const BINDING: RequestBinding<'_> = RequestBinding {
     method: "POST",
     path: "/v1/client-shares",
-    credential: Credential::Signature("dta=:AAAA:"),
+    credential: RequestCredential::Signature("dta=:AAAA:"),
 };
 
 const NOTE: &str = "dta/aa\n7\nroot\n\n\u{2014} dta/aa signature\n";
@@ -44,7 +44,7 @@ fn a_response_is_bound_to_its_request() {
     );
 
     let other_request = RequestBinding {
-        credential: Credential::Signature("dta=:AAAB:"),
+        credential: RequestCredential::Signature("dta=:AAAB:"),
         ..BINDING
     };
     let refused = check(200, &headers, b"{}", &other_request, NOW);
@@ -56,7 +56,7 @@ fn a_response_is_bound_to_its_request() {
     let refused = check(200, &headers, b"{}", &other_path, NOW);
     assert_eq!(refused, Err(ResponseError::BadSignature));
     let unsigned_request = RequestBinding {
-        credential: Credential::None,
+        credential: RequestCredential::None,
         ..BINDING
     };
     let refused = check(200, &headers, b"{}", &unsigned_request, NOW);
@@ -68,7 +68,7 @@ fn an_unsigned_request_gets_a_response_bound_to_method_and_path() {
     let binding = RequestBinding {
         method: "GET",
         path: "/v1/authority",
-        credential: Credential::None,
+        credential: RequestCredential::None,
     };
     let headers = signed(b"{}", &binding);
     assert!(check(200, &headers, b"{}", &binding, NOW).is_ok());
@@ -155,7 +155,7 @@ fn a_response_from_another_time_is_stale() {
 fn a_request_signature_is_not_a_response_signature() {
     // Same label, same key, other tag and coverage.
     let request = to_sign(BODY);
-    let headers = sign_request(&request, &Stamp::new(NOW, [7; 16]), &key())
+    let headers = sign_request(&request, &SignatureStamp::new(NOW, [7; 16]), &key())
         .unwrap()
         .fields;
     let error = check(200, &headers, BODY, &BINDING, NOW).unwrap_err();
@@ -169,8 +169,8 @@ fn a_response_names_a_checkpoint_that_nobody_on_the_way_can_take_out_or_exchange
     assert_eq!(verified.checkpoint, NOTE);
     let with = |value: Option<&str>| {
         let mut headers = headers.clone();
-        headers.retain(|(name, _)| *name != CHECKPOINT);
-        headers.extend(value.map(|value| (CHECKPOINT, value.to_owned())));
+        headers.retain(|(name, _)| *name != CHECKPOINT_HEADER);
+        headers.extend(value.map(|value| (CHECKPOINT_HEADER, value.to_owned())));
         check(200, &headers, b"{}", &BINDING, NOW).unwrap_err()
     };
     let missing = ResponseError::Malformed("`dta-checkpoint` is missing".into());
@@ -220,7 +220,10 @@ fn a_well_signed_response_outside_the_profile_is_refused() {
 fn a_response_to_a_ticket_is_bound_to_the_method_the_ticket_and_the_body() {
     let binding = |method, ticket: &str, body: &str| RequestBinding {
         method,
-        credential: Credential::Ticket(crate::ticket::TicketDigest::of(ticket, body.as_bytes())),
+        credential: RequestCredential::Ticket(crate::ticket::TicketDigest::of(
+            ticket,
+            body.as_bytes(),
+        )),
         ..BINDING
     };
     let asked = binding("POST", "ticket", "body");

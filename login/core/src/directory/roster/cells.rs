@@ -2,8 +2,8 @@
 
 use base::text::is_invisible;
 
-use crate::names::{hidden_in, visible};
-use crate::words::is_language;
+use crate::name_normalisation::{first_invisible, strip_invisible};
+use crate::translations::is_language;
 
 /// Stands for an object in JSON, or for a list of them.
 pub(super) const NESTED: &str = "[{...}]";
@@ -11,7 +11,7 @@ pub(super) const NESTED: &str = "[{...}]";
 pub(super) const CUT_OFF: &str = "[...]";
 
 /// The classes of LDAP for machines, trusts and the addresses of outsiders. Active Directory counts some as persons.
-pub(super) const OTHER_CLASSES: &str = "computer device contact trusteddomain sambatrusteddomain sambatrusteddomainpassword ipahost ipaservice \
+pub(super) const NON_PERSON_CLASSES: &str = "computer device contact trusteddomain sambatrusteddomain sambatrusteddomainpassword ipahost ipaservice \
     msds-managedserviceaccount msds-groupmanagedserviceaccount";
 
 /// Without blanks, and without the quotation marks that stay when a blank comes before them.
@@ -26,7 +26,7 @@ pub(super) fn trimmed(cell: &str) -> &str {
 }
 
 /// What an exporter has written in its own way: a database's empty value, or the hex of csvde.
-pub(super) fn decoded(cell: &str) -> String {
+pub(super) fn decode(cell: &str) -> String {
     let from_hex =
         || String::from_utf8(hex::decode(cell.strip_prefix("X'")?.strip_suffix('\'')?).ok()?).ok();
     match cell {
@@ -39,17 +39,17 @@ pub(super) fn decoded(cell: &str) -> String {
 
 /// A real name is only displayed, so a pasted tab or direction mark is removed instead of refused.
 pub(super) fn real_name(cell: &str) -> String {
-    match hidden_in(cell) {
+    match first_invisible(cell) {
         None => cell.to_owned(),
         Some(_) => {
-            let words = cell.split_whitespace().map(visible);
+            let words = cell.split_whitespace().map(strip_invisible);
             Vec::from_iter(words.filter(|word| !word.is_empty())).join(" ")
         }
     }
 }
 
 /// Of Microsoft's `SMTP:ann@a.example+smtp:ann@b.example`, the one after capitals. Any other cell is an address.
-pub(super) fn address(cell: &str) -> &str {
+pub(super) fn primary_address(cell: &str) -> &str {
     let lower = cell.to_ascii_lowercase();
     if !["smtp:", "sip:", "x500:"]
         .iter()
@@ -65,8 +65,8 @@ pub(super) fn address(cell: &str) -> &str {
         .map_or(rest.len(), |end| host + end)]
 }
 
-pub(super) fn truth(cell: &str) -> Option<bool> {
-    decide(
+pub(super) fn parse_bool(cell: &str) -> Option<bool> {
+    match_yes_or_no(
         cell,
         "true t yes y 1 x wahr ja vrai oui",
         "false f no n 0 falsch nein faux non",
@@ -74,15 +74,15 @@ pub(super) fn truth(cell: &str) -> Option<bool> {
 }
 
 /// Whether the person may log in. Okta has the most words for it.
-pub(super) fn status(cell: &str) -> Option<bool> {
-    decide(
+pub(super) fn parse_status(cell: &str) -> Option<bool> {
+    match_yes_or_no(
         cell,
         "active enabled allowed aktiv provisioned pendinguseraction recovery passwordreset passwordexpired lockedout",
         "disabled inactive suspended deactivated deprovisioned staged archived blocked deleted terminated left inaktiv deaktiviert gesperrt",
-    ).or_else(|| truth(cell))
+    ).or_else(|| parse_bool(cell))
 }
 
-fn decide(cell: &str, yes: &str, no: &str) -> Option<bool> {
+fn match_yes_or_no(cell: &str, yes: &str, no: &str) -> Option<bool> {
     let word = cell.to_lowercase().replace([' ', '_', '-'], "");
     [(yes, true), (no, false)]
         .into_iter()
@@ -95,7 +95,7 @@ fn decide(cell: &str, yes: &str, no: &str) -> Option<bool> {
 }
 
 /// `de` of `de-AT`, `de_AT.UTF-8` or `Deutsch`. `None` leaves the site's default.
-pub(super) fn language(cell: &str) -> Option<String> {
+pub(super) fn parse_language(cell: &str) -> Option<String> {
     let word = cell
         .split(|c: char| !c.is_alphabetic())
         .find(|word| !word.is_empty())?

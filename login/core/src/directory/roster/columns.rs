@@ -4,14 +4,14 @@ use std::collections::HashMap;
 
 use csv::StringRecord;
 
-use super::groups::{self, Style};
-use super::{Roster, Row, Source, Table, cells, expiry};
+use super::groups::{self, GroupColumnStyle};
+use super::{RosterFormat, RosterRow, RosterTable, UserRoster, cells, expiry};
 use crate::Seconds;
-use crate::names::shortened;
-use crate::users::Person;
+use crate::name_normalisation::shorten;
+use crate::users::UserUpdate;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Use {
+enum ColumnRole {
     Name,
     Email,
     Groups,
@@ -24,7 +24,7 @@ enum Use {
     Disabled,
     Status,
     /// Active Directory's bits.
-    Flags,
+    UserAccountControl,
     /// Any value says that nobody may log in as this account.
     Excluded,
     /// A time.
@@ -34,7 +34,7 @@ enum Use {
     /// Since when a password policy has locked the account.
     LockedSince,
     /// Samba's letters.
-    Letters,
+    SambaFlags,
     /// The classes of LDAP that an entry has.
     Class,
     /// Active Directory's number for a kind of account.
@@ -42,93 +42,105 @@ enum Use {
 }
 
 /// Titles in lower case, with only their letters and digits. Of those for one value, the first that a list has counts.
-const TITLES: [(Use, &str, &str); 20] = [
+const TITLES: [(ColumnRole, &str, &str); 20] = [
     (
-        Use::Name,
+        ColumnRole::Name,
         "name",
         "username login user samaccountname userprincipalname upn loginname logonname benutzername name uid",
     ),
     (
-        Use::Email,
+        ColumnRole::Email,
         "email",
         "email mail emailaddress primaryemail mailaddress primarysmtpaddress emailadresse mailadresse proxyaddresses",
     ),
-    (Use::Groups, "groups", GROUPS),
+    (ColumnRole::Groups, "groups", GROUP_TITLES),
     (
-        Use::Language,
+        ColumnRole::Language,
         "language",
         "language preferredlanguage locale sprache",
     ),
     (
-        Use::FullName,
+        ColumnRole::FullName,
         "full name",
         "fullname displayname anzeigename person name",
     ),
-    (Use::GivenName, "given name", "givenname firstname vorname"),
     (
-        Use::FamilyName,
+        ColumnRole::GivenName,
+        "given name",
+        "givenname firstname vorname",
+    ),
+    (
+        ColumnRole::FamilyName,
         "family name",
         "familyname lastname surname sn nachname",
     ),
     (
-        Use::Id,
+        ColumnRole::Id,
         "stable id",
         "stableid objectid objectguid entryuuid id userid ipauniqueid nsuniqueid",
     ),
     (
-        Use::Enabled,
+        ColumnRole::Enabled,
         "enabled",
         "enabled accountenabled isenabled active isactive aktiv",
     ),
     (
-        Use::Disabled,
+        ColumnRole::Disabled,
         "disabled",
         "disabled accountdisabled isdisabled suspended archived blocked blockcredential signinblocked blocksignin \
          nsaccountlock logindisabled dspwpaccountdisabled msdsuseraccountdisabled isdeleted deactivated",
     ),
-    (Use::Status, "status", "status accountstatus"),
-    (Use::Flags, "enabled", "useraccountcontrol"),
+    (ColumnRole::Status, "status", "status accountstatus"),
     (
-        Use::Excluded,
+        ColumnRole::UserAccountControl,
+        "enabled",
+        "useraccountcontrol",
+    ),
+    (
+        ColumnRole::Excluded,
         "service account",
         "serviceaccountclientid serviceaccountclientlink",
     ),
-    (Use::Excluded, "deleted", "deleteddatetime deletiontime"),
     (
-        Use::Expires,
+        ColumnRole::Excluded,
+        "deleted",
+        "deleteddatetime deletiontime",
+    ),
+    (
+        ColumnRole::Expires,
         "expiry",
         "accountexpires accountexpirationdate accountexpiration accountexpiry accountexpirydate krbprincipalexpiration \
          loginexpirationtime pwdendtime dspwpaccountexpirationtime employeeleavedatetime",
     ),
-    (Use::ExpiresOnDay, "expiry", "shadowexpire"),
-    (Use::LockedSince, "locked", "pwdaccountlockedtime"),
-    (Use::Letters, "enabled", "sambaacctflags"),
-    (Use::Class, "kind of entry", "objectclass"),
-    (Use::AccountType, "kind of entry", "samaccounttype"),
+    (ColumnRole::ExpiresOnDay, "expiry", "shadowexpire"),
+    (ColumnRole::LockedSince, "locked", "pwdaccountlockedtime"),
+    (ColumnRole::SambaFlags, "enabled", "sambaacctflags"),
+    (ColumnRole::Class, "kind of entry", "objectclass"),
+    (ColumnRole::AccountType, "kind of entry", "samaccounttype"),
 ];
-const GROUPS: &str = "groups group memberof gruppen gruppe";
+const GROUP_TITLES: &str = "groups group memberof gruppen gruppe";
 /// The lock time that marks an administrator's lock. Any other time comes from wrong passwords, which anybody can type.
-const LOCKED_FOR_GOOD: &str = "000001010000";
+const PERMANENT_LOCK_TIME: &str = "000001010000";
 /// A column `id` may hold the numbers of the lines, which would pass accounts from one person to the next.
-const SHORTEST_ID: usize = 16;
+const MIN_ID_LEN: usize = 16;
 /// In `userAccountControl`: the account is disabled, or is that of a trust, a workstation or a domain controller.
-const NO_PERSON_LOGS_IN: u32 = 0x2 | 0x800 | 0x1000 | 0x2000;
+const DISABLED_OR_MACHINE_FLAGS: u32 = 0x2 | 0x800 | 0x1000 | 0x2000;
 /// In `sAMAccountType`.
-const ACCOUNT_OF_A_PERSON: u32 = 0x3000_0000;
+const USER_ACCOUNT_TYPE: u32 = 0x3000_0000;
 /// Active Directory exports about 150.
-pub(super) const MOST_COLUMNS: usize = 500;
+pub(super) const MAX_COLUMNS: usize = 500;
 
-pub(super) struct Columns<'h> {
+pub(super) struct RosterColumns<'h> {
     titles: Vec<&'h str>,
     /// Each column that is read, with its index. Where several have one role, the best comes first.
-    used: Vec<(usize, Use, &'static str)>,
+    used: Vec<(usize, ColumnRole, &'static str)>,
     /// The style of each column of groups, by its index.
-    styles: HashMap<usize, Style>,
+    styles: HashMap<usize, GroupColumnStyle>,
 }
 
-impl<'h> Columns<'h> {
-    pub(super) fn of(table: &'h Table, id_column: Option<&str>) -> Result<Self, String> {
-        let Table {
+impl<'h> RosterColumns<'h> {
+    pub(super) fn detect(table: &'h RosterTable, id_column: Option<&str>) -> Result<Self, String> {
+        let RosterTable {
             heading,
             rows,
             source,
@@ -137,11 +149,11 @@ impl<'h> Columns<'h> {
 
         let mut titles = Vec::from_iter(heading);
         while titles.pop_if(|title| title.is_empty()).is_some() {}
-        if titles.len() > MOST_COLUMNS {
+        if titles.len() > MAX_COLUMNS {
             return Err(too_many_columns());
         }
 
-        let keys = Vec::from_iter(titles.iter().map(|title| key_of(title)));
+        let keys = Vec::from_iter(titles.iter().map(|title| normalise_title(title)));
         let mut columns = Self {
             titles,
             used: Vec::new(),
@@ -149,19 +161,22 @@ impl<'h> Columns<'h> {
         };
 
         if let Some(title) = id_column {
-            let at = keys.iter().position(|key| *key == key_of(title));
+            let at = keys.iter().position(|key| *key == normalise_title(title));
             let at = at.ok_or_else(|| {
                 format!(
                     "there is no column {title:?} for --id-column, only {}",
-                    columns.found()
+                    columns.describe_titles()
                 )
             })?;
-            columns.used.push((at, Use::Id, "stable id"));
+            columns.used.push((at, ColumnRole::Id, "stable id"));
         }
 
-        for (purpose, label, wanted) in TITLES {
+        for (role, label, wanted) in TITLES {
             let mut wanted = Vec::from_iter(wanted.split(' '));
-            if matches!((source, purpose), (Source::Ldif, Use::Name | Use::Email)) {
+            if matches!(
+                (source, role),
+                (RosterFormat::Ldif, ColumnRole::Name | ColumnRole::Email)
+            ) {
                 put_rare_last(&mut wanted, &keys, rows);
             }
             for key in wanted {
@@ -175,42 +190,48 @@ impl<'h> Columns<'h> {
                 });
                 let places = Vec::from_iter(places.filter(|at| {
                     // In LDAP `uid` is the name, and in SCIM `id` is the stable id, whatever they look like.
-                    matches!((source, key), (Source::Ldif, "uid") | (Source::Scim, "id"))
-                        || fits(purpose, key, values(*at))
+                    matches!(
+                        (source, key),
+                        (RosterFormat::Ldif, "uid") | (RosterFormat::Scim, "id")
+                    ) || values_fit_role(role, key, values(*at))
                 }));
 
-                if purpose == Use::Groups {
-                    let is_structured = !matches!(source, Source::Lines { .. });
-                    let style = |at: &usize| (*at, Style::of(values(*at), is_structured));
+                if role == ColumnRole::Groups {
+                    let is_structured = !matches!(source, RosterFormat::Csv { .. });
+                    let style =
+                        |at: &usize| (*at, GroupColumnStyle::detect(values(*at), is_structured));
                     columns.styles.extend(places.iter().map(style));
                 }
 
-                if takes_several(purpose) || (columns.place(purpose).is_none() && places.len() == 1)
+                if allows_several_columns(role)
+                    || (columns.index_of(role).is_none() && places.len() == 1)
                 {
                     columns
                         .used
-                        .extend(places.iter().map(|at| (*at, purpose, label)));
-                } else if columns.place(purpose).is_none() && places.len() > 1 {
+                        .extend(places.iter().map(|at| (*at, role, label)));
+                } else if columns.index_of(role).is_none() && places.len() > 1 {
                     return Err(format!(
                         "the first line has the column {:?} twice; remove one",
-                        shortened(columns.titles[places[0]])
+                        shorten(columns.titles[places[0]])
                     ));
                 }
             }
         }
 
         let wanted = match (
-            columns.place(Use::Name).or(columns.place(Use::Email)),
+            columns
+                .index_of(ColumnRole::Name)
+                .or(columns.index_of(ColumnRole::Email)),
             source,
         ) {
             (Some(_), _) => return Ok(columns),
-            (None, Source::Json | Source::Scim) => {
+            (None, RosterFormat::Json | RosterFormat::Scim) => {
                 "the list must have users, each with a username or an email"
             }
-            (None, Source::Ldif) => "the LDIF must have people, each with a uid or a mail",
+            (None, RosterFormat::Ldif) => "the LDIF must have people, each with a uid or a mail",
             (None, _) => "the first line must name the columns, such as: name,email,groups",
         };
-        Err(format!("{wanted}. It has {}", columns.found()))
+        Err(format!("{wanted}. It has {}", columns.describe_titles()))
     }
 
     pub(super) fn width(&self) -> usize {
@@ -223,25 +244,25 @@ impl<'h> Columns<'h> {
     }
 
     /// A roster that describes these columns, and has no people yet.
-    pub(super) fn roster(&self) -> Roster {
+    pub(super) fn empty_roster(&self) -> UserRoster {
         let is_ignored = |at: &usize| {
             self.used.iter().all(|(used, ..)| used != at) && !self.titles[*at].is_empty()
         };
 
-        Roster {
+        UserRoster {
             people: Vec::new(),
             spared: Vec::new(),
             skipped: Vec::new(),
             columns: self
                 .used
                 .iter()
-                .map(|(at, _, label)| (shortened(self.titles[*at]), *label))
+                .map(|(at, _, label)| (shorten(self.titles[*at]), *label))
                 .collect(),
             ignored_columns: (0..self.width())
                 .filter(is_ignored)
-                .map(|at| shortened(self.titles[at]))
+                .map(|at| shorten(self.titles[at]))
                 .collect(),
-            notes: Vec::from_iter(self.hides_who_is_disabled().then(|| {
+            notes: Vec::from_iter(self.lacks_enabled_column().then(|| {
                 "the list does not say who is disabled, so all in it count as enabled; export `accountEnabled` or `enabled` with its values".to_owned()
             })),
         }
@@ -267,42 +288,45 @@ impl<'h> Columns<'h> {
     }
 
     /// Whom a row with a mistake may mean. A delimiter too many may have moved any cell to the right.
-    pub(super) fn meant_by(&self, row: &StringRecord) -> Vec<Person> {
-        let naming = self.place(Use::Name).map_or(Use::Email, |_| Use::Name);
+    pub(super) fn candidates_for(&self, row: &StringRecord) -> Vec<UserUpdate> {
+        let naming = self
+            .index_of(ColumnRole::Name)
+            .map_or(ColumnRole::Email, |_| ColumnRole::Name);
         let moved_by = |shift: usize| {
-            let text = |purpose| {
-                let cell = row.get(self.place(purpose)? + shift)?;
+            let text = |role| {
+                let cell = row.get(self.index_of(role)? + shift)?;
                 (!cell.is_empty() && !cell.contains('\u{fffd}')).then(|| cell.to_owned())
             };
-            Person {
+            UserUpdate {
                 name: text(naming).unwrap_or_default(),
-                email: text(Use::Email).map(|cell| cells::address(&cell).to_owned()),
-                stable_id: text(Use::Id),
-                ..Person::default()
+                email: text(ColumnRole::Email).map(|cell| cells::primary_address(&cell).to_owned()),
+                stable_id: text(ColumnRole::Id),
+                ..UserUpdate::default()
             }
         };
 
-        let all = (0..=self.surplus(row).min(MOST_COLUMNS)).map(moved_by);
+        let all = (0..=self.surplus(row).min(MAX_COLUMNS)).map(moved_by);
         // An attribute of LDAP can have several values.
-        let by_each_name = |person: Person| match serde_json::from_str::<Vec<String>>(&person.name)
-        {
-            Ok(names) => Vec::from_iter(names.into_iter().map(|name| Person {
-                name,
-                ..person.clone()
-            })),
-            Err(_) => vec![person],
-        };
+        let by_each_name =
+            |person: UserUpdate| match serde_json::from_str::<Vec<String>>(&person.name) {
+                Ok(names) => Vec::from_iter(names.into_iter().map(|name| UserUpdate {
+                    name,
+                    ..person.clone()
+                })),
+                Err(_) => vec![person],
+            };
 
         let all = all.flat_map(by_each_name);
-        all.filter(|person| *person != Person::default()).collect()
+        all.filter(|person| *person != UserUpdate::default())
+            .collect()
     }
 
     /// `None` for somebody who is disabled or has expired at `now`, whatever else is wrong with their cells.
-    pub(super) fn person(
+    pub(super) fn parse_person(
         &self,
         row: &StringRecord,
         now: Seconds,
-    ) -> Result<Option<Person>, String> {
+    ) -> Result<Option<UserUpdate>, String> {
         if self.surplus(row) > 0 {
             return Err(
                 "this line has more cells than the first line; put a list of groups in quotes"
@@ -311,13 +335,14 @@ impl<'h> Columns<'h> {
         }
 
         let cell = |at: usize| row.get(at).unwrap_or_default();
-        let is_out =
-            |&(at, purpose, _): &(usize, Use, &str)| shuts_out(purpose, cell(at), now) == Ok(true);
+        let is_out = |&(at, role, _): &(usize, ColumnRole, &str)| {
+            marks_disabled(role, cell(at), now) == Ok(true)
+        };
         // Windows and Samba end the name of a machine or a trust so.
-        let is_a_machine = |&(at, purpose, _): &(usize, Use, &str)| {
-            purpose == Use::Name
+        let is_a_machine = |&(at, role, _): &(usize, ColumnRole, &str)| {
+            role == ColumnRole::Name
                 && cell(at).ends_with('$')
-                && ["samaccountname", "uid"].contains(&&*key_of(self.titles[at]))
+                && ["samaccountname", "uid"].contains(&&*normalise_title(self.titles[at]))
         };
 
         if self
@@ -329,28 +354,28 @@ impl<'h> Columns<'h> {
         }
 
         let mut groups = None::<Vec<_>>;
-        for &(at, purpose, _) in &self.used {
+        for &(at, role, _) in &self.used {
             let unreadable = |expected| {
                 format!(
                     "the column {:?} has {:?}; {expected}",
-                    shortened(self.titles[at]),
-                    shortened(cell(at))
+                    shorten(self.titles[at]),
+                    shorten(cell(at))
                 )
             };
-            shuts_out(purpose, cell(at), now).map_err(unreadable)?;
-            match purpose {
-                Use::Groups if cell(at) == cells::CUT_OFF => {
+            marks_disabled(role, cell(at), now).map_err(unreadable)?;
+            match role {
+                ColumnRole::Groups if cell(at) == cells::CUT_OFF => {
                     return Err(
                         "the directory has cut off this person's groups; take them out of some"
                             .to_owned(),
                     );
                 }
-                Use::Groups => {
+                ColumnRole::Groups => {
                     let found = self.styles[&at].read(cell(at)).map_err(unreadable)?;
                     groups.get_or_insert_default().extend(found);
                 }
-                Use::Language | Use::Class => {}
-                Use::Email if cells::address(cell(at)) != cell(at) => {}
+                ColumnRole::Language | ColumnRole::Class => {}
+                ColumnRole::Email if cells::primary_address(cell(at)) != cell(at) => {}
                 _ if cell(at) == cells::NESTED || cell(at).starts_with("[\"") => {
                     return Err(unreadable("expected one text"));
                 }
@@ -363,33 +388,33 @@ impl<'h> Columns<'h> {
             }
         }
 
-        let text = |purpose| self.place(purpose).map(|at| cell(at).to_owned());
-        let real_name = |purpose| self.place(purpose).map(|at| cells::real_name(cell(at)));
+        let text = |role| self.index_of(role).map(|at| cell(at).to_owned());
+        let real_name = |role| self.index_of(role).map(|at| cells::real_name(cell(at)));
         let named_by = self
-            .place(Use::Name)
-            .or(self.place(Use::Email))
+            .index_of(ColumnRole::Name)
+            .or(self.index_of(ColumnRole::Email))
             .unwrap_or_default();
-        let person = Person {
+        let person = UserUpdate {
             name: cell(named_by).to_owned(),
             email: self
-                .place(Use::Email)
-                .map(|at| cells::address(cell(at)).to_owned()),
+                .index_of(ColumnRole::Email)
+                .map(|at| cells::primary_address(cell(at)).to_owned()),
             groups: groups.as_deref().map(groups::distinct),
             language: self.language(row),
-            full_name: real_name(Use::FullName),
-            given_name: real_name(Use::GivenName),
-            family_name: real_name(Use::FamilyName),
-            stable_id: text(Use::Id).filter(|id| !id.is_empty()),
+            full_name: real_name(ColumnRole::FullName),
+            given_name: real_name(ColumnRole::GivenName),
+            family_name: real_name(ColumnRole::FamilyName),
+            stable_id: text(ColumnRole::Id).filter(|id| !id.is_empty()),
         };
 
         match &person.name {
             name if name.is_empty() => Err(format!(
                 "the column {:?} is empty, and it names the user",
-                shortened(self.titles[named_by])
+                shorten(self.titles[named_by])
             )),
             name if name.starts_with('#') || name.contains(": ") => Err(format!(
                 "{:?} looks like a comment or a total, not a name; remove the line",
-                shortened(name)
+                shorten(name)
             )),
             _ => person.check().map(|()| Some(person)),
         }
@@ -403,44 +428,49 @@ impl<'h> Columns<'h> {
 
     /// Whether the list should say who is disabled, but does not. Microsoft's tools leave that out unless they are
     /// asked for it, or write the column without values.
-    fn hides_who_is_disabled(&self) -> bool {
-        let telling = [Use::Enabled, Use::Disabled, Use::Status, Use::Flags];
+    fn lacks_enabled_column(&self) -> bool {
+        let telling = [
+            ColumnRole::Enabled,
+            ColumnRole::Disabled,
+            ColumnRole::Status,
+            ColumnRole::UserAccountControl,
+        ];
         let expected = "userprincipalname samaccountname enabled accountenabled status";
-        telling.iter().all(|purpose| self.place(*purpose).is_none())
+        telling.iter().all(|role| self.index_of(*role).is_none())
             && self
                 .titles
                 .iter()
-                .map(|title| key_of(title))
+                .map(|title| normalise_title(title))
                 .any(|key| expected.split(' ').any(|one| one == key))
     }
 
     /// The language from the first language column that has one.
     fn language(&self, row: &StringRecord) -> Option<String> {
-        self.place(Use::Language)?;
+        self.index_of(ColumnRole::Language)?;
         let mut places = self
             .used
             .iter()
-            .filter(|(_, purpose, _)| *purpose == Use::Language);
+            .filter(|(_, role, _)| *role == ColumnRole::Language);
         Some(
             places
-                .find_map(|(at, ..)| cells::language(row.get(*at)?))
+                .find_map(|(at, ..)| cells::parse_language(row.get(*at)?))
                 .unwrap_or_default(),
         )
     }
 
-    fn place(&self, wanted: Use) -> Option<usize> {
+    fn index_of(&self, wanted: ColumnRole) -> Option<usize> {
         self.used
             .iter()
-            .find(|(_, purpose, _)| *purpose == wanted)
+            .find(|(_, role, _)| *role == wanted)
             .map(|(at, ..)| *at)
     }
 
-    fn found(&self) -> String {
+    fn describe_titles(&self) -> String {
         let shown = self
             .titles
             .iter()
             .take(40)
-            .map(|title| format!("{:?}", shortened(title)));
+            .map(|title| format!("{:?}", shorten(title)));
         shown
             .reduce(|all, one| format!("{all}, {one}"))
             .unwrap_or_else(|| "none".to_owned())
@@ -448,72 +478,76 @@ impl<'h> Columns<'h> {
 }
 
 pub(super) fn too_many_columns() -> String {
-    format!("a list can have at most {MOST_COLUMNS} columns")
+    format!("a list can have at most {MAX_COLUMNS} columns")
 }
 
 /// Whether a column with this title can name the users.
-pub(super) fn is_of_names(title: &str) -> bool {
-    matches!(use_of(title), Some(Use::Name | Use::Email))
+pub(super) fn is_name_title(title: &str) -> bool {
+    matches!(role_of(title), Some(ColumnRole::Name | ColumnRole::Email))
 }
 
-pub(super) fn is_of_addresses(title: &str) -> bool {
-    use_of(title) == Some(Use::Email)
+pub(super) fn is_email_title(title: &str) -> bool {
+    role_of(title) == Some(ColumnRole::Email)
 }
 
 /// Whether the title is that of a user's field. A title such as `active` is not, and may also be a cell's value.
-pub(super) fn is_of_a_field(title: &str) -> bool {
-    is_of_names(title)
+pub(super) fn is_field_title(title: &str) -> bool {
+    is_name_title(title)
         || matches!(
-            use_of(title),
+            role_of(title),
             Some(
-                Use::Groups
-                    | Use::Language
-                    | Use::FullName
-                    | Use::GivenName
-                    | Use::FamilyName
-                    | Use::Id
+                ColumnRole::Groups
+                    | ColumnRole::Language
+                    | ColumnRole::FullName
+                    | ColumnRole::GivenName
+                    | ColumnRole::FamilyName
+                    | ColumnRole::Id
             )
         )
 }
 
-fn use_of(title: &str) -> Option<Use> {
-    let key = key_of(title);
+fn role_of(title: &str) -> Option<ColumnRole> {
+    let key = normalise_title(title);
     TITLES
         .into_iter()
         .find(|(_, _, keys)| keys.split(' ').any(|known| known == key))
-        .map(|(purpose, ..)| purpose)
+        .map(|(role, ..)| role)
 }
 
-pub(super) fn is_of_groups(title: &str) -> bool {
-    let key = key_of(title);
-    GROUPS.split(' ').any(|known| known == key)
+pub(super) fn is_group_title(title: &str) -> bool {
+    let key = normalise_title(title);
+    GROUP_TITLES.split(' ').any(|known| known == key)
 }
 
 /// Whether the cell says that its person may not log in. The error says what was expected.
-fn shuts_out(purpose: Use, cell: &str, now: Seconds) -> Result<bool, &'static str> {
+fn marks_disabled(role: ColumnRole, cell: &str, now: Seconds) -> Result<bool, &'static str> {
     const TRUTH: &str = "expected true or false";
     const NUMBER: &str = "expected a number";
-    match purpose {
-        Use::Enabled => Ok(!cells::truth(cell).ok_or(TRUTH)?),
+    match role {
+        ColumnRole::Enabled => Ok(!cells::parse_bool(cell).ok_or(TRUTH)?),
         _ if cell.is_empty() => Ok(false),
-        Use::Excluded => Ok(true),
-        Use::Disabled => cells::truth(cell).ok_or(TRUTH),
-        Use::Status => Ok(!cells::status(cell).ok_or("expected active or disabled")?),
-        Use::Flags => Ok(cell.parse::<u32>().map_err(|_| NUMBER)? & NO_PERSON_LOGS_IN != 0),
-        Use::Expires => expiry::has_passed(cell, now).ok_or("expected a date such as 2030-01-31"),
+        ColumnRole::Excluded => Ok(true),
+        ColumnRole::Disabled => cells::parse_bool(cell).ok_or(TRUTH),
+        ColumnRole::Status => Ok(!cells::parse_status(cell).ok_or("expected active or disabled")?),
+        ColumnRole::UserAccountControl => {
+            Ok(cell.parse::<u32>().map_err(|_| NUMBER)? & DISABLED_OR_MACHINE_FLAGS != 0)
+        }
+        ColumnRole::Expires => {
+            expiry::has_passed(cell, now).ok_or("expected a date such as 2030-01-31")
+        }
         // shadow(5). Some programs take it for 1970, and sssd for never.
-        Use::ExpiresOnDay if cell == "0" => {
+        ColumnRole::ExpiresOnDay if cell == "0" => {
             Err("that can mean expired or never; set 1 for expired, or -1 for never")
         }
-        Use::ExpiresOnDay => expiry::day_has_passed(cell, now).ok_or(NUMBER),
-        Use::LockedSince => Ok(cell.starts_with(LOCKED_FOR_GOOD)),
+        ColumnRole::ExpiresOnDay => expiry::day_has_passed(cell, now).ok_or(NUMBER),
+        ColumnRole::LockedSince => Ok(cell.starts_with(PERMANENT_LOCK_TIME)),
         // Disabled, or the account of a workstation, a server or a trust.
-        Use::Letters => Ok(cell.contains(['D', 'W', 'S', 'I'])),
-        Use::AccountType => Ok(cell
+        ColumnRole::SambaFlags => Ok(cell.contains(['D', 'W', 'S', 'I'])),
+        ColumnRole::AccountType => Ok(cell
             .parse()
-            .is_ok_and(|kind: u32| kind != ACCOUNT_OF_A_PERSON)),
-        Use::Class => {
-            let others = cells::OTHER_CLASSES.split(' ').chain(["group"]);
+            .is_ok_and(|kind: u32| kind != USER_ACCOUNT_TYPE)),
+        ColumnRole::Class => {
+            let others = cells::NON_PERSON_CLASSES.split(' ').chain(["group"]);
             let is_other = |class: &str| {
                 others
                     .clone()
@@ -528,36 +562,40 @@ fn shuts_out(purpose: Use, cell: &str, now: Seconds) -> Result<bool, &'static st
 }
 
 /// In LDIF one entry makes a column. An attribute that only a few have must not displace the one that the others use.
-fn put_rare_last(wanted: &mut [&str], keys: &[String], rows: &[Row]) {
+fn put_rare_last(wanted: &mut [&str], keys: &[String], rows: &[RosterRow]) {
     let count = |key: &str| {
         let at = keys.iter().position(|one| one == key)?;
         let cells = rows.iter().filter_map(|(_, cells)| cells.get(at));
         Some(cells.filter(|cell| !cell.is_empty()).count())
     };
-    let most = wanted.iter().filter_map(|key| count(key)).max();
-    wanted.sort_by_cached_key(|key| count(key).map(|own| 2 * own) <= most);
+    let limit = wanted.iter().filter_map(|key| count(key)).max();
+    wanted.sort_by_cached_key(|key| count(key).map(|own| 2 * own) <= limit);
 }
 
-fn takes_several(purpose: Use) -> bool {
+fn allows_several_columns(role: ColumnRole) -> bool {
     matches!(
-        purpose,
-        Use::Groups
-            | Use::Language
-            | Use::Enabled
-            | Use::Disabled
-            | Use::Status
-            | Use::Excluded
-            | Use::Expires
+        role,
+        ColumnRole::Groups
+            | ColumnRole::Language
+            | ColumnRole::Enabled
+            | ColumnRole::Disabled
+            | ColumnRole::Status
+            | ColumnRole::Excluded
+            | ColumnRole::Expires
     )
 }
 
 /// Some titles also stand over columns of another kind, so their values decide.
-fn fits<'r>(purpose: Use, key: &str, mut values: impl Iterator<Item = &'r str>) -> bool {
-    match (purpose, key) {
+fn values_fit_role<'r>(
+    role: ColumnRole,
+    key: &str,
+    mut values: impl Iterator<Item = &'r str>,
+) -> bool {
+    match (role, key) {
         // One odd id must not turn off the ids of all, or a newcomer would get the account of a leaver with that name.
-        (Use::Id, "id" | "userid") => {
+        (ColumnRole::Id, "id" | "userid") => {
             let is_stable = |id: &str| {
-                id.len() >= SHORTEST_ID
+                id.len() >= MIN_ID_LEN
                     && !id.contains('@')
                     && id.contains(|c: char| c.is_ascii_digit())
             };
@@ -566,20 +604,20 @@ fn fits<'r>(purpose: Use, key: &str, mut values: impl Iterator<Item = &'r str>) 
                 .sum::<i64>()
                 >= 0
         }
-        (Use::Name, "uid") => values.any(|name| name.parse::<u64>().is_err()),
+        (ColumnRole::Name, "uid") => values.any(|name| name.parse::<u64>().is_err()),
         // Exporters write these columns even where they have not fetched the values.
-        (Use::Enabled, _) => values.next().is_some(),
-        (Use::Groups, "memberof") => values.any(|cell| !groups::has_objects(cell)),
-        (Use::Email, "proxyaddresses") => values.any(|cell| cell.contains("SMTP:")),
-        (Use::Status, _) => {
-            values.any(|word| word == cells::NESTED || cells::status(word).is_some())
+        (ColumnRole::Enabled, _) => values.next().is_some(),
+        (ColumnRole::Groups, "memberof") => values.any(|cell| !groups::has_objects(cell)),
+        (ColumnRole::Email, "proxyaddresses") => values.any(|cell| cell.contains("SMTP:")),
+        (ColumnRole::Status, _) => {
+            values.any(|word| word == cells::NESTED || cells::parse_status(word).is_some())
         }
         _ => true,
     }
 }
 
 /// `Email Address [Required]` and `user.email` become `emailaddress` and `email`.
-fn key_of(title: &str) -> String {
+fn normalise_title(title: &str) -> String {
     // Entra's template asks in any language whether to block the user, and names the opposite in brackets.
     if title.contains(" [accountEnabled] ") || title.to_lowercase().starts_with("block sign") {
         return "blocksignin".to_owned();

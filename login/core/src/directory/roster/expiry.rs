@@ -13,7 +13,7 @@ const YEAR_1601: Seconds = -11_644_473_600;
 pub(super) fn has_passed(cell: &str, now: Seconds) -> Option<bool> {
     // The start of Active Directory's calendar stands for never.
     let has_passed = |time: Seconds| (YEAR_1601 + 2 * DAY..=now).contains(&time);
-    let mut verdicts = readings(cell)?.into_iter().map(has_passed);
+    let mut verdicts = possible_times(cell)?.into_iter().map(has_passed);
     let first = verdicts.next()?;
     verdicts.all(|other| other == first).then_some(first)
 }
@@ -24,7 +24,7 @@ pub(super) fn day_has_passed(cell: &str, now: Seconds) -> Option<bool> {
 }
 
 /// Each time that the cell may mean. A time without a zone counts as UTC.
-fn readings(cell: &str) -> Option<Vec<Seconds>> {
+fn possible_times(cell: &str) -> Option<Vec<Seconds>> {
     let lower = cell.to_ascii_lowercase();
     // The last is Kerberos's.
     if ["0", "never", "<never>", "(never)", "19700101000000z"].contains(&&*lower) {

@@ -3,14 +3,14 @@
 use std::collections::HashSet;
 
 use super::cells::trimmed;
-use crate::names::composed;
+use crate::name_normalisation::normalise_group;
 
-const OBJECTS: &str = "export the groups joined by semicolons";
-const TWO_WAYS: &str = r#"these groups can be read in two ways; write them as a list such as ["sales, north", "readers"]"#;
+const OBJECTS_ADVICE: &str = "export the groups joined by semicolons";
+const AMBIGUITY_ADVICE: &str = r#"these groups can be read in two ways; write them as a list such as ["sales, north", "readers"]"#;
 
 /// What the other cells of a column show of the way in which it was written.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Style {
+pub(super) struct GroupColumnStyle {
     /// The format has lists of its own, so brackets in a text belong to a name.
     is_structured: bool,
     /// Some tools write a list of one as a text.
@@ -19,8 +19,8 @@ pub(super) struct Style {
     avoids_commas: bool,
 }
 
-impl Style {
-    pub(super) fn of<'c>(cells: impl Iterator<Item = &'c str>, is_structured: bool) -> Self {
+impl GroupColumnStyle {
+    pub(super) fn detect<'c>(cells: impl Iterator<Item = &'c str>, is_structured: bool) -> Self {
         let mut style = Self {
             is_structured,
             ..Self::default()
@@ -28,7 +28,7 @@ impl Style {
         for cell in cells {
             match as_list(cell) {
                 Some(_) => style.has_lists |= is_structured,
-                None => style.avoids_commas |= divided(cell, is_divider).len() > 1,
+                None => style.avoids_commas |= split_unquoted(cell, is_divider).len() > 1,
             }
         }
 
@@ -39,38 +39,45 @@ impl Style {
     /// What was expected instead.
     pub(super) fn read(self, cell: &str) -> Result<Vec<String>, &'static str> {
         if has_objects(cell) {
-            return Err(OBJECTS);
+            return Err(OBJECTS_ADVICE);
         }
-        as_list(cell).map_or_else(|| self.joined(cell).ok_or(TWO_WAYS), Ok)
+        as_list(cell).map_or_else(|| self.split_joined(cell).ok_or(AMBIGUITY_ADVICE), Ok)
     }
 
-    fn joined(self, cell: &str) -> Option<Vec<String>> {
+    fn split_joined(self, cell: &str) -> Option<Vec<String>> {
         // As Python, PowerShell and PostgreSQL print a list.
         let inner = [('[', ']'), ('{', '}')]
             .into_iter()
             .find_map(|(open, close)| {
                 let inner = cell.strip_prefix(open)?.strip_suffix(close)?;
-                (divided(inner, |c| c == close).len() == 1).then_some(inner)
+                (split_unquoted(inner, |c| c == close).len() == 1).then_some(inner)
             });
         let text = inner.unwrap_or(cell);
 
         let kinds = [";", "|", "\r\n"]
             .into_iter()
-            .filter(|kind| divided(text, |c| kind.contains(c)).len() > 1)
+            .filter(|kind| split_unquoted(text, |c| kind.contains(c)).len() > 1)
             .count();
 
         let mut groups = Vec::new();
         let mut has_commas = false;
-        for part in divided(text, is_divider) {
-            let pieces = divided(part, |c| c == ',');
-            let plain = pieces.iter().take_while(|one| !is_distinguished(bare(one)));
+        for part in split_unquoted(text, is_divider) {
+            let pieces = split_unquoted(part, |c| c == ',');
+            let plain = pieces
+                .iter()
+                .take_while(|one| !is_distinguished(unquote(one)));
             let plain = Vec::from_iter(plain.copied());
             let taken: usize = plain.iter().map(|piece| piece.len() + 1).sum();
             let rest = part.get(taken..).unwrap_or_default();
 
-            let named = plain.iter().filter(|piece| !bare(piece).is_empty());
+            let named = plain.iter().filter(|piece| !unquote(piece).is_empty());
             has_commas |= named.count() + usize::from(!rest.is_empty()) > 1;
-            groups.extend(plain.into_iter().map(bare).chain(distinguished_names(rest)));
+            groups.extend(
+                plain
+                    .into_iter()
+                    .map(unquote)
+                    .chain(distinguished_names(rest)),
+            );
         }
         groups.retain(|group| !group.is_empty());
 
@@ -79,8 +86,9 @@ impl Style {
                 && inner.is_none()
                 && text.contains(", "));
         // `CN=a|b|CN=c,DC=example` is one group with an odd name.
-        let is_a_stump =
-            |group: &&str| is_distinguished(group) && divided(group, |c| c == ',').len() == 1;
+        let is_a_stump = |group: &&str| {
+            is_distinguished(group) && split_unquoted(group, |c| c == ',').len() == 1
+        };
         let is_cut_up =
             groups.iter().any(is_a_stump) && !groups.iter().all(|group| is_distinguished(group));
 
@@ -96,7 +104,9 @@ impl Style {
 /// Each group once, in the form in which it is stored.
 pub(super) fn distinct(groups: &[String]) -> Vec<String> {
     let mut seen = HashSet::new();
-    let all = groups.iter().map(|group| composed(group).into_owned());
+    let all = groups
+        .iter()
+        .map(|group| normalise_group(group).into_owned());
     all.filter(|group| !group.is_empty() && seen.insert(group.clone()))
         .collect()
 }
@@ -136,7 +146,7 @@ fn is_divider(c: char) -> bool {
 }
 
 /// Splits at each such character, unless it follows a backslash or stands in a name in quotation marks.
-fn divided(text: &str, divides: impl Fn(char) -> bool) -> Vec<&str> {
+fn split_unquoted(text: &str, divides: impl Fn(char) -> bool) -> Vec<&str> {
     let mut parts = Vec::new();
     let mut start = 0;
     let mut quote = None;
@@ -162,7 +172,7 @@ fn divided(text: &str, divides: impl Fn(char) -> bool) -> Vec<&str> {
 }
 
 /// Without blanks, and without a pair of quotation marks.
-fn bare(group: &str) -> &str {
+fn unquote(group: &str) -> &str {
     let group = trimmed(group);
     let inner = || group.strip_prefix('\'')?.strip_suffix('\'');
     inner().unwrap_or(group)

@@ -8,39 +8,39 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
-use super::columns::{MOST_COLUMNS, is_of_groups, too_many_columns};
-use super::{MOST_ROWS, Row, Source, Table, cells, scim, too_many_people};
-use crate::names::shortened;
+use super::columns::{MAX_COLUMNS, is_group_title, too_many_columns};
+use super::{MAX_ROWS, RosterFormat, RosterRow, RosterTable, cells, scim, too_many_people};
+use crate::name_normalisation::shorten;
 
 /// The only nested members that are read. People may be allowed to edit Okta's and Keycloak's custom attributes.
-const INNER: &str = "attributes.locale name.fullName name.givenName name.familyName profile.login profile.email \
+const NESTED_MEMBERS: &str = "attributes.locale name.fullName name.givenName name.familyName profile.login profile.email \
     profile.displayName profile.firstName profile.lastName profile.preferredLanguage profile.locale profile.employeeNumber";
 /// The members by which APIs speak of pages, in lower case and with only their letters.
-const MORE: &str = "odatanextlink more hasmore hasnext hasnextpage truncated istruncated paginationtoken continuationtoken \
+const MORE_PAGES_MEMBERS: &str = "odatanextlink more hasmore hasnext hasnextpage truncated istruncated paginationtoken continuationtoken \
     skiptoken previous prev";
-const TOTALS: &str = "total totalresults totalcount totalitems totalelements totalrecords totalsize totalusers count odatacount";
-const ABOUT_PAGES: &str =
+const TOTAL_MEMBERS: &str = "total totalresults totalcount totalitems totalelements totalrecords totalsize totalusers count odatacount";
+const PAGING_MEMBERS: &str =
     "meta metadata responsemetadata links page pageinfo paging pagination resultinfo";
 
 /// Keycloak's realm, or an answer of an API.
 #[derive(Deserialize)]
-struct Wrapped {
+struct UserListEnvelope {
     #[serde(alias = "value")]
-    users: Option<Entries>,
+    users: Option<RosterTableBuilder>,
     /// A list response of SCIM (RFC 7644, section 3.4.2).
     #[serde(rename = "Resources", alias = "resources")]
     #[serde(default, deserialize_with = "resources")]
-    resources: Option<Entries>,
+    resources: Option<RosterTableBuilder>,
     #[serde(flatten)]
     others: Map<String, Value>,
 }
 
 /// Builds the table one entry at a time, so that the whole file is never in memory as a tree.
 #[derive(Default)]
-pub(super) struct Entries {
-    places: HashMap<String, usize>,
+pub(super) struct RosterTableBuilder {
+    column_indices: HashMap<String, usize>,
     heading: StringRecord,
-    rows: Vec<Row>,
+    rows: Vec<RosterRow>,
     are_scim: bool,
     /// How many resources of SCIM are no users.
     others: usize,
@@ -52,41 +52,43 @@ pub(super) fn is_json(text: &str) -> bool {
     inner.is_some_and(|inner| inner.trim_start().starts_with(['{', '"', ']', '}']))
 }
 
-pub(super) fn table(text: &str) -> Result<Table, String> {
+pub(super) fn parse_table(text: &str) -> Result<RosterTable, String> {
     if text.trim_start().starts_with('[') {
-        let entries: Entries = serde_json::from_str(text).map_err(explained)?;
-        return entries.finish(Source::Json);
+        let entries: RosterTableBuilder = serde_json::from_str(text).map_err(describe_error)?;
+        return entries.finish(RosterFormat::Json);
     }
 
-    let all: Wrapped = serde_json::from_str(text).map_err(explained)?;
+    let all: UserListEnvelope = serde_json::from_str(text).map_err(describe_error)?;
     let resources = match (all.resources, scim::attribute(&all.others, "resources")) {
-        (None, Some(list)) => resources(list).map_err(explained)?,
+        (None, Some(list)) => resources(list).map_err(describe_error)?,
         (found, _) => found,
     };
     let entries = all.users.xor(resources);
-    let entries = entries.ok_or_else(|| explained(Error::missing_field("users")))?;
+    let entries = entries.ok_or_else(|| describe_error(Error::missing_field("users")))?;
 
-    match sign_of_pages(&all.others, entries.rows.len() + entries.others) {
+    match find_paging_member(&all.others, entries.rows.len() + entries.others) {
         Some(member) => Err(format!(
             "this is only one page of the directory, as its member {:?} shows; join all pages into one list",
-            shortened(member)
+            shorten(member)
         )),
-        None => entries.finish(Source::Json),
+        None => entries.finish(RosterFormat::Json),
     }
 }
 
 /// The member by which an answer with `count` users says that there are others, before them or after them.
-fn sign_of_pages(members: &Map<String, Value>, count: usize) -> Option<&str> {
+fn find_paging_member(members: &Map<String, Value>, count: usize) -> Option<&str> {
     members.iter().find_map(|(name, value)| {
         let key = name
             .to_lowercase()
             .replace(|c: char| !c.is_alphabetic(), "");
         let is_among = |keys: &str| keys.split(' ').any(|known| known == key);
         let number = value.as_u64().or_else(|| value.as_str()?.parse().ok());
-        let is_over = |most: usize| number.is_some_and(|number| number > most as u64);
+        let is_over = |limit: usize| number.is_some_and(|number| number > limit as u64);
 
         let is_set = match value {
-            Value::Object(inner) if is_among(ABOUT_PAGES) => return sign_of_pages(inner, count),
+            Value::Object(inner) if is_among(PAGING_MEMBERS) => {
+                return find_paging_member(inner, count);
+            }
             Value::Object(inner) => inner.values().any(|value| !value.is_null()),
             Value::Array(links) if key == "links" => {
                 return links
@@ -99,8 +101,8 @@ fn sign_of_pages(members: &Map<String, Value>, count: usize) -> Option<&str> {
             _ => is_over(0),
         };
 
-        let says_so = (is_set && (key.starts_with("next") || is_among(MORE)))
-            || (is_among(TOTALS) && is_over(count))
+        let says_so = (is_set && (key.starts_with("next") || is_among(MORE_PAGES_MEMBERS)))
+            || (is_among(TOTAL_MEMBERS) && is_over(count))
             || (is_among("start offset skip") && is_over(0))
             || (is_among("startindex page currentpage pages totalpages pagecount lastpage")
                 && is_over(1));
@@ -108,15 +110,17 @@ fn sign_of_pages(members: &Map<String, Value>, count: usize) -> Option<&str> {
     })
 }
 
-fn resources<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Entries>, D::Error> {
-    let entries = Entries {
+fn resources<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<RosterTableBuilder>, D::Error> {
+    let entries = RosterTableBuilder {
         are_scim: true,
-        ..Entries::default()
+        ..RosterTableBuilder::default()
     };
     deserializer.deserialize_seq(entries).map(Some)
 }
 
-fn explained(error: serde_json::Error) -> String {
+fn describe_error(error: serde_json::Error) -> String {
     let mut what = error.to_string();
     // serde quotes the text, which may be a whole export with the hashes of its passwords.
     if what.starts_with("invalid type: string") {
@@ -132,22 +136,25 @@ fn explained(error: serde_json::Error) -> String {
     )
 }
 
-impl Entries {
+impl RosterTableBuilder {
     pub(super) fn add(&mut self, number: usize, entry: Map<String, Value>) -> Result<(), String> {
-        if self.rows.len() == MOST_ROWS {
+        if self.rows.len() == MAX_ROWS {
             return Err(too_many_people());
         }
 
         let mut row = Vec::new();
         // Exporters write null for what they have not fetched, so null alone makes no column.
-        let members = entry.into_iter().flat_map(flattened);
+        let members = entry.into_iter().flat_map(flatten_member);
         for (title, value) in members.filter(|(_, value)| !value.is_null()) {
-            let text = cell(&value, is_of_groups(&title));
-            let at = *self.places.entry(title).or_insert_with_key(|title| {
-                self.heading.push_field(title);
-                self.heading.len() - 1
-            });
-            if at == MOST_COLUMNS {
+            let text = cell(&value, is_group_title(&title));
+            let at = *self
+                .column_indices
+                .entry(title)
+                .or_insert_with_key(|title| {
+                    self.heading.push_field(title);
+                    self.heading.len() - 1
+                });
+            if at == MAX_COLUMNS {
                 return Err(too_many_columns());
             }
             row.resize(row.len().max(at + 1), String::new());
@@ -158,7 +165,7 @@ impl Entries {
         Ok(())
     }
 
-    pub(super) fn finish(self, source: Source) -> Result<Table, String> {
+    pub(super) fn finish(self, source: RosterFormat) -> Result<RosterTable, String> {
         let others = (self.others > 0)
             .then(|| format!("resources of SCIM that are no users: {}", self.others));
         match (self.rows.is_empty(), others) {
@@ -166,22 +173,26 @@ impl Entries {
             (true, Some(others)) => Err(format!(
                 "the list contains no users, only {others}; export /Users"
             )),
-            (false, others) => Ok(Table {
+            (false, others) => Ok(RosterTable {
                 heading: self.heading,
                 rows: self.rows,
-                source: if self.are_scim { Source::Scim } else { source },
+                source: if self.are_scim {
+                    RosterFormat::Scim
+                } else {
+                    source
+                },
                 notes: Vec::from_iter(others),
             }),
         }
     }
 }
 
-fn flattened((title, value): (String, Value)) -> Vec<(String, Value)> {
+fn flatten_member((title, value): (String, Value)) -> Vec<(String, Value)> {
     match (&*title, value) {
         ("attributes" | "name" | "profile", Value::Object(members)) => members
             .into_iter()
             .map(|(inner, value)| (format!("{title}.{inner}"), value))
-            .filter(|(title, _)| INNER.split(' ').any(|known| known == title))
+            .filter(|(title, _)| NESTED_MEMBERS.split(' ').any(|known| known == title))
             .collect(),
         (_, value) => vec![(title, value)],
     }
@@ -207,13 +218,13 @@ fn cell(value: &Value, has_groups: bool) -> String {
     }
 }
 
-impl<'de> Deserialize<'de> for Entries {
+impl<'de> Deserialize<'de> for RosterTableBuilder {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_seq(Self::default())
     }
 }
 
-impl<'de> Visitor<'de> for Entries {
+impl<'de> Visitor<'de> for RosterTableBuilder {
     type Value = Self;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -224,7 +235,7 @@ impl<'de> Visitor<'de> for Entries {
         while let Some(entry) = list.next_element()? {
             self.are_scim |= scim::is_resource(&entry);
             let user = match self.are_scim {
-                true => scim::user(entry).map_err(A::Error::custom)?,
+                true => scim::flatten_user(entry).map_err(A::Error::custom)?,
                 false => Some(entry),
             };
             match user {

@@ -9,10 +9,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 
-use super::json::Entries;
-use super::{Memberships, Source, Table, cells};
-use crate::directory::spellings::comparable;
-use crate::names::shortened;
+use super::json::RosterTableBuilder;
+use super::{MembershipCounter, RosterFormat, RosterTable, cells};
+use crate::directory::distinguished_names::normalise_dn;
+use crate::name_normalisation::shorten;
 
 const PERSON_CLASSES: &str = "person inetorgperson organizationalperson user account posixaccount";
 const GROUP_CLASSES: &str = "group groupofnames groupofuniquenames groupofmembers posixgroup";
@@ -23,14 +23,14 @@ const OTHER_CONTAINERS: [&str; 4] = [
     "staged users",
     "sysaccounts",
 ];
-const NAMES: [&str; 4] = ["uid", "samaccountname", "userprincipalname", "mail"];
-const MEMBERS: [&str; 3] = ["member", "uniquemember", "memberuid"];
+const NAME_ATTRIBUTES: [&str; 4] = ["uid", "samaccountname", "userprincipalname", "mail"];
+const MEMBER_ATTRIBUTES: [&str; 3] = ["member", "uniquemember", "memberuid"];
 /// What `memberOf` is called here if the directory has given only some of its values.
-const SOME_GROUPS: &str = "memberof;range";
+const PARTIAL_MEMBER_OF: &str = "memberof;range";
 const SEARCH_AGAIN: &str =
     "export it again, in pages (`-E pr=500/noprompt`) or as an account without a limit";
 
-struct Entry {
+struct LdifEntry {
     line: usize,
     dn: String,
     /// The distinguished name, made comparable.
@@ -47,29 +47,30 @@ pub(super) fn is_ldif(text: &str) -> bool {
         || first.is_some_and(|line| starts.iter().any(|start| line.starts_with(start)))
 }
 
-pub(super) fn table(text: &str) -> Result<Table, String> {
-    let entries = entries_of(text)?;
-    let groups = Groups::of(&entries);
+pub(super) fn parse_table(text: &str) -> Result<RosterTable, String> {
+    let entries = parse_entries(text)?;
+    let groups = LdifGroupIndex::from_entries(&entries);
 
-    let mut table = Entries::default();
-    let mut memberships = Memberships::default();
+    let mut table = RosterTableBuilder::default();
+    let mut memberships = MembershipCounter::default();
     let mut others = 0;
     let mut without_primary = 0;
     for entry in &entries {
-        let is_group = entry.is_group() || groups.are_named.contains(&entry.key);
+        let is_group = entry.is_group() || groups.named_in_member_of.contains(&entry.key);
         if !entry.is_person(is_group) {
             others += usize::from(!is_group);
             continue;
         }
 
-        let mut members = entry.members();
-        let own = groups.of_person(entry);
+        let mut members = entry.to_json();
+        let own = groups.groups_of(entry);
         // One line of a group's entry can stand for a long name, so the file's size does not limit these.
         memberships.add(own.iter().copied())?;
-        without_primary +=
-            usize::from(!entry.primary_ties().is_empty() && groups.primary_of(entry).is_empty());
+        without_primary += usize::from(
+            !entry.primary_group_keys().is_empty() && groups.primary_of(entry).is_empty(),
+        );
 
-        if members.remove(SOME_GROUPS).is_some() {
+        if members.remove(PARTIAL_MEMBER_OF).is_some() {
             members.insert("memberof".to_owned(), cells::CUT_OFF.into());
         } else if groups.have_members || !own.is_empty() {
             members.insert("memberof".to_owned(), own.into());
@@ -77,7 +78,7 @@ pub(super) fn table(text: &str) -> Result<Table, String> {
         table.add(entry.line, members)?;
     }
 
-    let mut table = table.finish(Source::Ldif)?;
+    let mut table = table.finish(RosterFormat::Ldif)?;
     let notes = [
         (
             "entries that are neither a person with a name nor a group",
@@ -97,7 +98,7 @@ pub(super) fn table(text: &str) -> Result<Table, String> {
 
 /// What ties a person to a group's entry.
 #[derive(PartialEq, Eq, Hash)]
-enum Tie {
+enum MembershipKey {
     /// The person's distinguished name, made comparable.
     Dn(String),
     Uid(String),
@@ -114,28 +115,28 @@ enum Tie {
 }
 
 /// A group's name as it is to be stored, and made comparable.
-type Group<'e> = (&'e str, String);
+type LdifGroupName<'e> = (&'e str, String);
 
 /// What a file says of its groups.
 #[derive(Default)]
-struct Groups<'e> {
-    by_member: HashMap<Tie, Vec<&'e Entry>>,
+struct LdifGroupIndex<'e> {
+    by_member: HashMap<MembershipKey, Vec<&'e LdifEntry>>,
     have_members: bool,
     /// Each value of a `memberOf`, with its group. The spelling of the group's own entry wins.
-    by_spelling: HashMap<&'e str, Group<'e>>,
+    by_spelling: HashMap<&'e str, LdifGroupName<'e>>,
     /// The comparable names of the groups that some `memberOf` has.
-    are_named: HashSet<String>,
+    named_in_member_of: HashSet<String>,
 }
 
-impl<'e> Groups<'e> {
-    fn of(entries: &'e [Entry]) -> Self {
+impl<'e> LdifGroupIndex<'e> {
+    fn from_entries(entries: &'e [LdifEntry]) -> Self {
         let mut groups = Self::default();
         let spellings =
             HashMap::<_, _>::from_iter(entries.iter().map(|entry| (&entry.key, &*entry.dn)));
         for dn in entries.iter().flat_map(|entry| entry.values("memberof")) {
             groups.by_spelling.entry(dn).or_insert_with(|| {
-                let key = comparable(dn);
-                groups.are_named.insert(key.clone());
+                let key = normalise_dn(dn);
+                groups.named_in_member_of.insert(key.clone());
                 (spellings.get(&key).copied().unwrap_or(dn), key)
             });
         }
@@ -146,55 +147,64 @@ impl<'e> Groups<'e> {
                 .flat_map(|name| group.values(name));
             // A unique member may end in a number of its own (RFC 4517, section 3.3.21).
             let by_dn = by_dn.map(|member| {
-                Tie::Dn(comparable(
+                MembershipKey::Dn(normalise_dn(
                     member.rsplit_once("#'").map_or(member, |(dn, _)| dn),
                 ))
             });
-            let by_uid = group.values("memberuid").iter().cloned().map(Tie::Uid);
+            let by_uid = group
+                .values("memberuid")
+                .iter()
+                .cloned()
+                .map(MembershipKey::Uid);
 
-            let is_group = group.is_group() || groups.are_named.contains(&group.key);
-            let as_primary = (is_group && !group.is_of(PERSON_CLASSES))
-                .then(|| group.numbers_as_a_group())
+            let is_group = group.is_group() || groups.named_in_member_of.contains(&group.key);
+            let as_primary = (is_group && !group.has_any_class(PERSON_CLASSES))
+                .then(|| group.own_group_keys())
                 .into_iter()
                 .flatten();
 
-            for tie in by_dn.chain(by_uid).chain(as_primary) {
-                groups.by_member.entry(tie).or_default().push(group);
+            for membership_key in by_dn.chain(by_uid).chain(as_primary) {
+                groups
+                    .by_member
+                    .entry(membership_key)
+                    .or_default()
+                    .push(group);
             }
-            groups.have_members |= group.has_any(&MEMBERS);
+            groups.have_members |= group.has_any(&MEMBER_ATTRIBUTES);
         }
 
         groups
     }
 
     /// A list with groups replaces all that were given by hand, and primary groups alone must not make it one.
-    fn primary_of(&self, person: &Entry) -> Vec<&'e Entry> {
+    fn primary_of(&self, person: &LdifEntry) -> Vec<&'e LdifEntry> {
         let has_groups = self.have_members || !self.by_spelling.is_empty();
-        let the_only_one = |tie: &Tie| match self.by_member.get(tie)?[..] {
-            [group] if has_groups => Some(group),
-            _ => None,
-        };
+        let the_only_one =
+            |membership_key: &MembershipKey| match self.by_member.get(membership_key)?[..] {
+                [group] if has_groups => Some(group),
+                _ => None,
+            };
         person
-            .primary_ties()
+            .primary_group_keys()
             .iter()
             .filter_map(the_only_one)
             .collect()
     }
 
-    fn of_person(&self, person: &Entry) -> Vec<&'e str> {
+    fn groups_of(&self, person: &LdifEntry) -> Vec<&'e str> {
         let named = person
             .values("memberof")
             .iter()
             .map(|dn| &self.by_spelling[&**dn]);
 
-        let ties = person
+        let membership_keys = person
             .values("uid")
             .iter()
             .cloned()
-            .map(Tie::Uid)
-            .chain([Tie::Dn(person.key.clone())]);
-        let by_entries = ties
-            .filter_map(|tie| self.by_member.get(&tie))
+            .map(MembershipKey::Uid)
+            .chain([MembershipKey::Dn(person.key.clone())]);
+        let by_entries = membership_keys
+            .filter_map(|membership_key| self.by_member.get(&membership_key))
             .flatten()
             .copied();
         let by_entries = by_entries
@@ -208,7 +218,7 @@ impl<'e> Groups<'e> {
     }
 }
 
-impl Entry {
+impl LdifEntry {
     fn values(&self, attribute: &str) -> &[String] {
         self.attributes.get(attribute).map_or(&[], Vec::as_slice)
     }
@@ -217,20 +227,24 @@ impl Entry {
         attributes.iter().any(|name| !self.values(name).is_empty())
     }
 
-    fn is_of(&self, classes: &str) -> bool {
+    fn has_any_class(&self, classes: &str) -> bool {
         let is_among = |own: &String| classes.split(' ').any(|one| own.eq_ignore_ascii_case(one));
         self.values("objectclass").iter().any(is_among)
     }
 
     fn is_group(&self) -> bool {
-        self.is_of(GROUP_CLASSES) || self.has_any(&MEMBERS) || self.has_any(&["grouptype"])
+        self.has_any_class(GROUP_CLASSES)
+            || self.has_any(&MEMBER_ATTRIBUTES)
+            || self.has_any(&["grouptype"])
     }
 
     /// A search need not ask for the classes.
     fn is_person(&self, is_group: bool) -> bool {
         let may_be = !is_group && (self.has_any(&["uid"]) || !self.has_any(&["objectclass"]));
-        let is_other = self.is_of(cells::OTHER_CLASSES) || self.is_deleted();
-        self.has_any(&NAMES) && !is_other && (may_be || self.is_of(PERSON_CLASSES))
+        let is_other = self.has_any_class(cells::NON_PERSON_CLASSES) || self.is_deleted();
+        self.has_any(&NAME_ATTRIBUTES)
+            && !is_other
+            && (may_be || self.has_any_class(PERSON_CLASSES))
     }
 
     /// A deleted entry is no disabled person, since somebody else may have its name by now.
@@ -240,23 +254,23 @@ impl Entry {
             .flat_map(|name| self.values(name));
         let is_in = |name: &&str| self.key.contains(&format!("\"={name:?},"));
         marks.any(|mark| mark.eq_ignore_ascii_case("true"))
-            || self.is_of("nstombstone")
+            || self.has_any_class("nstombstone")
             || OTHER_CONTAINERS.iter().any(is_in)
     }
 
-    fn primary_ties(&self) -> Vec<Tie> {
-        self.ties(self.values("primarygroupid").first().map(String::as_str))
+    fn primary_group_keys(&self) -> Vec<MembershipKey> {
+        self.numeric_keys(self.values("primarygroupid").first().map(String::as_str))
     }
 
     /// A group's RID is the last number of its SID.
-    fn numbers_as_a_group(&self) -> Vec<Tie> {
+    fn own_group_keys(&self) -> Vec<MembershipKey> {
         let mut ids = ["objectsid", "primarygrouptoken"]
             .iter()
             .flat_map(|name| self.values(name));
-        self.ties(ids.next().and_then(|id| id.rsplit('-').next()))
+        self.numeric_keys(ids.next().and_then(|id| id.rsplit('-').next()))
     }
 
-    fn ties(&self, rid: Option<&str>) -> Vec<Tie> {
+    fn numeric_keys(&self, rid: Option<&str>) -> Vec<MembershipKey> {
         let domain = || {
             self.key
                 .find("\"dc\"=")
@@ -268,27 +282,29 @@ impl Entry {
             .values("gidnumber")
             .first()
             .and_then(|gid| gid.parse().ok());
-        let gid = gid.map(|gid| Tie::Gid {
+        let gid = gid.map(|gid| MembershipKey::Gid {
             domain: domain(),
             gid,
         });
-        let rid = rid.and_then(|rid| rid.parse().ok()).map(|rid| Tie::Rid {
-            domain: domain(),
-            rid,
-        });
+        let rid = rid
+            .and_then(|rid| rid.parse().ok())
+            .map(|rid| MembershipKey::Rid {
+                domain: domain(),
+                rid,
+            });
         gid.into_iter().chain(rid).collect()
     }
 
     /// The attributes as an entry in JSON would have them. Of several values the first counts, except where it names
     /// the user.
-    fn members(&self) -> Map<String, Value> {
+    fn to_json(&self) -> Map<String, Value> {
         let mut members = Map::new();
         for (name, values) in &self.attributes {
             let value = match &**name {
                 "objectclass" | "name" | "gidnumber" | "primarygroupid" => continue,
                 "uid" => {
                     let is_own =
-                        |uid: &&String| self.key.starts_with(&comparable(&format!("uid={uid},")));
+                        |uid: &&String| self.key.starts_with(&normalise_dn(&format!("uid={uid},")));
                     let own = values.iter().find(is_own);
                     own.map_or_else(|| values.clone().into(), |uid| uid.clone().into())
                 }
@@ -306,13 +322,13 @@ impl Entry {
 }
 
 /// Parses the entries, and refuses a file that shows any sign of being only a part of the directory.
-fn entries_of(text: &str) -> Result<Vec<Entry>, String> {
+fn parse_entries(text: &str) -> Result<Vec<LdifEntry>, String> {
     let mut entries = Vec::new();
-    let mut open = None::<Entry>;
+    let mut open = None::<LdifEntry>;
     // `ldapsearch` announces a search in a comment and reports its end, unless it is told to write no comments.
     let mut is_searching = false;
     let mut has_more_pages = false;
-    for (line, content) in unfolded(text) {
+    for (line, content) in unfold_lines(text) {
         let at_line = |mistake: &str| format!("line {line}: {mistake}");
         if let Some((_, cookie)) = content.split_once("cookie=")
             && content
@@ -337,12 +353,12 @@ fn entries_of(text: &str) -> Result<Vec<Entry>, String> {
             continue;
         }
 
-        let (name, value) = attribute(&content).map_err(|mistake| at_line(&mistake))?;
+        let (name, value) = parse_attribute(&content).map_err(|mistake| at_line(&mistake))?;
         match (&*name, &mut open) {
             ("dn", None) => {
-                open = Some(Entry {
+                open = Some(LdifEntry {
                     line,
-                    key: comparable(&value),
+                    key: normalise_dn(&value),
                     dn: value,
                     attributes: BTreeMap::new(),
                 });
@@ -352,7 +368,7 @@ fn entries_of(text: &str) -> Result<Vec<Entry>, String> {
             ("result", None) => {
                 return Err(at_line(&format!(
                     "the search ended with {:?}, so the list is cut off; {SEARCH_AGAIN}",
-                    shortened(&value)
+                    shorten(&value)
                 )));
             }
             ("version" | "search" | "ref" | "control" | "text" | "matcheddn", None) => {}
@@ -383,7 +399,7 @@ fn entries_of(text: &str) -> Result<Vec<Entry>, String> {
 }
 
 /// Each line with its number, joined with the lines that continue it after a blank.
-fn unfolded(text: &str) -> impl Iterator<Item = (usize, String)> {
+fn unfold_lines(text: &str) -> impl Iterator<Item = (usize, String)> {
     let mut lines = (1..).zip(text.lines()).peekable();
     std::iter::from_fn(move || {
         let (number, first) = lines.next()?;
@@ -398,7 +414,7 @@ fn unfolded(text: &str) -> impl Iterator<Item = (usize, String)> {
 }
 
 /// Returns the attribute's name in lower case, and its value.
-fn attribute(line: &str) -> Result<(String, String), String> {
+fn parse_attribute(line: &str) -> Result<(String, String), String> {
     let is_a_name = |name: &str| {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.;=*".contains(c);
         !name.is_empty() && name.chars().all(is_allowed)
@@ -418,9 +434,9 @@ fn attribute(line: &str) -> Result<(String, String), String> {
     let name = match name.split_once(";range=") {
         None => name.trim_end_matches(";binary").to_owned(),
         Some((name, "0-*")) => name.to_owned(),
-        Some(("memberof", _)) => SOME_GROUPS.to_owned(),
+        Some(("memberof", _)) => PARTIAL_MEMBER_OF.to_owned(),
         // Anybody may be among the members that are missing.
-        Some((name, _)) if MEMBERS.contains(&name) => {
+        Some((name, _)) if MEMBER_ATTRIBUTES.contains(&name) => {
             return Err(format!(
                 "the directory has cut off the values of `{name}`; export only the people, with `memberOf`"
             ));

@@ -6,12 +6,12 @@
 
 mod cells;
 mod columns;
+mod csv_heading;
+mod csv_rows;
 mod expiry;
 mod groups;
-mod heading;
 mod json;
 mod ldif;
-mod lines;
 mod scim;
 
 use std::collections::{HashMap, HashSet};
@@ -19,23 +19,23 @@ use std::collections::{HashMap, HashSet};
 use csv::StringRecord;
 use serde::Serialize;
 
-use self::columns::Columns;
+use self::columns::RosterColumns;
 use crate::Seconds;
-use crate::names::{folded, mailbox};
-use crate::users::Person;
+use crate::name_normalisation::{fold_name, normalise_email};
+use crate::users::UserUpdate;
 
-pub const MOST_PEOPLE: usize = 100_000;
+pub const MAX_PEOPLE: usize = 100_000;
 /// As many more may be marked as disabled.
-const MOST_ROWS: usize = 2 * MOST_PEOPLE;
+const MAX_ROWS: usize = 2 * MAX_PEOPLE;
 /// The groups of all people together.
-const MOST_MEMBERSHIPS: usize = 5_000_000;
+const MAX_MEMBERSHIPS: usize = 5_000_000;
 /// The names of those groups together, in bytes.
-const LONGEST_MEMBERSHIPS: usize = 256 << 20;
+const MAX_MEMBERSHIPS_LEN: usize = 256 << 20;
 /// The maximum number of mistakes reported.
-const MOST_MISTAKES: usize = 20;
+const MAX_MISTAKES: usize = 20;
 
 #[derive(Clone, Copy, Default)]
-pub struct Options<'a> {
+pub struct RosterOptions<'a> {
     /// The title of a column of stable ids, if it is none that directories use.
     pub id_column: Option<&'a str>,
     /// Whether an entry with a mistake is skipped. A list that is cut off or misread is refused all the same.
@@ -45,13 +45,13 @@ pub struct Options<'a> {
 }
 
 #[derive(Debug, Serialize)]
-pub struct Roster {
+pub struct UserRoster {
     /// Without those whom the list marks as disabled.
     #[serde(skip)]
-    pub people: Vec<Person>,
+    pub people: Vec<UserUpdate>,
     /// The names, addresses and ids of the skipped entries.
     #[serde(skip)]
-    pub spared: Vec<Person>,
+    pub spared: Vec<UserUpdate>,
     /// The mistake of each skipped entry.
     #[serde(skip)]
     pub skipped: Vec<String>,
@@ -62,20 +62,20 @@ pub struct Roster {
     pub notes: Vec<String>,
 }
 
-struct Table {
+struct RosterTable {
     heading: StringRecord,
-    rows: Vec<Row>,
-    source: Source,
+    rows: Vec<RosterRow>,
+    source: RosterFormat,
     notes: Vec<String>,
 }
 
 /// The cells of a line with its number in an editor, or those of an entry with its number in the list.
-type Row = (usize, StringRecord);
+type RosterRow = (usize, StringRecord);
 
 #[derive(Clone, Copy)]
-enum Source {
+enum RosterFormat {
     /// `cut_off` is the last line, if no line break follows it.
-    Lines {
+    Csv {
         delimiter: char,
         cut_off: Option<usize>,
     },
@@ -86,23 +86,23 @@ enum Source {
 
 /// How many groups the people so far have, and the bytes of their names.
 #[derive(Default)]
-struct Memberships {
+struct MembershipCounter {
     count: usize,
     bytes: usize,
 }
 
-impl Memberships {
+impl MembershipCounter {
     fn add<'g>(&mut self, groups: impl Iterator<Item = &'g str>) -> Result<(), String> {
         for group in groups {
             self.count += 1;
             self.bytes += group.len();
         }
 
-        match self.count <= MOST_MEMBERSHIPS && self.bytes <= LONGEST_MEMBERSHIPS {
+        match self.count <= MAX_MEMBERSHIPS && self.bytes <= MAX_MEMBERSHIPS_LEN {
             true => Ok(()),
             false => Err(format!(
-                "all people of a list can have at most {MOST_MEMBERSHIPS} groups together, with {} MiB of names; export only the groups that applications need",
-                LONGEST_MEMBERSHIPS >> 20
+                "all people of a list can have at most {MAX_MEMBERSHIPS} groups together, with {} MiB of names; export only the groups that applications need",
+                MAX_MEMBERSHIPS_LEN >> 20
             )),
         }
     }
@@ -110,16 +110,16 @@ impl Memberships {
 
 /// # Errors
 /// The problems, by line.
-pub fn read(bytes: &[u8], options: Options<'_>) -> Result<Roster, Vec<String>> {
+pub fn read(bytes: &[u8], options: RosterOptions<'_>) -> Result<UserRoster, Vec<String>> {
     let text = base::text::decode(bytes).map_err(|error| vec![error.to_string()])?;
     let guessed = guessed_encoding(bytes, &text).map_err(|mistake| vec![mistake])?;
     let table = match json::is_json(&text) {
-        true => json::table(&text),
-        false if ldif::is_ldif(&text) => ldif::table(&text),
-        false => lines::table(&text),
+        true => json::parse_table(&text),
+        false if ldif::is_ldif(&text) => ldif::parse_table(&text),
+        false => csv_rows::parse_table(&text),
     };
 
-    let mut roster = roster_of(&table.map_err(|mistake| vec![mistake])?, options)?;
+    let mut roster = build_roster(&table.map_err(|mistake| vec![mistake])?, options)?;
     roster.notes.extend(guessed);
     Ok(roster)
 }
@@ -133,7 +133,7 @@ fn guessed_encoding(bytes: &[u8], text: &str) -> Result<Option<String>, String> 
         return Ok(None);
     };
 
-    let line = 1 + lines::breaks_in(&bytes[..error.valid_up_to()]);
+    let line = 1 + csv_rows::count_line_breaks(&bytes[..error.valid_up_to()]);
     let has_utf_8 = |line: &[u8]| !line.is_ascii() && str::from_utf8(line).is_ok();
     if bytes.split(|byte| b"\r\n".contains(byte)).any(has_utf_8) {
         return Err(format!(
@@ -146,22 +146,26 @@ fn guessed_encoding(bytes: &[u8], text: &str) -> Result<Option<String>, String> 
         .find(|word| !word.is_ascii());
     Ok(Some(format!(
         "the file is not UTF-8, and was read as Windows-1252; if {:?} on line {line} is misspelt, save it as UTF-8",
-        crate::names::shortened(sample.unwrap_or_default())
+        crate::name_normalisation::shorten(sample.unwrap_or_default())
     )))
 }
 
-fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>> {
-    let Table { rows, source, .. } = table;
-    let columns = Columns::of(table, options.id_column).map_err(|mistake| vec![mistake])?;
-    let mut roster = columns.roster();
+fn build_roster(
+    table: &RosterTable,
+    options: RosterOptions<'_>,
+) -> Result<UserRoster, Vec<String>> {
+    let RosterTable { rows, source, .. } = table;
+    let columns =
+        RosterColumns::detect(table, options.id_column).map_err(|mistake| vec![mistake])?;
+    let mut roster = columns.empty_roster();
     roster.notes.extend(table.notes.iter().cloned());
     let unit = match source {
-        Source::Lines { .. } => {
-            roster.notes.extend(short_lines(rows, &columns));
+        RosterFormat::Csv { .. } => {
+            roster.notes.extend(short_lines_note(rows, &columns));
             "line"
         }
-        Source::Ldif => "line",
-        Source::Json | Source::Scim => "entry",
+        RosterFormat::Ldif => "line",
+        RosterFormat::Json | RosterFormat::Scim => "entry",
     };
 
     let mut seen = HashMap::<_, (usize, usize, &StringRecord)>::new();
@@ -169,18 +173,18 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
     let mut disabled = 0;
     let mut is_refused = false;
     let mut shut_out = Vec::new();
-    let mut memberships = Memberships::default();
+    let mut memberships = MembershipCounter::default();
     for (line, cells) in rows {
         let known = roster.people.len();
         let mut take = || {
-            let Some(person) = columns.person(cells, options.now)? else {
+            let Some(person) = columns.parse_person(cells, options.now)? else {
                 disabled += 1;
-                shut_out.extend(columns.meant_by(cells));
+                shut_out.extend(columns.candidates_for(cells));
                 return Ok(());
             };
 
             let keys = [
-                Some(("name", folded(&person.name))),
+                Some(("name", fold_name(&person.name))),
                 person.stable_id.clone().map(|id| ("id", id)),
             ];
             for key in keys.iter().flatten() {
@@ -207,27 +211,27 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
         };
 
         let (shape, may_be_cut_off) = match *source {
-            Source::Lines { delimiter, cut_off } => {
+            RosterFormat::Csv { delimiter, cut_off } => {
                 let is_last = cut_off == Some(*line);
-                let shape = lines::check_shape(cells, columns.width(), delimiter, is_last);
+                let shape = csv_rows::check_shape(cells, columns.width(), delimiter, is_last);
                 (shape, is_last)
             }
-            Source::Json | Source::Scim | Source::Ldif => (Ok(()), false),
+            RosterFormat::Json | RosterFormat::Scim | RosterFormat::Ldif => (Ok(()), false),
         };
         let shape = shape.and_then(|()| columns.check_no_heading(cells));
         is_refused |= shape.is_err();
 
         if let Err(mistake) = shape.and_then(|()| take()) {
-            let meant = columns.meant_by(cells);
-            let doubt = match (may_be_cut_off, meant.is_empty()) {
+            let meant = columns.candidates_for(cells);
+            let warning = match (may_be_cut_off, meant.is_empty()) {
                 _ if !options.keep_going || is_refused => "",
                 (true, _) => ". No line break follows, so the file may be cut off",
                 (_, true) => ". Nothing in it says which user must stay",
                 _ => "",
             };
-            is_refused |= !options.keep_going || !doubt.is_empty();
+            is_refused |= !options.keep_going || !warning.is_empty();
             roster.spared.extend(meant);
-            mistakes.push(format!("{unit} {line}: {mistake}{doubt}"));
+            mistakes.push(format!("{unit} {line}: {mistake}{warning}"));
         }
 
         let groups = roster.people[known..]
@@ -236,7 +240,7 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
         memberships
             .add(groups.map(String::as_str))
             .map_err(|mistake| vec![mistake])?;
-        if is_refused && mistakes.len() >= MOST_MISTAKES {
+        if is_refused && mistakes.len() >= MAX_MISTAKES {
             break;
         }
     }
@@ -248,11 +252,11 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
     if is_refused {
         // The last one may be the reason for the refusal.
         let last = mistakes.pop();
-        mistakes.truncate(MOST_MISTAKES - 1);
+        mistakes.truncate(MAX_MISTAKES - 1);
         return Err(mistakes.into_iter().chain(last).collect());
     }
 
-    keep_out(&shut_out, &mut roster, *source);
+    exclude_disabled(&shut_out, &mut roster, *source);
     if disabled > 0 {
         roster.notes.push(format!(
             "machines, and people whom the list marks as expired or disabled, count as not listed: {disabled}"
@@ -265,7 +269,7 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
             "the list contains no users who are enabled".to_owned(),
         ]),
         0 => Err(vec!["the list contains no users".to_owned()]),
-        1..=MOST_PEOPLE => Ok(Roster {
+        1..=MAX_PEOPLE => Ok(UserRoster {
             skipped: mistakes,
             ..roster
         }),
@@ -274,30 +278,30 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
 }
 
 /// Makes sure that no other entry keeps a person enabled whom the list marks as disabled.
-fn keep_out(shut_out: &[Person], roster: &mut Roster, source: Source) {
+fn exclude_disabled(shut_out: &[UserUpdate], roster: &mut UserRoster, source: RosterFormat) {
     let addresses = shut_out.iter().filter_map(|one| one.email.as_deref());
-    let addresses = HashSet::<_>::from_iter(addresses.map(mailbox));
+    let addresses = HashSet::<_>::from_iter(addresses.map(normalise_email));
     for spared in &mut roster.spared {
         spared
             .email
-            .take_if(|address| addresses.contains(&mailbox(address)));
+            .take_if(|address| addresses.contains(&normalise_email(address)));
     }
 
     // A directory may show a person a second time, in a tree for older clients that lacks the lock and the id.
-    if matches!(source, Source::Ldif) {
-        let names = HashSet::<_>::from_iter(shut_out.iter().map(|one| folded(&one.name)));
+    if matches!(source, RosterFormat::Ldif) {
+        let names = HashSet::<_>::from_iter(shut_out.iter().map(|one| fold_name(&one.name)));
         roster
             .people
-            .retain(|one| one.stable_id.is_some() || !names.contains(&folded(&one.name)));
+            .retain(|one| one.stable_id.is_some() || !names.contains(&fold_name(&one.name)));
     }
 }
 
 fn too_many_people() -> String {
-    format!("a list can have at most {MOST_PEOPLE} people, and as many more who are disabled")
+    format!("a list can have at most {MAX_PEOPLE} people, and as many more who are disabled")
 }
 
 /// A note, since a missing cell clears a field. Spreadsheets and people do leave out the empty cells at a line's end.
-fn short_lines(rows: &[Row], columns: &Columns<'_>) -> Option<String> {
+fn short_lines_note(rows: &[RosterRow], columns: &RosterColumns<'_>) -> Option<String> {
     let mut short = rows.iter().filter(|(_, cells)| !columns.are_all_in(cells));
     let (first, _) = short.next()?;
     Some(format!(
@@ -306,7 +310,7 @@ fn short_lines(rows: &[Row], columns: &Columns<'_>) -> Option<String> {
     ))
 }
 
-fn has_address(person: &Person) -> bool {
+fn has_address(person: &UserUpdate) -> bool {
     person
         .email
         .as_ref()

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::cells;
-use crate::names::shortened;
+use crate::name_normalisation::shorten;
 
 /// The attributes that are read, or that tell a user from other resources, in the RFC's spelling.
 const ATTRIBUTES: &str = "schemas meta resourceType id userName name formatted givenName familyName displayName emails \
@@ -16,16 +16,19 @@ pub(super) fn is_resource(entry: &Map<String, Value>) -> bool {
 }
 
 /// The user, with plain members in the place of the nested ones that are read. `None` for any other resource.
-pub(super) fn user(entry: Map<String, Value>) -> Result<Option<Map<String, Value>>, String> {
-    let mut user = respelt(entry)?;
+pub(super) fn flatten_user(
+    entry: Map<String, Value>,
+) -> Result<Option<Map<String, Value>>, String> {
+    let mut user = normalise_attribute_names(entry)?;
     if !is_a_user(&user) {
         return Ok(None);
     }
 
     if let Some(Value::Array(emails)) = user.get("emails") {
         // Entra writes "True".
-        let is_true =
-            |value: &Value| *value == true || value.as_str().and_then(cells::truth) == Some(true);
+        let is_true = |value: &Value| {
+            *value == true || value.as_str().and_then(cells::parse_bool) == Some(true)
+        };
         let is_of_work = |one: &&Value| {
             one["type"]
                 .as_str()
@@ -89,7 +92,7 @@ pub(super) fn attribute<'r>(resource: &'r Map<String, Value>, name: &str) -> Opt
     all.find_map(|(own, value)| own.eq_ignore_ascii_case(name).then_some(value))
 }
 
-fn respelt(attributes: Map<String, Value>) -> Result<Map<String, Value>, String> {
+fn normalise_attribute_names(attributes: Map<String, Value>) -> Result<Map<String, Value>, String> {
     let mut all = Map::new();
     for (name, mut value) in attributes {
         let known = ATTRIBUTES
@@ -101,7 +104,7 @@ fn respelt(attributes: Map<String, Value>) -> Result<Map<String, Value>, String>
             one => std::slice::from_mut(one),
         };
         for part in inner.iter_mut().filter_map(Value::as_object_mut) {
-            *part = respelt(std::mem::take(part))?;
+            *part = normalise_attribute_names(std::mem::take(part))?;
         }
 
         if all
@@ -110,7 +113,7 @@ fn respelt(attributes: Map<String, Value>) -> Result<Map<String, Value>, String>
         {
             return Err(format!(
                 "an entry has the attribute {:?} twice, in two spellings",
-                shortened(&name)
+                shorten(&name)
             ));
         }
     }

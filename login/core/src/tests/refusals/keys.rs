@@ -4,24 +4,24 @@ use mpin::MasterSecret;
 use mpin::server::PermitPolicy;
 use serde_json::{Value, json};
 
-use crate::Key;
-use crate::secrets::Label;
-use crate::settings::{App, Master, Origin};
+use crate::MacKey;
+use crate::secrets::MacLabel;
+use crate::settings::{LoginMasterKey, Origin, RegisteredApp};
 
 #[test]
 fn a_packed_value_needs_its_key_its_label_its_body_and_its_time() {
-    let [key, other] = [b"one", b"two"].map(|secret| Key::derive(secret));
-    let [packed, second] = [1, 2].map(|value| key.pack(Label::Login, &value, 100));
+    let [key, other] = [b"one", b"two"].map(|secret| MacKey::derive(secret));
+    let [packed, second] = [1, 2].map(|value| key.pack(MacLabel::Login, &value, 100));
     let (_, tag) = packed.split_once('.').unwrap();
     let (body, _) = second.split_once('.').unwrap();
 
-    assert_eq!(key.unpack(Label::Login, &packed, 99), Some(1));
+    assert_eq!(key.unpack(MacLabel::Login, &packed, 99), Some(1));
     for (key, label, text, now) in [
-        (&other, Label::Login, &packed, 99),
-        (&key, Label::Onward, &packed, 99),
-        (&key, Label::Login, &format!("{body}.{tag}"), 99),
-        (&key, Label::Login, &format!("{body}."), 99),
-        (&key, Label::Login, &packed, 100),
+        (&other, MacLabel::Login, &packed, 99),
+        (&key, MacLabel::Onward, &packed, 99),
+        (&key, MacLabel::Login, &format!("{body}.{tag}"), 99),
+        (&key, MacLabel::Login, &format!("{body}."), 99),
+        (&key, MacLabel::Login, &packed, 100),
     ] {
         assert_eq!(key.unpack::<u8>(label, text, now), None, "{text} at {now}");
     }
@@ -29,21 +29,22 @@ fn a_packed_value_needs_its_key_its_label_its_body_and_its_time() {
 
 #[test]
 fn a_sealed_value_opens_only_unaltered_and_for_its_purpose() {
-    let key = Key::derive(b"one");
-    let sealed = key.seal(Label::StockLogin, &["ab", "c"], b"plain");
+    let key = MacKey::derive(b"one");
+    let sealed = key.encrypt(MacLabel::MiraclLogin, &["ab", "c"], b"plain");
     let mut altered = sealed.clone();
     *altered.last_mut().unwrap() ^= 1;
 
     assert_eq!(
-        *key.open(Label::StockLogin, &["ab", "c"], &sealed).unwrap(),
+        *key.decrypt(MacLabel::MiraclLogin, &["ab", "c"], &sealed)
+            .unwrap(),
         b"plain"
     );
     for (label, purpose, bytes) in [
-        (Label::RowKey, ["ab", "c"], &sealed),
-        (Label::StockLogin, ["a", "bc"], &sealed),
-        (Label::StockLogin, ["ab", "c"], &altered),
+        (MacLabel::RowKey, ["ab", "c"], &sealed),
+        (MacLabel::MiraclLogin, ["a", "bc"], &sealed),
+        (MacLabel::MiraclLogin, ["ab", "c"], &altered),
     ] {
-        assert!(key.open(label, &purpose, bytes).is_none(), "{purpose:?}");
+        assert!(key.decrypt(label, &purpose, bytes).is_none(), "{purpose:?}");
     }
 }
 
@@ -52,7 +53,7 @@ fn a_server_share_must_fit_the_pinned_commitment() {
     let [pinned, other]: [MasterSecret; 2] = [(); 2].map(|()| MasterSecret::random().unwrap());
     let fits = |secret: &MasterSecret| {
         let pins = vec![("one".to_owned(), pinned.commitment())];
-        Master::new(secret.server_share(), pins, None, PermitPolicy::Required).is_some()
+        LoginMasterKey::new(secret.server_share(), pins, None, PermitPolicy::Required).is_some()
     };
     assert!(fits(&pinned) && !fits(&other));
 }
@@ -80,7 +81,7 @@ fn an_origin_has_tls_unless_it_is_on_this_machine() {
 fn an_application_cannot_have_rights_that_are_unsafe_together() {
     let check = |mut table: Value| {
         table["id"] = json!("shop");
-        App::check_all(&[serde_json::from_value(table).unwrap()])
+        RegisteredApp::check_all(&[serde_json::from_value(table).unwrap()])
     };
     let hash = base::sha256(b"secret");
     let plain = "http://shop.example/";
@@ -111,19 +112,19 @@ fn an_application_cannot_have_rights_that_are_unsafe_together() {
             "full https URL",
         ),
     ] {
-        let said = check(table).unwrap_err();
-        assert!(said.contains(why), "{said}");
+        let message = check(table).unwrap_err();
+        assert!(message.contains(why), "{message}");
     }
 }
 
 #[test]
 fn only_a_public_application_may_choose_a_port_and_only_on_the_loopback() {
     let takes = |public, address| {
-        App {
+        RegisteredApp {
             public,
-            ..App::default()
+            ..RegisteredApp::default()
         }
-        .has_among(&["http://127.0.0.1/back".to_owned()], address)
+        .is_registered_uri(&["http://127.0.0.1/back".to_owned()], address)
     };
 
     assert!(takes(true, "http://127.0.0.1:8000/back"));

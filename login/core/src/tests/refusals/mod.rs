@@ -4,37 +4,41 @@
 //! rewrites a row under its MAC, or calls the inner function.
 
 mod console;
-mod endings;
 mod enrolments;
 mod gate;
+mod invalidation;
 mod keys;
+mod miracl;
 mod pins;
 mod races;
 mod requests;
-mod stock;
 mod store;
 mod tokens;
 
-use super::site::{new_browser, site};
-use super::world::{Phone, World};
-use crate::Browser;
-use crate::records::Device;
+use super::fixture::{LoginFixture, TestPhone};
+use super::flow_helpers::{full_instance, new_browser};
+use crate::BrowserCookies;
+use crate::records::DeviceRecord;
 
 /// A site, the phone of its user kim, and a browser in which kim is signed in.
-fn kim() -> (World, Phone, Browser) {
-    let world = site();
-    let phone = world.claim(&world.invite("kim")).unwrap();
+fn kim() -> (LoginFixture, TestPhone, BrowserCookies) {
+    let fixture = full_instance();
+    let phone = fixture.claim(&fixture.invite("kim")).unwrap();
     let mut browser = new_browser();
-    world.sign_in_at(&mut browser, &phone).unwrap();
-    (world, phone, browser)
+    fixture.sign_in_at(&mut browser, &phone).unwrap();
+    (fixture, phone, browser)
 }
 
 /// Changes a device's row under its MAC, and ends nothing that the device has.
-fn rewrite_device(world: &World, phone: &Phone, change: impl FnOnce(&mut Device)) {
-    let login = world.login();
+fn rewrite_device(
+    fixture: &LoginFixture,
+    phone: &TestPhone,
+    change: impl FnOnce(&mut DeviceRecord),
+) {
+    let login = fixture.login();
     let mut device = login.store.device(phone.name.id()).unwrap().unwrap();
     change(&mut device);
     login
-        .as_user(device.user, |_| login.store.save_device(&device))
+        .with_user_lock(device.user, |_| login.store.save_device(&device))
         .unwrap();
 }

@@ -1,4 +1,4 @@
-//! The store believes only what the verifier wrote, and keeps its bounds.
+//! The store trusts only what the verifier wrote, and keeps its bounds.
 
 use std::fs;
 use std::time::SystemTime;
@@ -6,30 +6,32 @@ use std::time::SystemTime;
 use base::Hex;
 
 use super::{kim, rewrite_device};
-use crate::events::What;
+use crate::events::LoginEventKind;
 use crate::ids::DeviceId;
-use crate::store::Room;
-use crate::tests::site::text;
-use crate::tests::world::{World, id_token_keys, refused, says};
-use crate::{Key, MINUTE, Refusal, State};
+use crate::store::PendingRequestQuota;
+use crate::tests::fixture::{LoginFixture, assert_error_contains, assert_refusal, id_token_keys};
+use crate::tests::flow_helpers::text;
+use crate::{DeviceState, LoginRefusal, MINUTE, MacKey};
 
 #[test]
 fn a_session_or_a_grant_is_joined_only_with_the_facts_of_its_own_device() {
-    let (world, phone, browser) = kim();
-    let tokens = world.tokens(&browser, "shop", "openid");
-    let login = world.login();
+    let (fixture, phone, browser) = kim();
+    let tokens = fixture.tokens(&browser, "shop", "openid");
+    let login = fixture.login();
     let (user, mut session) = login.session(&browser).unwrap().unwrap();
     let mut grant = login
-        .grant_of(text(&tokens["access_token"]))
+        .find_grant(text(&tokens["access_token"]))
         .unwrap()
         .unwrap();
 
     for (device, is_own) in [(phone.name.id(), true), (DeviceId(crate::random()), false)] {
         session.device = device;
         grant.device = device;
-        let found = login.as_user(user.id, |_| {
-            let session = login.store.facts_for_a_session(&session)?;
-            let grant = login.store.facts_for_tokens(&grant, What::Token, "", 0)?;
+        let found = login.with_user_lock(user.id, |_| {
+            let session = login.store.facts_for_session(&session)?;
+            let grant = login
+                .store
+                .facts_for_tokens(&grant, LoginEventKind::Token, "", 0)?;
             Ok([session.is_some(), grant.is_some()])
         });
         assert_eq!(found.unwrap(), [is_own; 2]);
@@ -38,14 +40,14 @@ fn a_session_or_a_grant_is_joined_only_with_the_facts_of_its_own_device() {
 
 #[test]
 fn each_way_of_reading_a_row_checks_its_mac_over_the_later_columns_too() {
-    let (world, phone, _) = kim();
-    let login = world.login();
+    let (fixture, phone, _) = kim();
+    let login = fixture.login();
     let kim = phone.name.user();
-    world.change("UPDATE user SET stable_id = 'planted'");
+    fixture.execute_sql("UPDATE user SET stable_id = 'planted'");
 
-    says(login.store.user(kim), "of the table `user`");
-    says(login.store.users_after(""), "of the table `user`");
-    says(
+    assert_error_contains(login.store.user(kim), "of the table `user`");
+    assert_error_contains(login.store.users_after(""), "of the table `user`");
+    assert_error_contains(
         login.store.facts(phone.name.id(), kim),
         "of the table `user`",
     );
@@ -53,9 +55,9 @@ fn each_way_of_reading_a_row_checks_its_mac_over_the_later_columns_too() {
 
 #[test]
 fn an_index_that_leads_to_another_genuine_row_is_noticed() {
-    let world = World::on_sqlite();
-    world.user("kim");
-    let login = world.login();
+    let fixture = LoginFixture::on_sqlite();
+    fixture.user("kim");
+    let login = fixture.login();
     assert!(login.store.user_named("kim ").unwrap().is_none());
 
     // The decision has examined the schema already. Now the table finds a name for a text that is not the name.
@@ -63,8 +65,8 @@ fn an_index_that_leads_to_another_genuine_row_is_noticed() {
         ALTER TABLE user RENAME COLUMN folded TO genuine;
         ALTER TABLE user ADD COLUMN folded TEXT COLLATE RTRIM;
         UPDATE user SET folded = genuine";
-    world.file().execute_batch(swap).unwrap();
-    says(
+    fixture.open_sqlite_file().execute_batch(swap).unwrap();
+    assert_error_contains(
         login.store.user_named("kim "),
         "an index of the table `user`",
     );
@@ -72,125 +74,125 @@ fn an_index_that_leads_to_another_genuine_row_is_noticed() {
 
 #[test]
 fn the_remembered_applications_need_a_mac_under_one_of_the_sites_keys() {
-    let world = World::new();
-    let login = world.login();
-    login.store.remember_apps(&world.settings, &1).unwrap();
-    assert_eq!(login.store.remembered_apps(&world.settings), Some(1));
+    let fixture = LoginFixture::new();
+    let login = fixture.login();
+    login.store.remember_apps(&fixture.settings, &1).unwrap();
+    assert_eq!(login.store.remembered_apps(&fixture.settings), Some(1));
 
-    let mut strangers = world.settings.clone();
-    strangers.key = Key::derive(b"another site");
+    let mut strangers = fixture.settings.clone();
+    strangers.key = MacKey::derive(b"another site");
     strangers.id_tokens = id_token_keys();
     login.store.remember_apps(&strangers, &2).unwrap();
-    assert_eq!(login.store.remembered_apps::<u8>(&world.settings), None);
+    assert_eq!(login.store.remembered_apps::<u8>(&fixture.settings), None);
 }
 
 #[test]
 fn a_database_that_goes_back_under_a_running_verifier_serves_nobody() {
-    let world = World::new();
-    world.user("kim");
+    let fixture = LoginFixture::new();
+    fixture.user("kim");
 
-    world.change("UPDATE meta SET generation = 0");
-    refused(world.try_login(), Refusal::Unavailable);
+    fixture.execute_sql("UPDATE meta SET generation = 0");
+    assert_refusal(fixture.try_login(), LoginRefusal::Unavailable);
 }
 
 #[test]
 fn a_copy_in_the_place_of_the_open_file_serves_nobody() {
-    let world = World::on_sqlite();
-    world.user("kim");
+    let fixture = LoginFixture::on_sqlite();
+    fixture.user("kim");
 
-    fs::write(world.path("copy.db"), world.dump()).unwrap();
-    fs::rename(world.path("copy.db"), world.path("login.db")).unwrap();
-    refused(world.try_login(), Refusal::Unavailable);
+    fs::write(fixture.path("copy.db"), fixture.dump()).unwrap();
+    fs::rename(fixture.path("copy.db"), fixture.path("login.db")).unwrap();
+    assert_refusal(fixture.try_login(), LoginRefusal::Unavailable);
 }
 
 #[test]
 fn no_checkpoint_writes_the_log_into_a_file_that_was_put_over_the_open_one() {
-    let world = World::on_sqlite();
-    world.user("ann");
-    let older = world.dump();
-    world.user("ben");
-    world.database().empty_log().unwrap();
-    world.user("kim");
+    let fixture = LoginFixture::on_sqlite();
+    fixture.user("ann");
+    let older = fixture.dump();
+    fixture.user("ben");
+    fixture.database().truncate_wal().unwrap();
+    fixture.user("kim");
 
     // As `cp -p` does it. Otherwise the copy could fall into the same tick as the last checkpoint.
-    world.put_back(&older);
-    let file = fs::File::open(world.path("login.db")).unwrap();
+    fixture.load_dump(&older);
+    let file = fs::File::open(fixture.path("login.db")).unwrap();
     file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
 
-    world.database().empty_log().unwrap();
-    let is_untouched = fs::read(world.path("login.db")).unwrap() == older;
+    fixture.database().truncate_wal().unwrap();
+    let is_untouched = fs::read(fixture.path("login.db")).unwrap() == older;
     assert!(is_untouched, "the log was mixed into the older file");
-    says(world.try_login(), "was moved, replaced or emptied");
+    assert_error_contains(fixture.try_login(), "was moved, replaced or emptied");
 }
 
 #[test]
 fn an_open_file_that_was_moved_or_emptied_serves_nobody() {
-    let changes: [fn(&World); 2] = [
-        |world| fs::rename(world.path("login.db"), world.path("moved.db")).unwrap(),
-        |world| world.put_back(&[]),
+    let changes: [fn(&LoginFixture); 2] = [
+        |fixture| fs::rename(fixture.path("login.db"), fixture.path("moved.db")).unwrap(),
+        |fixture| fixture.load_dump(&[]),
     ];
     for change in changes {
-        let world = World::on_sqlite();
-        world.user("kim");
+        let fixture = LoginFixture::on_sqlite();
+        fixture.user("kim");
 
-        change(&world);
-        says(world.try_login(), "was moved, replaced or emptied");
+        change(&fixture);
+        assert_error_contains(fixture.try_login(), "was moved, replaced or emptied");
     }
 }
 
 #[test]
 fn a_permit_that_arrives_after_its_device_was_revoked_or_listed_is_not_kept() {
-    let (world, phone, _) = kim();
-    let login = world.login();
+    let (fixture, phone, _) = kim();
+    let login = fixture.login();
     for (state, list, kept) in [
-        (State::Revoked, None, 0),
-        (State::Active, Some("one"), 0),
-        (State::Active, None, 1),
+        (DeviceState::Revoked, None, 0),
+        (DeviceState::Active, Some("one"), 0),
+        (DeviceState::Active, None, 1),
     ] {
-        rewrite_device(&world, &phone, |device| {
+        rewrite_device(&fixture, &phone, |device| {
             device.state = state;
             device.listed_by = Vec::from_iter(list.map(str::to_owned));
         });
         login
-            .keep_permits(login.today(), &[(phone.name.id(), Hex([7; 48]))])
+            .store_permits(login.today(), &[(phone.name.id(), Hex([7; 48]))])
             .unwrap();
-        assert_eq!(world.count("permit"), kept, "{state:?} {list:?}");
+        assert_eq!(fixture.count_rows("permit"), kept, "{state:?} {list:?}");
     }
 }
 
 #[test]
 fn waiting_requests_are_bounded_for_each_owner_and_for_all() {
-    let world = World::new();
+    let world = LoginFixture::new();
     let login = world.login();
     let add = |owner| {
-        let room = Room {
+        let fixture = PendingRequestQuota {
             kind: "phone",
             owner,
-            most_each: 1,
-            most: 2,
+            max_per_owner: 1,
+            max_total: 2,
         };
         let hash = crate::random::<16>().to_string();
         login
             .store
-            .add_waiting(&room, hash, String::new(), login.now, MINUTE)
+            .add_pending(&fixture, hash, String::new(), login.now, MINUTE)
     };
 
     add("ann").unwrap();
-    refused(add("ann"), Refusal::TooMany);
+    assert_refusal(add("ann"), LoginRefusal::TooMany);
     add("bob").unwrap();
-    refused(add("kim"), Refusal::TooMany);
+    assert_refusal(add("kim"), LoginRefusal::TooMany);
 }
 
 #[test]
 fn an_older_postgres_with_a_forged_row_is_not_taken_up() {
-    let world = World::on_postgres();
-    world.user("kim");
+    let fixture = LoginFixture::on_postgres();
+    fixture.user("kim");
 
-    world.change("UPDATE meta SET generation = 0; UPDATE user SET stable_id = 'planted'");
-    says(
-        world.database().check(&world.settings),
+    fixture.execute_sql("UPDATE meta SET generation = 0; UPDATE user SET stable_id = 'planted'");
+    assert_error_contains(
+        fixture.database().check(&fixture.settings),
         "of the table `user`",
     );
-    world.change("UPDATE user SET stable_id = NULL");
-    assert!(world.database().check(&world.settings).unwrap());
+    fixture.execute_sql("UPDATE user SET stable_id = NULL");
+    assert!(fixture.database().check(&fixture.settings).unwrap());
 }

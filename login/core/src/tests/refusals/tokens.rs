@@ -4,25 +4,27 @@ use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 use serde_json::json;
 
 use super::kim;
-use crate::applications::{caller, caller_with_secret};
-use crate::id_tokens::Algorithm;
-use crate::settings::Settings;
-use crate::tests::apis::{WIKI, signed_in};
-use crate::tests::site::{app, code_at, form, part, request_form, site, text};
-use crate::tests::world::{BACK, id_token_keys, refused, says};
-use crate::{DAY, HOUR, MINUTE, Refusal};
+use crate::applications::{authenticate_client, authenticate_confidential_client};
+use crate::id_tokens::JwtAlgorithm;
+use crate::settings::LoginSettings;
+use crate::tests::api_tokens::{WIKI, signed_in};
+use crate::tests::fixture::{REDIRECT_URI, assert_error_contains, assert_refusal, id_token_keys};
+use crate::tests::flow_helpers::{
+    app, code_from_redirect, form, full_instance, jwt_part, request_form, text,
+};
+use crate::{DAY, HOUR, LoginRefusal, MINUTE};
 
-type Change = fn(&mut Settings);
+type SettingsEdit = fn(&mut LoginSettings);
 
 #[test]
 fn a_caller_needs_its_own_secret_and_only_one_name() {
-    let mut settings = site().settings;
+    let mut settings = full_instance().settings;
     settings.apps[0].secret_sha256 = Some(base::sha256(b"right"));
     settings.apps[1].public = true;
     let basic = |pair: &str| Some(format!("Basic {}", BASE64_STANDARD.encode(pair)));
     let bearer = |secret: &str| Some(format!("Bearer {secret}"));
     let call = |header: Option<String>, fields: &[(&str, &str)]| {
-        caller(&settings, header.as_deref(), &form(fields))
+        authenticate_client(&settings, header.as_deref(), &form(fields))
     };
     let [shop, wiki] = ["shop", "wiki"].map(|id| ("client_id", id));
     let [right, wrong] = ["right", "wrong"].map(|secret| ("client_secret", secret));
@@ -44,13 +46,13 @@ fn a_caller_needs_its_own_secret_and_only_one_name() {
             "invalid_client",
         ),
     ] {
-        says(call(header, fields), why);
+        assert_error_contains(call(header, fields), why);
     }
 
-    caller_with_secret(&settings, bearer("right").as_deref()).unwrap();
+    authenticate_confidential_client(&settings, bearer("right").as_deref()).unwrap();
     for header in [None, bearer("wrong"), basic("wiki:")] {
-        says(
-            caller_with_secret(&settings, header.as_deref()),
+        assert_error_contains(
+            authenticate_confidential_client(&settings, header.as_deref()),
             "invalid_client",
         );
     }
@@ -58,15 +60,15 @@ fn a_caller_needs_its_own_secret_and_only_one_name() {
 
 #[test]
 fn a_code_needs_its_redirect_and_its_verifier_and_a_mistake_ends_it() {
-    let (world, _, browser) = kim();
-    let login = world.login();
+    let (fixture, _, browser) = kim();
+    let login = fixture.login();
     let code_for = |verifier: &str| {
         let challenge = BASE64_URL_SAFE_NO_PAD.encode(base::sha256(verifier.as_bytes()).0);
         let pkce = [
             ("code_challenge", &*challenge),
             ("code_challenge_method", "S256"),
         ];
-        code_at(
+        code_from_redirect(
             &login
                 .authorize(&request_form("shop", &pkce), &browser)
                 .unwrap()
@@ -81,55 +83,61 @@ fn a_code_needs_its_redirect_and_its_verifier_and_a_mistake_ends_it() {
             ("redirect_uri", redirect),
             ("code_verifier", verifier),
         ];
-        login.token(app("shop", &world), &form(&fields))
+        login.handle_token_request(app("shop", &fixture), &form(&fields))
     };
     let [short, right, other, long] = [42, 43, 44, 129].map(|length| "v".repeat(length));
 
-    buy(&code_for(&right), BACK, &right).unwrap();
+    buy(&code_for(&right), REDIRECT_URI, &right).unwrap();
     for (redirect, verifier, why) in [
         (
             "https://shop.example/other",
             &*right,
             "redirect_uri does not match",
         ),
-        (BACK, &*other, "code_verifier does not match"),
-        (BACK, "", "code_verifier does not match"),
+        (REDIRECT_URI, &*other, "code_verifier does not match"),
+        (REDIRECT_URI, "", "code_verifier does not match"),
     ] {
         let code = code_for(&right);
-        says(buy(&code, redirect, verifier), why);
-        says(buy(&code, BACK, &right), "the code is unknown, used");
+        assert_error_contains(buy(&code, redirect, verifier), why);
+        assert_error_contains(
+            buy(&code, REDIRECT_URI, &right),
+            "the code is unknown, used",
+        );
     }
     for verifier in [short, long] {
-        says(buy(&code_for(&verifier), BACK, &verifier), "code_verifier");
+        assert_error_contains(
+            buy(&code_for(&verifier), REDIRECT_URI, &verifier),
+            "code_verifier",
+        );
     }
-    let without_pkce = world.silent_code(&browser, "shop", "openid").unwrap();
-    says(buy(&without_pkce, BACK, &right), "code_verifier");
+    let without_pkce = fixture.silent_code(&browser, "shop", "openid").unwrap();
+    assert_error_contains(buy(&without_pkce, REDIRECT_URI, &right), "code_verifier");
 }
 
 #[test]
 fn no_application_uses_what_was_made_for_another() {
-    let (world, browser) = signed_in(&[]);
-    let login = world.login();
-    let code = world.silent_code(&browser, "shop", "openid").unwrap();
-    let tokens = world.tokens(&browser, "shop", "openid");
-    let (device_code, _) = world.terminal("shop", "").unwrap();
+    let (fixture, browser) = signed_in(&[]);
+    let login = fixture.login();
+    let code = fixture.silent_code(&browser, "shop", "openid").unwrap();
+    let tokens = fixture.tokens(&browser, "shop", "openid");
+    let (device_code, _) = fixture.terminal("shop", "").unwrap();
     let pushed = login
-        .push(app("shop", &world), &request_form("shop", &[]))
+        .push_request(app("shop", &fixture), &request_form("shop", &[]))
         .unwrap();
     let pushed = [("request_uri", text(&pushed["request_uri"]))];
 
-    says(login.buy("wiki", &code), "the code is unknown");
-    says(
-        login.renew("wiki", &tokens, ""),
+    assert_error_contains(login.exchange_code_as("wiki", &code), "the code is unknown");
+    assert_error_contains(
+        login.request_refresh("wiki", &tokens, ""),
         "the refresh token is unknown",
     );
-    says(
-        login.buy_at_terminal("wiki", &device_code),
+    assert_error_contains(
+        login.exchange_device_code_as("wiki", &device_code),
         "the device code is unknown",
     );
-    refused(
+    assert_refusal(
         login.authorize(&request_form("wiki", &pushed), &browser),
-        Refusal::StaleRequest,
+        LoginRefusal::StaleRequest,
     );
     assert!(!login.is_active("wiki", &tokens));
 
@@ -137,25 +145,28 @@ fn no_application_uses_what_was_made_for_another() {
     login
         .authorize(&request_form("shop", &pushed), &browser)
         .unwrap();
-    says(
-        login.buy_at_terminal("shop", &device_code),
+    assert_error_contains(
+        login.exchange_device_code_as("shop", &device_code),
         "authorization_pending",
     );
 
-    let for_the_wiki = login.renew_for("shop", &tokens, WIKI).unwrap();
+    let for_the_wiki = login.request_refresh_for("shop", &tokens, WIKI).unwrap();
     assert!(login.is_active("wiki", &for_the_wiki));
     assert!(!login.is_active("shop", &for_the_wiki));
 }
 
 #[test]
 fn an_api_token_is_active_only_with_its_issuer_key_type_rights_and_time() {
-    let (mut world, browser) = signed_in(&[]);
-    let tokens = world.tokens(&browser, "shop", "openid");
-    let persons = world.login().renew_for("shop", &tokens, WIKI).unwrap();
-    let services = world.login().serve("shop", &[]).unwrap();
+    let (mut fixture, browser) = signed_in(&[]);
+    let tokens = fixture.tokens(&browser, "shop", "openid");
+    let persons = fixture
+        .login()
+        .request_refresh_for("shop", &tokens, WIKI)
+        .unwrap();
+    let services = fixture.login().request_service_token("shop", &[]).unwrap();
 
     // The shop is the first application and the wiki the second.
-    let changes: [(_, Change); 7] = [
+    let changes: [(_, SettingsEdit); 7] = [
         (&persons, |now| {
             now.issuer = "https://other.example".parse().unwrap()
         }),
@@ -169,108 +180,114 @@ fn an_api_token_is_active_only_with_its_issuer_key_type_rights_and_time() {
         }),
     ];
     for (row, (tokens, change)) in changes.into_iter().enumerate() {
-        let before = world.settings.clone();
-        change(&mut world.settings);
-        assert!(!world.login().is_active("wiki", tokens), "row {row}");
-        world.settings = before;
-        assert!(world.login().is_active("wiki", tokens), "row {row}");
+        let before = fixture.settings.clone();
+        change(&mut fixture.settings);
+        assert!(!fixture.login().is_active("wiki", tokens), "row {row}");
+        fixture.settings = before;
+        assert!(fixture.login().is_active("wiki", tokens), "row {row}");
     }
 
-    let claims = part(text(&persons["access_token"]), 1);
-    let other_type = world
+    let claims = jwt_part(text(&persons["access_token"]), 1);
+    let other_type = fixture
         .login()
-        .logout_token(Algorithm::Es256, claims)
+        .logout_token(JwtAlgorithm::Es256, claims)
         .unwrap();
     assert!(
-        !world
+        !fixture
             .login()
             .is_active("wiki", &json!({ "access_token": other_type }))
     );
 
-    world.wait(5 * MINUTE);
-    assert!(!world.login().is_active("wiki", &persons));
+    fixture.advance_clock(5 * MINUTE);
+    assert!(!fixture.login().is_active("wiki", &persons));
 }
 
 #[test]
 fn an_access_token_is_sent_one_way_and_tokens_expire_without_a_sweep() {
-    let (world, _, browser) = kim();
-    let tokens = world.tokens(&browser, "shop", "openid");
+    let (fixture, _, browser) = kim();
+    let tokens = fixture.tokens(&browser, "shop", "openid");
     let token = text(&tokens["access_token"]);
     let body = form(&[("access_token", token)]);
     let has_chain = || {
-        world
+        fixture
             .login()
-            .chain(text(&tokens["refresh_token"]))
+            .find_refresh_chain(text(&tokens["refresh_token"]))
             .unwrap()
             .is_some()
     };
 
-    world.wait(HOUR - 1);
-    world.login().userinfo(None, &body).unwrap();
-    says(
-        world
+    fixture.advance_clock(HOUR - 1);
+    fixture.login().userinfo(None, &body).unwrap();
+    assert_error_contains(
+        fixture
             .login()
             .userinfo(Some(&format!("Bearer {token}")), &body),
         "invalid_token",
     );
-    world.wait(1);
-    says(world.userinfo(token), "invalid_token");
+    fixture.advance_clock(1);
+    assert_error_contains(fixture.userinfo(token), "invalid_token");
 
     assert!(has_chain());
-    world.wait(14 * DAY - HOUR);
+    fixture.advance_clock(14 * DAY - HOUR);
     assert!(!has_chain());
 }
 
 #[test]
 fn a_login_by_phone_or_by_signature_gets_no_refresh_token() {
-    let (world, phone, _) = kim();
-    let login = world.login();
+    let (fixture, phone, _) = kim();
+    let login = fixture.login();
     for approved in [
-        world.approve_a_screen(&phone, "shop"),
-        world.sign(&phone, "shop"),
+        fixture.approve_a_screen(&phone, "shop"),
+        fixture.sign(&phone, "shop"),
     ] {
         let code = approved.unwrap().code(&login).unwrap();
-        assert_eq!(login.buy("shop", &code).unwrap().get("refresh_token"), None);
+        assert_eq!(
+            login
+                .exchange_code_as("shop", &code)
+                .unwrap()
+                .get("refresh_token"),
+            None
+        );
     }
 }
 
 #[test]
 fn a_password_needs_its_own_user_and_an_application_with_radius() {
-    let (world, phone, _) = kim();
-    world.user("ann");
-    let password = world.password(&phone, "shop").unwrap();
+    let (fixture, phone, _) = kim();
+    fixture.user("ann");
+    let password = fixture.password(&phone, "shop").unwrap();
     let redeem = |id, name| {
-        world
+        fixture
             .login()
-            .redeem_password(app(id, &world), name, &password)
+            .redeem_password(app(id, &fixture), name, &password)
     };
 
-    refused(redeem("shop", "ann"), Refusal::UnknownCode);
-    says(redeem("console", "kim"), "does not have radius");
+    assert_refusal(redeem("shop", "ann"), LoginRefusal::UnknownCode);
+    assert_error_contains(redeem("console", "kim"), "does not have radius");
     redeem("shop", "kim").unwrap();
 }
 
 #[test]
 fn a_code_gets_no_refresh_token_unless_the_application_had_them_at_the_login_and_still_has() {
-    let (mut world, _, browser) = kim();
+    let (mut fixture, _, browser) = kim();
     for (at_the_login, now) in [(true, true), (false, true), (true, false)] {
-        world.settings.apps[0].refresh_tokens = at_the_login;
-        let code = world.silent_code(&browser, "shop", "openid").unwrap();
-        world.settings.apps[0].refresh_tokens = now;
-        let tokens = world.login().buy("shop", &code).unwrap();
+        fixture.settings.apps[0].refresh_tokens = at_the_login;
+        let code = fixture.silent_code(&browser, "shop", "openid").unwrap();
+        fixture.settings.apps[0].refresh_tokens = now;
+        let tokens = fixture.login().exchange_code_as("shop", &code).unwrap();
         assert_eq!(tokens["refresh_token"].is_string(), at_the_login && now);
     }
 }
 
 #[test]
 fn a_terminal_needs_the_device_grant_to_ask_and_to_poll() {
-    let mut world = site();
-    let (code, _) = world.terminal("shop", "").unwrap();
+    let mut fixture = full_instance();
+    let (code, _) = fixture.terminal("shop", "").unwrap();
 
-    world.settings.apps[0].device_grant = false;
-    says(world.terminal("shop", ""), "does not have device_grant");
-    says(
-        world.login().buy_at_terminal("shop", &code),
+    fixture.settings.apps[0].device_grant = false;
+    assert_error_contains(fixture.terminal("shop", ""), "does not have device_grant");
+    assert_error_contains(
+        fixture.login().exchange_device_code_as("shop", &code),
         "does not have device_grant",
     );
 }

@@ -1,9 +1,9 @@
 #![allow(clippy::unwrap_used)]
 
-use audit::Event;
+use audit::AuditEvent;
 
-use super::super::facts::{Facts, Period};
-use super::super::testing::{each_entry, event, november};
+use super::super::facts::{ReportFacts, ReportPeriod};
+use super::super::testing::{each_entry, event, november_facts};
 use super::*;
 
 const INIT: &str = r#"{"event":"ceremony-init","authority":"0707070707070707070707070707070707070707070707070707070707070707",
@@ -103,8 +103,8 @@ fn rules(events: &[&str]) -> Vec<&'static str> {
     rules_of(events.enumerate().map(|(hour, event)| (hour as u64, event)))
 }
 
-fn rules_of(events: impl IntoIterator<Item = (u64, Event)>) -> Vec<&'static str> {
-    let found = november(events).findings;
+fn rules_of(events: impl IntoIterator<Item = (u64, AuditEvent)>) -> Vec<&'static str> {
+    let found = november_facts(events).findings;
     found.rows().map(|one| one.first.rule).collect()
 }
 
@@ -330,7 +330,7 @@ fn a_change_of_hsms_is_listed_once_whether_or_not_it_is_committed() {
         ["hsm-change-opened", "hsm-change-closed", "hsm-added"].map(|name| vector(HSMS, name));
     let restart = start(1, 1);
     let listed = |log: &[(u64, &str)]| -> Vec<Value> {
-        let facts = november(log.iter().map(|(day, text)| (day * 24, event(text))));
+        let facts = november_facts(log.iter().map(|(day, text)| (day * 24, event(text))));
         let json = facts.findings.to_json();
         let rows = json.as_array().unwrap().iter();
         rows.filter(|row| row["rule"] == "hsm-change")
@@ -368,9 +368,9 @@ fn a_share_that_is_fetched_again_and_a_resumed_customer_are_listed() {
 #[test]
 fn an_enrolment_from_before_the_period_counts() {
     let day = |day: u8| format!("2026-11-{day}T00:00:00.000Z").parse().unwrap();
-    let mut facts = Facts::of(Period::new(day(10), day(12)).unwrap());
+    let mut facts = ReportFacts::new(ReportPeriod::new(day(10), day(12)).unwrap());
     let fetches = [0, 10 * 24].map(|hour| (hour, event(&client_shares(1)[0])));
-    each_entry(fetches, |entry| facts.take(entry));
+    each_entry(fetches, |entry| facts.apply(entry));
 
     assert_eq!((facts.entries, facts.findings.count()), (1, 1));
 }

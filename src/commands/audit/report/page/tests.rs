@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::super::place::details;
-use super::super::testing::{event, november};
+use super::super::sections::details;
+use super::super::testing::{event, november_facts};
 use super::*;
 
 /// One event of each name, from the schema's pinned vectors.
-fn one_of_each() -> BTreeMap<String, audit::Event> {
-    let named = |event: audit::Event| (event.name().to_owned(), event);
+fn one_of_each() -> BTreeMap<String, audit::AuditEvent> {
+    let named = |event: audit::AuditEvent| (event.name().to_owned(), event);
     pinned_events().into_iter().map(named).collect()
 }
 
 /// Every event in the schema's pinned vectors.
-fn pinned_events() -> Vec<audit::Event> {
+fn pinned_events() -> Vec<audit::AuditEvent> {
     let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/audit/tests/vectors");
     let files = std::fs::read_dir(vectors).unwrap();
     let files: std::collections::BTreeSet<_> = files.map(|file| file.unwrap().path()).collect();
@@ -39,13 +39,13 @@ fn pinned_events() -> Vec<audit::Event> {
 fn a_silence_longer_than_the_period_is_a_gap_of_it_and_what_is_lacking_is_said() {
     let stop = || event(r#"{"event":"stop","reason":"signal"}"#);
     let start = &one_of_each()["start"];
-    let silent = november([(1, start.clone()), (35 * 24 + 1, stop())]);
+    let silent = november_facts([(1, start.clone()), (35 * 24 + 1, stop())]);
     assert_eq!(
         silent.gaps.rows().rows[0][2..],
         ["35 d 00 h 00 min 00 s", "no entry"]
     );
-    assert!(silent.lacks().is_empty(), "{:?}", silent.lacks());
-    let cut = november([(0, start.clone()), (24, stop())]).lacks();
+    assert!(silent.omissions().is_empty(), "{:?}", silent.omissions());
+    let cut = november_facts([(0, start.clone()), (24, stop())]).omissions();
     assert!(cut[0].contains("ends at 2026-11-02 00:00:00"), "{cut:?}");
 }
 
@@ -53,31 +53,31 @@ fn a_silence_longer_than_the_period_is_a_gap_of_it_and_what_is_lacking_is_said()
 fn every_event_of_the_schema_is_told_in_its_section() {
     let events = one_of_each();
     let names: Vec<_> = events.keys().cloned().collect();
-    let mut all: Vec<_> = audit::Event::NAMES.into();
+    let mut all: Vec<_> = audit::AuditEvent::NAMES.into();
     all.sort_unstable();
     assert_eq!(names, all, "the vectors have one of each");
 
-    let facts = november(events.into_values().map(|event| (0, event)));
+    let facts = november_facts(events.into_values().map(|event| (0, event)));
     assert_eq!(facts.entries, all.len() as u64);
-    let heading = Heading {
-        made: Timestamp::from_unix_millis(0),
+    let heading = ReportHeading {
+        generated: Timestamp::from_unix_millis(0),
         verifier_key: "dta/07+0a1b2c3d+key".to_owned(),
         origin: "dta/07".to_owned(),
         days: vec!["2026-11-01".to_owned(); 30],
         accepted: &[],
-        verdict: Verdict::Verified {
+        verdict: LogVerdict::Verified {
             checked: Vec::new(),
             missing: None,
         },
     };
-    let page = write(&heading, &facts);
+    let page = render(&heading, &facts);
     let told = |id: &str, what: &str| {
         let (_, rest) = page.split_once(&format!("<section id=\"{id}\">")).unwrap();
         rest.split_once("</section>").unwrap().0.contains(what)
     };
     for name in &all {
-        let id = match Place::of(audit::EventName::parse(name)) {
-            Place::Activity | Place::Refusals | Place::Backups => continue,
+        let id = match ReportSection::from_event(audit::EventName::parse(name)) {
+            ReportSection::Activity | ReportSection::Refusals | ReportSection::Backups => continue,
             place => format!("{place:?}").to_lowercase(),
         };
         assert!(told(&id, &format!(">{name}</td>")), "{name}");
@@ -93,7 +93,7 @@ fn every_event_of_the_schema_is_told_in_its_section() {
         days.lifts,
     ];
     assert_eq!(counted, [1; 5]);
-    assert!(days.permits > 0 && !facts.counted.of.is_empty());
+    assert!(days.permits > 0 && !facts.unsigned_by_problem.by_name.is_empty());
     assert!(told("activity", "revocations"));
     assert!(!page.contains("id=\"unknown\""));
 }
@@ -136,7 +136,9 @@ fn no_kind_of_entry_is_shown_as_json() {
     }
 
     // The whole page, because the findings quote entries too.
-    let page = page_of(&november(events.into_values().map(|event| (0, event))));
+    let page = page_of(&november_facts(
+        events.into_values().map(|event| (0, event)),
+    ));
     let (_, body) = page.split_once("<body>").unwrap();
     for text in body.split('<') {
         assert!(!text.contains(BRACKETS), "{text}");
@@ -163,9 +165,9 @@ fn nightly_backups_and_quiet_nights_are_one_row_each_after_their_exceptions() {
     let stop = event(r#"{"event":"stop","reason":"signal"}"#);
     // The timer misses the night after hour 100, and ends four days before the log does.
     let nightly = [0, 25, 50, 75, 100, 150, 175].map(|hour| backup(hour, 0));
-    let facts = november(nightly.into_iter().chain([backup(176, 1000), (274, stop)]));
+    let facts = november_facts(nightly.into_iter().chain([backup(176, 1000), (274, stop)]));
 
-    let what = |rows: Rows| -> Vec<String> {
+    let what = |rows: CappedRows| -> Vec<String> {
         let rows = rows.rows.into_iter();
         rows.map(|row| row[2..].join(", ")).collect()
     };
@@ -203,55 +205,55 @@ fn people_who_use_sudo_are_told_apart_by_what_they_claim() {
     let export = event(r#"{"event":"log-key-exported","operator":0,"claimed_login_uid":1002}"#);
     let by_hand = backup(r#","claimed_login_uid":1001"#);
 
-    let page = page_of(&november([backup(""), by_hand, (0, export)]));
-    for said in [
+    let page = page_of(&november_facts([backup(""), by_hand, (0, export)]));
+    for message in [
         ">1 backup by user 0</td>",
         ">1 backup by user 0 (claims login uid 1001)</td>",
         "exported to user 0 (claims login uid 1002)",
     ] {
-        assert!(page.contains(said), "{said}");
+        assert!(page.contains(message), "{message}");
     }
 }
 
-fn page_of(facts: &Facts) -> String {
-    let heading = Heading {
-        made: Timestamp::from_unix_millis(0),
+fn page_of(facts: &ReportFacts) -> String {
+    let heading = ReportHeading {
+        generated: Timestamp::from_unix_millis(0),
         verifier_key: "dta/07+0a1b2c3d+key".to_owned(),
         origin: "dta/07".to_owned(),
         days: vec!["2026-11-01".to_owned(); 30],
         accepted: &[],
-        verdict: Verdict::Verified {
+        verdict: LogVerdict::Verified {
             checked: Vec::new(),
             missing: Some("earlier shards".to_owned()),
         },
     };
-    write(&heading, facts)
+    render(&heading, facts)
 }
 
 #[test]
 fn nothing_is_said_of_a_time_that_no_entry_tells_of() {
     let stop = || event(r#"{"event":"stop","reason":"signal"}"#);
     let never = "The authority was never down";
-    let unknown = |events: Vec<(u64, audit::Event)>| {
-        let facts = november(events);
+    let unknown = |events: Vec<(u64, audit::AuditEvent)>| {
+        let facts = november_facts(events);
         assert!(!page_of(&facts).contains(never));
         facts.unknown_time().unwrap()
     };
-    let said = unknown(vec![(24, stop()), (48, stop())]);
+    let message = unknown(vec![(24, stop()), (48, stop())]);
     let expected = "the time before 2026-11-02 00:00:00 and after 2026-11-03 00:00:00";
-    assert!(said.contains(expected), "{said}");
+    assert!(message.contains(expected), "{message}");
     for events in [Vec::new(), vec![(35 * 24, stop())]] {
-        let said = unknown(events);
+        let message = unknown(events);
         assert!(
-            said.starts_with("Nothing is known about this period"),
-            "{said}"
+            message.starts_with("Nothing is known about this period"),
+            "{message}"
         );
     }
 }
 
 #[test]
 fn a_part_that_is_missing_is_said_in_the_verdict() {
-    let page = page_of(&november([]));
+    let page = page_of(&november_facts([]));
     assert!(page.contains("part of the log is MISSING.</strong><p>earlier shards</p>"));
     assert!(!page.contains("The log verifies."));
 }
@@ -270,14 +272,14 @@ fn a_log_of_very_many_customers_and_numbers_is_summed_up() {
         MOST
     );
     let many = (0..1_003).map(|customer| (0, share(customer)));
-    let facts = november(many.chain([(1, event(&counts)), (2, event(&counts))]));
+    let facts = november_facts(many.chain([(1, event(&counts)), (2, event(&counts))]));
     assert_eq!(facts.customers.len(), 1_000);
     assert_eq!(facts.other_customers[&0].server_shares, 3);
     assert_eq!(facts.by_day()[0].server_shares, 1_003);
-    assert_eq!(facts.counted.of["unsigned"], 2 * MOST);
+    assert_eq!(facts.unsigned_by_problem.by_name["unsigned"], 2 * MOST);
     assert_eq!(sum([u64::MAX, 1]), u64::MAX);
-    let said = facts.lacks().join(" ");
-    assert!(said.contains("more than 1000 customers"), "{said}");
+    let message = facts.omissions().join(" ");
+    assert!(message.contains("more than 1000 customers"), "{message}");
     let page = page_of(&facts);
     assert!(page.contains(">(all other customers)</td>"));
 }

@@ -12,33 +12,33 @@ use stateright::{Checker, Model, Property};
 const ATTEMPTS: u8 = 2;
 
 /// A seal key: 0 is the old epoch's, and the others belong to the attempts.
-type Key = u8;
+type SealKeyNumber = u8;
 
 /// The maximum number of HSMs. With only one, the other's state never changes.
 const HSMS: usize = 2;
 
 /// A token's contents, and what the log records about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Token {
+struct ModelToken {
     /// The seal keys on the token, one bit each.
     keys: u8,
     /// The key named in the token's note.
-    noted: Option<Key>,
+    noted: Option<SealKeyNumber>,
     /// The newest manifest that the token has seen.
-    anchor: Key,
+    anchor: SealKeyNumber,
     /// The keys whose destruction on this token is logged, one bit each.
     logged: u8,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Durable {
+struct DurableState {
     /// Which seal key the manifest on the disk names: 0 the old one, or the attempt that was committed.
-    disk: Key,
-    tokens: [Token; HSMS],
+    disk: SealKeyNumber,
+    tokens: [ModelToken; HSMS],
     /// The log contains the entry `reshared`. The log's end is also kept on another disk.
     witnessed: bool,
     /// The newest manifest ever committed, which should be the current one. Only the model knows it.
-    newest: Key,
+    newest: SealKeyNumber,
 }
 
 /// The state of the process.
@@ -49,9 +49,9 @@ enum Process {
     Refused,
     Up,
     /// Preparing this attempt. Holds the next step; there are two for each HSM.
-    Opening(Key, usize),
+    Opening(SealKeyNumber, usize),
     /// Everything is prepared, and holders are answering.
-    Open(Key),
+    Open(SealKeyNumber),
     /// Switching over. Holds the next step after the transaction.
     Committed(u8),
     /// Destroying obsolete keys on this HSM, starting with the HSM in use.
@@ -60,7 +60,7 @@ enum Process {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
-    durable: Durable,
+    durable: DurableState,
     process: Process,
     /// The HSM that is in use.
     used: usize,
@@ -93,29 +93,29 @@ enum Action {
     Repair,
 }
 
-struct Order {
+struct CommitOrderModel {
     hsms: usize,
 }
 
-impl Order {
+impl CommitOrderModel {
     /// Whether a start with this HSM refuses the disk, because the token or the log has seen a later one.
-    fn refuses(durable: &Durable, used: usize) -> bool {
+    fn refuses(durable: &DurableState, used: usize) -> bool {
         Self::is_older(durable, used) || Self::is_contradicted(durable)
     }
 
     /// Whether the log has seen a later disk: it records `reshared`, or the destruction of a current key.
-    fn is_contradicted(durable: &Durable) -> bool {
+    fn is_contradicted(durable: &DurableState) -> bool {
         let mut tokens = durable.tokens.iter();
         durable.disk == 0 && (durable.witnessed || tokens.any(|token| token.logged & 1 == 1))
     }
 
-    fn is_older(durable: &Durable, hsm: usize) -> bool {
+    fn is_older(durable: &DurableState, hsm: usize) -> bool {
         let anchor = durable.tokens[hsm].anchor;
         anchor != 0 && durable.disk != anchor
     }
 
-    /// What `Token::retire` does next on an HSM; `None` when nothing is left to do there.
-    fn retire(durable: &Durable, hsm: usize) -> Option<Durable> {
+    /// What `ModelToken::retire` does next on an HSM; `None` when nothing is left to do there.
+    fn retire(durable: &DurableState, hsm: usize) -> Option<DurableState> {
         let mut next = durable.clone();
         let token = &mut next.tokens[hsm];
         if token.anchor != durable.disk {
@@ -139,7 +139,7 @@ impl Order {
         Some(next)
     }
 
-    fn tokens<'s>(&self, state: &'s State) -> &'s [Token] {
+    fn tokens<'s>(&self, state: &'s State) -> &'s [ModelToken] {
         &state.durable.tokens[..self.hsms]
     }
 
@@ -148,16 +148,16 @@ impl Order {
     /// One is enough in a single case. Somebody rolls the disk back before the log records `reshared` or an old key's
     /// destruction, then starts with an HSM that has not seen the reshare either. Each HSM then has one epoch, and
     /// neither epoch is lost.
-    fn opens(&self, state: &State, key: Key) -> bool {
+    fn opens(&self, state: &State, key: SealKeyNumber) -> bool {
         let mut tokens = self.tokens(state).iter();
-        let has = |token: &Token| token.keys >> key & 1 == 1;
+        let has = |token: &ModelToken| token.keys >> key & 1 == 1;
         match state.backup_used {
             true => tokens.any(has),
             false => tokens.all(has),
         }
     }
 
-    fn is_left(&self, durable: &Durable) -> bool {
+    fn is_left(&self, durable: &DurableState) -> bool {
         (0..self.hsms).any(|hsm| Self::retire(durable, hsm).is_some())
     }
 
@@ -177,19 +177,19 @@ impl Order {
     }
 }
 
-impl Model for Order {
+impl Model for CommitOrderModel {
     type State = State;
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        let token = Token {
+        let token = ModelToken {
             keys: 1,
             noted: None,
             anchor: 0,
             logged: 0,
         };
         vec![State {
-            durable: Durable {
+            durable: DurableState {
                 disk: 0,
                 tokens: [token; HSMS],
                 witnessed: false,
@@ -238,7 +238,7 @@ impl Model for Order {
             }
             (Process::Down, Action::Start(used)) => {
                 next.used = used;
-                next.process = match Order::refuses(&last.durable, used) {
+                next.process = match CommitOrderModel::refuses(&last.durable, used) {
                     true => Process::Refused,
                     false => Process::Retiring(used),
                 };
@@ -288,8 +288,10 @@ impl Model for Order {
                 next.told = true;
                 next.process = Process::Retiring(last.used);
             }
-            (Process::Retiring(hsm), Action::Step) if !Order::is_older(&last.durable, *hsm) => {
-                match Order::retire(&last.durable, *hsm) {
+            (Process::Retiring(hsm), Action::Step)
+                if !CommitOrderModel::is_older(&last.durable, *hsm) =>
+            {
+                match CommitOrderModel::retire(&last.durable, *hsm) {
                     Some(durable) => next.durable = durable,
                     None => next.process = self.after(last, *hsm),
                 }
@@ -306,7 +308,7 @@ impl Model for Order {
             Property::always(
                 "the epoch on the disk opens, with each HSM",
                 |model: &Self, state: &State| {
-                    Order::is_put_back(state) || model.opens(state, state.durable.disk)
+                    CommitOrderModel::is_put_back(state) || model.opens(state, state.durable.disk)
                 },
             ),
             Property::always(
@@ -317,7 +319,7 @@ impl Model for Order {
                 "no disk runs that the log contradicts",
                 |_: &Self, state: &State| {
                     let stopped = matches!(state.process, Process::Down | Process::Refused);
-                    stopped || !Order::is_contradicted(&state.durable)
+                    stopped || !CommitOrderModel::is_contradicted(&state.durable)
                 },
             ),
             Property::sometimes(
@@ -326,7 +328,7 @@ impl Model for Order {
                     let durable = &state.durable;
                     let by_the_log_alone = state.process == Process::Refused
                         && !durable.witnessed
-                        && !Order::is_older(durable, state.used);
+                        && !CommitOrderModel::is_older(durable, state.used);
                     // With a single HSM, the token detects it too.
                     by_the_log_alone || model.hsms == 1
                 },
@@ -334,7 +336,7 @@ impl Model for Order {
             Property::always(
                 "what was said to be done is done",
                 |_: &Self, state: &State| {
-                    !state.told || state.durable.disk != 0 || Order::is_put_back(state)
+                    !state.told || state.durable.disk != 0 || CommitOrderModel::is_put_back(state)
                 },
             ),
             Property::always(
@@ -342,7 +344,7 @@ impl Model for Order {
                 |model: &Self, state: &State| {
                     let durable = &state.durable;
                     let at_rest = state.process == Process::Up && !model.is_left(durable);
-                    let one = |token: &Token| {
+                    let one = |token: &ModelToken| {
                         // It is unknown whether an attempt created a key, but the old key certainly existed.
                         let old_gone = token.keys & 1 == 0;
                         token.keys == 1 << durable.disk && (!old_gone || token.logged & 1 == 1)
@@ -354,16 +356,16 @@ impl Model for Order {
                 "an old key that is still there is owed: neither chain nor log forgets it",
                 |model: &Self, state: &State| {
                     let durable = &state.durable;
-                    let owed = |token: &Token| token.keys & 1 == 0 || token.logged & 1 == 0;
+                    let owed = |token: &ModelToken| token.keys & 1 == 0 || token.logged & 1 == 0;
                     durable.disk == 0 || model.tokens(state).iter().all(owed)
                 },
             ),
             Property::sometimes("it is done", |model: &Self, state: &State| {
-                let done = |token: &Token| token.keys == 1 << state.durable.disk;
+                let done = |token: &ModelToken| token.keys == 1 << state.durable.disk;
                 state.durable.disk != 0 && model.tokens(state).iter().all(done)
             }),
             Property::sometimes("one HSM has missed it", |model: &Self, state: &State| {
-                let missed = |token: &&Token| token.keys & 1 == 1;
+                let missed = |token: &&ModelToken| token.keys & 1 == 1;
                 let missed = model.tokens(state).iter().filter(missed).count();
                 state.process == Process::Up && state.durable.disk != 0 && missed == 1
             }),
@@ -381,7 +383,11 @@ impl Model for Order {
 #[test]
 fn whatever_stops_a_reshare_one_epoch_opens_and_one_key_is_left_on_each_hsm() {
     for hsms in 1..=HSMS {
-        let checked = Order { hsms }.checker().threads(2).spawn_bfs().join();
+        let checked = CommitOrderModel { hsms }
+            .checker()
+            .threads(2)
+            .spawn_bfs()
+            .join();
         checked.assert_properties();
         let states = checked.unique_state_count();
         assert!(states > 50, "{states}");

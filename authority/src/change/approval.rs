@@ -1,0 +1,154 @@
+//! Checks the plan and the approvals of a change that an operator requests, before any key is generated.
+
+use std::time::Duration;
+
+use hsm_client::HsmClient;
+use operator_protocol::approval::{SignedApproval, TooFewApprovals, VerifiedApprovals};
+use operator_protocol::change::{ChangePlan, ProposalError, SignedProposal, steps};
+use operator_protocol::operator::OpenChangeReply;
+use operator_protocol::plan::Approvable;
+use operator_protocol::session::QuorumSession;
+use operator_protocol::steps::{CeremonyStep, CompletedSteps};
+use operator_protocol::transcript::TranscriptHsmToken;
+use wire::{Problem, ProblemType};
+
+use super::ChangeKind;
+use crate::controller::{Controller, ControllerState, now};
+use crate::hsm::token::{HsmTokenError, with_remedy};
+use crate::unlock::share_collection::opening_problem;
+
+/// A valid and approved plan, and the steps taken for it so far.
+pub(super) struct ApprovedChange<P> {
+    pub(super) plan: P,
+    /// The text of the plan, for holders who answer remotely.
+    text: String,
+    pub(super) approved: VerifiedApprovals,
+    pub(super) steps: CompletedSteps,
+    /// How long the holders have to answer.
+    lifetime: Duration,
+}
+
+impl<P> ApprovedChange<P> {
+    pub(super) fn record_step(&mut self, step: CeremonyStep) -> Result<(), Problem> {
+        self.steps.record_step(step, now()?);
+        Ok(())
+    }
+
+    /// The request to the holders.
+    pub(super) fn reply<Progress>(
+        &self,
+        session: &QuorumSession,
+        proposal: &SignedProposal,
+        progress: Progress,
+    ) -> OpenChangeReply<Progress> {
+        OpenChangeReply {
+            session: session.document().clone(),
+            proposal: proposal.clone(),
+            shares: Vec::new(),
+            plan: self.text.clone(),
+            approvals: self.approved.approvals().to_vec(),
+            progress,
+        }
+    }
+}
+
+impl ControllerState {
+    /// The plan must be valid, match this D-TA's current state, and keep people's roles apart.
+    pub(super) fn check_plan<K: ChangeKind>(&self, text: &str) -> Result<K::Plan, Problem> {
+        let refuse = |kind, detail: String, remedy| with_remedy(Problem::new(kind, detail), remedy);
+        let plan = K::Plan::read(text)
+            .map_err(|mistakes| refuse(ProblemType::Malformed, mistakes.to_string(), None))?;
+
+        let fits = plan.check_against(self.state.chain().current());
+        fits.map_err(|error| {
+            let kind = match error {
+                ProposalError::HolderApproves(_) => K::ROLE_CONFLICT_PROBLEM,
+                _ => ProblemType::Conflict,
+            };
+            refuse(kind, error.to_string(), error.remedy())
+        })?;
+
+        K::check_role_separation(&plan, &self.state)
+            .map_err(|error| refuse(K::ROLE_CONFLICT_PROBLEM, error.to_string(), error.remedy()))?;
+        Ok(plan)
+    }
+}
+
+impl Controller {
+    /// Checks the plan and its approvals, and that no other change is open.
+    pub(super) fn check_change_request<K: ChangeKind>(
+        &self,
+        controller: &ControllerState,
+        text: String,
+        approvals: &[SignedApproval],
+        minutes: Option<u16>,
+    ) -> Result<ApprovedChange<K::Plan>, Problem> {
+        let lifetime = self.session_lifetime(minutes)?;
+        controller.ensure_no_open_change()?;
+        let plan = controller.check_plan::<K>(&text)?;
+
+        let refuse = |error: TooFewApprovals| {
+            let problem = Problem::new(ProblemType::NotPermitted, error.to_string());
+            with_remedy(problem, error.remedy())
+        };
+        let approved = VerifiedApprovals::check_numbered(&plan, approvals).map_err(refuse)?;
+
+        let mut steps_taken = CompletedSteps::default();
+        steps_taken.record_step(plan.plan_checked_step(), now()?);
+        if plan.approval().is_some() {
+            let names = approved.names_for(&plan).map_err(refuse)?;
+            steps_taken.record_step(steps::approvals(&plan, &names), now()?);
+        }
+
+        Ok(ApprovedChange {
+            plan,
+            text,
+            approved,
+            steps: steps_taken,
+            lifetime,
+        })
+    }
+
+    /// Opens the session in which the holders answer.
+    pub(super) fn open_change_session(
+        &self,
+        controller: &ControllerState,
+        approved_change: &ApprovedChange<impl ChangePlan>,
+    ) -> Result<QuorumSession, Problem> {
+        let opening = self.session_parameters(
+            controller,
+            approved_change.plan.purpose(),
+            approved_change.lifetime,
+        )?;
+        QuorumSession::open(opening, |bytes| self.shared.token.sign(bytes)).map_err(opening_problem)
+    }
+
+    /// The node key's signature, verified before anybody else sees it.
+    pub(crate) fn sign_as_node(&self, bytes: &[u8]) -> Result<[u8; 64], Problem> {
+        let signature = self.shared.token.sign(bytes);
+        let signature = signature.map_err(|error| HsmTokenError::Hsm(error).problem())?;
+
+        let node = &self.shared.node;
+        node.verify(bytes, &signature)
+            .ok()
+            .and_then(|()| signature.try_into().ok())
+            .ok_or_else(|| {
+                let detail = "the node key produced a signature that does not verify";
+                Problem::new(ProblemType::HsmUnavailable, detail)
+            })
+    }
+}
+
+/// The token's description of itself.
+pub(super) fn describe_token(client: &HsmClient) -> Result<TranscriptHsmToken, Problem> {
+    let info = client
+        .token_info()
+        .map_err(|error| HsmTokenError::Hsm(error).problem())?;
+    Ok(TranscriptHsmToken {
+        label: info.label,
+        serial: info.serial,
+        manufacturer: info.manufacturer,
+        model: info.model,
+        firmware: info.firmware,
+    })
+}

@@ -1,0 +1,79 @@
+//! An approver reads a plan and signs it.
+
+use std::rc::Rc;
+
+use base::{Hex, text};
+use holder::keys::HolderSecrets;
+use holder::plan_approval::{ApprovalSubject, is_same_but_for_formatting};
+use holder::{HolderAgreement, ReviewLine, Signable};
+use operator_protocol::approval::SignedApproval;
+use operator_protocol::plan::{AnyPlan, Approvable};
+
+use crate::file_inputs::{self, DECRYPTING_KEY, KeyFileInput};
+use crate::screen::PageStep;
+use crate::{FileDownload, PageScreen, ScreenError};
+
+const TIDIED_NOTICE: &str = "An editor or a mail program has changed this file's line ends or spaces. You approve the plan \
+    without those changes. If the others read out different words, tell the operator.";
+
+pub(crate) fn choose_files() -> PageStep {
+    PageScreen::new("Approve a plan")
+        .with_fields([
+            file_inputs::plan_field(),
+            KeyFileInput::field(),
+            KeyFileInput::passphrase_field(),
+        ])
+        .with_progress(DECRYPTING_KEY)
+        .on_submit("Continue", |form| {
+            let saved = file_inputs::plan_text(form)?;
+            let tidied = text::tidy_and_trim(&saved).to_string();
+            let is_tidied = tidied != saved && is_same_but_for_formatting(&tidied, &saved);
+            let plan = file_inputs::check_plan(if is_tidied { &tidied } else { &saved })?;
+
+            let key = KeyFileInput::read(form)?.decrypt(form)?;
+            check_approver(&plan, &key)?;
+            Ok(read_and_agree(plan, is_tidied, key))
+        })
+}
+
+/// Nobody should read a whole plan, only to learn that their key cannot approve it.
+fn check_approver(plan: &AnyPlan, key: &HolderSecrets) -> Result<(), ScreenError> {
+    let Some(approval) = plan.approval() else {
+        let text = "This plan names no approvers, so it needs no approval. Ask the operator for the right plan.";
+        return Err(ScreenError::in_field("plan", text));
+    };
+
+    let mut approvers = approval.approvers.iter();
+    if !approvers.any(|approver| approver.sign_key == key.public().sign_key) {
+        let text = format!(
+            "The plan does not name this key of {} as an approver's. Choose the right key file, or tell the operator.",
+            key.name()
+        );
+        return Err(ScreenError::in_field("key", text));
+    }
+
+    Ok(())
+}
+
+fn read_and_agree(plan: AnyPlan, is_tidied: bool, key: Rc<HolderSecrets>) -> PageStep {
+    let approving = ApprovalSubject::from(&plan);
+
+    PageScreen::new("Read the plan")
+        .with_text("Have each person read you their six words, and compare them with those under that name.")
+        .with_lines(is_tidied.then(|| ReviewLine::note(TIDIED_NOTICE)))
+        .with_lines(approving.lines(key.public()))
+        .with_question(approving.question())
+        .on_submit("Yes, I approve", move |form| {
+            let approving = ApprovalSubject::from(&plan);
+            let agreed = HolderAgreement::ask(&key, &approving, |_, _| Ok::<_, ScreenError>(()))?;
+            let signed = agreed
+                .approve(form.now)
+                .map_err(|error| ScreenError::refusal(&error, "Tell the operator."))?;
+
+            let name =
+                SignedApproval::file_name_of(Hex(*plan.hash().as_bytes()), key.name().as_str());
+            Ok(PageScreen::new("Send your approval to the operator")
+                .with_download(FileDownload::message("your approval", name, &signed.to_bytes()))
+                .into_last_step())
+        })
+}

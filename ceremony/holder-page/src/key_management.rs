@@ -1,0 +1,185 @@
+//! A holder generates a key, changes its passphrase, or checks a share. None of this signs anything for anybody else.
+
+use std::path::Path;
+use std::rc::Rc;
+
+use holder::keys::sharefile::DecryptedShare;
+use holder::keys::{HolderSecrets, Passphrase};
+use holder::{ReviewLine, review_lines};
+use operator_protocol::holder::{HolderName, HolderPublicKeys};
+
+use crate::file_inputs::{self, DECRYPTING_KEY, KeyFileInput, ShareFileInput};
+use crate::screen::{InputKind, PageStep};
+use crate::{FileDownload, PageScreen, ScreenError, ScreenField, ScreenForm};
+
+pub(crate) fn generate_key() -> PageStep {
+    let name = ScreenField::new(InputKind::Text, "name", "Your name")
+        .hint("The other holders will see it.");
+
+    PageScreen::new("Make your key")
+        .with_text(
+            "Do this once, on your own computer. If you have a key already, keep using that one.",
+        )
+        .with_field(name)
+        .with_fields(new_passphrase_fields())
+        .with_progress("Making your key. This takes a few seconds.")
+        .on_submit("Make my key", |form| {
+            let name: HolderName = form.text("name").trim().parse().map_err(|error| {
+                ScreenError::with_cause(
+                    "name",
+                    &error,
+                    "Type your name with letters, digits and spaces.",
+                )
+            })?;
+
+            let passphrase = new_passphrase(form, &name)?;
+            let key = HolderSecrets::generate(&name)
+                .map_err(|error| ScreenError::refusal(&error, "Use another browser."))?;
+
+            Ok(save_key(&key, &passphrase, |key| {
+                offer_public_file("Send your public file to the operator", key)
+            }))
+        })
+}
+
+pub(crate) fn change_passphrase() -> PageStep {
+    PageScreen::new("Change your passphrase")
+        .with_text("Your key stays the same, so your shares stay valid.")
+        .with_fields([KeyFileInput::field(), KeyFileInput::passphrase_field()])
+        .with_fields(new_passphrase_fields())
+        .with_progress(DECRYPTING_KEY)
+        .on_submit("Continue", |form| {
+            let key = KeyFileInput::read(form)?.decrypt(form)?;
+            let passphrase = new_passphrase(form, key.name())?;
+
+            Ok(save_key(&key, &passphrase, |_| {
+                PageScreen::new("Your key file has its new passphrase")
+                    .with_text("Replace your other copies of the key file. They still open with the old passphrase.")
+                    .into_last_step()
+            }))
+        })
+}
+
+fn new_passphrase_fields() -> [ScreenField; 2] {
+    [
+        ScreenField::secret("new", "Your new passphrase")
+            .hint("Choose five or six unrelated words. Nobody can restore it for you. Do not let your browser save it."),
+        ScreenField::secret("again", "The new passphrase again"),
+    ]
+}
+
+fn new_passphrase(form: &ScreenForm, name: &HolderName) -> Result<Passphrase, ScreenError> {
+    let passphrase =
+        Passphrase::validate_new(form.text("new").to_owned(), name.as_str()).map_err(|weak| {
+            ScreenError::with_cause("new", &weak, "Choose five or six unrelated words.")
+        })?;
+
+    match Passphrase::existing(form.text("again").to_owned()) {
+        Ok(again) if again.is_same_as(&passphrase) => Ok(passphrase),
+        _ => Err(ScreenError::in_field(
+            "again",
+            "The two passphrases differ. Type both again.",
+        )),
+    }
+}
+
+/// Goes on only once the saved file has opened with a passphrase that the holder has typed anew.
+fn save_key(
+    key: &HolderSecrets,
+    passphrase: &Passphrase,
+    next: fn(&HolderSecrets) -> PageStep,
+) -> PageStep {
+    let file = FileDownload::file(
+        "your key file",
+        format!("{}.holder", key.name()),
+        &key.to_file(passphrase),
+    );
+
+    PageScreen::new("Save your key file")
+        .with_text("Save the file, and move it to where you will keep it. Then show that it opens from there.")
+        .with_download(file.clone())
+        .with_field(ScreenField::file("key", "The key file that you have saved"))
+        .with_field(ScreenField::secret("passphrase", "Your new passphrase, once more"))
+        .with_progress(DECRYPTING_KEY)
+        .without_way_back()
+        .on_submit("Check it", move |form| {
+            file_inputs::verify_saved_copy(form, "key", &file)?;
+            Ok(next(KeyFileInput::read(form)?.decrypt(form)?.as_ref()))
+        })
+}
+
+fn offer_public_file(title: &str, key: &HolderSecrets) -> PageStep {
+    let public = key.public();
+    let name = format!("{}.holder.pub", public.name);
+
+    PageScreen::new(title)
+        .with_text(
+            "Your key file opens. Never send it to anybody, and never keep the passphrase with it.",
+        )
+        .with_text("Write down your signing key, and put your words on your card. They are no secret. You will read them out, so that the others know your key.")
+        .with_lines(review_lines::fingerprints(public))
+        .with_lines([ReviewLine::entry("signing key ", public.sign_key)])
+        .with_download(FileDownload::message(
+            "your public file",
+            name,
+            &public.to_bytes(),
+        ))
+        .into_last_step()
+}
+
+pub(crate) fn check_share() -> PageStep {
+    PageScreen::new("Check your share")
+        .with_text("The page shows that your share opens. It never shows the share's secret.")
+        .with_fields([
+            KeyFileInput::field(),
+            ShareFileInput::field()
+                .hint("Without a share, the page shows your words and your public file again."),
+            KeyFileInput::passphrase_field(),
+        ])
+        .with_progress(DECRYPTING_KEY)
+        .on_submit("Check it", |form| {
+            let key_file = KeyFileInput::read(form)?;
+            if form.file("share").is_none() {
+                let key = key_file.decrypt(form)?;
+                return Ok(offer_public_file("No share was checked", &key));
+            }
+
+            let share_file = ShareFileInput::read(form)?;
+            let key: Rc<_> = key_file.decrypt(form)?;
+
+            let share = share_file.decrypt(&key)?;
+            file_inputs::with_pin(share, form, "Type the share's PIN", move |share, _| {
+                Ok(show_share(&share, &share_file.name, key.public()))
+            })
+        })
+}
+
+fn show_share(decrypted: &DecryptedShare, file: &Path, holder: &HolderPublicKeys) -> PageStep {
+    let share = decrypted.share();
+    let named = review_lines::share_from_file_name(file, &share.header()).unwrap_or_else(|| {
+        ReviewLine::text(format!(
+            "The file's name does not say which kind of share this is. Its D-TA has the authority id {}.",
+            share.genesis
+        ))
+    });
+
+    PageScreen::new("Your share opens")
+        .with_lines([named])
+        .with_text(format!(
+            "This is share {} of {}. It belongs to {}. The D-TA needs {} of these shares.",
+            share.index(),
+            share.threshold.n(),
+            share.holder,
+            share.threshold.m()
+        ))
+        .with_text(format!(
+            "It is of epoch {}. Only a drill shows that the D-TA takes it today.",
+            share.epoch
+        ))
+        .with_lines([
+            ReviewLine::detail("authority ", share.genesis),
+            ReviewLine::detail("set ", share.set_id),
+        ])
+        .with_lines(review_lines::fingerprints(holder))
+        .into_last_step()
+}

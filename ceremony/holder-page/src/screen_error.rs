@@ -1,0 +1,104 @@
+//! Why the page stays on a screen, and what the holder can do about it.
+//!
+//! The causes are worded as in `dta`. The remedies of `dta` name its flags and commands, so the page has its own.
+
+use std::error::Error;
+use std::fmt::Display;
+
+use base::error::error_chain;
+use holder::session::SessionRefusal;
+use quorum::ShareVerdict;
+use serde::Serialize;
+
+pub(crate) const DO_NOT_ANSWER: &str = "Do not answer. Tell the operator and the other holders.";
+
+#[derive(Debug, Serialize)]
+pub struct ScreenError {
+    /// The field that the holder should change, which may be on an earlier screen.
+    pub field: Option<String>,
+    /// Whole sentences.
+    pub text: String,
+}
+
+impl ScreenError {
+    pub(crate) fn in_field(field: &str, text: impl Display) -> Self {
+        Self {
+            field: Some(field.to_owned()),
+            text: text.to_string(),
+        }
+    }
+
+    /// What is wrong with the value of a field, and then `advice`.
+    pub(crate) fn with_cause(field: &str, cause: &dyn Error, advice: &str) -> Self {
+        Self::in_field(field, format!("{} {advice}", sentence(&error_chain(cause))))
+    }
+
+    /// An error in a request, which the holder cannot fix.
+    pub(crate) fn refusal(cause: &dyn Error, advice: &str) -> Self {
+        Self {
+            field: None,
+            text: format!("{} {advice}", sentence(&error_chain(cause))),
+        }
+    }
+}
+
+impl From<SessionRefusal> for ScreenError {
+    fn from(error: SessionRefusal) -> Self {
+        Self::from(&error)
+    }
+}
+
+impl From<&SessionRefusal> for ScreenError {
+    fn from(error: &SessionRefusal) -> Self {
+        let advice = match error {
+            SessionRefusal::Expired { .. } => {
+                "Ask the operator for a new request. If the request is still open, correct this computer's clock."
+            }
+            SessionRefusal::FromTheFuture { .. } => "Correct this computer's clock, and try again.",
+            SessionRefusal::Log(_) => {
+                "Choose the newest request that you were sent. If you did, do not answer, and call the other holders. \
+                 Leave your history out only if the operators have announced that they replaced a lost log."
+            }
+            SessionRefusal::Share(ShareVerdict::Damaged { .. }) => {
+                "Go back, and choose another copy of your share. If that is refused too, call the other holders."
+            }
+            SessionRefusal::Share(ShareVerdict::OtherSet { kind: Some(_), .. }) => {
+                "Go back, and choose the share that has \"unlock\" in its name. If you have none, leave the share out."
+            }
+            SessionRefusal::Share(ShareVerdict::OtherSet { kind: None, .. }) => {
+                "Go back and choose another share, but only if the reshare that dealt this one was aborted or is not \
+                 finished. Otherwise do not answer, and call the other holders."
+            }
+            SessionRefusal::Share(_)
+            | SessionRefusal::OtherAuthority { .. }
+            | SessionRefusal::NotOnRoster { .. } => {
+                "Go back, and choose your key and your newest share of this D-TA. If you did, do not answer, and call \
+                 the other holders."
+            }
+            _ => DO_NOT_ANSWER,
+        };
+        Self::refusal(error, advice)
+    }
+}
+
+/// Any other check of a request that has failed.
+impl From<base::Error> for ScreenError {
+    fn from(error: base::Error) -> Self {
+        match error.downcast_ref::<SessionRefusal>() {
+            Some(error) => error.into(),
+            None => Self::refusal(&error, DO_NOT_ANSWER),
+        }
+    }
+}
+
+/// A message of `dta` as a sentence. A file's name keeps its small letter.
+fn sentence(message: &str) -> String {
+    let first_word = message.split(' ').next().unwrap_or_default();
+    let mut sentence = format!("{}.", message.trim_end_matches('.'));
+    if first_word.bytes().all(|byte| byte.is_ascii_lowercase())
+        && let Some(first) = sentence.get_mut(..1)
+    {
+        first.make_ascii_uppercase();
+    }
+    sentence
+}

@@ -1,0 +1,113 @@
+//! `dta hsm gone`: declares that a removed HSM will never return.
+
+use std::path::PathBuf;
+
+use base::{Error, ExitKind, Result};
+use cli_support::operator_client::OperatorSocketArgs;
+use cli_support::output::{is_json, print_json};
+use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
+use operator_protocol::operator::{HsmGoneReply, OperatorOp};
+
+use super::outputs::{print_destroyed, warn_reshare_needed};
+
+/// Declare that a removed HSM is gone for good.
+///
+/// Use this for an HSM that was burnt, crushed or lost before anybody could confirm that its seal keys were destroyed.
+/// The authority looks for it once more. If the HSM answers, the keys are destroyed instead. If the authority cannot
+/// tell whether it is there, the command is refused.
+///
+/// Otherwise the log records who declared it gone, and `dta status` no longer lists its keys as awaiting destruction.
+/// This destroys nothing: anyone who finds the HSM can still open an old copy of the disk with M shares from that time.
+///
+/// It asks you to retype the serial number. Without a terminal, pass the number to --yes.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example: dta hsm gone 7f3a9b2c --yes 7f3a9b2c")]
+pub struct DeclareHsmGoneArgs {
+    /// The HSM's serial number, as in `dta status`.
+    serial: String,
+    /// Repeat the serial number here to skip the prompt.
+    #[arg(long, value_name = "SERIAL")]
+    yes: Option<String>,
+    /// The socket of a `dta hsm` where the HSM might still answer, in addition to `other_hsm_sockets`.
+    #[arg(long, value_name = "SOCKET")]
+    hsm_socket: Option<PathBuf>,
+    #[command(flatten)]
+    socket: OperatorSocketArgs,
+}
+
+pub(super) fn run(args: &DeclareHsmGoneArgs) -> Result {
+    let typed = match &args.yes {
+        Some(yes) => Some(yes.clone()),
+        None => confirm_serial(&args.serial)?,
+    };
+    if typed.as_deref() != Some(&args.serial) {
+        let message = format!("you have not confirmed that HSM {} is gone", args.serial);
+        let remedy = "type its serial number when asked, or pass it a second time with --yes";
+        return Err(Error::new(ExitKind::Refused, message).remedy_is(remedy));
+    }
+
+    let socket = args.hsm_socket.as_ref();
+    let reply: HsmGoneReply = args.socket.call(OperatorOp::HsmGone {
+        serial: args.serial.clone(),
+        socket: socket.map(|socket| socket.display().to_string()),
+    })?;
+
+    if !reply.given_up.is_empty() {
+        warn_reshare_needed();
+    }
+    if is_json() {
+        return print_json(&reply);
+    }
+
+    print_destroyed(&reply.destroyed);
+    // Only a spare that is not removed yet has no key pending destruction.
+    if reply.given_up.is_empty() && reply.destroyed.is_empty() {
+        let next = format!(
+            "remove HSM {} with `dta hsm remove`, and reshare at once. Until then, do not restart or lock, and keep \
+             every earlier backup.",
+            reply.hsm
+        );
+        print_wrapped("Next: ", &next);
+    }
+
+    for key in &reply.given_up {
+        let line = format!(
+            "HSM {} is declared gone. Nobody could confirm that its seal key {key} was destroyed. Destroy every copy \
+             of the disk from before its removal. If the HSM turns up, initialise it with the vendor's tool.",
+            reply.hsm
+        );
+        print_wrapped("", &line);
+    }
+
+    if !reply.given_up.is_empty() {
+        match reply.tried.is_empty() {
+            true => println!("The authority did not look for it: no socket was named."),
+            false => println!("The authority looked for it here:"),
+        }
+        for found in &reply.tried {
+            print_wrapped("  ", found);
+        }
+    }
+    Ok(())
+}
+
+/// Explains the consequences and asks for the serial number again. `None` if prompting is impossible.
+fn confirm_serial(serial: &str) -> Result<Option<String>> {
+    if !terminal_io::can_ask() {
+        return Ok(None);
+    }
+
+    terminal_io::print_diagnostic(
+        "",
+        &format!(
+            "The D-TA will stop waiting for HSM {serial}. This destroys nothing: anyone who finds the HSM can open \
+             an old copy of the disk with M shares from that time."
+        ),
+    );
+
+    let typed = terminal_io::ask(
+        "Type its serial number to declare it gone: ",
+        RequiredInput::CONSENT,
+    )?;
+    Ok(Some(typed))
+}

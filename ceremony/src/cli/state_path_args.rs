@@ -1,0 +1,61 @@
+//! Finds the state and the HSM of a D-TA whose authority is not running.
+
+use std::path::PathBuf;
+
+use base::Result;
+use cli_support::{BY_PATH_HEADING, Instance, InstanceArgs, InstanceKind};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct StatePathArgs {
+    #[command(flatten)]
+    site: InstanceArgs,
+    /// The state directory.
+    #[arg(long, value_name = "DIR", requires = "hsm_config", conflicts_with_all = ["SiteArgs", "root"], help_heading = BY_PATH_HEADING)]
+    state_dir: Option<PathBuf>,
+    /// The hsm.toml of the HSM.
+    #[arg(long, value_name = "FILE", help_heading = BY_PATH_HEADING)]
+    hsm_config: Option<PathBuf>,
+}
+
+/// Where a D-TA's state and the configuration of its HSM are.
+pub(crate) struct StatePaths {
+    pub(crate) state_dir: PathBuf,
+    pub(crate) hsm_config: PathBuf,
+    /// `None` if the command line names both paths.
+    pub(crate) instance: Option<Instance>,
+}
+
+impl StatePathArgs {
+    pub(crate) fn find(&self) -> Result<StatePaths> {
+        if let Some((state_dir, hsm_config)) = self.state_dir.clone().zip(self.hsm_config.clone()) {
+            return Ok(StatePaths {
+                state_dir,
+                hsm_config,
+                instance: None,
+            });
+        }
+
+        let instance = self.site.find(InstanceKind::Dta)?;
+        Ok(StatePaths {
+            state_dir: instance.path_setting("authority", "state_dir")?,
+            hsm_config: self
+                .hsm_config
+                .clone()
+                .unwrap_or(instance.config_file("hsm")),
+            instance: Some(instance),
+        })
+    }
+}
+
+/// The `hsm.toml` of the active HSM of the instance that the command line selects. A D-TA's further HSM has a name of
+/// its own.
+pub(crate) fn find_hsm_config(args: &InstanceArgs) -> Result<PathBuf> {
+    let is_fit = |instance: &Instance| {
+        instance.active_hsm_instance().has_role("hsm")
+            && (args.name.is_some() || instance.has_role("authority"))
+    };
+    Ok(args
+        .find_among("D-TA", is_fit)?
+        .active_hsm_instance()
+        .config_file("hsm"))
+}

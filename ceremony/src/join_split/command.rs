@@ -1,0 +1,427 @@
+//! The flags and the steps of `dta customer join`.
+
+use std::path::{Path, PathBuf};
+
+use base::Result;
+use base::error::{refused, usage};
+use cli_support::fingerprint::{self, TypedFingerprint};
+use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
+use cli_support::output::{is_json, print_json};
+use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
+use holder::{ReviewLine, split_consent};
+use operator_protocol::operator::{JoinedSplit, OperatorOp, SplitConsentReport, SplitReport};
+use operator_protocol::split_consent::{SplitConsent, SplitConsentRequest};
+use split::{AttestedMember, SplitOrder};
+
+use super::answer::SplitConsentSigner;
+use super::fingerprint_check::{self, TYPED_WORDS};
+use super::member_keys;
+use crate::cli::share_args::{HolderFiles, HolderQueue};
+use crate::cli::{parse_name_and_fingerprint, signers};
+use crate::keys::HolderSecrets;
+use crate::terminal::{EchoTarget, HolderTurn, screens};
+use crate::unlock::fetch_request::{eprint_lines, read_text, write_request_file};
+use crate::unlock::submit_answers::submit_several;
+
+const CUSTOMER_FINGERPRINT: RequiredInput = RequiredInput {
+    what: "the first 12 words that the customer read to you",
+    remedy: "pass them with --words",
+};
+
+/// Join a customer's split, which makes this D-TA a member of a group.
+///
+/// The customer begins with `dta login change` or `dta request split`, and reads its words to you. Each other member's
+/// operator reads that D-TA's words to you, or sends you its .vkey file. Never take those from the customer. If this
+/// D-TA hands on its key, M holders must also sign: at this terminal, or elsewhere with `dta answer`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  \
+    dta customer join acme\n  \
+    dta customer join acme --party east.vkey --party north.vkey --party west.vkey\n  \
+    dta customer join acme --party east.vkey,east2.vkey --party north.vkey\n\n\
+    Then, for remote holders:\n  \
+    dta customer join acme --request --out request.txt\n  \
+    dta answer request.txt --holder-key alice.holder --out alice.txt\n  \
+    dta customer join acme --submit alice.txt bob.txt")]
+#[command(group = clap::ArgGroup::new("step").args(["parties", "heard", "request", "submit", "show", "abort"]))]
+pub struct JoinSplitArgs {
+    /// The customer's name.
+    pub name: String,
+    /// One party's machines: the output of `dta audit vkey` of each, with commas between the files. Repeat for every
+    /// party, your own too.
+    #[arg(long = "party", value_name = "FILES")]
+    parties: Vec<String>,
+    /// Another party's name, and the first 12 words that its operator read to you; repeat for each. Without this or
+    /// --party, the tool prompts for them. --show prints your own.
+    #[arg(long, value_name = "NAME=WORDS", value_parser = parse_name_and_fingerprint)]
+    heard: Vec<(String, String)>,
+    /// The first 12 words that the customer read to you. By default the tool prompts for them.
+    #[arg(long, value_name = "WORDS", conflicts_with_all = ["request", "submit", "show", "abort"])]
+    words: Option<String>,
+    /// How long the holders' signatures count, 1 to 1440 minutes. Every other member must have joined by then
+    /// [default: 1440].
+    #[arg(long, conflicts_with_all = ["request", "submit", "show", "abort"], value_parser = clap::value_parser!(u16).range(1..=1440))]
+    minutes: Option<u16>,
+    /// The key file of a holder who signs here; repeat for each. By default the tool offers to call the holders to the
+    /// terminal.
+    #[arg(long = "holder-key", value_name = "FILE", conflicts_with_all = ["request", "submit", "show", "abort"])]
+    holder_keys: Vec<PathBuf>,
+    /// The passphrase file for each --holder-key, in the same order. By default the tool prompts for each passphrase.
+    #[arg(
+        long = "passphrase-file",
+        value_name = "FILE",
+        requires = "holder_keys"
+    )]
+    passphrase_files: Vec<PathBuf>,
+    /// Write a public request for remote holders.
+    #[arg(long, requires = "out")]
+    request: bool,
+    /// With --request: the new file for it.
+    #[arg(long, value_name = "FILE", requires = "request")]
+    out: Option<PathBuf>,
+    /// Submit a remote holder's answer (`-`: standard input). Further answers may follow it.
+    #[arg(long, value_name = "FILE")]
+    submit: Vec<PathBuf>,
+    // These are no values of `--submit`, which would then swallow the name in `--submit FILE NAME`.
+    #[arg(
+        value_name = "FILE",
+        hide = true,
+        requires = "submit",
+        conflicts_with_all = ["parties", "heard", "words", "minutes", "holder_keys", "request", "show", "abort"]
+    )]
+    further_answers: Vec<PathBuf>,
+    /// Show how far the split is, and who has signed.
+    #[arg(long)]
+    show: bool,
+    /// Leave the split. A key that was already dealt stays dealt.
+    #[arg(long)]
+    abort: bool,
+    #[command(flatten)]
+    pub socket: OperatorSocketArgs,
+}
+
+/// Runs `dta customer join`.
+pub fn run_join(args: &JoinSplitArgs) -> Result {
+    let name = args.name.clone();
+    let answers = [args.submit.as_slice(), args.further_answers.as_slice()].concat();
+    let mut report: SplitReport = match answers.as_slice() {
+        [] if args.abort => args.socket.call(OperatorOp::SplitAbort { name })?,
+        [] => args.socket.call(OperatorOp::SplitGet { name })?,
+        [file] => args.submit_file(file)?,
+        several => return args.submit_files(several),
+    };
+
+    if let Some(out) = &args.out {
+        let request = args.consent_request(&report)?;
+        let until = request.session.session.expires;
+        return write_request_file(out, (&request.to_armour(), until));
+    }
+
+    let signs = answers.is_empty() && !args.show && !args.abort;
+    let joins = signs && args.should_join(&report)?;
+    if joins {
+        report = args.join(&report)?;
+    }
+    if signs {
+        args.sign(&mut report)
+            .inspect_err(|_| args.print_still_open(&report))?;
+    }
+
+    // An order with false keys for this D-TA has no such fingerprint. An attempt to join it reports that.
+    let own = current_order(&report)
+        .filter(|_| args.show)
+        .and_then(|(order, _)| {
+            fingerprint_check::own_hash(
+                order,
+                &member_keys::own_member(&manifest_chain(&args.socket).ok()?).ok()?,
+            )
+            .ok()
+        });
+
+    if is_json() {
+        let mut all = serde_json::json!(report);
+        if let Some(own) = own {
+            all["own_words"] = fingerprint::from_hash(&own.0).into();
+        }
+        return print_json(&all);
+    }
+
+    args.print(&report, joins);
+    own.map_or(Ok(()), |own| print_own_fingerprint(&own.0))
+}
+
+/// The order that waits for the operator, or else the one that was joined, with the order of today's group.
+fn current_order(report: &SplitReport) -> Option<(&SplitOrder, Option<&SplitOrder>)> {
+    let joined = report.joined.as_ref().map(|it| (&it.order, &it.before));
+    let offered = report.offered.as_ref().map(|order| (order, &report.before));
+    offered
+        .or(joined)
+        .map(|(order, before)| (order, before.as_deref()))
+}
+
+fn print_own_fingerprint(hash: &[u8; 32]) -> Result {
+    let mut lines = vec!["Read these words of your D-TA to each other operator:".to_owned()];
+    lines.extend(
+        fingerprint::lines_from_hash(hash)
+            .iter()
+            .take(2)
+            .map(|line| format!("       {line}")),
+    );
+    eprint_lines(&lines)
+}
+
+impl JoinSplitArgs {
+    /// Whether this run joins. Otherwise it only calls the holders to a split that was joined before.
+    fn should_join(&self, report: &SplitReport) -> Result<bool> {
+        let has_flags = self.words.is_some() || self.minutes.is_some();
+        if has_flags || !self.parties.is_empty() || !self.heard.is_empty() {
+            return Ok(true);
+        }
+
+        match &report.joined {
+            None if !terminal_io::can_ask() => Err(usage("--party is needed").remedy_is(
+                "pass --party with the .vkey files of each party, or --heard with the words of each other party",
+            )),
+            None => Ok(true),
+            Some(joined) => {
+                let has_lapsed = joined.must_deal && joined.consent.is_none();
+                Ok(terminal_io::can_ask() && (has_lapsed || report.offered.is_some()))
+            }
+        }
+    }
+
+    /// Gives the holders who are here their turns, if signatures are missing. Keeps `report` up to date.
+    fn sign(&self, report: &mut SplitReport) -> Result {
+        let signed = match open_consent(report) {
+            Some(consent) if consent.progress.missing > 0 => consent.progress.signed.clone(),
+            _ => return Ok(()),
+        };
+
+        let request = self.consent_request(report)?;
+        let given = HolderFiles {
+            holder_keys: &self.holder_keys,
+            passphrase_files: &self.passphrase_files,
+            ..HolderFiles::default()
+        };
+        let turn = given.turn(EchoTarget::Stderr);
+
+        let sign = |key_file: &Path, key: &HolderSecrets| {
+            let signer = SplitConsentSigner {
+                key,
+                key_file,
+                share: None,
+                checkpoint_file: None,
+                turn,
+            };
+            *report = self.submit(signer.sign(&request)?.0)?;
+            Ok(())
+        };
+
+        if !self.holder_keys.is_empty() {
+            signers::sign_in_order(HolderQueue::new(&given)?, sign)?;
+        } else if turn == HolderTurn::AtTerminal
+            && terminal_io::ask_yes("Are the holders here to sign?")?
+        {
+            signers::call_until_quorum(
+                (&request.chain.current().unlock, &signed),
+                ("the split", true),
+                sign,
+            )?;
+        }
+        Ok(())
+    }
+
+    /// A failure does not take this D-TA out of the split. If the authority does not answer, its `last` report is shown.
+    fn print_still_open(&self, last: &SplitReport) {
+        let name = self.name.clone();
+        let now: Result<SplitReport> = self.socket.call(OperatorOp::SplitGet { name });
+        if let Some(consent) = open_consent(now.as_ref().unwrap_or(last)) {
+            signers::print_still_open(
+                ("split", &format!("dta customer join {}", self.name)),
+                &consent.progress.signed,
+                consent.session.session.expires,
+            );
+        }
+    }
+
+    fn join(&self, report: &SplitReport) -> Result<SplitReport> {
+        let files = self
+            .parties
+            .iter()
+            .map(|list| member_keys::read_party(list));
+        let files = files.collect::<Result<Vec<_>>>()?;
+        let (order, before) = current_order(report).ok_or_else(|| {
+            refused(format!("customer {} has sent no order for a split", self.name))
+                .remedy_is("the customer begins with `dta request split`; after a restart here, it must ask again")
+        })?;
+
+        let parties = match files.is_empty() {
+            true => self.confirm_parties(order)?,
+            false => files,
+        };
+        let names = order.verify_parties(&parties).map_err(|refusal| {
+            refused(refusal).remedy_is(
+                "pass one --party for each party, and name each file after its D-TA; if the files are right, do not \
+                 join, and tell the other operators",
+            )
+        })?;
+        eprint_lines(&screens::rows(&split_consent::describe(
+            order, &names, before,
+        )))?;
+
+        // The fingerprint is not on the screen yet, so it can only come from the customer.
+        match &self.words {
+            Some(typed) => verify_fingerprint(typed, order)?,
+            None => verify_fingerprint(
+                &terminal_io::ask("The customer's first 12 words: ", CUSTOMER_FINGERPRINT)?,
+                order,
+            )?,
+        }
+
+        self.socket.call(OperatorOp::SplitJoin {
+            name: self.name.clone(),
+            split: order.hash(),
+            parties,
+            minutes: self.minutes,
+        })
+    }
+
+    fn confirm_parties(&self, order: &SplitOrder) -> Result<Vec<Vec<AttestedMember>>> {
+        let own = member_keys::own_member(&manifest_chain(&self.socket)?)?;
+        print_own_fingerprint(&fingerprint_check::own_hash(order, &own)?.0)?;
+        fingerprint_check::confirm_parties(order, own, &self.heard)
+    }
+
+    fn submit_files(&self, files: &[PathBuf]) -> Result {
+        cli_support::ignored_args::warn_if_given(
+            &[("--out", self.out.is_some())],
+            "with several answers",
+        );
+        submit_several(
+            files,
+            |file| self.submit_file(file),
+            |report: &SplitReport| open_consent(report).is_none_or(|it| it.progress.missing == 0),
+            |reports: &[SplitReport]| {
+                if let Some(last) = reports.last() {
+                    self.print(last, false);
+                }
+                Ok(())
+            },
+        )
+    }
+
+    fn submit_file(&self, file: &Path) -> Result<SplitReport> {
+        self.submit(SplitConsent::from_armour(&read_text(file)?)?)
+    }
+
+    fn submit(&self, consent: SplitConsent) -> Result<SplitReport> {
+        self.socket.call(OperatorOp::SplitSign {
+            name: self.name.clone(),
+            session: consent.session.to_string(),
+            signature: consent.signature,
+        })
+    }
+
+    fn consent_request(&self, report: &SplitReport) -> Result<SplitConsentRequest> {
+        let Some(JoinedSplit {
+            order,
+            members,
+            before,
+            consent: Some(consent),
+            ..
+        }) = report.joined.clone()
+        else {
+            let remedy = format!(
+                "`dta customer join {} --show` shows how far the split is",
+                self.name
+            );
+            return Err(
+                refused("no split of this customer is waiting for holders").remedy_is(remedy)
+            );
+        };
+
+        Ok(SplitConsentRequest::new(
+            consent.session,
+            manifest_chain(&self.socket)?,
+            order,
+            members,
+            before.map(|order| *order),
+        )?)
+    }
+
+    fn print(&self, report: &SplitReport, has_just_joined: bool) {
+        let name = &self.name;
+        let print_line = |text: String| print_wrapped("", &text);
+
+        if let Some(joined) = &report.joined {
+            // Whoever has just joined has seen the group.
+            if !has_just_joined {
+                let before = joined.before.as_deref();
+                screens::print(&split_consent::describe(
+                    &joined.order,
+                    &joined.members,
+                    before,
+                ));
+            }
+            screens::print(&[ReviewLine::hash("split ", &joined.order.hash().0)]);
+            for signed in joined
+                .consent
+                .iter()
+                .flat_map(|consent| &consent.progress.signed)
+            {
+                println!("signed {}", signed.holder);
+            }
+            print_line(self.next_step(joined));
+        }
+
+        match (&report.joined, &report.offered) {
+            _ if self.abort => print_line(format!("This D-TA has left the split of {name}.")),
+            (_, Some(_)) => print_line(format!("An order of {name} is waiting for you to join.")),
+            (None, None) => print_line(format!(
+                "No split of {name} is under way. `dta customer show {name}` lists its parts."
+            )),
+            (Some(_), None) => {}
+        }
+    }
+
+    fn next_step(&self, joined: &JoinedSplit) -> String {
+        let Some(consent) = &joined.consent else {
+            return match joined.must_deal {
+                true => "The holders' session has ended. Join again to open a new one.".to_owned(),
+                false => "Joined. Once the customer has its new file, run `dta backup`.".to_owned(),
+            };
+        };
+
+        let until = consent.session.session.expires;
+        let next = match consent.progress.describe_missing() {
+            Some(missing) => format!(
+                "Joined, but {missing} by {until}. Here: `dta customer join {0} --holder-key FILE`. Elsewhere: `dta \
+                 customer join {0} --request --out FILE`.",
+                self.name
+            ),
+            None => format!(
+                "Joined and signed. The key is dealt if all members have joined by {until}. Once the customer has its \
+                 new file, run `dta backup`."
+            ),
+        };
+
+        format!(
+            "{next} To withdraw the split, run `dta customer join {} --abort`.",
+            self.name
+        )
+    }
+}
+
+/// The holders' session, while it is open.
+fn open_consent(report: &SplitReport) -> Option<&SplitConsentReport> {
+    report.joined.as_ref()?.consent.as_ref()
+}
+
+fn verify_fingerprint(typed: &str, order: &SplitOrder) -> Result {
+    match TypedFingerprint::parse(typed, TYPED_WORDS, "the customer")?.is_prefix_of(&order.hash()) {
+        true => Ok(()),
+        false => Err(refused("the check `words` failed: the order that this D-TA received has other words").remedy_is(
+            "have the customer read them again; if they still differ, somebody else has sent an order with the \
+             customer's signing key",
+        )),
+    }
+}

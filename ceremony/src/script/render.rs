@@ -1,0 +1,196 @@
+//! Prints a script as plain text in 80 columns, or as one self-contained HTML page with suitable page breaks.
+
+use std::fmt::Write as _;
+
+use base::html::escape_lines;
+
+use super::CeremonyScript;
+
+const COLUMNS: usize = 78;
+const INTO_A_STRING: &str = "writing into a string does not fail";
+
+#[derive(Clone, Debug)]
+pub(crate) struct ScriptSection {
+    pub(crate) title: &'static str,
+    pub(crate) entries: Vec<ScriptEntry>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum ScriptEntry {
+    /// A sentence.
+    Text(String),
+    /// Something to bring, do or check, with a box for initials.
+    Task { head: String, text: String },
+    /// What the screen will show, with a box for initials.
+    Screen { head: String, text: String },
+    /// A line to write on.
+    WriteIn(&'static str),
+}
+
+/// Something to do, with a box for initials.
+pub(super) fn labelled_task(head: impl Into<String>, text: impl Into<String>) -> ScriptEntry {
+    ScriptEntry::Task {
+        head: head.into(),
+        text: text.into(),
+    }
+}
+
+/// Something to do, with a box for initials and no heading.
+pub(crate) fn task(text: impl Into<String>) -> ScriptEntry {
+    labelled_task("", text)
+}
+
+/// Each possible problem with its remedy, and a line to write on.
+pub(super) fn exception_sheets(sheets: &[(&str, String)]) -> ScriptSection {
+    let mut entries = Vec::new();
+    for (what, text) in sheets {
+        entries.push(task(format!("{what}. {text}")));
+        entries.push(ScriptEntry::WriteIn("when, who, what was done"));
+    }
+    ScriptSection {
+        title: "Exception sheets",
+        entries,
+    }
+}
+
+impl CeremonyScript {
+    /// Plain text, 80 columns, with a form feed between sections.
+    #[must_use]
+    pub fn to_text(&self) -> String {
+        let title = wrapped(&self.title, COLUMNS);
+        let widest = title.iter().map(|line| line.chars().count()).max();
+        let mut text = format!(
+            "{}\n{}\n\n",
+            title.join("\n"),
+            "=".repeat(widest.unwrap_or(0))
+        );
+
+        text.push_str(&format!("{}\n  {}\n", self.hash_label, self.hash));
+        for line in &self.fingerprint {
+            writeln!(text, "  {line}").expect(INTO_A_STRING);
+        }
+
+        for (number, section) in (1..).zip(&self.sections) {
+            let title = format!("{number}. {}", section.title);
+            let feed = if number == 1 { "" } else { "\u{c}" };
+            write!(text, "{feed}\n{title}\n{}\n\n", "-".repeat(title.len())).expect(INTO_A_STRING);
+            for entry in &section.entries {
+                text.push_str(&entry.to_text());
+            }
+        }
+        text
+    }
+
+    /// One self-contained HTML page.
+    #[must_use]
+    pub fn to_html(&self) -> String {
+        let mut body = format!(
+            "<h1>{}</h1>\n<p class=\"hash\">{}<br>{}<br>{}</p>\n",
+            escape_lines(&self.title),
+            self.hash_label,
+            self.hash,
+            self.fingerprint.join("<br>")
+        );
+
+        for (number, section) in (1..).zip(&self.sections) {
+            write!(
+                body,
+                "<section>\n<h2>{number}. {}</h2>\n<table>\n",
+                escape_lines(section.title)
+            )
+            .expect(INTO_A_STRING);
+            for entry in &section.entries {
+                body.push_str(&entry.to_html());
+            }
+            body.push_str("</table>\n</section>\n");
+        }
+
+        format!(
+            "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n<title>{}</title>\n<style>\n{STYLE}</style>\n</head>\n\
+             <body>\n{body}</body>\n</html>\n",
+            escape_lines(&self.title)
+        )
+    }
+}
+
+const STYLE: &str = "@page { size: A4; margin: 18mm; }
+body { font: 11pt/1.4 serif; max-width: 180mm; margin: auto; color: #000; background: #fff; }
+section { break-before: page; }
+section:first-of-type { break-before: auto; }
+h2 { break-after: avoid; }
+table { width: 100%; border-collapse: collapse; }
+tr { break-inside: avoid; }
+td { border: 1px solid #888; padding: 2mm; vertical-align: top; }
+td.head { width: 14mm; }
+td.box { width: 28mm; }
+.screen, .hash { font-family: monospace; overflow-wrap: anywhere; }
+";
+
+impl ScriptEntry {
+    fn to_text(&self) -> String {
+        let boxed = |head: &str, mark: &str, text: &str| {
+            let mut lines = wrapped(&format!("{mark}{text}"), COLUMNS - 26);
+            let first = lines.remove(0);
+            let mut out = format!(
+                "{head:>8}  {first:<width$} [______]\n",
+                width = COLUMNS - 24
+            );
+            for line in lines {
+                writeln!(out, "{:10}{line}", "").expect(INTO_A_STRING);
+            }
+            out.push('\n');
+            out
+        };
+
+        match self {
+            Self::Text(text) => wrapped(text, COLUMNS).join("\n") + "\n\n",
+            Self::Task { head, text } => boxed(head, "", text),
+            Self::Screen { head, text } => boxed(head, "> ", text),
+            Self::WriteIn(label) => format!("{label:<30} {}\n\n", "_".repeat(COLUMNS - 31)),
+        }
+    }
+
+    fn to_html(&self) -> String {
+        let boxed = |head: &str, class: &str, text: &str| {
+            format!(
+                "<tr><td class=\"head\">{}</td><td class=\"{class}\">{}</td><td class=\"box\">initials</td></tr>\n",
+                escape_lines(head),
+                escape_lines(text)
+            )
+        };
+
+        match self {
+            Self::Text(text) => format!("<tr><td colspan=\"3\">{}</td></tr>\n", escape_lines(text)),
+            Self::Task { head, text } => boxed(head, "do", text),
+            Self::Screen { head, text } => boxed(head, "screen", text),
+            Self::WriteIn(label) => format!(
+                "<tr><td colspan=\"2\">{}</td><td class=\"box\"></td></tr>\n",
+                escape_lines(label)
+            ),
+        }
+    }
+}
+
+/// Wraps between words to `width` columns. A word longer than that is split at the end of the line.
+fn wrapped(text: &str, width: usize) -> Vec<String> {
+    let mut lines = vec![String::new()];
+    for word in text.split(' ') {
+        let mut rest: Vec<char> = word.chars().collect();
+        loop {
+            let last = lines.last_mut().expect("there is a first line");
+            let used = last.chars().count();
+            let gap = usize::from(used > 0);
+
+            if used + gap + rest.len() <= width {
+                last.push_str(&" ".repeat(gap));
+                last.extend(rest);
+                break;
+            }
+            if used == 0 {
+                last.extend(rest.drain(..width));
+            }
+            lines.push(String::new());
+        }
+    }
+    lines
+}

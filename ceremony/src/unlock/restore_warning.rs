@@ -1,0 +1,45 @@
+//! What people are told and asked before a restored machine takes the HSM. A token cannot tell a real restore from
+//! a practice.
+
+use base::Result;
+use cli_support::confirmation::confirm_or_warn;
+use cli_support::terminal_io::print_diagnostic;
+use operator_protocol::operator::{AuthorityState, StatusReport};
+use quorum::Timestamp;
+
+const TAKEOVER_NOTICE: &str = "This restored machine takes the HSM.";
+
+/// What follows for an operator who says no.
+const DECLINED_REMEDY: &str = "the HSM is as it was, and the restore has proved the backup, the PIN and the seal key. If this was \
+    a practice, stop this machine and wipe it (docs/guide/site/practice.md). Otherwise switch the other one off, and run \
+    the same command again";
+
+/// Asks before the first session of a restored D-TA. A script, for which consent `is_given`, gets a warning.
+pub fn confirm_hsm_takeover(status: &StatusReport, is_given: bool) -> Result {
+    if status.restored_from.is_none() || status.state != AuthorityState::Sealed {
+        return Ok(());
+    }
+    confirm_or_warn(
+        is_given,
+        TAKEOVER_NOTICE,
+        "Is every other one off for good?",
+        DECLINED_REMEDY,
+    )
+}
+
+/// Tells of the restore, and then asks.
+pub(super) fn notify_and_confirm(status: &StatusReport, is_consent_given: bool) -> Result {
+    print_restore_notice(status);
+    confirm_hsm_takeover(status, is_consent_given)
+}
+
+/// Tells each person who unlocks a restored D-TA, because a restore can undo a revocation.
+pub(super) fn print_restore_notice(status: &StatusReport) {
+    if let Some(made) = status.restored_from.and_then(Timestamp::from_unix_seconds) {
+        let note = format!(
+            "this D-TA was restored from its backup of {made}. Later changes are undone, so a signing key that was \
+             revoked since then works again. Unlock it only if you know why it was restored."
+        );
+        print_diagnostic("note: ", &note);
+    }
+}

@@ -1,0 +1,41 @@
+//! Whether a log belongs to a restored machine that nobody has unlocked yet.
+
+use crate::{AuditEvent, AuditLog, EntryTrust, EventName, LogEntry, OpenLogError, OpenLogReport};
+
+/// A restore that no unlock has followed. It may be only a rehearsal, so the restored machine must leave the HSM alone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PendingRestore {
+    /// When the backup was made, in Unix seconds.
+    pub backup_made: u64,
+}
+
+impl PendingRestore {
+    /// Updates `pending` with the log's next entry.
+    pub fn update(pending: &mut Option<Self>, entry: &LogEntry<'_>, trust: EntryTrust) {
+        if entry.event == Some(EventName::Unlocked) && trust.is_signed() {
+            *pending = None;
+        } else if entry.event == Some(EventName::Restored)
+            && let Ok(AuditEvent::Restored { made, .. }) = entry.event()
+        {
+            *pending = Some(Self { backup_made: made });
+        }
+    }
+}
+
+impl AuditLog {
+    /// The restore that awaits its first unlock. `report` comes from opening this log.
+    ///
+    /// # Errors
+    /// As [`AuditLog::replay`].
+    pub fn pending_restore(
+        &self,
+        report: &OpenLogReport,
+    ) -> Result<Option<PendingRestore>, OpenLogError> {
+        let mut pending = None;
+        // A restore forgets the last unlock's session.
+        if report.registry.session.is_none() {
+            self.replay(|entry, trust| PendingRestore::update(&mut pending, entry, trust))?;
+        }
+        Ok(pending)
+    }
+}

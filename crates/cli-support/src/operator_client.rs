@@ -1,0 +1,445 @@
+//! The client's end of the operator socket: one request, one reply, then the connection closes.
+
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use base::sync::lock;
+use base::{Error, ExitKind, Result};
+use operator_protocol::operator::{
+    MAX_REPLY_LEN, ManifestChainReply, OperatorOp, OperatorSocketReply, OperatorSocketRequest,
+    StatusReport,
+};
+use quorum::{ManifestChain, SignedManifest};
+use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
+use serde::de::DeserializeOwned;
+use thiserror::Error;
+use wire::{Problem, ProblemType};
+
+use crate::{BY_PATH_HEADING, Instance, InstanceArgs, InstanceKind};
+
+/// The operator socket of a D-TA whose files lie in `/etc/dta` itself.
+const NAMELESS_SOCKET: &str = "/run/dta/operator.sock";
+/// Names the socket, unless the command line names an instance or a socket.
+const SOCKET_VARIABLE: &str = "DTA_SOCKET";
+
+/// Longer than any operation takes with a slow HSM behind it.
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Status must return within 3 seconds. The authority's own HSM timeout is shorter than this.
+const STATUS_TIMEOUT: Duration = Duration::from_millis(2_700);
+
+static MODIFIED_INSTANCE: Mutex<Option<ModifiedInstance>> = Mutex::new(None);
+static NEW_MANIFEST: Mutex<Option<Instance>> = Mutex::new(None);
+
+/// A D-TA whose backup folder may be outdated when this command ends.
+#[derive(Clone, Debug)]
+pub struct ModifiedInstance {
+    pub instance: Instance,
+    /// Whether the authority has confirmed a change. A change that got no answer may have been made too.
+    pub is_changed: bool,
+}
+
+/// The D-TA that this command has tried to change or to unlock, if that D-TA has a backup folder.
+pub fn modified_instance() -> Option<ModifiedInstance> {
+    lock(&MODIFIED_INSTANCE).clone()
+}
+
+/// The D-TA at which this command has committed a reshare or a change of HSMs, if that D-TA has a backup folder.
+pub fn instance_with_new_manifest() -> Option<Instance> {
+    lock(&NEW_MANIFEST).clone()
+}
+
+/// Whether `op` changes keys, customers or holders.
+fn is_a_change(op: &OperatorOp) -> bool {
+    matches!(
+        op,
+        OperatorOp::ReshareCommit {}
+            | OperatorOp::HsmCommit {}
+            | OperatorOp::CustomerAdd { .. }
+            | OperatorOp::CustomerSuspend { .. }
+            | OperatorOp::CustomerResume { .. }
+            | OperatorOp::CustomerRotate { .. }
+            | OperatorOp::CustomerRetire { .. }
+            | OperatorOp::PolicySet { .. }
+            | OperatorOp::KeyAdd { .. }
+            | OperatorOp::KeyRevoke { .. }
+    )
+}
+
+// How a command finds a running authority. A doc comment would become that command's help.
+#[derive(Debug, clap::Args)]
+pub struct OperatorSocketArgs {
+    #[command(flatten)]
+    pub site: InstanceArgs,
+    /// The authority's operator socket [default: $DTA_SOCKET].
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["SiteArgs", "root"], help_heading = BY_PATH_HEADING)]
+    socket: Option<PathBuf>,
+}
+
+impl OperatorSocketArgs {
+    pub fn from_path(socket: PathBuf) -> Self {
+        Self {
+            site: InstanceArgs::default(),
+            socket: Some(socket),
+        }
+    }
+
+    /// Whether the command line names an instance or a socket.
+    pub fn is_given(&self) -> bool {
+        self.site.is_given() || self.socket.is_some()
+    }
+
+    /// The socket that takes the place of an instance: the one from the flag, the one from the variable, or the socket
+    /// of an authority which runs without a name.
+    pub fn direct_path(&self) -> Option<PathBuf> {
+        if self.is_given() {
+            return self.socket.clone();
+        }
+        let named = std::env::var_os(SOCKET_VARIABLE).filter(|path| !path.is_empty());
+        let nameless = || Some(PathBuf::from(NAMELESS_SOCKET)).filter(|path| path.exists());
+        named.map(PathBuf::from).or_else(nameless)
+    }
+
+    /// The operator socket of the D-TA that the command line means.
+    pub fn path(&self) -> Result<PathBuf> {
+        if let Some(path) = self.direct_path() {
+            return Ok(path);
+        }
+
+        match self.site.find(InstanceKind::Dta) {
+            Ok(instance) => Ok(instance.operator_socket()),
+            Err(error) if self.site.is_given() => Err(error),
+            // Monitors read exit code 1 as "no authority answers".
+            Err(error) => Err(error.with_exit(ExitKind::Failed)),
+        }
+    }
+
+    /// The instance of that D-TA. `None` for one that setup has not laid out.
+    pub fn instance(&self) -> Result<Option<Instance>> {
+        let socket = self.path()?;
+        let is_it = |instance: &Instance| {
+            instance.is_named()
+                && instance.has_role("authority")
+                && instance.operator_socket() == socket
+        };
+        let found = Instance::all(&self.site.root).into_iter().find(is_it);
+        Ok(found.or_else(|| Instance::from_operator_socket(&socket)))
+    }
+
+    /// Asks the authority to do `op` and reads its reply.
+    pub fn call<T: DeserializeOwned>(&self, op: OperatorOp) -> Result<T> {
+        self.try_call(op)?.map_err(problem_error)
+    }
+
+    /// Uses a short timeout, in case the authority is frozen.
+    pub fn status(&self) -> Result<StatusReport> {
+        send_with_login_uid(&self.path()?, OperatorOp::Status {}, None, STATUS_TIMEOUT)?
+            .result
+            .map_err(problem_error)
+    }
+
+    /// Like [`OperatorSocketArgs::call`], but returns the authority's refusal for the caller to inspect.
+    pub fn try_call<T: DeserializeOwned>(&self, op: OperatorOp) -> Result<Result<T, Problem>> {
+        Ok(self.send(&self.path()?, op)?.result)
+    }
+
+    /// Like [`OperatorSocketArgs::call`], for an operation that changes which shares or HSMs are valid. If the authority exits
+    /// before answering, `unsure` tells the operator how to check the outcome and what to keep until then.
+    pub fn commit<T: DeserializeOwned>(&self, op: OperatorOp, unsure: String) -> Result<T> {
+        match self.send(&self.path()?, op) {
+            Ok(reply) => reply.result.map_err(problem_error),
+            Err(error @ OperatorSocketError::Connect { .. }) => Err(error.into()),
+            Err(_) => {
+                let message =
+                    "the authority did not answer, so the change may or may not have been made";
+                Err(Error::new(ExitKind::Failed, message).remedy_is(unsure))
+            }
+        }
+    }
+
+    /// Sends `op`, and notes for [`modified_instance`] what it may have done.
+    fn send<T: DeserializeOwned>(
+        &self,
+        path: &Path,
+        op: OperatorOp,
+    ) -> Result<OperatorSocketReply<T>, OperatorSocketError> {
+        let changes = is_a_change(&op);
+        let commits = matches!(op, OperatorOp::ReshareCommit {} | OperatorOp::HsmCommit {});
+        // What a ceremony has changed while the authority was stopped can be backed up only after an unlock.
+        let unlocks = matches!(op, OperatorOp::ShareSubmit { .. });
+        let reply = send_with_login_uid(path, op, login_uid(), TIMEOUT);
+
+        if (changes || unlocks)
+            && let Ok(Some(instance)) = self.instance()
+        {
+            let mut modified = lock(&MODIFIED_INSTANCE);
+            let modified = modified.get_or_insert(ModifiedInstance {
+                instance,
+                is_changed: false,
+            });
+
+            let is_confirmed = reply.as_ref().is_ok_and(|it| it.result.is_ok());
+            modified.is_changed |= changes && is_confirmed;
+            if commits && is_confirmed {
+                *lock(&NEW_MANIFEST) = Some(modified.instance.clone());
+            }
+        }
+
+        reply
+    }
+}
+
+/// The user id with which the person who runs this command has logged in. `sudo` and `su` do not change it.
+///
+/// `None` where nobody has logged in, as under a timer, and on a system that keeps no login uid.
+pub fn login_uid() -> Option<u32> {
+    parse_login_uid(&std::fs::read_to_string("/proc/self/loginuid").ok()?)
+}
+
+fn parse_login_uid(text: &str) -> Option<u32> {
+    // Linux prints -1 as an unsigned number if the id is unset, or unknown in this user namespace.
+    text.trim().parse().ok().filter(|uid| *uid != u32::MAX)
+}
+
+/// The authority's manifests, verified.
+pub fn manifest_chain(socket: &OperatorSocketArgs) -> Result<ManifestChain> {
+    let reply: ManifestChainReply = socket.call(OperatorOp::ManifestChain {})?;
+    verify_chain(reply.chain)
+}
+
+/// Verifies the manifests that an authority sent.
+pub fn verify_chain(manifests: Vec<SignedManifest>) -> Result<ManifestChain> {
+    ManifestChain::verify(manifests).map_err(|error| {
+        Error::new(ExitKind::Refused, error)
+            .remedy_is("do not answer; this authority cannot prove who its holders are")
+    })
+}
+
+#[derive(Debug, Error)]
+enum OperatorSocketError {
+    #[error("cannot reach the authority on {}", path.display())]
+    Connect {
+        path: PathBuf,
+        source: std::io::Error,
+    },
+    #[error("the authority on {} did not answer", path.display())]
+    Broken {
+        path: PathBuf,
+        source: std::io::Error,
+    },
+    #[error("the authority closed the connection: this user may not use {}", .0.display())]
+    Closed(PathBuf),
+    #[error("the authority on {} did not answer in time", .0.display())]
+    TimedOut(PathBuf),
+    #[error("the authority sent an invalid reply")]
+    InvalidReply(Problem),
+}
+
+impl From<OperatorSocketError> for Error {
+    fn from(error: OperatorSocketError) -> Self {
+        let remedy = match &error {
+            OperatorSocketError::TimedOut(_) => {
+                "the authority is frozen or overloaded: check its state with `ps`, and check its disks. A restart seals it"
+            }
+            OperatorSocketError::Connect { .. } => {
+                "check that `dta authority` is running, and that you may use that socket; `dta doctor` says more"
+            }
+            OperatorSocketError::Broken { .. } => "check the log of `dta authority`",
+            OperatorSocketError::Closed(_) => {
+                "run this command as the authority's user or as root, or add this user to `operator_users`"
+            }
+            OperatorSocketError::InvalidReply(problem) => {
+                let remedy = "use the same version of dta as the authority";
+                return problem_error(problem.clone()).remedy_is(remedy);
+            }
+        };
+
+        Self::new(ExitKind::Failed, error).remedy_is(remedy)
+    }
+}
+
+/// Converts the authority's refusal into a terminal error with the matching exit code.
+pub fn problem_error(problem: Problem) -> Error {
+    let exit = match problem.kind() {
+        ProblemType::Sealed => ExitKind::Sealed,
+        ProblemType::HsmUnavailable => ExitKind::Hsm,
+        ProblemType::AuditUnavailable => ExitKind::AuditBlocked,
+        ProblemType::Conflict => ExitKind::Conflict,
+        kind if kind.is_failure() => ExitKind::Failed,
+        _ => ExitKind::Refused,
+    };
+
+    let remedy = remedy_of(&problem);
+    match problem
+        .extension("verdict")
+        .and_then(|verdict| verdict.as_str())
+    {
+        Some(verdict) => share_refused(verdict, problem.detail()),
+        None => Error::new(exit, problem),
+    }
+    .with_remedy(remedy)
+}
+
+/// The authority's own remedy, or else the one for the problem type. The remedy for `NotFound` is written for API
+/// callers, so it is replaced.
+fn remedy_of(problem: &Problem) -> Option<String> {
+    let own = problem.extension("remedy").and_then(|own| own.as_str());
+    let of_type = match problem.kind() {
+        ProblemType::NotFound => {
+            Some("check the name you passed; `dta status` and `dta customer list` show what exists")
+        }
+        _ => problem.remedy(),
+    };
+    own.or(of_type).map(str::to_owned)
+}
+
+/// The error for a refused share, with its documented verdict and the reason.
+pub fn share_refused(verdict: &str, why: impl std::fmt::Display) -> Error {
+    Error::new(
+        ExitKind::Refused,
+        format!("share refused, {verdict}: {why}"),
+    )
+}
+
+/// Sends `op` with the claim of a login uid, and again without it if the authority is too old to take one.
+fn send_with_login_uid<T: DeserializeOwned>(
+    path: &Path,
+    op: OperatorOp,
+    login_uid: Option<u32>,
+    timeout: Duration,
+) -> Result<OperatorSocketReply<T>, OperatorSocketError> {
+    let mut request = OperatorSocketRequest {
+        id: 1,
+        op,
+        login_uid,
+    };
+    let reply: OperatorSocketReply<T> = exchange(path, &request, timeout)?;
+
+    let problem = reply.result.as_ref().err();
+    if problem.is_some_and(OperatorSocketRequest::is_refused_for_login_uid) {
+        request.login_uid = None;
+        return exchange(path, &request, timeout);
+    }
+    Ok(reply)
+}
+
+fn exchange<T: DeserializeOwned>(
+    path: &Path,
+    request: &OperatorSocketRequest,
+    timeout: Duration,
+) -> Result<OperatorSocketReply<T>, OperatorSocketError> {
+    let broken = |source: std::io::Error| match source.kind() {
+        ErrorKind::WouldBlock => OperatorSocketError::TimedOut(path.to_owned()),
+        _ => OperatorSocketError::Broken {
+            path: path.to_owned(),
+            source,
+        },
+    };
+
+    let mut stream = connect(path, timeout).map_err(|source| OperatorSocketError::Connect {
+        path: path.to_owned(),
+        source,
+    })?;
+
+    // A refused peer sees a closed connection, on either the write or the read.
+    let sent = stream.write_all(&request.to_line());
+    let mut line = Vec::new();
+    let read = BufReader::new(stream.take(MAX_REPLY_LEN as u64 + 1)).read_until(b'\n', &mut line);
+
+    let is_closed = |error: &std::io::Error| {
+        matches!(
+            error.kind(),
+            ErrorKind::BrokenPipe | ErrorKind::ConnectionReset
+        )
+    };
+    if line.is_empty()
+        && (sent.as_ref().is_err_and(is_closed)
+            || read.as_ref().is_err_and(is_closed)
+            || matches!(read, Ok(0)))
+    {
+        return Err(OperatorSocketError::Closed(path.to_owned()));
+    }
+
+    read.map_err(broken)?;
+    OperatorSocketReply::parse(&line).map_err(OperatorSocketError::InvalidReply)
+}
+
+/// Connecting needs a timeout too: it blocks once a frozen process's backlog is full.
+fn connect(path: &Path, timeout: Duration) -> std::io::Result<UnixStream> {
+    let stream = UnixStream::from(net::socket_with(
+        AddressFamily::UNIX,
+        SocketType::STREAM,
+        SocketFlags::CLOEXEC,
+        None,
+    )?);
+
+    stream.set_write_timeout(Some(timeout))?;
+    stream.set_read_timeout(Some(timeout))?;
+    net::connect(&stream, &SocketAddrUnix::new(path)?)?;
+    Ok(stream)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    #[test]
+    fn a_login_uid_that_is_not_set_is_not_claimed() {
+        let read = ["1001", "0", "4294967295", ""].map(parse_login_uid);
+        assert_eq!(read, [Some(1001), Some(0), None, None]);
+    }
+
+    #[test]
+    fn only_an_authority_that_knows_no_login_uid_is_asked_again_without_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("operator.sock");
+        let listener = UnixListener::bind(&path).unwrap();
+
+        // The first refusal is that of release 0.5.0.
+        let refusals = [
+            "unknown field `login_uid`, there are no fields",
+            "the second refusal",
+            "the third refusal",
+        ];
+        let refuse = move |detail: &str| {
+            let (mut stream, _) = listener.accept().unwrap();
+            let mut line = String::new();
+            BufReader::new(&stream).read_line(&mut line).unwrap();
+
+            let result = Err(Problem::new(ProblemType::Malformed, detail));
+            let reply = OperatorSocketReply::<()> { id: 1, result };
+            stream.write_all(&reply.to_line()).unwrap();
+            OperatorSocketRequest::parse(line.as_bytes())
+                .unwrap()
+                .login_uid
+        };
+        let authority = std::thread::spawn(move || refusals.map(refuse));
+
+        for expected in &refusals[1..] {
+            let reply =
+                send_with_login_uid::<()>(&path, OperatorOp::Lock {}, Some(1001), TIMEOUT).unwrap();
+            assert_eq!(reply.result.unwrap_err().detail(), *expected);
+        }
+        assert_eq!(authority.join().unwrap(), [Some(1001), None, Some(1001)]);
+    }
+
+    #[test]
+    fn what_an_operator_did_not_find_is_not_looked_for_in_the_api() {
+        let problem = || Problem::new(ProblemType::NotFound, "no reshare is open");
+        let said = remedy_of(&problem()).unwrap();
+        assert!(
+            said.contains("`dta status`") && !said.contains("api.md"),
+            "{said}"
+        );
+        let own = problem().with("remedy", "open one".into());
+        assert_eq!(remedy_of(&own).unwrap(), "open one");
+        let sealed = Problem::new(ProblemType::Sealed, "sealed");
+        assert_eq!(remedy_of(&sealed).unwrap(), ProblemType::Sealed.remedy());
+    }
+}

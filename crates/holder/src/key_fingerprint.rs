@@ -1,0 +1,278 @@
+//! Verifies who owns a key. The operator writes the plan, and can put any key under a true name. So the owner of a key
+//! reads out its six-word fingerprint, and whoever must rely on the key compares it.
+//!
+//! Six words are enough, because the owner has fixed them first. A forger needs about 2^66 slow hashes.
+
+use std::fmt;
+
+use base::error::{refused, usage};
+use base::{Hash, Hex, Result};
+use operator_protocol::fingerprint::{self, TypedFingerprint};
+use operator_protocol::holder::{HolderName, HolderPublicKeys, ShareRecipient};
+use operator_protocol::plan::{Approver, CeremonyPlan, PlannedHolder};
+use quorum::{Epoch, Holder, HolderKey, ManifestChain, SetKind};
+
+use crate::keys::cheap_test_kdf;
+
+const FINGERPRINT_WORDS: usize = 6;
+const SALT: &[u8] = b"dta person v1";
+/// scrypt N = 2^15, r = 8: 32 MiB and about a tenth of a second.
+const WORK_FACTOR: u8 = 15;
+
+/// A name, and the keys that are said to belong to it in one role. It displays as "dave as a holder".
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClaimedKeyOwner {
+    pub name: HolderName,
+    pub(crate) sign_key: HolderKey,
+    /// An approver has no recipient.
+    pub(crate) recipient: Option<ShareRecipient>,
+}
+
+/// A key owner whose fingerprint a holder has typed. Only [`ClaimedKeyOwner::confirm_fingerprint`] creates one.
+#[derive(Clone, Debug)]
+pub struct ConfirmedKeyOwner(ClaimedKeyOwner);
+
+impl ClaimedKeyOwner {
+    /// The owner of a public file: as a holder, and as an approver.
+    #[must_use]
+    pub fn roles_of(public: &HolderPublicKeys) -> [Self; 2] {
+        [Some(public.recipient.clone()), None].map(|recipient| Self {
+            name: public.name.clone(),
+            sign_key: public.sign_key,
+            recipient,
+        })
+    }
+
+    /// The holders of a plan, and then its approvers. An entry that is the same in two sets appears once.
+    #[must_use]
+    pub fn all_in(plan: &CeremonyPlan) -> Vec<Self> {
+        let holders = plan.sets().flat_map(|(_, set)| &set.holders);
+        let approvers = plan.approval.iter().flat_map(|it| &it.approvers);
+
+        let mut people = Vec::new();
+        for person in holders.map(Self::from).chain(approvers.map(Self::from)) {
+            if !people.contains(&person) {
+                people.push(person);
+            }
+        }
+        people
+    }
+
+    #[must_use]
+    pub fn role(&self) -> &'static str {
+        match self.recipient {
+            Some(_) => "as a holder",
+            None => "as an approver",
+        }
+    }
+
+    /// The six-word fingerprint of this person's keys. A holder who is to type it must not see it.
+    #[must_use]
+    pub fn fingerprint(&self) -> String {
+        let all = fingerprint::from_hash(&self.hash().0);
+        Vec::from_iter(fingerprint::split_words(&all).take(FINGERPRINT_WORDS)).join(" ")
+    }
+
+    /// Compares the fingerprint that the true person has read out with that of these keys.
+    pub fn confirm_fingerprint(&self, text: &str) -> Result<ConfirmedKeyOwner> {
+        let name = &self.name;
+
+        // A seventh word is a typing mistake, and must not raise the alarm of a false key.
+        let count = fingerprint::split_words(text).count();
+        if count != FINGERPRINT_WORDS {
+            let message =
+                format!("expected {FINGERPRINT_WORDS} words of {name}, but you gave {count}");
+            return Err(usage(message)
+                .remedy_is("give only the six words, on one line, with spaces between them"));
+        }
+
+        if !TypedFingerprint::parse(text, FINGERPRINT_WORDS, name.as_str())?
+            .is_prefix_of(&self.hash())
+        {
+            let message = format!("these words do not fit the key that the plan has for {self}");
+            return Err(refused(message).remedy_is(format!(
+                "have {name} read out the words \"{}\" again; if they still do not fit, the key is somebody \
+                 else's, so do not answer, and call the other holders",
+                self.role()
+            )));
+        }
+
+        Ok(ConfirmedKeyOwner(self.clone()))
+    }
+
+    /// Whether a manifest's entry has this name, this signing key and this recipient.
+    pub(crate) fn matches_entry(&self, entry: &Holder) -> bool {
+        let recipient = self.recipient.as_ref().map(ShareRecipient::to_recipient);
+        entry.name == self.name.to_name()
+            && entry.sign_key == self.sign_key
+            && recipient.as_ref() == Some(&entry.recipient)
+    }
+
+    fn hash(&self) -> Hash {
+        let mut keys = self.sign_key.as_bytes().to_vec();
+        if let Some(recipient) = &self.recipient {
+            keys.extend(recipient.to_string().bytes());
+        }
+
+        let work = if cheap_test_kdf::is_enabled() {
+            2
+        } else {
+            WORK_FACTOR
+        };
+        let mut hash = [0; 32];
+        let cost = scrypt::Params::new(work, 8, 1, hash.len()).expect("the parameters are valid");
+        scrypt::scrypt(&keys, SALT, &cost, &mut hash).expect("scrypt can give 32 bytes");
+        Hex(hash)
+    }
+}
+
+impl ConfirmedKeyOwner {
+    pub(crate) fn confirms(&self, person: &ClaimedKeyOwner) -> bool {
+        self.0 == *person
+    }
+}
+
+impl From<&PlannedHolder> for ClaimedKeyOwner {
+    fn from(holder: &PlannedHolder) -> Self {
+        Self {
+            name: holder.name.clone(),
+            sign_key: holder.sign_key,
+            recipient: Some(holder.recipient.clone()),
+        }
+    }
+}
+
+impl From<&Approver> for ClaimedKeyOwner {
+    fn from(approver: &Approver) -> Self {
+        Self {
+            name: approver.name.clone(),
+            sign_key: approver.sign_key,
+            recipient: None,
+        }
+    }
+}
+
+impl fmt::Display for ClaimedKeyOwner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.name, self.role())
+    }
+}
+
+/// An entry of a committed manifest that has a holder's signing key, but not her recipient. It displays as a warning. A
+/// refusal would also block the reshare that repairs the entry.
+#[derive(Clone, Copy, Debug)]
+pub struct ForeignRecipientWarning {
+    kind: SetKind,
+    epoch: Epoch,
+}
+
+impl ForeignRecipientWarning {
+    /// Reads the whole chain, because a later reshare may hide the entry. Never asks for a hardware key.
+    #[must_use]
+    pub fn latest(chain: &ManifestChain, holder: &HolderPublicKeys) -> Option<Self> {
+        let own = &holder.recipient;
+        let is_own = |named: ShareRecipient| named == *own || named.is_tagged_form_of(own);
+
+        let manifests = chain.manifests().iter().rev();
+        let mut sets = manifests.flat_map(|signed| signed.manifest.sets());
+        sets.find_map(|(kind, set)| {
+            let entry = set.holder_by_key(&holder.sign_key)?;
+            let is_true = entry.recipient.as_str().parse().is_ok_and(is_own);
+            (!is_true).then_some(Self {
+                kind,
+                epoch: set.epoch(),
+            })
+        })
+    }
+}
+
+impl fmt::Display for ForeignRecipientWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "Your {} share of epoch {} was sealed to a key that is NOT YOURS, so somebody else may have read it. If \
+             this is news to you, call the other holders before you answer.",
+            self.kind, self.epoch
+        )
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    /// The vectors of docs/specification/holders.md, computed with Python's `hashlib.scrypt`.
+    const AS_A_HOLDER: &str = "shell arm inside fantasy heavy heart";
+    const AS_AN_APPROVER: &str = "swallow nothing mean state flight top";
+
+    fn dave() -> ClaimedKeyOwner {
+        let sign_key = "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a";
+        let recipient = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
+        ClaimedKeyOwner {
+            name: "dave".parse().unwrap(),
+            sign_key: sign_key.parse().unwrap(),
+            recipient: Some(recipient.parse().unwrap()),
+        }
+    }
+
+    #[test]
+    fn a_persons_words_are_those_of_the_specification() {
+        let approver = ClaimedKeyOwner {
+            recipient: None,
+            ..dave()
+        };
+        assert_eq!(dave().fingerprint(), AS_A_HOLDER);
+        assert_eq!(approver.fingerprint(), AS_AN_APPROVER);
+    }
+
+    #[test]
+    fn words_count_however_they_are_typed() {
+        let numbered = (1..).zip(AS_A_HOLDER.split(' '));
+        for typed in [
+            format!(
+                " \u{201c}{}.\u{201d}\r\n",
+                AS_A_HOLDER.replace(' ', ",\u{a0}")
+            ),
+            AS_A_HOLDER.to_uppercase().replace(' ', "-"),
+            String::from_iter(numbered.map(|(number, word)| format!("{number}. {word:.4}\t"))),
+        ] {
+            assert!(
+                dave()
+                    .confirm_fingerprint(&typed)
+                    .unwrap()
+                    .confirms(&dave()),
+                "{typed}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_slip_is_told_from_a_false_key() {
+        let (five, last) = AS_A_HOLDER.rsplit_once(' ').unwrap();
+        let misfit = "these words do not fit the key that the plan has for dave as a holder";
+        for (typed, message) in [
+            (String::new(), "expected 6 words of dave, but you gave 0"),
+            (
+                format!("{five}{last}"),
+                "expected 6 words of dave, but you gave 5",
+            ),
+            (
+                format!("Dave: {AS_A_HOLDER}"),
+                "expected 6 words of dave, but you gave 7",
+            ),
+            (
+                format!("{five} q{last}"),
+                "word 6 is not on the list of words",
+            ),
+            (format!("{five} zoo"), misfit),
+            (format!("{last} {five}"), misfit),
+            (AS_AN_APPROVER.to_owned(), misfit),
+        ] {
+            assert_eq!(
+                dave().confirm_fingerprint(&typed).unwrap_err().to_string(),
+                message
+            );
+        }
+    }
+}

@@ -1,0 +1,22 @@
+//! The holder key of `dta dev`, whose passphrase is published here.
+//!
+//! scrypt would protect nothing, and would take most of that command's time. This module gives a cheap key file only to
+//! a key that it has generated itself, and only under that passphrase. So no caller can weaken a real holder's key.
+
+use std::path::Path;
+
+use super::key_file::CHEAP_WORK_FACTOR;
+use super::{HolderSecrets, HolderSecretsError, Passphrase};
+
+/// The passphrase of every key file from [`create`].
+pub const PASSPHRASE: &str = "no place for real keys";
+
+/// Generates a key for the holder `dev`, and writes `dev.holder` and `dev.holder.pub` into `dir`.
+pub fn create(dir: &Path) -> Result<(), HolderSecretsError> {
+    let name = "dev".parse().expect("the name is valid");
+    let passphrase = Passphrase::existing(PASSPHRASE.to_owned()).expect("it is not empty");
+
+    let key = HolderSecrets::generate(&name)?;
+    key.write_with(dir, &passphrase, CHEAP_WORK_FACTOR)?;
+    Ok(())
+}

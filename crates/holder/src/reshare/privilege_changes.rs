@@ -1,0 +1,110 @@
+//! Who gains and who loses privileges in a reshare, in words for a layperson.
+
+use operator_protocol::change::reshare::HolderSetChange;
+use operator_protocol::plan::ApprovalPlan;
+use quorum::{Holder, HolderSet, SetKind};
+
+use super::ProposedReshare;
+use crate::{ReviewLine, review_lines};
+
+/// The notes at the top of a holder's screen. `waived` are the holders whom the reader is asked to waive.
+pub(super) fn notes(proposed: ProposedReshare<'_>, waived: &[&Holder]) -> Vec<ReviewLine> {
+    let ProposedReshare {
+        request,
+        plan,
+        reviewed,
+    } = proposed;
+    let current = request.chain.current();
+    let mut notes = Vec::new();
+
+    for (change, (kind, set)) in reviewed.changes().iter().zip(reviewed.newly_dealt_sets()) {
+        notes.extend(threshold_note(change));
+        if kind == SetKind::Domain {
+            notes.push(domain_note("A NEW DOMAIN SET is made", set));
+        }
+        notes.extend(roster_notes(change));
+        if let Some(before) = current.set(kind) {
+            notes.extend(review_lines::new_recipients(before.roster(), set.roster()));
+        }
+    }
+
+    if let (None, Some(kept)) = (&plan.domain, current.set(SetKind::Domain)) {
+        notes.push(domain_note("The domain set stays", kept));
+    }
+
+    for absent in waived {
+        notes.push(ReviewLine::note(format!(
+            "{} gets a share without taking part. Nobody shows that it arrives, or that it opens.",
+            absent.name
+        )));
+    }
+
+    // A plan without approvers has a notice of its own.
+    notes.extend(plan.approval.as_ref().map(approvers_note));
+    notes.extend(review_lines::notices(plan));
+    notes
+}
+
+fn threshold_note(change: &HolderSetChange) -> Option<ReviewLine> {
+    let after = change.after.m;
+    let before = change.before.map(|size| size.m).filter(|m| *m != after)?;
+    let how_many = if after < before { "FEWER" } else { "More" };
+
+    Some(ReviewLine::note(format!(
+        "{how_many} people are needed to {}: {after} instead of {before}.",
+        privilege(change.set)
+    )))
+}
+
+fn domain_note(notice: &str, set: &HolderSet) -> ReviewLine {
+    let names = Vec::from_iter(set.roster().iter().map(|holder| holder.name.as_str()));
+    ReviewLine::note(format!(
+        "{notice}: any {} of {} can read ALL the D-TA's secrets from any later backup. They need nobody else, and no HSM.",
+        set.threshold().m(),
+        names.join(", ")
+    ))
+}
+
+fn roster_notes(change: &HolderSetChange) -> Vec<ReviewLine> {
+    let HolderSetChange {
+        joining, leaving, ..
+    } = change;
+    let deed = privilege(change.set);
+
+    let mut notes = Vec::new();
+    for name in joining {
+        let notice = if leaving.contains(name) {
+            "gets a NEW KEY"
+        } else {
+            "JOINS"
+        };
+        notes.push(ReviewLine::note(format!(
+            "{name} {notice}, and can then help to {deed}."
+        )));
+    }
+
+    for name in leaving.iter().filter(|name| !joining.contains(name)) {
+        notes.push(ReviewLine::note(format!(
+            "{name} LEAVES, and can no longer help to {deed}."
+        )));
+    }
+
+    notes
+}
+
+fn approvers_note(approval: &ApprovalPlan) -> ReviewLine {
+    let names = Vec::from_iter(approval.approvers.iter().map(|one| one.name.as_str()));
+    ReviewLine::note(format!(
+        "The approvers: any {} of {} can let somebody act as any customer, and so fetch that customer's keys.",
+        approval.m,
+        names.join(", ")
+    ))
+}
+
+fn privilege(set: SetKind) -> &'static str {
+    match set {
+        SetKind::Unlock => "unlock the D-TA",
+        SetKind::Admin => "take over the HSM",
+        SetKind::Domain => "read later backups",
+    }
+}

@@ -1,0 +1,87 @@
+//! Why an authority is not issuing, as reported by `dta status`, `/health`, the metrics and its log.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotIssuingReason {
+    Failed,
+    JournalDisplaced,
+    StateDisplaced,
+    DiskFull,
+    ClockFault,
+    Stalled,
+    Unsigned,
+    Sealed,
+}
+
+impl NotIssuingReason {
+    const ALL: [Self; 8] = [
+        Self::Failed,
+        Self::JournalDisplaced,
+        Self::StateDisplaced,
+        Self::DiskFull,
+        Self::ClockFault,
+        Self::Stalled,
+        Self::Unsigned,
+        Self::Sealed,
+    ];
+
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|one| one.name() == name)
+    }
+
+    /// The machine-readable name.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Failed => "failed",
+            Self::JournalDisplaced => "journal-displaced",
+            Self::StateDisplaced => "state-displaced",
+            Self::DiskFull => "disk-full",
+            Self::ClockFault => "clock-fault",
+            Self::Stalled => "stalled",
+            Self::Unsigned => "unsigned",
+            Self::Sealed => "sealed",
+        }
+    }
+
+    /// The description for people.
+    pub fn description(self) -> &'static str {
+        match self {
+            Self::Failed => "the audit log cannot be written",
+            Self::JournalDisplaced => "`audit/journal` was removed, moved or truncated",
+            Self::StateDisplaced => "`state.db` or `state.db-wal` was removed, moved or truncated",
+            Self::DiskFull => "the audit log's disk is full",
+            Self::ClockFault => "the machine's clock has jumped",
+            Self::Stalled => "the audit log's disk is not responding",
+            Self::Unsigned => "the audit log has gone too long without a checkpoint",
+            Self::Sealed => "the authority is sealed",
+        }
+    }
+
+    pub fn remedy(self) -> &'static str {
+        match self {
+            Self::Failed => {
+                "fix the audit log's disk, run `dta audit verify`, then `dta audit unblock`, and restart the authority"
+            }
+            Self::JournalDisplaced => {
+                "do not stop the authority. Put the file back, or a complete copy; if it was removed, a copy was \
+                 saved as `journal.rescued`. Issuing then resumes automatically. Keep logrotate out of the state \
+                 directory"
+            }
+            Self::StateDisplaced => {
+                "if the file was moved, move it back, and issuing resumes automatically. Otherwise run `dta backup` \
+                 now. Then put a complete copy back and restart, or restore that backup with `dta restore`"
+            }
+            Self::DiskFull => "free some space on that disk; issuing then resumes automatically",
+            Self::ClockFault => {
+                "check `date -u`. If the time is right, run `dta clock confirm`. If not, set the clock, and issuing \
+                 resumes automatically"
+            }
+            Self::Stalled => "check that disk; issuing resumes automatically once it responds",
+            Self::Unsigned => {
+                "check the disk that holds `anchor_dir`, or the HSM if `dta status` shows it as unavailable: each \
+                 checkpoint needs both. The authority's log shows the cause, and what to do if checkpoints do not \
+                 resume automatically"
+            }
+            Self::Sealed => "have the holders run `dta unlock`",
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! A holder for tests, who has a public file and can sign.
+#![allow(clippy::unwrap_used)]
+
+use quorum::HolderSigningKey;
+use zeroize::Zeroizing;
+
+use crate::holder::HolderPublicKeys;
+
+pub(crate) struct TestHolder {
+    public: HolderPublicKeys,
+    pub(crate) key: HolderSigningKey,
+}
+
+impl TestHolder {
+    pub(crate) fn named(name: &str) -> Self {
+        let mut seed = Zeroizing::new([0; 32]);
+        getrandom::fill(seed.as_mut()).unwrap();
+        let key = HolderSigningKey::from_seed(seed);
+        let recipient = age::x25519::Identity::generate().to_public().into();
+        let public = HolderPublicKeys::self_signed(name.parse().unwrap(), recipient, &key);
+        Self { public, key }
+    }
+
+    pub(crate) fn public(&self) -> &HolderPublicKeys {
+        &self.public
+    }
+}

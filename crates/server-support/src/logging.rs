@@ -1,0 +1,171 @@
+//! A server process's log, on standard error. Logging never blocks.
+//!
+//! One thread writes. If the queue is full or a write fails, the line is lost, and a later line reports the count.
+//! Repeated warnings are suppressed.
+
+use std::collections::HashMap;
+use std::fmt::{self, Write as _};
+use std::io::{self, Write};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::sync::{Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+use base::clock::{Clock, SystemClock};
+use base::sync::lock;
+use tracing::field::Field;
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
+use tracing_subscriber::util::SubscriberInitExt;
+
+/// Limit on lines waiting for the reader: about a megabyte.
+const MAX_QUEUED_LINES: usize = 4_096;
+/// How long an exiting process waits for the reader.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+/// A warning is repeated after this time, or after an `info` line: the state may have changed in between.
+const REPEAT_AFTER: Duration = Duration::from_secs(3_600);
+const REMEMBERED_WARNINGS: usize = 1_024;
+
+static QUEUE: OnceLock<SyncSender<LogJob>> = OnceLock::new();
+static LOST: AtomicU64 = AtomicU64::new(0);
+
+enum LogJob {
+    Line(Vec<u8>),
+    AfterFlush(Box<dyn FnOnce() + Send>),
+}
+
+/// Starts the log. It is JSON when `DTA_LOG_FORMAT=json`, and filtered by `DTA_LOG` (default `info`).
+pub(super) fn start() -> io::Result<()> {
+    let json = std::env::var_os("DTA_LOG_FORMAT").is_some_and(|format| format == "json");
+    let (queue, jobs) = mpsc::sync_channel(MAX_QUEUED_LINES);
+    std::thread::Builder::new()
+        .name("log".to_owned())
+        .spawn(move || write_lines(jobs, json))?;
+    QUEUE.get_or_init(|| queue);
+
+    let filter = EnvFilter::try_from_env("DTA_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
+    // `cryptoki` logs an error for each vendor mechanism that it does not know.
+    let filter = filter.add_directive("cryptoki=off".parse().expect("a directive of this form"));
+
+    let lines = tracing_subscriber::fmt::layer()
+        .with_writer(|| LogQueueWriter)
+        .with_target(false)
+        .with_ansi(false);
+    let lines = if json {
+        lines.json().flatten_event(true).boxed()
+    } else {
+        lines.boxed()
+    };
+
+    // The default hook writes directly to standard error, and could block there.
+    std::panic::set_hook(Box::new(|panic| tracing::error!("{panic}")));
+    tracing_subscriber::registry()
+        .with(filter)
+        .with(RepeatedWarningFilter::default())
+        .with(lines)
+        .try_init()
+        .map_err(io::Error::other)
+}
+
+/// Flushes the queue and then runs `after_flush`, but does not wait long for a slow reader.
+pub fn finish(after_flush: impl FnOnce() + Send + 'static) {
+    let Some(queue) = QUEUE.get() else {
+        return after_flush();
+    };
+
+    let (done, wait) = mpsc::channel::<()>();
+    let job = LogJob::AfterFlush(Box::new(move || {
+        after_flush();
+        drop(done);
+    }));
+    if queue.try_send(job).is_ok() {
+        let _ = wait.recv_timeout(FLUSH_TIMEOUT);
+    }
+}
+
+/// How many lines were lost since start-up.
+pub(super) fn lost_lines() -> u64 {
+    LOST.load(Ordering::Relaxed)
+}
+
+/// Puts log lines into the queue. Each write is one whole line.
+struct LogQueueWriter;
+
+impl Write for LogQueueWriter {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        if QUEUE
+            .get()
+            .is_none_or(|queue| queue.try_send(LogJob::Line(line.to_vec())).is_err())
+        {
+            LOST.fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn write_lines(jobs: Receiver<LogJob>, json: bool) {
+    let mut out = io::stderr();
+    let mut reported = 0;
+    for job in jobs {
+        let unreported = lost_lines() - reported;
+        if unreported > 0
+            && out
+                .write_all(lost_lines_warning(unreported, json).as_bytes())
+                .is_ok()
+        {
+            reported += unreported;
+        }
+
+        match job {
+            LogJob::Line(line) => {
+                LOST.fetch_add(out.write_all(&line).is_err().into(), Ordering::Relaxed);
+            }
+            LogJob::AfterFlush(after_flush) => after_flush(),
+        }
+    }
+}
+
+fn lost_lines_warning(count: u64, json: bool) -> String {
+    let now = SystemClock.now().wall;
+    let message = "log lines were lost";
+    match json {
+        true => serde_json::json!({ "timestamp": now, "level": "WARN", "message": message, "count": count }).to_string() + "\n",
+        false => format!("{now}  WARN {message} count={count}\n"),
+    }
+}
+
+/// Suppresses repeated warnings, by recording when each was last logged.
+#[derive(Default)]
+struct RepeatedWarningFilter(Mutex<HashMap<String, Instant>>);
+
+impl<S: Subscriber> Layer<S> for RepeatedWarningFilter {
+    fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
+        let level = *event.metadata().level();
+        if level > Level::INFO {
+            return true;
+        }
+
+        let mut text = String::new();
+        event.record(&mut |_: &Field, value: &dyn fmt::Debug| {
+            let _ = write!(text, "{value:?} ");
+        });
+
+        let mut logged = lock(&self.0);
+        if level == Level::INFO || logged.len() >= REMEMBERED_WARNINGS {
+            logged.clear();
+        }
+
+        let is_due = logged
+            .get(&text)
+            .is_none_or(|then| then.elapsed() >= REPEAT_AFTER);
+        if is_due {
+            logged.insert(text, Instant::now());
+        }
+        is_due
+    }
+}

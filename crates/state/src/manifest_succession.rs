@@ -1,0 +1,292 @@
+//! Switches to the next manifest in one transaction, for a reshare or to add or remove an HSM.
+//!
+//! The transaction appends the manifest, replaces the wraps, stores the transcript, and increments the generation. The
+//! generation shows whether the log or the disk is behind. After a crash, the database holds either the whole old state
+//! or the whole new one.
+//!
+//! A reshare also begins a new epoch. It reseals every master secret, the audit log's key and the backup key, escrows
+//! them again if the domain set is new, and recomputes every row's MAC. The old K still opens earlier copies of the
+//! file. To prevent that, the caller destroys the old seal key on the HSM.
+
+use std::fs::File;
+
+use quorum::{DomainSet, ManifestChain, SignedManifest};
+use rusqlite::{Connection, OptionalExtension, TransactionBehavior, params};
+
+use crate::change::RegistryChange;
+use crate::customer::MasterKeyRecord;
+use crate::error::StateError;
+use crate::escrow::EscrowSubject;
+use crate::files::DATABASE;
+use crate::hsm_secret::WrappedHsmSecret;
+use crate::log_continuity::{RegistryRootChange, write_session};
+use crate::registry::CustomerRegistry;
+use crate::registry_mac::{RegistryMacKey, RegistryRow, RegistryRows, RegistryTable};
+use crate::registry_tables::read_root;
+use crate::sealing_key::{SealedKey, SealingKey};
+use crate::state_dir::{
+    StateDir, check_sealing_key, check_wraps, escrow, insert_manifest, insert_sealed, insert_wraps,
+};
+
+/// A D-TA's state under its next manifest.
+#[derive(Debug)]
+pub struct ManifestSuccession<'a> {
+    /// The current manifest's successor, signed by M of its holders.
+    pub manifest: SignedManifest,
+    /// `k_hsm`, wrapped by each HSM key of the successor. The caller must check that a new wrap opens.
+    pub wraps: Vec<WrappedHsmSecret>,
+    /// K of the current epoch.
+    pub key: &'a SealingKey,
+    /// K of the next epoch, if the manifest begins one.
+    pub next_key: Option<&'a SealingKey>,
+    /// The signed transcript. It is stored so that it survives if the process dies before delivering it.
+    pub transcript: &'a str,
+}
+
+/// The secrets that a new epoch seals again, and the keys to do that with.
+struct EpochResealer<'a> {
+    from: &'a SealingKey,
+    to: &'a SealingKey,
+    /// The domain set, if it is a new one.
+    domain: Option<&'a DomainSet>,
+    log_key: SealedKey,
+    backup_key: SealedKey,
+}
+
+impl StateDir {
+    /// Switches to the next manifest.
+    ///
+    /// # Errors
+    /// When the manifest is not a valid successor, the wraps or keys do not belong to it, the registry was changed by
+    /// hand, or writing fails. The previous manifest then stays current in memory. After a failed commit, only
+    /// [`StateDir::ensure_settled`] confirms that for the disk.
+    pub fn advance_manifest(
+        &mut self,
+        succession: ManifestSuccession<'_>,
+    ) -> Result<RegistryChange<()>, StateError> {
+        let ManifestSuccession {
+            manifest,
+            wraps,
+            key,
+            next_key,
+            transcript,
+        } = succession;
+
+        self.check_sealing_key(key)?;
+        let mut chain = self.chain().clone();
+        chain.append(manifest)?;
+        check_sealing_key(&chain, next_key.unwrap_or(key))?;
+        check_wraps(&chain, &wraps)?;
+        let resealer = next_key.map(|to| self.prepare_resealer(&chain, key, to));
+        let resealer = resealer.transpose()?;
+
+        let transaction = self
+            .db
+            .transaction_with_behavior(TransactionBehavior::Immediate)
+            .map_err(failed)?;
+        let (before, mut rows) = RegistryMacKey::new(key).load(&transaction)?;
+        let root = read_root(&transaction)?.1;
+
+        let macs = RegistryMacKey::new(next_key.unwrap_or(key));
+        if let Some(resealer) = resealer {
+            rows = resealer.write(&transaction, &macs, &rows)?;
+        }
+        let generation = before + 1;
+        let after = macs.store(&transaction, generation, &rows)?;
+        write_session(&transaction, &macs, self.session, &after)?;
+
+        let number = chain.manifests().len();
+        insert_manifest(&transaction, number, &chain.manifests()[number - 1])?;
+        transaction
+            .execute("DELETE FROM wrap", [])
+            .map_err(failed)?;
+        insert_wraps(&transaction, &wraps)?;
+        insert_transcript(&transaction, generation, transcript)?;
+        let registry = CustomerRegistry::from_rows(generation, &rows)?;
+
+        // A failed commit may still be on disk: its data was written, but perhaps not synced.
+        self.in_doubt = true;
+        transaction.commit().map_err(failed)?;
+
+        self.update_manifests(chain, wraps);
+        if next_key.is_some() {
+            // Old pages hold every master secret's escrow to the previous domain set. Returning an error here would
+            // imply that the reshare failed. The caller's next `ensure_settled` retries and reports it.
+            self.has_old_pages = true;
+            let _ = self.ensure_settled();
+        }
+
+        Ok(RegistryChange {
+            generation,
+            roots: RegistryRootChange {
+                before: root,
+                after,
+            },
+            registry,
+            output: (),
+        })
+    }
+
+    /// Seals the log's key and the backup key for the epoch that `chain` ends in.
+    fn prepare_resealer<'a>(
+        &self,
+        chain: &'a ManifestChain,
+        from: &'a SealingKey,
+        to: &'a SealingKey,
+    ) -> Result<EpochResealer<'a>, StateError> {
+        // An epoch has one key, so a second key needs a manifest of another epoch.
+        if from.context() == to.context() {
+            return Err(StateError::OtherSealingKey);
+        }
+
+        let log_key = self.log_key(from)?;
+        let backup_key = self.backup_key(from)?;
+        let domain = chain.current().domain.as_ref();
+        let domain = domain.filter(|_| chain.current().domain != self.chain().current().domain);
+
+        let escrow_for =
+            |key: SealedKey, subject: EscrowSubject<'_>, secret: &[u8; 32]| match domain {
+                Some(_) => escrow(domain, chain.authority_id(), (subject, secret)),
+                None => Ok(key.escrow),
+            };
+        let log_escrow = escrow_for(self.sealed_log_key()?, EscrowSubject::LogKey, &log_key)?;
+        let subject = EscrowSubject::BackupKey;
+        let backup_escrow = escrow_for(self.sealed_backup_key()?, subject, backup_key.bytes())?;
+
+        Ok(EpochResealer {
+            from,
+            to,
+            domain,
+            log_key: to.seal_log_key(&log_key, log_escrow)?,
+            backup_key: to.seal_backup_key(&backup_key, backup_escrow)?,
+        })
+    }
+
+    /// Makes sure that disk and memory hold the same epoch. After a failed commit, the next start might still find the
+    /// new epoch, so destroy none of its keys until this succeeds. After a successful commit, this wipes the old epoch
+    /// from the write-ahead log.
+    ///
+    /// # Errors
+    /// [`StateError::InDoubt`]: the epoch on disk is unknown until the next start.
+    pub fn ensure_settled(&mut self) -> Result<(), StateError> {
+        if self.has_old_pages && !self.in_doubt {
+            self.truncate_wal()?;
+            self.has_old_pages = false;
+        }
+        if !self.in_doubt {
+            return Ok(());
+        }
+
+        let doubt = |reason: String| StateError::InDoubt { reason };
+        self.truncate_wal()
+            .map_err(|error| doubt(error.to_string()))?;
+        let path = self.path().join(format!("{DATABASE}-wal"));
+        let synced = File::open(path).and_then(|log| {
+            log.sync_all()?;
+            log.metadata().map(|log| log.len())
+        });
+        match synced {
+            Ok(0) => {}
+            Ok(left) => return Err(doubt(format!("{left} bytes are left in the log"))),
+            Err(error) => return Err(doubt(error.to_string())),
+        }
+
+        self.in_doubt = false;
+        Ok(())
+    }
+
+    /// The transcript stored with the change that created this generation.
+    pub fn transcript_of(&self, generation: u64) -> Result<Option<String>, StateError> {
+        let failed = |e| StateError::database("reading a transcript", e);
+        let Ok(generation) = i64::try_from(generation) else {
+            return Ok(None);
+        };
+        let sql = "SELECT json FROM transcript WHERE generation = ?1";
+        let found = self.db.query_row(sql, [generation], |row| row.get(0));
+        found.optional().map_err(failed)
+    }
+
+    /// The transcripts of all reshares and HSM changes, latest first.
+    pub fn transcripts(&self) -> Result<Vec<String>, StateError> {
+        let failed = |e| StateError::database("reading the transcripts", e);
+        let sql = "SELECT json FROM transcript ORDER BY generation DESC";
+        let mut query = self.db.prepare(sql).map_err(failed)?;
+        let rows = query.query_map([], |row| row.get(0)).map_err(failed)?;
+        rows.collect::<Result<_, _>>().map_err(failed)
+    }
+}
+
+fn failed(error: rusqlite::Error) -> StateError {
+    StateError::database("switching to the next manifest", error)
+}
+
+pub(crate) fn insert_transcript(
+    db: &Connection,
+    generation: u64,
+    json: &str,
+) -> Result<(), StateError> {
+    let failed = |e| StateError::database("writing the transcript", e);
+    let generation = i64::try_from(generation).expect("generations fit into 63 bits");
+    let sql = "INSERT INTO transcript (generation, json) VALUES (?1, ?2)";
+    db.execute(sql, params![generation, json])
+        .map(drop)
+        .map_err(failed)
+}
+
+impl EpochResealer<'_> {
+    /// Writes everything as the new epoch seals it, and returns the new rows.
+    fn write(
+        &self,
+        db: &Connection,
+        macs: &RegistryMacKey,
+        rows: &RegistryRows,
+    ) -> Result<RegistryRows, StateError> {
+        let mut resealed = RegistryRows::default();
+        for table in RegistryTable::ALL {
+            let name = table.name();
+            let sql = format!("UPDATE {name} SET body = ?2, mac = ?3 WHERE key = ?1");
+            for (key, row) in rows.table(table) {
+                let row = macs.protect_row(table, key, self.body(table, row)?);
+                db.execute(&sql, params![key, row.body, row.mac])
+                    .map_err(failed)?;
+                resealed.put(table, key.clone(), row);
+            }
+        }
+
+        insert_sealed(db, "log_key", &self.log_key)?;
+        insert_sealed(db, "backup_key", &self.backup_key)?;
+        Ok(resealed)
+    }
+
+    /// A row's body in the new epoch. Only master keys contain sealed data.
+    fn body(&self, table: RegistryTable, row: &RegistryRow) -> Result<String, StateError> {
+        if table != RegistryTable::MasterKey {
+            return Ok(row.body.clone());
+        }
+
+        let corrupt = |e: serde_json::Error| StateError::Corrupt {
+            detail: format!("a master key cannot be read: {e}"),
+        };
+        let mut master: MasterKeyRecord = serde_json::from_str(&row.body).map_err(corrupt)?;
+
+        // A retired key has only its public half.
+        if master.sealed.is_some() {
+            let secret = self.from.open_master(&master)?;
+            master.sealed = Some(self.to.seal_master(&master.header(), &secret)?);
+            if self.domain.is_some() {
+                let subject = (
+                    EscrowSubject::Master(master.header()),
+                    &*secret.to_be_bytes(),
+                );
+                master.escrow = escrow(self.domain, self.to.context().authority, subject)?;
+            }
+        }
+
+        let body = base::json::canonical(&master);
+        Ok(String::from_utf8(body).expect("JSON is UTF-8"))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

@@ -1,0 +1,257 @@
+//! `dta request accept-log` and `dta login accept-log`: a person accepts that a D-TA's audit log has begun anew.
+
+use std::path::PathBuf;
+
+use base::Result;
+use base::error::{error_chain, refused};
+use base::plural::{pluralise, pluralise_with};
+use cli_support::VERIFIER_USER;
+use cli_support::confirmation::confirm;
+use cli_support::output::{is_json, print_json};
+use cli_support::terminal_io::{self, print_wrapped};
+use client::{Client, Config, LogReview, failure};
+use login::email::format_time;
+use login_server::verifier::operator::LoginOperatorRequest;
+use login_server::verifier::{self, VerifierStatus, database};
+use server_support::file_ownership::ChownOnDrop;
+use server_support::process::run_blocking;
+use wire::api::NewLogCause;
+
+use crate::login_selector::LoginSelector;
+
+/// Accept that a D-TA has begun a new audit log, after its restore or recovery.
+///
+/// It shows what the D-TA says, and asks. What you had seen of the old log stays in `seen_dir`, under a dated name.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example: dta request accept-log --config customer.toml --dta east")]
+pub struct CustomerAcceptLogArgs {
+    /// The customer's configuration [default: customer.toml, or else $DTA_CUSTOMER_CONFIG].
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// The directory of a program that keeps what it has seen elsewhere than the configuration says.
+    #[arg(long, value_name = "DIR")]
+    seen_dir: Option<PathBuf>,
+    #[command(flatten)]
+    decision: LogAcceptanceArgs,
+}
+
+/// Accept that a D-TA has begun a new audit log, after its restore or recovery.
+///
+/// It shows what the D-TA says, and asks. All verifiers of the login follow within a minute, and the D-TA gets the
+/// login's revocations again.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example: dta login accept-log --dta east")]
+pub struct LoginAcceptLogArgs {
+    #[command(flatten)]
+    decision: LogAcceptanceArgs,
+    #[command(flatten)]
+    which: LoginSelector,
+}
+
+#[derive(Debug, clap::Args)]
+struct LogAcceptanceArgs {
+    /// The D-TA [default: each one that has a new log].
+    #[arg(long, value_name = "NAME")]
+    dta: Option<String>,
+    /// Accept it although the D-TA gives no reason. One of 0.4.0 gives none, nor does one whose new log is over a month old.
+    #[arg(long, requires = "dta")]
+    without_reason: bool,
+    /// Accept it without asking.
+    #[arg(long, requires = "dta")]
+    yes: bool,
+}
+
+pub fn accept_log(args: &CustomerAcceptLogArgs) -> Result {
+    let path = cli_support::customer_config(args.config.as_deref());
+    let mut config = Config::load(path).map_err(failure::from_config_error)?;
+    login_server::http_client::use_proxy_beside(path);
+    config.seen_dir = args.seen_dir.clone().unwrap_or(config.seen_dir);
+
+    // Root may do this for a service.
+    let _owner = ChownOnDrop::for_path(&config.seen_dir, &config.seen_dir);
+    let client = Client::new(config).map_err(failure::from_client_error)?;
+
+    let mut accepted = Vec::new();
+    for review in args.decision.review_logs(&client)? {
+        if args.decision.confirm_new_log(&review)?.is_some() {
+            let archived = client.accept_log(&review.acceptance);
+            if let Some(archived) = archived.map_err(failure::from_client_error)? {
+                print_wrapped(
+                    "",
+                    &format!("What you had seen is now in {}.", archived.display()),
+                );
+            }
+            print_wrapped(
+                "Next: ",
+                "repeat the revocations that you have made since that backup.",
+            );
+            accepted.push(review);
+        }
+    }
+
+    report(&accepted)
+}
+
+pub(crate) fn accept_for_login(args: &LoginAcceptLogArgs) -> Result {
+    let instance = args.which.find_configured()?;
+    cli_support::instance_files::set_default_umask();
+    let config = verifier::Config::read(&instance.config_file("verifier"))?;
+    let seen = config.state_dir.join(database::SEEN_DIR);
+    let reviews = instance.run_as_user(VERIFIER_USER, || {
+        args.decision
+            .review_logs(&build_client(&config, Some(seen))?)
+    })?;
+
+    let mut accepted = Vec::new();
+    for review in reviews {
+        let detail = args.decision.confirm_new_log(&review)?;
+        let log = detail.as_ref().map(|_| review.acceptance.clone());
+        if let Some(log) = &log {
+            // Set-up, splits and `dta request` keep their own checkpoints, beside customer.toml.
+            build_client(&config, None)?
+                .accept_log(log)
+                .map_err(failure::from_client_error)?;
+            accepted.push(review.clone());
+        }
+
+        let dta = review.dta;
+        let detail = detail.unwrap_or_default();
+        verifier::call_verifier::<VerifierStatus>(
+            &config,
+            &LoginOperatorRequest::AcceptLog { dta, log, detail },
+        )?;
+    }
+
+    report(&accepted)
+}
+
+/// The D-TAs that answer, and whose log is not the one that this login has seen.
+pub(crate) fn dtas_with_refused_log(instance: &cli_support::Instance) -> Result<Vec<String>> {
+    client::outbound::use_settings_in(&instance.config_dir());
+    let config = verifier::Config::read(&instance.config_file("verifier"))?;
+    instance.run_as_user(VERIFIER_USER, || {
+        let client = build_client(&config, Some(config.state_dir.join(database::SEEN_DIR)))?;
+        let mut refused = Vec::new();
+        for name in client.names() {
+            if run_blocking(client.review_log(name))?.is_ok_and(|review| review.is_refused) {
+                refused.push(name.to_owned());
+            }
+        }
+        Ok(refused)
+    })
+}
+
+fn build_client(login: &verifier::Config, seen_dir: Option<PathBuf>) -> Result<Client> {
+    let mut customer = Config::load(&login.customer).map_err(failure::from_config_error)?;
+    customer.seen_dir = seen_dir.unwrap_or(customer.seen_dir);
+    Client::new(customer).map_err(failure::from_client_error)
+}
+
+fn report(accepted: &[LogReview]) -> Result {
+    if is_json() {
+        return print_json(&serde_json::json!({ "accepted": accepted }));
+    }
+
+    for review in accepted {
+        terminal_io::print_line(&format!("The new log of {} is accepted.", review.dta));
+    }
+    if accepted.is_empty() {
+        terminal_io::print_line("There is no new log to accept, and nothing is changed.");
+    }
+    Ok(())
+}
+
+impl LogAcceptanceArgs {
+    /// Reviews the log of each D-TA that answers. One that does not is an error, unless another has something to
+    /// accept.
+    fn review_logs(&self, client: &Client) -> Result<Vec<LogReview>> {
+        let names = match &self.dta {
+            Some(name) => vec![name.as_str()],
+            None => client.names().collect(),
+        };
+
+        let mut reviews = Vec::new();
+        let mut failures = Vec::new();
+        for name in names {
+            match run_blocking(client.review_log(name))? {
+                Ok(review) => reviews.push(review),
+                Err(error) => failures.push(failure::from_client_error(error)),
+            }
+        }
+
+        if !failures.is_empty()
+            && !reviews
+                .iter()
+                .any(|it| it.is_refused || it.began.is_some() && it.seen.is_some())
+        {
+            return Err(failures.swap_remove(0));
+        }
+
+        for error in failures {
+            terminal_io::print_diagnostic("note: ", &error_chain(&error));
+        }
+        Ok(reviews)
+    }
+
+    /// Shows what the D-TA says, and asks. Returns what it has shown, or `None` if there is nothing to accept.
+    fn confirm_new_log(&self, review: &LogReview) -> Result<Option<String>> {
+        let LogReview { dta, size, .. } = review;
+        let claim = match &review.began {
+            _ if review.seen.is_none() && !review.is_refused => return Ok(None),
+            Some(began) => {
+                let how = match began.cause {
+                    NewLogCause::Restore => "restored",
+                    NewLogCause::Recovery => "recovered on a new HSM",
+                };
+                let made = began
+                    .backup_made
+                    .map(|made| format_time(made.cast_signed()));
+                format!(
+                    "{dta} says that it was {how} at {}, from a backup{} with the SHA-256 {}.",
+                    format_time(began.time.cast_signed()),
+                    made.map(|made| format!(" of {made}")).unwrap_or_default(),
+                    began.backup
+                )
+            }
+            None if !review.is_refused => return Ok(None),
+            None if self.without_reason => format!("{dta} gives NO REASON for its new log."),
+            None => {
+                let what = format!(
+                    "the log of {dta} is not the one that you have seen, and {dta} gives no reason"
+                );
+                return Err(refused(what).remedy_is(format!(
+                    "somebody may have put back an old state: tell its operators and auditors. Only if they confirm a \
+                     restore, pass --dta {dta} --without-reason"
+                )));
+            }
+        };
+
+        let gone = match review.seen {
+            Some(seen) => format!(
+                "Up to {} gone.",
+                pluralise_with(
+                    seen,
+                    "entry that you had seen is",
+                    "entries that you had seen are"
+                )
+            ),
+            None => "All entries that you had seen are gone.".to_owned(),
+        };
+        let shown = format!(
+            "{claim} Its new log has {}. {gone}",
+            pluralise(size, "entry")
+        );
+
+        terminal_io::mirror_until_prompt(!self.yes);
+        print_wrapped("", &shown);
+        print_wrapped(
+            "",
+            "Whoever has taken over the D-TA could say the same, to hide what it has issued. Call its operators, and \
+             have them confirm this.",
+        );
+
+        let otherwise = "the D-TA stays refused; tell its operators and auditors";
+        confirm(self.yes, "Have they confirmed it?", otherwise)?;
+        Ok(Some(shown))
+    }
+}

@@ -1,0 +1,327 @@
+//! Checks what an instance needs in operation: a complete backup folder, an off-site backup, and monitoring.
+
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use audit::VerifierKey;
+use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND};
+use operator_protocol::log_names::verifier_for_all_nodes;
+use quorum::ManifestChain;
+use server_support::backup_stamps::{BackupStampFile, OVERDUE_AGE};
+use server_support::monitoring::LAST_SCRAPE_HEADER;
+use server_support::process::run_blocking;
+
+use super::{DoctorTopic, FindingLevel, InstanceChecker, with_timeout};
+use crate::backup::freshness::{BackupFreshness, LiveStateSummary};
+use crate::backup::{BackupSet, VKEY_FILE, off_site, recovery_key, unit_state};
+
+const MAX_BACKUP_AGE_HOURS: u64 = OVERDUE_AGE.as_secs() / 3_600;
+const MAX_SCRAPE_AGE_SECS: u64 = 3_600;
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(6);
+
+impl InstanceChecker<'_> {
+    /// The instance under check. `None` for files that are not laid out as by `dta setup`, which the timers do not know
+    /// either.
+    pub(super) fn instance(&self) -> Option<Instance> {
+        self.installed
+            .filter(|instance| cli_support::parse_instance_name(&instance.name).is_ok())
+            .cloned()
+    }
+
+    /// Checks the backup folder and the off-site backup. If both findings are ok, the off-site backup restores every
+    /// key, customer and holder of the instance.
+    pub(super) fn check_backup_folder(&mut self, instance: &Instance, kind: InstanceKind) {
+        let live = LiveStateSummary::query(instance, kind);
+        let path = instance.backup_folder(kind);
+        let shown = path.display().to_string();
+
+        let Some(folder) = with_timeout(move || BackupFolderStatus::read(&path, live)) else {
+            return self.record(
+                FindingLevel::Fail,
+                DoctorTopic::Disk,
+                format!("{shown} is not responding"),
+                "check the disk that holds it",
+            );
+        };
+        if folder.is_unreadable {
+            return self.record(
+                FindingLevel::Warn,
+                DoctorTopic::Backup,
+                format!("cannot inspect {shown}"),
+                "run it as root",
+            );
+        }
+
+        let (level, what, remedy) = folder.backup_finding(instance, kind);
+        self.record(level, DoctorTopic::Backup, what, remedy);
+        let (level, what, remedy) = folder.off_site_finding(instance, kind);
+        self.record(level, DoctorTopic::Copy, what, remedy);
+
+        if let Some(flaw) = off_site::program_flaw(instance) {
+            let what = format!("{} {flaw}", instance.etc(OFFSITE_BACKUP_COMMAND).display());
+            self.record(
+                FindingLevel::Warn,
+                DoctorTopic::Copy,
+                what,
+                "replace it with the program in docs/guide/site/backup.md",
+            );
+        }
+
+        if let Some(file) = recovery_key::secret_key_on_machine(instance) {
+            let what = format!(
+                "the recovery key is still on this machine, in {}",
+                file.display()
+            );
+            self.record(
+                FindingLevel::Next,
+                DoctorTopic::RecoveryKey,
+                what,
+                "keep it elsewhere, and delete it here",
+            );
+        }
+    }
+
+    /// Checks the installed verifier key, without which the nightly check of the log trusts the key that the authority
+    /// reports.
+    pub(super) fn check_installed_vkey(&mut self, instance: &Instance, chain: &ManifestChain) {
+        let file = instance.etc(VKEY_FILE);
+        let in_force = verifier_for_all_nodes(chain, &chain.current().node_keys[0]);
+        let shown = file.display();
+        let remedy = format!("copy {VKEY_FILE} from the records of the last ceremony to {shown}");
+
+        match read_vkey(&file) {
+            Some(key) if key.covers(&in_force) => {}
+            _ if !file.exists() => self.record(
+                FindingLevel::Next,
+                DoctorTopic::Audit,
+                "the nightly check trusts the key that the authority reports",
+                remedy,
+            ),
+            _ => self.record(
+                FindingLevel::Warn,
+                DoctorTopic::Audit,
+                format!("{shown} lacks a node key of this D-TA"),
+                remedy,
+            ),
+        }
+    }
+
+    pub(super) fn check_monitoring(&mut self, address: Option<SocketAddr>) {
+        const GUIDE: &str = "have Prometheus read it, with the alerts in /usr/share/dta (docs/guide/site/monitoring.md)";
+        let Some(address) = address else {
+            return self.record(
+                FindingLevel::Next,
+                DoctorTopic::Monitoring,
+                "`monitor_listen` is not set",
+                "set it (docs/guide/site/monitoring.md)",
+            );
+        };
+
+        match seconds_since_scrape(address) {
+            Some(seconds @ ..MAX_SCRAPE_AGE_SECS) => self.record_ok(
+                DoctorTopic::Monitoring,
+                format!("/metrics was read {seconds} s ago"),
+            ),
+            _ => self.record(
+                FindingLevel::Next,
+                DoctorTopic::Monitoring,
+                format!("nothing reads http://{address}/metrics"),
+                GUIDE,
+            ),
+        }
+    }
+}
+
+/// A finding's level, its text and its remedy.
+type BackupFinding = (FindingLevel, String, String);
+
+/// What the doctor has read of a backup folder.
+struct BackupFolderStatus {
+    live: LiveStateSummary,
+    is_unreadable: bool,
+    /// The stamp's age in hours, and whether its backup has the last change.
+    last_backup: Option<(u64, BackupFreshness)>,
+    last_copy: Option<(u64, BackupFreshness)>,
+}
+
+impl BackupFolderStatus {
+    fn read(path: &Path, live: LiveStateSummary) -> Self {
+        let read = |stamp: BackupStampFile| {
+            Some((
+                stamp.age(path)?.as_secs() / 3_600,
+                live.freshness(stamp, path),
+            ))
+        };
+
+        Self {
+            is_unreadable: path
+                .read_dir()
+                .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied),
+            last_backup: read(BackupStampFile::LastBackup),
+            last_copy: read(BackupStampFile::LastOffsiteCopy),
+            live,
+        }
+    }
+
+    fn backup_finding(&self, instance: &Instance, kind: InstanceKind) -> BackupFinding {
+        if kind == InstanceKind::Login && !recovery_key::is_configured(instance) {
+            let what = "no backup has the login's secrets, and none opens without them";
+            return (
+                FindingLevel::Warn,
+                what.to_owned(),
+                recovery_key::setup_command(instance),
+            );
+        }
+
+        let path = instance.backup_folder(kind);
+        let shown = path.display();
+        let mut remedy = format!("dta backup {}{}", instance.name, instance.root_flag());
+
+        let (level, what) = match self.last_backup {
+            None => (
+                FindingLevel::Warn,
+                format!("{shown} has no backup that is enough for a restore"),
+            ),
+            Some((_, BackupFreshness::Outdated)) => {
+                if self.live.is_sealed {
+                    remedy = format!("dta unlock {}{}", instance.name, instance.root_flag());
+                }
+                (
+                    FindingLevel::Fail,
+                    format!("the last one lacks {}", last_change(kind)),
+                )
+            }
+            Some(_) if !is_intact(&instance.backup_folder(kind)) => (
+                FindingLevel::Warn,
+                "the last one is unfinished, damaged or gone".to_owned(),
+            ),
+            Some(_) if !instance.is_owner(&path, kind.user()) => (
+                FindingLevel::Warn,
+                format!("the nightly job cannot write to {shown}"),
+            ),
+            Some((hours @ MAX_BACKUP_AGE_HOURS.., _)) => {
+                remedy = format!("run `{remedy}`, and see `systemctl list-timers 'dta-*'`");
+                (FindingLevel::Warn, format!("the last one is {hours} h old"))
+            }
+            Some((_, BackupFreshness::Unknown)) => return self.unknown_finding(kind, remedy),
+            Some((hours, BackupFreshness::Current)) => {
+                (FindingLevel::Ok, format!("the last one is {hours} h old"))
+            }
+        };
+        (level, what, remedy)
+    }
+
+    fn off_site_finding(&self, instance: &Instance, kind: InstanceKind) -> BackupFinding {
+        if !off_site::is_set_up(instance, kind) {
+            let what = "nothing copies the backups off this machine";
+            let remedy = format!(
+                "write the program {} (docs/guide/site/backup.md)",
+                instance.etc(OFFSITE_BACKUP_COMMAND).display()
+            );
+            return (FindingLevel::Next, what.to_owned(), remedy);
+        }
+
+        let remedy = match self.last_backup {
+            Some((_, BackupFreshness::Current)) => off_site::remedy(instance, kind),
+            _ => format!(
+                "make a backup first. Then {}",
+                off_site::remedy(instance, kind)
+            ),
+        };
+        let is_under_way =
+            || off_site::unit(instance).is_some_and(|unit| unit_state(&unit) == "activating");
+
+        let (level, what) = match self.last_copy {
+            None => (
+                FindingLevel::Warn,
+                "no backup has left this machine yet".to_owned(),
+            ),
+            Some((_, BackupFreshness::Outdated)) if is_under_way() => (
+                FindingLevel::Warn,
+                format!("{} is still being copied", last_change(kind)),
+            ),
+            Some((_, BackupFreshness::Outdated)) => (
+                FindingLevel::Fail,
+                format!("the last one lacks {}", last_change(kind)),
+            ),
+            Some((hours @ MAX_BACKUP_AGE_HOURS.., _)) => (
+                FindingLevel::Warn,
+                format!("the backups last left the machine {hours} h ago"),
+            ),
+            Some((_, BackupFreshness::Unknown)) => return self.unknown_finding(kind, remedy),
+            Some((hours, BackupFreshness::Current)) => (
+                FindingLevel::Ok,
+                format!("the backups left the machine {hours} h ago"),
+            ),
+        };
+        (level, what, remedy)
+    }
+
+    /// The finding for a backup of unknown freshness. `renewal` is the remedy that writes a new stamp.
+    fn unknown_finding(&self, kind: InstanceKind, renewal: String) -> BackupFinding {
+        let remedy = match (self.live.state_digest, kind) {
+            (Some(_), _) => renewal,
+            (None, InstanceKind::Dta) => {
+                "have the authority run this release (docs/guide/site/upgrade.md)".to_owned()
+            }
+            (None, InstanceKind::Login) => "run it as root".to_owned(),
+        };
+
+        let what = format!("cannot tell whether the last one has {}", last_change(kind));
+        (FindingLevel::Warn, what, remedy)
+    }
+}
+
+fn last_change(kind: InstanceKind) -> &'static str {
+    match kind {
+        InstanceKind::Dta => "the latest change of keys, customers or holders",
+        InstanceKind::Login => "the latest change of the login's keys",
+    }
+}
+
+/// Whether the stamped backup is as it was written, and the newest, which a restore takes, has both its files.
+fn is_intact(folder: &Path) -> bool {
+    let hashes = || {
+        BackupSet::from_stamp(BackupStampFile::LastBackup, folder)?
+            .hashes()
+            .ok()
+    };
+    let is_unchanged = BackupStampFile::LastBackup
+        .read(folder)
+        .is_none_or(|stamped| hashes() == Some(stamped.sha256));
+    is_unchanged
+        && BackupSet::list(folder)
+            .last()
+            .is_some_and(BackupSet::is_complete)
+}
+
+fn read_vkey(file: &Path) -> Option<VerifierKey> {
+    base::text::parse_or_tidy(&base::text::read(file).ok()?, VerifierKey::from_file).ok()
+}
+
+fn seconds_since_scrape(address: SocketAddr) -> Option<u64> {
+    let reply = fetch_health(address)?;
+    reply
+        .headers()
+        .get(LAST_SCRAPE_HEADER)?
+        .to_str()
+        .ok()?
+        .parse()
+        .ok()
+}
+
+/// What `/health` answers at a server's `monitor_listen`.
+pub(super) fn fetch_health(address: SocketAddr) -> Option<http::Response<impl AsRef<[u8]>>> {
+    let ask = async {
+        let stream = tokio::net::TcpStream::connect(address).await.ok()?;
+        let request = http::Request::get("/health").body(Vec::new().into()).ok()?;
+        server_support::http::exchange(stream, request, 4_096)
+            .await
+            .ok()
+    };
+    run_blocking(async { tokio::time::timeout(HEALTH_TIMEOUT, ask).await })
+        .ok()?
+        .ok()?
+}

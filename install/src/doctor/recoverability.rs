@@ -1,0 +1,172 @@
+//! Whether the master secrets would outlive this machine, any one HSM and any one share.
+
+use cli_support::{Instance, InstanceKind};
+use operator_protocol::operator::{DrillStatus, HsmState, StatusReport};
+
+use super::{DoctorTopic, FindingLevel, InstanceChecker, with_timeout};
+use crate::backup::restore_prerequisites::{self, RestorePrerequisites};
+use crate::hsms::CurrentHsm;
+
+const TOPIC: DoctorTopic = DoctorTopic::Kept;
+
+/// A finding's text and its remedy.
+type WarningWithRemedy = (String, String);
+
+impl InstanceChecker<'_> {
+    /// Checks that all that a restore needs is kept elsewhere. Must run after the check of the HSM.
+    pub(super) fn check_recoverability(&mut self) {
+        let Some(instance) = self.instance() else {
+            return;
+        };
+
+        let asked = instance.clone();
+        // The checks of the service and of the backup folder say why there is no list.
+        let Some(list) = with_timeout(move || RestorePrerequisites::load(&asked)).flatten() else {
+            return;
+        };
+
+        let mut warnings = match &list.status {
+            // The authority has already reported how to rescue it, and a restart would make that impossible.
+            Some(status) if status.must_keep_running => return,
+            Some(status) if status.hsm == HsmState::Ready => risks(&instance, &list, status),
+            None if !self.has_hsm_failed() => return,
+            _ => vec![hsm_recovery_options(&list)],
+        };
+        if list.is_trial() {
+            warnings.truncate(1);
+        }
+
+        if warnings.is_empty() {
+            let what = if list.has_drilled_domain_set() {
+                "both sets have passed a drill, and the domain set can replace the HSM"
+            } else if list.hsms.len() > 1 {
+                "by your word, what each HSM needs is kept elsewhere"
+            } else if !list.hsms.iter().any(CurrentHsm::can_be_backed_up) {
+                "by your word, the PIN is kept elsewhere, and the domain set can replace the HSM"
+            } else {
+                "by your word, the seal key and the PIN are kept elsewhere"
+            };
+            self.record_ok(TOPIC, what);
+        }
+        for (what, remedy) in warnings {
+            self.record(FindingLevel::Warn, TOPIC, what, remedy);
+        }
+    }
+
+    fn has_hsm_failed(&self) -> bool {
+        let mut findings = self.findings.iter();
+        findings.any(|one| one.topic == DoctorTopic::Hsm && one.level == FindingLevel::Fail)
+    }
+}
+
+/// The remedy for a set that needs a drill.
+pub(super) fn drill_remedy(drill: &DrillStatus) -> String {
+    let how = if drill.kind == "domain" {
+        "on an offline machine of theirs with `dta ceremony drill --domain --backup FILE --out REPORT`, then run \
+         `dta ceremony drill --record REPORT` here"
+    } else {
+        "with `dta ceremony drill --backup FILE`"
+    };
+    format!("have its holders open a backup {how} (docs/guide/ceremonies/drills.md)")
+}
+
+/// Each way in which a single loss could still cost the master secrets.
+fn risks(
+    instance: &Instance,
+    list: &RestorePrerequisites,
+    status: &StatusReport,
+) -> Vec<WarningWithRemedy> {
+    let mut risks = Vec::from_iter(
+        list.irreplaceable_hsm()
+            .map(restore_prerequisites::no_backup_warning),
+    );
+    risks.extend(unrecorded_item_warnings(instance, list));
+
+    // The initial key ceremony or a reshare may have used the shares on this machine. A new domain set is reported as
+    // overdue.
+    match status.drills.iter().find(|drill| drill.kind == "unlock") {
+        Some(drill) if drill.last.is_some() => {}
+        Some(drill) => risks.push((
+            "no drill has proved the holders' own copies of the unlock shares".to_owned(),
+            drill_remedy(drill),
+        )),
+        None => risks.push((
+            "cannot tell whether the holders have passed a drill".to_owned(),
+            "have the authority run this release (docs/guide/site/upgrade.md)".to_owned(),
+        )),
+    }
+
+    let n = status.set.n;
+    if status.set.m == n && list.manifest.domain.is_none() {
+        risks.push((
+            format!("the D-TA needs {n} of {n} shares and has no domain set, so one lost share loses every master secret"),
+            "reshare to more holders, or add a domain set (docs/guide/ceremonies/reshare.md)".to_owned(),
+        ));
+    }
+
+    risks
+}
+
+/// One warning for each item without a record. A trial gets one for all of them.
+fn unrecorded_item_warnings(
+    instance: &Instance,
+    list: &RestorePrerequisites,
+) -> Vec<WarningWithRemedy> {
+    let folder = instance.backup_folder(InstanceKind::Dta).read_dir();
+    if folder.is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied) {
+        let what = "cannot tell what is kept elsewhere";
+        return vec![(what.to_owned(), "run it as root".to_owned())];
+    }
+
+    let missing = list.missing();
+    let per_warning = if list.is_trial() { usize::MAX } else { 1 };
+    let warnings = missing.chunks(per_warning).map(|items| {
+        let things = Vec::from_iter(items.iter().map(|item| item.description.as_str())).join("; ");
+        let command = restore_prerequisites::record_command(instance, items);
+        (
+            format!("nothing shows that a copy is kept elsewhere of {things}"),
+            format!(
+                "keep a copy off this machine (docs/guide/site/backup.md), then run `{command}`"
+            ),
+        )
+    });
+    warnings.collect()
+}
+
+/// The ways to recover from a dead HSM. A reshare is not one of them: without the HSM's node key, holders cannot tell
+/// the authority from an impostor.
+fn hsm_recovery_options(list: &RestorePrerequisites) -> WarningWithRemedy {
+    let manifest = &list.manifest;
+    let mut ways = Vec::new();
+
+    if manifest.hsm_keys.len() > 1 {
+        let serials = Vec::from_iter(manifest.hsm_keys.iter().map(|key| key.hsm.to_string()));
+        ways.push(format!(
+            "use another of the HSMs {} (docs/reference/ceremonies/hsms.md)",
+            serials.join(", ")
+        ));
+    }
+    if let Some(CurrentHsm { key, .. }) = list.hsms.iter().find(|hsm| hsm.can_be_backed_up()) {
+        ways.push(format!(
+            "bring back a backup of the HSM that has the seal key {}, on another device with `replaces_serial` (docs/reference/hsm.md)",
+            key.key_label
+        ));
+    }
+    if manifest.domain.is_some() {
+        ways.push(
+            "have the domain set recover the D-TA with `dta restore FOLDER --new-hsm` (docs/guide/site/restore.md)".to_owned(),
+        );
+    }
+
+    if ways.is_empty() {
+        let what =
+            "this HSM has no backup and the D-TA has no domain set, so nothing can replace the HSM";
+        return (
+            what.to_owned(),
+            "bring this very HSM back. If the authority is unlocked, keep it running".to_owned(),
+        );
+    }
+
+    let what = "if the HSM is lost for good, only these ways remain";
+    (what.to_owned(), ways.join("; or "))
+}

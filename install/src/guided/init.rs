@@ -1,0 +1,435 @@
+//! `dta found`: guides the operator from an installed package, through the initial key ceremony, to an unlocked D-TA.
+
+use std::fs::File;
+use std::net::ToSocketAddrs;
+use std::path::{Path, PathBuf};
+
+use base::Result;
+use base::error::{conflict, failed};
+use base::files::{self, FileVisibility};
+use base::text::MAX_FILE_LEN;
+use ceremony::keys::key_path;
+use cli_support::instance_files::{create_error, entries};
+use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
+use cli_support::output::{is_json, print_json};
+use cli_support::terminal_io::{self, print_wrapped};
+use cli_support::{INIT_MARKER, Instance, InstanceKind, RootDirArgs, parse_instance_name};
+use rustix::io::FdFlags;
+use server_support::backup_stamps::BackupStampFile;
+
+use super::TRIAL_WARNING;
+use super::plan::{CeremonyPlanner, ParticipantArgs};
+use crate::backup::{self, VKEY_FILE};
+use crate::doctor::FindingLevel;
+use crate::setup::set_up_dta;
+use crate::setup_args::{DtaSetupArgs, ListenArgs};
+use crate::steps::{self, DtaSubprocess, print_heading};
+use crate::unlock::{GuidedUnlock, ScriptedHolderKey, pair_with_passphrases};
+
+const RENAME_REMEDY: &str =
+    "follow \"Another host name\" in /usr/share/doc/dta/guide/dta/install.md";
+
+/// Set up a D-TA on this machine, found it, start it and unlock it.
+///
+/// It asks for whatever the flags do not say, and shows the plan before the ceremony begins. All holders must be present.
+/// If it stops, run it again in the same directory: it goes on where it was.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  dta found east\n  \
+    dta found east --public-authority east.example --softhsm --self-signed --new-holder alice")]
+pub struct GuidedInitArgs {
+    /// The D-TA's name: 1 to 28 characters from a-z 0-9 -
+    #[arg(value_parser = parse_instance_name)]
+    name: String,
+    #[command(flatten)]
+    dta: DtaSetupArgs,
+    #[command(flatten)]
+    listener: ListenArgs,
+    #[command(flatten)]
+    people: ParticipantArgs,
+    /// Where the plan is written. If the file exists, that plan is used [default: NAME-plan.toml].
+    #[arg(long, value_name = "FILE")]
+    plan: Option<PathBuf>,
+    /// Where the shares and the ceremony's records are written [default: NAME-ceremony].
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+    /// For scripts: a holder's key file, called NAME.holder; repeat for each holder.
+    #[arg(long = "holder-key", value_name = "FILE")]
+    holder_keys: Vec<PathBuf>,
+    /// For scripts: the passphrase of each --holder-key, and then of each --new-holder.
+    #[arg(long = "passphrase-file", value_name = "FILE")]
+    passphrase_files: Vec<PathBuf>,
+    /// For a plan with an admin set: a file with the HSM token's current SO PIN.
+    #[arg(long, value_name = "FILE")]
+    so_pin_file: Option<PathBuf>,
+    /// Carry out the plan without asking.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    place: RootDirArgs,
+}
+
+pub fn initialise(mut args: GuidedInitArgs) -> Result {
+    args.listener.is_guided = true;
+    let instance = Instance::new(&args.name, &args.place.root, InstanceKind::Dta.users())?;
+    let init = GuidedInit::new(&instance, &args)?;
+
+    if let Some((wanted, proxy)) = args
+        .dta
+        .public_authority
+        .as_ref()
+        .zip(load_proxy_config(&instance))
+        && *wanted != proxy.public_authority
+    {
+        let what = format!(
+            "this D-TA is set up for {}; nothing was changed",
+            proxy.public_authority.as_str()
+        );
+        return Err(conflict(what).remedy_is(RENAME_REMEDY));
+    }
+
+    let is_initialised = instance
+        .default_state_dir(InstanceKind::Dta)
+        .join("state.db")
+        .exists();
+    if is_initialised {
+        terminal_io::print_line(&format!(
+            "The D-TA {} has been founded already.",
+            instance.name
+        ));
+        init.apply_flags(true)?;
+    } else {
+        ensure_never_started(&instance)?;
+        print_heading(1, 5, "this machine");
+        init.set_up()?;
+
+        print_heading(2, 5, "the holders and the plan");
+        let approvals = init.planner().confirm_plan()?;
+        init.ensure_flags_take_effect()?;
+
+        print_heading(3, 5, "the ceremony");
+        init.run_ceremony(&approvals)?;
+    }
+
+    if instance.etc(INIT_MARKER).exists() || args.plan.is_some() || args.out.is_some() {
+        init.verify_records()?;
+    }
+
+    print_heading(4, 5, "the services");
+    let target = InstanceKind::Dta.systemd_target(&instance.name);
+    steps::start_services(
+        &instance,
+        &[&target],
+        &["hsm", "authority", "proxy"],
+        || init.socket.status().is_ok(),
+    )?;
+
+    print_heading(5, 5, "the unlock");
+    let unlock = GuidedUnlock {
+        socket: &init.socket,
+        keys: &init.keys,
+        shares: entries(&init.out),
+        new_log: None,
+    };
+    unlock.run()?;
+
+    if BackupStampFile::LastBackup
+        .age(&instance.backup_folder(InstanceKind::Dta))
+        .is_none()
+    {
+        backup::create(&instance, InstanceKind::Dta)?;
+    }
+    steps::run_doctor(&instance, &[FindingLevel::Warn, FindingLevel::Fail])?;
+    init.print_summary()
+}
+
+/// Refuses to initialise a D-TA that has an anchor. Only an authority that has run writes one, so its state is lost, or
+/// its disk is not mounted.
+fn ensure_never_started(instance: &Instance) -> Result {
+    let Ok(config) =
+        server_support::config::load::<authority::Config>(&instance.config_file("authority"))
+    else {
+        return Ok(());
+    };
+    if entries(&config.anchor_dir).is_empty() {
+        return Ok(());
+    }
+
+    let name = &instance.name;
+    let state = config.state_dir.display();
+    Err(conflict(format!(
+        "the D-TA {name} has run before, but {state} has no state.db"
+    ))
+    .remedy_is("mount its disk, or bring it back with `dta restore FOLDER`"))
+}
+
+struct GuidedInit<'a> {
+    instance: &'a Instance,
+    args: &'a GuidedInitArgs,
+    plan: PathBuf,
+    out: PathBuf,
+    socket: OperatorSocketArgs,
+    /// Each key of a script, with its passphrase's file. Empty if the holders come to the keyboard.
+    keys: Vec<ScriptedHolderKey>,
+}
+
+impl<'a> GuidedInit<'a> {
+    fn new(instance: &'a Instance, args: &'a GuidedInitArgs) -> Result<Self> {
+        let generated = args.people.new_holders.iter();
+        let generated = generated.map(|name| key_path(Path::new(""), name));
+        let keys = Vec::from_iter(args.holder_keys.iter().cloned().chain(generated));
+        let is_scripted = !args.holder_keys.is_empty() || !args.passphrase_files.is_empty();
+        let order = "pass one for each --holder-key, and then one for each --new-holder";
+        let keys = match is_scripted {
+            true => pair_with_passphrases(keys, &args.passphrase_files, order)?,
+            false => Vec::new(),
+        };
+
+        let or_named = |given: &Option<PathBuf>, ending| {
+            given
+                .clone()
+                .unwrap_or_else(|| format!("{}-{ending}", instance.name).into())
+        };
+        Ok(Self {
+            instance,
+            args,
+            plan: or_named(&args.plan, "plan.toml"),
+            out: or_named(&args.out, "ceremony"),
+            socket: OperatorSocketArgs::from_path(instance.operator_socket()),
+            keys,
+        })
+    }
+
+    fn set_up(&self) -> Result {
+        // Setup writes these last.
+        let has_token = !self.instance.etc("softhsm2.conf").exists()
+            || !entries(&self.instance.softhsm_dir()).is_empty();
+        let has_chain = load_proxy_config(self.instance)
+            .is_some_and(|proxy| proxy.tls_cert.exists() && proxy.tls_key.exists());
+
+        if self.instance.etc("pin").exists() && has_token && has_chain {
+            self.apply_flags(false)?;
+            let directory = self.instance.config_dir();
+            terminal_io::print_line(&format!("It is set up in {}.", directory.display()));
+        } else {
+            set_up_dta(self.instance, &self.args.dta, &self.args.listener)?;
+        }
+
+        self.print_address();
+        if self.instance.is_trial() {
+            print_wrapped("TRIAL: ", TRIAL_WARNING);
+        }
+        steps::check_hsm_access(self.instance)
+    }
+
+    /// Applies the flags to a machine that an earlier run has set up.
+    fn apply_flags(&self, is_initialised: bool) -> Result {
+        let GuidedInitArgs {
+            dta,
+            listener,
+            people,
+            ..
+        } = self.args;
+
+        if is_initialised
+            && (*people != ParticipantArgs::default() || self.args.so_pin_file.is_some())
+        {
+            if !self.plan.exists() {
+                let what = format!(
+                    "the flags that name people cannot be checked without {}",
+                    self.plan.display()
+                );
+                return Err(
+                    conflict(what).remedy_is("leave them out; only a reshare changes the holders")
+                );
+            }
+            self.ensure_flags_take_effect()?;
+        }
+
+        dta.apply(self.instance, is_initialised)?;
+        listener.apply(self.instance, "proxy", is_initialised)
+    }
+
+    fn ensure_flags_take_effect(&self) -> Result {
+        let plan = self
+            .planner()
+            .ensure_flags_match_plan("leave that flag out; only a reshare changes the holders")?;
+        match self.args.so_pin_file.is_some() && plan.admin.is_none() {
+            true => Err(
+                conflict("the plan has no admin set, so --so-pin-file cannot take effect")
+                    .remedy_is("leave the flag out"),
+            ),
+            false => Ok(()),
+        }
+    }
+
+    fn planner(&self) -> CeremonyPlanner<'_> {
+        let GuidedInitArgs {
+            people,
+            holder_keys,
+            passphrase_files,
+            yes,
+            ..
+        } = self.args;
+        CeremonyPlanner {
+            instance: self.instance,
+            args: people,
+            file: &self.plan,
+            passphrases: passphrase_files
+                .get(holder_keys.len()..)
+                .unwrap_or_default(),
+            yes: *yes,
+            recovery: None,
+        }
+    }
+
+    /// Prints the public address, and warns if it does not resolve. A mistyped name would otherwise show only when the
+    /// first customer calls.
+    fn print_address(&self) {
+        let Some(proxy) = load_proxy_config(self.instance) else {
+            return;
+        };
+        let address = proxy.public_authority.as_str();
+        let host = proxy.public_authority.host();
+
+        terminal_io::print_line(&format!("Customers call it at https://{address}."));
+        if (host.as_str(), 0).to_socket_addrs().is_err() {
+            print_wrapped(
+                "warning: ",
+                &format!(
+                    "this machine cannot resolve {host}. If the name is mistyped, {RENAME_REMEDY}."
+                ),
+            );
+        }
+    }
+
+    fn run_ceremony(&self, approvals: &[PathBuf]) -> Result {
+        let marker = self.instance.etc(INIT_MARKER);
+        if let Some(file) = self.leftovers().first().filter(|_| !marker.exists()) {
+            return Err(conflict(format!("{} exists already", file.display()))
+                .remedy_is("find out whose it is. Move it away, or name another --out"));
+        }
+
+        let lock = File::create(&marker).map_err(create_error(&marker))?;
+        if lock.try_lock().is_err() {
+            return Err(
+                conflict("this D-TA's ceremony is under way in another process")
+                    .remedy_is("let it end, and run the same command again"),
+            );
+        }
+        // The ceremony inherits the lock, since it may outlive this process.
+        rustix::io::fcntl_setfd(&lock, FdFlags::empty()).map_err(failed)?;
+
+        self.move_leftovers_aside()?;
+        DtaSubprocess::new("ceremony run")?
+            .arg(&self.plan)
+            .with(
+                "--state-dir",
+                [self.instance.default_state_dir(InstanceKind::Dta)],
+            )
+            .with("--hsm-config", [self.instance.config_file("hsm")])
+            .with("--out", [&self.out])
+            .with("--approval", approvals)
+            .with("--holder-key", self.keys.iter().map(|(key, _)| key))
+            .with("--passphrase-file", &self.args.passphrase_files)
+            .with("--so-pin-file", &self.args.so_pin_file)
+            .run()
+    }
+
+    /// The existing files that an earlier ceremony may have written.
+    fn leftovers(&self) -> Vec<PathBuf> {
+        let is_ours = |file: &PathBuf| {
+            let name = file.file_name().unwrap_or_default().to_string_lossy();
+            ["manifest.json", "authority.vkey", "transcript.json"].contains(&&*name)
+                || name.starts_with(&format!("{}-", self.instance.name))
+                    && (name.ends_with(".share") || name.contains(".paper"))
+        };
+
+        let mut left = entries(&self.instance.default_state_dir(InstanceKind::Dta));
+        left.extend(entries(&self.out).into_iter().filter(is_ours));
+        left
+    }
+
+    /// A ceremony that fails removes what it has made, but one that is killed cannot.
+    fn move_leftovers_aside(&self) -> Result {
+        let Some(aside) = steps::move_aside(self.instance, self.leftovers())? else {
+            return Ok(());
+        };
+
+        let note = format!(
+            "An earlier ceremony was killed before it had founded the D-TA. Its files are now in {}, and its shares \
+             open nothing. It may have left keys on the HSM token too, which the vendor's tool can remove.",
+            aside.display()
+        );
+        print_wrapped("note: ", &note);
+        Ok(())
+    }
+
+    fn verify_records(&self) -> Result {
+        let marker = self.instance.etc(INIT_MARKER);
+        if !self.out.exists() && !marker.exists() {
+            let what = format!("the ceremony's records are not in {}", self.out.display());
+            return Err(conflict(what).remedy_is("leave out --plan and --out"));
+        }
+        if !self.out.exists() {
+            let what = format!(
+                "the ceremony's records are not verified yet, and {} is not here",
+                self.out.display()
+            );
+            return Err(failed(what).remedy_is(format!(
+                "run this command in the ceremony's directory. If you have verified them by hand, remove {}",
+                marker.display()
+            )));
+        }
+
+        steps::verify_records(&self.out, &self.plan)?;
+        ceremony::cli::current_set_plan::store(
+            self.instance,
+            1,
+            &files::read_text(&self.plan, MAX_FILE_LEN)?,
+        );
+
+        // The nightly check then goes by the ceremony's key, and not by what the authority reports.
+        if !self.instance.etc(VKEY_FILE).exists() {
+            let key = files::read(&self.out.join(VKEY_FILE), MAX_FILE_LEN)?;
+            files::create(&self.instance.etc(VKEY_FILE), &key, FileVisibility::Public)?;
+        }
+        files::low_level::remove_if_exists(&marker).map_err(failed)
+    }
+
+    fn print_summary(&self) -> Result {
+        let name = &self.instance.name;
+        let is_trial = self.instance.is_trial();
+        if is_json() {
+            return print_json(&serde_json::json!({
+                "name": name,
+                "authority_id": manifest_chain(&self.socket)?.authority_id(),
+                "trial": is_trial,
+                "plan": self.plan,
+                "out": self.out,
+            }));
+        }
+
+        let kind = if is_trial { "trial D-TA" } else { "D-TA" };
+        terminal_io::print_line(&format!("\nThe {kind} {name} is unlocked."));
+        self.print_address();
+        print_wrapped(
+            "",
+            &format!(
+                "Each holder copies their share from {}, and keeps it: the D-TA needs its holders after every restart.",
+                self.out.display()
+            ),
+        );
+
+        backup::print_what_to_keep(self.instance, InstanceKind::Dta);
+        steps::print_remaining_steps(self.instance);
+        print_wrapped(
+            "Next: ",
+            "register a login's request with `dta customer accept FILE`.",
+        );
+        Ok(())
+    }
+}
+
+fn load_proxy_config(instance: &Instance) -> Option<proxy::Config> {
+    server_support::config::load(&instance.config_file("proxy")).ok()
+}

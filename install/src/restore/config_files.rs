@@ -1,0 +1,248 @@
+//! Shows a backup's files, and writes them with safe owners and modes.
+//!
+//! Nobody has signed a D-TA's configuration. So its modes and owners are only hints: whether a file was private, to which
+//! service, and whether it was a program. The screen shows what comes of them.
+
+use std::fmt;
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::{DirBuilderExt, lchown};
+use std::path::Path;
+
+use base::Result;
+use cli_support::instance_files::create_error;
+use cli_support::terminal_io::{self, print_wrapped};
+use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, OFFSITE_BACKUP_USER};
+
+use crate::backup::{BackedUpFile, ConfigBackup, PathRewrites};
+
+const ROOT: &str = "root";
+
+/// The owner and the mode that a file gets.
+struct FileAccess<'a> {
+    user: &'a str,
+    group: &'a str,
+    mode: u32,
+}
+
+impl<'a> FileAccess<'a> {
+    /// `content` is `None` for a directory.
+    fn for_entry(kind: InstanceKind, entry: &'a BackedUpFile, content: Option<&[u8]>) -> Self {
+        let needs_execute_bit = content.is_none()
+            || entry.mode & 0o100 != 0
+            || entry.path.ends_with(OFFSITE_BACKUP_COMMAND);
+        let access = |user, group, mode: u32| Self {
+            user,
+            group,
+            mode: if needs_execute_bit {
+                mode
+            } else {
+                mode & 0o666
+            },
+        };
+        let is_public = entry.mode & 0o004 != 0;
+
+        // Whoever can write a drop-in can run code as root.
+        if entry.is_drop_in() {
+            return access(ROOT, ROOT, if is_public { 0o755 } else { 0o700 });
+        }
+        // A login service's modes and owners can be trusted, because only its own root could encrypt to the recovery
+        // key.
+        if kind == InstanceKind::Login {
+            return access(&entry.user, &entry.group, entry.mode & 0o755);
+        }
+
+        // Every service must reach its settings and the certificates, and the nightly backup reads them all.
+        let ending = entry.path.extension().and_then(|it| it.to_str());
+        let is_of_a_role = ["hsm.toml", "authority.toml", "proxy.toml"]
+            .iter()
+            .any(|name| entry.path.ends_with(name));
+        if is_public || is_of_a_role || content.is_none_or(has_only_certificates) {
+            return access(ROOT, ROOT, 0o755);
+        }
+
+        // A service owns its secrets, but no program or setting.
+        let is_service =
+            |name: &&str| *name == OFFSITE_BACKUP_USER || InstanceKind::Dta.users().contains(name);
+        let is_program_or_setting =
+            needs_execute_bit || matches!(ending, Some("toml" | "env" | "conf"));
+        match [&*entry.user, &*entry.group].into_iter().find(is_service) {
+            Some(service) if service == entry.user && !is_program_or_setting => {
+                access(service, service, 0o700)
+            }
+            Some(service) => access(ROOT, service, 0o750),
+            None => access(ROOT, ROOT, 0o700),
+        }
+    }
+}
+
+impl fmt::Display for FileAccess<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{} {:04o}", self.user, self.group, self.mode)
+    }
+}
+
+fn has_only_certificates(content: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(content);
+    text.contains("BEGIN CERTIFICATE") && !text.contains("PRIVATE KEY")
+}
+
+/// Writes these entries below `directory`. What is there already stays as it is.
+pub(super) fn write(
+    instance: &Instance,
+    kind: InstanceKind,
+    entries: &[BackedUpFile],
+    directory: &Path,
+    rewrites: &PathRewrites,
+) -> Result {
+    for entry in entries {
+        let path = directory.join(&entry.path);
+        let content = entry.bytes(rewrites);
+        let access = FileAccess::for_entry(kind, entry, content.as_deref().map(Vec::as_slice));
+        let owner = (access.user, Some(access.group));
+
+        fs::create_dir_all(path.with_file_name("")).map_err(create_error(&path))?;
+        match content {
+            Some(_) if path.symlink_metadata().is_ok() => {}
+            Some(content) => instance.write_file(&path, &content, owner, access.mode)?,
+            // A killed run may have left an empty directory without its owner.
+            None if cli_support::instance_files::entries(&path).is_empty() => {
+                let (user, group) = instance.owner_ids(owner).unzip();
+                let made = DirBuilder::new()
+                    .recursive(true)
+                    .mode(access.mode)
+                    .create(&path);
+                made.and_then(|()| lchown(&path, user, group))
+                    .map_err(create_error(&path))?;
+            }
+            None => {}
+        }
+    }
+    Ok(())
+}
+
+/// Shows a D-TA's configuration, which decides what code runs beside the HSM and as root.
+pub(super) fn print(instance: &Instance, configuration: &ConfigBackup, rewrites: &PathRewrites) {
+    print_wrapped(
+        "",
+        "\nWhoever could write to this copy could have changed its settings. Check that they are yours:",
+    );
+
+    for entry in &configuration.files {
+        let Some(content) = entry.bytes(rewrites) else {
+            continue;
+        };
+        let access = FileAccess::for_entry(InstanceKind::Dta, entry, Some(&content));
+        terminal_io::print_line(&format!(
+            "  {} ({access})",
+            instance.root.join(&entry.path).display()
+        ));
+
+        let ending = entry.path.extension().and_then(|it| it.to_str());
+        let is_inert =
+            access.mode & 0o111 == 0 && matches!(ending, Some("pem" | "request" | "vkey" | "old"));
+        if !is_inert {
+            print_lines(&content);
+        }
+    }
+
+    if !configuration.units.is_empty() {
+        print_wrapped("  enabled: ", &configuration.units.join(", "));
+    }
+}
+
+fn print_lines(content: &[u8]) {
+    for line in String::from_utf8_lossy(content).lines().map(str::trim) {
+        // Some parsers take a carriage return for the end of a comment.
+        let is_comment =
+            line.starts_with('#') && !line.starts_with("#!") && !line.contains(char::is_control);
+        if line.is_empty() || is_comment {
+            continue;
+        }
+
+        let plain = line.chars().map(|it| {
+            if it.is_control() {
+                it.escape_debug().to_string()
+            } else {
+                it.to_string()
+            }
+        });
+        terminal_io::print_line(&format!("      {}", String::from_iter(plain)));
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_copy_lets_anybody_but_root_write_what_is_obeyed() {
+        let drop_in = "etc/systemd/system/dta-hsm@east.service.d/a.conf";
+        for (kind, path, user, mode, expected) in [
+            (
+                InstanceKind::Dta,
+                drop_in,
+                "dta-proxy",
+                0o777,
+                "root:root 0755",
+            ),
+            (
+                InstanceKind::Login,
+                drop_in,
+                "dta-portal",
+                0o660,
+                "root:root 0600",
+            ),
+            (
+                InstanceKind::Dta,
+                "hsm.toml",
+                "dta-proxy",
+                0o600,
+                "root:root 0644",
+            ),
+            (
+                InstanceKind::Dta,
+                "hsm.env",
+                "dta-proxy",
+                0o660,
+                "root:dta-proxy 0640",
+            ),
+            (
+                InstanceKind::Dta,
+                "copy-backup",
+                "nobody",
+                0o6666,
+                "root:root 0755",
+            ),
+            (
+                InstanceKind::Dta,
+                "vendor.key",
+                "dta-hsm",
+                0o660,
+                "dta-hsm:dta-hsm 0600",
+            ),
+            (
+                InstanceKind::Dta,
+                "vendor.key",
+                "nobody",
+                0o660,
+                "root:root 0600",
+            ),
+            (
+                InstanceKind::Login,
+                "verifier.toml",
+                "root",
+                0o666,
+                "root:root 0644",
+            ),
+        ] {
+            let entry = serde_json::json!({ "path": path, "user": user, "group": user, "mode": mode, "content": { "text": "" } });
+            let entry: BackedUpFile = serde_json::from_value(entry).unwrap();
+            assert_eq!(
+                FileAccess::for_entry(kind, &entry, Some(b"")).to_string(),
+                expected,
+                "{path}"
+            );
+        }
+    }
+}

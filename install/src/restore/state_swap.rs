@@ -1,0 +1,133 @@
+//! Puts a D-TA's new state in the place of its old one, so that neither a refusal nor a kill loses either.
+//!
+//! The ceremony writes into `incoming`, and the old state stays untouched until that has succeeded. The old files then
+//! move to `replaced-TIME`, `incoming` becomes `arrived`, and its files move up. All three lie in the state directory,
+//! because that may be a disk of its own.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use base::Result;
+use base::files::{self, low_level};
+use base::time::unix_seconds;
+use cli_support::instance_files::{create_error, entries};
+
+pub(super) const STATE_FILE: &str = "state.db";
+const REPLACED_PREFIX: &str = "replaced-";
+
+pub(super) struct StagingDirs {
+    pub(super) state_dir: PathBuf,
+    /// This directory exists before the restore is marked as under way. So without it, `state.db` is the new one.
+    pub(super) incoming: PathBuf,
+    pub(super) arrived: PathBuf,
+}
+
+impl StagingDirs {
+    pub(super) fn new(state_dir: PathBuf) -> Self {
+        Self {
+            incoming: state_dir.join("incoming"),
+            arrived: state_dir.join("arrived"),
+            state_dir,
+        }
+    }
+
+    /// What the state directory held before this restore, without what earlier restores have replaced.
+    pub(super) fn old_files(&self) -> Vec<PathBuf> {
+        let mut old = entries(&self.state_dir);
+        old.retain(|path| {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            *path != self.incoming && !name.starts_with(REPLACED_PREFIX)
+        });
+        old
+    }
+
+    /// Does what is left of the exchange. Returns where it has put old files.
+    pub(super) fn exchange(&self) -> Result<Option<PathBuf>> {
+        let mut replaced = None;
+        if self.incoming.exists() {
+            let old = self.old_files();
+            if !old.is_empty() {
+                let mut names = (unix_seconds()..)
+                    .map(|time| self.state_dir.join(format!("{REPLACED_PREFIX}{time}")));
+                let aside = names.find(|it| !it.exists()).expect("some second is free");
+                move_into(&aside, &old)?;
+                replaced = Some(aside);
+            }
+            rename(&self.incoming, &self.arrived)?;
+        }
+
+        if self.arrived.exists() {
+            // No authority starts without `state.db`, so that comes last.
+            let mut new = entries(&self.arrived);
+            new.sort_by_key(|path| path.ends_with(STATE_FILE));
+            move_into(&self.state_dir, &new)?;
+            fs::remove_dir(&self.arrived).map_err(create_error(&self.arrived))?;
+        }
+
+        Ok(replaced)
+    }
+}
+
+pub(super) fn move_into(directory: &Path, paths: &[PathBuf]) -> Result {
+    files::create_directories(directory)?;
+    paths
+        .iter()
+        .try_for_each(|path| rename(path, &directory.join(path.file_name().unwrap_or_default())))
+}
+
+pub(super) fn rename(from: &Path, to: &Path) -> Result {
+    fs::rename(from, to)
+        .and_then(|()| low_level::sync_parent(to))
+        .map_err(create_error(to))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::restore::progress::RestoreStage;
+
+    #[test]
+    fn an_exchange_that_is_killed_after_any_rename_ends_with_the_new_state_and_keeps_the_old() {
+        // Where the old log and database are, and where the new ones are.
+        for places in [
+            ["", "", "incoming", "incoming"],
+            ["replaced-1", "", "incoming", "incoming"],
+            ["replaced-1", "replaced-1", "incoming", "incoming"],
+            ["replaced-1", "replaced-1", "arrived", "arrived"],
+            ["replaced-1", "replaced-1", "", "arrived"],
+            ["replaced-1", "replaced-1", "", ""],
+        ] {
+            let directory = tempfile::tempdir().unwrap();
+            let root = directory.path();
+            let files = [
+                ("audit", "old"),
+                (STATE_FILE, "old"),
+                ("audit", "new"),
+                (STATE_FILE, "new"),
+            ];
+            for (place, (name, text)) in places.into_iter().zip(files) {
+                fs::create_dir_all(root.join(place)).unwrap();
+                fs::write(root.join(place).join(name), text).unwrap();
+            }
+
+            let staging = StagingDirs::new(root.to_owned());
+            if !places[3].is_empty() {
+                assert_eq!(
+                    RestoreStage::detect(&staging, |_| false),
+                    RestoreStage::Written,
+                    "{places:?}"
+                );
+            }
+            staging.exchange().unwrap();
+
+            let read = |path: PathBuf| fs::read_to_string(path).unwrap();
+            let kept = entries(root).into_iter().flat_map(|it| entries(&it));
+            assert_eq!(Vec::from_iter(kept.map(read)), ["old"; 2], "{places:?}");
+            assert_eq!(
+                ["audit", STATE_FILE].map(|name| read(root.join(name))),
+                ["new"; 2]
+            );
+        }
+    }
+}

@@ -1,0 +1,618 @@
+//! Collects the inputs of a setup from flags or prompts. Nothing is written until all are known.
+
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+use base::error::{conflict, failed, usage};
+use base::{ExitKind, Result, files};
+use ceremony::cli::SERVICE_USER;
+use cli_support::settings::ensure_same_file_content;
+use cli_support::terminal_io::{self, RequiredInput};
+use cli_support::{Instance, RootDirArgs, parse_instance_name, parse_unit_safe_path};
+use hsm::HsmPin;
+use login::settings::Origin;
+use server_support::certificates::ConfiguredCertificate;
+use server_support::config::PublicUrlAuthority;
+use server_support::process::run_blocking;
+use zeroize::Zeroizing;
+
+use crate::certificate::{
+    CertificateRenewal, CertificateSource, ServiceFile, TlsListenerConfig,
+    ensure_issued_by_named_ca, read_cas, read_supplied_identity,
+};
+
+/// Prepare this machine for a D-TA or a login service: configuration, directories, owners.
+///
+/// It prompts for anything that the flags do not set, overwrites nothing, and finishes by running `dta doctor`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  dta setup east --public-authority localhost:8443 --softhsm --self-signed\n  \
+    dta setup login --issuer https://login.example --customer customer.toml --self-signed\n  \
+    dta setup login --join copy-of-the-first --self-signed",
+    group = clap::ArgGroup::new("login").conflicts_with_all(["public_authority", "softhsm", "module", "token_label", "pin_file", "anchor_dir"]),
+    mut_arg("database", |flag| flag.requires("issuer")),
+    mut_arg("balancers", |flag| flag.requires("login")),
+    mut_arg("behind_proxy", |flag| flag.requires("login"))
+)]
+pub struct SetupArgs {
+    /// The D-TA's name: 1 to 28 characters from a-z 0-9 -
+    #[arg(value_parser = parse_instance_name)]
+    pub(crate) name: String,
+    #[command(flatten)]
+    pub(crate) dta: DtaSetupArgs,
+    /// Set up a login service at this address, instead of a D-TA.
+    #[arg(long, value_name = "URL", requires = "customer", group = "login")]
+    pub(crate) issuer: Option<Origin>,
+    /// Its customer.toml, which names the D-TAs. It is copied, with its key.
+    #[arg(long, value_name = "FILE", requires = "issuer")]
+    pub(crate) customer: Option<PathBuf>,
+    /// Add this machine to a login service on PostgreSQL. DIR is a copy of /etc/dta/NAME from one of its machines.
+    #[arg(long, value_name = "DIR", group = "login", conflicts_with_all = ["customer", "database"])]
+    pub(crate) join: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) login: LoginSetupArgs,
+    #[command(flatten)]
+    pub(crate) listener: ListenArgs,
+    #[command(flatten)]
+    pub(crate) place: RootDirArgs,
+}
+
+/// What only a D-TA needs.
+#[derive(Debug, clap::Args)]
+pub(crate) struct DtaSetupArgs {
+    /// HOST or HOST:PORT, as customers write it in their URL.
+    #[arg(long, value_name = "HOST", value_parser = parse_public_authority)]
+    pub(crate) public_authority: Option<PublicUrlAuthority>,
+    /// Create a SoftHSM2 token. For trials only: its keys are stored on this disk.
+    #[arg(long, conflicts_with_all = ["module", "token_label", "pin_file"])]
+    softhsm: bool,
+    /// The PKCS#11 library of your HSM.
+    #[arg(long, value_name = "FILE", value_parser = existing_file)]
+    module: Option<PathBuf>,
+    /// The label of its token, which must already be initialised.
+    #[arg(long, value_name = "LABEL", value_parser = parse_token_label)]
+    token_label: Option<String>,
+    /// A file of mode 0600 with the token's user PIN. It is copied.
+    #[arg(long, value_name = "FILE")]
+    pin_file: Option<PathBuf>,
+    /// A dedicated directory on another disk, for the last checkpoint; by default /var/lib/dta-anchor/NAME.
+    #[arg(long, value_name = "DIR", value_parser = parse_unit_safe_path)]
+    pub(crate) anchor_dir: Option<PathBuf>,
+}
+
+/// What only a login needs.
+#[derive(Debug, clap::Args)]
+pub(crate) struct LoginSetupArgs {
+    /// Keep its data in PostgreSQL, so that more machines can join: `postgres://USER@HOST[,HOST]/DATABASE`.
+    #[arg(long, value_name = "URL")]
+    pub(crate) database: Option<String>,
+    /// A file of mode 0600 with the database's password. It is copied.
+    #[arg(long, value_name = "FILE", requires = "database", value_parser = existing_file)]
+    pub(crate) database_password_file: Option<PathBuf>,
+    /// The certificate of the database's private CA. It is copied.
+    #[arg(long, value_name = "FILE", requires = "database", value_parser = existing_file)]
+    pub(crate) database_ca_file: Option<PathBuf>,
+    /// The address or network of a load balancer whose X-Forwarded-For the portal believes; repeat for several.
+    #[arg(long = "balancer", value_name = "ADDRESS")]
+    pub(crate) balancers: Vec<wire::address::IpRange>,
+    /// A reverse proxy on this machine terminates TLS for the login service, and forwards to --listen.
+    #[arg(long, requires = "listen", conflicts_with_all = ["self_signed", "tls_cert"])]
+    pub(crate) behind_proxy: bool,
+}
+
+/// The public listener: a D-TA's proxy, or a login's portal.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ListenArgs {
+    /// Where the service listens. By default it uses the public port, on all IPv4 and IPv6 addresses unless the host is localhost.
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    pub(crate) listen: Option<SocketAddr>,
+    #[command(flatten)]
+    pub(crate) certificate: CertificateArgs,
+    /// A guided command copies a certificate that its service cannot read, and refuses an address that is in use. `dta
+    /// setup` leaves both to the operator, since it may be repeated while the service runs.
+    #[arg(skip)]
+    pub(crate) is_guided: bool,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct CertificateArgs {
+    /// Create a certificate from a new private CA, which customers put in `ca_file`.
+    #[arg(long, conflicts_with_all = ["tls_cert", "tls_key", "ca_file"])]
+    self_signed: bool,
+    /// The certificate with its chain, in any order.
+    #[arg(long, value_name = "FILE", value_parser = existing_file)]
+    tls_cert: Option<PathBuf>,
+    /// Its private key.
+    #[arg(long, value_name = "FILE", value_parser = existing_file)]
+    pub(crate) tls_key: Option<PathBuf>,
+    /// The certificate of its CA, if that is a private one. It is kept for customers, the console and the doctor.
+    #[arg(long, value_name = "FILE", value_parser = existing_file)]
+    pub(crate) ca_file: Option<PathBuf>,
+}
+
+pub(crate) struct DtaSetupInputs {
+    pub(crate) public_authority: PublicUrlAuthority,
+    pub(crate) listen: SocketAddr,
+    pub(crate) module: PathBuf,
+    pub(crate) token_label: String,
+    /// `None` if setup creates a SoftHSM2 token.
+    pub(crate) pin: Option<HsmPin>,
+    /// The chain and key, or `None` if setup creates them.
+    pub(crate) certificate: Option<[ServiceFile; 2]>,
+}
+
+const HOST: RequiredInput = RequiredInput {
+    what: "the public name",
+    remedy: "pass --public-authority",
+};
+const HSM: RequiredInput = RequiredInput {
+    what: "an HSM",
+    remedy: "pass --softhsm, or --module, --token-label and --pin-file",
+};
+const PIN: RequiredInput = RequiredInput {
+    what: "the token's PIN",
+    remedy: "pass --pin-file",
+};
+const CERTIFICATE: RequiredInput = RequiredInput {
+    what: "a certificate",
+    remedy: "pass --self-signed, or --tls-cert and --tls-key",
+};
+
+pub(crate) fn softhsm_module() -> Result<PathBuf> {
+    hsm::harness::softhsm_module().map_err(|error| {
+        base::Error::from(error)
+            .remedy_is("apt-get install softhsm2, or on RHEL: dnf install softhsm")
+    })
+}
+
+impl DtaSetupArgs {
+    /// For a machine that is set up: applies each flag that can still take effect, and refuses any other that differs.
+    pub(crate) fn apply(&self, instance: &Instance, is_initialised: bool) -> Result {
+        let shown = |path: &Option<PathBuf>| path.as_ref().map(|it| it.display().to_string());
+        instance.ensure_setting(
+            "--anchor-dir",
+            shown(&self.anchor_dir),
+            ("authority", "anchor_dir"),
+        )?;
+
+        let has_own_token = instance.etc("softhsm2.conf").exists();
+        if self.softhsm && !has_own_token {
+            return Err(conflict(
+                "--softhsm cannot take effect any more: this D-TA is set up with an HSM",
+            )
+            .remedy_is("leave the flag out"));
+        }
+
+        let token = [
+            ("--module", "module", shown(&self.module)),
+            ("--token-label", "token_label", self.token_label.clone()),
+        ];
+        if is_initialised || has_own_token {
+            for (flag, key, given) in token {
+                instance.ensure_setting(flag, given, ("hsm", key))?;
+            }
+            return ensure_same_file_content(
+                "--pin-file",
+                self.pin_file.as_deref(),
+                &instance.etc("pin"),
+            );
+        }
+
+        let given = token.into_iter().filter(|(.., given)| given.is_some());
+        instance.update_settings(
+            "hsm",
+            &Vec::from_iter(given.map(|(_, key, given)| (key, given))),
+        )?;
+
+        match &self.pin_file {
+            Some(file) => instance.write_file(
+                &instance.etc("pin"),
+                read_pin(Some(file))?.as_bytes(),
+                (SERVICE_USER, None),
+                0o600,
+            ),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn collect_inputs(
+        &self,
+        instance: &Instance,
+        listener: &ListenArgs,
+    ) -> Result<DtaSetupInputs> {
+        let public_authority = flag_or_prompt(
+            self.public_authority.clone(),
+            "host name that customers call, with :PORT unless 443: ",
+            HOST,
+            parse_public_authority,
+        )?;
+
+        let module = match self.token_label.is_some() || self.pin_file.is_some() {
+            true => Some(flag_or_prompt(
+                self.module.clone(),
+                "PKCS#11 library of the HSM: ",
+                HSM,
+                existing_file,
+            )?),
+            false => optional_file(
+                self.softhsm,
+                &self.module,
+                "PKCS#11 library of the HSM (Enter: a SoftHSM2 token for a trial): ",
+                HSM,
+            )?,
+        };
+
+        let (module, token_label, pin) = match module {
+            Some(module) => (
+                module,
+                flag_or_prompt(
+                    self.token_label.clone(),
+                    "label of the token: ",
+                    HSM,
+                    parse_token_label,
+                )?,
+                Some(read_pin(self.pin_file.as_deref())?),
+            ),
+            None => (softhsm_module()?, format!("dta-{}", instance.name), None),
+        };
+
+        let certificate = listener.certificate(instance, "dta-proxy")?;
+        let listen = listener.listen_address(instance, "proxy", public_authority.as_str())?;
+        Ok(DtaSetupInputs {
+            public_authority,
+            listen,
+            module,
+            token_label,
+            pin,
+            certificate,
+        })
+    }
+}
+
+/// The text for an instance's PIN file. A file's line end stays, so that a repeated set-up finds the same copy.
+///
+/// Without a file, asks twice, because a wrong PIN costs one of the token's few attempts.
+pub(crate) fn read_pin(file: Option<&Path>) -> Result<HsmPin> {
+    let Some(file) = file else {
+        return Ok(terminal_io::ask_token_pin("user PIN of the token: ", PIN)?.into());
+    };
+
+    let bytes = files::read_secret(file, 1_024)?;
+    let text = str::from_utf8(&bytes).map_err(|_| {
+        failed(format!("the PIN file {} is not UTF-8", file.display()))
+            .remedy_is("save it as UTF-8, with nothing but the PIN")
+    })?;
+    Ok(Zeroizing::new(text.to_owned()).into())
+}
+
+impl CertificateArgs {
+    pub(crate) fn has_any(&self) -> bool {
+        self.names_a_certificate() || self.ca_file.is_some()
+    }
+
+    fn names_a_certificate(&self) -> bool {
+        self.self_signed || self.tls_cert.is_some() || self.tls_key.is_some()
+    }
+
+    /// Warns that the flags are ignored. `dta setup` has always accepted them for a portal without TLS.
+    pub(crate) fn warn_if_given(&self) {
+        let flags = [
+            ("--self-signed", self.self_signed),
+            ("--tls-cert", self.tls_cert.is_some()),
+            ("--tls-key", self.tls_key.is_some()),
+            ("--ca-file", self.ca_file.is_some()),
+        ];
+        cli_support::ignored_args::warn_if_given(&flags, "for a portal that does not speak TLS");
+    }
+
+    /// Refuses the flags, for a service that has no certificate of its own.
+    pub(crate) fn ensure_none(&self, role: &str) -> Result {
+        match self.names_a_certificate() {
+            true => Err(usage(format!(
+                "this {role} does not speak TLS, so the flags for a certificate cannot take effect"
+            ))
+            .remedy_is("leave them out")),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns the flags, after prompting for those that are missing.
+    pub(crate) fn prompt_for_missing(&self) -> Result<Self> {
+        let chain = match self.tls_key.is_some() || self.ca_file.is_some() {
+            true => Some(flag_or_prompt(
+                self.tls_cert.clone(),
+                "TLS certificate file: ",
+                CERTIFICATE,
+                existing_file,
+            )?),
+            false => optional_file(
+                self.self_signed,
+                &self.tls_cert,
+                "TLS certificate file (Enter: create one): ",
+                CERTIFICATE,
+            )?,
+        };
+
+        let key = |_| {
+            flag_or_prompt(
+                self.tls_key.clone(),
+                "its private key file: ",
+                CERTIFICATE,
+                existing_file,
+            )
+        };
+
+        Ok(Self {
+            self_signed: chain.is_none(),
+            tls_key: chain.as_ref().map(key).transpose()?,
+            tls_cert: chain,
+            ca_file: self.ca_file.clone(),
+        })
+    }
+
+    /// Gives a listener that is set up what these flags name, unless it has that already.
+    pub(crate) fn renew(
+        &self,
+        instance: &Instance,
+        listener: &TlsListenerConfig,
+        force: bool,
+    ) -> Result {
+        if !self.has_any() {
+            return Ok(());
+        }
+
+        let chain = self.tls_cert.as_deref().unwrap_or(&listener.files[0]);
+        let renewal = CertificateRenewal {
+            source: match self.self_signed {
+                true => CertificateSource::SelfSigned,
+                false => CertificateSource::Files(chain, self.tls_key.as_deref()),
+            },
+            ca_file: self.ca_file.as_deref(),
+            force,
+        };
+        renewal.apply(instance, listener)
+    }
+}
+
+impl LoginSetupArgs {
+    /// For a login that is set up: refuses each flag that says something else than its files.
+    pub(crate) fn ensure_matches_config(&self, instance: &Instance) -> Result {
+        instance.ensure_setting(
+            "--database",
+            self.database.as_ref(),
+            ("verifier", "database.url"),
+        )?;
+
+        for (flag, given, key) in [
+            (
+                "--database-password-file",
+                &self.database_password_file,
+                "database.password_file",
+            ),
+            (
+                "--database-ca-file",
+                &self.database_ca_file,
+                "database.ca_file",
+            ),
+        ] {
+            let copy = instance
+                .setting("verifier", key)
+                .pop()
+                .unwrap_or(key.to_owned());
+            ensure_same_file_content(flag, given.as_deref(), &instance.etc(&copy))?;
+        }
+
+        let proxies = ("portal", "behind.proxies");
+        instance.ensure_setting(
+            "--behind-proxy",
+            self.behind_proxy.then_some("127.0.0.1"),
+            proxies,
+        )?;
+        (self.balancers.iter())
+            .try_for_each(|one| instance.ensure_setting("--balancer", Some(one), proxies))
+    }
+}
+
+impl ListenArgs {
+    /// The chain and key for the service that runs as `user`, or `None` if setup creates them.
+    pub(crate) fn certificate(
+        &self,
+        instance: &Instance,
+        user: &'static str,
+    ) -> Result<Option<[ServiceFile; 2]>> {
+        let asked = self.certificate.prompt_for_missing()?;
+        let Some((chain, key)) = asked.tls_cert.zip(asked.tls_key) else {
+            return Ok(None);
+        };
+
+        let read = read_supplied_identity([&chain, &key], ["--tls-cert", "--tls-key"])?.chain;
+        if let Some(file) = &asked.ca_file {
+            ensure_issued_by_named_ca(&ConfiguredCertificate::for_server(
+                read,
+                None,
+                &read_cas(file)?,
+            ))
+            .map_err(|error| error.with_exit(ExitKind::Usage))?;
+        }
+
+        let service_file =
+            |file: &Path, copy| ServiceFile::new(instance, file, (copy, self.is_guided), user);
+        Ok(Some([
+            service_file(&chain, "fullchain.pem"),
+            service_file(&key, "privkey.pem"),
+        ]))
+    }
+
+    /// For a listener that is set up: applies the flags for its certificate, and refuses another address. An instance
+    /// that `is_in_use` keeps its CA.
+    pub(crate) fn apply(&self, instance: &Instance, role: &str, is_in_use: bool) -> Result {
+        instance.ensure_setting("--listen", self.listen, (role, "listen"))?;
+        match TlsListenerConfig::find(&instance.config_dir(), role) {
+            Some(listener) => self.certificate.renew(instance, &listener, !is_in_use),
+            None => self.certificate.ensure_none(role),
+        }
+    }
+
+    /// Gives the service the certificate that [`Self::certificate`] has returned, or one for `host`.
+    pub(crate) fn install_certificate(
+        &self,
+        instance: &Instance,
+        given: Option<&[ServiceFile; 2]>,
+        (role, host): (&str, &str),
+    ) -> Result {
+        let Some([chain, key]) = given else {
+            if !instance.etc("tls.pem").exists() {
+                crate::certificate::generate_certificate(
+                    instance,
+                    host,
+                    &format!("dta-{role}"),
+                    &instance.config_dir(),
+                )?;
+            }
+            return Ok(());
+        };
+
+        chain.deliver(instance)?;
+        key.deliver(instance)?;
+        if let Some(file) = self
+            .certificate
+            .ca_file
+            .as_ref()
+            .filter(|_| crate::certificate::recorded_ca(instance).is_none())
+        {
+            crate::certificate::record_ca(instance, file)?;
+        }
+
+        // An earlier run may have copied other files.
+        let renewal = CertificateRenewal {
+            source: CertificateSource::Files(&chain.source, Some(&key.source)),
+            ca_file: self.certificate.ca_file.as_deref(),
+            force: false,
+        };
+        let is_copied = [chain, key]
+            .iter()
+            .any(|file| file.source != file.destination);
+        match TlsListenerConfig::find(&instance.config_dir(), role) {
+            Some(listener) if is_copied || renewal.ca_file.is_some() => {
+                renewal.apply(instance, &listener)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn listen_address(
+        &self,
+        instance: &Instance,
+        role: &str,
+        public: &str,
+    ) -> Result<SocketAddr> {
+        let mut address = self
+            .listen
+            .map_or_else(|| default_listen_address(public), Ok)?;
+
+        // Earlier releases chose IPv4 alone, and a repeated setup must agree with their files.
+        let earlier = SocketAddr::from((Ipv4Addr::UNSPECIFIED, address.port()));
+        if self.listen.is_none() && instance.setting(role, "listen") == [earlier.to_string()] {
+            address = earlier;
+        }
+
+        if self.is_guided {
+            ensure_address_free(
+                address,
+                "stop what uses it, or choose another port in the public address",
+            )?;
+        }
+        Ok(address)
+    }
+}
+
+pub(crate) fn ensure_address_free(address: SocketAddr, remedy: &str) -> Result {
+    match run_blocking(async { server_support::tcp_listeners::bind(address).await.map(drop) })? {
+        Err(error) if error.kind() == ErrorKind::AddrInUse => {
+            Err(conflict(format!("another program listens on {address}")).remedy_is(remedy))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the flag's value, or prompts until the answer is valid.
+pub(crate) fn flag_or_prompt<T>(
+    given: Option<T>,
+    prompt: &str,
+    needed: RequiredInput,
+    parse: impl Fn(&str) -> Result<T, String>,
+) -> Result<T> {
+    if let Some(given) = given {
+        return Ok(given);
+    }
+
+    loop {
+        match parse(&terminal_io::ask_path(prompt, needed)?) {
+            Ok(answer) => return Ok(answer),
+            Err(why) => terminal_io::print_error(&why, None),
+        }
+    }
+}
+
+/// Returns an optional file, from its flag or a prompt.
+fn optional_file(
+    none: bool,
+    file: &Option<PathBuf>,
+    prompt: &str,
+    needed: RequiredInput,
+) -> Result<Option<PathBuf>> {
+    let given = (none || file.is_some()).then(|| file.clone());
+    flag_or_prompt(given, prompt, needed, |text| {
+        (!text.is_empty()).then(|| existing_file(text)).transpose()
+    })
+}
+
+pub(crate) fn default_listen_address(public: &str) -> Result<SocketAddr> {
+    let client::Endpoint { host, port, .. } =
+        client::Endpoint::parse(&format!("https://{public}")).map_err(failed)?;
+    let address = match host.parse::<IpAddr>() {
+        Ok(address) if address.is_loopback() || address.is_ipv6() => address,
+        _ if host == "localhost" => [127, 0, 0, 1].into(),
+        Ok(_) => Ipv4Addr::UNSPECIFIED.into(),
+        Err(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    Ok((address, port).into())
+}
+
+pub(crate) fn parse_token_label(text: &str) -> Result<String, String> {
+    (1..=32)
+        .contains(&text.len())
+        .then(|| text.to_owned())
+        .ok_or_else(|| "a token's label must be 1 to 32 bytes long".to_owned())
+}
+
+fn parse_public_authority(text: &str) -> Result<PublicUrlAuthority, String> {
+    text.to_owned().try_into()
+}
+
+pub(crate) fn existing_file(text: &str) -> Result<PathBuf, String> {
+    std::path::absolute(text)
+        .ok()
+        .filter(|_| Path::new(text).is_file())
+        .ok_or_else(|| format!("there is no file {text:?}"))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pin_file_is_copied_as_it_is_unless_it_is_no_text() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |contents: &[u8]| {
+            std::fs::write(&file, contents).unwrap();
+            read_pin(Some(file.path()))
+        };
+        assert_eq!(read(b"1234\r\n").unwrap().as_bytes(), b"1234\r\n");
+
+        let error = read(b"\xff\xfe1\x002\x00").unwrap_err();
+        assert!(error.to_string().ends_with("is not UTF-8"), "{error}");
+    }
+}

@@ -1,0 +1,68 @@
+//! Which events the query of `/events` asks for, and the query of the page after it.
+
+use base::time::Timestamp;
+use login::applications::FormParams;
+use login::{EventFilter, LoginEvent};
+use url::form_urlencoded::Serializer;
+
+pub(crate) const EVENTS_PER_PAGE: usize = 100;
+
+/// One page of events.
+pub(crate) struct EventPage {
+    pub(crate) events: Vec<LoginEvent>,
+    /// The address of the next page.
+    pub(crate) older: Option<String>,
+}
+
+pub(crate) fn non_empty_field(query: &FormParams, name: &str) -> Option<String> {
+    Some(query.get(name)?.trim().to_owned()).filter(|text| !text.is_empty())
+}
+
+/// `None` if `day` is no date. A later page has the time `until` of its first event, and `skip`s those of that second
+/// that were shown. So new events do not shift the pages.
+pub(crate) fn parse_filter(query: &FormParams) -> Option<EventFilter> {
+    let end_of_day = match query.get("day") {
+        Some(day) => Some(
+            format!("{day}T23:59:59.000Z")
+                .parse::<Timestamp>()
+                .ok()?
+                .unix_seconds()
+                .cast_signed(),
+        ),
+        None => None,
+    };
+
+    Some(EventFilter {
+        what: non_empty_field(query, "what"),
+        client: non_empty_field(query, "app"),
+        until: query
+            .get("until")
+            .and_then(|time| time.parse().ok())
+            .or(end_of_day),
+        skip: query
+            .get("skip")
+            .and_then(|count| count.parse().ok())
+            .unwrap_or(0),
+    })
+}
+
+/// The address of the events before `shown`, which are the oldest first.
+pub(crate) fn older_page_url(
+    shown: &[LoginEvent],
+    query: &FormParams,
+    filter: &EventFilter,
+) -> Option<String> {
+    let until = shown.first()?.at;
+    let before = if filter.until == Some(until) {
+        filter.skip as usize
+    } else {
+        0
+    };
+    let skip = before + shown.iter().filter(|event| event.at == until).count();
+
+    let kept = ["name", "what", "app", "day"]
+        .into_iter()
+        .filter_map(|name| Some((name, query.get(name)?)));
+    let query = Serializer::new(String::new()).extend_pairs(kept).finish();
+    Some(format!("/events?until={until}&skip={skip}&{query}"))
+}

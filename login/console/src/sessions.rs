@@ -1,0 +1,381 @@
+//! The console's sessions. Every request asks the verifier whether its session is still that of a member.
+//!
+//! A form outlasts the session whose page showed it. Its action is then held, and only a click on its review page
+//! carries it out.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use base::error::refused;
+use base::sync::lock;
+use base::{ExitKind, Hash, Result};
+use bytes::Bytes;
+use http::request::Parts;
+use http::{HeaderValue, Method, Request};
+use http_body_util::Full;
+use hyper::body::Incoming;
+use listener::{ConnectedPeer, RequestHandler};
+use login::applications::FormParams;
+use login::help_desk::CONSOLE_SESSION_LIFETIME;
+use login::{DAY, MINUTE, Seconds, SecretText};
+use login_server::verifier::help_desk::{ConsoleMembership, HelpDeskRequest};
+use login_server::verifier::now;
+use server_support::http::{BufferedResponse, read_body, see_other};
+use subtle::ConstantTimeEq;
+
+use crate::Config;
+use crate::actions::ConsoleAction;
+use crate::pages::review::REVIEW_PATH;
+use crate::pages::{self, PageContext};
+use crate::relying_party::{CompletedSignIn, RelyingParty};
+use crate::routes::{ActionOutcome, ConsoleRequest, NOT_FOUND_MESSAGE};
+use crate::verifier_client::{ConsoleActionError, VerifierClient};
+
+const SESSION_COOKIE: &str = "session";
+/// The path that sends a member to type the PIN for an action. They come back to its review page.
+const CONFIRM_PATH: &str = "/confirm";
+/// How long after its PIN the console still recognises a session's forms. The verifier ends the session much sooner.
+const SESSION_RETENTION: Seconds = DAY;
+/// A form of this size still fits into one request to the verifier.
+const MAX_FORM_LEN: usize = 1 << 20;
+const FORM_TIMEOUT: Duration = Duration::from_secs(15);
+const SECURITY_HEADERS: [(&str, &str); 4] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; style-src 'self'; img-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+    ),
+    ("referrer-policy", "no-referrer"),
+    ("x-content-type-options", "nosniff"),
+    ("x-frame-options", "DENY"),
+];
+
+pub(crate) struct ConsoleServer {
+    verifier: VerifierClient,
+    relying_party: RelyingParty,
+    /// By the hash of their cookies.
+    sessions: Mutex<HashMap<Hash, Arc<ConsoleSession>>>,
+}
+
+struct ConsoleSession {
+    sign_in: CompletedSignIn,
+    /// The CSRF token, which each form carries and no other site can know. The part before its dot stays the same when
+    /// the same person signs in again in this browser.
+    csrf_token: SecretText,
+    /// The action that awaits review. Opening any other page drops it.
+    pending: Mutex<Option<PendingAction>>,
+}
+
+/// An action that waits for a fresh PIN, or for the click on its review page.
+#[derive(Clone)]
+struct PendingAction {
+    action: ConsoleAction,
+    form: FormParams,
+    /// The review page's button carries this value, so a click counts only for the action that the page showed.
+    ticket: SecretText,
+}
+
+impl ConsoleSession {
+    fn is_fresh(&self) -> bool {
+        now() < self.sign_in.claims.auth_time + CONSOLE_SESSION_LIFETIME
+    }
+
+    /// The part of the token that later sessions inherit.
+    fn lineage(&self) -> &str {
+        lineage_of(&self.csrf_token.0)
+    }
+
+    /// Reads a form that comes from a page of this session, or of an earlier one of the same person in this browser.
+    async fn read_form(&self, body: Incoming) -> Result<FormParams> {
+        let body = tokio::time::timeout(FORM_TIMEOUT, read_body(body, MAX_FORM_LEN)).await;
+        let body = body.ok().and_then(Result::ok);
+        let form = FormParams::parse(&body.ok_or_else(|| {
+            refused(format!(
+                "the form did not arrive whole, or has more than {} KiB",
+                MAX_FORM_LEN >> 10
+            ))
+        })?);
+
+        let token = form.get("token").unwrap_or_default();
+        if !constant_time_eq(lineage_of(token), self.lineage()) {
+            return Err(refused(
+                "this form is from a session that the console has forgotten, or from another site, so nothing was changed",
+            ));
+        }
+        Ok(form)
+    }
+
+    fn has_shown(&self, form: &FormParams) -> bool {
+        constant_time_eq(form.get("token").unwrap_or_default(), &self.csrf_token.0)
+    }
+
+    /// Returns the action that a form sent to `path` asks for, and the form that it was typed into. Clears any pending
+    /// action.
+    fn take_action(&self, path: &str, sent: &FormParams) -> Option<(ConsoleAction, FormParams)> {
+        let pending = lock(&self.pending).take();
+        if path != REVIEW_PATH {
+            return Some((ConsoleAction::from_form(path, sent)?, sent.clone()));
+        }
+
+        let shown =
+            pending.filter(|pending| sent.get("ticket") == Some(pending.ticket.0.as_str()))?;
+        Some((shown.action, shown.form))
+    }
+
+    fn set_pending(&self, action: ConsoleAction, form: FormParams) {
+        let ticket = SecretText::random_long();
+        *lock(&self.pending) = Some(PendingAction {
+            action,
+            form,
+            ticket,
+        });
+    }
+}
+
+fn lineage_of(token: &str) -> &str {
+    token.split('.').next().unwrap_or_default()
+}
+
+fn constant_time_eq(one: &str, other: &str) -> bool {
+    one.as_bytes().ct_eq(other.as_bytes()).into()
+}
+
+impl RequestHandler for ConsoleServer {
+    type Body = Full<Bytes>;
+
+    async fn handle(
+        &self,
+        request: Request<Incoming>,
+        visitor: &ConnectedPeer,
+    ) -> BufferedResponse {
+        let (head, body) = request.into_parts();
+        let answer = self.answer(&head, body, visitor).await;
+        let mut answer = answer.unwrap_or_else(|error| {
+            pages::error_page(
+                if error.exit() == ExitKind::Refused {
+                    403
+                } else {
+                    503
+                },
+                &error,
+            )
+        });
+
+        for (name, value) in SECURITY_HEADERS {
+            answer
+                .headers_mut()
+                .insert(name, HeaderValue::from_static(value));
+        }
+        answer
+    }
+}
+
+impl ConsoleServer {
+    pub(crate) fn new(config: &Config) -> Result<Self> {
+        let id = config.client_id().to_owned();
+        Ok(Self {
+            relying_party: RelyingParty::new(
+                config.issuer.clone(),
+                id,
+                config.url.clone(),
+                config.ca_file.as_deref(),
+            )?,
+            verifier: config.verifier()?,
+            sessions: Mutex::default(),
+        })
+    }
+
+    async fn answer(
+        &self,
+        head: &Parts,
+        body: Incoming,
+        visitor: &ConnectedPeer,
+    ) -> Result<BufferedResponse> {
+        let path = head.uri.path();
+        let query = FormParams::parse(head.uri.query().unwrap_or_default().as_bytes());
+
+        if let Some(file) = pages::static_file(path) {
+            return Ok(file);
+        }
+        if let ("/", Some(state)) = (path, query.get("state")) {
+            return self.complete_sign_in(head, &query, state).await;
+        }
+        if path == CONFIRM_PATH {
+            return self
+                .relying_party
+                .send_to_login(&[("prompt", "login")], REVIEW_PATH)
+                .await;
+        }
+
+        let (session, member) = match self.authenticate(head).await {
+            Err(ConsoleActionError::SignedOut) if head.method == Method::GET => {
+                let recent = (CONSOLE_SESSION_LIFETIME - MINUTE).to_string();
+                let return_path = head
+                    .uri
+                    .path_and_query()
+                    .map_or("/", |return_path| return_path.as_str());
+                return self
+                    .relying_party
+                    .send_to_login(&[("max_age", &recent)], return_path)
+                    .await;
+            }
+            Err(ConsoleActionError::SignedOut) if head.method == Method::POST => {
+                return self.hold_until_next_pin(head, body).await;
+            }
+            found => found?,
+        };
+
+        let logout = self.relying_party.logout_url(&session.sign_in).await?;
+        let request = ConsoleRequest {
+            verifier: &self.verifier,
+            access_token: &session.sign_in.access_token,
+            desk: &member.desk,
+            admin_group: member.admin_group.as_deref(),
+            context: PageContext {
+                path,
+                name: &member.name,
+                is_admin: member.administers,
+                apps: &member.apps,
+                groups_imported_at: member.groups_imported_at,
+                csrf_token: &session.csrf_token,
+                logout: logout.as_str(),
+            },
+        };
+        let none_waits = || {
+            let none = "no change is waiting for you. If it has not been made, send its form again";
+            request.context.error_page(409, none)
+        };
+
+        if head.method != Method::POST {
+            let pending = match path {
+                REVIEW_PATH => lock(&session.pending).clone(),
+                _ => {
+                    lock(&session.pending).take();
+                    return Ok(request.show(path, &query).await);
+                }
+            };
+            return Ok(match pending {
+                Some(pending) => request.review(&pending.action, &pending.ticket).await,
+                None => none_waits(),
+            });
+        }
+
+        let sent = session.read_form(body).await?;
+        let Some((action, form)) = session.take_action(path, &sent) else {
+            return Ok(match path {
+                REVIEW_PATH => none_waits(),
+                _ => request.context.error_page(404, NOT_FOUND_MESSAGE),
+            });
+        };
+        // A PIN has been typed since the form was shown, and a PIN never stands for consent to an action.
+        if !session.has_shown(&sent) {
+            session.set_pending(action, form);
+            return Ok(see_other(REVIEW_PATH));
+        }
+
+        // From here on, a shutdown waits for this request.
+        visitor.activity.mark_authenticated();
+        let seen = sent.get("seen").filter(|_| path == REVIEW_PATH);
+        Ok(
+            match request
+                .perform(action.clone().with_reviewed_version(seen), &form)
+                .await
+            {
+                ActionOutcome::Done(reply) => reply,
+                // The action is held without `seen`, because whoever types the PIN gets a review of their own.
+                ActionOutcome::Pending(reply) => {
+                    session.set_pending(action, form);
+                    reply
+                }
+            },
+        )
+    }
+
+    /// Answers a form whose session has ended.
+    async fn hold_until_next_pin(&self, head: &Parts, body: Incoming) -> Result<BufferedResponse> {
+        let session = self
+            .find_session(head)
+            .ok_or(ConsoleActionError::SignedOut)?;
+        let sent = session.read_form(body).await?;
+        let submitted = session.take_action(head.uri.path(), &sent);
+        let (action, form) = submitted.ok_or(ConsoleActionError::SignedOut)?;
+
+        session.set_pending(action, form);
+        Ok(pages::session_ended_page())
+    }
+
+    async fn complete_sign_in(
+        &self,
+        head: &Parts,
+        query: &FormParams,
+        state: &str,
+    ) -> Result<BufferedResponse> {
+        let Some(sign_in) = self
+            .relying_party
+            .handle_callback(head, query, state)
+            .await?
+        else {
+            return Ok(see_other("/"));
+        };
+
+        // The PIN of another member at this browser does not confirm the first one's form.
+        let earlier = self
+            .find_session(head)
+            .filter(|old| old.sign_in.claims.sub == sign_in.claims.sub);
+        let lineage = match &earlier {
+            Some(old) => SecretText(old.lineage().to_owned()),
+            None => SecretText::random_long(),
+        };
+        let pending = earlier.and_then(|old| lock(&old.pending).take());
+
+        let session = ConsoleSession {
+            csrf_token: SecretText(format!("{}.{}", lineage.0, SecretText::random_long().0)),
+            pending: Mutex::new(pending.filter(|_| sign_in.return_path == REVIEW_PATH)),
+            sign_in,
+        };
+        let cookie = SecretText::random_long();
+
+        if !session.is_fresh() {
+            return Err(refused("the login's clock is behind the console's"));
+        }
+        self.membership(&session).await?;
+
+        let return_path = see_other(&session.sign_in.return_path);
+        let mut sessions = lock(&self.sessions);
+        sessions.retain(|_, session| now() < session.sign_in.claims.auth_time + SESSION_RETENTION);
+        sessions.insert(base::sha256(cookie.0.as_bytes()), Arc::new(session));
+
+        let return_path = self.relying_party.set_cookie(return_path, state, "", 0);
+        Ok(self
+            .relying_party
+            .set_cookie(return_path, SESSION_COOKIE, &cookie.0, SESSION_RETENTION))
+    }
+
+    fn find_session(&self, head: &Parts) -> Option<Arc<ConsoleSession>> {
+        let hash = base::sha256(self.relying_party.cookie(head, SESSION_COOKIE)?.as_bytes());
+        lock(&self.sessions).get(&hash).cloned()
+    }
+
+    async fn authenticate(
+        &self,
+        head: &Parts,
+    ) -> Result<(Arc<ConsoleSession>, ConsoleMembership), ConsoleActionError> {
+        let session = self
+            .find_session(head)
+            .ok_or(ConsoleActionError::SignedOut)?;
+        let membership = self.membership(&session).await?;
+        Ok((session, membership))
+    }
+
+    async fn membership(
+        &self,
+        session: &ConsoleSession,
+    ) -> Result<ConsoleMembership, ConsoleActionError> {
+        let token = &session.sign_in.access_token;
+        self.verifier.send(token, HelpDeskRequest::Enter).await
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

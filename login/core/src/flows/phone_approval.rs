@@ -1,0 +1,288 @@
+//! A phone signs in another screen.
+//!
+//! The screen shows a code, the phone approves it with the PIN and shows six digits, and the person types those at the
+//! screen. So somebody who mails a victim the code of their own screen gains nothing: the digits never reach them.
+//!
+//! A terminal of the device grant waits and is approved here too. [`super::device_grant`] has what differs.
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::authorize::{ApprovalRecord, SignInEvidence};
+use crate::access::{AccessFlow, RecognisedDevice};
+use crate::api::ApprovalPrompt;
+use crate::events::LoginEventKind;
+use crate::ids::{DeviceId, UserId};
+use crate::name_normalisation::shorten;
+use crate::records::{AuthorizationParams, PendingRequestRow, SessionlessApproval};
+use crate::secrets::{MacLabel, constant_time_eq};
+use crate::settings::RegisteredApp;
+use crate::store::PendingRequestQuota;
+use crate::{
+    BrowserCookies, LoginContext, LoginRefusal, MINUTE, Result, Seconds, SecretText, quotas, random,
+};
+
+const PHONE_CODE_LIFETIME: Seconds = 2 * MINUTE;
+const MAX_ATTEMPTS: u32 = 3;
+
+/// A browser or terminal that waits for a phone's approval.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct PendingScreen {
+    /// A tag of the request, which only the browser with its mark can use.
+    request: String,
+    client: String,
+    /// The only user who may approve.
+    user: Option<UserId>,
+    browser: String,
+    address: String,
+    /// The approval, and a tag of the digits.
+    approved: Option<(ApprovalRecord, String)>,
+    tries: u32,
+    /// The API that its first access token is for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) resource: Option<String>,
+    /// What a terminal has asked for. It has no browser, and takes no digits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) terminal: Option<AuthorizationParams>,
+}
+
+impl PendingScreen {
+    pub(super) fn for_terminal(authorization: AuthorizationParams, address: &str) -> Self {
+        Self {
+            client: authorization.client.clone(),
+            address: address.to_owned(),
+            resource: authorization.resource.clone(),
+            terminal: Some(authorization),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn from_row(pending: &PendingRequestRow) -> Option<Self> {
+        serde_json::from_str(&pending.content).ok()
+    }
+
+    fn flow(&self) -> AccessFlow {
+        self.terminal
+            .as_ref()
+            .map_or(AccessFlow::Phone, AuthorizationParams::flow)
+    }
+}
+
+impl LoginContext<'_> {
+    /// The code for a screen, and the address for its QR code. `described` is what the screen calls its browser.
+    pub fn request_phone_approval(
+        &self,
+        packed: &str,
+        browser: &BrowserCookies,
+        described: &str,
+    ) -> Result<(SecretText, SecretText)> {
+        let (app, request) = self.unpack_request(packed, browser)?;
+        if !AccessFlow::Phone.is_enabled_for(app, self) || request.signing.is_some() {
+            return Err(LoginRefusal::NotFound.into());
+        }
+
+        let screen = PendingScreen {
+            request: self.era_key().tag(MacLabel::Screen, &[packed]),
+            client: app.id.clone(),
+            user: request.user,
+            resource: request.authorization.resource,
+            browser: shorten(described),
+            address: self.address.to_owned(),
+            ..PendingScreen::default()
+        };
+
+        let code = self.store_pending_screen(
+            &screen,
+            &quotas::phone_codes(&self.network()),
+            PHONE_CODE_LIFETIME,
+        )?;
+        let url = self.approval_url(&code.0);
+        Ok((code, url))
+    }
+
+    /// Returns the code that the screen shows.
+    pub(super) fn store_pending_screen(
+        &self,
+        screen: &PendingScreen,
+        quota: &PendingRequestQuota<'_>,
+        lifetime: Seconds,
+    ) -> Result<SecretText> {
+        let code = SecretText::random_short();
+        let hash = self.hash_for_phone(&code);
+        let content = json!(screen).to_string();
+        self.store
+            .add_pending(quota, hash, content, self.now, lifetime)?;
+        Ok(code)
+    }
+
+    /// With an empty `code`, the page asks for one. The code may come from an attacker's link, and stays one word.
+    pub fn approval_url(&self, code: &str) -> SecretText {
+        let code = String::from_iter(code.chars().filter(char::is_ascii_alphanumeric).take(32));
+        SecretText(format!("{}#approve={code}", self.page_url()))
+    }
+
+    /// What the phone shows before it asks for the PIN.
+    pub fn screen_to_approve(&self, code: &SecretText) -> Result<ApprovalPrompt> {
+        let (_, screen, app) = self.find_unapproved_screen(code)?;
+        Ok(ApprovalPrompt {
+            application: app.title().to_owned(),
+            needs: self.api_of(&screen, app)?.map(|api| api.title().to_owned()),
+            same_address: screen.address == self.address,
+            browser: screen.browser,
+            terminal: (screen.terminal).map(|asked| self.terminal_to_approve(code, app, &asked)),
+        })
+    }
+
+    /// Drops the waiting screen, because the person has answered "Not me" or the screen has given up.
+    pub fn decline_screen(&self, code: &SecretText) -> Result<()> {
+        self.store
+            .take_pending(&self.find_screen(code)?.0.hash)
+            .map(drop)
+    }
+
+    /// Refuses, before the PIN, an approval that would not get the screen its tokens.
+    pub(super) fn check_approval(
+        &self,
+        code: &SecretText,
+        device: DeviceId,
+        user: UserId,
+    ) -> Result<()> {
+        let (_, screen, app) = self.find_unapproved_screen(code)?;
+        if screen.user.is_some_and(|wanted| wanted != user) {
+            return Err(LoginRefusal::OtherUser.into());
+        }
+
+        self.check_before_pin(device, user, app, screen.flow())?;
+        let api = self.api_of(&screen, app)?;
+        api.map_or(Ok(()), |api| {
+            self.check_before_pin(device, user, api, AccessFlow::Api)
+        })
+    }
+
+    /// Returns the digits, unless it is a terminal. Only the first approval counts.
+    pub(super) fn approve_screen(
+        &self,
+        code: &SecretText,
+        who: RecognisedDevice<'_, '_>,
+    ) -> Result<Option<SecretText>> {
+        let (pending, mut screen, app) = self.find_unapproved_screen(code)?;
+        let admitted = who.enter(app, screen.flow())?;
+        if let Some(api) = self.api_of(&screen, app)? {
+            self.check_admission(admitted.device(), admitted.user().id, api, AccessFlow::Api)?;
+        }
+
+        if let Some(authorization) = screen.terminal {
+            self.approve_terminal(&pending, authorization, &admitted)?;
+            return admitted
+                .record_event(LoginEventKind::Approved)
+                .map(|()| None);
+        }
+
+        let digits = SecretText(format!("{:06}", u64::from_be_bytes(random().0) % 1_000_000));
+        screen.approved = Some((
+            self.record_approval(&admitted)?,
+            self.hash_of_digits(&pending, &digits),
+        ));
+        if !self
+            .store
+            .update_pending(&pending, json!(screen).to_string())?
+        {
+            return Err(LoginRefusal::UnknownPhoneCode.into());
+        }
+
+        admitted.record_event(LoginEventKind::Approved)?;
+        Ok(Some(digits))
+    }
+
+    /// Takes the digits at the screen, and returns the value for [`Self::onward`]. The attempt is durable before the
+    /// digits are compared.
+    pub fn confirm_digits(
+        &self,
+        packed: &str,
+        browser: &BrowserCookies,
+        code: &SecretText,
+        digits: &SecretText,
+    ) -> Result<String> {
+        self.unpack_request(packed, browser)?;
+        let (pending, mut screen, app) = self.find_screen(code)?;
+        if !self
+            .era_key()
+            .verify_tag(&screen.request, MacLabel::Screen, &[packed])
+        {
+            return Err(LoginRefusal::UnknownPhoneCode.into());
+        }
+
+        let (record, wanted) = screen.approved.clone().ok_or(LoginRefusal::NotApproved)?;
+        screen.tries += 1;
+        if screen.tries > MAX_ATTEMPTS
+            || !self.is_approved(&record, app)?
+            || !self
+                .store
+                .update_pending(&pending, json!(screen).to_string())?
+        {
+            return Err(LoginRefusal::UnknownPhoneCode.into());
+        }
+
+        let is_right = constant_time_eq(&wanted, &self.hash_of_digits(&pending, digits));
+        match MAX_ATTEMPTS - screen.tries {
+            left @ 1.. if !is_right => Err(LoginRefusal::WrongDigits { left }.into()),
+            _ if self.store.take_pending(&pending.hash)? && is_right => Ok(self.pack_onward(
+                packed,
+                &SignInEvidence::Once(record, SessionlessApproval::Phone),
+            )),
+            _ => Err(LoginRefusal::UnknownPhoneCode.into()),
+        }
+    }
+
+    /// The API that a screen needs. If its application may no longer call that API, the code is of no use.
+    fn api_of(
+        &self,
+        screen: &PendingScreen,
+        app: &RegisteredApp,
+    ) -> Result<Option<&RegisteredApp>> {
+        let api = screen
+            .resource
+            .as_ref()
+            .map(|one| self.check_api_call(app, one));
+        api.transpose()
+            .or(Err(LoginRefusal::UnknownPhoneCode.into()))
+    }
+
+    fn find_unapproved_screen(
+        &self,
+        code: &SecretText,
+    ) -> Result<(PendingRequestRow, PendingScreen, &RegisteredApp)> {
+        let found =
+            Some(self.find_screen(code)?).filter(|(_, screen, _)| screen.approved.is_none());
+        Ok(found.ok_or(LoginRefusal::UnknownPhoneCode)?)
+    }
+
+    fn find_screen(
+        &self,
+        code: &SecretText,
+    ) -> Result<(PendingRequestRow, PendingScreen, &RegisteredApp)> {
+        let read = |pending: PendingRequestRow| {
+            let screen = PendingScreen::from_row(&pending)?;
+            let app = self
+                .apps_with(screen.flow())
+                .find(|app| app.id == screen.client)?;
+            Some((pending, screen, app))
+        };
+
+        let pending = self
+            .store
+            .find_pending(&self.hash_for_phone(code), self.now)?;
+        Ok(pending
+            .and_then(read)
+            .ok_or(LoginRefusal::UnknownPhoneCode)?)
+    }
+
+    pub(super) fn hash_for_phone(&self, code: &SecretText) -> String {
+        self.era_key().tag(MacLabel::Phone, &[&code.normalised().0])
+    }
+
+    fn hash_of_digits(&self, pending: &PendingRequestRow, digits: &SecretText) -> String {
+        self.era_key()
+            .tag(MacLabel::Digits, &[&pending.hash, &digits.0])
+    }
+}

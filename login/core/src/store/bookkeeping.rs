@@ -1,0 +1,396 @@
+//! The queries about events, quotas, the outbox, a running import, and the one row of `meta`.
+
+use base::Hash;
+
+use super::columns::{SqlParams, ToColumn, column, to_columns};
+use super::{KEYS_PER_STATEMENT, LoginStore, placeholders, row_placeholders};
+use crate::email::format_time;
+use crate::events::{EventFilter, LoginEventKind};
+use crate::ids::{DeviceId, OutboxEmailId, PageEpoch, UserId};
+use crate::name_normalisation::strip_invisible;
+use crate::records::{ImportBatch, LoginEvent, OutboxEmail};
+use crate::{Result, Seconds, random};
+
+/// An event to record.
+pub(crate) struct NewLoginEvent<'a> {
+    pub(crate) kind: LoginEventKind,
+    pub(crate) user: Option<UserId>,
+    pub(crate) device: Option<DeviceId>,
+    pub(crate) client: Option<&'a str>,
+    pub(crate) detail: Option<&'a str>,
+}
+
+impl<'a> NewLoginEvent<'a> {
+    pub(crate) fn new(kind: LoginEventKind) -> Self {
+        Self {
+            kind,
+            user: None,
+            device: None,
+            client: None,
+            detail: None,
+        }
+    }
+
+    pub(crate) fn for_user(
+        kind: LoginEventKind,
+        user: UserId,
+        device: Option<DeviceId>,
+        client: Option<&'a str>,
+    ) -> Self {
+        Self {
+            user: Some(user),
+            device,
+            client,
+            ..Self::new(kind)
+        }
+    }
+}
+
+/// A recorded event, to which later ones can be added.
+pub(crate) struct AggregatedEvent {
+    row: i64,
+    times: u32,
+}
+
+/// How often something may happen to one user, device or network.
+pub(crate) struct UsageQuota {
+    pub(crate) kind: &'static str,
+    pub(crate) subject: String,
+    pub(crate) limit: u32,
+    pub(crate) window: Seconds,
+}
+
+impl AggregatedEvent {
+    /// Reads an event's `rowid` and `detail`.
+    pub(super) fn read(row: &[sql::SqlValue]) -> Result<Self> {
+        let detail = column::<Option<String>>(row, 1)?.unwrap_or_default();
+        let times = detail.split(' ').next().and_then(|word| word.parse().ok());
+        Ok(Self {
+            row: column(row, 0)?,
+            times: times.unwrap_or(1),
+        })
+    }
+}
+
+impl LoginStore<'_> {
+    /// Inserts a few events in one statement.
+    pub(crate) fn insert_events(
+        &self,
+        events: &[NewLoginEvent<'_>],
+        at: Seconds,
+        address: &str,
+    ) -> Result<()> {
+        if events.is_empty() {
+            return Ok(());
+        }
+
+        let row = |event: &NewLoginEvent<'_>| {
+            let user = event.user.map(|user| user.to_string()).unwrap_or_default();
+            let kind = event.kind.name();
+            let NewLoginEvent {
+                device,
+                client,
+                detail,
+                ..
+            } = event;
+            to_columns(&[&at, &kind, &user, device, client, &address, detail])
+        };
+
+        let sql = format!(
+            "INSERT INTO event (at, what, user, device, client, address, detail) VALUES {}",
+            row_placeholders(7, events.len())
+        );
+        self.write(&sql, events.iter().flat_map(row).collect())
+    }
+
+    /// The last `limit` events that pass the filter, for all users or for this one, oldest first.
+    pub(crate) fn events(
+        &self,
+        user: Option<UserId>,
+        filter: &EventFilter,
+        limit: u32,
+    ) -> Result<Vec<LoginEvent>> {
+        let tests: [(_, Option<&dyn ToColumn>); 4] = [
+            ("user =", user.as_ref().map(|user| user as _)),
+            ("what =", filter.what.as_ref().map(|kind| kind as _)),
+            ("client =", filter.client.as_ref().map(|client| client as _)),
+            ("at <=", filter.until.as_ref().map(|until| until as _)),
+        ];
+
+        let mut condition = "true".to_owned();
+        let mut values = vec![&limit as &dyn ToColumn, &filter.skip];
+        for (test, value) in tests {
+            if let Some(value) = value {
+                values.push(value);
+                condition += &format!(" AND {test} ?{}", values.len());
+            }
+        }
+
+        self.last_events(&condition, &values)
+    }
+
+    /// The last `limit` events that are about this application and no user, except an operator's changes of it.
+    pub(crate) fn integration_errors(&self, app: &str, limit: u32) -> Result<Vec<LoginEvent>> {
+        let condition =
+            "user = '' AND client = ?3 AND what NOT IN ('app-added', 'app-changed', 'app-removed')";
+        self.last_events(condition, &[&limit, &0_u32, &app])
+    }
+
+    /// The first of `values` is how many, and the second how many of the newest to leave out.
+    fn last_events(&self, condition: &str, values: SqlParams<'_>) -> Result<Vec<LoginEvent>> {
+        let sql = format!(
+            "SELECT at, what, coalesce((SELECT name FROM user WHERE id = event.user), event.user), device, client, address, detail
+             FROM event WHERE {condition} ORDER BY at DESC, rowid DESC LIMIT ?1 OFFSET ?2"
+        );
+        let mut events = self.query_rows(&sql, values, |row| {
+            // Events have no MAC, and they go to an operator's terminal.
+            let text = |at| {
+                column::<Option<String>>(row, at).map(|text| text.as_deref().map(strip_invisible))
+            };
+            Ok(LoginEvent {
+                at: column(row, 0)?,
+                what: text(1)?.unwrap_or_default(),
+                user: text(2)?.unwrap_or_default(),
+                device: text(3)?,
+                client: text(4)?,
+                address: text(5)?.unwrap_or_default(),
+                detail: text(6)?,
+            })
+        })?;
+
+        events.reverse();
+        Ok(events)
+    }
+
+    /// The right and the wrong PINs of a period.
+    pub(crate) fn count_pins(&self, from: Seconds, until: Seconds) -> Result<(u32, u32)> {
+        let sql = "SELECT count(*) FILTER (WHERE what = 'login'), count(*) FILTER (WHERE what IN ('wrong-pin', 'locked'))
+                   FROM event WHERE at >= ?1 AND at < ?2";
+        let read = |row: &[sql::SqlValue]| Ok((column(row, 0)?, column(row, 1)?));
+        Ok(self
+            .query_rows(sql, &[&from, &until], read)?
+            .pop()
+            .unwrap_or_default())
+    }
+
+    /// Counts the rows that have the user and the kind of `event`.
+    pub(crate) fn count_events(&self, event: &NewLoginEvent<'_>, since: Seconds) -> Result<u32> {
+        self.query_value(
+            "SELECT count(*) FROM event WHERE user = ?1 AND at >= ?2 AND what = ?3",
+            &[&event.user, &since, &event.kind.name()],
+        )
+    }
+
+    /// The latest row that says the same as `event`. With an `address`, it must also have come from there.
+    pub(crate) fn last_matching_event(
+        &self,
+        event: &NewLoginEvent<'_>,
+        address: Option<&str>,
+        since: Seconds,
+    ) -> Result<Option<AggregatedEvent>> {
+        let sql = "SELECT rowid, detail FROM event WHERE user = ?1 AND at >= ?2 AND what = ?3
+                   AND coalesce(device, '') = coalesce(?4, '') AND coalesce(client, '') = coalesce(?5, '')
+                   AND address = coalesce(?6, address) ORDER BY at DESC, rowid DESC LIMIT 1";
+        let kind = event.kind.name();
+        let values: SqlParams<'_> = &[
+            &event.user,
+            &since,
+            &kind,
+            &event.device,
+            &event.client,
+            &address,
+        ];
+
+        Ok(self.query_rows(sql, values, AggregatedEvent::read)?.pop())
+    }
+
+    /// Counts one more event. The row keeps the time of the first, and its `detail` has the count and the time of the last.
+    pub(crate) fn add_to_aggregate(&self, sum: &AggregatedEvent, at: Seconds) -> Result<()> {
+        let detail = format!(
+            "{} times until {}",
+            sum.times.saturating_add(1),
+            format_time(at)
+        );
+        self.run(
+            "UPDATE event SET detail = ?2 WHERE rowid = ?1",
+            &[&sum.row, &detail],
+        )
+    }
+
+    pub(crate) fn has_event(
+        &self,
+        user: UserId,
+        kind: LoginEventKind,
+        from: Seconds,
+        to: Seconds,
+    ) -> Result<bool> {
+        let sql = "SELECT 1 FROM event WHERE user = ?1 AND at BETWEEN ?3 AND ?4 AND what = ?2 ORDER BY at DESC LIMIT 1";
+        Ok(!self
+            .query_column::<bool>(sql, &[&user, &kind.name(), &from, &to])?
+            .is_empty())
+    }
+
+    /// The user's devices on which a PIN was typed in that period, right or wrong.
+    pub(crate) fn devices_tried(
+        &self,
+        user: UserId,
+        from: Seconds,
+        to: Seconds,
+    ) -> Result<Vec<DeviceId>> {
+        let sql = "SELECT DISTINCT device FROM event WHERE user = ?1 AND at BETWEEN ?2 AND ?3 AND device IS NOT NULL
+                   AND what IN ('login', 'wrong-pin', 'locked', 'bad-proof', 'proof-required')";
+        self.query_column(sql, &[&user, &from, &to])
+    }
+
+    pub(crate) fn remaining_quota(&self, quota: &UsageQuota, now: Seconds) -> Result<u32> {
+        let sql = "SELECT count(*) FROM spent WHERE who = ?1 AND what = ?2 AND expires > ?3";
+        Ok(quota
+            .limit
+            .saturating_sub(self.query_value(sql, &[&quota.subject, &quota.kind, &now])?))
+    }
+
+    /// Whether anything is spent of any of these few quotas, which are all of one kind.
+    pub(crate) fn is_any_spent(&self, quotas: &[UsageQuota], now: Seconds) -> Result<bool> {
+        let Some(first) = quotas.first() else {
+            return Ok(false);
+        };
+
+        let sql = format!(
+            "SELECT count(*) FROM spent WHERE who IN ({}) AND what = ?1 AND expires > ?2",
+            placeholders(3, quotas.len())
+        );
+        let mut values: Vec<&dyn ToColumn> = vec![&first.kind, &now];
+        values.extend(quotas.iter().map(|one| &one.subject as &dyn ToColumn));
+        self.query_value(&sql, &values)
+    }
+
+    /// Only what has a `receipt` can be refunded.
+    pub(crate) fn spend(
+        &self,
+        quota: &UsageQuota,
+        now: Seconds,
+        receipt: Option<Hash>,
+    ) -> Result<()> {
+        let sql = "INSERT INTO spent (what, who, at, expires, receipt) VALUES (?1, ?2, ?3, ?4, ?5)";
+        self.run(
+            sql,
+            &[
+                &quota.kind,
+                &quota.subject,
+                &now,
+                &(now + quota.window),
+                &receipt,
+            ],
+        )
+    }
+
+    /// How much of the quota was spent after this receipt. `None` if the receipt was never spent, or has been refunded.
+    pub(crate) fn spent_after(&self, quota: &UsageQuota, receipt: Hash) -> Result<Option<u32>> {
+        let sql = "SELECT (SELECT count(*) FROM spent later WHERE who = ?1 AND what = ?2 AND later.rowid > own.rowid)
+                   FROM spent own WHERE who = ?1 AND what = ?2 AND receipt = ?3";
+        Ok(self
+            .query_column(sql, &[&quota.subject, &quota.kind, &receipt])?
+            .pop())
+    }
+
+    pub(crate) fn refund(&self, quota: &UsageQuota, receipt: Hash) -> Result<()> {
+        let sql = "DELETE FROM spent WHERE who = ?1 AND what = ?2 AND receipt = ?3";
+        self.run(sql, &[&quota.subject, &quota.kind, &receipt])
+    }
+
+    /// What was spent of `old` counts against `new` from now on.
+    pub(crate) fn transfer_spent(&self, old: &UsageQuota, new: &UsageQuota) -> Result<()> {
+        let sql = "UPDATE spent SET who = ?3 WHERE who = ?1 AND what = ?2";
+        self.run(sql, &[&old.subject, &old.kind, &new.subject])
+    }
+
+    pub(crate) fn reset_quota(&self, quota: &UsageQuota) -> Result<()> {
+        self.run(
+            "DELETE FROM spent WHERE who = ?1 AND what = ?2",
+            &[&quota.subject, &quota.kind],
+        )
+    }
+
+    /// The announcement, or else the invitation, that has been due longest.
+    pub(crate) fn due_email(
+        &self,
+        is_invitation: bool,
+        now: Seconds,
+    ) -> Result<Option<OutboxEmail>> {
+        let filter =
+            format!("WHERE (device IS NULL) = {is_invitation} AND due <= ?1 ORDER BY due LIMIT 1");
+        Ok(self.select(&filter, &[&now])?.pop())
+    }
+
+    /// Some of the emails that an operator's command took before `made_until`, and of those that are due after
+    /// `due_after`.
+    pub(crate) fn held_emails(
+        &self,
+        made_until: Seconds,
+        due_after: Seconds,
+    ) -> Result<Vec<OutboxEmail>> {
+        let filter =
+            format!("WHERE (due IS NULL AND made_at <= ?1) OR due > ?2 LIMIT {KEYS_PER_STATEMENT}");
+        self.select(&filter, &[&made_until, &due_after])
+    }
+
+    pub(crate) fn count_emails(&self) -> Result<u32> {
+        self.query_value("SELECT count(*) FROM outbox", &[])
+    }
+
+    pub(crate) fn save_email(&self, email: &OutboxEmail) -> Result<()> {
+        self.put(email)
+    }
+
+    /// Saves the emails in one statement, so pass only a few at a time.
+    pub(crate) fn save_emails(&self, emails: &[OutboxEmail]) -> Result<()> {
+        self.put_all(emails)
+    }
+
+    pub(crate) fn drop_email(&self, id: OutboxEmailId) -> Result<()> {
+        self.run("DELETE FROM outbox WHERE id = ?1", &[&id])
+    }
+
+    pub(crate) fn save_batch(&self, batch: &ImportBatch) -> Result<()> {
+        self.put(batch)
+    }
+
+    pub(crate) fn batch(&self, number: i64) -> Result<Option<ImportBatch>> {
+        self.select_one_by("number", &number)
+    }
+
+    /// The batch with the highest number.
+    pub(crate) fn last_batch(&self) -> Result<Option<ImportBatch>> {
+        Ok(self.select("ORDER BY number DESC LIMIT 1", &[])?.pop())
+    }
+
+    pub(crate) fn drop_batch(&self, number: i64) -> Result<()> {
+        self.run("DELETE FROM import WHERE number = ?1", &[&number])
+    }
+
+    /// `None` until the first clean-up or restore.
+    pub(crate) fn epoch(&self) -> Option<PageEpoch> {
+        self.epoch.get()
+    }
+
+    pub(crate) fn rotate_epoch(&self) -> Result<()> {
+        self.epoch.set(Some(PageEpoch(random())));
+        self.run("UPDATE meta SET epoch = ?1", &[&self.epoch()])
+    }
+
+    pub(crate) fn restored_at(&self) -> Result<Option<Seconds>> {
+        self.query_value("SELECT restored_at FROM meta", &[])
+    }
+
+    /// The lists of revocations that have not been read since the restore.
+    pub(crate) fn awaited_lists(&self) -> Result<Vec<String>> {
+        self.query_value("SELECT awaited FROM meta", &[])
+    }
+
+    pub(crate) fn set_awaited_lists(&self, lists: Vec<String>) -> Result<()> {
+        self.run(
+            "UPDATE meta SET awaited = ?1 WHERE awaited != ?1",
+            &[&lists],
+        )
+    }
+}

@@ -1,0 +1,305 @@
+//! Creates and opens the database in PostgreSQL, which several verifiers share.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use base::Hex;
+use serde::{Deserialize, Serialize};
+use sql::{PostgresConnectOptions, PostgresDatabase};
+
+use super::columns::{column, to_columns};
+use super::database::{DatabaseStartupState, LoginDatabase, StateDirHistory};
+use super::postgres_catalogue::ConnectionLimit;
+use super::schema::VERSION;
+use super::state_dir::LoginStateDir;
+use super::{DatabaseHead, LoginStore, no_meta};
+use crate::error::OTHER_ERA;
+use crate::ids::DatabaseEra;
+use crate::settings::LoginSettings;
+use crate::{Error, Result, none_if_refused};
+
+/// The longest that a head serves further decisions.
+const HEAD_CACHE_LIFETIME: Duration = Duration::from_millis(100);
+
+macro_rules! era {
+    () => {
+        "era || extract(epoch FROM pg_postmaster_start_time())"
+    };
+}
+
+/// The server's settings that decide what a crash can lose, and how many may connect.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PostgresDurability {
+    pub fsync: bool,
+    /// Whether a commit waits for a standby.
+    pub synchronous: bool,
+    /// How many standbys are connected.
+    pub standbys: u32,
+    /// An earlier verifier does not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub connection_limit: Option<ConnectionLimit>,
+}
+
+impl LoginDatabase {
+    pub(super) fn open_postgres(
+        state_dir: LoginStateDir,
+        server: &PostgresConnectOptions,
+        settings: &LoginSettings,
+        history: StateDirHistory,
+    ) -> Result<(Self, DatabaseStartupState)> {
+        let mut database = Self::from_postgres(server);
+        let mut found = DatabaseStartupState::Unchanged;
+        if !database.unchecked_store()?.has_tables()? {
+            if !state_dir.is_new(history) {
+                return Err(Error::Unusable {
+                    what: "the database in `[database]` is empty".to_owned(),
+                    remedy: "check `url`; fill it with `dta restore FILE`, or begin without users with `dta login new-database`",
+                });
+            }
+            match Self::create_postgres(&state_dir, server, |store| store.wrap_key(settings)) {
+                Ok(()) => found = DatabaseStartupState::Created,
+                // Another verifier was quicker.
+                Err(Error::Unusable { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+
+        if found == DatabaseStartupState::Unchanged && state_dir.anchored_generation().is_none() {
+            found = DatabaseStartupState::WithoutAnchor;
+        }
+
+        state_dir.create_anchor(state_dir.generation_floor())?;
+        database.state_dir = Some(Arc::new(state_dir));
+        if database.upgrade_and_detect_rollback(settings)? {
+            found = DatabaseStartupState::OlderCopy;
+        }
+
+        let store = database.store(settings)?;
+        store.verify_all_rows()?;
+        store.write_rollback_mark()?;
+        drop(store);
+        Ok((database, found))
+    }
+
+    /// Creates the tables and lets `fill` fill them, all in one transaction. It never replaces any.
+    pub(super) fn create_postgres(
+        state_dir: &LoginStateDir,
+        server: &PostgresConnectOptions,
+        fill: impl FnOnce(&LoginStore<'_>) -> Result<()>,
+    ) -> Result<()> {
+        let database = Self::from_postgres(server);
+        let store = database.unchecked_store()?;
+        let generation = store.exclusively(|| {
+            if store.has_tables()? {
+                return Err(Error::Unusable {
+                    what: "the database in `[database]` is not empty".to_owned(),
+                    remedy: "stop all verifiers, rename it (ALTER DATABASE ... RENAME TO ...), and create an empty one in its place",
+                });
+            }
+
+            store.sql.run_script(include_str!("schema_postgres.sql"))?;
+            store.insert_meta_row()?;
+            store.upgrade_postgres()?;
+            fill(&store)?;
+            store.leap_generation(state_dir.generation_floor())?;
+            store.generation()
+        })?;
+
+        state_dir.create_anchor(generation)
+    }
+
+    /// Brings the tables to today's version. If the database was rolled back, treats it as restored, and returns
+    /// `true`. Of several verifiers that notice, only the first does.
+    pub(super) fn upgrade_and_detect_rollback(&self, settings: &LoginSettings) -> Result<bool> {
+        let anchored = self.state_dir().generation();
+        let mut store = self.unchecked_store()?;
+        let head = store.postgres_head()?;
+        store.adopt_head(head, settings)?;
+
+        let caught_up = store.upgrade_postgres().and_then(|()| {
+            if !store.was_rolled_back(anchored)? {
+                return Ok(false);
+            }
+            store.verify_all_rows()?;
+            store.exclusively(|| {
+                store.mark_restored(settings, head.now)?;
+                store.forget_marks()?;
+                store.begin_era()?;
+                store.leap_generation(anchored).map(|()| true)
+            })
+        });
+
+        // The refusal says that a new era has begun meanwhile.
+        let was_older = none_if_refused(caught_up)?.unwrap_or(false);
+        if was_older {
+            store.wait_for_head_caches();
+        }
+        Ok(was_older)
+    }
+
+    /// After a reload: takes a new password or CA, if a connection works with it.
+    pub fn update_server(&self, server: &PostgresConnectOptions) -> Result<()> {
+        Self::exists(server)?;
+        if let sql::SqlDatabase::Postgres(postgres) = &self.sql {
+            postgres.update_server(server.clone());
+        }
+        Ok(())
+    }
+
+    pub fn exists(server: &PostgresConnectOptions) -> Result<bool> {
+        Self::from_postgres(server).unchecked_store()?.has_tables()
+    }
+
+    /// What a crash of this server can lose. The database need not have tables.
+    pub fn durability(server: &PostgresConnectOptions) -> Result<PostgresDurability> {
+        Self::from_postgres(server).unchecked_store()?.durability()
+    }
+
+    fn from_postgres(server: &PostgresConnectOptions) -> Self {
+        Self::from_sql(sql::SqlDatabase::Postgres(PostgresDatabase::new(
+            server.clone(),
+        )))
+    }
+}
+
+impl LoginStore<'_> {
+    /// A restart of the whole server, a fail-over and a restore each begin a new era. All verifiers go by the server's
+    /// clock.
+    pub(super) fn postgres_head(&self) -> Result<DatabaseHead> {
+        let sql = concat!(
+            "SELECT floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint, ",
+            era!(),
+            ", generation, epoch, needs, pg_is_in_recovery()::integer FROM meta"
+        );
+
+        let asked = Instant::now();
+        let mut rows = self.query_rows(sql, &[], |row| Ok(row.to_vec()))?;
+        let row = rows.pop().ok_or_else(no_meta)?;
+        let head = self.parse_head(&row)?;
+        let lifetime = head_cache_lifetime(column(&row, 0)?);
+        self.sql.cache_row(row, asked + lifetime);
+        Ok(head)
+    }
+
+    /// Under load, the head that this connection has just read serves again, which saves a third of the round trips. The
+    /// decision is then like one that began a moment earlier, and its transactions check the era as always.
+    pub(super) fn recent_head(&self, era: DatabaseEra, anchored: i64) -> Result<DatabaseHead> {
+        let cached = self
+            .sql
+            .cached_row()
+            .map(|row| self.parse_head(&row))
+            .transpose()?;
+        let cached = cached.filter(|head| head.era == era && head.generation >= anchored);
+        cached.map_or_else(|| self.postgres_head(), Ok)
+    }
+
+    /// Returns when every verifier's next decision will see what has been committed so far.
+    pub(crate) fn wait_for_head_caches(&self) {
+        if self.is_shared() {
+            std::thread::sleep(HEAD_CACHE_LIFETIME);
+        }
+    }
+
+    fn parse_head(&self, row: &[sql::SqlValue]) -> Result<DatabaseHead> {
+        let era: String = column(row, 1)?;
+        let needs: i64 = column(row, 4)?;
+        if needs > VERSION {
+            return Err(Error::Unusable {
+                what: format!(
+                    "the database needs a program for version {needs}, but this one supports up to {VERSION}"
+                ),
+                remedy: "upgrade this machine too",
+            });
+        }
+
+        if column(row, 5)? {
+            return Err(Error::Broken(
+                "the database's server is a standby".to_owned(),
+            ));
+        }
+
+        let hash = base::sha256(era.as_bytes()).0;
+        self.era.replace(era);
+        Ok(DatabaseHead {
+            now: column::<i64>(row, 0)? / 1_000,
+            era: DatabaseEra(Hex(std::array::from_fn(|at| hash[at]))),
+            generation: column(row, 2)?,
+            epoch: column(row, 3)?,
+        })
+    }
+
+    /// Once this is committed, every verifier reads the row key again, and no earlier decision can write.
+    pub(super) fn begin_era(&self) -> Result<()> {
+        self.run("UPDATE meta SET era = DEFAULT", &[])
+    }
+
+    /// The open transaction fails unless [`Self::postgres_head`] would find the same era again.
+    pub(super) fn require_era(&self) -> Result<()> {
+        let sql = concat!(
+            "SELECT 1 FROM meta WHERE ",
+            era!(),
+            " = ?1 AND needs <= ?2 AND NOT pg_is_in_recovery()"
+        );
+        let values = to_columns(&[&*self.era.borrow(), &VERSION]);
+        Ok(self.sql.require_row(sql, values, OTHER_ERA)?)
+    }
+
+    fn upgrade_postgres(&self) -> Result<()> {
+        if self.query_value::<i64>("SELECT version FROM meta", &[])? >= VERSION {
+            return Ok(());
+        }
+        self.exclusively(|| Ok(self.sql.run_script(include_str!("schema_postgres_4.sql"))?))
+    }
+
+    pub(crate) fn durability(&self) -> Result<PostgresDurability> {
+        let sql = "SELECT (current_setting('fsync') = 'on')::integer, (current_setting('synchronous_standby_names') != '')::integer,
+                   (SELECT count(*) FROM pg_stat_replication)";
+        let connection_limit = self.connection_limit()?;
+
+        let read = |row: &[sql::SqlValue]| {
+            Ok(PostgresDurability {
+                connection_limit: connection_limit.clone(),
+                fsync: column(row, 0)?,
+                synchronous: column(row, 1)?,
+                standbys: column(row, 2)?,
+            })
+        };
+        self.query_rows(sql, &[], read)?.pop().ok_or_else(no_meta)
+    }
+
+    /// Refuses a database whose encoding cannot hold every name.
+    fn has_tables(&self) -> Result<bool> {
+        let encoding: String =
+            self.query_value("SELECT current_setting('server_encoding')", &[])?;
+        if !["UTF8", "SQL_ASCII"].contains(&encoding.as_str()) {
+            return Err(Error::Unusable {
+                what: format!(
+                    "the database has the encoding {encoding}, which lacks letters of many names"
+                ),
+                remedy: "create it with ENCODING 'UTF8' TEMPLATE template0",
+            });
+        }
+
+        // A schema with the role's name comes first in the search path as soon as it exists.
+        let sql = "SELECT (count(*) > 0)::integer FROM pg_tables WHERE schemaname = ANY (current_schemas(false)) AND tablename = 'meta'";
+        self.query_value(sql, &[])
+    }
+}
+
+/// A head runs out before the server's next second begins, so no decision gets an earlier time than the one before it.
+fn head_cache_lifetime(server_millis: i64) -> Duration {
+    let left = 999 - server_millis.rem_euclid(1_000);
+    HEAD_CACHE_LIFETIME.min(Duration::from_millis(left.unsigned_abs()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_head_never_serves_in_the_next_second() {
+        let lives =
+            [5_000, 5_899, 5_950, 5_999].map(|millis| head_cache_lifetime(millis).as_millis());
+        assert_eq!(lives, [100, 100, 49, 0]);
+    }
+}

@@ -1,0 +1,363 @@
+//! The queries about users, their devices, and the devices' notices and permits.
+
+use base::Hex;
+use unicode_normalization::UnicodeNormalization;
+
+use super::columns::{ToColumn, column};
+use super::{KEYS_PER_STATEMENT, LoginStore, SqlParams, in_clause};
+use crate::ids::{DeviceId, MasterId, UserId};
+use crate::name_normalisation::{fold_name, normalise_email};
+use crate::records::{DeviceRecord, DeviceState, User, UserFilter, UserStatusFilter};
+use crate::{Error, LoginRefusal, Result, Seconds};
+
+/// The devices that may log in, leaving their PIN attempts aside.
+const IN_USE: &str = "FROM device WHERE master = ?1 AND state = 'active' AND listed_by = '[]' AND last_login IS NOT NULL
+    AND EXISTS (SELECT 1 FROM user WHERE id = device.user AND disabled_at IS NULL)";
+/// The enabled users who have never had a device and have no invitation.
+///
+/// PostgreSQL looks a count up for each user. It would make a join of `NOT EXISTS`, and a plan from a time when
+/// `invitation` was empty would read that whole table for each batch of an import.
+const NEWCOMERS: &str = "disabled_at IS NULL
+    AND (SELECT count(*) FROM device WHERE device.user = id AND last_login IS NOT NULL) = 0
+    AND (SELECT count(*) FROM invitation WHERE invitation.user = id AND expires > ?1) = 0";
+
+impl LoginStore<'_> {
+    /// The next few users by name. The first page comes after the empty name.
+    pub(crate) fn users_after(&self, folded: &str) -> Result<Vec<User>> {
+        let filter = format!("WHERE folded > ?1 ORDER BY folded LIMIT {KEYS_PER_STATEMENT}");
+        self.select(&filter, &[&folded])
+    }
+
+    pub(crate) fn find_user(&self, id: UserId) -> Result<Option<User>> {
+        self.select_one_by("id", &id)
+    }
+
+    /// The user that a row refers to, who may have been removed since it was read.
+    pub(crate) fn user(&self, id: UserId) -> Result<User> {
+        Ok(self.find_user(id)?.ok_or(LoginRefusal::Removed)?)
+    }
+
+    pub(crate) fn user_named(&self, folded: &str) -> Result<Option<User>> {
+        self.select_one_by("folded", &folded)
+    }
+
+    pub(crate) fn users_among(&self, ids: &[UserId]) -> Result<Vec<User>> {
+        self.select_in("id", ids)
+    }
+
+    pub(crate) fn users_named(&self, folded: &[String]) -> Result<Vec<User>> {
+        self.select_in("folded", folded)
+    }
+
+    /// A few of the users who have this address, as far as the index finds them. It knows the case of ASCII only.
+    pub(crate) fn users_with_email(&self, address: &str) -> Result<Vec<User>> {
+        let mut found: Vec<User> = self.select(
+            "WHERE lower(email) IN (?1, ?2) LIMIT 10",
+            &[&address.to_ascii_lowercase(), &normalise_email(address)],
+        )?;
+        found.retain(|user| user.has_address(address));
+        Ok(found)
+    }
+
+    /// Like [`Self::users_with_email`], but also finds the address in another form. That may read every user, so no
+    /// unauthenticated caller can ask for it.
+    pub(crate) fn users_with_equivalent_email(&self, address: &str) -> Result<Vec<User>> {
+        let wanted = normalise_email(address);
+        let mut found = self.users_with_email(address)?;
+
+        if !address.is_ascii() || wanted.contains("xn--") {
+            let sql = "SELECT id, email FROM user WHERE length(email) != octet_length(email)";
+            let mut ids = Vec::<UserId>::new();
+            self.sql.for_each_row(sql, &[], |row| {
+                if ids.len() < 10 && normalise_email(&column::<String>(&row, 1)?) == wanted {
+                    ids.push(column(&row, 0)?);
+                }
+                Ok::<_, Error>(())
+            })?;
+
+            ids.retain(|id| found.iter().all(|user| user.id != *id));
+            found.extend(self.users_among(&ids)?);
+        }
+
+        Ok(found)
+    }
+
+    /// Every user's name and address. Their MACs are not checked, so they can only be a reason to refuse.
+    pub(crate) fn each_name(
+        &self,
+        mut take: impl FnMut(&str, Option<&str>) -> Result<()>,
+    ) -> Result<()> {
+        self.sql
+            .for_each_row("SELECT name, email FROM user", &[], |row| {
+                let email: Option<String> = column(&row, 1)?;
+                take(&column::<String>(&row, 0)?, email.as_deref())
+            })
+    }
+
+    /// Up to `limit` users who pass the filter and have this text in a name or their address, sorted by name.
+    pub(crate) fn search_users(
+        &self,
+        text: &str,
+        wanted: UserFilter,
+        limit: u32,
+    ) -> Result<Vec<User>> {
+        let devices = "SELECT count(*) FROM device WHERE device.user = id AND listed_by = '[]' AND last_login IS NOT NULL";
+        let only = match wanted.only {
+            None => "true".to_owned(),
+            Some(UserStatusFilter::NoDevice) => {
+                format!("disabled_at IS NULL AND ({devices} AND state = 'active') = 0")
+            }
+            Some(UserStatusFilter::Locked) => {
+                format!("disabled_at IS NULL AND ({devices} AND state = 'locked') > 0")
+            }
+            Some(UserStatusFilter::Disabled) => "disabled_at IS NOT NULL".to_owned(),
+        };
+
+        let escaped = text
+            .replace('!', "!!")
+            .replace('%', "!%")
+            .replace('_', "!_");
+        let texts = "lower(coalesce(email, '') || ' ' || coalesce(full_name, '') || ' ' || coalesce(given_name, '') || ' ' || coalesce(family_name, ''))";
+        let filter = format!(
+            "WHERE (folded LIKE ?1 ESCAPE '!' OR {texts} LIKE lower(?2) ESCAPE '!' OR {texts} LIKE lower(?3) ESCAPE '!')
+             AND {only} ORDER BY folded LIMIT ?4 OFFSET ?5"
+        );
+
+        // The databases know the case of ASCII only. So other letters are tried as in a name, too.
+        let capitalised = |word: &str| {
+            let (first, rest) = word.split_at(word.ceil_char_boundary(1));
+            first.to_uppercase() + &rest.to_lowercase()
+        };
+        let as_a_name = String::from_iter(escaped.split_inclusive([' ', '-']).map(capitalised));
+        let [folded, typed, as_a_name] =
+            [fold_name(&escaped), escaped, as_a_name].map(|text| format!("%{text}%"));
+
+        self.select(
+            &filter,
+            &[&folded, &typed, &as_a_name, &limit, &wanted.skip],
+        )
+    }
+
+    /// The members of a group, sorted by name. Unlike `LIKE`, `replace` heeds the case on both databases. Accents may
+    /// be stored in either form.
+    pub(crate) fn users_in_group(&self, group: &str, skip: u32, limit: u32) -> Result<Vec<User>> {
+        let quoted = serde_json::json!(group).to_string();
+        let [together, apart] = [
+            String::from_iter(quoted.nfc()),
+            String::from_iter(quoted.nfd()),
+        ];
+
+        let filter = "WHERE replace(replace(groups, ?1, ''), ?2, '') != groups ORDER BY folded LIMIT ?3 OFFSET ?4";
+        let mut found: Vec<User> = self.select(filter, &[&together, &apart, &limit, &skip])?;
+        found.retain(|user| user.is_in(group));
+        Ok(found)
+    }
+
+    /// Each list of groups, with the number of users who have it. No MAC is checked, so nothing is decided by it.
+    pub(crate) fn count_by_groups(&self) -> Result<Vec<(Vec<String>, u32)>> {
+        let sql = "SELECT groups, count(*) FROM user GROUP BY groups";
+        self.query_rows(sql, &[], |row| Ok((column(row, 0)?, column(row, 1)?)))
+    }
+
+    /// By name: the newcomers whom an import invites.
+    pub(crate) fn newcomers(&self, now: Seconds) -> Result<Vec<UserId>> {
+        let sql = format!(
+            "SELECT id FROM user WHERE {NEWCOMERS}
+             AND (SELECT count(*) FROM site WHERE site.name = 'invited:' || id) = 0 ORDER BY folded"
+        );
+        self.query_column(&sql, &[&now])
+    }
+
+    /// By name: the newcomers who have a mail address, unless an operator has withdrawn their invitation.
+    pub(crate) fn newcomers_to_remind(&self, now: Seconds) -> Result<Vec<UserId>> {
+        let sql = format!(
+            "SELECT id FROM user WHERE {NEWCOMERS} AND email IS NOT NULL
+             AND (SELECT count(*) FROM site WHERE site.name = 'invited:' || id AND content = ?2) = 0 ORDER BY folded"
+        );
+        self.query_column(&sql, &[&now, &super::user_flags::WITHDRAWN])
+    }
+
+    /// Those of a few users who still are newcomers.
+    pub(crate) fn newcomers_among(&self, users: &[UserId], now: Seconds) -> Result<Vec<User>> {
+        let (among, ids) = in_clause(2, users);
+        let values = [&[&now as &dyn ToColumn][..], &ids].concat();
+        self.select(
+            &format!("WHERE {NEWCOMERS} AND id {among} ORDER BY folded"),
+            &values,
+        )
+    }
+
+    pub(crate) fn save_user(&self, user: &User) -> Result<()> {
+        self.save_users(std::slice::from_ref(user))
+    }
+
+    /// Saves the users in one statement, so pass only a few at a time.
+    pub(crate) fn save_users(&self, users: &[User]) -> Result<()> {
+        users
+            .iter()
+            .for_each(|user| self.debug_assert_locked(user.id));
+        self.put_all(users)
+    }
+
+    /// Deletes the user and their devices. Nobody can have those identities again, because they contain the user's id.
+    pub(crate) fn delete_user(&self, user: UserId) -> Result<()> {
+        self.debug_assert_locked(user);
+        for table in ["invitation", "outbox", "device"] {
+            self.run(&format!("DELETE FROM {table} WHERE user = ?1"), &[&user])?;
+        }
+        self.forget_given_address(user)?;
+        self.run("DELETE FROM user WHERE id = ?1", &[&user])
+    }
+
+    pub(crate) fn count_enabled_users(&self) -> Result<u32> {
+        self.query_value("SELECT count(*) FROM user WHERE disabled_at IS NULL", &[])
+    }
+
+    pub(crate) fn device(&self, identity: DeviceId) -> Result<Option<DeviceRecord>> {
+        self.select_one_by("identity", &identity)
+    }
+
+    pub(crate) fn devices_among(&self, identities: &[DeviceId]) -> Result<Vec<DeviceRecord>> {
+        self.select_in("identity", identities)
+    }
+
+    /// Oldest first, with those that have not finished enrolling.
+    pub(crate) fn devices_of(&self, users: &[UserId]) -> Result<Vec<DeviceRecord>> {
+        let mut devices: Vec<DeviceRecord> = self.select_in("user", users)?;
+        devices.sort_by_key(|device| device.number);
+        Ok(devices)
+    }
+
+    /// Whether the user has ever finished enrolling a device.
+    pub(crate) fn has_enrolled(&self, user: UserId) -> Result<bool> {
+        let devices = self.devices_of(&[user])?;
+        Ok(devices.iter().any(|device| device.last_login.is_some()))
+    }
+
+    /// Every device under `master` that has not ended here.
+    pub(crate) fn active_devices(&self, master: MasterId) -> Result<Vec<DeviceId>> {
+        self.query_column(
+            "SELECT identity FROM device WHERE master = ?1 AND state = 'active'",
+            &[&master],
+        )
+    }
+
+    pub(crate) fn listed_devices(&self, master: MasterId) -> Result<Vec<DeviceRecord>> {
+        self.select("WHERE master = ?1 AND listed_by != '[]'", &[&master])
+    }
+
+    pub(crate) fn pending_revocations(&self, master: MasterId) -> Result<Vec<DeviceRecord>> {
+        self.select("WHERE master = ?1 AND owed = 1", &[&master])
+    }
+
+    pub(crate) fn confirmed_revocations(&self, master: MasterId) -> Result<Vec<DeviceId>> {
+        self.query_column(
+            "SELECT identity FROM device WHERE master = ?1 AND state = 'revoked' AND owed = 0 AND withheld = 0",
+            &[&master],
+        )
+    }
+
+    /// The users with a device that was enrolled, used or tried since `from`.
+    pub(crate) fn users_active_since(&self, from: Seconds) -> Result<Vec<UserId>> {
+        let sql = "SELECT user FROM device WHERE enrolled_at >= ?1 OR last_login >= ?1
+                   UNION SELECT id FROM event JOIN user ON id = user WHERE at >= ?1";
+        self.query_column(sql, &[&from])
+    }
+
+    pub(crate) fn save_device(&self, device: &DeviceRecord) -> Result<()> {
+        self.debug_assert_locked(device.user);
+        self.put(device)
+    }
+
+    /// One conditional write: of several attempts that read the same row, one is granted. The others' transactions are
+    /// refused as expired.
+    pub(crate) fn change_device(&self, before: &DeviceRecord, after: &DeviceRecord) -> Result<()> {
+        self.debug_assert_locked(before.user);
+        self.compare_and_swap_with(Self::require_change, before, after)
+    }
+
+    /// Only for a device that never logged in. The others stay, so that no identity gets a second share.
+    pub(crate) fn delete_device(&self, identity: DeviceId) -> Result<()> {
+        self.run("DELETE FROM device WHERE identity = ?1", &[&identity])
+    }
+
+    pub(crate) fn count_devices(&self, state: DeviceState) -> Result<u32> {
+        let sql = "SELECT count(*) FROM device WHERE state = ?1 AND listed_by = '[]' AND last_login IS NOT NULL";
+        self.query_value(sql, &[&state])
+    }
+
+    /// The devices in use under this master key, and their users.
+    pub(crate) fn count_under_master(&self, master: MasterId) -> Result<(u32, u32)> {
+        self.count_with_users(IN_USE, &[&master])
+    }
+
+    /// The devices in use, and their users, whose master key is neither of these.
+    pub(crate) fn count_under_other_masters(&self, masters: [MasterId; 2]) -> Result<(u32, u32)> {
+        let in_use = IN_USE.replace("master = ?1", "master NOT IN (?1, ?2)");
+        self.count_with_users(&in_use, &[&masters[0], &masters[1]])
+    }
+
+    fn count_with_users(&self, devices: &str, masters: SqlParams<'_>) -> Result<(u32, u32)> {
+        let sql = format!("SELECT count(*), count(DISTINCT user) {devices}");
+        let read = |row: &[sql::SqlValue]| Ok((column(row, 0)?, column(row, 1)?));
+        Ok(self
+            .query_rows(&sql, masters, read)?
+            .pop()
+            .unwrap_or_default())
+    }
+
+    pub(crate) fn notify_other_devices(&self, about: &DeviceRecord) -> Result<()> {
+        let sql = "INSERT INTO news SELECT identity, ?1 FROM device WHERE user = ?2 AND state = 'active' AND identity != ?1
+                   ON CONFLICT DO NOTHING";
+        self.run(sql, &[&about.identity, &about.user])
+    }
+
+    /// The devices that were enrolled since this one last asked.
+    pub(crate) fn take_notices(&self, device: DeviceId) -> Result<Vec<DeviceId>> {
+        let notices = self.query_column("SELECT about FROM news WHERE device = ?1", &[&device])?;
+        if !notices.is_empty() {
+            self.run("DELETE FROM news WHERE device = ?1", &[&device])?;
+        }
+        Ok(notices)
+    }
+
+    pub(crate) fn lacking_permits(&self, master: MasterId, day: u32) -> Result<Vec<DeviceId>> {
+        let sql = format!("SELECT identity {IN_USE} AND permits_until <= ?2");
+        self.query_column(&sql, &[&master, &day])
+    }
+
+    /// The first day for which some device has no permit. It may be past. `None` if no device is in use.
+    pub(crate) fn permits_until(&self, master: MasterId) -> Result<Option<i64>> {
+        let sql = format!("SELECT permits_until {IN_USE} ORDER BY permits_until LIMIT 1");
+        Ok(self.query_column(&sql, &[&master])?.pop())
+    }
+
+    /// Skips a device that ended while its permit was on the way. If a login has the device's row just now, the permit is
+    /// kept but not counted, and so is fetched once more.
+    pub(crate) fn save_permit(
+        &self,
+        device: DeviceId,
+        (day, today): (u32, u32),
+        permit: Hex<48>,
+    ) -> Result<()> {
+        let valid = "FROM device WHERE identity = ?1 AND state = 'active' AND listed_by = '[]'";
+        let sql =
+            format!("INSERT INTO permit SELECT identity, ?2, ?3 {valid} ON CONFLICT DO NOTHING");
+        self.run(&sql, &[&device, &day, &permit])?;
+
+        let sql = format!(
+            "UPDATE device SET permits_until = ?2 + 1 WHERE identity IN (SELECT identity {valid} {})
+             AND (permits_until = ?2 OR (permits_until < ?2 AND ?2 <= ?3))",
+            self.sql.skip_locked()
+        );
+        self.run(&sql, &[&device, &day, &today])
+    }
+
+    pub(crate) fn drop_permits(&self, device: DeviceId) -> Result<()> {
+        self.run("DELETE FROM permit WHERE device = ?1", &[&device])?;
+        self.run(
+            "UPDATE device SET permits_until = 0 WHERE identity = ?1",
+            &[&device],
+        )
+    }
+}

@@ -1,0 +1,263 @@
+//! Many decisions at once, and what several verifiers on PostgreSQL need of each other.
+
+use std::sync::Barrier;
+
+use super::fixture::{LoginFixture, RIGHT_PIN, SIGN_IN, assert_error_contains, assert_refusal};
+use crate::applications::FormParams;
+use crate::cluster_members::VerifierDetails;
+use crate::users::UserUpdate;
+use crate::{
+    DatabaseStartupState, LoginContext, LoginDatabase, LoginRefusal, Result, RevocationListExtent,
+};
+
+const CONCURRENCY: usize = 12;
+
+/// How many succeed.
+fn race<T: Send>(work: impl Fn(usize) -> Result<T> + Sync) -> usize {
+    let start = &Barrier::new(CONCURRENCY);
+    let work = &work;
+    std::thread::scope(|threads| {
+        let runner = |number| {
+            threads.spawn(move || {
+                start.wait();
+                work(number)
+            })
+        };
+        let outcomes = Vec::from_iter((0..CONCURRENCY).map(runner)).into_iter();
+        let outcomes = outcomes.map(|thread| thread.join().unwrap());
+        outcomes
+            .inspect(|done| assert!(!done.as_ref().is_err_and(crate::Error::is_failure)))
+            .flatten()
+            .count()
+    })
+}
+
+#[test]
+fn what_works_once_works_once_among_many_at_a_time() {
+    let fixture = LoginFixture::new();
+    let phone = fixture.enrol(&fixture.invite("alice"));
+    let app = &fixture.settings.apps[0];
+    let answer = fixture.answer(&phone, RIGHT_PIN, SIGN_IN).unwrap();
+    assert_eq!(race(|_| fixture.finish(&answer)), 1);
+
+    let password = fixture
+        .type_pin(&phone, RIGHT_PIN, super::fixture::PASSWORD)
+        .unwrap();
+    let password = password.accepted.code.unwrap();
+    assert_eq!(
+        race(|_| fixture.login().redeem_password(app, "alice", &password)),
+        1
+    );
+
+    let form = fixture.code(&fixture.sign_in(&phone)).unwrap();
+    assert_eq!(
+        race(|_| fixture.login().handle_token_request(app, &form)),
+        1
+    );
+
+    let invitation = fixture.invite("bob");
+    assert_eq!(race(|_| fixture.claim(&invitation)), 5);
+    assert_eq!(fixture.count_rows("device"), 2);
+
+    let carol = UserUpdate {
+        name: "carol".to_owned(),
+        ..UserUpdate::default()
+    };
+    assert_eq!(race(|_| fixture.login().add_user(&carol)), 1);
+
+    let names =
+        Vec::from_iter((0..CONCURRENCY).map(|number| fixture.user(&format!("u{number}")).name));
+    race(|number| fixture.login().invite_by_email(&names[number], None));
+    assert_eq!(fixture.count_rows("outbox WHERE device IS NULL"), 2);
+
+    let guesses = [(); CONCURRENCY].map(|()| fixture.answer(&phone, 1, SIGN_IN).unwrap());
+    race(|number| fixture.finish(&guesses[number]));
+    assert_eq!(
+        fixture.count_events("wrong-pin") + fixture.count_events("locked"),
+        3
+    );
+}
+
+#[test]
+fn a_name_with_nul_is_nobodys() {
+    let fixture = LoginFixture::new();
+    fixture.user("alice");
+    assert!(!fixture.login().invite_by_email("alice\0", None).unwrap());
+    assert_error_contains(fixture.login().require_user("alice\0"), "there is no user");
+}
+
+#[test]
+fn a_database_that_cannot_hold_every_name_is_refused() {
+    let cluster = sql::harness::TestPostgresCluster::shared();
+    cluster.sql(
+        "postgres",
+        "CREATE DATABASE latin OWNER dta ENCODING 'LATIN1' TEMPLATE template0",
+    );
+    assert_error_contains(
+        LoginDatabase::exists(&cluster.server("latin")),
+        "the encoding LATIN1",
+    );
+}
+
+#[test]
+fn a_stock_login_in_the_database_does_not_name_its_device() {
+    let fixture = LoginFixture::new();
+    let login = fixture.login();
+    let public_key = vec![1; 128];
+    let token = login.miracl_confirm("ann", &fixture.invite("ann")).unwrap();
+    let made = login.miracl_register("ann", &token, public_key.clone(), "");
+    let mpin_id = made.unwrap().mpin_id;
+    let device = crate::api::DeviceName {
+        mpin_id,
+        public_key,
+    };
+    login.miracl_pass1(device, &[], false).unwrap();
+    let [sql::SqlValue::Text(content)] =
+        &fixture.sql("SELECT content FROM pending", &[]).unwrap()[..]
+    else {
+        panic!("expected one login");
+    };
+    let content = hex::decode(content).unwrap();
+    assert!(!String::from_utf8_lossy(&content).contains(&mpin_id.to_string()));
+    assert_eq!(
+        race(|_| fixture.login().miracl_pass2(&mpin_id, Vec::new())),
+        1
+    );
+}
+
+#[test]
+fn a_new_era_ends_challenges_and_codes_and_nothing_else() {
+    let fixture = LoginFixture::on_postgres();
+    let phone = fixture.enrol(&fixture.invite("alice"));
+    let browser = fixture.sign_in(&phone);
+    let token = fixture.token(&browser).unwrap();
+    let code: FormParams = fixture.code(&browser).unwrap();
+    let answer = fixture.answer(&phone, RIGHT_PIN, SIGN_IN).unwrap();
+    let earlier = fixture.login();
+    fixture.execute_sql("UPDATE meta SET era = DEFAULT");
+    assert_refusal(earlier.sign_out(&browser), LoginRefusal::Unavailable);
+    assert_refusal(fixture.finish(&answer), LoginRefusal::Expired);
+    assert_error_contains(
+        fixture
+            .login()
+            .handle_token_request(&fixture.settings.apps[0], &code),
+        "invalid_grant",
+    );
+    fixture.userinfo(&token).unwrap();
+    fixture.token(&browser).unwrap();
+}
+
+#[test]
+fn of_the_verifiers_that_see_an_older_copy_only_the_first_ends_the_sessions() {
+    let fixture = LoginFixture::on_postgres();
+    let phone = fixture.enrol(&fixture.invite("alice"));
+    let browser = fixture.sign_in(&phone);
+    let old = fixture.dump();
+    let (other, _directory) = fixture.second_verifier();
+    let check = |database: &LoginDatabase| database.check(&fixture.settings).unwrap();
+    assert!(!check(fixture.database()));
+    // So the other verifier's connections use their heads again.
+    let _busy = [(); 8].map(|()| LoginContext::new(&other, &fixture.settings, "").unwrap());
+    fixture.load_dump(&old);
+    assert_error_contains(
+        LoginContext::new(&other, &fixture.settings, ""),
+        "gone back",
+    );
+    assert!(check(&other));
+    assert!(fixture.login().account(&browser).unwrap().is_none());
+    assert_eq!(fixture.login().awaited_dtas().unwrap(), ["one"]);
+    let browser = fixture.sign_in(&phone);
+    assert!(!check(fixture.database()));
+    assert!(fixture.login().account(&browser).unwrap().is_some());
+}
+
+#[test]
+fn older_files_of_the_server_are_noticed_after_another_verifier_has_worked_on_them() {
+    let fixture = LoginFixture::on_postgres();
+    let (unaware, _directory) = fixture.second_verifier();
+    let browser = fixture.sign_in(&fixture.enrol(&fixture.invite("alice")));
+    let check = |database: &LoginDatabase| database.check(&fixture.settings).unwrap();
+    // The server starts on files that lack the last mark. Their rows are no copies.
+    let generation = fixture.sql("SELECT generation FROM meta", &[]).unwrap();
+    assert!(!check(fixture.database()));
+    fixture
+        .sql(
+            "UPDATE meta SET era = DEFAULT, generation = ?1",
+            &generation,
+        )
+        .unwrap();
+    assert!((0..3).all(|_| !check(&unaware)));
+    assert_error_contains(fixture.try_login(), "gone back");
+    assert!(check(fixture.database()) && !check(&unaware));
+    assert!(fixture.login().account(&browser).unwrap().is_none());
+}
+
+#[test]
+fn a_busy_verifier_knows_the_new_page_when_the_cleaning_has_returned() {
+    let fixture = LoginFixture::new();
+    let _others = [(); 8].map(|()| fixture.login());
+    let before = fixture.login().page_url();
+    fixture.login().clean_up_compromise(0, 1, false).unwrap();
+    assert_ne!(fixture.login().page_url(), before);
+}
+
+#[test]
+fn a_verifier_that_differs_deletes_no_event() {
+    let mut fixture = LoginFixture::new();
+    fixture.user("alice");
+    fixture.settings.event_retention = -1;
+    let events_left = |days: [&str; 2]| {
+        for (name, days) in ["one", "two"].into_iter().zip(days) {
+            let details = VerifierDetails {
+                settings: [("event_days".to_owned(), days.to_owned())].into(),
+                ..VerifierDetails::default()
+            };
+            fixture
+                .login()
+                .record_heartbeat(name, "", &details)
+                .unwrap();
+        }
+        fixture.login().sweep().unwrap();
+        fixture.count_rows("event")
+    };
+    assert_eq!([events_left(["1", "90"]), events_left(["1", "1"])], [1, 0]);
+}
+
+#[test]
+fn postgres_of_version_3_is_upgraded_and_stays_open_to_its_verifiers() {
+    let mut fixture = LoginFixture::on_postgres();
+    let browser = fixture.sign_in(&fixture.enrol(&fixture.invite("alice")));
+    fixture.execute_sql(
+        "DROP TABLE site; ALTER TABLE verifier DROP COLUMN details; UPDATE meta SET version = 3",
+    );
+    assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::Unchanged);
+    assert!(fixture.login().account(&browser).unwrap().is_some());
+    assert_eq!(
+        fixture.count_rows("meta WHERE version = 4 AND needs = 3"),
+        1
+    );
+    fixture.execute_sql("INSERT INTO verifier VALUES ('old', '', '', 9999999999)");
+    assert!(fixture.login().cluster_members().unwrap()[0].is_older_release());
+}
+
+#[test]
+fn a_list_from_before_a_block_does_not_lift_it() {
+    let fixture = LoginFixture::on_postgres();
+    let phone = fixture.enrol(&fixture.invite("alice"));
+    let now = fixture.now.get();
+    let heed = |named: &[_], asked_at| {
+        let login = fixture.login();
+        let listing = RevocationListExtent::Complete(asked_at);
+        login
+            .apply_revocation_list(&fixture.settings.master, "one", named, listing)
+            .unwrap();
+    };
+    heed(&[phone.name.id()], now);
+    heed(&[], now - 1);
+    assert_refusal(
+        fixture.type_pin(&phone, RIGHT_PIN, SIGN_IN),
+        LoginRefusal::Revoked,
+    );
+    heed(&[], now + 1);
+    fixture.sign_in(&phone);
+}

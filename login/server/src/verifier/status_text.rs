@@ -1,0 +1,209 @@
+//! A [`super::VerifierStatus`] in words, for the command line and the console.
+
+use std::path::Path;
+
+use login::PostgresDurability;
+use login::cluster_members::ClusterMember;
+use login::dta_logs::{DtaLogFindings, UnknownDtaRequest};
+use login::email::format_time;
+use login::imports::LastImport;
+
+use super::{DtaCustomerAccount, VerifierStatus};
+
+pub const FEW_LISTS: &str =
+    "too few parties have sent their revocations since the start, so some may be unknown here";
+pub const NO_LOSS: &str = "each commit waits for a standby";
+pub const VERIFIERS_DIFFER: &str = "the verifiers differ in their release or their settings";
+
+pub const GET_NEW_KEYS: &str = "have every D-TA's operator run `dta customer suspend` for the login now. Then run \
+    `dta login request --new-keys`, and pass the answers to `dta login change --stolen` (docs/guide/login/new-key.md)";
+pub const UNLESS_MOVED: &str = "But if the login was moved or restored, this machine may have been replaced, or the old one \
+    may be running. In that case switch the old one off first, and do not restore it (docs/guide/site/move.md). If you \
+    know who has made these requests, run `dta login acknowledge`";
+
+/// The commands that lead from an alarm to new keys, each with the machine on which it runs.
+pub fn new_key_commands(accounts: &[DtaCustomerAccount]) -> Vec<(&str, String)> {
+    // The D-TAs' operators have chosen these names.
+    let word = |text: &str| base::paths::shell_quote(Path::new(text));
+    let answer_of = |account: &DtaCustomerAccount| {
+        word(&format!(
+            "{}.answer",
+            account.dta.replace(['/', ' '], "-").trim_start_matches('-')
+        ))
+    };
+    let answering = || accounts.iter().filter(|one| !one.is_second_machine);
+
+    let mut commands = Vec::new();
+    for DtaCustomerAccount { dta, customer, .. } in accounts {
+        let customer = word(customer.as_deref().unwrap_or("NAME"));
+        commands.push((dta.as_str(), format!("dta customer suspend {customer}")));
+    }
+
+    commands.push((
+        "login",
+        "dta login request --new-keys >login.request".to_owned(),
+    ));
+
+    for account in answering() {
+        let accept = format!("dta customer accept login.request >{}", answer_of(account));
+        commands.push((account.dta.as_str(), accept));
+    }
+
+    let answers = Vec::from_iter(answering().map(answer_of)).join(" ");
+    commands.push(("login", format!("dta login change {answers} --stolen")));
+    commands
+}
+
+/// The alarm about the requests that the login has not made, if there are any.
+pub fn key_theft_alarm(findings: &DtaLogFindings) -> Option<String> {
+    let keys = std::collections::BTreeSet::from_iter(
+        findings.unknown.iter().map(|one| one.keyid.as_str()),
+    );
+    let keys = String::from_iter(keys.into_iter().flat_map(|keyid| [" ", keyid]));
+    let count = Some(findings.unacknowledged()).filter(|count| *count > 0)?;
+    let requests = if count == 1 { "request" } else { "requests" };
+    Some(format!(
+        "somebody else has used the login's signing key{keys} for {count} {requests}"
+    ))
+}
+
+pub fn unknown_request(
+    UnknownDtaRequest {
+        dta,
+        index,
+        at,
+        what,
+        may_be_own,
+        ..
+    }: &UnknownDtaRequest,
+) -> String {
+    let doubt = if *may_be_own {
+        "; it may be the login's own, whose note is lost"
+    } else {
+        ""
+    };
+    format!(
+        "{} {what} at {dta}, in entry {index}{doubt}",
+        format_time(*at)
+    )
+}
+
+/// The warning about requests whose sender could not be determined, if there are any.
+pub fn unattributed_warning(findings: &DtaLogFindings) -> Option<String> {
+    let time = format_time(findings.cannot_tell_at?);
+    Some(format!("cannot tell who made some requests before {time}"))
+}
+
+/// The remedy for [`unsuspended_warning`].
+pub const HAVE_IT_SUSPENDED: &str =
+    "have each operator run `dta customer suspend`, and then run `dta login acknowledge`";
+
+/// The warning about old customers that may still be served, if it is open.
+pub fn unsuspended_warning(findings: &DtaLogFindings) -> Option<String> {
+    let customers = Vec::from_iter(findings.unsuspended.iter().map(String::as_str)).join(", ");
+    (!customers.is_empty())
+        .then(|| format!("the old keys may still work, as the customer {customers}"))
+}
+
+/// What keeps the login from noticing a copy of its key, as far as somebody should know it.
+pub fn unchecked_log_warnings(logs: &super::DtaLogsStatus) -> Vec<String> {
+    let overdue = logs.unchecked.iter().filter(|(_, one)| one.is_overdue());
+    overdue
+        .map(|(dta, one)| unchecked_log_warning(dta, one))
+        .collect()
+}
+
+/// The warning about one D-TA whose log is overdue for a check.
+pub fn unchecked_log_warning(dta: &str, unchecked: &super::UncheckedDtaLog) -> String {
+    format!(
+        "the log of {dta} has not been checked since {}: {}",
+        format_time(unchecked.since),
+        unchecked.why
+    )
+}
+
+/// The login's state in a word.
+pub fn state(status: &VerifierStatus) -> &str {
+    match &status.health.reason {
+        Some(reason) => reason,
+        None if status.is_out_of_permits() => "no-permits",
+        None => "ready",
+    }
+}
+
+/// The remedy for an outage of [`permits`].
+pub const GET_PERMITS: &str = "have the D-TAs' operators bring them back, and check that the login may fetch permits. In an \
+    emergency, set `permits = \"off\"` in verifier.toml, but read its price first (docs/guide/site/emergencies.md)";
+
+/// How long the permits last. `None` if no device needs any.
+pub fn permits(status: &VerifierStatus) -> Option<String> {
+    let until = format_time(status.counts.covered_until?);
+    Some(match status.permit_outage.map(|outage| outage.shut_out) {
+        None => format!("for everybody until {until}"),
+        Some(0) => {
+            format!("for everybody until {until}; logins then fail, unless the D-TAs are back")
+        }
+        Some(count) => format!(
+            "have run out for {}, which cannot log in",
+            base::plural::pluralise(count, "device")
+        ),
+    })
+}
+
+/// What is wrong with this verifier, if anything.
+pub fn verifier_warning(member: &ClusterMember) -> Option<String> {
+    let idle = (member.reason.iter()).map(|reason| format!("serves nobody ({reason})"));
+    let differs = (!member.differs_in.is_empty()).then(|| {
+        format!(
+            "differs from the others in {}",
+            member.differs_in.join(", ")
+        )
+    });
+    let all = Vec::from_iter(idle.chain(differs));
+    (!all.is_empty()).then(|| format!("{} {}", member.name, all.join(", and ")))
+}
+
+/// Why people who have left may still be enabled, if they may.
+pub fn import_warning(last: &LastImport) -> Option<String> {
+    match (last.due.filter(|_| last.overdue), &last.failure) {
+        (Some(due), _) => Some(format!("overdue since {}", format_time(due))),
+        (None, Some(_)) => Some(format!("failed at {}", format_time(last.at))),
+        (None, None) => None,
+    }
+}
+
+/// What PostgreSQL can lose with these settings, if anything.
+pub fn durability_risk(durability: &PostgresDurability) -> Option<&'static str> {
+    match durability {
+        PostgresDurability { fsync: false, .. } => {
+            Some("fsync is off, so a power cut can lose anything")
+        }
+        PostgresDurability {
+            synchronous: true,
+            standbys: 0,
+            ..
+        } => Some("commits wait for a standby, and none is connected"),
+        PostgresDurability {
+            synchronous: true, ..
+        } => None,
+        PostgresDurability { standbys: 0, .. } => {
+            Some("it has no standby, so logins stop with its machine")
+        }
+        _ => Some(
+            "its standby is asynchronous, so a fail-over can lose tries, sign-outs and the use of invitations",
+        ),
+    }
+}
+
+/// What a group's number of spare parties means.
+pub fn describe_spare(spare: i32) -> String {
+    match spare {
+        ..0 => format!(
+            "too few parties serve: nobody can enrol without {} more",
+            -spare
+        ),
+        0 => "no more parties may be away".to_owned(),
+        1 => "1 more party may be away".to_owned(),
+        _ => format!("{spare} more parties may be away"),
+    }
+}

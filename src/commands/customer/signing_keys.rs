@@ -1,0 +1,208 @@
+//! `dta customer key ...`: a customer's signing keys.
+//!
+//! An operator cannot add a key alone, and only submits a request signed by one of the customer's keys or by the
+//! approvers.
+
+use std::path::{Path, PathBuf};
+
+use base::files::{self, FileVisibility};
+use base::{Error, ExitKind, Result};
+use ceremony::cli::approvals;
+use ceremony::cli::key_request::{format_with_dates, read_request_text};
+use ceremony::cli::plan_file::PlanFile;
+use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
+use cli_support::output::{is_json, print_json};
+use operator_protocol::operator::{KeyRequestApproval, OperatorOp};
+use state::SigningKeyId;
+use thiserror::Error;
+use wire::api::AuthorityIdHex;
+use wire::key_request::{KeyRequest, KeyRequestError, SignedKeyRequest};
+
+use super::customer_report::call_and_print;
+use crate::customer_keys::{KeyRequestArgs, read_public_key};
+
+/// The maximum size of a transcript, in bytes.
+const MAX_TRANSCRIPT_LEN: u64 = 512 * 1024;
+
+/// `dta customer key ...`
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum SigningKeyCommand {
+    /// Register an additional signing key. Needs an order signed by one of the customer's keys or approved by the
+    /// approvers.
+    #[command(after_help = "Examples:\n  \
+        dta customer key add acme --signed-by one-0yI1kC2mJ3nV4bX5zL6pQw.key-order\n  \
+        dta customer key add acme --order acme.key-order --plan plan.toml --transcript transcript.json \
+        --approval X.approval --approval Y.approval")]
+    Add(KeyAddArgs),
+    /// Write an order for an additional signing key, for the customer to sign or the approvers to approve.
+    #[command(
+        after_help = "Example: dta customer key order acme --key next.pub --role permit --out acme.key-order"
+    )]
+    Order(WriteKeyRequestArgs),
+    /// Permanently revoke a signing key.
+    #[command(after_help = "Example: dta customer key revoke acme 0yI1kC2mJ3nV4bX5zL6pQw")]
+    Revoke(KeyRevokeArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct KeyAddArgs {
+    /// The customer's name.
+    name: String,
+    /// The order that the customer created with `dta request sign-key`.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["order", "approval"])]
+    signed_by: Option<PathBuf>,
+    /// The order that was approved with `dta ceremony approve`.
+    #[arg(long, value_name = "FILE", requires_all = ["approval", "plan", "transcript"])]
+    order: Option<PathBuf>,
+    /// An approval of the order (repeatable), or a directory of approvals.
+    #[arg(long, value_name = "FILE|DIR", requires = "order")]
+    approval: Vec<PathBuf>,
+    /// The plan of the last founding, recovery or reshare, which names the approvers.
+    #[arg(long, value_name = "FILE", requires = "order")]
+    plan: Option<PathBuf>,
+    /// The transcript of that ceremony.
+    #[arg(long, value_name = "FILE", requires = "order")]
+    transcript: Option<PathBuf>,
+    /// The public key that the order must be for: PEM, JWK or raw.
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    #[command(flatten)]
+    socket: OperatorSocketArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct WriteKeyRequestArgs {
+    /// The customer's name.
+    name: String,
+    #[command(flatten)]
+    wanted: KeyRequestArgs,
+    /// Where to write the order.
+    #[arg(long, value_name = "FILE")]
+    out: PathBuf,
+    #[command(flatten)]
+    socket: OperatorSocketArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct KeyRevokeArgs {
+    /// The customer's name.
+    name: String,
+    /// The key's id, as `dta customer show` prints it: 22 characters, possibly starting with a hyphen.
+    #[arg(allow_hyphen_values = true)]
+    keyid: SigningKeyId,
+    #[command(flatten)]
+    socket: OperatorSocketArgs,
+}
+
+pub(super) fn run(command: SigningKeyCommand) -> Result {
+    match command {
+        SigningKeyCommand::Add(args) => add(&args),
+        SigningKeyCommand::Order(args) => write_request(&args),
+        SigningKeyCommand::Revoke(args) => call_and_print(
+            &args.socket,
+            OperatorOp::KeyRevoke {
+                name: args.name,
+                keyid: args.keyid.to_string(),
+            },
+        ),
+    }
+}
+
+fn add(args: &KeyAddArgs) -> Result {
+    let path = args.signed_by.as_ref().or(args.order.as_ref());
+    let path = path.ok_or(KeyAddError::Unauthorised)?;
+    let text = read_request_text(path)?;
+    let request = parse_request(path, &text)?;
+
+    if let Some(file) = &args.key
+        && read_public_key(file)? != request.key
+    {
+        return Err(KeyAddError::OtherKey(file.clone()).into());
+    }
+
+    let approved = match (&args.plan, &args.transcript) {
+        (Some(plan), Some(transcript)) if args.order.is_some() => {
+            let transcript = files::read_json(transcript, MAX_TRANSCRIPT_LEN)?.to_string();
+            let given = approvals::read(&args.approval, |signed| {
+                signed.approval.plan.0 == request.hash()
+            })?;
+            Some(KeyRequestApproval {
+                plan: PlanFile::read(plan)?.matching_transcript(&transcript).text,
+                transcript,
+                approvals: given.into_iter().map(|(_, signed)| signed).collect(),
+            })
+        }
+        _ => None,
+    };
+
+    let op = OperatorOp::KeyAdd {
+        name: args.name.clone(),
+        order: text,
+        approved,
+    };
+    call_and_print(&args.socket, op)
+}
+
+fn write_request(args: &WriteKeyRequestArgs) -> Result {
+    let key = args.wanted.read_key()?;
+    let chain = manifest_chain(&args.socket)?;
+    let authority = AuthorityIdHex::from_bytes(*chain.authority_id().as_bytes());
+    let request = args.wanted.to_request(&key, authority, &args.name)?;
+
+    let text = request.to_text();
+    parse_request(&args.out, &text)?;
+    files::create(&args.out, text.as_bytes(), FileVisibility::Public)?;
+
+    if is_json() {
+        return print_json(&serde_json::json!({
+            "keyid": key.keyid(),
+            "order": args.out,
+            "sha256": hex::encode(request.hash()),
+        }));
+    }
+
+    print!("{}", format_with_dates(&request));
+    eprintln!("written: {}", args.out.display());
+    Ok(())
+}
+
+/// Parses a key request, signed or not.
+fn parse_request(path: &Path, text: &str) -> Result<KeyRequest, KeyAddError> {
+    if let Ok(request) = KeyRequest::parse(text.as_bytes()) {
+        return Ok(request);
+    }
+    SignedKeyRequest::parse(text.as_bytes())
+        .map(|signed| signed.request)
+        .map_err(|source| KeyAddError::InvalidRequest {
+            path: path.to_owned(),
+            source,
+        })
+}
+
+#[derive(Debug, Error)]
+enum KeyAddError {
+    #[error("an operator cannot add a key alone: the customer or the approvers must authorise it")]
+    Unauthorised,
+    #[error("{}", path.display())]
+    InvalidRequest {
+        path: PathBuf,
+        source: KeyRequestError,
+    },
+    #[error("the order is not for the key in {}", .0.display())]
+    OtherKey(PathBuf),
+}
+
+impl From<KeyAddError> for Error {
+    fn from(error: KeyAddError) -> Self {
+        let remedy = match &error {
+            KeyAddError::Unauthorised => {
+                "have the customer run `dta request sign-key`, and pass the resulting file with --signed-by; or \
+                 write an order with `dta customer key order`, have it approved, and pass --order, --approval, \
+                 --plan and --transcript"
+            }
+            KeyAddError::InvalidRequest { source, .. } => source.remedy(),
+            KeyAddError::OtherKey(_) => "ask the customer which of the two keys is correct",
+        };
+        Self::new(ExitKind::Refused, error).remedy_is(remedy)
+    }
+}

@@ -1,0 +1,380 @@
+//! `dta request log`: has each D-TA prove its log, and compares that log with the customer's notes.
+
+mod saved_state;
+mod statement;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use base::error::{error_chain, failed, refused, usage};
+use base::plural::pluralise;
+use base::time::{Timestamp, check_period, parse_since, parse_until, unix_seconds};
+use base::{Error, Result};
+use cli_support::output::is_json;
+use client::{
+    Client, Config, DtaError, DtaSelection, LogConsistencyError, LoggedRequest, RequestRecordFiles,
+    RequestRecordIndex,
+};
+use serde_json::json;
+
+use self::saved_state::{DeclaredKeys, LogCheckProgress, LogProgressFile};
+use self::statement::CustomerLogStatement;
+use super::json_errors::print_json;
+use super::{DtaSelectionArgs, connect, failure, run_blocking};
+
+/// How far back a first run reads, unless a key was declared earlier.
+const FIRST_RUN_DAYS: u64 = 7;
+const DECLARE_REMEDY: &str =
+    "once only clients that keep notes use it, run `dta request log --declare`";
+const ALARM_REMEDY: &str = "if another machine of yours has made them, pass its directory with --seen-dir. Otherwise \
+    have every D-TA's operators revoke that key now. Then put a new key into customer.toml, and pass --declare --acknowledge";
+
+/// Check each D-TA's audit log: that nothing was rewritten, and that nobody else has used your signing keys.
+///
+/// It goes on where the last run has ended, and prints what was issued and what operators have changed. It exits with 4
+/// for a rewritten log, and for a request that you have not noted, until you acknowledge that request.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  dta request log --declare\n  dta request log --since 2027-03-01"
+)]
+pub(crate) struct LogCheckArgs {
+    #[command(flatten)]
+    target: DtaSelectionArgs,
+    /// From now on, only clients that keep notes use this signing key [default: the key in customer.toml]. Write
+    /// --declare=KEYID if it begins with a hyphen.
+    #[arg(long, value_name = "KEYID", num_args = 0..=1, allow_hyphen_values = false)]
+    declare: Option<Option<String>>,
+    /// Exit with 1 if the key in customer.toml is not declared, because a copy of it would then raise no alarm.
+    #[arg(long)]
+    require_declared: bool,
+    /// The seen_dir of another machine or program that uses your keys; repeat for several. It is only read.
+    #[arg(long = "seen-dir", value_name = "DIR")]
+    seen_dirs: Vec<PathBuf>,
+    /// Read again from this day or time in UTC. The next run still goes on where the last one has ended.
+    #[arg(long, value_name = "TIME", value_parser = parse_since, conflicts_with = "acknowledge")]
+    since: Option<Timestamp>,
+    /// Stop after this day, or at this time in UTC, such as that at which the other directories were copied.
+    #[arg(long, value_name = "TIME", value_parser = parse_until)]
+    until: Option<Timestamp>,
+    /// End the alarm for the unknown requests that earlier runs have shown.
+    #[arg(long)]
+    acknowledge: bool,
+}
+
+pub(super) fn run(args: &LogCheckArgs) -> Result {
+    let now = Timestamp::from_unix_millis((unix_seconds() + 1) * 1_000);
+    check_period(args.since, args.until)?;
+    check_period(args.since, Some(now))?;
+
+    let path = args.target.config();
+    let config = Config::load(path).map_err(failure::from_config_error)?;
+    let own = config.seen_dir.clone();
+    if let Some(missing) = args.seen_dirs.iter().find(|directory| !directory.is_dir()) {
+        let what = format!("--seen-dir: {} is no directory", missing.display());
+        return Err(usage(what)
+            .remedy_is("without its notes, that machine's requests would look like a thief's"));
+    }
+
+    let client = connect::connect(config, path)?;
+    if let Some(keyid) = &args.declare {
+        if connect::find_local_login(path).is_some() {
+            return Err(usage("the login compares the log with its notes by itself")
+                .remedy_is("see `dta status LOGIN`"));
+        }
+        let keyid = keyid.clone().or(client.keyid());
+        let keyid = keyid.ok_or_else(|| failure::client(client::ClientError::NoKey))?;
+        DeclaredKeys::add(&own, &keyid)?;
+
+        let whose = match client.keyid().filter(|own| *own != keyid) {
+            Some(own) => format!(", which is not the key in {} ({own})", path.display()),
+            None => String::new(),
+        };
+        cli_support::terminal_io::print_diagnostic(
+            "declared ",
+            &format!("the signing key {keyid}{whose}"),
+        );
+    }
+
+    let directories =
+        Vec::from_iter(std::iter::once(own.clone()).chain(args.seen_dirs.iter().cloned()));
+    let checker = CustomerLogChecker {
+        args,
+        client: &client,
+        declared: DeclaredKeys::read(&directories)?,
+        directories,
+    };
+
+    let names = match &args.target.dta {
+        Some(name) => vec![name.as_str()],
+        None => client.names().collect(),
+    };
+    let outcomes = run_blocking(futures_util::future::join_all(
+        names.iter().map(|name| checker.check_dta(name)),
+    ))?;
+
+    // A D-TA that has served us has confirmed this machine's clock.
+    if outcomes.iter().any(|outcome| outcome.is_ok()) {
+        RequestRecordFiles::of(&own).remove_old();
+    }
+    let reported = report(Vec::from_iter(names.into_iter().zip(outcomes)));
+
+    // The login compares the log with its notes by itself.
+    let is_unwatched = |keyid: &String| {
+        checker.declared.since(keyid).is_none() && connect::find_local_login(path).is_none()
+    };
+    let Some(keyid) = client.keyid().filter(is_unwatched) else {
+        return reported;
+    };
+
+    let what = format!("the signing key {keyid} is not declared, so a copy of it raises no alarm");
+    if args.require_declared && reported.is_ok() {
+        return Err(failed(what).remedy_is(DECLARE_REMEDY));
+    }
+    cli_support::terminal_io::print_diagnostic("warning: ", &format!("{what}; {DECLARE_REMEDY}"));
+    reported
+}
+
+struct CustomerLogChecker<'a> {
+    args: &'a LogCheckArgs,
+    client: &'a Client,
+    /// The customer's own `seen_dir`, and then the others.
+    directories: Vec<PathBuf>,
+    declared: DeclaredKeys,
+}
+
+impl CustomerLogChecker<'_> {
+    /// Checks one D-TA's log. An open alarm takes precedence over a log that cannot be read.
+    async fn check_dta(&self, dta: &str) -> Result<CustomerLogStatement> {
+        let error = match self.read(dta).await {
+            Err(error) if error.exit() == base::ExitKind::Failed => error,
+            outcome => return outcome,
+        };
+
+        let authority = self
+            .client
+            .authority_id(dta)
+            .map_err(unreadable_log_error)?;
+        for progress_file in LogProgressFile::list(&self.directories[0], authority) {
+            let open = progress_file.read().ok().flatten();
+            if let Some(alarm) =
+                open.and_then(|open| alarm_message(dta, &open.unknown, open.unlisted))
+            {
+                let what = format!("{alarm}; about later ones it {}", error_chain(&error));
+                return Err(refused(what).remedy_is(ALARM_REMEDY));
+            }
+        }
+
+        Err(error)
+    }
+
+    async fn read(&self, dta: &str) -> Result<CustomerLogStatement> {
+        let Self { args, client, .. } = *self;
+        for other in &self.directories[1..] {
+            if !client
+                .adopt_checkpoints(dta, other)
+                .map_err(unreadable_log_error)?
+            {
+                let text = format!(
+                    "the checkpoints in {} are left out, because the new log of {dta} was not accepted there; have its \
+                     own machine run `dta request log` too",
+                    other.display()
+                );
+                cli_support::terminal_io::print_diagnostic("warning: ", &text);
+            }
+        }
+
+        let mut replies = client
+            .authorities(DtaSelection::One(dta))
+            .await
+            .map_err(unreadable_log_error)?;
+        let customer = replies
+            .pop()
+            .and_then(|(_, info)| info.customer)
+            .map(|customer| customer.id);
+        let authority = client.authority_id(dta).map_err(unreadable_log_error)?;
+        let progress_file = LogProgressFile::for_customer(
+            &self.directories[0],
+            authority,
+            &customer.unwrap_or_default(),
+        );
+
+        let earlier = progress_file.read()?;
+        let log = client.logs_accepted(dta).map_err(unreadable_log_error)?;
+        let from = match (args.since, &earlier) {
+            (None, Some(earlier)) if earlier.log == log => earlier.next,
+            (None, Some(_)) => 0,
+            (since, _) => {
+                let usual = unix_seconds() - FIRST_RUN_DAYS * 86_400;
+                let first = self
+                    .declared
+                    .earliest()
+                    .map_or(usual, |earliest| usual.min(earliest.saturating_sub(3_600)));
+                let since = since.unwrap_or(Timestamp::from_unix_millis(first * 1_000));
+                client
+                    .log_index_at(dta, since)
+                    .await
+                    .map_err(unreadable_log_error)?
+            }
+        };
+
+        let mut to = match args.until {
+            Some(until) => Some(
+                client
+                    .log_index_at(dta, until)
+                    .await
+                    .map_err(unreadable_log_error)?,
+            ),
+            None => None,
+        };
+        if to.is_some_and(|to| to < from) {
+            let what = format!("--until lies before entry {from}, where this run would begin");
+            return Err(usage(what).remedy_is("pass --since too, or a later time"));
+        }
+
+        let mut statement = CustomerLogStatement::new(dta, from);
+        let mut notes = RequestRecordIndex::of(
+            self.directories
+                .iter()
+                .map(|it| RequestRecordFiles::of(it))
+                .collect(),
+        );
+
+        let mut page = client
+            .log_page(dta, from, to)
+            .await
+            .map_err(unreadable_log_error)?;
+        // From here on the end is fixed, so every note of an entry that is read has been written.
+        let end = *to.get_or_insert(page.size);
+        if let Some(earlier) = earlier.filter(|_| args.since.is_none()) {
+            statement.carry_over(earlier, args.acknowledge, &mut notes)?;
+        }
+
+        loop {
+            statement.add_page(page, &self.declared, &mut notes)?;
+            if statement.to >= end {
+                break;
+            }
+            page = match client.log_page(dta, statement.to, to).await {
+                // A D-TA that stops answering must not silence an alarm. The next run reads the rest.
+                Err(error) if !statement.unknown.is_empty() && !error.is_a_contradiction() => {
+                    let text = format!(
+                        "the log of {dta} is read only up to entry {}: {}",
+                        statement.to,
+                        error.why_unread()
+                    );
+                    cli_support::terminal_io::print_diagnostic("warning: ", &text);
+                    break;
+                }
+                page => page.map_err(unreadable_log_error)?,
+            };
+        }
+
+        let proved = client.prove_log(dta).await.map_err(unreadable_log_error);
+        let saved = proved.and_then(|unproved| {
+            statement.unproved = unproved;
+            if args.since.is_some() {
+                return Ok(());
+            }
+            progress_file.write(&LogCheckProgress {
+                log,
+                next: statement.to,
+                unknown: statement.unknown.clone(),
+                unlisted: statement.unlisted,
+                acknowledged: statement.acknowledged.clone(),
+            })
+        });
+
+        match (
+            saved,
+            alarm_message(dta, &statement.unknown, statement.unlisted),
+        ) {
+            // A full disk must not silence an alarm either.
+            (Err(error), Some(alarm)) if error.exit() == base::ExitKind::Failed => {
+                Err(refused(format!("{alarm}; {}", error_chain(&error))).remedy_is(ALARM_REMEDY))
+            }
+            (saved, _) => saved.map(|()| statement),
+        }
+    }
+}
+
+/// Exit code 4 is an alarm here, so a D-TA that only cannot be read must not cause it.
+fn unreadable_log_error(error: client::ClientError) -> Error {
+    if error.is_a_contradiction()
+        || matches!(
+            error,
+            client::ClientError::UnknownDta { .. } | client::ClientError::NoKey
+        )
+    {
+        return failure::client(error);
+    }
+
+    if let client::ClientError::Dta { source, .. } = &error
+        && let DtaError::Log(unsaved) = &**source
+        && matches!(**unsaved, LogConsistencyError::Keep { .. })
+    {
+        return failed(error.why_unread()).remedy_is(unsaved.remedy());
+    }
+
+    let why = failed(format!(
+        "cannot tell, because its log cannot be read: {}",
+        error.why_unread()
+    ));
+    let remedy = "`dta request key` checks the D-TA; the next run reads what this one has missed";
+    failure::FailureDetails::from_call(&error).attach(why.remedy_is(remedy))
+}
+
+fn report(outcomes: Vec<(&str, Result<CustomerLogStatement>)>) -> Result {
+    let mut statements = Vec::new();
+    let mut failures = Vec::new();
+    let mut errors = Vec::new();
+    for (dta, outcome) in outcomes {
+        match outcome {
+            Ok(statement) => {
+                if !is_json() {
+                    print!("{statement}");
+                }
+                errors
+                    .extend(statement_error(&statement).map(|error| failure::with_dta(dta, error)));
+                statements.push(statement);
+            }
+            Err(error) => {
+                if !is_json() {
+                    println!("{dta}: FAILS: {}", error_chain(&error));
+                }
+                failures.push(json!({ "dta": dta, "error": error_chain(&error) }));
+                errors.push(failure::with_dta(dta, error));
+            }
+        }
+    }
+
+    if is_json() {
+        print_json(&json!({ "dtas": statements, "failed": failures }))?;
+    }
+
+    errors.sort_by_key(|error| error.exit() != base::ExitKind::Refused);
+    errors.into_iter().next().map_or(Ok(()), Err)
+}
+
+fn alarm_message(dta: &str, unknown: &[LoggedRequest], unlisted: u64) -> Option<String> {
+    let count = unknown.len() as u64 + unlisted;
+    let keys = BTreeSet::from_iter(unknown.iter().map(|one| one.note.keyid.as_str()));
+    let keys = Vec::from_iter(keys).join(", ");
+    (count > 0).then(|| {
+        format!(
+            "D-TA {dta} has served {} that you have not noted, under the signing key {keys}",
+            pluralise(count, "request")
+        )
+    })
+}
+
+fn statement_error(statement: &CustomerLogStatement) -> Option<Error> {
+    let dta = &statement.dta;
+    if let Some(what) = alarm_message(dta, &statement.unknown, statement.unlisted) {
+        return Some(refused(what).remedy_is(ALARM_REMEDY));
+    }
+    statement
+        .unproved
+        .as_ref()
+        .filter(|it| it.is_overdue())
+        .map(|it| super::unproved_log_error(dta, it))
+}

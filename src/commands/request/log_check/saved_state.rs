@@ -1,0 +1,142 @@
+//! What `dta request log` keeps in `seen_dir` between its runs.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use base::error::{failed, usage};
+use base::files::low_level::{self, NewFileOwner};
+use base::files::{self, DraftFile};
+use base::text::MAX_FILE_LEN;
+use base::time::{Timestamp, unix_seconds};
+use base::{Result, sha256};
+use client::LoggedRequest;
+use serde::{Deserialize, Serialize};
+use wire::api::AuthorityIdHex;
+
+const DECLARED_KEYS_FILE: &str = "declared-keys";
+
+/// Since when each signing key is used only by clients that keep notes, in seconds since 1970.
+#[derive(Default)]
+pub(super) struct DeclaredKeys(BTreeMap<String, u64>);
+
+impl DeclaredKeys {
+    /// If the directories disagree, the later time counts.
+    pub(super) fn read(directories: &[PathBuf]) -> Result<Self> {
+        let mut all = BTreeMap::new();
+        for file in directories
+            .iter()
+            .map(|it| it.join(DECLARED_KEYS_FILE))
+            .filter(|file| file.exists())
+        {
+            let text = files::read_text(&file, MAX_FILE_LEN)?;
+            for (number, line) in (1..)
+                .zip(text.lines())
+                .filter(|(_, line)| !line.trim().is_empty())
+            {
+                let (keyid, since) = parse(line).ok_or_else(|| {
+                    failed(format!(
+                        "line {number} of {} is not a key id and a time",
+                        file.display()
+                    ))
+                    .remedy_is("remove that line, and declare the key again with --declare")
+                })?;
+                let known: &mut u64 = all.entry(keyid.to_owned()).or_default();
+                *known = since.max(*known);
+            }
+        }
+
+        Ok(Self(all))
+    }
+
+    /// A key that is declared already keeps its time.
+    pub(super) fn add(directory: &Path, keyid: &str) -> Result {
+        if !is_keyid(keyid) {
+            return Err(usage(format!("{keyid:?} is not a key id"))
+                .remedy_is("`dta request key` prints it, as the signing key"));
+        }
+
+        let mut all = Self::read(&[directory.to_owned()])?.0;
+        all.entry(keyid.to_owned()).or_insert_with(unix_seconds);
+        let line = |(keyid, since): (&String, &u64)| {
+            format!("{keyid} {}\n", Timestamp::from_unix_millis(since * 1_000))
+        };
+        let text = String::from_iter(all.iter().map(line));
+
+        low_level::create_directories(directory, NewFileOwner::DirectoryOwner)
+            .map_err(|error| failed(format!("cannot make {}: {error}", directory.display())))?;
+        Ok(
+            DraftFile::for_directory_owner(&directory.join(DECLARED_KEYS_FILE), text.as_bytes())?
+                .replace()?,
+        )
+    }
+
+    pub(super) fn since(&self, keyid: &str) -> Option<u64> {
+        self.0.get(keyid).copied()
+    }
+
+    pub(super) fn earliest(&self) -> Option<u64> {
+        self.0.values().min().copied()
+    }
+}
+
+fn parse(line: &str) -> Option<(&str, u64)> {
+    let [keyid, since] = Vec::from_iter(line.split_whitespace())[..] else {
+        return None;
+    };
+    Some((keyid, base::time::parse_since(since).ok()?.unix_seconds())).filter(|_| is_keyid(keyid))
+}
+
+fn is_keyid(text: &str) -> bool {
+    text.len() == 22
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+}
+
+/// Where the last run has ended in one D-TA's log, and what it has left open.
+#[derive(Serialize, Deserialize)]
+pub(super) struct LogCheckProgress {
+    /// How many new logs had been accepted.
+    pub(super) log: usize,
+    pub(super) next: u64,
+    pub(super) unknown: Vec<LoggedRequest>,
+    pub(super) unlisted: u64,
+    /// The digests of the latest acknowledged requests. A log that was accepted as new is read again from its start.
+    #[serde(default)]
+    pub(super) acknowledged: Vec<base::Hash>,
+}
+
+/// The file with a [`LogCheckProgress`].
+pub(super) struct LogProgressFile(PathBuf);
+
+impl LogProgressFile {
+    /// Several customers may share a `seen_dir`. The name comes from the D-TA, so only its hash is used.
+    pub(super) fn for_customer(seen_dir: &Path, authority: AuthorityIdHex, customer: &str) -> Self {
+        let customer = hex::encode(&sha256(customer.as_bytes()).0[..4]);
+        Self(seen_dir.join(format!("dta-{authority}.{customer}.statement")))
+    }
+
+    /// The files of all customers, for when the D-TA cannot say which one this is.
+    pub(super) fn list(seen_dir: &Path, authority: AuthorityIdHex) -> impl Iterator<Item = Self> {
+        let files = std::fs::read_dir(seen_dir).into_iter().flatten().flatten();
+        let start = format!("dta-{authority}.");
+        let is_one = move |name: &str| name.starts_with(&start) && name.ends_with(".statement");
+        let found = files.filter(move |file| file.file_name().to_str().is_some_and(&is_one));
+        found.map(|file| Self(file.path()))
+    }
+
+    pub(super) fn read(&self) -> Result<Option<LogCheckProgress>> {
+        if !self.0.exists() {
+            return Ok(None);
+        }
+        serde_json::from_slice(&files::read(&self.0, MAX_FILE_LEN)?).map_err(|error| {
+            failed(format!("{} is damaged: {error}", self.0.display()))
+                .remedy_is("move it away. The next run then reads the log again")
+        })
+    }
+
+    pub(super) fn write(&self, progress: &LogCheckProgress) -> Result {
+        let text = serde_json::json!(progress).to_string();
+        Ok(DraftFile::for_directory_owner(&self.0, text.as_bytes())?.replace()?)
+    }
+}

@@ -1,0 +1,47 @@
+//! People read out their fingerprints.
+
+use holder::key_fingerprint::ClaimedKeyOwner;
+use operator_protocol::holder::HolderPublicKeys;
+
+use super::Dta;
+use super::pty::Pty;
+
+/// The prompt for one person's fingerprint.
+pub const FINGERPRINT_PROMPT: &str = "Six words: ";
+
+/// The label of the page's field for this person, and the person's fingerprint.
+pub fn entry_for(person: &ClaimedKeyOwner) -> (String, String) {
+    (format!("The words of {person}"), person.fingerprint())
+}
+
+impl Dta {
+    /// The true person of this name: as a holder, and as an approver.
+    #[track_caller]
+    pub fn roles_of(&self, name: &str) -> [ClaimedKeyOwner; 2] {
+        let places = [".", "holders", "new-holders", "domain"]
+            .map(|folder| self.path(&format!("{folder}/{name}.holder.pub")));
+        let file = places.iter().find(|file| file.exists());
+
+        let bytes = std::fs::read(file.expect("a public file")).expect("a readable file");
+        ClaimedKeyOwner::roles_of(&HolderPublicKeys::parse(&bytes).expect("a public file"))
+    }
+
+    /// What this person reads out as a holder.
+    #[track_caller]
+    pub fn fingerprint_of(&self, name: &str) -> String {
+        self.roles_of(name)[0].fingerprint()
+    }
+}
+
+impl Pty {
+    /// Types the fingerprint of each new holder whom the tool asks for, until it shows the reshare.
+    #[track_caller]
+    pub fn confirm_fingerprints(&mut self, dta: &Dta) -> &mut Self {
+        const WHOSE: &str = "The words of ";
+        while let Some((WHOSE, _)) = self.expect_any(&[WHOSE, "asks for: reshare"]) {
+            let (_, name) = self.expect_any(&[" as a holder"]).expect("a name");
+            self.answer(FINGERPRINT_PROMPT, &dta.fingerprint_of(&name));
+        }
+        self
+    }
+}

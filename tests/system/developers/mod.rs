@@ -1,0 +1,7 @@
+//! What developers build on a D-TA: `dta dev`, the examples and the tunnel.
+
+mod browser_example;
+mod dev;
+mod sdk;
+pub mod tunnel;
+mod two_servers;

@@ -1,0 +1,179 @@
+//! A flag of a guided command takes effect or is refused, and an initial key ceremony has its sets and its HSM's user.
+
+use super::*;
+
+#[test]
+fn a_corrected_flag_takes_effect_before_the_founding_and_is_refused_after_it() {
+    let world = TestDeployment::new();
+    let mut east = world.machine("east", "east");
+    east.sh("for name in ann ben dora xena yves; do dta holder new $name --passphrase-file ../pass; done
+             for name in one two; do openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost \
+               -addext subjectAltName=DNS:localhost -addext basicConstraints=CA:FALSE -keyout $name.key -out $name.pem; done")
+        .ok();
+    let root = east.root.clone();
+    let found = |flags: &str| {
+        let line = format!("found east --root . --yes --holder-pub ann.holder.pub {flags}");
+        crate::instances::install::run_line(&root, &line)
+    };
+    let first = format!(
+        "--public-authority localhost:{} --softhsm --tls-cert one.pem",
+        free_port()
+    );
+    assert_output_contains(
+        found(&format!("{first} --tls-key two.key")).failed(1),
+        "belongs to no certificate",
+    );
+    assert!(!east.root.join("etc").exists());
+    let people = "--domain-pub dora.holder.pub --approver-pub xena.holder.pub --approver-pub yves.holder.pub";
+    assert_output_contains(
+        found(&format!("{first} --tls-key one.key {people}")).failed(4),
+        "dta ceremony approve east-plan.toml",
+    );
+    assert_output_contains(
+        found("--domain-pub ben.holder.pub").failed(6),
+        "another plan than --domain-pub",
+    );
+
+    east.sh("for name in xena yves; do dta ceremony approve east-plan.toml --holder-key $name.holder --passphrase-file ../pass; done").ok();
+    let keys = "--holder-key ann.holder --passphrase-file ../pass --holder-key dora.holder --passphrase-file ../pass";
+    let corrected = format!("--tls-cert two.pem --tls-key two.key {people} {keys}");
+    found(&corrected).failed(WAITING);
+    east.start();
+    let done = found(&corrected).ok();
+    assert_output_contains(&done, "keep elsewhere: - the folder");
+    assert_output_contains(
+        &done,
+        "Still open, as `dta doctor` will remind you: - copy: nothing copies",
+    );
+    assert_output_contains(&done, "the domain set's drill is overdue");
+    east.sh("cmp two.pem etc/dta/east/fullchain.pem; cmp east-ceremony/authority.vkey etc/dta/east/authority.vkey").ok();
+
+    for (flag, code, printed) in [
+        (
+            "--tls-cert one.pem --tls-key one.key",
+            4,
+            "callers trust another CA",
+        ),
+        ("--tls-key one.key", 1, "belongs to no certificate"),
+        ("--self-signed", 4, "callers trust another CA"),
+        ("--listen 127.0.0.1:1", 6, "--listen cannot take effect"),
+        ("--anchor-dir other", 6, "--anchor-dir cannot take effect"),
+        ("--module one.pem", 6, "--module cannot take effect"),
+        ("--token-label other", 6, "--token-label cannot take effect"),
+        ("--pin-file ../pin", 6, "--pin-file cannot take effect"),
+        (
+            "--so-pin-file ../pin",
+            6,
+            "--so-pin-file cannot take effect",
+        ),
+        (
+            "--holder-pub ben.holder.pub",
+            6,
+            "another plan than --holder-pub",
+        ),
+        ("--m 2", 6, "another plan than --m"),
+        (
+            "--plan other.toml",
+            6,
+            "cannot be checked without other.toml",
+        ),
+        ("--out other", 6, "records are not in other"),
+    ] {
+        assert_output_contains(found(flag).failed(code), printed);
+    }
+}
+
+#[test]
+fn out_replaces_only_an_empty_file_or_an_earlier_output_of_its_command() {
+    let world = TestDeployment::new();
+    let login = world.machine("login", "login");
+    let request = "dta login request http://localhost:1 --root . --out";
+    let accept = "dta customer accept request --root . --yes --out";
+    let refuses = |command: &str, file: &str| {
+        login.sh(&format!("cp {file} before")).ok();
+        assert_output_contains(
+            login.sh(&format!("{command} {file}")).failed(6),
+            "is not an earlier output of this command",
+        );
+        login.sh(&format!("cmp {file} before")).ok();
+    };
+
+    login
+        .sh("dta holder new ann --passphrase-file ../pass")
+        .ok();
+    refuses(request, "ann.holder");
+    assert!(!login.root.join("etc").exists());
+
+    login.sh("touch request").ok();
+    for _ in 0..2 {
+        login.sh(&format!("{request} request")).ok();
+    }
+    login.sh("cat request ann.holder >both").ok();
+    refuses(request, "both");
+
+    // No D-TA runs here, so the refusal comes before any call to one.
+    refuses(accept, "ann.holder");
+    refuses(accept, "request");
+}
+
+#[test]
+fn a_login_that_is_set_up_refuses_each_flag_that_says_something_else() {
+    let world = TestDeployment::new();
+    let east = world.dta("east");
+    let west = world.dta("west");
+    let login = world.login(&[&east, &west]);
+    let start = |flags: &str| {
+        login.sh(&format!(
+            "dta login start ../east.answer ../west.answer --root . {flags}"
+        ))
+    };
+    let own = "../east/etc/dta/east/tls";
+    for flags in [
+        "--console http://localhost:1234",
+        "--console-listen 127.0.0.1:1234",
+        &format!("--console-cert {own}.pem --console-key {own}.key"),
+        "--listen 127.0.0.1:1234",
+        "--balancer 192.0.2.1",
+        "--database postgres://a@localhost/b",
+        "--recovery-key other",
+        "--admin mallory",
+    ] {
+        let flag = flags.split(' ').next().unwrap();
+        assert_output_contains(
+            start(flags).failed(6),
+            &format!("{flag} cannot take effect"),
+        );
+    }
+    start(&format!("--tls-cert {own}.pem --tls-key {own}.key")).failed(4);
+    start("--self-signed --recovery-key ../recovery-key --admin kim").ok();
+
+    let plain =
+        "dta login request http://localhost:1 --name plain --customer plain --root . --out ../plain
+        dta customer accept ../plain --yes --socket ../east/run/dta/east/operator.sock --out answer
+        dta login start answer --single-dta --name plain --root . --yes --admin kim --self-signed";
+    let console = format!(" --console http://localhost:{}", free_port());
+    assert_output_contains(
+        login.sh(&(plain.to_owned() + &console)).failed(2),
+        "this portal does not speak TLS",
+    );
+}
+
+#[test]
+fn an_hsm_is_checked_as_the_user_who_will_use_it() {
+    let world = TestDeployment::new();
+    let east = world.machine("east", "east");
+    east.sh("dta setup east --root . --public-authority localhost:1 --softhsm --self-signed; chmod 755 ..").ok();
+    let check = || {
+        east.sh(
+            "cp \"$0\" program; ./program hsm check --config etc/dta/east/hsm.toml --user nobody",
+        )
+    };
+    if !rustix::process::geteuid().is_root() {
+        return assert_output_contains(check().failed(2), "only root can test as another user");
+    }
+    let refused = check();
+    assert_output_contains(&refused.stdout, "usermod -aG GROUP dta-hsm");
+    refused.failed(5);
+    east.sh("chown -R nobody var/lib/dta-hsm").ok();
+    assert_output_contains(check().ok(), "the library was loaded as nobody");
+}

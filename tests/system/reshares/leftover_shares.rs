@@ -1,0 +1,96 @@
+//! The shares that stay on the machine: after a hang-up, after a kill, and in a drill.
+
+use crate::common::fingerprints::FINGERPRINT_PROMPT;
+use crate::common::pty::Pty;
+use crate::common::shell_commands::assert_contains;
+use crate::common::{Dta, PASSPHRASE};
+use crate::reshares::reshare_driver::ReshareDriver;
+
+const OWN_COPY: &str = "own copy? [y/N]";
+
+/// Runs a reshare at a terminal until the first holder has a new share.
+fn after_one_turn(plan: &ReshareDriver<'_>) -> Pty {
+    let dta = plan.dta;
+    let arguments = plan.arguments();
+    let words = arguments.iter().map(String::as_str);
+    let words = Vec::from_iter(words.filter(|word| !word.contains("passphrase")));
+
+    let mut terminal = dta.on_terminal("vt100", &words);
+    terminal.answer("Passphrase for", PASSPHRASE);
+    terminal.answer(FINGERPRINT_PROMPT, &dta.fingerprint_of(&plan.name(2)));
+    terminal.agree().answer("PIN: ", "").expect("Press Enter");
+    assert!(plan.share(1).exists());
+    terminal
+}
+
+#[test]
+fn a_hang_up_removes_its_shares_and_a_commit_puts_those_of_a_kill_aside() {
+    let dta = Dta::unlocked("left");
+    let plan = ReshareDriver::new(&dta, 2, 2);
+    plan.write_plan();
+    assert!(after_one_turn(&plan).hang_up());
+    assert!(!dta.path("reshare").exists());
+
+    after_one_turn(&plan).kill();
+    dta.operator("ceremony reshare --abort").ok();
+    let killed = plan.share(1);
+    let set = "5e".repeat(16);
+    let void = [
+        killed.file_name().unwrap().display().to_string(),
+        format!("left-domain-dee-{set}-2-1-1.paper.txt"),
+    ];
+    let others = [
+        format!("west-unlock-ann-{set}-2-1-2.share"),
+        format!("left-admin-ann-{set}-2-1-2.share"),
+        format!("left-unlock-ann-{set}-1-1-2.share"),
+    ];
+    for name in others.iter().chain(&void[1..]) {
+        std::fs::write(dta.path("reshare").join(name), "").unwrap();
+    }
+
+    let output = plan.run();
+    assert_contains(&output.stderr, "never took effect");
+    assert_contains(output.ok(), "the HSM has a new seal key");
+    for name in void {
+        assert!(dta.path("reshare/void").join(&name).exists(), "{name}");
+        assert!(!dta.path("reshare").join(&name).exists(), "{name}");
+    }
+    for name in others {
+        assert!(dta.path("reshare").join(&name).exists(), "{name}");
+    }
+    dta.operator("lock").ok();
+    plan.unlock(&[1, 2]);
+}
+
+#[test]
+fn a_drill_doubts_a_share_beside_its_transcript() {
+    let dta = Dta::unlocked("doubt");
+    dta.sh(
+        "dta backup --out one.backup; mkdir stick; cp $SHARE2 stick; ln -s $SHARE1 link.share
+            dta ceremony drill --backup one.backup; dta ceremony drill --request request.txt",
+    )
+    .ok();
+
+    let key = dta.key_name(1);
+    for command in [
+        &["ceremony", "drill"][..],
+        &["answer", "request.txt", "--purpose", "drill"],
+    ] {
+        let words = [command, &["--share", "link.share", "--holder-key", &key]].concat();
+        let mut terminal = dta.on_terminal("vt100", &words);
+        terminal.answer(OWN_COPY, "").expect("no share was given");
+        assert_eq!(terminal.end().code, 4);
+    }
+
+    let machines = dta.sh("dta ceremony drill --share $SHARE1 $KEY1");
+    assert_contains(&machines.stderr, "may be the machine's copy");
+    assert_contains(machines.ok(), "1 of 2");
+
+    let own = dta.sh("dta ceremony drill --share stick/*.share $KEY2");
+    assert!(!own.stderr.contains("warning"), "{own:?}");
+    assert_contains(own.ok(), "The drill succeeded");
+    assert_contains(
+        dta.sh("dta holder inspect stick/*.share $KEY2").ok(),
+        "does not prove that the share is current",
+    );
+}

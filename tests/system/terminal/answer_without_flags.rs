@@ -1,0 +1,205 @@
+//! `dta answer request.txt`, without a flag, on a holder's own machine.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::*;
+use crate::common::shell_commands::assert_contains;
+use crate::reshares::reshare_driver::ReshareDriver;
+
+/// A home directory with one holder's files.
+struct HolderHome(PathBuf);
+
+impl HolderHome {
+    fn with(dta: &Dta, name: &str, files: &[PathBuf]) -> Self {
+        let home = dta.path(name);
+        fs::create_dir(&home).unwrap();
+        for file in files {
+            fs::copy(file, home.join(file.file_name().unwrap())).unwrap();
+        }
+        Self(home)
+    }
+
+    fn answer(&self) -> Pty {
+        let place = PtyOptions {
+            directory: &self.0,
+            environment: &[("HOME", self.0.to_str().unwrap())],
+            term: "vt100",
+        };
+        Pty::start(place, "answer request.txt")
+    }
+
+    /// The one file whose name has this beginning and this end.
+    #[track_caller]
+    fn file(&self, start: &str, end: &str) -> String {
+        let paths = self.0.read_dir().unwrap().map(|file| file.unwrap().path());
+        let fits =
+            |path: &PathBuf| name_of(path).starts_with(start) && name_of(path).ends_with(end);
+        let found = Vec::from_iter(paths.filter(fits));
+        assert_eq!(found.len(), 1, "{start}...{end}: {found:?}");
+        found[0].display().to_string()
+    }
+}
+
+fn name_of(file: &Path) -> &str {
+    file.file_name().unwrap().to_str().unwrap()
+}
+
+/// What the holder is shown from here to the next question.
+fn up_to_the_question(terminal: &mut Pty) -> String {
+    terminal.expect_any(&["[y/N] "]).expect("a question").1
+}
+
+/// The hashes, keys and ids on a screen.
+fn hex_in(screen: &str) -> Vec<&str> {
+    let runs = screen.split(|c: char| !c.is_ascii_hexdigit());
+    runs.filter(|run| run.len() >= 32).collect()
+}
+
+#[test]
+fn an_unlock_needs_no_flag_and_keeps_its_hashes_for_whoever_asks() {
+    let mut dta = Dta::initialise("home", 1, 2);
+    dta.start();
+    dta.sh("dta session open; dta session request --out request.txt")
+        .ok();
+    // A colleague's share is there too.
+    let files = [
+        dta.holder_key(2),
+        dta.share(1),
+        dta.share(2),
+        dta.path("request.txt"),
+    ];
+    let laptop = HolderHome::with(&dta, "laptop", &files);
+    let share = dta.share(2);
+
+    let mut terminal = laptop.answer();
+    terminal.expect("1  ./home-holder-2.holder");
+    terminal.answer("Key file (a number or a path) [1]:", name_of(&share));
+    terminal
+        .expect("is not a holder key file")
+        .answer("[1]:", "");
+    terminal.expect(&format!("1  ./{}\r\nShare file", name_of(&share)));
+    terminal.answer("[1]:", "home-holder-2.holder");
+    terminal
+        .expect("try: pass the file that ends in .share")
+        .answer("[1]:", "");
+    terminal.answer("type the word:", "unlock");
+    terminal.answer("Passphrase for", PASSPHRASE);
+
+    let first = up_to_the_question(&mut terminal);
+    assert_contains(&first, "home asks for: unlock");
+    assert_contains(&first, "home-holder-2  <- you");
+    assert_contains(&first, "type d");
+    assert!(hex_in(&first).is_empty(), "{first}");
+
+    let details = up_to_the_question(terminal.type_line("d"));
+    assert_contains(&details, "home asks for: unlock");
+    assert_contains(&details, &format!("authority {}", dta.authority_id()));
+    terminal.type_line("y");
+    assert_no_secret(&terminal.end().ok());
+
+    let answer = laptop.file("home-unlock-", "-home-holder-2.txt");
+    dta.operator(&format!("session submit {answer:?}")).ok();
+    assert_eq!(dta.status()["state"], "unlocked");
+
+    // A second answer leaves the first alone.
+    let mut terminal = laptop.answer();
+    terminal.answer("[1]:", "").answer("[1]:", "1");
+    terminal.answer("type the word:", "unlock");
+    terminal.answer("Passphrase for", PASSPHRASE);
+    terminal.expect("Nothing has changed since your last answer.");
+    terminal.answer("[y/N]", "y");
+    terminal.end().ok();
+    laptop.file("home-unlock-", "-home-holder-2-2.txt");
+}
+
+#[test]
+fn a_reshare_needs_no_flag_from_an_old_holder_or_a_new_one() {
+    let mut dta = Dta::initialise("home", 1, 1);
+    dta.start();
+    dta.unlock(&[1]);
+    let reshare = ReshareDriver::new(&dta, 2, 2);
+    reshare.write_plan();
+    dta.sh("dta ceremony reshare reshare.toml --open; dta ceremony reshare --request --out request.txt").ok();
+    let plan = base::sha256(&fs::read(dta.path("reshare.toml")).unwrap()).to_string();
+    // Only one of these is a plan.
+    let sent = ["request.txt", "proxy.toml", "reshare.toml"].map(|name| dta.path(name));
+
+    for (number, old_share) in [(1, Some(dta.share(1))), (2, None)] {
+        let name = reshare.name(number);
+        let own = [reshare.key(number)].into_iter().chain(old_share.clone());
+        let laptop = HolderHome::with(&dta, &name, &Vec::from_iter(own.chain(sent.clone())));
+
+        let mut terminal = laptop.answer();
+        terminal.answer("Key file (a number or a path) [1]:", "");
+        if old_share.is_some() {
+            terminal.answer(
+                "Old share file, or paper (a number or a path) [1]:",
+                "nowhere.share",
+            );
+            terminal.expect("error: ").answer("[1]:", "");
+        }
+        terminal.expect("1  ./reshare.toml");
+        terminal.answer(
+            "The plan that you reviewed (a number or a path) [1]:",
+            "proxy.toml",
+        );
+        terminal
+            .expect("error: proxy.toml is not a plan")
+            .answer("[1]:", "");
+        terminal.answer("type the word:", "reshare");
+        terminal
+            .answer("Passphrase for", PASSPHRASE)
+            .confirm_fingerprints(&dta);
+
+        // Only the holder can check the plan.
+        let first = up_to_the_question(&mut terminal);
+        assert_contains(&first, "joining: home-new-2");
+        assert_contains(&first, &format!("You take new share {number}"));
+        assert_eq!(
+            first.contains("You present your old share"),
+            old_share.is_some()
+        );
+        assert_eq!(hex_in(&first), [&plan], "{first}");
+
+        assert_contains(up_to_the_question(terminal.type_line("d")), "new set ");
+        terminal.type_line("y").answer("PIN:", "");
+        terminal.end().ok();
+
+        let answer = laptop.file("home-reshare-", &format!("-{name}.txt"));
+        dta.operator(&format!("ceremony reshare --submit {answer:?}"))
+            .ok();
+        dta.sh(&format!(
+            "mkdir -p reshare; cp {name}/*-2-{number}-1.share reshare"
+        ))
+        .ok();
+    }
+
+    dta.sh("dta ceremony reshare --commit --out papers; dta lock")
+        .ok();
+    reshare.unlock(&[1, 2]);
+}
+
+#[test]
+fn a_holder_who_has_taken_a_new_share_is_warned_of_a_request_for_the_old_one() {
+    let mut dta = Dta::initialise("home", 1, 1);
+    dta.start();
+    dta.unlock(&[1]);
+    ReshareDriver::new(&dta, 1, 2).write_plan();
+
+    let warning = "This request is of epoch 1, but a reshare has dealt you a share of epoch 2";
+    let taken = dta.sh("dta ceremony reshare reshare.toml --open; dta ceremony reshare --request --out reshare.txt
+        dta answer reshare.txt --purpose reshare --plan reshare.toml $KEY1 --dir later --out answer.txt 2>&1");
+    assert!(!taken.ok().contains("has dealt you"));
+
+    dta.sh("dta ceremony reshare --abort; dta lock; dta session open; dta session request --out unlock.txt").ok();
+    for command in [
+        "dta answer unlock.txt --purpose unlock --out second.txt",
+        "dta unlock",
+    ] {
+        let shown = dta
+            .sh(&format!("{command} --share $SHARE1 $KEY1 2>&1"))
+            .ok();
+        assert_contains(Vec::from_iter(shown.split_whitespace()).join(" "), warning);
+    }
+}
