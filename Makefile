@@ -5,7 +5,7 @@ SHELL := /bin/bash
 unexport CARGO_TARGET_DIR CARGO_INCREMENTAL
 # Where packaging/scripts/ci-tools.sh puts its tools.
 export PATH := $(PATH):$(or $(CARGO_HOME),$(HOME)/.cargo)/bin
-.PHONY: help release program test-build package dist book holder-page clients demo demo-clean example-node example-python basic-test-tools test-tools test-programs test-docs check test test-slow test-all test-rest test-login test-login-core test-long coverage models fuzz bench lint formatting lint-clients clippy docs links workflows licences notices advisories
+.PHONY: help release program test-build package dist book holder-page clients demo demo-clean example-node example-python basic-test-tools test-tools test-programs test-docs check test test-slow test-all test-rest test-login test-login-core test-long coverage models fuzz check-fuzz bench lint formatting lint-clients clippy docs links workflows licences notices advisories
 
 # How everything is compiled that is only checked or tested. That file explains it.
 CHECKED := --release --config .cargo/checked.toml --workspace --features=system-tests --locked
@@ -118,6 +118,11 @@ models: ## prove the models of the protocols, and run their controls (needs prov
 fuzz: ## fuzz every parser of untrusted input for 10 seconds (SECONDS=60: longer)
 	@packaging/scripts/fuzz.sh $(or $(SECONDS),10)
 
+# With the workspace's profile, most dependencies are compiled already.
+check-fuzz: ## type-check the fuzz targets, which are a workspace of their own
+	cargo check --no-default-features --release --locked --manifest-path tests/fuzz/Cargo.toml \
+	  --config .cargo/checked.toml --config profile.release.debug=false --config 'profile.release.strip="debuginfo"'
+
 bench: ## what the issuing path costs, as ratios within one run
 	@packaging/scripts/prerequisites.sh
 	cargo build --release --locked --package authority --target-dir target/authority
@@ -127,6 +132,7 @@ lint: formatting lint-clients clippy ## formatting, clippy, and the linters and 
 
 formatting:
 	cargo fmt --all --check
+	cargo fmt --check --manifest-path tests/fuzz/Cargo.toml
 
 lint-clients:
 	@packaging/scripts/clients.sh lint
