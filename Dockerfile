@@ -1,6 +1,6 @@
 # syntax=docker/dockerfile:1
 # One image for every role, each with its own user: `docker run --user dta-proxy IMAGE proxy --config FILE`.
-# docs/guide/site/containers.md explains how to build it, and how to run it with the files in packaging/containers.
+# docs/guide/operations/containers.md explains how to build it, and how to run it with the files in packaging/containers.
 #
 # The image contains no PKCS#11 library. For the role `hsm`, mount the vendor's library or add it to an
 # image built FROM this one. Configuration, PIN file and state are mounted, never copied in.

@@ -10,7 +10,7 @@ use wire::import::{KeyImportError, import_public_key};
 use wire::key_request::KeyRequest;
 use wire::keys::VerifyingKey;
 
-/// The contents of an order for an additional key.
+/// The contents of a request for an additional key.
 #[derive(Debug, clap::Args)]
 pub(crate) struct KeyRequestArgs {
     /// The new public key, Ed25519 or P-256: PEM, JWK or raw.
@@ -26,7 +26,7 @@ pub(crate) struct KeyRequestArgs {
     /// When the key expires, in UTC. By default, never.
     #[arg(long, value_name = "YYYY-MM-DD[THH:MM:SSZ]", value_parser = parse_day_or_time)]
     not_after: Option<Timestamp>,
-    /// How many hours from now the operators have to carry out the order, at most 168.
+    /// How many hours from now the operators have to register the key, at most 168.
     #[arg(long, value_name = "NUMBER", default_value_t = 24,
           value_parser = clap::value_parser!(u64).range(1..=168))]
     hours: u64,
@@ -131,5 +131,5 @@ impl From<PublicKeyFileError> for Error {
 
 /// The line about revocations that a D-TA rebuilt from its log, which has no names.
 pub(crate) fn unnamed_revocations_note(count: u64) -> String {
-    format!("{count} more without a name, from before a restore; revoke again to name them")
+    format!("{count} more from before a restore, identities unknown; revoke again to list them")
 }

@@ -13,29 +13,26 @@ const COMMAND_GROUPS: &[(&str, &[(&str, &str)])] = &[
         "If you are new here",
         &[(
             "demo",
-            "Run three D-TAs and a login on this machine, for a first look",
+            "Try out three D-TAs and a login service on this machine",
         )],
     ),
     (
-        "If you run a site, which is a D-TA or a login",
+        "If you run an instance (a D-TA or a login service)",
         &[
-            ("status", "Show whether a site serves"),
-            (
-                "doctor",
-                "Check the sites of this machine, and say what to mend",
-            ),
+            ("status", "Show the state and health of an instance"),
+            ("doctor", "Check this host's instances, and suggest fixes"),
             (
                 "backup",
-                "Back a site up now, and start the copy off this machine",
+                "Back up an instance now, and start the off-site backup",
             ),
             (
                 "restore",
-                "Bring a site back from a backup, or move it; also to a new HSM",
+                "Restore or move an instance, or recover it onto a new HSM",
             ),
             ("certificate", "Install a new TLS certificate"),
             (
                 "setup",
-                "Only write a site's files, as for a login's further machine",
+                "Write the configuration only, for example for another node",
             ),
             ("ping", "Check that one process is alive, for a supervisor"),
         ],
@@ -43,16 +40,16 @@ const COMMAND_GROUPS: &[(&str, &[(&str, &str)])] = &[
     (
         "If you run a D-TA",
         &[
-            ("found", "Make a new D-TA"),
+            ("init", "Initialise a new D-TA with a key ceremony"),
             (
                 "customer",
                 "Accept, list and suspend customers, and change their keys",
             ),
-            ("lock", "Seal a D-TA at once"),
-            ("session", "Have holders who are elsewhere unlock a D-TA"),
+            ("lock", "Seal a D-TA immediately (alias: seal)"),
+            ("session", "Let remote holders unlock (unseal) a D-TA"),
             (
                 "ceremony",
-                "Change the holders, hold a drill, or reset the HSM's PIN",
+                "Change holders (reshare, rekey), run a drill, reset the HSM PIN",
             ),
             ("hsm", "Check, list, add and remove HSMs"),
             (
@@ -66,24 +63,27 @@ const COMMAND_GROUPS: &[(&str, &[(&str, &str)])] = &[
         &[
             (
                 "holder",
-                "Make your key, change its passphrase, check or copy your share",
+                "Create your key, change its passphrase, check or copy a share",
             ),
-            ("unlock", "Give your share, at the D-TA's machine"),
+            (
+                "unlock",
+                "Enter your share at the D-TA's machine (alias: unseal)",
+            ),
             ("answer", "Answer a request that an operator has sent you"),
         ],
     ),
     (
-        "If you run a login",
+        "If you run a login service",
         &[
             (
                 "login",
-                "Set it up, change its D-TAs, act on an alarm or a break-in",
+                "Set it up, change its D-TAs, handle an alarm or a compromise",
             ),
             (
                 "user",
                 "Add, invite, import and disable users; revoke their devices",
             ),
-            ("app", "Connect applications by OpenID Connect"),
+            ("app", "Connect applications with OpenID Connect"),
         ],
     ),
     (
@@ -92,13 +92,16 @@ const COMMAND_GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("dev", "Run a throw-away D-TA, to develop and test against"),
             (
                 "request",
-                "Get shares and permits, revoke, and check what the logs say",
+                "Get shares and permits, revoke devices, and check audit logs",
             ),
             (
                 "device",
-                "Log in by hand, with a test device and a test server",
+                "Sign in manually, with a test device and a test server",
             ),
-            ("machine", "Give machines their passes for tunnels"),
+            (
+                "machine",
+                "Issue credentials (passes) to machines, for tunnels",
+            ),
         ],
     ),
     (
@@ -113,11 +116,11 @@ const COMMAND_GROUPS: &[(&str, &[(&str, &str)])] = &[
         &[
             ("authority", "A D-TA's private process"),
             ("proxy", "A D-TA's public process"),
-            ("verifier", "A login's private process"),
-            ("portal", "A login's public process"),
+            ("verifier", "A login service's private process"),
+            ("portal", "A login service's public process"),
             (
                 "console",
-                "A login's pages for administrators and the help desk",
+                "The web console for administrators and the help desk",
             ),
             ("tunnel", "One end of a TLS tunnel between machines"),
         ],

@@ -29,7 +29,7 @@ const RULES: &[(&[&str], &[IgnoreRule])] = &[
             (
                 With("--open --request --submit --show --commit --papers --abort --hash --finish"),
                 "--share --paper --pin-file --holder-key --passphrase-file --new-pin-file --onto --paper-readback \
-                 --waive --heard",
+                 --waive --fingerprint",
             ),
             (
                 With("--request --submit --show --commit --papers --abort --hash"),
@@ -42,7 +42,7 @@ const RULES: &[(&[&str], &[IgnoreRule])] = &[
             (With("--finish"), "--approval --minutes"),
             (
                 With("--remote"),
-                "--approval --hsm-socket --minutes --site --root --socket",
+                "--approval --hsm-socket --minutes --instance --root --socket",
             ),
             (Without("--remote"), "--answer"),
         ],
@@ -67,7 +67,7 @@ const RULES: &[(&[&str], &[IgnoreRule])] = &[
         &[
             (
                 With("--domain"),
-                "--record --request --remote --submit --close --minutes --site --root --socket",
+                "--record --request --remote --submit --close --minutes --instance --root --socket",
             ),
             (
                 With("--record --request --submit --close"),
@@ -75,7 +75,7 @@ const RULES: &[(&[&str], &[IgnoreRule])] = &[
             ),
             (
                 With("--remote"),
-                "--backup --minutes --site --root --socket",
+                "--backup --minutes --instance --root --socket",
             ),
             (Without("--domain --remote"), "--out"),
         ],
@@ -128,7 +128,7 @@ const RULES: &[(&[&str], &[IgnoreRule])] = &[
             // `--out` writes the request even without `--request`.
             (
                 With("--out"),
-                "--party --heard --words --minutes --holder-key --passphrase-file --show",
+                "--party --fingerprint --words --minutes --holder-key --passphrase-file --show",
             ),
         ],
     ),
@@ -170,7 +170,7 @@ const RULES: &[(&[&str], &[IgnoreRule])] = &[
             "dta app new-key",
             "dta app example",
         ],
-        &[(Always, "--site --root --config")],
+        &[(Always, "--instance --root --config")],
     ),
     (&["dta audit prove"], &[(With("--since"), "--shard")]),
     (&["dta audit witness cosign"], &[(With("--log"), "--proof")]),
@@ -334,8 +334,8 @@ mod tests {
             // `--root` has a default, which nobody has typed.
             ("app new-key --out k", ""),
             (
-                "app --site login new-key --out k",
-                "--site by `dta app new-key`",
+                "app --instance login new-key --out k",
+                "--instance by `dta app new-key`",
             ),
             // `--submit` must not swallow the customer's name.
             ("customer join --submit a.txt acme", ""),

@@ -17,6 +17,7 @@ mod customer_keys;
 mod error_output;
 mod help;
 mod ignored_arguments;
+mod synonyms;
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -37,10 +38,10 @@ const EXIT_CODES: &str = "Exit codes: 0 done, 1 failed, 2 usage, 3 sealed, 4 ref
 #[derive(Debug, Parser)]
 #[command(name = "dta", version = VERSION, after_help = EXIT_CODES, max_term_width = 80)]
 struct Cli {
-    /// Never prompt. A missing answer is a usage error that names the flag to pass.
+    /// Never prompt. If required input is missing, fail with a usage error that shows which flag to pass.
     #[arg(long, global = true, display_order = 901)]
     non_interactive: bool,
-    /// Print the result as JSON, and all else on standard error.
+    /// Print the result as JSON, and everything else on standard error.
     #[arg(long, global = true, display_order = 900)]
     json: bool,
     #[command(subcommand)]
@@ -51,11 +52,11 @@ struct Cli {
 enum TopLevelCommand {
     Demo(commands::demo::DemoArgs),
     Dev(install::DevArgs),
-    Found(install::GuidedInitArgs),
-    /// Set up a login, change its D-TAs, and look after it.
+    Init(install::GuidedInitArgs),
+    /// Set up and maintain a login service, and change its D-TAs.
     #[command(
         subcommand,
-        after_help = "`dta status`, `doctor`, `backup` and `restore` work for a login too."
+        after_help = "`dta status`, `doctor`, `backup` and `restore` work for a login service too."
     )]
     Login(commands::login::LoginCommand),
     Setup(install::SetupArgs),
@@ -66,7 +67,7 @@ enum TopLevelCommand {
     Certificate(install::CertificateCommand),
     /// Run the process that loads the PKCS#11 module.
     Hsm(HsmArgs),
-    /// Run the private authority process. The program dta-authority has it alone.
+    /// Run the private authority process. The program dta-authority contains only this process.
     #[command(after_help = "Example: dta authority --config /etc/dta/authority.toml")]
     Authority {
         /// The configuration file.
@@ -102,7 +103,7 @@ enum TopLevelCommand {
         )]
         config: PathBuf,
     },
-    /// Run the web console, in which a help desk looks after users.
+    /// Run the web console, in which a help desk manages users.
     #[command(after_help = "Example: dta console --config /etc/dta/login/console.toml")]
     Console {
         /// The configuration file.
@@ -126,7 +127,8 @@ enum TopLevelCommand {
     /// Open and close unlock sessions, and relay them to remote holders.
     #[command(
         subcommand,
-        after_help = "Run `open`, and send each holder the text of `request`. The holder runs `dta answer`, and you `submit` the answer."
+        after_help = "Run `open`, and send each holder the output of `request`. The holder runs `dta answer`, and you pass the \
+            holder's answer to `submit`."
     )]
     Session(ceremony::unlock::SessionCommand),
     Lock(commands::status::LockArgs),
@@ -139,9 +141,9 @@ enum TopLevelCommand {
     #[command(subcommand)]
     Customer(commands::customer::CustomerCommand),
     Backup(commands::backup::BackupArgs),
-    /// Request shares and permits from D-TAs, as a customer.
+    /// Request shares and time permits from D-TAs, as a customer.
     Request(commands::request::RequestArgs),
-    /// Log in by hand with a test device and a test M-Pin server.
+    /// Sign in manually with a test device and a test M-Pin server.
     #[command(subcommand)]
     Device(commands::device::DeviceCommand),
     Machine(commands::request::machine_passes::MachinePassArgs),
@@ -186,7 +188,10 @@ enum HsmSubcommand {
 /// Runs the command that the command line names.
 pub fn main() -> ExitCode {
     server_support::process::allow_huge_pages(false);
-    let cli = read_command_line();
+    let cli = match read_command_line() {
+        Ok(cli) => cli,
+        Err(error) => return error_output::finish(Err(error)),
+    };
 
     server_support::monitoring::COMMIT.get_or_init(|| env!("DTA_COMMIT"));
     server_support::monitoring::VERSION.get_or_init(|| env!("CARGO_PKG_VERSION"));
@@ -235,14 +240,25 @@ impl TopLevelCommand {
     }
 }
 
-fn read_command_line() -> Cli {
+fn read_command_line() -> Result<Cli> {
+    let arguments = synonyms::expand_alias(std::env::args_os().collect());
     let mut program = Cli::command();
-    // Formatting the help of every command takes longer than most commands do, so it happens only for help or a usage
-    // error.
-    let matches = program
-        .try_get_matches_from_mut(std::env::args_os())
-        .inspect_err(commands::request::print_usage_error)
-        .unwrap_or_else(|_| command_with_help().get_matches());
+
+    let matches = match program.try_get_matches_from_mut(&arguments) {
+        Ok(matches) => matches,
+        Err(error) => {
+            commands::request::print_usage_error(&error);
+            if error.kind() == clap::error::ErrorKind::InvalidSubcommand
+                && let Some(suggestion) = synonyms::suggest(&arguments)
+            {
+                return Err(suggestion);
+            }
+
+            // Formatting the help of every command takes longer than most commands do, so it happens only for help or
+            // a usage error.
+            command_with_help().get_matches_from(&arguments)
+        }
+    };
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
 
     let name = full_name(&matches);
@@ -254,7 +270,7 @@ fn read_command_line() -> Cli {
     for (argument, mode) in ignored_arguments::find(&program, &matches) {
         cli_support::ignored_args::warn(&argument, &mode);
     }
-    cli
+    Ok(cli)
 }
 
 /// The command with its formatted help. Help and usage errors use colour only where allowed, and never exceed 80
@@ -292,7 +308,7 @@ fn run(command: TopLevelCommand) -> Result {
         },
         TopLevelCommand::Demo(args) => commands::demo::demo(&args),
         TopLevelCommand::Dev(_) => unreachable!("`main` runs `dta dev`"),
-        TopLevelCommand::Found(args) => install::initialise(args),
+        TopLevelCommand::Init(args) => install::initialise(args),
         TopLevelCommand::Login(command) => commands::login::run_login(command),
         TopLevelCommand::Setup(args) => install::setup(args),
         TopLevelCommand::Doctor(args) => install::doctor(&args),

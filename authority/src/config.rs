@@ -11,7 +11,7 @@ use server_support::config::{LoopbackAddr, PublicUrlAuthority};
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// The state directory that `dta found` made.
+    /// The state directory that `dta init` made.
     pub state_dir: PathBuf,
     /// The socket of `dta hsm`.
     pub hsm_socket: PathBuf,

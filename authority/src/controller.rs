@@ -12,7 +12,8 @@ use audit::{AuditEvent, AuditLog, Clock, OperatorIdentity, SystemClock};
 use base::sync::lock;
 use base::time::unix_seconds;
 use operator_protocol::operator::{
-    ClockReply, ManifestChainReply, NotIssuingReason, OperatorOp, OperatorReplyBody, StatusReport,
+    ClockConfirmReply, ManifestChainReply, NotIssuingReason, OperatorOp, OperatorReplyBody,
+    StatusReport,
 };
 use quorum::Timestamp;
 use server_support::proxy_link::{RegistrySnapshot, SnapshotSigningKey};
@@ -305,13 +306,13 @@ impl Controller {
         Err(not_issuing_problem(NotIssuingReason::StateDisplaced))
     }
 
-    fn confirm_clock(&self, operator: OperatorIdentity) -> Result<ClockReply, Problem> {
+    fn confirm_clock(&self, operator: OperatorIdentity) -> Result<ClockConfirmReply, Problem> {
         let expected = self
             .shared
             .log
             .confirm_clock(operator)
             .map_err(audit_unavailable)?;
-        Ok(ClockReply {
+        Ok(ClockConfirmReply {
             now: SystemClock.now().wall,
             expected,
         })

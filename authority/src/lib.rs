@@ -11,7 +11,7 @@
 //! | `change` | a reshare, or a change of HSMs |
 //! | `splits` | this D-TA as a member of a customer's split |
 //! | `hsm` | the tokens, who owns them, and the checkpoints that they sign |
-//! | `reclaim` | takes the tokens back from another machine |
+//! | `hsm_reclaim` | takes the tokens back from another machine |
 //! | `reload` | the settings that a SIGHUP reads again |
 //! | `status` | whether the authority issues, and why not |
 //! | `config` | the file `authority.toml` |
@@ -27,10 +27,10 @@ mod change;
 mod config;
 mod controller;
 mod hsm;
+mod hsm_reclaim;
 mod issue;
 mod log_start;
 mod problems;
-mod reclaim;
 mod registry;
 mod reload;
 mod serve;
@@ -80,7 +80,7 @@ use self::status::StatusTracker;
 use self::unlock::vault::KeyringVault;
 
 pub use self::config::Config;
-pub use self::reclaim::reclaim_stopped;
+pub use self::hsm_reclaim::reclaim_stopped;
 pub use self::serve::metrics::NEEDED_FILES;
 pub use self::startup::sha256_of;
 

@@ -28,8 +28,8 @@ use crate::hsm::node::ThisNode;
 use crate::hsm::other_hsms::OtherHsms;
 use crate::hsm::token::{HsmTokenError, MAYBE_REPLACED_REMEDY, NodeHsm, compare_log};
 use crate::issue::usage::UsageTracker;
-use crate::registry::key_versions::KeyVersionTracker;
 use crate::registry::restored_revocations::RevocationTracker;
+use crate::registry::used_key_versions::KeyVersionTracker;
 use crate::splits::{BackupTracker, SplitOrderTracker};
 use crate::unlock::drill_tracker::DrillTracker;
 use crate::unlock::keyring::warn_of_unlocked_memory;
@@ -416,21 +416,23 @@ pub(crate) enum AuthorityStartError {
     Token(#[from] HsmTokenError),
     #[error(transparent)]
     Log(#[from] audit::OpenLogError),
-    #[error("cannot write the start to the audit log")]
+    #[error("cannot write the startup entry to the audit log")]
     Append(#[from] audit::AppendError),
     #[error(
         "state.db is an older copy: its manifest uses seal key {key} on HSM {hsm}, which the audit log records as \
          destroyed"
     )]
     Destroyed { hsm: Name, key: Name },
-    #[error("state.db lacks manifest {manifest}, which took effect according to the audit log")]
+    #[error(
+        "state.db does not contain manifest {manifest}, which took effect according to the audit log"
+    )]
     ManifestMissing { manifest: Hash },
     #[error(
         "the state directory was restored, but some audit log entries from {since} onwards are missing: identities \
          revoked after the backup would be served again"
     )]
     RevocationsMissing { since: u64 },
-    #[error("cannot use the list of the master keys that a restore has lost")]
+    #[error("cannot use the list of the master keys that were lost in a restore")]
     KeyVersions(#[source] Box<dyn std::error::Error + Send + Sync>),
     #[error("cannot read {}", path.display())]
     Read {
@@ -441,7 +443,7 @@ pub(crate) enum AuthorityStartError {
 
 /// The remedy for a file in `anchor_dir` that no authority of this D-TA would have written.
 const DAMAGED_ANCHOR_REMEDY: &str = "that file is damaged: check the disk that holds `anchor_dir`, and see \
-    docs/reference/dta/repair.md";
+    docs/reference/operations/troubleshooting.md";
 
 impl From<AuthorityStartError> for Error {
     fn from(error: AuthorityStartError) -> Self {
@@ -482,8 +484,9 @@ impl From<AuthorityStartError> for Error {
                 ExitKind::Conflict,
                 Some(
                     "mount the disk that holds `anchor_dir`. If you have replaced that disk, see \
-                     docs/reference/dta/repair.md. If that disk has gone to another machine, this one may \
-                     have been replaced: then keep it off, and do not restore it (docs/guide/site/move.md)",
+                     docs/reference/operations/troubleshooting.md. If that disk was moved to another machine, this \
+                     machine may have been replaced. In that case, keep this machine off, and do not restore it \
+                     (docs/reference/operations/troubleshooting.md)",
                 ),
             ),
             AuthorityStartError::Log(error) => (ExitKind::Conflict, error.remedy()),
@@ -492,7 +495,7 @@ impl From<AuthorityStartError> for Error {
                 (
                     ExitKind::Conflict,
                     Some(
-                        "put the newest state.db back; if it is lost, rebuild it from the latest backup with `dta restore PATH --replace`",
+                        "restore the newest state.db; if it is lost, rebuild it from the latest backup with `dta restore PATH --replace`",
                     ),
                 )
             }

@@ -202,14 +202,14 @@ impl CreatedResource {
 
     /// Removes the item. The error explains why it remains and what that means.
     fn remove(&self, hsm: &HsmClient) -> Result<(), String> {
-        let by_hand = |why| format!(" ({why}); it opens nothing, so remove it by hand");
+        let by_hand = |why| format!(" ({why}); it cannot unlock anything, so remove it by hand");
         match self {
             Self::Key(label) => hsm.destroy_key(label).map_err(|why| {
-                format!(
-                    " ({why}); it opens nothing and blocks nothing, so remove it with the vendor's tool"
-                )
+                format!(" ({why}); it is unused and harmless, so remove it with the vendor's tool")
             }),
-            Self::Anchor { names, .. } => Err(format!("; it opens nothing and refers to {names}")),
+            Self::Anchor { names, .. } => Err(format!(
+                "; it cannot unlock anything, and refers to {names}"
+            )),
             Self::File(path) => ignore_not_found(fs::remove_file(path)).map_err(by_hand),
             Self::Directory(path) => ignore_not_found(fs::remove_dir(path)).map_err(by_hand),
             Self::Tree(path) => ignore_not_found(fs::remove_dir_all(path)).map_err(by_hand),

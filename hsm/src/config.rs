@@ -85,7 +85,7 @@ impl Config {
         let replaces_serial = serial_number("replaces_serial", raw.replaces_serial.as_deref())?;
         if replaces_serial.is_some() && replaces_serial == token_serial {
             return Err(HsmConfigProblem(
-                "`token_serial` must be the new device's serial number, and `replaces_serial` the old one's".to_owned(),
+                "`token_serial` must be the new device's serial number, and `replaces_serial` must be the old device's serial number".to_owned(),
             ));
         }
 

@@ -21,14 +21,15 @@ use crate::login_selector::LoginSelector;
 
 /// Accept that a D-TA has begun a new audit log, after its restore or recovery.
 ///
-/// It shows what the D-TA says, and asks. What you had seen of the old log stays in `seen_dir`, under a dated name.
+/// The command shows the D-TA's explanation and asks for confirmation. Your saved state of the old log is kept in
+/// `seen_dir`, under a dated name.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta request accept-log --config customer.toml --dta east")]
 pub struct CustomerAcceptLogArgs {
     /// The customer's configuration [default: customer.toml, or else $DTA_CUSTOMER_CONFIG].
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The directory of a program that keeps what it has seen elsewhere than the configuration says.
+    /// The directory with the saved log state, if your program uses a different one from `seen_dir`.
     #[arg(long, value_name = "DIR")]
     seen_dir: Option<PathBuf>,
     #[command(flatten)]
@@ -37,8 +38,8 @@ pub struct CustomerAcceptLogArgs {
 
 /// Accept that a D-TA has begun a new audit log, after its restore or recovery.
 ///
-/// It shows what the D-TA says, and asks. All verifiers of the login follow within a minute, and the D-TA gets the
-/// login's revocations again.
+/// The command shows the D-TA's explanation and asks for confirmation. All verifiers of the login service switch to the
+/// new log within a minute, and the D-TA gets the login service's revocations again.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta login accept-log --dta east")]
 pub struct LoginAcceptLogArgs {
@@ -53,10 +54,11 @@ struct LogAcceptanceArgs {
     /// The D-TA [default: each one that has a new log].
     #[arg(long, value_name = "NAME")]
     dta: Option<String>,
-    /// Accept it although the D-TA gives no reason. One of 0.4.0 gives none, nor does one whose new log is over a month old.
+    /// Accept the new log even if the D-TA gives no reason for it. A D-TA gives no reason if it runs release 0.4.0, or
+    /// if its new log is over a month old.
     #[arg(long, requires = "dta")]
     without_reason: bool,
-    /// Accept it without asking.
+    /// Accept the new log without asking for confirmation.
     #[arg(long, requires = "dta")]
     yes: bool,
 }
@@ -78,7 +80,10 @@ pub fn accept_log(args: &CustomerAcceptLogArgs) -> Result {
             if let Some(archived) = archived.map_err(failure::from_client_error)? {
                 print_wrapped(
                     "",
-                    &format!("What you had seen is now in {}.", archived.display()),
+                    &format!(
+                        "Your saved state of the old log was moved to {}.",
+                        archived.display()
+                    ),
                 );
             }
             print_wrapped(
@@ -156,7 +161,7 @@ fn report(accepted: &[LogReview]) -> Result {
         terminal_io::print_line(&format!("The new log of {} is accepted.", review.dta));
     }
     if accepted.is_empty() {
-        terminal_io::print_line("There is no new log to accept, and nothing is changed.");
+        terminal_io::print_line("There is no new log to accept, and nothing was changed.");
     }
     Ok(())
 }
@@ -217,25 +222,25 @@ impl LogAcceptanceArgs {
             None if self.without_reason => format!("{dta} gives NO REASON for its new log."),
             None => {
                 let what = format!(
-                    "the log of {dta} is not the one that you have seen, and {dta} gives no reason"
+                    "the audit log of {dta} does not match the log that you verified earlier, and {dta} gives no reason"
                 );
                 return Err(refused(what).remedy_is(format!(
-                    "somebody may have put back an old state: tell its operators and auditors. Only if they confirm a \
-                     restore, pass --dta {dta} --without-reason"
+                    "somebody may have rolled back the D-TA: tell its operators and auditors. Pass --dta {dta} \
+                     --without-reason only if they confirm a restore"
                 )));
             }
         };
 
         let gone = match review.seen {
             Some(seen) => format!(
-                "Up to {} gone.",
+                "Up to {} missing.",
                 pluralise_with(
                     seen,
-                    "entry that you had seen is",
-                    "entries that you had seen are"
+                    "previously verified entry is",
+                    "previously verified entries are"
                 )
             ),
-            None => "All entries that you had seen are gone.".to_owned(),
+            None => "All previously verified entries are missing.".to_owned(),
         };
         let shown = format!(
             "{claim} Its new log has {}. {gone}",
@@ -246,11 +251,11 @@ impl LogAcceptanceArgs {
         print_wrapped("", &shown);
         print_wrapped(
             "",
-            "Whoever has taken over the D-TA could say the same, to hide what it has issued. Call its operators, and \
-             have them confirm this.",
+            "An attacker who has compromised the D-TA could make the same claim to hide what the D-TA has issued. \
+             Call its operators, and have them confirm this.",
         );
 
-        let otherwise = "the D-TA stays refused; tell its operators and auditors";
+        let otherwise = "the D-TA's replies will still be refused; tell its operators and auditors";
         confirm(self.yes, "Have they confirmed it?", otherwise)?;
         Ok(Some(shown))
     }

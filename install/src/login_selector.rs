@@ -13,7 +13,7 @@ pub(crate) const REQUEST_FILE: &str = "request.txt";
 const DEFAULT_NAME: &str = "login";
 
 #[derive(Debug, clap::Args)]
-#[command(mut_arg("site", |flag| flag.alias("name")))]
+#[command(mut_arg("instance", |flag| flag.alias("name")))]
 pub(crate) struct LoginSelector {
     #[command(flatten)]
     site: InstanceArgs,
@@ -48,7 +48,7 @@ impl LoginSelector {
         let root = &self.site.root;
         let name = match &self.site.name {
             Some(name) => cli_support::parse_instance_name(name)
-                .map_err(|why| usage(format!("--site: {why}")))?,
+                .map_err(|why| usage(format!("--instance: {why}")))?,
             None if Instance::candidates(root).iter().any(&is_candidate) => {
                 self.find_matching(is_candidate)?.name
             }
@@ -62,7 +62,7 @@ impl LoginSelector {
         if self.site.name.is_none() && is_candidate(&usual) {
             return Ok(usual);
         }
-        self.site.find_among("login", |instance| {
+        self.site.find_among("login service", |instance| {
             instance.is_named() && is_candidate(instance)
         })
     }

@@ -22,9 +22,9 @@ use crate::steps::START_WITH_VARIABLE;
 
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Check that a process on this machine answers, sealed or not.
+/// Check that a process on this machine responds, even if the D-TA is sealed.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example: dta ping proxy --site east")]
+#[command(after_help = "Example: dta ping proxy --instance east")]
 pub struct PingArgs {
     /// The process to check.
     #[arg(value_parser = ["hsm", "authority", "proxy", "verifier", "portal", "console"])]
@@ -32,7 +32,7 @@ pub struct PingArgs {
     #[command(flatten)]
     site: InstanceArgs,
     /// The process's configuration file.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["SiteArgs", "root"], help_heading = BY_PATH_HEADING)]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["InstanceArgs", "root"], help_heading = BY_PATH_HEADING)]
     config: Option<PathBuf>,
 }
 
@@ -59,7 +59,9 @@ impl PingArgs {
         if instance.name.is_none() && (is_candidate(&usual) || !is_anywhere) {
             return Ok(usual.config_file(role));
         }
-        Ok(instance.find_among("site", is_candidate)?.config_file(role))
+        Ok(instance
+            .find_among("instance", is_candidate)?
+            .config_file(role))
     }
 }
 
@@ -87,7 +89,7 @@ pub fn ping(args: &PingArgs) -> Result {
     if is_json() {
         return print_json(&serde_json::json!({ "alive": true }));
     }
-    println!("dta {role} answers");
+    println!("dta {role} is responding");
     Ok(())
 }
 
@@ -134,7 +136,7 @@ fn probe(role: &str, address: impl Display, stream: io::Result<impl Read + Write
             _ => format!("check the log of `dta {role}`"),
         };
         let cause = match error.kind() {
-            io::ErrorKind::WouldBlock => format!("it was silent for {} s", PING_TIMEOUT.as_secs()),
+            io::ErrorKind::WouldBlock => format!("timed out after {} s", PING_TIMEOUT.as_secs()),
             _ => error.to_string(),
         };
         failed(format!("no {role} answers on {address}: {cause}")).remedy_is(remedy)

@@ -15,23 +15,23 @@ use hsm::{HsmClient, HsmError};
 use operator_protocol::operator::{HsmOwnershipReclaimReply, OperatorOp};
 use server_support::file_ownership::ChownOnDrop;
 
-/// Take the HSMs back after another machine has taken them.
+/// Reassign the HSMs to this machine after another machine has claimed them.
 ///
 /// Run it as root on the machine that customers use, after a practice restore was unlocked or a recovery was repeated
-/// elsewhere. Stop the other machine first, and keep its files: the HSMs refuse it from now on. Never run it on a machine
-/// that was put back to an older snapshot.
+/// elsewhere. Stop the other machine first, and keep its files: the HSMs refuse it from now on. Never run it on a
+/// machine that was rolled back to an older snapshot.
 ///
 /// The authority must be unlocked, or else stopped. No key is destroyed, and the audit log records the command.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example: dta hsm reclaim --site east")]
+#[command(after_help = "Example: dta hsm reclaim --instance east")]
 pub struct HsmReclaimArgs {
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
     socket: OperatorSocketArgs,
     /// The authority's configuration file.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["SiteArgs", "root", "socket"], help_heading = cli_support::BY_PATH_HEADING)]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["InstanceArgs", "root", "socket"], help_heading = cli_support::BY_PATH_HEADING)]
     config: Option<PathBuf>,
 }
 
@@ -59,13 +59,13 @@ pub fn reclaim(args: &HsmReclaimArgs) -> Result {
     terminal_io::mirror_until_prompt(!args.yes);
     print_diagnostic(
         "",
-        "The HSMs will refuse every other machine of this D-TA. Customers and keys that exist only there go out of \
-         service. Stop that machine first, and keep its files.",
+        "The HSMs will refuse every other machine of this D-TA. Customers and keys that exist only on another \
+         machine go out of service. Stop that machine first, and keep its files.",
     );
     confirm(
         args.yes,
-        "Do customers use this machine, and is it no older snapshot?",
-        "find out which machine customers use (docs/guide/site/practice.md)",
+        "Is this the machine that customers use, and not an older snapshot?",
+        "find out which machine customers use (docs/reference/operations/troubleshooting.md)",
     )?;
 
     let reclaimed = match &stopped {

@@ -92,7 +92,9 @@ impl RegistrationAnswer {
         let table = self.pins.parse().ok().and_then(only);
         table
             .filter(|table| !table.contains_key("ca_file"))
-            .ok_or_else(|| refused("the answer must hold one `[[dta]]` table and nothing else"))
+            .ok_or_else(|| {
+                refused("the D-TA's answer file must contain one `[[dta]]` table and nothing else")
+            })
     }
 
     /// `None` if the file holds no answer at all.

@@ -44,7 +44,7 @@ pub struct SetupArgs {
     /// Set up a login service at this address, instead of a D-TA.
     #[arg(long, value_name = "URL", requires = "customer", group = "login")]
     pub(crate) issuer: Option<Origin>,
-    /// Its customer.toml, which names the D-TAs. It is copied, with its key.
+    /// The login service's customer.toml, which names the D-TAs. It is copied, with its key.
     #[arg(long, value_name = "FILE", requires = "issuer")]
     pub(crate) customer: Option<PathBuf>,
     /// Add this machine to a login service on PostgreSQL. DIR is a copy of /etc/dta/NAME from one of its machines.
@@ -70,7 +70,7 @@ pub(crate) struct DtaSetupArgs {
     /// The PKCS#11 library of your HSM.
     #[arg(long, value_name = "FILE", value_parser = existing_file)]
     module: Option<PathBuf>,
-    /// The label of its token, which must already be initialised.
+    /// The label of the HSM token, which must already be initialised.
     #[arg(long, value_name = "LABEL", value_parser = parse_token_label)]
     token_label: Option<String>,
     /// A file of mode 0600 with the token's user PIN. It is copied.
@@ -81,10 +81,11 @@ pub(crate) struct DtaSetupArgs {
     pub(crate) anchor_dir: Option<PathBuf>,
 }
 
-/// What only a login needs.
+/// What only a login service needs.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LoginSetupArgs {
-    /// Keep its data in PostgreSQL, so that more machines can join: `postgres://USER@HOST[,HOST]/DATABASE`.
+    /// Store the login service's data in PostgreSQL, so that more machines can join:
+    /// `postgres://USER@HOST[,HOST]/DATABASE`.
     #[arg(long, value_name = "URL")]
     pub(crate) database: Option<String>,
     /// A file of mode 0600 with the database's password. It is copied.
@@ -93,7 +94,7 @@ pub(crate) struct LoginSetupArgs {
     /// The certificate of the database's private CA. It is copied.
     #[arg(long, value_name = "FILE", requires = "database", value_parser = existing_file)]
     pub(crate) database_ca_file: Option<PathBuf>,
-    /// The address or network of a load balancer whose X-Forwarded-For the portal believes; repeat for several.
+    /// The address or network of a load balancer whose X-Forwarded-For the portal trusts; repeat for several.
     #[arg(long = "balancer", value_name = "ADDRESS")]
     pub(crate) balancers: Vec<wire::address::IpRange>,
     /// A reverse proxy on this machine terminates TLS for the login service, and forwards to --listen.
@@ -101,7 +102,7 @@ pub(crate) struct LoginSetupArgs {
     pub(crate) behind_proxy: bool,
 }
 
-/// The public listener: a D-TA's proxy, or a login's portal.
+/// The public listener: a D-TA's proxy, or a login service's portal.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ListenArgs {
     /// Where the service listens. By default it uses the public port, on all IPv4 and IPv6 addresses unless the host is localhost.
@@ -123,10 +124,11 @@ pub(crate) struct CertificateArgs {
     /// The certificate with its chain, in any order.
     #[arg(long, value_name = "FILE", value_parser = existing_file)]
     tls_cert: Option<PathBuf>,
-    /// Its private key.
+    /// The certificate's private key.
     #[arg(long, value_name = "FILE", value_parser = existing_file)]
     pub(crate) tls_key: Option<PathBuf>,
-    /// The certificate of its CA, if that is a private one. It is kept for customers, the console and the doctor.
+    /// The certificate of the issuing CA, if it is a private CA. It is kept for customers, the console and `dta
+    /// doctor`.
     #[arg(long, value_name = "FILE", value_parser = existing_file)]
     pub(crate) ca_file: Option<PathBuf>,
 }
@@ -179,9 +181,9 @@ impl DtaSetupArgs {
         let has_own_token = instance.etc("softhsm2.conf").exists();
         if self.softhsm && !has_own_token {
             return Err(conflict(
-                "--softhsm cannot take effect any more: this D-TA is set up with an HSM",
+                "--softhsm can no longer be applied: this D-TA is set up with an HSM",
             )
-            .remedy_is("leave the flag out"));
+            .remedy_is("omit the flag"));
         }
 
         let token = [
@@ -303,16 +305,16 @@ impl CertificateArgs {
             ("--tls-key", self.tls_key.is_some()),
             ("--ca-file", self.ca_file.is_some()),
         ];
-        cli_support::ignored_args::warn_if_given(&flags, "for a portal that does not speak TLS");
+        cli_support::ignored_args::warn_if_given(&flags, "for a portal that does not use TLS");
     }
 
     /// Refuses the flags, for a service that has no certificate of its own.
     pub(crate) fn ensure_none(&self, role: &str) -> Result {
         match self.names_a_certificate() {
             true => Err(usage(format!(
-                "this {role} does not speak TLS, so the flags for a certificate cannot take effect"
+                "this {role} does not use TLS, so the flags for a certificate cannot take effect"
             ))
-            .remedy_is("leave them out")),
+            .remedy_is("omit these flags")),
             false => Ok(()),
         }
     }
@@ -520,7 +522,7 @@ impl ListenArgs {
         if self.is_guided {
             ensure_address_free(
                 address,
-                "stop what uses it, or choose another port in the public address",
+                "stop that program, or choose another port in the public address",
             )?;
         }
         Ok(address)

@@ -100,7 +100,7 @@ impl DtaSubprocess {
 
 fn step_failed(exit: ExitKind) -> Error {
     Error::new(exit, "this step did not finish")
-        .remedy_is("mend what it says above, and run the same command again; it goes on from here")
+        .remedy_is("fix the error above, and run the same command again; it resumes at this step")
 }
 
 pub(crate) fn print_heading(number: usize, of: usize, title: &str) {
@@ -111,8 +111,9 @@ pub(crate) fn print_heading(number: usize, of: usize, title: &str) {
 pub(crate) fn read_armoured<T>(file: &Path, parse: fn(&[u8]) -> Result<T>) -> Result<T> {
     let text = files::read(file, MAX_ARMOUR_LEN as u64)?;
     if text.is_empty() {
-        return Err(refused(format!("{} is empty", file.display()))
-            .remedy_is("the command that was to write it has failed; ask for the text again"));
+        return Err(refused(format!("{} is empty", file.display())).remedy_is(
+            "the command that should have written the file failed; ask the sender for a new file",
+        ));
     }
     parse(&text).map_err(|error| error.context(format!("cannot use {}", file.display())))
 }
@@ -160,7 +161,7 @@ pub(crate) fn print_remaining_steps(instance: &Instance) {
     let mut open = doctor::examine(instance);
     open.retain(|finding| finding.level == FindingLevel::Next);
     if !open.is_empty() {
-        terminal_io::print_line("\nStill open, as `dta doctor` will remind you:");
+        terminal_io::print_line("\nRemaining tasks, which `dta doctor` also reports:");
     }
     for finding in &open {
         print_finding(finding, "  - ", "    try: ");
@@ -209,8 +210,13 @@ pub(crate) fn move_aside(instance: &Instance, left: Vec<PathBuf>) -> Result<Opti
 }
 
 /// Has `dta ceremony verify` check the records that a ceremony has written to `out`.
-pub(crate) fn verify_records(out: &Path, plan: &Path) -> Result {
-    DtaSubprocess::new("ceremony verify")?
+pub(crate) fn verify_records(out: &Path, plan: &Path, show_fingerprints: bool) -> Result {
+    let command = if show_fingerprints {
+        "ceremony verify"
+    } else {
+        "ceremony verify --no-fingerprints"
+    };
+    DtaSubprocess::new(command)?
         .with("--transcript", [out.join("transcript.json")])
         .with("--manifest", [out.join("manifest.json")])
         .with("--vkey", [out.join("authority.vkey")])
@@ -229,8 +235,8 @@ pub(crate) fn is_login_ready(instance: &Instance) -> bool {
 }
 
 pub(crate) fn login_not_ready_error(instance: &Instance) -> Error {
-    conflict("the login runs, but lets nobody in yet").remedy_is(format!(
-        "mend what `dta status {}{}` says, and run the same command again",
+    conflict("the login service is running, but does not accept sign-ins yet").remedy_is(format!(
+        "fix the problem that `dta status {}{}` reports, and run the same command again",
         instance.name,
         instance.root_flag()
     ))

@@ -28,7 +28,7 @@ pub(crate) fn pair_with_passphrases(
         let keys = keys.len();
         let files = files.len();
         let what = format!(
-            "{} and {files} --passphrase-file do not pair up",
+            "{} and {files} --passphrase-file do not match in number",
             pluralise(keys, "key")
         );
         return Err(usage(what).remedy_is(remedy));
@@ -99,8 +99,8 @@ impl GuidedUnlock<'_> {
         terminal_io::mirror_until_prompt(true);
         print_wrapped(
             "",
-            "This D-TA has lost its audit log, and has begun a new one. Your tool remembers the old log, and would refuse \
-             the new. Agree only if you know that the machine was lost.",
+            "This D-TA has lost its audit log, and has begun a new one. Your tool remembers the old log, and would \
+             refuse the new one. Agree only if you know that the machine was lost.",
         );
         let otherwise = "run the same command again, with another holder";
         confirm(false, "Forget the old log?", otherwise)?;

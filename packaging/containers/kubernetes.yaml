@@ -1,8 +1,8 @@
-# The login on Kubernetes, with its data in PostgreSQL. docs/reference/site/containers.md has the commands, which make the
+# The login service on Kubernetes, with its data in PostgreSQL. docs/reference/operations/containers.md has the commands, which make the
 # Secret dta-login. Podman has run the ConfigMap and the Deployment; no real cluster has been tried.
 #
 # Replace these with your own:
-#   login.example    the login's host name
+#   login.example    the login service's host name
 #   db.example       the database's servers
 #   10.244.0.0/16    the network of the pods, among them the ingress controller, your applications and Prometheus
 #   10.0.0.0/24      the network of the nodes, from which the kubelet asks for /health
@@ -38,7 +38,7 @@ data:
     internal = { names = ["dta-login:8080"], callers = ["10.244.0.0/16"] }
     monitor_listen = "0.0.0.0:9467"
     monitor_callers = ["10.0.0.0/24", "10.244.0.0/16"]
-  # With this file, a new pod refuses an empty database, and does not begin a login without users.
+  # With this file, a new pod refuses an empty database, and does not start a login service without users.
   database-made: |
     /var/lib/dta-login/login
 ---
@@ -81,7 +81,7 @@ spec:
             # Kubernetes gives no swap to a container whose memory request equals its limit.
             requests: { cpu: 250m, memory: 1Gi }
             limits: { memory: 1Gi }
-          # A restart mends a process that hangs, but no database or D-TA that is away. So these two do not ask /health.
+          # A restart fixes a hung process, but not a database or D-TA outage, so these two probes do not use /health.
           startupProbe:
             exec: { command: [dta, ping, verifier] }
             periodSeconds: 5
@@ -116,7 +116,7 @@ spec:
           resources:
             requests: { cpu: 100m, memory: 512Mi }
             limits: { memory: 512Mi }
-          # The portal is ready only while its verifier lets people in.
+          # The portal is ready only while its verifier accepts sign-ins.
           readinessProbe:
             httpGet: { path: /health, port: 9467 }
             periodSeconds: 5

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. They expect the scrape job `dta` of docs/guide/site/monitoring.md.
+# Alert rules for Prometheus. They expect the scrape job `dta` of docs/guide/operations/monitoring.md.
 groups:
   - name: dta
     rules:
@@ -46,7 +46,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The journal or state.db was deleted, moved or truncated."
-          remedy: "Do not restart. dta status shows how to put it back."
+          remedy: "Do not restart. dta status shows how to recover the file."
 
       - alert: DtaDiskFull
         expr: dta_not_issuing{role="authority", reason="disk-full"}
@@ -75,7 +75,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "The HSM in use does not answer, has lost a key, or is taken by another machine."
+          summary: "The HSM in use does not answer, has lost a key, or was claimed by another machine."
           remedy: "Run dta status, and read the journal of dta-hsm. Leave the authority running."
 
       - alert: DtaCertificateInvalid
@@ -100,7 +100,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "A changed file, such as a renewed certificate, was refused. The next start will fail on it, or serve it."
+          summary: "A changed file, such as a renewed certificate, was refused. The next start will either fail or use that file."
           remedy: "Run dta doctor."
 
       - alert: DtaRestarting
@@ -123,7 +123,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "A disk is running out of space."
-          remedy: "Free space; dta audit archive --remove moves old shards away."
+          remedy: "Free space; dta audit archive --remove archives and removes old log shards."
 
       - alert: DtaLimitTooLow
         expr: dta_limit_too_low == 1
@@ -153,7 +153,7 @@ groups:
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: "The backup folder of a D-TA or a login has not been completed for two days."
+          summary: "The backup folder of a D-TA or a login service has not been completed for two days."
           remedy: "Run dta doctor, and read the journal of dta-backup or dta-login-backup."
 
       - alert: DtaBackupNotCopied
@@ -161,7 +161,7 @@ groups:
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: "No backup has left the machine for two days."
+          summary: "No backup has been copied off-site for two days."
           remedy: "Run dta doctor, and read the journal of dta-copy."
 
       - alert: DtaBackupOutdated
@@ -169,14 +169,14 @@ groups:
         for: 15m
         labels: {severity: page}
         annotations:
-          summary: "The backup {{ $labels.what }} lacks the last change of keys, customers or holders."
+          summary: "The backup {{ $labels.what }} is missing the last change of keys, customers or holders."
           remedy: "Run dta backup, and then dta doctor."
 
       - alert: DtaDrillOverdue
         expr: dta_drill_overdue == 1
         labels: {severity: ticket}
         annotations:
-          summary: "A set is overdue for its backup drill."
+          summary: "A set of holders is overdue for its backup drill."
           remedy: "Run dta ceremony drill."
 
       - alert: DtaSealKeyOwed
@@ -191,7 +191,7 @@ groups:
         expr: dta_split_unfinished_seconds > 7 * 86400
         labels: {severity: ticket}
         annotations:
-          summary: "A customer's split has been unfinished for a week, so its old keys still work."
+          summary: "A customer's key split has been unfinished for a week, so its old keys still work."
           remedy: "Find it with dta customer show, and ask the customer to run dta request split --finish."
 
       - alert: DtaLoginDown
@@ -199,52 +199,52 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "Nobody can log in."
+          summary: "Nobody can sign in."
           remedy: "Run dta doctor."
 
       - alert: DtaLoginUnknownRequest
         expr: dta_login_unknown_requests > 0
         labels: {severity: page}
         annotations:
-          summary: "Somebody else has used the login's signing key."
-          remedy: "Run dta status with the login's name, and follow the commands for new keys that it prints."
+          summary: "Somebody else has used the login service's signing key."
+          remedy: "Run dta status with the login service's name, and follow the commands for new keys that it prints."
 
       - alert: DtaLoginLogRefused
         expr: dta_login_log_refused == 1
         labels: {severity: page}
         annotations:
-          summary: "The audit log of a D-TA contradicts what that D-TA has shown before."
-          remedy: "Run dta status with the login's name, and call that D-TA's operators and auditors."
+          summary: "The audit log of a D-TA contradicts its earlier checkpoints."
+          remedy: "Run dta status with the login service's name, and call that D-TA's operators and auditors."
 
       - alert: DtaLoginLogCrowdedOut
         expr: dta_login_log_crowded_out == 1
         labels: {severity: page}
         annotations:
-          summary: "A D-TA has too many requests to show its log to the login. A copy of the signing key could hide so."
-          remedy: "Run dta status with the login's name. Ask that D-TA's operators to search the log for requests under the login's key."
+          summary: "A D-TA is too busy to serve its audit log to the login service. This could hide the use of a stolen signing key."
+          remedy: "Run dta status with the login service's name. Ask that D-TA's operators to search the log for requests under the login service's key."
 
       - alert: DtaLoginLogUnchecked
         expr: dta_login_log_unchecked_seconds > 3600 and dta_login_log_refused == 0
         labels: {severity: ticket}
         annotations:
-          summary: "For an hour, the login could not prove or read the audit log of a D-TA."
-          remedy: "Run dta status with the login's name. Have that D-TA's operators upgrade it, or run dta audit verify."
+          summary: "For an hour, the login service could not verify or read the audit log of a D-TA."
+          remedy: "Run dta status with the login service's name. Have that D-TA's operators upgrade it, or run dta audit verify."
 
       - alert: DtaLoginPermitsLow
         expr: dta_login_permits_left_seconds < 20 * 3600
         for: 10m
         labels: {severity: page}
         annotations:
-          summary: "Permits run out within 20 hours. Logins will then fail."
-          remedy: "Run dta status with the login's name, and call the operators of the D-TA that is down."
+          summary: "Permits run out within 20 hours. Sign-ins will then fail."
+          remedy: "Run dta status with the login service's name, and call the operators of the D-TA that is down."
 
       - alert: DtaLoginTooFewAuthorities
         expr: dta_login_dtas_spare < 0
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "Too few D-TAs of the group serve. Nobody can enrol, and no new permits arrive."
-          remedy: "Run dta status with the login's name, and call the operators of the D-TAs that are down."
+          summary: "Too few D-TAs of the group are available. Nobody can enrol, and no new permits arrive."
+          remedy: "Run dta status with the login service's name, and call the operators of the D-TAs that are down."
 
       # A group that needs all its parties never has a spare, so 0 alone is no fault.
       - alert: DtaLoginNoSpareAuthority
@@ -252,29 +252,29 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "A D-TA of the group is away, and no further party may fail."
-          remedy: "Run dta status with the login's name. Ask the other operators to put off any restart."
+          summary: "A D-TA of the group is down, and the group tolerates no more outages."
+          remedy: "Run dta status with the login service's name. Ask the other operators to postpone any restart."
 
       - alert: DtaLoginVerifiersDiffer
         expr: dta_login_verifiers_differ == 1
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: "The login's verifiers differ in their release or their settings."
-          remedy: "Run dta status with the login's name. Finish the upgrade, or copy the changed files to every machine and reload."
+          summary: "The login service's verifiers differ in their release or their settings."
+          remedy: "Run dta status with the login service's name. Finish the upgrade, or copy the changed files to every machine and reload."
 
       - alert: DtaLoginImportFailed
         expr: dta_login_import_failed == 1 or dta_login_import_overdue == 1
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: "The import of users failed, skipped an entry or is overdue. People who have left may still log in."
-          remedy: "Run dta status with the login's name, and read the journal of dta-login-export and dta-login-import."
+          summary: "The import of users failed, skipped an entry or is overdue. People who have left may still sign in."
+          remedy: "Run dta status with the login service's name, and read the journal of dta-login-export and dta-login-import."
 
       - alert: DtaLoginAuthorityAway
         expr: dta_login_dta_up == 0 or dta_login_revocations_owed > 0
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: "A D-TA is not serving the login, and gets no revocations. Without a group, nobody can enrol."
-          remedy: "Run dta status with the login's name."
+          summary: "A D-TA is not serving the login service, and gets no revocations. Without a group, nobody can enrol."
+          remedy: "Run dta status with the login service's name."

@@ -85,7 +85,7 @@ def ceremony(folder: str, *modules: str) -> Area:
 AREAS = [
     Area("*.md docs/images/* packaging/book.toml packaging/scripts/book.py"),
     Area("docs/*/ceremonies/*", "hardware_keys"),
-    Area("docs/reference/applications/signing.md", "logins::third_party"),
+    Area("docs/reference/applications/openid-connect.md", "logins::third_party"),
     Area("docs/samples/*", "real_world_input::operators tunnel", "rdeps(dta)"),
     Area("login/core/*", LOGIN, "rdeps(login)"),
     Area("login/server/*", LOGIN, "rdeps(login-server)"),
@@ -323,7 +323,7 @@ def golden_readers(path: str) -> set[str]:
     """The test modules that compare their screens with this file, if it is a golden one."""
     if not path.startswith(GOLDEN):
         return set()
-    call = re.compile(rf'\bgolden\(\s*"{re.escape(path.removeprefix(GOLDEN))}"')
+    call = re.compile(rf'\bassert_golden\(\s*"{re.escape(path.removeprefix(GOLDEN))}"')
     return {module for module in all_modules() if call.search(code_of(module))}
 
 

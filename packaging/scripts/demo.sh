@@ -197,7 +197,7 @@ free_port() {
 # --- A clean start -------------------------------------------------------------------------------
 
 if [ -n "$(ls -A "$DEMO" 2>/dev/null)" ] && [ ! -e "$DEMO/.dta-demo" ] && [ ! -e "$DEMO/ceremony-two.log" ]; then
-  die "$DEMO holds files that no demo made; name another directory with --dir"
+  die "$DEMO contains files that the demo did not create; choose another directory with --dir"
 fi
 case ${1:-} in
   clean) remove; echo "removed $DEMO"; exit ;;
@@ -248,7 +248,7 @@ prepare() {
   printf '%s' "$pin" >"$dir/pin"
   printf 'directories.tokendir = %s\nobjectstore.backend = file\nlog.level = ERROR\n' "$SHORT/$1/tokens" >"$dir/softhsm2.conf"
   SOFTHSM2_CONF=$dir/softhsm2.conf softhsm2-util --init-token --free --label "dta-$1" --pin "$pin" --so-pin "$so_pin" ||
-    die "SoftHSM2 made no token"
+    die "SoftHSM2 did not create a token"
   printf 'module = "%s"\ntoken_label = "dta-%s"\npin_file = "pin"\nsocket = "%s"\n' \
     "$MODULE" "$1" "$SHORT/$1/hsm.sock" >"$dir/hsm.toml"
   cat >"$dir/authority.toml" <<TOML
@@ -272,22 +272,22 @@ TOML
 ceremony() {
   local name=$1 dir=$DEMO/$1 m=$2 holders=("${@:3}") holder flags=()
   export SOFTHSM2_CONF=$dir/softhsm2.conf
-  why "Each of the ${#holders[@]} holders of D-TA $name makes a key of their own, under a passphrase."
+  why "Each of the ${#holders[@]} holders of D-TA $name generates their own key, protected by a passphrase."
   for holder in "${holders[@]}"; do
     openssl rand -base64 18 >"$dir/$holder.passphrase"
     run dta holder new "$name-$holder" --dir "$dir" --passphrase-file "$dir/$holder.passphrase"
     flags+=(--holder-pub "$dir/$name-$holder.holder.pub")
   done
   why "The reviewed plan holds everything except secrets. Any $m of the ${#holders[@]} holders can unlock."
-  show dta ceremony plan --authority "$name" --m "$m" "${flags[@]}" --site "$name" --root "$DEMO" \> "$dir/plan.toml"
-  dta ceremony plan --authority "$name" --m "$m" "${flags[@]}" --site "$name" --root "$DEMO" >"$dir/plan.toml"
+  show dta ceremony plan --authority "$name" --m "$m" "${flags[@]}" --instance "$name" --root "$DEMO" \> "$dir/plan.toml"
+  dta ceremony plan --authority "$name" --m "$m" "${flags[@]}" --instance "$name" --root "$DEMO" >"$dir/plan.toml"
   run dta ceremony check "$dir/plan.toml"
   flags=()
   for holder in "${holders[@]}"; do
     flags+=(--holder-key "$dir/$name-$holder.holder" --passphrase-file "$dir/$holder.passphrase")
   done
-  why "The ceremony makes the keys and both locks, and checks all shares. All holders sign the manifest."
-  run dta ceremony run "$dir/plan.toml" --site "$name" --root "$DEMO" --out "$dir/out" "${flags[@]}"
+  why "The ceremony generates the keys and both locks, and checks all shares. All holders sign the manifest."
+  run dta ceremony run "$dir/plan.toml" --instance "$name" --root "$DEMO" --out "$dir/out" "${flags[@]}"
   unset SOFTHSM2_CONF
 }
 
@@ -307,7 +307,7 @@ unlock() {
 
 # register D-TA FILE: registers the customer, and appends the section that the operator sends it to FILE
 register() {
-  local add=(dta customer add shop --key "$DEMO/shop/shop.pub" --site "$1" --root "$DEMO")
+  local add=(dta customer add shop --key "$DEMO/shop/shop.pub" --instance "$1" --root "$DEMO")
   show "${add[@]}" ">>" "$2"
   { echo; "${add[@]}" | sed 's|^\[\[dta\]\]$|[[dta]]\nca_file = "../ca.pem"|'; } >>"$2"
 }
@@ -318,7 +318,7 @@ join() {
   for holder in "${@:2}"; do
     flags+=(--holder-key "$dir/$1-$holder.holder" --passphrase-file "$dir/$holder.passphrase")
   done
-  flags+=(--site "$1" --root "$DEMO")
+  flags+=(--instance "$1" --root "$DEMO")
   show dta customer join shop --words "$WORDS" "${flags[@]}"
   dta customer join shop --words "$WORDS" "${flags[@]}" || die "D-TA $1 did not join"
 }
@@ -362,31 +362,31 @@ certificates
 prepare one "$PORT_ONE"; prepare two "$PORT_TWO"; prepare three "$PORT_THREE"
 tell "Each gets an HSM token of its own (SoftHSM2), and a port: $PORT_ONE, $PORT_TWO and $PORT_THREE."
 
-chapter "2. The ceremony of D-TA one (the other two run the same steps in parallel)"
+chapter "2. The initial key ceremony of D-TA one (the other two run in parallel)"
 declare -A CEREMONIES
 (ceremony two 3 alice bob carol dave erin) >"$DEMO/ceremony-two.log" 2>&1 & CEREMONIES[two]=$!
 (ceremony three 2 alice bob carol) >"$DEMO/ceremony-three.log" 2>&1 & CEREMONIES[three]=$!
 ceremony one 3 alice bob carol dave erin
-passed "Five holders make their keys, get a share each, and sign the manifest." 'The D-TA exists'
+passed "Five holders generate their keys, get a share each, and sign the manifest." 'The D-TA is initialised'
 for name in two three; do
   catch_up "${CEREMONIES[$name]}" "$DEMO/ceremony-$name.log" || die "the ceremony of D-TA $name failed"
 done
 
 chapter "3. Start, sealed"
 servers one "$PORT_ONE"; servers two "$PORT_TWO"; servers three "$PORT_THREE"
-why "The D-TA starts sealed, because the HSM's lock alone opens nothing. Exit code 3 means sealed."
+why "The D-TA starts sealed, because the HSM alone cannot decrypt its secrets. Exit code 3 means sealed."
 refused 3 sealed dta status one --root "$DEMO"
-passed "All three start. The HSM alone opens nothing." '^state +sealed'
+passed "All three start sealed. The HSM alone cannot decrypt their secrets." '^state +sealed'
 
 chapter "4. Unlock, share by share"
-why "The first holder. The share is sealed to this session; only the authority can read it."
+why "The first holder. The share is encrypted to this session; only the authority can read it."
 enter one one alice "$(share one 1)"; run "${ENTER[@]}"
 why "The same share again is reported as a duplicate, and counts only once."
 refused 4 duplicate "${ENTER[@]}"
 passed "A holder enters her share, and then tries to make it count twice." duplicate
 why "A holder of another D-TA is refused. The accepted share still counts."
 enter one two bob "$(share two 2)"; refused 4 other-set "${ENTER[@]}"
-why "Two more holders, and D-TA one is open."
+why "Two more holders enter their shares, which unlocks D-TA one."
 unlock one 3:carol 5:erin
 run dta status one --root "$DEMO"
 why "Three other holders unlock D-TA two."
@@ -395,9 +395,9 @@ why "D-TA three has chosen another quorum: 2 of its 3 holders."
 unlock three 1:alice 3:carol
 passed "Enough holders of each D-TA enter their shares." '^state +unlocked'
 
-chapter "5. A customer of one and two"
+chapter "5. A customer of D-TAs one and two"
 mkdir -p "$DEMO/shop"
-why "The customer's server makes a signing key; its public half is registered at both D-TAs."
+why "The customer's server generates a signing key; its public half is registered at both D-TAs."
 run dta request new-key --out "$DEMO/shop/shop.key"
 printf 'key_file = "shop.key"\n' >"$DEMO/shop/customer.toml"
 for name in one two; do register "$name" "$DEMO/shop/customer.toml"; done
@@ -416,7 +416,7 @@ run dta request client-share --config "$DEMO/shop/customer.toml" --identity "$ID
 run dta request time-permit --config "$DEMO/shop/customer.toml" --identity "$IDENTITY"
 passed "The shop fetches a server share, a client share and a time permit, each made from both D-TAs' keys." '^keys +one k1, two k1'
 
-chapter "7. A login"
+chapter "7. A sign-in"
 why "A test device enrols: the client share is split into a stored token and a PIN, here 4711."
 printf 4711 >"$DEMO/shop/pin"; printf 1174 >"$DEMO/shop/wrong-pin"
 run dta device enroll --config "$DEMO/shop/customer.toml" --id alice@example.com --device "$DEMO/shop/alice.device" --pin-file "$DEMO/shop/pin"
@@ -427,7 +427,7 @@ SERVER=$(grep -o -m1 '127\.0\.0\.1:[0-9]*' "$DEMO/mpin-server.out")
 LOGIN=(dta device login --device "$DEMO/shop/alice.device" --server "$SERVER")
 why "The right PIN and today's permit from both D-TAs: accepted."
 run "${LOGIN[@]}" --config "$DEMO/shop/customer.toml" --pin-file "$DEMO/shop/pin"
-passed "Alice's device enrols, and logs in with her PIN and today's permit." '^accepted'
+passed "Alice's device enrols, and signs in with her PIN and today's permit." '^accepted'
 why "A wrong PIN: refused."
 refused 4 "wrong PIN" "${LOGIN[@]}" --config "$DEMO/shop/customer.toml" --pin-file "$DEMO/shop/wrong-pin"
 why "The right PIN without a permit: refused. This is how a user is revoked."
@@ -447,7 +447,7 @@ chapter "9. The login service, and an application that uses it"
 LOGIN_PORT=$(free_port)
 ISSUER=http://localhost:$LOGIN_PORT ETC=$DEMO/login/etc/dta/login
 export DTA_LOGIN_CONFIG=$ETC/verifier.toml
-why "One command writes the configuration, fetches the server share and makes the ID token keys."
+why "One command writes the configuration, fetches the server share and generates the ID token keys."
 mkdir "$DEMO/login"
 run dta setup login --root "$DEMO/login" --issuer "$ISSUER" --customer "$DEMO/shop/customer.toml" | tee "$DEMO/setup.log"
 # A real D-TA may be using the monitoring ports.
@@ -471,10 +471,10 @@ await example listening listens example "$APP_PORT"
 why "Bob is invited. His device does what the page does, with the PIN 904711."
 printf 904711 >"$DEMO/login/pin"; printf 117409 >"$DEMO/login/wrong-pin"
 enrol bob
-refused 4 "tries left" dta device login --device "$DEMO/login/bob.device" --at "$APP" --pin-file "$DEMO/login/wrong-pin"
-passed "Bob is invited, chooses a PIN, and mistypes it." 'tries left'
+refused 4 "attempts left" dta device login --device "$DEMO/login/bob.device" --at "$APP" --pin-file "$DEMO/login/wrong-pin"
+passed "Bob is invited, chooses a PIN, and mistypes it." 'attempts left'
 log_in bob
-passed "With the right PIN, the application knows him by OpenID Connect." 'logged in as bob'
+passed "With the right PIN, the application identifies him through OpenID Connect." 'signed in as bob'
 why "A help desk gets a console of its own. Bob is not in its group."
 CONSOLE_PORT=$(free_port)
 CONSOLE=http://localhost:$CONSOLE_PORT/
@@ -492,25 +492,25 @@ why "So far the customer needs both its D-TAs. Now it registers at D-TA three to
 register three "$DEMO/shop/three.toml"
 why "The operators give each other their D-TAs' public keys. These never pass through the customer."
 for name in one two three; do
-  show dta audit vkey --site "$name" --root "$DEMO" \> "$DEMO/$name.vkey"
-  dta audit vkey --site "$name" --root "$DEMO" >"$DEMO/$name.vkey"
+  show dta audit vkey --instance "$name" --root "$DEMO" \> "$DEMO/$name.vkey"
+  dta audit vkey --instance "$name" --root "$DEMO" >"$DEMO/$name.vkey"
 done
-why "The customer orders a split, and reads its words to each operator. Exit code 6 means that it waits for them."
+why "The customer proposes a key split, and confirms its fingerprint with each operator. Exit code 6 means that it waits for them."
 ORDER=("${SPLIT[@]}" --threshold 2 --add "$DEMO/shop/three.toml" --server-share "$DEMO/shop/server.share" --json)
 refused 6 '"state":"waiting"' "${ORDER[@]}" | tee "$DEMO/shop/order.log"
 WORDS=$(sed -nE 's/.*"words":"([^"]*)".*/\1/p' "$DEMO/shop/order.log")
-why "One and two hand on their secrets, so 3 holders of each must sign."
+why "D-TAs one and two distribute shares of their secrets, so 3 holders of each must sign."
 (join two alice bob erin) >"$DEMO/join-two.log" 2>&1 & JOIN_TWO=$!
 join one bob carol dave
 catch_up "$JOIN_TWO" "$DEMO/join-two.log" || die "D-TA two did not join"
 why "D-TA three only receives, and needs its operator alone."
 join three
-why "The customer carries the encrypted messages. Each D-TA gets a part of the same key, which nobody ever has."
+why "The customer relays the encrypted messages. Each D-TA gets a threshold share of the same key, which nobody ever has."
 run "${SPLIT[@]}"
 why "The verifier reloads the new customer.toml."
 run kill -HUP "$(<"$DEMO/verifier.pid")"
 await verifier "aware of D-TA three" verifier_knows three
-why "Once every member has a backup with its part, the old secrets are wiped."
+why "Once every member has a backup with its threshold share, the old secrets are wiped."
 for name in one two three; do
   run dta backup "$name" --root "$DEMO"
 done
@@ -518,40 +518,40 @@ run "${SPLIT[@]}" --finish </dev/null
 run dta request key --config "$DEMO/shop/customer.toml"
 passed "The holders agree, and the shop's key is split among all three. Nobody ever has it whole." 'any 2 of 3'
 
-chapter "11. D-TA one is gone, and no user notices"
+chapter "11. D-TA one is down, and no user notices"
 stop one-proxy one-authority one-hsm
 why "Alice's device is from before the split. Today's permit now comes from two and three."
 run "${LOGIN[@]}" --config "$DEMO/shop/customer.toml" --pin-file "$DEMO/shop/pin"
-why "Bob logs in with the same device and PIN as before."
+why "Bob signs in with the same device and PIN as before."
 log_in bob
-passed "D-TA one is stopped. Bob logs in with the same device and PIN." 'logged in as bob'
+passed "D-TA one is stopped. Bob signs in with the same device and PIN." 'signed in as bob'
 why "Carol is new, and enrols without D-TA one."
 enrol carol
 log_in carol
-passed "Carol is new, and enrols without it. Then D-TA one comes back." 'logged in as carol'
-why "The customer could now replace D-TA one by another split. Here it comes back, and needs its holders again."
+passed "Carol is new, and enrols without it. Then D-TA one is restarted." 'signed in as carol'
+why "The customer could now replace D-TA one by another split. Here it is restarted, and its holders unlock it again."
 servers one "$PORT_ONE"
 unlock one 1:alice 2:bob 4:dave
 run dta request key --config "$DEMO/shop/customer.toml"
 
-chapter "12. Somebody uses a copy of the login's key"
-why "A thief has copied the signing key, and fetches two server shares with it. The D-TAs cannot tell who asks."
+chapter "12. Somebody uses a copy of the login service's key"
+why "An attacker has copied the signing key, and fetches two server shares with it. The D-TAs cannot tell who asks."
 mkdir "$DEMO/thief"
 run cp "$DEMO/shop/shop.key" "$DEMO/shop/customer.toml" "$DEMO/thief"
-# The thief names the D-TAs, so we know how many requests to wait for. One that is found later would be a new alarm.
+# The attacker names the D-TAs, so we know how many requests to wait for. One that is found later would be a new alarm.
 for name in one two; do
   run dta request server-share --config "$DEMO/thief/customer.toml" --dta "$name" --out "$DEMO/thief/$name.share"
 done
-why "Each minute, the login compares the D-TAs' logs with its own notes. A reload saves us the wait."
-await verifier "aware of the thief" verifier_hears 'ALARM.* 2 requests'
+why "Each minute, the login service compares the D-TAs' logs with its own request records. A reload saves us the wait."
+await verifier "aware of the attacker" verifier_hears 'ALARM.* 2 requests'
 run dta status login --root "$DEMO/login"
-passed "A thief fetches two server shares. The login finds those requests in the D-TAs' logs." '^ALARM'
+passed "An attacker fetches two server shares. The login service finds those requests in the D-TAs' logs." '^ALARM'
 why "Acknowledging is right only if you know who made the requests. The copied key stays valid."
 run dta login acknowledge --yes
 run dta status login --root "$DEMO/login"
 ! verifier_knows ALARM || die "the alarm is still open"
-passed "A real site now has that key suspended, and replaces all its keys: dta login change --stolen.
-Here the thief was the demo itself, so it keeps the keys and only acknowledges the alarm." '^state +ready'
+passed "In production, you would have that key suspended and rotate all keys: dta login change --stolen.
+Here the attacker was the demo itself, so it keeps the keys and only acknowledges the alarm." '^state +ready'
 
 why "The auditor's report on D-TA one covers all of this."
 run dta audit report --log "$DEMO/one/state/audit" --vkey "$DEMO/one/out/authority.vkey" \
@@ -570,7 +570,7 @@ if [ -n "${ONCE:-}" ]; then exit 0; fi
 DTA=$DEMO/bin/dta
 tell "Everything stays up until Ctrl-C. \`$(quoted "$DTA" demo --clean --dir "$DEMO")\` also removes the files.
 
-In another terminal, from this directory: check the login, lock a D-TA, or get a new invitation.
+In another terminal, from this directory: check the login service, lock a D-TA, or get a new invitation.
   $(quoted "$DTA" status login --root "$DEMO/login")
   $(quoted "$DTA" lock one --root "$DEMO")
   $(quoted "$DTA" user invite alice --root "$DEMO/login")
@@ -580,5 +580,5 @@ If your browser is on another machine, run this there first:
 "
 tell "Now open this, and choose a PIN:
   $INVITATION" "$BOLD"
-tell "Then $APP knows you (log out there to try the PIN), and $CONSOLE is the help desk's console."
+tell "Then $APP knows you (sign out there to try the PIN), and $CONSOLE is the help desk's console."
 wait

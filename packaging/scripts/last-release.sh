@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds an earlier release for the tests, unless that is done. target/release-VERSION then has release/dta and dta.deb,
 # and from 0.6.0 on dta-holder.html. The programs are not optimised, so do not measure them.
-#   last-release.sh [0.4.0|0.5.0|0.6.0]   by default 0.4.0
+#   last-release.sh [0.4.0|0.5.0|0.6.0|0.7.0]   by default 0.4.0
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 version=${1:-0.4.0}
@@ -9,7 +9,8 @@ case $version in
   0.4.0) release=429f07e ;;
   0.5.0) release=d784589 ;;
   0.6.0) release=1b7b87a ;;
-  *) echo "usage: $0 [0.4.0|0.5.0|0.6.0]" >&2; exit 2 ;;
+  0.7.0) release=cd651b3 ;;
+  *) echo "usage: $0 [0.4.0|0.5.0|0.6.0|0.7.0]" >&2; exit 2 ;;
 esac
 target=$PWD/target/release-$version
 [ ! -e "$target/dta.deb" ] || exit 0

@@ -37,6 +37,7 @@ python3 -m venv target/mcp
 target/mcp/bin/pip install --quiet --disable-pip-version-check --no-deps -r tests/outside/requirements.txt
 packaging/scripts/last-release.sh 0.5.0
 packaging/scripts/last-release.sh 0.6.0
+packaging/scripts/last-release.sh 0.7.0
 packaging/scripts/wasm.sh holder
 
 cargo test --release --config .cargo/checked.toml --workspace --features system-tests --locked --test system -- logins:: tunnel:: holder_page:: sdk:: under_vite --ignored "$@"

@@ -63,12 +63,12 @@ pub(crate) fn preflight(
     let call = call_for_pages(path).expect("an origin is found for these paths only");
     let method = headers.get(ACCESS_CONTROL_REQUEST_METHOD);
     if method.is_none_or(|method| *method != *call.method().as_str()) {
-        return Err(denied("a page may not use this method here"));
+        return Err(denied("a web page may not use this method here"));
     }
     let asked = headers.get_all(ACCESS_CONTROL_REQUEST_HEADERS).iter();
     if !asked.into_iter().all(has_only_allowed_headers) {
         return Err(denied(
-            "a page may send only the authorization, content-type and prefer headers",
+            "a web page may send only the authorization, content-type and prefer headers",
         ));
     }
 
@@ -186,11 +186,14 @@ mod tests {
         assert_eq!(asked(&[origin, origin, method]).unwrap_err(), unknown);
         assert_eq!(asked(&[method]).unwrap_err(), unknown);
         let refused = asked(&[origin, ("access-control-request-method", "PUT")]);
-        assert_eq!(refused.unwrap_err(), "a page may not use this method here");
+        assert_eq!(
+            refused.unwrap_err(),
+            "a web page may not use this method here"
+        );
         for fields in ["signature", "authorization, signature-input", "*"] {
             let refused = asked(&[origin, method, ("access-control-request-headers", fields)]);
             let expected =
-                "a page may send only the authorization, content-type and prefer headers";
+                "a web page may send only the authorization, content-type and prefer headers";
             assert_eq!(refused.unwrap_err(), expected, "{fields}");
         }
         for path in [

@@ -451,7 +451,7 @@ fn ensure_unlocked(view: &AuthorityView) -> Result<(&AuthorityLink, &CustomerKey
     match view {
         AuthorityView::Unlocked(link, registry) => Ok((link, registry)),
         AuthorityView::Sealed(_) => {
-            let detail = "nothing is issued until the holders unlock it";
+            let detail = "nothing is issued until the holders unlock the authority";
             Err(Problem::new(ProblemType::Sealed, detail).with_retry_after(10))
         }
         AuthorityView::Unreachable => Err(unavailable("there is no connection to the authority")),

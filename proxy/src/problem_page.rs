@@ -34,8 +34,8 @@ const fn explanation(kind: ProblemType) -> ProblemExplanation {
                  started, or it has been locked again.",
             &[
                 "Wait, then retry with a new signature.",
-                "If the problem persists, contact the D-TA's operators. `dta status` shows them `sealed`, and \
-                     the share holders unlock the authority with `dta unlock`.",
+                "If the problem persists, contact the D-TA's operators. For them, `dta status` reports `sealed`, \
+                 and the share holders unlock the authority with `dta unlock`.",
             ],
             &[RETRY_AFTER],
         ),
@@ -115,8 +115,9 @@ const fn explanation(kind: ProblemType) -> ProblemExplanation {
             "The request conflicts with the D-TA's current state. Nothing was changed.",
             &[
                 "Read the detail, check the current state, and resolve the conflict before you retry.",
-                "If you have reached the limit on revocations, lift those of identities that are no longer enrolled anywhere.",
-                "In a split, `check` names the check that failed, and `member` the D-TA that failed it. docs/specification/split.md lists the checks.",
+                "If you have reached the limit on revocations, lift the revocations of identities that are no longer enrolled anywhere.",
+                "In a key split, `check` identifies the check that failed, and `member` identifies the D-TA that \
+                 failed it. docs/specification/split.md lists the checks.",
             ],
             &[],
         ),
@@ -198,15 +199,15 @@ const fn explanation(kind: ProblemType) -> ProblemExplanation {
             &[],
         ),
         ProblemType::NotPermitted => (
-            "The signing key lacks the role for this call, or the customer's policy forbids this operation or \
-                 this source address. A request with a ticket also fails this way if it does not match the ticket, \
-                 or comes from a web page whose origin is not registered.",
+            "The signing key does not have the role for this call, or the customer's policy forbids this operation \
+             or this source address. A request with a ticket also fails this way if it does not match the ticket, \
+             or comes from a web page whose origin is not registered.",
             &[
                 "Sign with a key that has the role named in the detail. A signed `GET /v1/authority` returns the \
                      signing key's roles.",
                 "Ask the operators to grant the role or to change the policy.",
-                "With a ticket, use exactly the ticket's identity and recipient in the body, and ask for no day \
-                     after the ticket's last day.",
+                "With a ticket, use exactly the ticket's identity and recipient in the body, and do not request a \
+                 day after the ticket's last day.",
             ],
             &[],
         ),
@@ -221,8 +222,8 @@ const fn explanation(kind: ProblemType) -> ProblemExplanation {
         ),
         ProblemType::Revoked => (
             "The request names a single identity, which is revoked for at least one of the requested days. A \
-                 request for several identities does not fail this way: each chunk of the reply lists the revoked \
-                 identities, and the others get their permits.",
+             request for several identities does not fail this way: each chunk of the reply lists the revoked \
+             identities, and the other identities get their time permits.",
             &[
                 "If the revocation was a mistake, call `POST /v1/revocations/lift` with a key that has the role `lift`.",
             ],
@@ -252,12 +253,13 @@ const fn explanation(kind: ProblemType) -> ProblemExplanation {
             &[],
         ),
         ProblemType::KeyRequired => (
-            "The request does not say which master key to use, and the customer has several live ones, or only parts of a group.",
+            "The request does not say which master key to use. The key must be specified if the customer has \
+             several live master keys, or has only threshold shares of a group's key.",
             &["Set `key` to one of the live versions. A signed `GET /v1/authority` lists them."],
             &[],
         ),
         ProblemType::RecipientRequired => (
-            "The customer's policy requires a sealed reply for this call, but the request has no `recipient` to seal it to.",
+            "The customer's policy requires an encrypted reply for this call, but the request has no `recipient` to encrypt it to.",
             &[
                 "Generate an X25519 key pair just for this request, and send the public key in `recipient`.",
             ],

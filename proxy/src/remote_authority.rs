@@ -133,7 +133,7 @@ impl From<AuthorityRouteError> for Error {
         let remedy = match error {
             AuthorityRouteError::Tls(error) => return error.into(),
             AuthorityRouteError::Both | AuthorityRouteError::None => {
-                "set either the socket of an authority on this host, or the address of one on another host"
+                "set either the socket of an authority on this host, or the address of an authority on another host"
             }
             AuthorityRouteError::Missing(_) => {
                 "a link to another host needs certificates on both sides: set `authority_ca`, `authority_cert` and \

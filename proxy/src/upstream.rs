@@ -166,7 +166,7 @@ async fn open_fast_path(route: &AuthorityRoute) -> Option<FastPathClient> {
 
     let opened = tokio::time::timeout(KEEP_ALIVE, FastPathClient::open(path)).await;
     let fast_path = opened.ok().and_then(Result::ok);
-    tracing::debug!(open = fast_path.is_some(), "asked for a lane");
+    tracing::debug!(open = fast_path.is_some(), "asked for a fast path");
     fast_path
 }
 
@@ -283,7 +283,7 @@ enum AuthorityLinkError {
     Refused(u16),
     #[error("the authority ended the snapshot stream")]
     Ended,
-    #[error("the connection to the authority broke: the lane ended")]
+    #[error("the connection to the authority broke: the fast path ended")]
     FastPathEnded,
     #[error("the configured route to the authority has changed")]
     Moved,
@@ -405,7 +405,7 @@ fn read_snapshot(
         tracing::error!(
             own,
             theirs,
-            "`public_authority` differs from the authority's, so no signature will verify"
+            "`public_authority` differs from the authority's setting, so no signature will verify"
         );
     }
 

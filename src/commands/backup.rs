@@ -15,20 +15,21 @@ use state::{CustomerRegistry, CustomerStatus, MasterKeyLifecycle};
 use super::instance_args::{AnyInstanceArgs, SelectedInstance};
 use super::login;
 
-/// Back up a D-TA or a login now, as its timer does each night, and start the copy off this machine.
+/// Back up a D-TA or a login service now, as the nightly timer does, and start the off-site backup.
 ///
-/// The backup goes into the site's backup folder. With a copy of that folder, `dta restore` brings the site back on an
-/// empty machine. A D-TA must be unlocked.
+/// The backup is written to the instance's backup folder. From a copy of that folder, `dta restore` can restore the
+/// instance on a new machine. A D-TA must be unlocked.
 #[derive(Debug, clap::Args)]
 #[command(
     args_conflicts_with_subcommands = true,
     after_help = "Examples:\n  dta backup east\n  dta backup login --recovery-key login.recovery-key"
 )]
 pub(crate) struct BackupArgs {
-    /// Write only the state, to this new file, as for a drill or for another database.
+    /// Write only the state, to this new file, for example for a drill or to migrate to another database.
     #[arg(long, value_name = "FILE", conflicts_with = "recovery_key")]
     out: Option<PathBuf>,
-    /// Encrypt a login's secrets to this key from now on. If the file does not exist, a new key is written there.
+    /// Encrypt a login service's secrets to this key from now on. If the file does not exist, a new key is written
+    /// there.
     #[arg(long, value_name = "FILE")]
     recovery_key: Option<PathBuf>,
     #[command(flatten)]
@@ -46,13 +47,16 @@ enum BackupCommand {
         file: PathBuf,
     },
     Copied(install::backup::BackupCopiedArgs),
-    /// For the package's timer: start the backup or the copy if it lacks the last change.
-    #[command(hide = true, after_help = "Example: dta backup catch-up --site east")]
+    /// Start the local or off-site backup if it does not include the latest change. The package's timer runs this.
+    #[command(
+        hide = true,
+        after_help = "Example: dta backup catch-up --instance east"
+    )]
     CatchUp {
         #[command(flatten)]
         site: InstanceArgs,
     },
-    /// The earlier spelling of `dta backup`.
+    /// The former name of `dta backup`.
     #[command(hide = true, after_help = "Example: dta backup folder east", arg = name_argument(ANY_INSTANCE_HELP))]
     Folder {
         #[arg(long, value_name = "FILE")]
@@ -108,7 +112,7 @@ fn print_backup(backup: &StateBackup, path: &Path) -> Result {
     let head = format!("{}: backup of {}", path.display(), manifest.authority);
     print_wrapped("", &head);
     fingerprint::print_hash("authority id", id.as_bytes());
-    println!("made         {} by {}", backup.created(), backup.tool());
+    println!("created      {} by {}", backup.created(), backup.tool());
     println!("signed by    {}", backup.node());
     println!(
         "set          {}, epoch {}, {} holders",
@@ -138,7 +142,7 @@ fn print_backup(backup: &StateBackup, path: &Path) -> Result {
 
     println!("size         {} bytes", backup.to_bytes().len());
     println!("sha256       {}", hex::encode(backup.sha256()));
-    println!("Format, signatures and hash are valid. A drill proves that it opens.");
+    println!("Format, signatures and hash are valid. A drill proves that it decrypts.");
     Ok(())
 }
 

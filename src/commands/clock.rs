@@ -3,7 +3,7 @@
 use base::Result;
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
-use operator_protocol::operator::{ClockReply, OperatorOp};
+use operator_protocol::operator::{ClockConfirmReply, OperatorOp};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ClockCommand {
@@ -19,7 +19,7 @@ pub(crate) enum ClockCommand {
 }
 
 pub(crate) fn run_clock(ClockCommand::Confirm { socket }: ClockCommand) -> Result {
-    let reply: ClockReply = socket.call(OperatorOp::ClockConfirm {})?;
+    let reply: ClockConfirmReply = socket.call(OperatorOp::ClockConfirm {})?;
     if is_json() {
         return print_json(&reply);
     }

@@ -13,7 +13,7 @@ use rustix::fs::{MemfdFlags, memfd_create};
 
 const SCRIPT: &str = include_str!("../../packaging/scripts/demo.sh");
 
-/// Run a demo of three D-TAs on this machine, from the ceremony to a login that outlasts one of them.
+/// Run a demo of three D-TAs on this machine, from the key ceremony to a sign-in while one D-TA is down.
 ///
 /// It takes about a minute and needs SoftHSM2 and openssl, but no root and no network.
 #[derive(Debug, clap::Args)]

@@ -16,8 +16,8 @@ use super::login::verifier_client::VerifierArgs;
 pub(super) struct AnyInstanceArgs {
     #[command(flatten)]
     dta: OperatorSocketArgs,
-    /// A login's verifier.toml [default: $DTA_LOGIN_CONFIG, if there is no D-TA].
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["SiteArgs", "root", "socket"], help_heading = BY_PATH_HEADING)]
+    /// A login service's verifier.toml [default: $DTA_LOGIN_CONFIG, if there is no D-TA].
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["InstanceArgs", "root", "socket"], help_heading = BY_PATH_HEADING)]
     config: Option<PathBuf>,
 }
 
@@ -63,7 +63,7 @@ impl AnyInstanceArgs {
         };
 
         let instance = instance.ok_or_else(|| {
-            usage("this site is not in /etc/dta/NAME, so it has no backup folder")
+            usage("this instance is not in /etc/dta/NAME, so it has no backup folder")
                 .remedy_is("write its state to a file with --out")
         })?;
         Ok(InstanceArgs {

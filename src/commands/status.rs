@@ -16,10 +16,10 @@ use server_support::proxy_link::{IssuingHealth, clock_warning};
 use super::instance_args::{AnyInstanceArgs, SelectedInstance};
 use super::login;
 
-/// Show whether a D-TA or a login serves, and the health of its parts.
+/// Show whether a D-TA or a login service is available, and the health of its components.
 ///
 /// For a D-TA, it exits with 0 if the authority is issuing, 3 if it is sealed, 5 if the HSM is unavailable, and 7 if
-/// the audit log is blocked. For a login, it exits with 0 if people who have a time permit can log in.
+/// the audit log is blocked. For a login service, it exits with 0 if people who have a time permit can sign in.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  dta status\n  dta status login --json")]
 pub(crate) struct StatusArgs {
@@ -77,9 +77,13 @@ pub(crate) fn run_lock(args: LockArgs) -> Result {
     {
         terminal_io::print_diagnostic(
             "warning: ",
-            "this authority cannot be unlocked again, and may hold the only live secrets.",
+            "this authority cannot be unlocked again, and may hold the only usable copy of the secrets.",
         );
-        confirm(false, "Lock it all the same?", "follow `dta status`")?;
+        confirm(
+            false,
+            "Lock it anyway?",
+            "follow the advice that `dta status` prints",
+        )?;
     }
 
     let report: StatusReport = args.socket.call(OperatorOp::Lock {})?;
@@ -131,7 +135,7 @@ fn describe(report: &StatusReport) -> String {
     if let Some(made) = report.restored_from.and_then(Timestamp::from_unix_seconds) {
         lines.push((
             "restored",
-            format!("from the backup of {made}; an unlock takes the HSM"),
+            format!("from the backup of {made}; an unlock claims the HSM"),
         ));
     }
 
@@ -220,7 +224,7 @@ fn describe_pending_destruction(pending: &KeyPendingDestruction) -> String {
         .as_ref()
         .map_or(String::new(), |why| format!(" ({why})"));
     format!(
-        "seal key {key} on HSM {label}, serial {hsm}, is not destroyed yet, so that HSM can still open old backups \
+        "seal key {key} on HSM {label}, serial {hsm}, is not destroyed yet. That HSM can still decrypt old backups \
          with old shares{why}"
     )
 }

@@ -57,13 +57,14 @@ enum UserSubcommand {
         name: String,
         #[command(flatten)]
         how: InviteArgs,
-        /// Send it as a text message to this number, such as +491701234567.
+        /// Send the invitation as a text message to this number, such as +491701234567.
         #[arg(long, value_name = "NUMBER", value_parser = parse_phone_number, conflicts_with_all = ["qr", "no_mail"])]
         sms: Option<PhoneNumber>,
     },
     /// Import a list of users: invite new users, and disable those who are not listed.
     ///
-    /// A line at the top names the columns: name, email, groups, language. The exports of common directories work as they are. Invitations that are not mailed are printed as CSV.
+    /// The header row lists the columns: name, email, groups, language. Exports from common directory services can be
+    /// imported unchanged. Invitations that are not emailed are printed as CSV.
     #[command(after_help = "Example: dta user import users.csv --keep-going > invitations.csv")]
     Import(UserImportArgs),
     /// List all users.
@@ -89,15 +90,17 @@ enum UserSubcommand {
         /// The session's id, as shown by `dta user sessions`.
         #[arg(required_unless_present = "all")]
         session: Option<String>,
-        /// End all of this user's sessions and tokens. Their devices stay.
+        /// End all of this user's sessions and tokens. Their devices stay enrolled.
         #[arg(long, conflicts_with = "session")]
         all: bool,
     },
-    /// Change a user's mail address, groups, language or real name. An empty value clears the field.
+    /// Change a user's email address, groups, language or real name. An empty value clears the field.
     ///
     /// --group replaces all of the user's groups. --add-group and --remove-group leave the others as they are.
     ///
-    /// Before the user joins a group that the help desk cannot reach, the command shows the devices and the address that came through the help desk, and asks at a terminal. --email also confirms an address that somebody gave at the console.
+    /// Before the user joins a group that the help desk cannot manage, the command shows the devices and the address
+    /// that the help desk added, and asks for confirmation at a terminal. --email also confirms an address that
+    /// somebody entered in the console.
     #[command(after_help = "Example: dta user set alice --add-group admins")]
     Set {
         #[command(flatten)]
@@ -108,11 +111,11 @@ enum UserSubcommand {
         /// Take the user out of this group; repeat for several.
         #[arg(long, value_name = "GROUP", conflicts_with = "groups")]
         remove_group: Vec<String>,
-        /// Do not ask about what came through the help desk.
+        /// Do not ask for confirmation of the devices and the address that the help desk added.
         #[arg(long)]
         yes: bool,
     },
-    /// Give a user another name. Their `sub` and their devices stay.
+    /// Rename a user. Their `sub` claim and their devices do not change.
     #[command(after_help = "Example: dta user rename alice alice.smith")]
     Rename {
         /// The user's name.
@@ -120,19 +123,21 @@ enum UserSubcommand {
         /// The new name.
         to: String,
     },
-    /// Remove a user and their devices for good, and end their sessions. Whoever gets the name next has another `sub`.
+    /// Remove a user and their devices permanently, and end their sessions. A later user with the same name gets a
+    /// different `sub`.
     #[command(after_help = "Example: dta user remove alice")]
     Remove {
         /// The user's name.
         name: String,
     },
-    /// Block a user from logging in, and end their sessions.
+    /// Block a user from signing in, and end their sessions.
     #[command(after_help = "Example: dta user disable alice")]
     Disable {
         /// The user's name.
         name: String,
     },
-    /// Let a disabled user in again, with the same devices, and forget their wrong PINs without a proof.
+    /// Enable a disabled user again, with the same devices. Also resets their count of wrong PINs from sign-ins without
+    /// the device's identity proof.
     #[command(after_help = "Example: dta user enable alice")]
     Enable {
         /// The user's name.
@@ -146,14 +151,15 @@ enum UserSubcommand {
         /// The devices' ids or names, as shown by `dta user show`.
         #[arg(required_unless_present = "all")]
         devices: Vec<String>,
-        /// Revoke all of this user's devices, and end their invitations.
+        /// Revoke all of this user's devices, and cancel their invitations.
         #[arg(long, conflicts_with = "devices")]
         all: bool,
-        /// The devices are not lost: remove them here, without using up revocations at the D-TAs.
+        /// Treat the devices as replaced, not lost. They are removed only at the login service, which does not use the
+        /// revocation quota at the D-TAs.
         #[arg(long)]
         replaced: bool,
     },
-    /// Show the latest logins, wrong PINs and changes.
+    /// Show the latest sign-ins, wrong PINs and changes.
     #[command(after_help = "Example: dta user events alice")]
     Events {
         /// Show only this user's events.
@@ -162,7 +168,7 @@ enum UserSubcommand {
         #[arg(long, default_value_t = 100)]
         last: u32,
     },
-    /// Show whether users can log in, and how long they still could without the D-TAs.
+    /// Show whether users can sign in, and how long sign-ins would keep working if the D-TAs were down.
     #[command(hide = true, after_help = "Example: dta user status")]
     Status,
     /// Write a copy of the database, as an SQLite file, while the verifier runs.
@@ -175,14 +181,16 @@ enum UserSubcommand {
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
     },
-    /// Put a backup in the place of login.db, or into an empty PostgreSQL database, while the verifier is stopped.
+    /// Restore a backup over login.db, or into an empty PostgreSQL database, while the verifier is stopped.
     ///
-    /// Ends all invitations and sessions. Logins go on once every D-TA has given its list of revocations, or enough parties of a group.
+    /// Ends all invitations and sessions. Sign-ins resume once revocation lists have arrived from every D-TA, or from
+    /// enough parties of a group.
     #[command(hide = true, after_help = "Example: dta user restore login-backup.db")]
     Restore {
         /// The backup.
         file: PathBuf,
-        /// Do not check the MACs of its rows, because every key of its time is lost. You vouch for the file.
+        /// Skip the MAC check of the backup's rows, if all the keys that could verify them are lost. Use it only for a
+        /// file that you trust.
         #[arg(long)]
         unverified: bool,
     },
@@ -194,13 +202,13 @@ enum UserSubcommand {
 struct UserProfileArgs {
     /// The name that applications see.
     name: String,
-    /// A mail address that you vouch for: applications see it as verified.
+    /// An email address that you vouch for: applications see it as verified.
     #[arg(long, value_name = "ADDRESS")]
     email: Option<String>,
     /// A group; repeat for several.
     #[arg(long = "group", value_name = "GROUP")]
     groups: Option<Vec<String>>,
-    /// The language for mails: en, de, or one of `[words]`.
+    /// The language for emails: en, de, or a language defined in `[words]`.
     #[arg(long)]
     language: Option<String>,
     /// The claim `name` [default: the given and the family name].
@@ -212,7 +220,7 @@ struct UserProfileArgs {
     /// The claim `family_name`.
     #[arg(long, value_name = "NAME")]
     family_name: Option<String>,
-    /// The stable id by which an import knows this person.
+    /// The stable id that identifies this user in imports.
     #[arg(long = "id", value_name = "ID")]
     stable_id: Option<String>,
 }
@@ -223,13 +231,13 @@ struct UserImportArgs {
     file: PathBuf,
     #[command(flatten)]
     how: InvitationDeliveryArgs,
-    /// The column with ids that stay when a name changes [default: a directory's own, such as objectId].
+    /// The column with stable ids, which survive a rename [default: the directory's id column, such as objectId].
     #[arg(long, value_name = "TITLE")]
     id_column: Option<String>,
-    /// Skip an entry with a mistake, leave its user as they are, and import the rest. The exit code is then 4.
+    /// Skip an invalid entry, leave its user unchanged, and import the rest. The exit code is then 4.
     #[arg(long)]
     keep_going: bool,
-    /// Report the next import as overdue unless it comes within this time. 0 says that none will come.
+    /// Report the next import as overdue unless it runs within this time. 0 means that no further import is expected.
     #[arg(long, value_name = "HOURS")]
     next_within: Option<u16>,
     /// Continue even if most users would be disabled, or the console would lose its last administrator.
@@ -245,7 +253,7 @@ struct InvitationDeliveryArgs {
     /// How many hours an invitation is valid.
     #[arg(long, default_value_t = 72, value_parser = clap::value_parser!(i64).range(1..=720))]
     hours: i64,
-    /// Print the invitation URL instead of mailing it.
+    /// Print the invitation URL instead of emailing it.
     #[arg(long)]
     no_mail: bool,
 }
@@ -254,7 +262,7 @@ struct InvitationDeliveryArgs {
 struct InviteArgs {
     #[command(flatten)]
     delivery: InvitationDeliveryArgs,
-    /// Print the invitation URL and its QR code instead of mailing it.
+    /// Print the invitation URL and its QR code instead of emailing it.
     #[arg(long)]
     qr: bool,
 }
@@ -479,10 +487,10 @@ fn confirm_promotion(owner: &UserView, group: &str, yes: bool) -> Result<Option<
         );
         warnings.iter().for_each(|warning| eprintln!("  {warning}"));
 
-        let question = format!("Does all of that belong to {name}, who shall join {group}?");
+        let question = format!("Does all of that belong to {name}, who will join {group}?");
         if !yes && is_interactive() && !terminal_io::ask_yes(&question)? {
             return Err(refused("nothing was changed").remedy_is(
-                "revoke the doubtful devices with `dta user revoke`, give the right address with --email, and invite the user yourself",
+                "revoke the suspicious devices with `dta user revoke`, give the right address with --email, and invite the user yourself",
             ));
         }
     }
@@ -508,7 +516,9 @@ fn ensure_all_delivered(outcome: &InvitationOutcome) -> Result {
         true => Err(failed(
             "`mail_command` or `sms_command` failed, so invitations were printed instead",
         )
-        .remedy_is("hand them out yourself; the verifier's log shows why the command failed")),
+        .remedy_is(
+            "deliver the invitations yourself; the verifier's log shows why the command failed",
+        )),
         false => Ok(()),
     }
 }
@@ -541,7 +551,7 @@ fn import(verifier_args: &VerifierArgs, args: &UserImportArgs) -> Result {
             ExitKind::Refused,
             format!("skipped {} of the entries; the first: {first}", all.len()),
         )
-        .remedy_is("correct them, and import again; until then their users stay as they were")),
+        .remedy_is("correct the skipped entries, and import again; until then, those users are left unchanged")),
     }
 }
 

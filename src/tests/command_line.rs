@@ -222,7 +222,7 @@ fn the_first_help_has_one_line_for_each_visible_command_and_the_servers_last() {
 #[test]
 fn every_command_that_takes_a_path_of_a_site_takes_its_name_instead() {
     // The first two make a site, and a witness reads another party's log.
-    let exempt = ["dta found", "dta setup", "dta audit witness cosign"];
+    let exempt = ["dta init", "dta setup", "dta audit witness cosign"];
     let paths = [
         "socket",
         "state-dir",
@@ -243,7 +243,7 @@ fn every_command_that_takes_a_path_of_a_site_takes_its_name_instead() {
         if own.is_empty() || command.is_hide_set() || exempt.contains(&name.as_str()) {
             continue;
         }
-        assert!(flag("site").is_some(), "{name} has no --site");
+        assert!(flag("instance").is_some(), "{name} has no --instance");
         assert!(
             !own.iter().any(|it| it.is_required_set()),
             "{name} demands a path"

@@ -2,6 +2,7 @@
 //!
 //! The tests compare both with the committed pages. With `DTA_UPDATE_GOLDEN` they write the pages instead.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
@@ -33,7 +34,12 @@ fn the_reference_has_every_command_as_its_help_describes_it() {
         let about = cell(&command.get_about().unwrap().to_string());
         page += &format!("| [`dta {name}`](#dta-{name}) | {about} |\n");
     }
-    page.extend(visible(&program).map(|command| section(command, "##")));
+
+    let shared = shared_rows(&program);
+    page += "\n## Shared options\n\nEach command names those that it takes.\n\n";
+    page += "| option | meaning |\n|---|---|\n";
+    page.extend(shared.values().cloned());
+    page.extend(visible(&program).map(|command| section(command, "##", &shared)));
 
     assert_is_current("reference/commands.md", &page);
 }
@@ -62,21 +68,58 @@ fn visible(parent: &Command) -> impl Iterator<Item = &Command> {
     parent.get_subcommands().filter(is_listed)
 }
 
+/// The flags that many commands describe alike, each with its most frequent row.
+fn shared_rows(program: &Command) -> BTreeMap<&str, String> {
+    let mut counts = BTreeMap::new();
+    let mut commands = vec![program];
+    while let Some(command) = commands.pop() {
+        commands.extend(visible(command));
+        for flag in listed_arguments(command) {
+            *counts.entry((flag.get_long(), row(flag))).or_insert(0) += 1;
+        }
+    }
+
+    let mut frequent = Vec::from_iter(counts.into_iter().filter(|(_, count)| *count >= 8));
+    frequent.sort_by_key(|(_, count)| *count);
+    frequent
+        .into_iter()
+        .filter_map(|((name, row), _)| Some((name?, row)))
+        .collect()
+}
+
+/// A command's arguments, without those that every command has.
+fn listed_arguments(command: &Command) -> impl Iterator<Item = &Arg> {
+    command.get_arguments().filter(|flag| {
+        let is_global = matches!(flag.get_long(), Some("help" | "json" | "non-interactive"));
+        !flag.is_hide_set() && !is_global && !command.is_subcommand_required_set()
+    })
+}
+
 /// The text on one command and its subcommands.
-fn section(command: &Command, level: &str) -> String {
+fn section(command: &Command, level: &str, shared: &BTreeMap<&str, String>) -> String {
     let mut text = format!("\n{level} {}\n", command.get_bin_name().unwrap());
     let about = command.get_long_about().or(command.get_about()).unwrap();
     text += &paragraphs(&about.to_string());
 
-    let is_own = |flag: &&Arg| {
-        let is_common = ["help", "json", "non-interactive"]
-            .map(Some)
-            .contains(&flag.get_long());
-        !flag.is_hide_set() && !is_common
-    };
-    let rows = String::from_iter(command.get_arguments().filter(is_own).map(row));
-    if !rows.is_empty() && !command.is_subcommand_required_set() {
+    let mut rows = String::new();
+    let mut shared_flags = Vec::new();
+    for flag in listed_arguments(command) {
+        match flag.get_long() {
+            Some(name) if shared.get(name) == Some(&row(flag)) => {
+                shared_flags.push(format!("`--{name}`"))
+            }
+            _ => rows += &row(flag),
+        }
+    }
+
+    if !rows.is_empty() {
         text += &format!("\n| argument | meaning |\n|---|---|\n{rows}");
+    }
+    if !shared_flags.is_empty() {
+        text += &format!(
+            "\n[Shared options](#shared-options): {}\n",
+            shared_flags.join(", ")
+        );
     }
 
     text.extend(
@@ -84,7 +127,7 @@ fn section(command: &Command, level: &str) -> String {
             .get_after_help()
             .map(|more| paragraphs(&more.to_string())),
     );
-    text.extend(visible(command).map(|inner| section(inner, "###")));
+    text.extend(visible(command).map(|inner| section(inner, "###", shared)));
     text
 }
 

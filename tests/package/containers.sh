@@ -25,11 +25,11 @@ guide() {
   commands=$(awk -v heading="$1" -v wanted="$2" '
     /^```/ { block += !open && here && /console/; open = !open; next }
     !open && /^#/ { here = substr($0, index($0, " ") + 1) == heading }
-    open && here && block == wanted && /^# / { print substr($0, 3) }' "$source"/docs/{guide,reference}/site/containers.md | sed "${3:-}")
+    open && here && block == wanted && /^# / { print substr($0, 3) }' "$source"/docs/{guide,reference}/operations/containers.md | sed "${3:-}")
   [ -n "$commands" ]
   eval "$commands" >"$log" 2>&1
 }
-guide_toml() { sed -n '/^```toml/,/^```$/ { /=/p }' "$source/docs/guide/site/containers.md"; }
+guide_toml() { sed -n '/^```toml/,/^```$/ { /=/p }' "$source/docs/guide/operations/containers.md"; }
 # The guide's `docker`, with what a person would type at the prompts.
 docker() {
   local words=("$@") waits=0 status=0
@@ -91,7 +91,7 @@ cp -r ~/tls ~/containers/login
 # The second D-TA shares this machine, so it has another port.
 cp -a ~/containers/dta ~/containers/west
 printf 'DTA_NAME=west\nDTA_PORT=7443\n' >~/containers/west/.env
-as_west='s/found east/found west/; s/east.answer/west.answer/; s/example:8443/example:7443/; s,containers/dta,containers/west,'
+as_west='s/init east/init west/; s/east.answer/west.answer/; s/example:8443/example:7443/; s,containers/dta,containers/west,'
 guide "A D-TA" 1 "$as_west"
 dta doctor >"$log" 2>&1
 guide "A D-TA" 1
@@ -113,27 +113,27 @@ answer() {
     cd ~/containers/$folder
     cp "$here/login.request" .
     dta() { docker compose run --rm tools "$@"; }
-    guide "The login on one machine" 2 "$([ $folder = dta ] || echo "$as_west")"
+    guide "The login service on one machine" 2 "$([ $folder = dta ] || echo "$as_west")"
     mv ./*.answer "$here"
   done
   cd "$here"
 }
 echo CONSOLE_ADDRESS=192.0.2.10 >~/containers/login/.env
-guide "The login on one machine" 1
+guide "The login service on one machine" 1
 answer
-guide "The login on one machine" 3
+guide "The login service on one machine" 3
 enrol kim
-guide "The login on one machine" 4
+guide "The login service on one machine" 4
 secret=$(sed -n 's/.*client secret  *//p' "$log")
 enrol alice
-says "tries left" device login --device alice.device --pin-file wrong-pin
+says "attempts left" device login --device alice.device --pin-file wrong-pin
 start_wiki --network dta-login-apps
 sign_in alice http://portal:8080
 ok "a person logs in through nginx, and a neighbour redeems the code by the internal name"
 
 says "not a listed proxy" wiki http://portal:8080/ </dev/null
 says "not a listed proxy" curl --silent --header "host: login.example" http://10.89.6.3:8080/jwks
-says "this is served at" outside /jwks --header "host: portal:8080"
+says "this service is at" outside /jwks --header "host: portal:8080"
 ok "the portal refuses plain HTTP from the host, pages for a neighbour, and the internal name from outside"
 
 # The guide's two keys for a back channel land in the last table, which is the wiki's.
@@ -174,7 +174,7 @@ for role in console portal verifier proxy authority hsm; do
 done
 docker compose down >"$log" 2>&1
 cd ~/containers/dta
-{ docker compose down; docker compose up --detach; dta found east; } >"$log" 2>&1
+{ docker compose down; docker compose up --detach; dta init east; } >"$log" 2>&1
 cd ~/containers/login
 docker compose up --detach >"$log" 2>&1
 await dta status

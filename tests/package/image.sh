@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the Dockerfile and runs the files of packaging/containers, with the commands of docs/guide/site/containers.md.
+# Builds the Dockerfile and runs the files of packaging/containers, with the commands of docs/guide/operations/containers.md.
 # Needs root. It pulls nothing: the base images are made here, with debootstrap and this machine's Rust.
 #   image.sh [PROGRAM]      with a program, the build stage is left out
 set -euo pipefail
@@ -64,7 +64,7 @@ else
 fi
 
 started=$SECONDS
-mapfile -t builds < <(sed -n 's/^# \(.*docker build\)/\1/p' docs/guide/site/containers.md)
+mapfile -t builds < <(sed -n 's/^# \(.*docker build\)/\1/p' docs/guide/operations/containers.md)
 [ ${#builds[@]} -gt 0 ]
 for build in "${builds[@]}"; do quietly eval "$build"; done
 echo "ok the image builds in $((SECONDS - started)) s, and has $(podman images --format '{{.Size}}' localhost/dta:latest)"

@@ -101,7 +101,7 @@ ok "each timer calls out through its site's proxy, with a password that only roo
 
 exits 1 'journalctl -u dta-follow@east.service' dta doctor
 systemctl start dta-follow@east.service
-says 'units *none has failed' dta doctor
+says 'units *no unit has failed' dta doctor
 mv /etc/dta/east/tls.key .
 exits 1 'dta-proxy@east.service failed' systemctl restart dta-proxy@east
 await exits 1 'FAIL units *dta-proxy@east.service has failed' dta doctor

@@ -16,9 +16,9 @@ as_postgres pg_ctl start --pgdata "$work/postgres" --log "$work/postgres/log" -o
 (umask 077; openssl rand -hex 24 >db.password)
 as_postgres psql --set ON_ERROR_STOP=1 --host "$work/postgres" <<<"CREATE ROLE verifier LOGIN PASSWORD '$(cat db.password)'; CREATE DATABASE login OWNER verifier"
 cp ~/tls/fullchain.pem db-ca.pem
-guide "The login on Kubernetes" 1 's/--out/--customer pods &/'
+guide "The login service on Kubernetes" 1 's/--out/--customer pods &/'
 (answer)
-guide "The login on Kubernetes" 2
+guide "The login service on Kubernetes" 2
 
 mkdir "$work/secret"
 # kubectl takes only the files of a directory.

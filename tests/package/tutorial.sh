@@ -29,7 +29,7 @@ on login "echo 904711 >pin; echo '${invitations[0]}' >kim; echo '${invitations[1
 on login "$(sed -n 's/^app\$ //p' "$page")" >"$work/example.log" 2>&1 &
 await on login curl -s http://localhost:8000/
 at() { on login dta device login --device "$1.device" --pin-file pin --at "$2" >"$work/page.log" 2>&1; grep -q "$3" "$work/page.log"; }
-at bob http://localhost:8000/ "logged in as.*bob"
+at bob http://localhost:8000/ "signed in as.*bob"
 at kim http://localhost:8444/ Applications
 ok "the user is at the application, and the administrator at the console"
 
@@ -41,7 +41,7 @@ done
 await is_content login
 on east systemctl restart dta-authority@east
 exits 3 on east dta status >"$work/status.log" 2>&1
-typed east "dta found east" >"$work/again.log" 2>&1
+typed east "dta init east" >"$work/again.log" 2>&1
 on east dta status >"$work/status.log"
 ok "each D-TA has a backup, the doctors are content, and the same command unlocks a D-TA after a restart"
 
@@ -53,7 +53,7 @@ ok "the socket units listen on IPv6 too"
 # The test starts the timer's job itself, so as not to wait for it.
 on east "systemctl --quiet is-active dta-catch-up@east.timer
   $mount_backups; chown dta-copy /mnt/backups
-  $(sed -n 's/^# printf/printf/p' "$source/docs/guide/site/backup.md")
+  $(sed -n 's/^# printf/printf/p' "$source/docs/guide/operations/backup.md")
   dta backup; install -d -m 500 -o dta-authority /tmp/read-only
   unshare --mount sh -ec 'mount --bind -r /tmp/read-only /var/backups/dta/east; dta customer suspend login-example'" >"$work/change.log" 2>&1
 grep -q "the last change is not backed up" "$work/change.log"

@@ -5,7 +5,7 @@
 . "$(dirname "$0")/machines.sh"
 earlier=$2
 release=$(dpkg-deb --field "$earlier" Version | cut -d+ -f1)
-GUIDE=guide/site/upgrade.md TO_0_6=releases/0.6.0.md TO_0_7=releases/0.7.0.md
+GUIDE=guide/operations/upgrade.md TO_0_6=releases/0.6.0.md TO_0_7=releases/0.7.0.md
 dpkg-deb --extract "$earlier" "$work/earlier"
 manual=$work/earlier/usr/share/doc/dta
 for name in east west login; do boot "$name"; done
@@ -22,7 +22,7 @@ works() {
 }
 # The permits of the seventh day may be still to come.
 has_a_week_of_permits() {
-  says login "for everybody until" dta status login &&
+  says login "for all users until" dta status login &&
     grep -qE "until ($(date -ud '6 days' +%F)|$(date -ud '7 days' +%F))" "$work/said.log"
 }
 # follow MACHINE PAGE HEADING [CHECK]: types each command of that section, and runs the check after each. A prompt
@@ -68,7 +68,7 @@ for dta in east west; do
   step "$dta" cp /usr/bin/dta old-dta
   follow "$dta" $GUIDE "Back the D-TA up|Install the package$"
   grep -q "dta-authority@$dta.service needs a restart" "$work/$dta.log"
-  says "$dta" "runs another program" dta doctor
+  says "$dta" "differs from the installed program" dta doctor
   follow "$dta" $GUIDE "Restart the HSM" works
 
   # The tutorial's only holder has left the share where the ceremony wrote it.
@@ -89,7 +89,7 @@ for dta in east west; do
 done
 ok "each D-TA is upgraded one process at a time, under a login of $release"
 
-follow login $GUIDE "Back the login up|restart the verifier|Restart the console" works
+follow login $GUIDE "Back up the login service|restart the verifier|Restart the console" works
 [ "$release" != 0.4.0 ] || step login dta backup login --recovery-key login.recovery-key
 [ "$release" = 0.6.0 ] || follow login $TO_0_6 "After the upgrade of the login"
 

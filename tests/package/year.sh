@@ -44,7 +44,7 @@ all_is_well() {
     await on "$name" "test -e /var/backups/dta*/$name/last-copy"
     await on "$name" "diff -r --exclude 'last-*' /var/backups/dta*/$name /mnt/backups/$name" >"$work/copy.log"
     # The doctor also fails for a failed unit. North is a trial, and nobody holds a drill or records an item in this story.
-    local excused="^backup: the domain set's drill is overdue|^kept: nothing shows"
+    local excused="^backup: the domain set's drill is overdue|^kept: no off-site copy is recorded"
     [ "$name" != north ] || excused=$OF_A_TRIAL
     await is_content "$name" "$excused"
   done
@@ -97,7 +97,7 @@ found_for_real() {
 # have_backups_copied MACHINE [FLAGS OF THE CHECK]
 have_backups_copied() {
   local all line
-  all=$(lines guide/site/backup.md "Copy the folder")
+  all=$(lines guide/operations/backup.md "Copy the folder")
   while read -r line; do follow "$1" "${line/%--check/--check ${2:-}}" </dev/null; done <<<"$all"
 }
 
@@ -115,7 +115,7 @@ cp "$work/people/login.recovery-key" "$work/phone/key"
 have_backups_copied login "--recovery-key /phone/key"
 done_in 20 "two D-TAs and a login are set up for real users, and their backups leave the machines"
 
-mapfile -t renew < <(lines guide/site/certificates.md "Renew one")
+mapfile -t renew < <(lines guide/operations/certificates.md "Renew one")
 for machine in east login; do
   certify "$machine" 200
   follow "$machine" "${renew[0]}"
@@ -144,12 +144,12 @@ calls=($!)
 read_out login '^split '
 for line in "${third[@]:4}"; do
   others=()
-  for other in east west north; do [ "$other" = "${line%%#*}" ] || others+=("other party * of 2" "$other" "operator reads to you" "</phone/$other"); done
-  log=$work/${line%%#*}.log follow "${line%%#*}" "$line" "${others[@]}" "first 12 words" "</phone/login" \
+  for other in east west north; do [ "$other" = "${line%%#*}" ] || others+=("other party * of 2" "$other" "its operator (first 12 words)" "</phone/$other"); done
+  log=$work/${line%%#*}.log follow "${line%%#*}" "$line" "${others[@]}" "the customer (first 12 words)" "</phone/login" \
     "Key file*" ann.holder "Key file*" ben.holder &
   calls+=($!)
 done
-for dta in east west north; do read_out "$dta" 'words of your D-TA'; done
+for dta in east west north; do read_out "$dta" "Read your D-TA's fingerprint"; done
 for call in "${calls[@]}"; do wait "$call"; done
 last_words=$(sed -n '/^```text/ { n; p }' "$source/docs/guide/login/third-dta.md" | grep 'needs any')
 grep -qF "$last_words" "$work/login.log"
@@ -173,8 +173,8 @@ for dta in east west north; do
   deliver_machine "$dta"
   on "$dta" usermod -aG softhsm dta-hsm
   cp "$work/people/$dta"/* "$work/$dta/root"
-  follow "$dta" "$(lines guide/site/restore.md "Restore from the folder")" "${answers[@]}"
-  follow login "$(lines guide/site/restore.md "If the log is lost")"
+  follow "$dta" "$(lines guide/operations/restore.md "Restore from the folder")" "${answers[@]}"
+  follow login "$(lines guide/operations/restore.md "If the log is lost")"
   on "$dta" "dta audit verify --log /var/backups/dta/$dta/old-logs/*/log --vkey /etc/dta/$dta/authority.vkey" >>"$log" 2>&1
   done_in 2 "$dta is destroyed, and comes back from its folder"
 done
@@ -183,7 +183,7 @@ destroy login
 deliver_machine login
 rm "$work"/login/root/*.pem
 cp "$work/people/login.recovery-key" "$work/login/root"
-follow login "$(lines guide/site/restore.md "Restore a login")"
+follow login "$(lines guide/operations/restore.md "Restore a login")"
 rm "$work/login/root/login.recovery-key"
 on login systemctl is-active --quiet dta-console@login
 done_in 1 "the login is destroyed, and comes back from its folder"

@@ -138,9 +138,8 @@ impl ControllerState {
             return Err(Problem::new(ProblemType::NotFound, K::NO_RECORDS_MESSAGE));
         }
 
-        let detail =
-            "the transcript is not stored here: a restored or recovered state directory has none";
-        let remedy = "use the papers that were written during the ceremony";
+        let detail = "the transcript is not stored here, because a restore or recovery does not keep transcripts";
+        let remedy = "use the documents that were written during the ceremony";
         Err(with_remedy(
             Problem::new(ProblemType::NotFound, detail),
             Some(remedy),

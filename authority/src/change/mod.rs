@@ -108,7 +108,7 @@ impl Controller {
                 let session = open_reshare.id();
                 // Wipe the new shares first, so that a hanging log cannot keep them in memory.
                 drop(open_reshare);
-                tracing::info!(reason, "ended the reshare; the old set is still in force");
+                tracing::info!(reason, "ended the reshare; the old set is still in effect");
                 log(AuditEvent::ReshareClosed { session, reason });
                 self.retire_keys(controller);
             }

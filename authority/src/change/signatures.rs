@@ -91,7 +91,7 @@ impl HolderSigningSession {
         } = self.subject;
 
         if session != self.id() {
-            let detail = format!("this answer is for a different {occasion}, not the open one");
+            let detail = format!("this holder's answer does not belong to the open {occasion}");
             let problem = Problem::new(ProblemType::ShareRefused, detail);
             let remedy = "send the holder the request for the open change";
             return Err(with_remedy(problem, Some(remedy)));

@@ -94,8 +94,8 @@ impl Checkpointer {
     pub(crate) fn ensure_log_signed_after_success(&self) -> Result<(), Problem> {
         self.ensure_log_signed().map_err(|problem| {
             let detail = format!("the operation succeeded, but {}", problem.detail());
-            let remedy = "do not repeat it; `dta status` shows why the log cannot be signed, and signing resumes \
-             automatically once that is fixed";
+            let remedy = "do not repeat the operation. `dta status` shows why the log cannot be signed, and signing resumes \
+                automatically once that is fixed";
             with_remedy(Problem::new(problem.kind(), detail), Some(remedy))
         })
     }

@@ -175,7 +175,7 @@ fn describe_if_absent(client: &HsmClient, member: &ManifestHsm) -> Result<String
 
 /// An HSM being declared gone still answers, or might.
 #[derive(Debug, thiserror::Error)]
-#[error("HSM {hsm} may still be behind {}: {found}", socket.display())]
+#[error("HSM {hsm} may still be connected to {}: {found}", socket.display())]
 pub(crate) struct HsmMayBePresentError {
     hsm: String,
     socket: PathBuf,
@@ -201,14 +201,14 @@ impl ManifestHsm {
         if answers.is_empty() {
             let message = format!("{unreachable}: authority.toml has no `other_hsm_sockets`");
             return Error::new(ExitKind::Hsm, message).remedy_is(
-                "add the socket of its `dta hsm` to `other_hsm_sockets` and restart the authority, or remove the HSM \
-                 with `dta hsm remove`",
+                "add the socket of that HSM's `dta hsm` process to `other_hsm_sockets` and restart the authority, \
+                 or remove the HSM with `dta hsm remove`",
             );
         }
 
         let message = format!("{unreachable} ({})", answers.join("; "));
         Error::new(ExitKind::Hsm, message).remedy_is(
-            "start its `dta hsm` and check its token, or remove the HSM with `dta hsm remove`",
+            "start that HSM's `dta hsm` process and check its token, or remove the HSM with `dta hsm remove`",
         )
     }
 
@@ -217,7 +217,7 @@ impl ManifestHsm {
         let label = &self.key.token_label;
         let hsm = &self.key.hsm;
         let message = format!(
-            "the token on {} claims to be HSM {label}, serial {hsm}, but lacks its node key: it is a different HSM",
+            "the token on {} claims to be HSM {label}, serial {hsm}, but does not have its node key: it is a different HSM",
             socket.display()
         );
 

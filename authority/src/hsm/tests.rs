@@ -91,13 +91,13 @@ fn ownership_is_checked_against_the_token_and_not_against_its_librarys_cache() {
     for flaw in [NewerAnchor, ForkedLog] {
         assert_refused(
             behind_a_cache(flaw, &before_a_write),
-            "another machine has taken",
+            "another machine has claimed",
         );
     }
     let before_an_unlock = || shared.token.compare(&rig.genesis).map(drop);
     assert_refused(
         behind_a_cache(NewerAnchor, &before_an_unlock),
-        "an older copy was put back",
+        "was rolled back to an older copy",
     );
 }
 
@@ -146,8 +146,8 @@ fn a_spare_is_found_by_its_serial_number_and_its_node_key() {
 
     for (flaw, refusal) in [
         (OtherSerial, "found token"),
-        (OtherNodeKey, "lacks its node key"),
-        (NoNodeKey, "lacks its node key"),
+        (OtherNodeKey, "does not have its node key"),
+        (NoNodeKey, "does not have its node key"),
     ] {
         assert_refused(rig.with_flaw(&rig.spare, flaw, find), refusal);
     }
@@ -186,7 +186,7 @@ fn a_key_is_destroyed_only_if_it_is_out_of_force_and_the_state_opens_without_it(
     let seal_key = &member.key.key_label;
 
     for label in [seal_key, &member.node.node] {
-        assert_refused(destroy(label), "so its keys stay");
+        assert_refused(destroy(label), "so its keys are not destroyed");
     }
 
     rig.with_flaw(&rig.spare, Unplugged, || {

@@ -25,22 +25,21 @@ pub(crate) const SHORT_TIMEOUTS: HsmTimeouts = HsmTimeouts {
 
 /// The remedy for a disk that is behind its HSM or its anchor. A machine that comes back after a move sees the same as
 /// one whose disk was rolled back, and a restore there would fork the log of the machine that serves.
-pub(crate) const MAYBE_REPLACED_REMEDY: &str = "this machine may have been replaced. If the D-TA now runs on another one, \
-    do not restore it here, and keep this one off (docs/guide/site/move.md). If this one went back to a snapshot, its \
-    backup folder did too, so restore from your copy off the machine: `dta restore COPY --replace --log-is-lost` \
-    (docs/reference/dta/repair.md). If a practice restore has taken the HSM by mistake, see \
-    docs/guide/site/practice.md";
+pub(crate) const MAYBE_REPLACED_REMEDY: &str = "this machine may have been replaced. If the D-TA now runs on another machine, do not restore it here, and keep \
+    this machine off. If this machine was rolled back to a snapshot, its backup folder was rolled back too. In that \
+    case, restore from your off-site backup: `dta restore COPY --replace --log-is-lost`. For these cases, and if a \
+    practice restore has claimed the HSM by mistake, see docs/reference/operations/troubleshooting.md";
 
 /// The remedy for an unlocked authority whose token is taken. Its memory may hold the only live secrets.
-const TAKEN_REMEDY: &str = "Do not restart or lock. If you know that this machine went back to a snapshot, restore from your \
-    copy off the machine: `dta restore COPY --replace --log-is-lost` (docs/reference/dta/repair.md). Otherwise keep both \
-    machines' files, and find out which one customers use. If this one, stop the other and run \
-    `dta hsm reclaim` (docs/guide/site/practice.md)";
+const TAKEN_REMEDY: &str = "Do not restart or lock the authority. If you know that this machine was rolled back to a snapshot, restore from \
+    your off-site backup: `dta restore COPY --replace --log-is-lost` (docs/reference/operations/troubleshooting.md). \
+    Otherwise keep both machines' files, and find out which machine customers use. If they use this machine, stop the \
+    other machine and run `dta hsm reclaim` (docs/reference/operations/troubleshooting.md)";
 
 /// The remedy for an unlocked authority whose seal key is lost.
-const SEAL_KEY_LOST_REMEDY: &str = "Do not restart or lock. Reshare now, because that makes a new seal key. A reshare needs \
-    every HSM. If a spare one is dead for good, first run `dta hsm gone` and `dta hsm remove` for it \
-    (docs/guide/site/practice.md)";
+const SEAL_KEY_LOST_REMEDY: &str = "Do not restart or lock the authority. Reshare now, because that generates a new seal key. A reshare needs every \
+    HSM. If a spare HSM has failed permanently, first run `dta hsm gone` and `dta hsm remove` for it \
+    (docs/reference/operations/troubleshooting.md)";
 
 /// A connection to the HSM. It connects on first use, and reconnects after `dta hsm` restarts.
 #[derive(Clone, Debug)]
@@ -159,7 +158,7 @@ pub(crate) enum HsmTokenError {
     #[error(transparent)]
     Log(#[from] Box<OpenLogError>),
     /// A running authority has found an anchor or a checkpoint that contradicts it.
-    #[error("another machine has taken the HSM, or this one is an older snapshot ({0})")]
+    #[error("another machine has claimed the HSM, or this machine is an older snapshot ({0})")]
     Taken(Box<HsmTokenError>),
     #[error("the authority is sealed, so it changes nothing on an HSM")]
     Sealed,
@@ -167,7 +166,7 @@ pub(crate) enum HsmTokenError {
     #[error(transparent)]
     SealKeyLost(HsmUnwrapError),
     #[error(
-        "that token already belongs to this D-TA: it has the node key of HSM {0}, so its keys stay"
+        "that token already belongs to this D-TA: it has the node key of HSM {0}, so its keys are not destroyed"
     )]
     IsMember(Name),
     #[error("token {0} is not listed in the manifest")]
@@ -240,15 +239,15 @@ impl HsmTokenError {
             Self::Sealed => Some("have the holders unlock it"),
             Self::SealKeyLost(error) => error.remedy(),
             Self::IsMember(_) => Some(
-                "name another token in that HSM's hsm.toml and hsm.env. Another `token_serial` does not make it another \
-                 token, and neither does a vendor's copy",
+                "name another token in that HSM's hsm.toml and hsm.env. Changing `token_serial`, or cloning the \
+                 token with the vendor's tool, does not create a separate token",
             ),
             Self::NotDestroyed(_) => Some(
-                "destroy it with the vendor's tool; while it exists, old shares can still open old backups",
+                "destroy it with the vendor's tool; while it exists, old shares can still decrypt old backups",
             ),
             Self::NoSealKey(_) => Some(
-                "nothing was destroyed; whoever wrote that note knows the HSM's user PIN, so change the PIN, then \
-                 delete the object `dta-reshare-...` with the vendor's tool",
+                "nothing was destroyed. Whoever wrote that object knows the HSM's user PIN, so change the PIN. \
+                 Then delete the object `dta-reshare-...` with the vendor's tool",
             ),
             Self::NotListed(_) => Some(
                 "check in hsm.toml that this is the right token for this D-TA. If it holds a vendor's backup of that \

@@ -397,7 +397,7 @@ impl<'a> AuthenticatedRequest<'a> {
         }
 
         let detail = format!(
-            "the customer's policy requires sealed replies for {operation}: set `recipient`"
+            "the customer's policy requires encrypted replies for {operation}: set `recipient`"
         );
         Err(Problem::new(ProblemType::RecipientRequired, detail))
     }
@@ -505,7 +505,8 @@ impl<'a> AuthenticatedRequest<'a> {
         let permits = request.identities.len() * usize::from(request.days);
         let limit = policy.max_batch as usize;
         if permits > limit {
-            let detail = format!("{permits} permits requested; the limit is {limit} per request");
+            let detail =
+                format!("{permits} time permits requested; the limit is {limit} per request");
             return Err(Problem::new(ProblemType::TooLarge, detail));
         }
         permit_window::check_now(self.incoming.now, policy, request)

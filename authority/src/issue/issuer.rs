@@ -147,7 +147,7 @@ impl ShareIssuer {
 
         let issued = counter(
             "dta_issued_total",
-            "Shares and single permits that were issued.",
+            "Number of shares and individual time permits issued.",
             &["operation"],
         );
         for call in [
@@ -209,7 +209,7 @@ impl ShareIssuer {
         B: Body<Data = Bytes> + Unpin,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        let incoming = Instant::now();
+        let arrived_at = Instant::now();
         let reply = self
             .try_answer(call, head, body)
             .await
@@ -217,7 +217,7 @@ impl ShareIssuer {
                 self.meters.record_refusal(Some(call), &problem);
                 self.refuse_unsigned(&problem).map(Either::Left)
             });
-        self.meters.record_latency(call, incoming);
+        self.meters.record_latency(call, arrived_at);
         reply
     }
 
@@ -240,7 +240,7 @@ impl ShareIssuer {
                 }
             })?;
         if !all_fit {
-            return Err("they do not all fit in the nonce cache".into());
+            return Err("the nonces do not all fit in the nonce cache".into());
         }
 
         let mut replay = lock(&self.decision_state.replay);
@@ -281,7 +281,7 @@ impl ShareIssuer {
                 // An entry that timed out is still queued, and is written when the disk recovers.
                 Ok(_) | Err(AppendError::TimedOut { .. }) => {}
                 Err(error) => {
-                    tracing::warn!(%error, "could not log a minute's refusal counts yet");
+                    tracing::warn!(%error, "could not log the per-minute counts of refused requests yet");
                     self.refusals.put_back(report);
                 }
             }

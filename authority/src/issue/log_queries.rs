@@ -134,5 +134,5 @@ fn page(log: &AuditLog, customer: &CustomerId, query: LogPageQuery) -> Result<Lo
 }
 
 fn warn_unreadable_tile(error: &audit::TileError) {
-    tracing::warn!(%error, "customers cannot check the audit log; `dta audit verify` says how to mend it");
+    tracing::warn!(%error, "customers cannot check the audit log; `dta audit verify` shows how to fix it");
 }

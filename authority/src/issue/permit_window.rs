@@ -28,9 +28,9 @@ fn check(today: PermitDate, allowed: u32, from: PermitDate, days: u32) -> Result
     }
 
     let detail = if last == today {
-        format!("permits are available for {today} (UTC) only")
+        format!("time permits are available for {today} (UTC) only")
     } else {
-        format!("permits are available for {today} to {last} (UTC)")
+        format!("time permits are available for {today} to {last} (UTC)")
     };
     Err(Problem::new(ProblemType::WrongDay, detail))
 }
@@ -60,7 +60,7 @@ mod tests {
             assert_eq!(problem.kind(), ProblemType::WrongDay);
             assert_eq!(
                 problem.detail(),
-                "permits are available for 2026-11-20 to 2026-11-21 (UTC)"
+                "time permits are available for 2026-11-20 to 2026-11-21 (UTC)"
             );
         }
     }
@@ -71,7 +71,7 @@ mod tests {
         let problem = check(today, 1, date("2027-01-01"), 1).unwrap_err();
         assert_eq!(
             problem.detail(),
-            "permits are available for 2026-12-31 (UTC) only"
+            "time permits are available for 2026-12-31 (UTC) only"
         );
     }
 

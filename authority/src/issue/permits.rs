@@ -115,7 +115,7 @@ impl ApprovedPermitRequest {
             return Err(Problem::new(ProblemType::NotPermitted, detail));
         }
         if policy.requires_encryption(operation) && self.request.recipient.is_none() {
-            let detail = "the customer's policy now requires permits to be sealed";
+            let detail = "the customer's policy now requires time permits to be encrypted";
             return Err(Problem::new(ProblemType::RecipientRequired, detail));
         }
 

@@ -88,7 +88,7 @@ fn backup_problem(error: CreateBackupError<hsm_client::HsmError>) -> Problem {
             with_remedy(problem, error.remedy())
         }
         CreateBackupError::Refused(error) => {
-            let detail = format!("no backup was made: {error}");
+            let detail = format!("no backup was created: {error}");
             Problem::new(ProblemType::Internal, detail)
         }
     }

@@ -24,9 +24,9 @@ use crate::hsm::token::with_remedy;
 use crate::problems::change_problem;
 
 /// The remedy for a key request that nobody authorised.
-const UNAUTHORISED_REMEDY: &str = "either the customer signs an order with `dta request sign-key`, and you pass it with --signed-by; \
- or write an order with `dta customer key order`, have approvers run `dta ceremony approve` on it, and pass each \
- approval with --approval";
+const UNAUTHORISED_REMEDY: &str = "have the customer sign a key request with `dta request sign-key`, and pass it with --signed-by. Alternatively, \
+    write a key request with `dta customer key order`. Then have approvers run `dta ceremony approve` on it, and pass \
+    each approval with --approval";
 
 /// A key request, and who authorised it.
 struct AuthorisedKeyRequest {
@@ -91,8 +91,8 @@ impl Controller {
         now: Timestamp,
     ) -> Result<AuthorisedKeyRequest, Problem> {
         if KeyRequest::parse(text.as_bytes()).is_ok() {
-            let detail = "the order is not signed: an additional key needs approvals, or a signature by one of the \
-             customer's keys";
+            let detail = "the key request is not signed: an additional key needs approvals, or a signature by one of the \
+                customer's keys";
             return Err(refused(detail.to_owned(), UNAUTHORISED_REMEDY));
         }
 
@@ -107,7 +107,7 @@ impl Controller {
             .filter(|key| key.customer == author.customer)
             .ok_or_else(|| {
                 let detail = format!(
-                    "the order is signed by {keyid}, which is not a key of {}",
+                    "the key request is signed by {keyid}, which is not a key of {}",
                     author.customer
                 );
                 refused(detail, UNAUTHORISED_REMEDY)
@@ -122,8 +122,7 @@ impl Controller {
 
         let public = VerifyingKey::from_raw(&signer.public_key).map_err(malformed)?;
         if !signed.is_signed_by(&public) {
-            let detail =
-                "the order's signature is invalid: the order was changed after it was signed";
+            let detail = "the key request's signature is invalid: the request was changed after it was signed";
             let kind = ProblemType::BadSignature;
             return Err(with_remedy(
                 Problem::new(kind, detail),
@@ -148,7 +147,7 @@ impl Controller {
             KeyRequest::parse(text.as_bytes()).map_err(|error| key_request_problem(&error))?;
         let plan = self.plan_in_force(approval)?;
         if plan.approval.is_none() {
-            let remedy = "have one of the customer's keys sign the order; to name approvers, reshare with a plan that has [approval]";
+            let remedy = "have one of the customer's keys sign the key request; to name approvers, reshare with a plan that has [approval]";
             return Err(refused(
                 "this D-TA's plan names no approvers".to_owned(),
                 remedy,
@@ -158,7 +157,7 @@ impl Controller {
         let document = ApprovableDocument::new(&plan, text.as_bytes());
         let approved = VerifiedApprovals::check_numbered(&document, &approval.approvals).map_err(|error| {
             let remedy = "have approvers run `dta ceremony approve ORDER --of PLAN`, then pass each file with --approval";
-            refused(error.to_string().replacen("the plan", "the order", 1), remedy)
+            refused(error.to_string().replacen("the plan", "the key request", 1), remedy)
         })?;
 
         let names = approved.approvals().iter();
@@ -173,8 +172,8 @@ impl Controller {
     /// Returns the operator's plan, if it is the plan of this D-TA's latest initial ceremony, recovery or reshare.
     fn plan_in_force(&self, approval: &KeyRequestApproval) -> Result<CeremonyPlan, Problem> {
         let Some(latest) = self.shared.plans.transcript() else {
-            let detail = "this D-TA's audit log names no transcript, so its approvers are unknown";
-            let remedy = "have one of the customer's keys sign the order; approvals work again after the next reshare";
+            let detail = "this D-TA's audit log records no ceremony transcript, so the approvers are unknown";
+            let remedy = "have one of the customer's keys sign the key request; approvals work again after the next reshare";
             return Err(refused(detail.to_owned(), remedy));
         };
 
@@ -184,10 +183,10 @@ impl Controller {
                 .map_err(|error| malformed(format!("invalid transcript: {error}")))?;
         if transcript_plan.transcript != latest {
             let detail = format!(
-                "the transcript's hash is {}, but the latest one in the audit log is {latest}",
+                "the transcript's hash is {}, but the latest transcript hash in the audit log is {latest}",
                 transcript_plan.transcript
             );
-            let remedy = "pass the transcript and plan of the last founding, recovery or reshare";
+            let remedy = "pass the transcript and plan of the latest ceremony (initial key ceremony, recovery or reshare)";
             return Err(refused(detail, remedy));
         }
 
@@ -204,14 +203,14 @@ impl Controller {
             let detail = "the transcript is from before the last reshare".to_owned();
             return Err(refused(
                 detail,
-                "have one of the customer's keys sign the order",
+                "have one of the customer's keys sign the key request",
             ));
         }
 
         let plan = plan::parse_plan(&approval.plan).map_err(malformed)?;
         if *plan.hash.as_bytes() != transcript_plan.plan.0 {
             let detail = format!(
-                "the plan's hash is {}, but the transcript names {}",
+                "the plan's hash is {}, but the transcript records {}",
                 plan.hash, transcript_plan.plan
             );
             return Err(refused(
@@ -232,15 +231,15 @@ fn check_target(
     if request.authority.as_bytes() != here {
         let here = hex::encode(here);
         let detail = format!(
-            "the order is for D-TA {}, but this is {here}",
+            "the key request is for D-TA {}, but this is {here}",
             request.authority
         );
-        return Err(refused(detail, "sign an order for this D-TA"));
+        return Err(refused(detail, "sign a key request for this D-TA"));
     }
 
     if request.customer != author.customer.as_str() {
         let detail = format!(
-            "the order is for customer {}, not {}",
+            "the key request is for customer {}, not {}",
             request.customer, author.customer
         );
         return Err(refused(detail, "name the customer that the key belongs to"));
@@ -273,13 +272,13 @@ fn check_roles(request: &KeyRequest, signer: &SigningKeyRecord) -> Result<(), Pr
     }
 
     let detail = format!(
-        "the order grants the role {}, which its signing key {} does not have",
+        "the key request grants the role {}, which its signing key {} does not have",
         beyond.join(", "),
         signer.keyid
     );
     Err(refused(
         detail,
-        "sign the order with a key that has these roles, or have it approved",
+        "sign the key request with a key that has these roles, or have it approved",
     ))
 }
 
@@ -309,7 +308,7 @@ fn refused(detail: String, remedy: &str) -> Problem {
 
 fn invalid_signer(keyid: &str, why: &str) -> Problem {
     refused(
-        format!("the order is signed by {keyid}, which {why}"),
+        format!("the key request is signed by {keyid}, which {why}"),
         UNAUTHORISED_REMEDY,
     )
 }

@@ -381,8 +381,8 @@ fn load_revocations(controller: &ControllerState) -> Result<RevocationSet, Probl
 
 /// The refusal of a request that timed out while waiting for the controller.
 pub(crate) fn controller_is_busy() -> Problem {
-    let detail = "other changes are in progress and may be waiting for the HSM; nothing was changed, and permits are \
-     no longer held back";
+    let detail = "other changes are in progress and may be waiting for the HSM. Nothing was changed, and time permits are no \
+        longer blocked";
     Problem::new(ProblemType::Overloaded, detail).with_retry_after(2)
 }
 
@@ -394,8 +394,7 @@ fn ensure_not_expired(request: &SignedRequestFields) -> Result<(), Problem> {
         return Ok(());
     }
 
-    let detail =
-        format!("`expires` was {expires}, but the request's turn did not come until {now}");
+    let detail = format!("`expires` was {expires}, but the request was queued until {now}");
     Err(Problem::new(ProblemType::Expired, detail))
 }
 

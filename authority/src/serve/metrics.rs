@@ -77,7 +77,7 @@ impl AuthorityMetrics {
             let labels = [("duty", duty), ("socket", &outcome.socket)];
             scrape.labelled_gauge(
                 "dta_hsm_up",
-                "Whether the HSM answers with its seal key.",
+                "Whether the HSM is reachable and has its seal key.",
                 &labels,
                 took.is_some(),
             );
@@ -106,7 +106,7 @@ impl AuthorityMetrics {
             if let Ok(Ok(free)) = tokio::time::timeout(DISK_TIMEOUT, ask).await {
                 scrape.labelled_gauge(
                     "dta_disk_free_bytes",
-                    "Space that the authority can still use.",
+                    "Disk space that the authority can still use.",
                     &[("disk", disk)],
                     free as f64,
                 );
@@ -156,7 +156,7 @@ impl MonitoredProcess for AuthorityMetrics {
         if let Ok(oldest) = self.issuer.vault().with(oldest_unfinished_split) {
             scrape.gauge(
                 "dta_split_unfinished_seconds",
-                "Age of the oldest part whose split is not finished, or 0.",
+                "Age of the oldest threshold share from an unfinished key split, or 0 if there is no such share.",
                 oldest.map_or(0, |made| unix_seconds().saturating_sub(made)) as f64,
             );
         }

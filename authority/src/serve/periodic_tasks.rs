@@ -91,7 +91,7 @@ impl PeriodicTasks {
                     failing = true;
                     let remedy = error.remedy();
                     let error = error_chain(&error);
-                    tracing::warn!(error, remedy, "could not make a checkpoint");
+                    tracing::warn!(error, remedy, "could not create a checkpoint");
                 }
                 Some(Ok(_)) if failing => {
                     failing = false;

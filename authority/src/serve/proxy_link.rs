@@ -176,7 +176,7 @@ impl ProxyConnection {
 
         // Shutdown waits until `watcher` is dropped.
         if let Err(error) = fast_path::serve(issuer, stream, shutdown).await {
-            tracing::debug!(%error, "a proxy's lane ended");
+            tracing::debug!(%error, "a proxy's fast path ended");
         }
     }
 

@@ -50,10 +50,10 @@ impl SplitConsentSession {
     pub(crate) fn conflict_problem(&self) -> Problem {
         let customer = &self.customer;
         let remedy = format!(
-            "wait until its key is dealt, or end it with `dta customer join {customer} --abort`"
+            "wait until that customer's key is distributed, or cancel the split with `dta customer join {customer} --abort`"
         );
         conflict(
-            format!("the holders are being asked for a split of customer {customer}"),
+            format!("the holders are being asked to approve a key split for customer {customer}"),
             Some(&remedy),
         )
     }
@@ -255,7 +255,7 @@ impl Controller {
         else {
             return Err(nothing_open(
                 customer,
-                "no split of this customer is waiting for holders",
+                "no key split of this customer is waiting for holders' signatures",
             ));
         };
 
@@ -284,7 +284,7 @@ impl Controller {
             _ => {
                 return Err(nothing_open(
                     customer,
-                    "this D-TA has joined no split of this customer",
+                    "this D-TA has not joined a key split for this customer",
                 ));
             }
         }
@@ -319,7 +319,7 @@ fn previous_threshold_share<'a>(
 }
 
 fn nothing_open(customer: &CustomerId, detail: &str) -> Problem {
-    let remedy = format!("`dta customer join {customer} --show` shows how far the split is");
+    let remedy = format!("`dta customer join {customer} --show` shows the progress of the split");
     with_remedy(Problem::new(ProblemType::NotFound, detail), Some(&remedy))
 }
 

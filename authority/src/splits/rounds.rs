@@ -198,7 +198,7 @@ impl Controller {
             .state
             .add_threshold_share(key, &call.customer, suite, part, Some(order), now()?)
             .map_err(change_problem)?;
-        tracing::info!(customer = %call.customer, "split: stored the part");
+        tracing::info!(customer = %call.customer, "split: stored the threshold share");
 
         let record = ChangeAuthor::customer(&call.customer).describe_change(&change);
         let NewMasterKey { secret, key } = change.output;
@@ -253,7 +253,7 @@ fn redact_problem(problem: Problem) -> Problem {
     tracing::warn!(%problem, "split: could not sign an answer");
     Problem::new(
         problem.kind(),
-        "the answer cannot be signed at the moment; the request may be repeated",
+        "the reply cannot be signed at the moment; the request may be repeated",
     )
 }
 

@@ -166,7 +166,8 @@ impl Controller {
         }
         if theirs.set_id() != ours.set_id() {
             let detail = format!(
-                "the backup is from epoch {}, but the current epoch is {}: only the domain set can still open it",
+                "the backup is from epoch {}, but the current epoch is {}: only the recovery quorum (domain set) \
+                 can still decrypt the backup",
                 theirs.epoch(),
                 ours.epoch()
             );
@@ -264,7 +265,7 @@ impl Controller {
         held.map_err(|reason| {
             let detail = format!("the drill failed: {reason}; nothing was changed");
             let problem = Problem::new(ProblemType::Conflict, detail);
-            with_remedy(problem, Some("if the HSM is working, do not rely on this backup: make a new one and repeat the drill"))
+            with_remedy(problem, Some("if the HSM is working, do not rely on this backup: create a new one and repeat the drill"))
         })
     }
 
@@ -376,7 +377,7 @@ fn append_upload(
 ) -> Result<DrillLoadReply, Problem> {
     if text.len() > MAX_CHUNK_LEN {
         let detail = format!(
-            "the piece has {} bytes; the limit is {MAX_CHUNK_LEN}",
+            "the chunk has {} bytes; the limit is {MAX_CHUNK_LEN}",
             text.len()
         );
         return Err(Problem::new(ProblemType::TooLarge, detail));
@@ -392,7 +393,7 @@ fn append_upload(
     let upload = controller.drills.upload.as_mut();
     let upload = upload.filter(|upload| upload.text.len() as u64 == offset);
     let upload = upload.ok_or_else(|| {
-        let detail = "the piece does not follow the previous one; somebody else is uploading at the same time";
+        let detail = "the chunk does not follow the previous chunk; somebody else is uploading at the same time";
         Problem::new(ProblemType::Conflict, detail)
     })?;
     if upload.text.len() + text.len() > MAX_BACKUP_LEN {

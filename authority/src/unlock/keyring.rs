@@ -49,7 +49,7 @@ pub(crate) struct UnlockedMasterKey {
 pub(crate) fn warn_of_unlocked_memory(error: &state::LockMemoryError) {
     tracing::warn!(
         remedy = error.remedy(),
-        "some master secrets are not in locked memory, so swap can get them"
+        "some master secrets are not in locked memory, so they may be written to swap"
     );
 }
 

@@ -34,15 +34,15 @@ const CHOOSE_REQUEST: &str =
     "Choose the request that the operator has sent you, or paste its text.";
 const TWO_REQUESTS: &str = "You have chosen a file and pasted a text too. Use only one: delete this text, or open the \
     page again and choose no file.";
-const NOT_A_REQUEST: &str = "Choose the whole request that the operator has sent you. If you did, do not answer, and \
-    tell the operator what this page says.";
-const NEEDS_NEWER_PAGE: &str = "This request may need a newer page. Get it from the place on your card, never from the sender.";
+const NOT_A_REQUEST: &str = "Choose the whole request that the operator has sent you. If you have already done so, do not answer, and tell the \
+    operator what this page says.";
+const NEEDS_NEWER_PAGE: &str = "This request may need a newer page. Get it from the source named on your holder's card, never from the sender.";
 const NO_CHECKPOINT_FILE_YET: &str =
-    "You get a history to save when you first answer with a share.";
-const REPLACE_CHECKPOINT_FILE: &str = "Save your history beside your key file, in place of the last one. Choose it \
-    next time, and the page tells you what has changed.";
-const SAVE_FIRST_CHECKPOINT_FILE: &str = "Save your history beside your key file. If you have one there already, keep \
-    that one instead. Choose it next time, and the page tells you what has changed.";
+    "You will get a checkpoint file to save the first time that you answer with a share.";
+const REPLACE_CHECKPOINT_FILE: &str = "Save your checkpoint file beside your key file, replacing the previous checkpoint file. Choose it next time, and \
+    the page tells you what has changed.";
+const SAVE_FIRST_CHECKPOINT_FILE: &str = "Save your checkpoint file beside your key file. If a checkpoint file is already there, keep the existing file \
+    instead. Choose the file next time, and the page tells you what has changed.";
 const KEEP_OLD_SHARE: &str =
     "Keep your old share until a drill of the new shares has passed. Then destroy it.";
 
@@ -87,7 +87,7 @@ pub(crate) fn choose_files(purpose: SessionPurpose) -> PageStep {
     );
     let share = match purpose {
         SessionPurpose::Reshare => ShareFileInput::field()
-            .hint("The one that unlocks the D-TA today. If you have none, leave it out."),
+            .hint("The share that currently unlocks the D-TA. If you have none, leave it out."),
         _ => ShareFileInput::field(),
     };
     let pasted = ScreenField::new(InputKind::Paragraph, "pasted", "The request's text");
@@ -95,7 +95,7 @@ pub(crate) fn choose_files(purpose: SessionPurpose) -> PageStep {
     PageScreen::new("Step 2 of 5: Choose the request and your files")
         .with_field(
             ScreenField::file("request", "The request")
-                .hint("A text file, or the mail that you have saved."),
+                .hint("A text file, or the email that you have saved."),
         )
         .with_field(pasted.folded_under("Paste the request instead"))
         .with_fields(has_plan.then(file_inputs::plan_field))
@@ -126,7 +126,7 @@ impl SuppliedFiles {
                 Err(_) if text == change.plan => return Err(ScreenError::in_field("plan", NEEDS_NEWER_PAGE)),
                 plan => plan?,
             };
-            let advice = "Choose the plan that you reviewed. If you did, do not answer, and tell the other holders.";
+            let advice = "Choose the plan that you reviewed. If you have already done so, do not answer, and tell the other holders.";
             change.compare_plan(&text).map_err(|other| ScreenError::with_cause("plan", &other, advice))?;
             Ok::<_, ScreenError>(plan)
         });
@@ -182,7 +182,7 @@ fn read_request(
 
     if request.purpose() != expected {
         let text = format!(
-            "The D-TA asks you {}, but you chose {}. Do not answer before the operator has told you what it is for.",
+            "The D-TA asks you {}, but you chose {}. Do not answer before the operator has told you what the request is for.",
             request.purpose().requested_action(),
             expected.requested_action()
         );
@@ -302,16 +302,18 @@ fn confirm_key_fingerprints(turn: HolderPageTurn) -> Result<PageStep, ScreenErro
         ScreenField::new(
             InputKind::Text,
             fingerprint_field(at),
-            format!("The words of {person}"),
+            format!("The fingerprint of {person}"),
         )
     };
     let fields = Vec::from_iter(people.iter().enumerate().map(field));
 
     Ok(PageScreen::new("Step 3 of 5: Check whose keys these are")
         .with_lines(instructions)
-        .with_text("The first four letters of each word are enough.")
+        .with_text(
+            "Each fingerprint has six words. The first four letters of each word are enough.",
+        )
         .with_fields(fields)
-        .with_progress("Checking the words.")
+        .with_progress("Checking the fingerprints.")
         .on_submit("Continue", move |form| {
             let mut turn = turn.clone();
             for (at, person) in people.iter().enumerate() {
@@ -336,8 +338,8 @@ fn confirm_key_fingerprint(
 ) -> Result<ConfirmedKeyOwner, ScreenError> {
     person.confirm_fingerprint(form.text(field)).map_err(|error| {
         let advice = format!(
-            "Have {} read out the six words \"{}\" again. If they are typed right and do not fit, cancel, and call the \
-             other holders.",
+            "Ask {} to read out their fingerprint \"{}\" again. If you typed it correctly and it still does not \
+             match, cancel, and call the other holders.",
             person.name,
             person.role()
         );
@@ -354,20 +356,20 @@ fn confirm_manifest(turn: HolderPageTurn) -> Result<PageStep, ScreenError> {
     })?;
 
     if !has_role {
-        let text = "The plan gives this key no new share. Go back, and choose your current share, or the key that the \
-            plan names.";
+        let text = "The plan does not assign a new share to this key. Go back, and choose your current share, or the key that \
+            is listed in the plan.";
         return Err(ScreenError::in_field("share", text));
     }
     if is_attested {
         return read_and_agree(turn, None);
     }
 
-    Ok(PageScreen::new("Step 3 of 5: Enter the manifest's words")
-        .with_text("Your share was dealt by an earlier release, and cannot tell the true D-TA from a false one.")
-        .with_text("Get the manifest's 24 words from your own notes of the last reshare, or from a holder who does not get \
-              this warning. Do not take them from whoever sent the request.")
-        .with_field(ScreenField::new(InputKind::Paragraph, "words", "The 24 words")
-            .hint("The first four letters of each are enough. The manifest's 64 hex digits work too."))
+    Ok(PageScreen::new("Step 3 of 5: Enter the manifest's fingerprint")
+        .with_text("Your share was created by an earlier release, so it cannot be used to verify that this D-TA is genuine.")
+        .with_text("Get the manifest's 24-word fingerprint from your own notes of the last reshare, or from a holder who does \
+            not get this warning. Do not accept it from whoever sent the request.")
+        .with_field(ScreenField::new(InputKind::Paragraph, "words", "The fingerprint (24 words)")
+            .hint("The first four letters of each word are enough. The manifest's 64 hex digits work too."))
         .on_submit("Continue", move |form| {
             let hash = parse_entered_hash(form.text("words"))?;
 
@@ -375,11 +377,11 @@ fn confirm_manifest(turn: HolderPageTurn) -> Result<PageStep, ScreenError> {
             let chain = turn.supplied.request.chain();
             let mut manifests = chain.manifests().iter().map(|signed| &signed.manifest);
             if !manifests.any(|one| one.unlock == chain.current().unlock && *one.hash().as_bytes() == hash) {
-                let text = format!("These are not the words of this request's manifest. {DO_NOT_ANSWER}");
+                let text = format!("This fingerprint does not match the request's manifest. {DO_NOT_ANSWER}");
                 return Err(ScreenError::in_field("words", text));
             }
 
-            read_and_agree(turn.clone(), Some("You have compared them: the words that you entered are right."))
+            read_and_agree(turn.clone(), Some("The fingerprint that you entered matches."))
         }))
 }
 
@@ -391,7 +393,11 @@ fn parse_entered_hash(text: &str) -> Result<[u8; 32], ScreenError> {
     }
 
     fingerprint::to_hash(text).map_err(|error| {
-        ScreenError::with_cause("words", &error, "Have them read out again, six at a time.")
+        ScreenError::with_cause(
+            "words",
+            &error,
+            "Have the fingerprint read out again, six words at a time.",
+        )
     })
 }
 
@@ -411,7 +417,7 @@ fn read_and_agree(turn: HolderPageTurn, entered: Option<&str>) -> Result<PageSte
 
     // Another holder may ask for this fingerprint.
     lines.push(ReviewLine::detail(
-        "the manifest's words ",
+        "the manifest's fingerprint ",
         fingerprint::from_hash(manifest.as_bytes()),
     ));
 
@@ -591,7 +597,7 @@ impl HolderPageTurn {
         };
 
         let screen = PageScreen::new("Step 5 of 5: Send your answer to the operator")
-            .with_text(format!("Send it by mail or by chat, before {until}. Whoever reads it on the way learns no secret."))
+            .with_text(format!("Send it by email or by chat, before {until}. It reveals no secret to anyone who intercepts it."))
             .with_lines(keeps_old_share.then(|| ReviewLine::note(KEEP_OLD_SHARE)))
             .with_download(FileDownload::message("your answer", answer_name, answer.as_bytes()));
         if checkpoint_file == HolderCheckpointFile::default() {
@@ -599,7 +605,7 @@ impl HolderPageTurn {
         }
 
         let name = format!("{holder}.holder.seen");
-        let file = FileDownload::file("your history", name, &checkpoint_file.to_json());
+        let file = FileDownload::file("your checkpoint file", name, &checkpoint_file.to_json());
         Ok(screen
             .with_download(file.hint(checkpoint_hint))
             .into_last_step())

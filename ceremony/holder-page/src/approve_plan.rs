@@ -13,8 +13,8 @@ use crate::file_inputs::{self, DECRYPTING_KEY, KeyFileInput};
 use crate::screen::PageStep;
 use crate::{FileDownload, PageScreen, ScreenError};
 
-const TIDIED_NOTICE: &str = "An editor or a mail program has changed this file's line ends or spaces. You approve the plan \
-    without those changes. If the others read out different words, tell the operator.";
+const TIDIED_NOTICE: &str = "An editor or an email program has changed this file's line endings or spaces. You approve the plan without those \
+    changes. If the others read out a different fingerprint, tell the operator.";
 
 pub(crate) fn choose_files() -> PageStep {
     PageScreen::new("Approve a plan")
@@ -46,7 +46,7 @@ fn check_approver(plan: &AnyPlan, key: &HolderSecrets) -> Result<(), ScreenError
     let mut approvers = approval.approvers.iter();
     if !approvers.any(|approver| approver.sign_key == key.public().sign_key) {
         let text = format!(
-            "The plan does not name this key of {} as an approver's. Choose the right key file, or tell the operator.",
+            "The plan does not list this key of {} as an approver's key. Choose the right key file, or tell the operator.",
             key.name()
         );
         return Err(ScreenError::in_field("key", text));
@@ -59,7 +59,7 @@ fn read_and_agree(plan: AnyPlan, is_tidied: bool, key: Rc<HolderSecrets>) -> Pag
     let approving = ApprovalSubject::from(&plan);
 
     PageScreen::new("Read the plan")
-        .with_text("Have each person read you their six words, and compare them with those under that name.")
+        .with_text("Ask each person to read out their six-word fingerprint, and compare it with the one under their name.")
         .with_lines(is_tidied.then(|| ReviewLine::note(TIDIED_NOTICE)))
         .with_lines(approving.lines(key.public()))
         .with_question(approving.question())

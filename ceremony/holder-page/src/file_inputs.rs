@@ -14,15 +14,15 @@ use operator_protocol::plan::{self, AnyPlan, MAX_PLAN_LEN};
 use crate::screen::PageStep;
 use crate::{FileDownload, PageScreen, ScreenError, ScreenField, ScreenForm};
 
-pub(crate) const DECRYPTING_KEY: &str = "Opening your key. This takes a few seconds.";
+pub(crate) const DECRYPTING_KEY: &str = "Decrypting your key. This takes a few seconds.";
 
 const CHOOSE_KEY: &str = "Choose your key file, whose name ends in .holder.";
 const CHOOSE_SHARE: &str = "Choose your share, whose name ends in .share.";
 const CHOOSE_PLAN: &str = "Choose the plan that you reviewed, whose name ends in .toml.";
 const CHOOSE_CHECKPOINT_FILE: &str =
-    "Choose your history, whose name ends in .seen, or leave it out.";
+    "Choose your checkpoint file, whose name ends in .seen, or leave it out.";
 const NEEDS_HARDWARE: &str =
-    "This key belongs to a hardware key, which a browser cannot reach. Use dta on Linux.";
+    "This key file needs a hardware key, which a browser cannot access. Use dta on Linux.";
 
 /// The name and the contents of the file in a field. `advice` says which file belongs there.
 pub(crate) fn read_file_field<'f>(
@@ -150,9 +150,9 @@ pub(crate) fn with_pin(
     };
 
     Ok(PageScreen::new(title)
-        .with_text("This copy of your share has a PIN of its own. A wrong try does no harm.")
+        .with_text("This copy of your share has a PIN of its own. A wrong PIN does not lock or damage the share.")
         .with_field(ScreenField::secret("pin", "The share's PIN"))
-        .with_progress("Opening your share. This takes a few seconds.")
+        .with_progress("Decrypting your share. This takes a few seconds.")
         .on_submit("Continue", move |form| {
             let pin = SharePin::existing(form.text("pin").to_owned())
                 .map_err(|_| ScreenError::in_field("pin", "Type the share's PIN."))?;
@@ -205,14 +205,14 @@ pub(crate) fn check_plan(text: &str) -> Result<AnyPlan, ScreenError> {
             .map(ToString::to_string)
             .unwrap_or_default();
         let text = format!(
-            "This is not a valid plan ({first}). {CHOOSE_PLAN} If this is it, tell the operator."
+            "This is not a valid plan ({first}). {CHOOSE_PLAN} If you chose the right file, tell the operator."
         );
         ScreenError::in_field("plan", text)
     })
 }
 
 pub(crate) fn checkpoint_file_field() -> ScreenField {
-    ScreenField::file("history", "Your history, if you have one")
+    ScreenField::file("history", "Your checkpoint file, if you have one")
         .hint("Its name ends in .seen. With it, the page tells you what has changed since your last answer.")
 }
 
@@ -225,7 +225,7 @@ pub(crate) fn read_checkpoint_file(form: &ScreenForm) -> Result<HolderCheckpoint
     HolderCheckpointFile::from_json(bytes).map_err(|_| {
         ScreenError::in_field(
             "history",
-            format!("{name} is not a history, or it is damaged. {CHOOSE_CHECKPOINT_FILE}"),
+            format!("{name} is not a checkpoint file, or it is damaged. {CHOOSE_CHECKPOINT_FILE}"),
         )
     })
 }
@@ -245,7 +245,7 @@ pub(crate) fn verify_saved_copy<'f>(
     if bytes != saved.text.as_bytes() {
         return Err(ScreenError::in_field(
             field,
-            format!("{name} is not the file that this page has just made. {advice}"),
+            format!("{name} is not the file that this page has just created. {advice}"),
         ));
     }
 

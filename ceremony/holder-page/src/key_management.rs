@@ -16,14 +16,14 @@ pub(crate) fn generate_key() -> PageStep {
     let name = ScreenField::new(InputKind::Text, "name", "Your name")
         .hint("The other holders will see it.");
 
-    PageScreen::new("Make your key")
+    PageScreen::new("Generate your key")
         .with_text(
             "Do this once, on your own computer. If you have a key already, keep using that one.",
         )
         .with_field(name)
         .with_fields(new_passphrase_fields())
-        .with_progress("Making your key. This takes a few seconds.")
-        .on_submit("Make my key", |form| {
+        .with_progress("Generating your key. This takes a few seconds.")
+        .on_submit("Generate my key", |form| {
             let name: HolderName = form.text("name").trim().parse().map_err(|error| {
                 ScreenError::with_cause(
                     "name",
@@ -54,7 +54,7 @@ pub(crate) fn change_passphrase() -> PageStep {
 
             Ok(save_key(&key, &passphrase, |_| {
                 PageScreen::new("Your key file has its new passphrase")
-                    .with_text("Replace your other copies of the key file. They still open with the old passphrase.")
+                    .with_text("Replace your other copies of the key file. They still use the old passphrase.")
                     .into_last_step()
             }))
         })
@@ -96,7 +96,7 @@ fn save_key(
     );
 
     PageScreen::new("Save your key file")
-        .with_text("Save the file, and move it to where you will keep it. Then show that it opens from there.")
+        .with_text("Save the file, and move it to where you will keep it. Then choose it from there, so that the page can check it.")
         .with_download(file.clone())
         .with_field(ScreenField::file("key", "The key file that you have saved"))
         .with_field(ScreenField::secret("passphrase", "Your new passphrase, once more"))
@@ -114,9 +114,10 @@ fn offer_public_file(title: &str, key: &HolderSecrets) -> PageStep {
 
     PageScreen::new(title)
         .with_text(
-            "Your key file opens. Never send it to anybody, and never keep the passphrase with it.",
+            "Your key file works. Never send it to anybody, and never keep the passphrase with it.",
         )
-        .with_text("Write down your signing key, and put your words on your card. They are no secret. You will read them out, so that the others know your key.")
+        .with_text("Write down your signing key, and copy your fingerprints onto your holder's card. They are not secret. You \
+            will read them out, so that the others can verify your key.")
         .with_lines(review_lines::fingerprints(public))
         .with_lines([ReviewLine::entry("signing key ", public.sign_key)])
         .with_download(FileDownload::message(
@@ -129,11 +130,14 @@ fn offer_public_file(title: &str, key: &HolderSecrets) -> PageStep {
 
 pub(crate) fn check_share() -> PageStep {
     PageScreen::new("Check your share")
-        .with_text("The page shows that your share opens. It never shows the share's secret.")
+        .with_text(
+            "The page checks that your share can be decrypted. It never shows the share's secret.",
+        )
         .with_fields([
             KeyFileInput::field(),
-            ShareFileInput::field()
-                .hint("Without a share, the page shows your words and your public file again."),
+            ShareFileInput::field().hint(
+                "Without a share, the page shows your fingerprints and your public file again.",
+            ),
             KeyFileInput::passphrase_field(),
         ])
         .with_progress(DECRYPTING_KEY)
@@ -163,7 +167,7 @@ fn show_share(decrypted: &DecryptedShare, file: &Path, holder: &HolderPublicKeys
         ))
     });
 
-    PageScreen::new("Your share opens")
+    PageScreen::new("Your share can be decrypted")
         .with_lines([named])
         .with_text(format!(
             "This is share {} of {}. It belongs to {}. The D-TA needs {} of these shares.",
@@ -173,7 +177,7 @@ fn show_share(decrypted: &DecryptedShare, file: &Path, holder: &HolderPublicKeys
             share.threshold.m()
         ))
         .with_text(format!(
-            "It is of epoch {}. Only a drill shows that the D-TA takes it today.",
+            "It belongs to epoch {}. Only a drill proves that the D-TA still accepts it.",
             share.epoch
         ))
         .with_lines([

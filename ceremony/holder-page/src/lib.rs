@@ -80,22 +80,19 @@ fn choose_task() -> PageStep {
         (SessionPurpose::Drill.as_str(), "Take part in a drill"),
         (
             SessionPurpose::Reshare.as_str(),
-            "Take part in a reshare, which deals new shares",
+            "Take part in a reshare, which creates new shares",
         ),
-        (
-            SessionPurpose::HsmAdd.as_str(),
-            "Agree that an HSM is added",
-        ),
+        (SessionPurpose::HsmAdd.as_str(), "Agree to adding an HSM"),
         (
             SessionPurpose::HsmRemove.as_str(),
-            "Agree that an HSM is removed",
+            "Agree to removing an HSM",
         ),
         (
             SessionPurpose::Split.as_str(),
             "Agree to a split of a customer's key",
         ),
         ("approve", "Approve a plan"),
-        ("new", "Make my key"),
+        ("new", "Generate my key"),
         ("inspect", "Check my share"),
         ("passphrase", "Change my passphrase"),
     ];

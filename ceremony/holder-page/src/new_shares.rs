@@ -58,7 +58,8 @@ fn choose_pins(
             slot.field("again"),
             format!("The PIN for {} again", slot.label),
         );
-        [pin.hint("4 to 48 digits prevent a slip. Only a second passphrase stops a thief who has opened your key."), again]
+        [pin.hint("A PIN of 4 to 48 digits only prevents accidental use. To stop an attacker who has decrypted your key, \
+            choose a second passphrase."), again]
     };
     let fields = Vec::from_iter(
         shares
@@ -68,9 +69,9 @@ fn choose_pins(
     );
 
     PageScreen::new("Step 4 of 5: Choose a PIN, if you want one")
-        .with_text("Only your key opens your new share. You can give it a PIN as well, or leave the fields empty.")
+        .with_text("Only your key can decrypt your new share. You can give it a PIN as well, or leave the fields empty.")
         .with_fields(fields)
-        .with_progress("Sealing your new share. With a PIN, this takes a few seconds.")
+        .with_progress("Encrypting your new share. With a PIN, this takes a few seconds.")
         .on_submit("Continue", move |form| {
             let mut copies = Vec::new();
             for (share, slots) in &shares {
@@ -111,7 +112,7 @@ fn encrypt_copy(
 fn save(turn: HolderPageTurn, copies: Vec<EncryptedShareCopy>) -> PageStep {
     let mut screen = PageScreen::new("Step 4 of 5: Save your new share")
         .with_text("Save each file, and move it to where you will keep it. Then choose it from there, so that the page can check it.")
-        .with_progress("Opening what you have saved.")
+        .with_progress("Checking the saved files.")
         .without_way_back();
     for EncryptedShareCopy { slot, file, .. } in &copies {
         let field = ScreenField::file(

@@ -232,12 +232,12 @@ fn expand_label(label: &str) -> &str {
     match label.trim() {
         "until" => "Answer before",
         "plan" | "sha256" => {
-            "The plan's 24 words. Compare them by telephone with the other holders or approvers."
+            "The plan's fingerprint. Compare it by telephone with the other holders or approvers."
         }
-        "succeeds" => "The 24 words of the manifest that this plan replaces.",
-        "manifest" => "The manifest's 24 words.",
-        "next" => "The next manifest's 24 words.",
-        "split" => "The split's 24 words.",
+        "succeeds" => "The fingerprint of the manifest that this plan replaces.",
+        "manifest" => "The manifest's fingerprint.",
+        "next" => "The next manifest's fingerprint.",
+        "split" => "The split proposal's fingerprint.",
         _ => label,
     }
 }

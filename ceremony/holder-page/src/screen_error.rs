@@ -56,8 +56,9 @@ impl From<&SessionRefusal> for ScreenError {
             }
             SessionRefusal::FromTheFuture { .. } => "Correct this computer's clock, and try again.",
             SessionRefusal::Log(_) => {
-                "Choose the newest request that you were sent. If you did, do not answer, and call the other holders. \
-                 Leave your history out only if the operators have announced that they replaced a lost log."
+                "Choose the newest request that you were sent. If you have already done so, do not answer, and \
+                 call the other holders. Omit your checkpoint file only if the operators have announced that they \
+                 replaced a lost log."
             }
             SessionRefusal::Share(ShareVerdict::Damaged { .. }) => {
                 "Go back, and choose another copy of your share. If that is refused too, call the other holders."
@@ -66,14 +67,14 @@ impl From<&SessionRefusal> for ScreenError {
                 "Go back, and choose the share that has \"unlock\" in its name. If you have none, leave the share out."
             }
             SessionRefusal::Share(ShareVerdict::OtherSet { kind: None, .. }) => {
-                "Go back and choose another share, but only if the reshare that dealt this one was aborted or is not \
-                 finished. Otherwise do not answer, and call the other holders."
+                "If this share comes from an aborted or unfinished reshare, go back and choose another share. \
+                 Otherwise do not answer, and call the other holders."
             }
             SessionRefusal::Share(_)
             | SessionRefusal::OtherAuthority { .. }
             | SessionRefusal::NotOnRoster { .. } => {
-                "Go back, and choose your key and your newest share of this D-TA. If you did, do not answer, and call \
-                 the other holders."
+                "Go back, and choose your key and your newest share of this D-TA. If you have already done so, do \
+                 not answer, and call the other holders."
             }
             _ => DO_NOT_ANSWER,
         };

@@ -108,7 +108,7 @@ function call(message, module) {
 function stop(reason) {
   end();
   const again = reason === FAILED ? [button('Start again', () => start())] : [];
-  show(make('div', {}, heading('The page cannot go on'), make('p', { className: 'problem' }, reason), ...again));
+  show(make('div', {}, heading('The page cannot continue'), make('p', { className: 'problem' }, reason), ...again));
 }
 
 // The form.
@@ -219,10 +219,10 @@ function draw(screen, isFirst) {
   const form = make('form', { autocomplete: 'off' }, make('fieldset', {}, heading(screen.title), ...parts, buttons));
 
   // This button stays outside the fieldset, which is disabled while the module works.
-  if (!screen.button) form.append(button('Finish', () => start('Your key is closed.')));
+  if (!screen.button) form.append(button('Finish', () => start('Your key is no longer loaded.')));
   else if (!isFirst)
     form.append(
-      button(screen.question ? 'No, cancel' : 'Cancel', () => start('Your key is closed, and it signed nothing.')),
+      button(screen.question ? 'No, cancel' : 'Cancel', () => start('Your key is no longer loaded, and it signed nothing.')),
     );
 
   form.onsubmit = (event) => {

@@ -83,8 +83,8 @@ impl RequestedSet {
             ),
             Self::Earlier => (
                 ", so its SO PIN cannot be replaced; nothing was changed",
-                "run this command again once you also have M shares of that set; each run tries the newest PIN once \
-                 if the HSM may already have it",
+                "run this command again when you also have M shares of that admin set. If the HSM may already have \
+                 the newest SO PIN, each run tries that PIN once",
             ),
         };
 

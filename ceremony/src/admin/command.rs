@@ -30,11 +30,11 @@ use crate::terminal::CeremonyPrompter;
 /// `dta ceremony admin ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum AdminCommand {
-    /// Show which admin set holds the SO PIN, and whether the HSM agrees. Needs no holders and tries no PIN.
+    /// Show which admin holders share the SO PIN, and whether the HSM uses that PIN. Needs no holders and tries no PIN.
     Status(AdminStatusArgs),
-    /// Reset the HSM's user PIN with M admin holders, then deal a new admin set.
+    /// Reset the HSM's user PIN with M admin holders, then issue new admin shares.
     ResetPin(ResetPinArgs),
-    /// Deal a new admin set, to the same holders or to those in a plan.
+    /// Split a new SO PIN among the current admin holders, or the holders in a plan.
     Renew(AdminRenewArgs),
     /// Finish an interrupted change. Each candidate PIN is tried at most once.
     Finish(AdminFinishArgs),
@@ -46,8 +46,8 @@ struct NextSetArgs {
     /// The directory for the new shares; created if missing.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
-    /// A plan whose `[admin]` lists the next set's holders, M and copies, and whose `follows` names the current set. By
-    /// default the holders stay the same.
+    /// A plan for the next admin set. Its `[admin]` table lists the holders, the threshold and the number of copies.
+    /// Its `follows` key must be the current admin set's id. By default the holders stay the same.
     #[arg(long, value_name = "FILE", conflicts_with = "copies")]
     plan: Option<PathBuf>,
     /// An approver's signature on this exact plan, from `dta ceremony approve`; repeat for each, or pass their
@@ -67,16 +67,16 @@ struct NextSetArgs {
     /// Make one copy of one new share on paper instead of as a file, such as ann:2=paper; repeat for each.
     #[arg(long, value_name = "HOLDER:COPY=MEDIUM")]
     onto: Vec<ShareCopyArg<ShareMediumArg>>,
-    /// The file that will hold the scan of such a page, such as ann:2=scan.txt. The tool waits up to 10 minutes for it.
-    /// Holders at the terminal may type the words instead.
+    /// The file that will hold the scan of a paper share, such as ann:2=scan.txt. The tool waits up to 10 minutes for
+    /// it. Holders at the terminal may type the words instead.
     #[arg(
         long = "paper-readback",
         value_name = "HOLDER:COPY=FILE",
         requires = "onto"
     )]
     paper_readbacks: Vec<ShareCopyArg<PathBuf>>,
-    /// The serial number of an unreachable HSM of this D-TA. It keeps its current admin set until you run `finish` for
-    /// it.
+    /// The serial number of an unreachable HSM of this D-TA. That HSM keeps its current SO PIN until you run `finish`
+    /// for it.
     #[arg(long = "leave-behind", value_name = "SERIAL")]
     left_behind: Vec<String>,
 }
@@ -91,7 +91,7 @@ impl NextSetArgs {
     }
 }
 
-/// Show which admin set holds the SO PIN.
+/// Show which admin holders share the SO PIN.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta ceremony admin status")]
 pub struct AdminStatusArgs {
@@ -99,7 +99,7 @@ pub struct AdminStatusArgs {
     machine: MachineArgs,
 }
 
-/// Reset the HSM's user PIN, then deal a new admin set.
+/// Reset the HSM's user PIN, then issue new admin shares.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example: dta ceremony admin reset-pin --user-pin-out new-pin --out admin-2/"
@@ -119,7 +119,7 @@ pub struct ResetPinArgs {
     people: AdminHolderArgs,
 }
 
-/// Deal a new admin set.
+/// Split a new SO PIN among the admin holders.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta ceremony admin renew --out admin-2/")]
 pub struct AdminRenewArgs {
@@ -140,8 +140,8 @@ pub struct AdminRenewArgs {
 pub struct AdminFinishArgs {
     #[command(flatten)]
     machine: MachineArgs,
-    /// A file of mode 0600 with the SO PIN that the HSM had before any admin set. Needed after an interrupted founding,
-    /// or for an HSM that is new to this D-TA.
+    /// A file of mode 0600 with the SO PIN that the HSM had before its SO PIN was split among admin holders. Needed
+    /// after an interrupted initial key ceremony, or for an HSM that is new to this D-TA.
     #[arg(long, value_name = "FILE")]
     so_pin_file: Option<PathBuf>,
     #[command(flatten)]
@@ -176,11 +176,11 @@ fn run_status(machine: &MachinePaths) -> Result {
     for (hsm, status) in hsms.iter_mut().zip(&statuses) {
         let info = hsm.info()?;
         let agrees = if status.is_settled() {
-            "follows it"
+            "in sync"
         } else if hsm.is_new_device(chain.authority())? {
-            "a replacement with its own SO PIN: run dta ceremony admin finish --so-pin-file FILE"
+            "a replacement HSM with its own SO PIN: run dta ceremony admin finish --so-pin-file FILE"
         } else {
-            "not settled: run dta ceremony admin finish"
+            "out of sync: run dta ceremony admin finish"
         };
         let attempts = match info.so_pin {
             HsmPinState::Normal => String::new(),
@@ -352,8 +352,8 @@ fn print_finished(chain: &AdminChain, hsms: &[String]) -> Result {
 
     if hsms.is_empty() {
         let text = format!(
-            "Nothing to finish: every HSM you named follows admin set {}, number {}. If you expected a later set, that \
-             set has not taken effect.",
+            "Nothing to finish: every HSM you named is in sync with admin set {}, number {}. If you expected a \
+             later admin set, it has not taken effect.",
             chain.current().set_id(),
             chain.number()
         );
@@ -465,8 +465,9 @@ fn print_report(report: &AdminReport, more: Value) -> Result {
 
     for serial in &report.left_behind {
         let text = format!(
-            "keep the old shares: HSM {serial} was left behind and still has the old SO PIN. You need them until \
-             `dta ceremony admin finish`, run with its hsm.toml, reports that it follows set {}.",
+            "keep the old shares: HSM {serial} was skipped and still has the old SO PIN. You need the old shares \
+             until `dta ceremony admin finish`, run with that HSM's hsm.toml, reports that it is in sync with \
+             admin set {}.",
             report.number
         );
         print_wrapped("Next: ", &text);
@@ -474,7 +475,7 @@ fn print_report(report: &AdminReport, more: Value) -> Result {
 
     if !waived.is_empty() {
         let text = format!(
-            "deliver the new shares to {}, who could not confirm.",
+            "deliver the new shares to {}, who could not confirm receipt.",
             waived.join(", ")
         );
         print_wrapped("Next: ", &text);

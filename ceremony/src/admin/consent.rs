@@ -60,10 +60,13 @@ impl AdminRenewal<'_> {
         let old = self.current.roster().iter();
         let leaving = old.filter(|old| set.holder_by_key(&old.sign_key).is_none());
         let mut notes: Vec<_> = leaving
-            .map(|old| format!("The key of {} leaves the set.", old.name))
+            .map(|old| format!("The key of {} is removed from the admin set.", old.name))
             .collect();
         if set.threshold() != self.current.threshold() {
-            notes.push(format!("Until now it was {}.", self.current.threshold()));
+            notes.push(format!(
+                "The previous threshold was {}.",
+                self.current.threshold()
+            ));
         }
 
         let absent = waived.iter().filter_map(|index| set.holder(*index));
@@ -95,7 +98,7 @@ impl AdminRenewal<'_> {
         let new = self.record.set.holder_by_key(&holder.sign_key);
         let take = new
             .filter(|_| self.has_share_for(holder))
-            .map(|new| format!("You take new admin share {} and confirm it.", new.index));
+            .map(|new| format!("You receive new admin share {} and confirm it.", new.index));
         let old = self.current.holder_by_key(&holder.sign_key);
         let keep = old.map(|_| {
             "Keep your old share until the operator says that the change is done.".to_owned()

@@ -53,8 +53,8 @@ impl<'a> PlannedSet<'a> {
         let plan = self.plan;
         let manifest = state.chain().current();
         let next = plan.admin.as_ref().ok_or_else(|| {
-            usage("the plan has no [admin] table, so it does not say who gets the next admin set")
-                .remedy_is("name the next admin holders in a plan, and check it")
+            usage("the plan has no [admin] table, which must list the next admin holders")
+                .remedy_is("name the next admin holders in a plan, and check the plan")
         })?;
 
         if plan.authority != manifest.authority {
@@ -64,7 +64,7 @@ impl<'a> PlannedSet<'a> {
 
         if plan.follows != Some(current.set_id()) {
             let message = format!(
-                "the plan does not follow the current admin set, {}",
+                "`follows` in the plan is not the id of the current admin set, {}",
                 current.set_id()
             );
             return Err(conflict(message).remedy_is(
@@ -239,12 +239,12 @@ impl<'a> AdminSetDeal<'a> {
                 "only {}; {need} are needed",
                 pluralise_with(
                     have,
-                    "holder of the new admin set opened their share",
-                    "holders of the new admin set opened their shares"
+                    "holder of the new admin set decrypted their share",
+                    "holders of the new admin set decrypted their shares"
                 )
             );
             return Err(
-                refused(message).remedy_is("have M holders of the new set bring their keys")
+                refused(message).remedy_is("have M of the new admin holders bring their key files")
             );
         }
 
@@ -370,7 +370,8 @@ fn split_new_secret(
     let secret = QuorumSecret::random(rng);
     let (values, commitments) = split(&secret, plan.threshold, rng);
     let set = plan.to_holder_set(SetId::random(rng), epoch, commitments);
-    let set = set.map_err(|error| failed("the planned set is not valid").because(error))?;
+    let set =
+        set.map_err(|error| failed("the holder set in the plan is not valid").because(error))?;
     Ok((set, values))
 }
 
@@ -386,11 +387,11 @@ fn explain_interruption(slot: HolderSlot<'_>, error: Error) -> Error {
 
     let name = &slot.holder.name;
     let message = format!(
-        "{name} has not taken a new share, so the SO PIN was not put together; the old shares are still the valid ones"
+        "{name} has not received a new share, so the SO PIN was not reconstructed; the old shares are still the valid ones"
     );
     error.context(message).remedy_is(format!(
-        "run this command again; to go on without {name}, pass no --holder-key for {name}, and answer that {name} is \
-         not here"
+        "run this command again; to continue without {name}, pass no --holder-key for {name}, and answer that \
+         {name} is not here"
     ))
 }
 
@@ -426,10 +427,12 @@ pub(super) fn ensure_copies_planned(
 
     let message = if let Some((holder, copy)) = stray(&prompter.copies_with_pins()) {
         format!(
-            "a PIN was given for copy {copy} of the share for {holder}, but the new set has no such copy"
+            "a PIN was given for copy {copy} of the share for {holder}, but the new admin set has no such copy"
         )
     } else if let Some((holder, copy)) = stray(prompter.paper_copies()) {
-        format!("copy {copy} for {holder} was requested on paper, but the new set has no such copy")
+        format!(
+            "copy {copy} for {holder} was requested on paper, but the new admin set has no such copy"
+        )
     } else {
         return Ok(());
     };

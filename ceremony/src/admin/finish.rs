@@ -158,7 +158,7 @@ impl AdminFinishRun<'_> {
         if number == 0 {
             return self.request.original_pin.take().ok_or_else(|| {
                 usage(
-                    "the first admin set never took effect, and the original SO PIN was not given",
+                    "the SO PIN was never handed over to the admin holders, and you did not supply the original SO PIN",
                 )
                 .remedy_is("pass the HSM's original SO PIN with --so-pin-file")
             });

@@ -25,7 +25,7 @@ pub(super) struct AdminHolderArgs {
     /// The passphrase file for each --holder-key, in the same order.
     #[arg(long = "passphrase-file", value_name = "FILE")]
     passphrase_files: Vec<PathBuf>,
-    /// Try a PIN even if the HSM reports that only one try is left.
+    /// Try a PIN even if the HSM reports that only one attempt is left.
     #[arg(long)]
     pub(super) spend_last_try: bool,
 }

@@ -77,8 +77,8 @@ impl MachineArgs {
 pub(super) fn open_state(machine: &MachinePaths) -> Result<StateDir> {
     StateDir::open(&machine.state_dir).map_err(|error| match error {
         StateError::InUse { .. } => conflict(error).remedy_is(
-            "stop the authority first (systemctl stop dta-authority@NAME): nothing else may run while the admin set \
-             is in use",
+            "stop the authority first (systemctl stop dta-authority@NAME): nothing else may run while the admin \
+             holders use the SO PIN",
         ),
         _ => error.into(),
     })
@@ -147,8 +147,8 @@ pub(super) fn open_hsms(machine: &MachinePaths, chain: &ManifestChain) -> Result
                     path.display()
                 );
                 return Err(usage(message).remedy_is(
-                    "set token_serial to the new device's serial number, on which its SO PIN \
-                     depends",
+                    "set token_serial to the new device's serial number, because the device's SO PIN depends on \
+                     that number",
                 ));
             }
         });
@@ -206,8 +206,8 @@ pub(super) fn sign_log(
     if opened.pin_in_doubt {
         terminal_io::print_diagnostic(
             "note: ",
-            "the authority will sign the log at its next start: after reset-pin, the user PIN in pin_file may not \
-             match the HSM's, so this command does not risk a try",
+            "the authority will sign the log at its next start. After reset-pin, the user PIN in pin_file may not \
+             match the HSM's, so this command does not risk a failed PIN attempt",
         );
         return;
     }

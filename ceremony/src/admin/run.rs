@@ -91,11 +91,13 @@ pub struct AdminReport {
 
 /// The error after which an HSM may have changed. Continue with [`super::finish()`].
 #[derive(Debug, thiserror::Error)]
-#[error("the new admin set was dealt and its record stored, but the SO PIN change was interrupted")]
+#[error(
+    "the new admin set was created and its record stored, but the SO PIN change was interrupted"
+)]
 pub struct SoPinChangeInterrupted;
 
 const FINISH_REMEDY: &str =
-    "keep the shares of both the new and the previous set, and run dta ceremony admin finish";
+    "keep both the new and the previous admin shares, and run dta ceremony admin finish";
 
 /// Uses the SO PIN once and renews the set.
 ///
@@ -134,8 +136,8 @@ impl AdminRun<'_> {
             hsm.ensure_not_new_device(chain.authority())?;
             if !status.is_settled() {
                 let message = format!(
-                    "the SO PIN of HSM {} is not settled: a change of the admin set was interrupted, or state.db was \
-                     restored",
+                    "the SO PIN of HSM {} is out of sync: a change of the admin set was interrupted, or state.db \
+                     was restored",
                     hsm.serial()
                 );
                 return Err(conflict(message).remedy_is(FINISH_REMEDY));
@@ -259,7 +261,7 @@ impl AdminRun<'_> {
         };
 
         let message = format!(
-            "HSM {} belongs to this D-TA but was not passed; it would keep the old admin set's SO PIN",
+            "HSM {} belongs to this D-TA but you did not pass its hsm.toml, so it would keep the old SO PIN",
             key.hsm
         );
         Err(conflict(message).remedy_is(
@@ -272,12 +274,12 @@ impl AdminRun<'_> {
         let number = set.epoch().number();
         let hsms = self.serials().join(", ");
         let message = format!(
-            "the SO PIN of admin set {number} was reconstructed, but no new set was dealt: HSM {hsms} is unchanged \
-             and still has that SO PIN"
+            "the SO PIN of admin set {number} was reconstructed, but no new set was created: HSM {hsms} is \
+             unchanged and still has that SO PIN"
         );
         error.context(message).remedy_is(
-            "fix the cause, then run dta ceremony admin renew with M shares of that set before anything else: an SO \
-             PIN must be replaced once it has been reconstructed (running reset-pin again also renews it)",
+            "fix the cause. Then, before anything else, run dta ceremony admin renew with M shares of that admin \
+             set, because a reconstructed SO PIN must be replaced. Running reset-pin again also replaces the SO PIN",
         )
     }
 
@@ -380,11 +382,10 @@ impl AdminRun<'_> {
 }
 
 fn record_uncertain_error(error: StateError) -> Error {
-    let message =
-        "the new admin set was dealt, but its record may not have been stored; no HSM was changed";
+    let message = "the new admin set was created, but its record may not have been stored; no HSM was changed";
     failed(message).because(error).remedy_is(
-        "keep the shares of both the new and the previous set, fix the disk, then run dta ceremony admin status; if \
-         it shows \"not settled\", the record was stored, so run dta ceremony admin finish; otherwise destroy the new \
+        "keep both the new and the previous admin shares. Fix the disk, then run dta ceremony admin status. If it \
+         shows \"out of sync\", the record was stored, so run dta ceremony admin finish. Otherwise destroy the new \
          shares and run this command again",
     )
 }

@@ -69,8 +69,8 @@ fn roles(kind: AdminScriptKind, plan: &CeremonyPlan, next: &HolderSetPlan) -> Sc
     let (attendance, head) = match kind {
         AdminScriptKind::ResetPin => (
             format!(
-                "Any {} of these {} admin holders must attend, with share and key. Preferably all of them attend, \
-                 because each gets a new share.",
+                "Any {} of these {} admin holders must attend, and bring their shares and key files. Preferably \
+                 all of them attend, because each gets a new share.",
                 threshold.m(),
                 threshold.n()
             ),
@@ -78,9 +78,9 @@ fn roles(kind: AdminScriptKind, plan: &CeremonyPlan, next: &HolderSetPlan) -> Sc
         ),
         AdminScriptKind::Renew => (
             format!(
-                "Enough holders of the current admin set must attend, with share and key; dta ceremony admin status \
-                 lists them and shows how many are needed. At least {} of these {} new holders must attend, with \
-                 their keys.",
+                "Enough holders of the current admin set must attend, and bring their shares and key files. The \
+                 command dta ceremony admin status lists them and shows how many are needed. At least {} of these \
+                 {} new holders must attend, with their keys.",
                 threshold.m(),
                 threshold.n()
             ),
@@ -111,7 +111,7 @@ fn materials(kind: AdminScriptKind, in_force: &Manifest) -> ScriptSection {
     }));
     own.extend([
         task(
-            "each admin holder: share file, key file, your passphrase, a medium for the new share",
+            "each admin holder brings their share file, key file and passphrase, and a storage medium for the new share",
         ),
         task("pens, envelopes, and a copy of this script for each witness"),
     ]);
@@ -137,7 +137,7 @@ fn before(kind: AdminScriptKind, plan: &CeremonyPlan) -> ScriptSection {
     let mut entries = Vec::new();
     if kind == AdminScriptKind::Renew {
         entries.push(task(
-            "the plan has the line follows = \"...\" with the id of the current set, and the plan's hash matches the first page",
+            "the plan has the line follows = \"...\" with the id of the current admin set, and the plan's hash matches the first page",
         ));
         entries.push(task(common_sections::COMPARE_FINGERPRINTS));
     }
@@ -146,12 +146,12 @@ fn before(kind: AdminScriptKind, plan: &CeremonyPlan) -> ScriptSection {
     entries.extend([
             task("the authority and every dta hsm on these tokens are stopped"),
             task(
-                "command: dta ceremony admin status --site NAME - it lists the current set \
-                 and its holders, and shows for each HSM: follows it",
+                "command: dta ceremony admin status --instance NAME - it lists the current set and its holders, \
+                 and shows for each HSM: in sync",
             ),
-            ScriptEntry::WriteIn("current set: number, M of N"),
+            ScriptEntry::WriteIn("current admin set (no., M/N)"),
             task(
-                "each holder reads out their signing key from their own paper; it matches the one under Roles",
+                "each holder reads out their signing key from their own notes, and it matches the key listed under Roles",
             ),
     ]);
 
@@ -174,11 +174,11 @@ fn steps(
     };
     let (command, user_pin) = match kind {
         AdminScriptKind::ResetPin => (
-            "reset-pin --site NAME --user-pin-out FILE",
+            "reset-pin --instance NAME --user-pin-out FILE",
             UserPinOutcome::Replaced,
         ),
         AdminScriptKind::Renew => (
-            "renew --site NAME --plan plan.toml",
+            "renew --instance NAME --plan plan.toml",
             UserPinOutcome::Unchanged,
         ),
     };
@@ -189,16 +189,16 @@ fn steps(
     let sequence = steps::sequence((next, approval), in_force, user_pin);
     entries.extend(numbered(sequence.into_iter().map(|step| {
         let keyboard = (step.name == steps::SHARES).then(|| task(format!(
-            "the operator answers which holders of the new set are here; then holders come to the keyboard one at a \
-             time, until the screen moves on: first current holders with their share files, then the other new \
-             holders; each enters their key file and passphrase; {AGREES}; chooses a PIN for their own new share, or \
-             none; names ...................."
+            "the operator enters which of the new admin holders are present. Holders then come to the keyboard one \
+             at a time, until the next step appears. Current holders go first, with their share files, followed by \
+             the other new holders. Each holder enters their key file and passphrase; {AGREES}; and may choose a \
+             PIN for their new share; names ...................."
         )));
         (keyboard, step.line)
     })));
 
     ScriptSection {
-        title: "Using the SO PIN: each line as the screen shows it",
+        title: "Use the SO PIN, and check each line of output",
         entries,
     }
 }
@@ -207,8 +207,8 @@ fn after(kind: AdminScriptKind, next: &HolderSetPlan) -> ScriptSection {
     let mut entries = vec![
         ScriptEntry::WriteIn("new set: number, 8 digits"),
         task(
-            "command: dta ceremony admin status --site NAME - it lists the new set, and \
-             shows for each HSM: follows it",
+            "command: dta ceremony admin status --instance NAME - it lists the new set, and shows for each HSM: in \
+             sync",
         ),
     ];
     if kind == AdminScriptKind::ResetPin {
@@ -219,7 +219,7 @@ fn after(kind: AdminScriptKind, next: &HolderSetPlan) -> ScriptSection {
 
     entries.extend(hand_over_checks("new ", [(SetKind::Admin, next)]));
     entries.extend([
-        task("the shares of the previous set are destroyed"),
+        task("the previous admin shares are destroyed"),
         task("dta hsm and the authority are started; M unlock holders unlock the authority"),
     ]);
 
@@ -254,15 +254,15 @@ fn exceptions(kind: AdminScriptKind) -> ScriptSection {
         (
             "The command fails, the power fails, or the process is killed",
             format!(
-                "Keep the shares of both sets. If dta ceremony admin status shows not settled, run dta ceremony \
-                 admin finish with M holders of the new set, and M of the old set if it asks for them; {again}. \
-                 Otherwise start section 4 again."
+                "Keep both the old and the new admin shares, and run dta ceremony admin status. Unless it shows \
+                 out of sync, start section 4 again. If it shows out of sync, run dta ceremony admin finish with M \
+                 new admin holders (and M old admin holders, if prompted); {again}."
             ),
         ),
         (
             "A holder cannot confirm the new share",
-            "The share is written anyway, and the holders who presented theirs sign a waiver. Take it to the holder, \
-             who runs: dta holder inspect"
+            "The share is written anyway, and the holders who presented their old shares sign a waiver. Take the \
+             new share to its holder, who runs: dta holder inspect"
                 .to_owned(),
         ),
     ])

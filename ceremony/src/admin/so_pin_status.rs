@@ -60,7 +60,7 @@ pub fn read_so_pin_status(
 ) -> Result<(AdminChain, Vec<SoPinStatus>)> {
     let mut chain = state.admin_chain()?.ok_or_else(|| {
         conflict("this D-TA has no admin set: its HSM's SO PIN was never split").remedy_is(
-            "use the HSM's existing SO PIN; only a ceremony with [admin] in its plan splits it",
+            "use the HSM's existing SO PIN; only a ceremony with [admin] in its plan splits the SO PIN",
         )
     })?;
     for hsm in &mut *hsms {

@@ -53,7 +53,7 @@ pub(crate) fn sequence(
 
 /// Which set holds the SO PIN, and who gets the next set.
 pub(super) fn status(set: &str, next: &str, threshold: Threshold) -> CeremonyStep {
-    let line = format!("{set}; the next one is for {next}, {threshold}");
+    let line = format!("{set}; the next set is for {next}, {threshold}");
     CeremonyStep::new("standing", line)
 }
 
@@ -73,7 +73,8 @@ pub(super) fn check(hsm: impl Display, number: impl Display) -> CeremonyStep {
 }
 
 pub(super) fn deal(threshold: Threshold, id: impl Display, number: impl Display) -> CeremonyStep {
-    let line = format!("dealt a new SO PIN {threshold}: admin set {id}, number {number}");
+    let line =
+        format!("generated a new SO PIN and split it {threshold}: admin set {id}, number {number}");
     CeremonyStep::new("deal", line)
 }
 

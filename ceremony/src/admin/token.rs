@@ -78,8 +78,8 @@ impl AdminHsm {
             self.serial()
         );
         Err(conflict(message).remedy_is(
-            "put that SO PIN into a file, and have the admin set take it over with `dta ceremony admin finish \
-             --so-pin-file FILE`",
+            "put that SO PIN into a file, and transfer control to the admin holders with `dta ceremony admin \
+             finish --so-pin-file FILE`",
         ))
     }
 

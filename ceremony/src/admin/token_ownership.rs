@@ -50,16 +50,17 @@ impl TokenOwnershipChecker<'_> {
         if is_locked || config.pin_file.read().is_err() {
             terminal_io::print_diagnostic(
                 "warning: ",
-                "this machine was restored and has not been unlocked since; go on only if every other machine of this \
-                 D-TA is off for good",
+                "this machine was restored and has not been unlocked since; continue only if every other machine \
+                 of this D-TA is permanently shut down",
             );
             return Ok(());
         }
 
-        let message = "this machine was restored and has not been unlocked since, so it owns no HSM; no PIN was changed";
+        let message = "this machine was restored and has not been unlocked since, so it has not claimed an HSM yet; no PIN was changed";
         Err(conflict(message).remedy_is(
-            "if every other machine of this D-TA is off for good, unlock this one first, or move pin_file away if the \
-             HSM refuses that PIN; to practise, see docs/guide/site/practice.md",
+            "if every other machine of this D-TA is permanently shut down, unlock this machine first. If the HSM \
+             refuses the user PIN, rename pin_file instead of unlocking. To practise a restore, see \
+             docs/reference/operations/restore.md",
         ))
     }
 
@@ -127,12 +128,11 @@ impl TokenOwnershipChecker<'_> {
 
         if token.serial != hsm.serial() {
             let message = format!(
-                "the dta hsm of {} serves another token, {token}",
+                "the dta hsm configured in {} serves another token, {token}",
                 config.display()
             );
-            return Err(
-                conflict(message).remedy_is("correct socket in that file, or restart that dta hsm")
-            );
+            return Err(conflict(message)
+                .remedy_is("correct `socket` in that file, or restart that dta hsm"));
         }
 
         self.verify_token_state(&client, chain, hsm.serial())?;
@@ -185,22 +185,22 @@ pub(crate) fn ensure_no_other_dta(client: &HsmClient, own: Option<&AuthorityId>)
     };
 
     let message = format!(
-        "the token has another D-TA's checkpoint, {other}, so an admin set must not take its SO PIN; no PIN was changed"
+        "the token stores another D-TA's checkpoint, {other}, so this D-TA must not replace the token's SO PIN; no PIN was changed"
     );
     Err(conflict(message).remedy_is(
-        "give this D-TA a token of its own; if the other D-TA is gone for good, delete that data object with the \
-         vendor's tool",
+        "give this D-TA a token of its own; if the other D-TA has been decommissioned, delete that data object \
+         with the vendor's tool",
     ))
 }
 
 fn taken_over_error(serial: &str) -> Error {
     let message = format!(
-        "another machine has taken HSM {serial}, or this disk is an older copy; no PIN was changed"
+        "another machine has claimed HSM {serial}, or this disk was rolled back; no PIN was changed"
     );
     refused(message).remedy_is(
-        "keep the old admin shares and both machines' files, and run this command on the machine that customers use; \
-         if that is this one, and it is no older snapshot, first stop the other and run `dta hsm reclaim` \
-         (docs/guide/site/practice.md)",
+        "keep the old admin shares and both machines' files, and run this command on the machine that customers \
+         use. If customers use this machine and it was not rolled back, first stop the other machine and run `dta \
+         hsm reclaim` (docs/reference/operations/troubleshooting.md)",
     )
 }
 
@@ -295,7 +295,9 @@ mod tests {
             instance.claim(&instance.second)
         };
         let rows: &[RefusalCase<AnchorObject>] = &[
-            ("another machine has taken", |it| it.manifest = other_hash()),
+            ("another machine has claimed", |it| {
+                it.manifest = other_hash()
+            }),
             ("the token belongs to authority", |it| {
                 it.authority = other_hash()
             }),
@@ -325,7 +327,7 @@ mod tests {
             .unwrap();
         assert_refused(
             instance.claim(&instance.second),
-            "another machine has taken",
+            "another machine has claimed",
         );
     }
 
@@ -338,7 +340,7 @@ mod tests {
         instance.opened.awaits_first_unlock = true;
         assert_refused(
             instance.claimant().ensure_not_restored(&mut hsm),
-            "*so it owns no HSM",
+            "*so it has not claimed an HSM yet",
         );
     }
 }

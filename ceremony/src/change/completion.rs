@@ -67,7 +67,7 @@ impl<'a, C: ChangeCeremony> ChangeCommitter<'a, C> {
         written.inspect_err(|_| {
             let command = self.change.command();
             eprintln!(
-                "{}; `{command} --papers --out DIR` writes its papers.",
+                "{}; `{command} --papers --out DIR` writes its documents.",
                 C::DONE
             );
         })

@@ -83,25 +83,25 @@ pub(super) struct ChangeOperations {
 #[derive(Debug, clap::Args)]
 #[group(multiple = false)]
 pub(crate) struct ModeArgs {
-    /// Open the change for remote holders.
+    /// Start the change, and leave it open for remote holders to answer.
     #[arg(long)]
     open: bool,
-    /// Write the open change as a public request for remote holders.
+    /// Write a public request file, with which remote holders can sign the open change.
     #[arg(long, requires = "out")]
     request: bool,
     /// Answer the request in this file (`-`: standard input) with your own key, on any machine.
     #[arg(long, value_name = "FILE", hide = true)]
     remote: Option<PathBuf>,
-    /// Submit a remote holder's answer to the authority (`-`: standard input), or several.
+    /// Submit one or more answer files from remote holders to the authority (`-`: standard input).
     #[arg(long, value_name = "FILE", num_args = 1..)]
     submit: Vec<PathBuf>,
     /// Show who has answered and who is missing.
     #[arg(long)]
     show: bool,
-    /// Commit the change, once nobody is missing.
+    /// Commit the change, once all required holders have answered.
     #[arg(long, requires = "out")]
     commit: bool,
-    /// Write the papers of the last change again.
+    /// Write the ceremony documents of the last change again.
     #[arg(long, requires = "out")]
     papers: bool,
     /// Abort the open change.
@@ -302,8 +302,8 @@ pub(super) fn abandon<C: ChangeCeremony>(socket: &OperatorSocketArgs) -> bool {
 fn warn_about_leftover_keys(aborted: &ChangeAbortReply) {
     if let Some(left) = &aborted.keys_left {
         let warning = format!(
-            "{left}. If M holders have signed, reshare: until then, holders' tools up to 0.6.0 would give that HSM their \
-             shares."
+            "{left}. If M holders have signed, run a reshare. Until then, holders who use release 0.6.0 or earlier \
+             could still be made to send their shares to that HSM."
         );
         cli_support::terminal_io::print_diagnostic("warning: ", &warning);
     }

@@ -66,12 +66,12 @@ struct UnusableBackupError {
 }
 
 /// The warning for a D-TA that comes up without its old log.
-pub(crate) const REVOCATIONS_LOST: &str = "revocations made after the backup are lost, and there is no record of which they \
- were. Have every customer revoke those identities again before it asks for permits.";
+pub(crate) const REVOCATIONS_LOST: &str = "revocations made after the backup are lost, and there is no record of which identities were revoked. Have every \
+    customer revoke those identities again before it asks for time permits.";
 
 /// The next step after a ceremony that made a domain set.
-pub(crate) const DRILL_NEXT: &str = "have the new domain set open its first backup in a drill (`dta ceremony drill \
- --domain`). Only a drill proves to its holders that the escrow key is theirs.";
+pub(crate) const DRILL_NEXT: &str = "have the new recovery quorum (domain set) decrypt its first backup in a drill (`dta ceremony drill --domain`). \
+    Only a drill proves to its holders that their shares match the escrow key.";
 
 /// Prints a reminder after a change that outdates all earlier backups; `why` says how. A D-TA that has a backup folder
 /// gets its backup when the command ends.

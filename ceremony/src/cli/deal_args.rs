@@ -26,7 +26,7 @@ pub(crate) struct ShareDealingArgs {
     #[arg(long = "passphrase-file", value_name = "FILE")]
     pub(crate) passphrase_files: Vec<PathBuf>,
     /// The PIN file for one copy of one new share, such as alice:2=FILE; repeat for each. Copies without one have no
-    /// PIN. If a holder gets shares of two sets, name the set: alice:domain:2=FILE.
+    /// PIN. If a holder gets shares in two holder sets, name the set: alice:domain:2=FILE.
     #[arg(
         long = "pin-file",
         value_name = "HOLDER:[SET:]COPY=FILE",
@@ -40,8 +40,9 @@ pub(crate) struct ShareDealingArgs {
         requires = "holder_keys"
     )]
     onto: Vec<ShareCopyArg<ShareMediumArg>>,
-    /// The file that will hold the scan of an --onto page, such as alice:2=scan.txt; repeat for each page. After
-    /// writing the page, the tool waits up to 10 minutes for it. Move the file there only when it is complete.
+    /// The file that will hold the scan of a paper share requested with --onto, such as alice:2=scan.txt; repeat for
+    /// each page. After writing the page, the tool waits up to 10 minutes for the scan. Move the file there only when
+    /// it is complete.
     #[arg(
         long = "paper-readback",
         value_name = "HOLDER:[SET:]COPY=FILE",

@@ -19,7 +19,7 @@ use crate::terminal::HolderTurn;
 
 /// The remedy for a drill with the machine's copy of a share.
 pub(crate) const OWN_COPY_REMEDY: &str =
-    "copy the share to the holder's own medium, and name that copy";
+    "copy the share to the holder's own medium, and pass the path of that copy";
 
 /// Says when the shares that a ceremony has dealt may be deleted from the machine.
 pub(crate) fn print_deletion_advice() {
@@ -45,8 +45,8 @@ pub(crate) fn may_drill(share: &Path, turn: HolderTurn) -> Result<bool, PromptEr
     }
 
     let fact = format!(
-        "{} lies beside a ceremony's transcript, so it may be the machine's copy. A drill proves only the copy that it \
-         reads.",
+        "{} is in the same directory as a ceremony's transcript, so it may be the ceremony's copy rather than the \
+         holder's. A drill tests only the copy that it reads.",
         share.display()
     );
     if turn == HolderTurn::AtTerminal && cli_support::confirmation::is_interactive() {
@@ -82,7 +82,7 @@ impl<'a> ActiveShareSets<'a> {
         let void = out.join("void");
         for file in entries(out).iter().filter(|file| self.is_void(file)) {
             let what = format!(
-                "{} is from an attempt that never took effect, and opens nothing.",
+                "{} is from an attempt that never took effect, and cannot unlock anything.",
                 file.display()
             );
             match move_into(&void, file) {
@@ -92,7 +92,7 @@ impl<'a> ActiveShareSets<'a> {
                 ),
                 Err(error) => print_diagnostic(
                     "warning: ",
-                    &format!("{what} It stays there: {}", error_chain(&error)),
+                    &format!("{what} It could not be moved: {}", error_chain(&error)),
                 ),
             }
         }

@@ -10,7 +10,7 @@ use base::{Error, ExitKind, Result, UnixUser};
 use cli_support::InstanceArgs;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
-use hsm::capability_check::{CapabilityFinding, CapabilityLevel, HsmCapabilityReport};
+use hsm::capability_check::{CapabilityFinding, CapabilityVerdict, HsmCapabilityReport};
 use hsm::{
     ADMIN_NOTE_PREFIX, Config, HsmChildProcess, HsmError, HsmPin, HsmPinSource, HsmTokenInfo,
     LastPinAttemptPolicy,
@@ -25,24 +25,24 @@ use crate::cli::state_path_args::find_hsm_config;
 /// The user of the package's HSM process.
 pub const SERVICE_USER: &str = "dta-hsm";
 /// The usual reason why an HSM works for root and not for that user.
-pub const MISSING_GROUP_REMEDY: &str = "if the HSM works for root, the service's user lacks the Unix group of the vendor's \
-    library or device; add it with `usermod -aG GROUP dta-hsm`";
+pub const MISSING_GROUP_REMEDY: &str = "if the HSM works for root, the service's user is not in the Unix group of the vendor's library or device; add it \
+    with `usermod -aG GROUP dta-hsm`";
 /// The topic of a finding about the user's PIN.
 const PIN_ATTEMPTS_TOPIC: &str = "PIN tries";
-const SO_PIN_REPLACED: &str = "the SO PIN was not tried, because a note on the token says that an admin set has \
-    replaced it or begun to; see `dta ceremony admin status`";
+const SO_PIN_REPLACED: &str = "the SO PIN was not tried, because a marker on the token shows that a handover to admin holders has begun or \
+    finished; see `dta ceremony admin status`";
 
 /// Check whether an HSM is suitable for a D-TA.
 ///
-/// It creates temporary objects and then destroys them. A wrong PIN costs one try. It exits with 5 if any check reports
-/// FAIL.
+/// It creates temporary objects and then destroys them. A wrong PIN uses up one attempt. It exits with 5 if any check
+/// reports FAIL.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta hsm check --module /usr/lib/softhsm/libsofthsm2.so --token-label east --pin-file pin\n  \
-    dta hsm check --site east --so-pin-file so-pin")]
+    dta hsm check --instance east --so-pin-file so-pin")]
 pub struct HsmCheckArgs {
     /// The vendor's PKCS#11 library.
-    #[arg(long, value_name = "FILE", requires_all = ["token_label", "pin_file"], conflicts_with = "SiteArgs")]
+    #[arg(long, value_name = "FILE", requires_all = ["token_label", "pin_file"], conflicts_with = "InstanceArgs")]
     module: Option<PathBuf>,
     /// The token's label.
     #[arg(long, value_name = "LABEL", requires = "module")]
@@ -54,18 +54,18 @@ pub struct HsmCheckArgs {
     #[arg(long, value_name = "FILE", requires = "module")]
     pin_file: Option<PathBuf>,
     /// Take module, token and PIN file from this hsm.toml.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["module", "token_label", "token_serial", "pin_file", "SiteArgs"], help_heading = cli_support::BY_PATH_HEADING)]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["module", "token_label", "token_serial", "pin_file", "InstanceArgs"], help_heading = cli_support::BY_PATH_HEADING)]
     config: Option<PathBuf>,
     #[command(flatten)]
     site: InstanceArgs,
-    /// The security officer's PIN, to test support for an admin set too. The test sets both PINs to their current
-    /// values.
+    /// The security officer's PIN, to also test whether that PIN can be split among admin holders. The test sets both
+    /// PINs to their current values.
     #[arg(long, value_name = "FILE")]
     so_pin_file: Option<PathBuf>,
     /// Load the library as this user [default: for root, dta-hsm if that user exists; otherwise yourself].
     #[arg(long, value_name = "NAME", value_parser = |name: &str| UnixUser::try_from(name.to_owned()))]
     user: Option<UnixUser>,
-    /// Try a PIN even if the token reports that only one try is left.
+    /// Try a PIN even if the token reports that only one attempt is left.
     #[arg(long)]
     spend_last_try: bool,
 }
@@ -93,7 +93,7 @@ pub(crate) fn run(args: &HsmCheckArgs) -> Result {
 
     if let Some(UserConfigCopy { user, .. }) = &user_copy {
         capabilities.findings.push(CapabilityFinding {
-            level: CapabilityLevel::Info,
+            level: CapabilityVerdict::Info,
             topic: "user",
             what: format!("the library was loaded as {}", user.name),
             remedy: may_lack_a_group(&capabilities).then_some(MISSING_GROUP_REMEDY),
@@ -108,7 +108,7 @@ pub(crate) fn run(args: &HsmCheckArgs) -> Result {
         capabilities.findings.insert(
             0,
             CapabilityFinding {
-                level: CapabilityLevel::Ok,
+                level: CapabilityVerdict::Ok,
                 topic: "module",
                 what: module.display().to_string(),
                 remedy: None,
@@ -278,7 +278,7 @@ impl<'a> HsmChecker<'a> {
                 Ok(notes) if notes.is_empty() => {}
                 Ok(_) => {
                     return capabilities.add_finding(
-                        CapabilityLevel::Info,
+                        CapabilityVerdict::Info,
                         "admin set",
                         SO_PIN_REPLACED,
                     );
@@ -314,7 +314,7 @@ impl<'a> HsmChecker<'a> {
         if so_pin.is_none() {
             capabilities.findings[user_findings..]
                 .iter_mut()
-                .for_each(|one| one.level = CapabilityLevel::Info);
+                .for_each(|one| one.level = CapabilityVerdict::Info);
         }
         if is_suitable {
             capabilities.add_timings();
@@ -336,7 +336,7 @@ pub(crate) fn choose_token(
     };
 
     for note in capabilities
-        .findings_at(CapabilityLevel::Info)
+        .findings_at(CapabilityVerdict::Info)
         .chain(token.notice())
     {
         terminal_io::print_diagnostic("note: ", &note);
@@ -373,14 +373,14 @@ fn unreachable_report(error: &HsmError) -> HsmCapabilityReport {
 /// Whether a missing Unix group could explain a failure. It cannot explain a refused PIN.
 fn may_lack_a_group(capabilities: &HsmCapabilityReport) -> bool {
     let mut findings = capabilities.findings.iter();
-    findings.any(|one| one.level == CapabilityLevel::Fail && one.topic != PIN_ATTEMPTS_TOPIC)
+    findings.any(|one| one.level == CapabilityVerdict::Fail && one.topic != PIN_ATTEMPTS_TOPIC)
 }
 
 fn print_finding(finding: &CapabilityFinding) {
     let level = match finding.level {
-        CapabilityLevel::Ok => "ok",
-        CapabilityLevel::Info => "info",
-        CapabilityLevel::Fail => "FAIL",
+        CapabilityVerdict::Ok => "ok",
+        CapabilityVerdict::Info => "info",
+        CapabilityVerdict::Fail => "FAIL",
     };
 
     print_wrapped(&format!("{level:<5}{:<12}", finding.topic), &finding.what);

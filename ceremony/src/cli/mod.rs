@@ -28,7 +28,7 @@ pub const STATE_ENTRIES: [&str; 5] = [
     "state.db-shm",
 ];
 
-/// Reads the value of `--heard`.
+/// Reads the value of `--fingerprint`.
 pub(crate) fn parse_name_and_fingerprint(text: &str) -> Result<(String, String), &'static str> {
     let (name, words) = text.split_once('=').ok_or("expected NAME=WORDS")?;
     Ok((name.to_owned(), words.to_owned()))

@@ -23,14 +23,14 @@ pub(crate) fn print_recovery_steps(failure: CeremonyFailure, directories: [&Path
         .downcast_ref::<FileExistsError>()
         .is_some()
     {
-        let text = "Continue in other directories, as shown below. Files left by a killed ceremony open nothing, and \
-         you can remove them by hand. First make sure that they really are such leftovers.";
+        let text = "Continue in other directories, as shown below. Files left by a killed ceremony cannot unlock anything, \
+            and you can remove them by hand. First make sure that they really are left over from a killed ceremony.";
         (text.to_owned(), &directories)
     } else if failure.leaves_files {
         let [state, out] = directories.map(Path::display);
         let text = format!(
-            "The leftovers in {state} and {out}, and on the token, open nothing. Remove them by hand, and continue \
-             in other directories:"
+            "The leftovers in {state} and {out}, and on the token, cannot unlock anything. Remove them by hand, \
+             and continue in other directories:"
         );
         (text, &directories)
     } else if failure.cleanup_report.is_empty() {

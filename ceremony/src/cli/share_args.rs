@@ -147,7 +147,9 @@ impl HolderFiles<'_> {
             return Ok(());
         }
 
-        let message = format!("{shares} --share and {pins} --pin-file do not pair up");
+        let message = format!(
+            "the number of --share flags ({shares}) does not match the number of --pin-file flags ({pins})"
+        );
         let remedy =
             "pass one --pin-file for each --share, then one for each --paper, in the same order";
         Err(Error::new(ExitKind::Usage, message).remedy_is(remedy))
@@ -264,7 +266,10 @@ impl HolderCredentials {
 }
 
 fn no_key_opens(share: &Path) -> Error {
-    let message = format!("none of the keys you passed opens {}", share.display());
+    let message = format!(
+        "none of the keys you passed can decrypt {}",
+        share.display()
+    );
     Error::new(ExitKind::Refused, message)
         .remedy_is("pass --holder-key with the key of the share's holder")
 }
@@ -474,7 +479,9 @@ pub(crate) fn open_keys(paths: &[PathBuf], passphrases: &[PathBuf]) -> Result<Ve
     let keys = paths.len();
     let files = passphrases.len();
     if files != 0 && files != keys {
-        let message = format!("{keys} --holder-key and {files} --passphrase-file do not pair up");
+        let message = format!(
+            "the number of --holder-key flags ({keys}) does not match the number of --passphrase-file flags ({files})"
+        );
         let remedy = Some("pass one --passphrase-file for each --holder-key, in the same order");
         return Err(Error::new(ExitKind::Usage, message).with_remedy(remedy));
     }

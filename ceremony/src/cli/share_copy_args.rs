@@ -91,8 +91,8 @@ impl<T> ShareCopyArg<T> {
                 number: self.copy,
             }),
             (SetsToDeal::Admin, Some(named)) => Err(usage(
-                format!("no shares of the {named} set are dealt here"),
-                "leave the set out: HOLDER:COPY=VALUE",
+                format!("no shares of the {named} set are created here"),
+                "omit the holder set: HOLDER:COPY=VALUE",
             )),
         }
     }
@@ -123,7 +123,7 @@ impl<T> ShareCopyArg<T> {
             ),
             (Some(one), Some(other)) => (
                 format!("{holder} holds shares of both the {one} and the {other} set"),
-                "name the set: HOLDER:SET:COPY=VALUE",
+                "specify the holder set: HOLDER:SET:COPY=VALUE",
             ),
         };
         Err(usage(message, remedy))

@@ -76,7 +76,7 @@ pub(crate) fn print_still_open(
     let names: BTreeSet<_> = signed.iter().map(|signed| signed.holder.as_str()).collect();
     let who = match Vec::from_iter(names).join(", ") {
         names if names.is_empty() => "Nobody has signed yet".to_owned(),
-        names => format!("What {names} signed still counts"),
+        names => format!("Already signed by {names}"),
     };
 
     let text = format!(

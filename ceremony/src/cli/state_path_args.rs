@@ -10,7 +10,7 @@ pub(crate) struct StatePathArgs {
     #[command(flatten)]
     site: InstanceArgs,
     /// The state directory.
-    #[arg(long, value_name = "DIR", requires = "hsm_config", conflicts_with_all = ["SiteArgs", "root"], help_heading = BY_PATH_HEADING)]
+    #[arg(long, value_name = "DIR", requires = "hsm_config", conflicts_with_all = ["InstanceArgs", "root"], help_heading = BY_PATH_HEADING)]
     state_dir: Option<PathBuf>,
     /// The hsm.toml of the HSM.
     #[arg(long, value_name = "FILE", help_heading = BY_PATH_HEADING)]

@@ -21,20 +21,21 @@ pub enum CeremonyCommand {
     Check(plan::CheckPlanArgs),
     /// Sign a plan as one of its approvers.
     Approve(approve::ApprovePlanArgs),
-    /// Convert a hash to words for reading aloud, and back.
+    /// Convert a hash to a fingerprint that can be read aloud, and back.
     Words(approve::FingerprintArgs),
     /// Print the script of a ceremony, as text or HTML.
     Script(script::CeremonyScriptArgs),
     /// Rehearse a plan and a drill on a throw-away SoftHSM2 token. Nothing is kept.
     Rehearse(rehearse::command::RehearseArgs),
-    /// Deal the first shares by a plan, and nothing else. It is one step of `dta found`.
+    /// Run only the initial key ceremony, from a plan. This is one step of `dta init`.
     Run(init::command::InitCeremonyArgs),
-    /// Change the holders, M or N of a running D-TA, by a plan from `ceremony plan --succeeds`.
+    /// Rekey a running D-TA: change its holders or threshold, using a plan from `ceremony plan --succeeds`.
+    #[command(alias = "rekey")]
     Reshare(change::reshare::command::ReshareArgs),
-    /// Recover a D-TA on another HSM, from a backup and with its domain set.
+    /// Recover a D-TA on another HSM, from a backup and with its recovery quorum.
     #[command(hide = true)]
     Recover(recover::command::RecoverArgs),
-    /// Prove that a set still opens a backup, without going live.
+    /// Prove that the holders can still decrypt a backup, without going live.
     Drill(drill::command::DrillArgs),
     /// Restore the state directory from a backup after losing the disk.
     #[command(hide = true)]
@@ -56,7 +57,7 @@ pub enum HolderCommand {
     Inspect(holder::command::HolderInspectArgs),
     /// Make another copy of your share, as a file or on paper, with its own PIN.
     Duplicate(holder::duplicate::DuplicateShareArgs),
-    /// Forget what you have seen of an authority's audit log, after it started a new one.
+    /// Reset your saved checkpoint of an authority's audit log, after the authority has started a new log.
     ForgetLog(holder::forget_log::ForgetLogArgs),
 }
 

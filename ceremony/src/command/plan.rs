@@ -54,10 +54,10 @@ pub struct CeremonyPlanArgs {
     /// An admin holder's public file; once for each, in the order of their shares.
     #[arg(long = "admin-pub", value_name = "FILE", requires = "admin_m")]
     admin: Vec<PathBuf>,
-    /// How many domain holders are needed to recover without the HSM.
+    /// How many holders of the recovery quorum (domain set) are needed to recover without the HSM.
     #[arg(long, value_name = "M", requires = "domain")]
     domain_m: Option<u8>,
-    /// A domain holder's public file; once for each, in the order of their shares.
+    /// The public key file of a holder in the recovery quorum; repeat for each holder, in the order of their shares.
     #[arg(long = "domain-pub", value_name = "FILE", requires = "domain_m")]
     domain: Vec<PathBuf>,
     /// An approver's public file, from `dta holder new`. Pass at least two, or none.
@@ -65,11 +65,12 @@ pub struct CeremonyPlanArgs {
     approvers: Vec<PathBuf>,
     /// The machine's hsm.toml, which names the token. The token is tested as in `dta hsm check`. If the file sets
     /// token_serial, the token need not be reachable.
-    #[arg(long, value_name = "FILE", conflicts_with = "SiteArgs", help_heading = cli_support::BY_PATH_HEADING)]
+    #[arg(long, value_name = "FILE", conflicts_with = "InstanceArgs", help_heading = cli_support::BY_PATH_HEADING)]
     hsm_config: Option<PathBuf>,
     #[command(flatten)]
     site: InstanceArgs,
-    /// With an admin set: the token's current SO PIN, to test now what its security officer can do.
+    /// For a plan with admin holders: the token's current SO PIN, which is used to test the security officer's
+    /// permissions.
     #[arg(
         long,
         value_name = "FILE",
@@ -77,16 +78,18 @@ pub struct CeremonyPlanArgs {
         conflicts_with = "follows"
     )]
     so_pin_file: Option<PathBuf>,
-    /// Try a PIN even if the token reports that only one try is left.
+    /// Try a PIN even if the token reports that only one attempt is left.
     #[arg(long)]
     spend_last_try: bool,
     /// For a reshare: the current manifest, as a file or a hash.
     #[arg(long, value_name = "MANIFEST", conflicts_with_all = ["follows", "admin"])]
     succeeds: Option<String>,
-    /// For a recovery: the backup file. The plan keeps its suites, and without --holder-pub its unlock holders.
+    /// For a recovery: the backup file. The plan keeps the backup's suites. It also keeps the unlock holders, unless
+    /// you pass --holder-pub.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["succeeds", "admin", "domain"])]
     recovers: Option<PathBuf>,
-    /// For a later admin set: the current admin set, as its id, one of its share files, or the manifest that names it.
+    /// To replace the admin holders: identifies the current admin set. Pass its id, one of its share files, or the
+    /// manifest that lists it.
     #[arg(long, value_name = "ADMIN-SET", requires = "admin")]
     follows: Option<String>,
 }
@@ -94,8 +97,8 @@ pub struct CeremonyPlanArgs {
 /// Check a plan, and list every mistake by line and field.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  dta ceremony check plan.toml\n  \
-    dta ceremony check reshare.toml --site east",
- mut_arg("site", |flag| flag.help("Also ask this D-TA whether it would accept the plan for a reshare")))]
+    dta ceremony check reshare.toml --instance east",
+ mut_arg("instance", |flag| flag.help("Also ask this D-TA whether it would accept the plan for a reshare")))]
 pub struct CheckPlanArgs {
     /// The plan.
     plan: PathBuf,
@@ -231,7 +234,7 @@ fn plugin_notices(plan: &CeremonyPlan) -> Result<Vec<String>> {
     for holder in plan.holders() {
         match check_plugin(&holder.name, &holder.recipient) {
             Err(error) if error.lacks_plugin() => notices.push(format!(
-                "The plugin of {0} is not on this machine's PATH, so {0} cannot take the share here, and the \
+                "The plugin of {0} is not on this machine's PATH, so {0} cannot receive the share here, and the \
                  recipient was not checked.",
                 holder.name
             )),
@@ -243,7 +246,7 @@ fn plugin_notices(plan: &CeremonyPlan) -> Result<Vec<String>> {
 
 fn report_hsm_plan(args: &CheckPlanArgs, plan: &HsmChangePlan) -> Result {
     if args.socket.is_given() {
-        cli_support::ignored_args::warn("--site, --root or --socket", "for a change of HSMs");
+        cli_support::ignored_args::warn("--instance, --root or --socket", "for a change of HSMs");
     }
 
     if is_json() {
@@ -302,7 +305,7 @@ fn choose_token(args: &CeremonyPlanArgs) -> Result<PlannedHsmToken> {
             return Ok(untried(config.token_label, serial));
         }
         (Err(error), None) => {
-            let instead = "an operator without root has root set `token_serial` in hsm.toml";
+            let instead = "if you do not have root access, ask an administrator to set `token_serial` in hsm.toml";
             let remedy = error
                 .remedy()
                 .map_or_else(|| instead.to_owned(), |first| format!("{first}; {instead}"));

@@ -11,11 +11,12 @@ use crate::cli::documents::read_manifest_in_force;
 use crate::cli::plan_file::PlanFile;
 use crate::script::CeremonyScript;
 
-/// Print the script of a ceremony: roles, materials, each step with a box for initials, exception sheets.
+/// Print the script of a ceremony. It lists the roles, the materials, the steps to initial, and what to do if a step
+/// fails.
 ///
-/// Without --for, the plan selects the script: a founding, a reshare with everybody at one terminal (if it has
-/// `succeeds`), or a change of HSMs. For an existing D-TA, pass --manifest. A restore and a drill need only --manifest,
-/// and no plan.
+/// Without --for, the plan selects the script: an initial key ceremony, a reshare with everybody at one terminal (if it
+/// has `succeeds`), or a change of HSMs. For an existing D-TA, pass --manifest. A restore and a drill need only
+/// --manifest, and no plan.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta ceremony script plan.toml --html > script.html\n  \
@@ -32,7 +33,7 @@ pub struct CeremonyScriptArgs {
     /// Which ceremony [default: what the plan is for].
     #[arg(long = "for", value_name = "CEREMONY", value_enum)]
     ceremony: Option<ScriptKind>,
-    /// The current manifest or the one in the backup, or a chain of manifests that ends with it.
+    /// The current manifest, or the backup's manifest. You can also pass a chain that ends with that manifest.
     #[arg(long, value_name = "FILE")]
     manifest: Option<PathBuf>,
     /// Write one printable HTML page instead of plain text.
@@ -43,21 +44,21 @@ pub struct CeremonyScriptArgs {
 /// The ceremonies that have a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum ScriptKind {
-    /// Found a D-TA.
+    /// Initialise a D-TA.
     Run,
-    /// Change its holders.
+    /// Change a D-TA's holders.
     Reshare,
-    /// Recover it on another HSM.
+    /// Recover a D-TA on another HSM.
     Recover,
-    /// Restore it after losing its disk but not its HSM.
+    /// Restore a D-TA after losing its disk but not its HSM.
     Restore,
-    /// Prove that the unlock set opens a backup.
+    /// Prove that the unlock holders can decrypt a backup.
     Drill,
-    /// Prove that the domain set opens a backup.
+    /// Prove that the recovery quorum (domain set) can decrypt a backup.
     DomainDrill,
-    /// Reset the HSM's user PIN, and deal new shares to the plan's `[admin]` holders.
+    /// Reset the HSM's user PIN, and issue new shares to the plan's `[admin]` holders.
     ResetPin,
-    /// Deal the SO PIN to the plan's `[admin]` holders.
+    /// Split a new SO PIN among the plan's `[admin]` holders.
     Renew,
     /// Add or remove an HSM, according to the plan.
     Hsm,
@@ -95,7 +96,10 @@ impl CeremonyScriptArgs {
             AnyPlan::Ceremony(plan) => match self.ceremony.unwrap_or(default_kind(&plan)) {
                 ScriptKind::Run => {
                     if self.manifest.is_some() {
-                        cli_support::ignored_args::warn("--manifest", "for a founding");
+                        cli_support::ignored_args::warn(
+                            "--manifest",
+                            "for an initial key ceremony",
+                        );
                     }
                     Ok(CeremonyScript::for_init(&plan)?)
                 }
@@ -136,7 +140,7 @@ impl CeremonyScriptArgs {
     fn manifest(&self) -> Result<Manifest> {
         let path = self.manifest.as_deref().ok_or_else(|| {
             let message =
-                "this script is for an existing D-TA, so --manifest is needed to list its holders and HSMs";
+                "--manifest is required for an existing D-TA, because the printed script lists the holders and HSMs from its manifest";
             Error::new(ExitKind::Usage, message).remedy_is(
                 "pass --manifest with the last manifest.json or manifest-NUMBER.json",
             )

@@ -25,11 +25,10 @@ use crate::verify::{ProvenFacts, TranscriptMismatch};
 /// Check offline that a transcript, its manifests and a plan belong together, and print what that proves.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  dta ceremony verify --transcript transcript.json --manifest manifest.json \
- --plan plan.toml --vkey authority.vkey\n  dta ceremony verify --transcript transcript-2.json --manifest \
- manifest.json --manifest manifest-2.json --plan reshare.toml\n\
- \n\
- On a mismatch, it names the first one and exits with 4."
+    after_help = "Examples:\n  dta ceremony verify --transcript transcript.json --manifest manifest.json --plan plan.toml \
+        --vkey authority.vkey\n  dta ceremony verify --transcript transcript-2.json --manifest manifest.json \
+        --manifest manifest-2.json --plan reshare.toml\n\n\
+        If the files do not match, it reports the first mismatch and exits with 4."
 )]
 pub struct VerifyTranscriptArgs {
     /// transcript.json of the ceremony, or transcript-NUMBER.json of a reshare or of a change of HSMs.
@@ -45,6 +44,9 @@ pub struct VerifyTranscriptArgs {
     /// authority.vkey of the ceremony.
     #[arg(long, value_name = "FILE")]
     vkey: Option<PathBuf>,
+    /// Print only the results of the checks, without the fingerprints.
+    #[arg(long)]
+    no_fingerprints: bool,
 }
 
 pub(crate) fn run_verify(args: VerifyTranscriptArgs) -> Result {
@@ -96,6 +98,9 @@ pub(crate) fn run_verify(args: VerifyTranscriptArgs) -> Result {
     for line in &proven.0 {
         print_wrapped("ok  ", line);
     }
+    if args.no_fingerprints {
+        return Ok(());
+    }
 
     fingerprint::print_hash("authority id", id.as_bytes());
     if let Some(manifest) = manifest {
@@ -125,7 +130,7 @@ impl SuppliedDocuments<'_> {
     /// All supplied manifests, which must start with the genesis.
     fn chain(&self) -> Result<ManifestChain> {
         if self.manifests[0].manifest.predecessor.is_some() {
-            let message = "the first --manifest is not the genesis: earlier manifests are missing";
+            let message = "the first --manifest is not the D-TA's first (genesis) manifest: earlier manifests are missing";
             let remedy = "pass every manifest in order: manifest.json, manifest-2.json and so on";
             return Err(Error::new(ExitKind::Usage, message).remedy_is(remedy));
         }

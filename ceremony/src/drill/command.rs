@@ -32,15 +32,15 @@ use crate::unlock::holder_answer::HolderWithShare;
 use crate::unlock::submit_answers::submit_several;
 use crate::unlock::{HolderCheckpointStore, fetch_request};
 
-/// Prove that a set still opens a backup, without going live.
+/// Prove that the holders can still decrypt a backup, without going live.
 ///
-/// For the unlock set, M holders submit their shares to a session of the running authority, sealed or unlocked. The
-/// authority opens the backup in memory with the HSM, compares every commitment, and wipes the secrets. With --backup
-/// this command opens a drill; without it, it joins the open one.
+/// To test the unlock shares, M holders submit their shares to a session of the running authority, sealed or unlocked.
+/// The authority decrypts the backup in memory with the HSM, compares every commitment, and wipes the secrets. With
+/// --backup this command opens a drill; otherwise it joins the open drill.
 ///
-/// For the domain set, pass --domain with all M holders present, on an offline machine that they have started from their
-/// own live medium: it sees every master secret. Without --share, the tool prompts them in turn.
-/// Then use --record to report the drill to the authority.
+/// To test the recovery quorum (domain set), pass --domain with all M holders present. Use an offline machine that the
+/// holders have booted from their own live medium, because that machine sees every master secret. Without --share, the
+/// tool prompts the holders in turn. Then use --record to report the drill to the authority.
 #[derive(Debug, clap::Args)]
 #[command(
     group = clap::ArgGroup::new("given").multiple(true),
@@ -58,7 +58,7 @@ use crate::unlock::{HolderCheckpointStore, fetch_request};
     dta ceremony drill --record report.json"
 )]
 pub struct DrillArgs {
-    /// The backup to open.
+    /// The backup to decrypt.
     #[arg(long, value_name = "FILE")]
     pub(crate) backup: Option<PathBuf>,
     /// A holder's share; repeat for each holder who is present.
@@ -87,10 +87,10 @@ pub struct DrillArgs {
     /// The passphrase file for each --holder-key, in the same order. By default the tool prompts for each passphrase.
     #[arg(long = "passphrase-file", value_name = "FILE")]
     pub(crate) passphrase_files: Vec<PathBuf>,
-    /// Drill the domain set, offline on this machine.
+    /// Test the shares of the recovery quorum (domain set), offline on this machine.
     #[arg(long, requires = "backup")]
     domain: bool,
-    /// Record the report of a domain set's drill in the authority's log.
+    /// Record the report from a --domain drill in the authority's audit log.
     #[arg(long, value_name = "FILE", group = "mode")]
     record: Option<PathBuf>,
     /// Write the open drill's request to this new file, for remote holders.
@@ -99,7 +99,7 @@ pub struct DrillArgs {
     /// Answer the request in this file; no authority is needed.
     #[arg(long, value_name = "FILE", group = "mode", hide = true, requires_all = ["given", "out"])]
     remote: Option<PathBuf>,
-    /// Submit a remote holder's answer to the authority (`-`: standard input), or several.
+    /// Submit one or more answer files from remote holders to the authority (`-`: standard input).
     #[arg(long, value_name = "FILE", group = "mode", num_args = 1..)]
     submit: Vec<PathBuf>,
     /// Close the open drill and wipe its shares.
@@ -145,7 +145,7 @@ pub(crate) fn run(args: DrillArgs) -> Result {
 /// Opens a drill or joins the open one, and submits the local shares.
 fn run_locally(args: &DrillArgs) -> Result {
     if args.backup.is_none() && args.has_no_share() {
-        let message = "--backup opens a drill, --share and --holder-key join one";
+        let message = "pass --backup to start a drill, or --share and --holder-key to join one";
         return Err(usage(message));
     }
 
@@ -319,7 +319,7 @@ fn print_progress(progress: &DrillProgress) {
     {
         println!("{}", drill::OPENED_WITH_HSM);
         println!(
-            "opened    {} of {}, each matching its commitment",
+            "decrypted {} of {}, each matching its commitment",
             pluralise(*keys, "master key"),
             pluralise(*customers, "customer")
         );
@@ -354,7 +354,8 @@ fn answer_remotely(args: &DrillArgs, path: &Path) -> Result {
     let request = fetch_request::read_request(path)?;
     let present = HolderCredentials::gather(&args.holder_files())?;
     let [(at, share)] = present.shares.as_slice() else {
-        let message = "an answer carries one holder's share; answer separately for each holder";
+        let message =
+            "an answer file contains only one holder's share; answer separately for each holder";
         return Err(usage(message));
     };
 

@@ -29,7 +29,7 @@ pub(super) fn run(args: &DrillArgs) -> Result {
     let path = args
         .backup
         .as_deref()
-        .ok_or_else(|| usage("--backup must name the backup to open"))?;
+        .ok_or_else(|| usage("--backup must name the backup to decrypt"))?;
 
     let backup = read_backup(path)?;
     let signed = perform(args, &backup)?;
@@ -48,7 +48,7 @@ pub(super) fn run(args: &DrillArgs) -> Result {
     let names: Vec<_> = signed.signatures.iter().map(|s| s.name.as_str()).collect();
     print_wrapped("signed    ", &names.join(", "));
     println!(
-        "opened    {}, each matching its commitment",
+        "decrypted {}, each matching its commitment",
         pluralise(report.keys.len() as u64, "master key")
     );
     println!("{}", drill::WIPED);
@@ -95,7 +95,7 @@ fn perform(args: &DrillArgs, backup: &StateBackup) -> Result<SignedDrillReport> 
 fn print_share_check(share_check: &ShareCheckOutcome, (path, key): (&Path, &HolderSecrets)) {
     let path = path.display();
     if !share_check.is_accepted() {
-        let refused = format!("{path}, opened by {}: {share_check}", key.name());
+        let refused = format!("{path}, decrypted by {}: {share_check}", key.name());
         terminal_io::print_error(&refused, share_check.remedy());
     } else if !is_json() {
         screens::print_verdict(share_check);

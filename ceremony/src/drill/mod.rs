@@ -34,14 +34,15 @@ pub use operator_protocol::drill_report::{
 };
 
 /// Shown when the unlock set and the HSM have opened the backup.
-pub const OPENED_WITH_HSM: &str = "The drill succeeded: these shares and the HSM open the backup.";
+pub const OPENED_WITH_HSM: &str =
+    "The drill succeeded: these shares and the HSM decrypt the backup.";
 /// Shown next, to confirm that the D-TA is unchanged.
-pub const NOTHING_CHANGED: &str = "Everything opened has been wiped; nothing has changed.";
+pub const NOTHING_CHANGED: &str = "All decrypted secrets have been wiped; nothing has changed.";
 /// Shown when the domain set has opened the backup.
 pub const OPENED_WITHOUT_HSM: &str =
-    "The drill succeeded: these shares open the backup without the HSM.";
+    "The drill succeeded: these shares decrypt the backup without the HSM.";
 /// The message that confirms that no secret remains after a drill.
-pub const WIPED: &str = "Everything opened has been wiped.";
+pub const WIPED: &str = "All decrypted secrets have been wiped.";
 /// Shown when the authority has accepted a report.
 pub const RECORDED: &str = "recorded: the log shows who held the drill and when";
 
@@ -175,15 +176,15 @@ impl Signable for DraftDrillReport<'_> {
         lines.extend([
             ReviewLine::entry("  authority ", report.authority),
             ReviewLine::entry("  backup    ", report.backup),
-            ReviewLine::entry("  made      ", report.made),
+            ReviewLine::entry("  created   ", report.made),
         ]);
 
         lines.extend(review_lines::roster(self.set.roster(), holder));
         lines.extend(ForeignRecipientWarning::latest(self.chain, holder).map(ReviewLine::note));
 
         let text = format!(
-            "With {}, this machine opens the backup and its {}. You give your share, and sign a report that the \
-             backup opens. If it does not, the report is thrown away.",
+            "With {}, this machine decrypts the backup and its {}. You give your share, and sign a report that the \
+             backup can be decrypted. If decryption fails, the report is discarded.",
             pluralise(self.set.threshold().m(), "share"),
             pluralise(report.keys.len() as u64, "master key")
         );

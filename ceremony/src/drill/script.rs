@@ -46,8 +46,8 @@ fn sections(kind: SetKind, set: &HolderSet, in_force: &Manifest) -> Vec<ScriptSe
 
 fn roles(kind: SetKind, set: &HolderSet) -> ScriptSection {
     let attendance = format!(
-        "Any {} of these {} holders must attend, with share and key. Prefer different holders from last time, \
-         because a drill tests only the shares that are brought. Nothing goes live.",
+        "Any {} of these {} holders must attend, and bring their shares and key files. Prefer different holders \
+         from last time, because a drill tests only the shares that are brought. Nothing goes live.",
         set.threshold().m(),
         set.threshold().n()
     );
@@ -71,7 +71,9 @@ fn materials(kind: SetKind) -> ScriptSection {
     let own = vec![
         task(machine),
         task("the latest backup, fetched from storage"),
-        task("each holder: share file or page, key file, your passphrase"),
+        task(
+            "each holder brings their share file or paper share, their key file and their passphrase",
+        ),
         task("pens, and a copy of this script for each witness"),
     ];
     common_sections::materials(own, None)
@@ -80,7 +82,7 @@ fn materials(kind: SetKind) -> ScriptSection {
 fn before(kind: SetKind) -> ScriptSection {
     let mut entries = vec![
         task(
-            "command: dta backup inspect FILE - it shows the expected set or, for an older backup, the expected authority id",
+            "command: dta backup inspect FILE - it shows the expected holder set or, for an older backup, the expected authority id",
         ),
         ScriptEntry::WriteIn("backup: date, sha256"),
     ];
@@ -105,8 +107,8 @@ fn unlock_steps(set: &HolderSet, in_force: &Manifest) -> ScriptSection {
     for number in 1..=m {
         entries.push(task(format!(
             "holder {number} of {m} comes to the keyboard alone and runs: dta ceremony drill --share FILE \
-             --holder-key FILE; reads who asks, for what, and what has changed, and answers y only if they \
-             agree; name ...................."
+             --holder-key FILE; reads the request and any reported changes, and answers y only if they agree; name \
+             ...................."
         )));
         entries.push(screen(format!("{} asks for: drill", in_force.authority)));
         entries.push(screen(verdict_line(
@@ -117,7 +119,7 @@ fn unlock_steps(set: &HolderSet, in_force: &Manifest) -> ScriptSection {
 
     entries.extend([OPENED_WITH_HSM, NOTHING_CHANGED].map(screen));
     ScriptSection {
-        title: "The drill: what the screen shows",
+        title: "Run the drill, and check its output",
         entries,
     }
 }
@@ -151,7 +153,7 @@ fn domain_steps(set: &HolderSet) -> ScriptSection {
     entries.push(screen(RECORDED));
 
     ScriptSection {
-        title: "The drill: what the screen shows",
+        title: "Run the drill, and check its output",
         entries,
     }
 }
@@ -176,8 +178,8 @@ fn after(kind: SetKind) -> ScriptSection {
 fn exceptions(kind: SetKind) -> ScriptSection {
     let missing = match kind {
         SetKind::Domain => {
-            "Without M good domain shares, losing the HSM is the end of this D-TA. If fewer are left, plan a reshare \
-             with a new [domain] now."
+            "Without M good domain shares, this D-TA cannot be recovered if the HSM is lost. If fewer are left, \
+             plan a reshare with a new [domain] now."
         }
         _ => {
             "If fewer than M good shares are left, plan a reshare now, while the authority is unlocked."
@@ -198,8 +200,8 @@ fn exceptions(kind: SetKind) -> ScriptSection {
             ),
         ),
         (
-            "The shares are accepted but the backup does not open",
-            "This backup is unusable. Write down what the screen shows. Drill an earlier backup, and make a new one immediately."
+            "The shares are accepted but the backup cannot be decrypted",
+            "This backup is unusable. Write down what the screen shows. Drill an earlier backup, and create a new one immediately."
                 .to_owned(),
         ),
         (

@@ -39,8 +39,8 @@ pub struct HolderNewArgs {
     /// Take the passphrase from the first line of this file instead of asking twice.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
-    /// Seal shares to this age plugin recipient, such as age1yubikey1... or age1tag1..., instead of to a key in the
-    /// file. The hardware must be plugged in, now and whenever the key is opened.
+    /// Encrypt shares to this age plugin recipient, such as age1yubikey1... or age1tag1..., instead of to a key in the
+    /// file. The hardware must be plugged in, now and whenever the key is used.
     #[arg(long, requires = "identity_file")]
     recipient: Option<ShareRecipient>,
     /// The file with the plugin's identity (AGE-PLUGIN-...) for --recipient.
@@ -50,32 +50,33 @@ pub struct HolderNewArgs {
 
 /// Describe a NAME.holder.pub file, a share file or a paper share. The share's value is never shown.
 ///
-/// With the holder's key it shows all details, even without the PIN. Without the key it shows only what is visible from
-/// outside. To check that the PIN opens the share, pass --try-pin.
+/// With the holder's key, the command shows all details, even without the PIN. Without the key it shows only the
+/// unencrypted details. To check that the PIN decrypts the share, pass --try-pin.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta holder inspect 5eed...-1-2-1.share --holder-key alice.holder --try-pin\n  \
     dta holder inspect --paper words.txt --holder-key alice.holder")]
 pub struct HolderInspectArgs {
-    /// The file: NAME.holder.pub or a share. Without one, the tool shows the public half and the words of --holder-key.
+    /// The file: NAME.holder.pub or a share. Without one, the tool shows the public keys and the fingerprints of
+    /// --holder-key.
     #[arg(required_unless_present_any = ["paper", "holder_key"])]
     file: Option<PathBuf>,
     /// Inspect a paper share instead: a file with its words, or `-` to type them.
     #[arg(long, value_name = "FILE", conflicts_with = "file")]
     paper: Option<PathBuf>,
-    /// The key that the share is sealed to.
+    /// The key that the share is encrypted to.
     #[arg(long, value_name = "FILE")]
     holder_key: Option<PathBuf>,
     /// Take the key's passphrase from the first line of this file.
     #[arg(long, value_name = "FILE", requires = "holder_key")]
     passphrase_file: Option<PathBuf>,
-    /// Ask for the share's PIN, and check that it opens the share.
+    /// Ask for the share's PIN, and check that it decrypts the share.
     #[arg(long, requires = "holder_key")]
     try_pin: bool,
     /// Like --try-pin, but take the PIN from the first line of this file.
     #[arg(long, value_name = "FILE", requires = "holder_key")]
     pin_file: Option<PathBuf>,
-    /// Use this manifest.json, or chain of manifests, to show what the share's set is for.
+    /// Use this manifest.json, or chain of manifests, to show what the share's holder set is for.
     #[arg(long, value_name = "FILE")]
     manifest: Option<PathBuf>,
 }
@@ -108,7 +109,7 @@ pub(crate) fn run_new(args: HolderNewArgs) -> Result {
     }
     println!("signing key {}", facts.sign_key);
     screens::print(&review_lines::fingerprints(facts));
-    println!("Write all three down. You will read them out, so that others know your key.");
+    println!("Write all three down. You will read them out so others can verify your key.");
     Ok(())
 }
 
@@ -214,7 +215,7 @@ fn show_encrypted_share(name: Option<ShareFileName>) -> Result {
         }));
     }
 
-    println!("a share, sealed to its holder; nothing was opened");
+    println!("a share, encrypted to its holder; nothing was decrypted");
     match name {
         Some(name) => {
             println!("according to its file name (which anybody can change):");
@@ -252,7 +253,7 @@ fn inspect_page(
     }
 
     println!(
-        "a share on paper, {}; nothing was opened",
+        "a share on paper, {}; not decrypted",
         page.form().describe()
     );
     println!("copy      {}", page.copy());
@@ -316,7 +317,7 @@ fn show_share(
 
     let pin = match (pin, opened) {
         (false, _) => "none",
-        (true, true) => "yes, and it opens the share",
+        (true, true) => "yes, and it decrypts the share",
         (true, false) => "yes, not tried; --try-pin asks for it",
     };
     println!("PIN       {pin}");
@@ -326,8 +327,8 @@ fn show_share(
     }
     print_wrapped(
         "",
-        "This does not prove that the share is current: an old share opens too, and so does one from an aborted \
-         ceremony. Only a drill proves an unlock or domain share.",
+        "This does not prove that the share is current: an old share, or one from an aborted ceremony, can be \
+         decrypted too. Only a drill proves that an unlock or domain share is still valid.",
     );
     Ok(())
 }
@@ -364,8 +365,8 @@ fn find_set_kind(args: &HolderInspectArgs, share: &ShareHeader) -> Result<Option
     match chain.find_set(&share.set_id) {
         Some((kind, _)) => Ok(Some(kind)),
         None => Err(refused(
-            format!("it does not describe set {}", share.set_id),
-            "pass the whole chain, or the newest manifest; later admin sets appear in no manifest",
+            format!("it does not describe holder set {}", share.set_id),
+            "pass the whole manifest chain, or the newest manifest. Manifests list only the first admin set",
         )),
     }
 }

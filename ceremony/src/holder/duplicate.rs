@@ -16,8 +16,9 @@ use crate::keys::share_copy::{self, NewShareCopy};
 use crate::keys::share_pin::SharePin;
 use crate::terminal::{prompts, screens, wait_for_scan};
 
-const SPARE_KEY: &str = "The last file is a key file that needs no hardware, and opens with the page's passphrase. Whoever \
-    has both can sign as you. Move it to a medium for the safe, and keep no other copy.";
+const SPARE_KEY: &str = "The last file is a key file that needs no hardware, and is protected by the paper share's passphrase. Whoever has \
+    that file and the passphrase can sign as you. Move the file to removable storage, lock the storage in a safe, and \
+    keep no other copy.";
 
 /// Make another copy of your share, as a file or on paper, with its own PIN or none.
 ///
@@ -47,8 +48,9 @@ pub struct DuplicateShareArgs {
     /// Protect the new copy with the PIN (4 to 48 digits) or passphrase in this file.
     #[arg(long, value_name = "FILE")]
     new_pin_file: Option<PathBuf>,
-    /// On paper: protect the page with the new passphrase only, so that it opens without the holder's key file.
-    /// If that key file needs its hardware, the tool also writes one that does not, under the same passphrase.
+    /// On paper: protect the page with the new passphrase only, so that it can be decrypted without the holder's key
+    /// file. If the holder uses a hardware key, the tool also writes a spare key file. The spare file needs only the
+    /// same passphrase.
     #[arg(long)]
     without_key: bool,
     /// On paper: read the page back from a scan of the printout in this file, instead of from the keyboard. After
@@ -162,7 +164,7 @@ fn new_pin(args: &DuplicateShareArgs, holder: &HolderSecrets) -> Result<Option<S
     if pin.as_ref().is_some_and(SharePin::is_digits) && !is_json() {
         print_wrapped(
             "note: ",
-            "a numeric PIN is only a confirmation; it protects nothing if both this copy and your key file are stolen.",
+            "a numeric PIN only prevents accidental use; it protects nothing if both this copy and your key file are stolen.",
         );
     }
     Ok(pin)

@@ -10,11 +10,11 @@ use serde_json::json;
 
 use crate::unlock::HolderCheckpointStore;
 
-/// Forget what this holder has seen of an authority's audit log. Nothing else changes.
+/// Reset this holder's saved checkpoint of an authority's audit log. Nothing else changes.
 ///
 /// A holder's tool refuses an authority whose log is shorter than before, because that means the log was truncated or
-/// an old state was put back. Only a restore without the log starts a new log, and the operators announce that. Check
-/// with other holders first.
+/// rolled back. A new log starts only when the operators restore a D-TA whose log was lost, and they announce such a
+/// restore. Check with other holders first.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example: dta holder forget-log --holder-key alice.holder \
@@ -24,7 +24,7 @@ pub struct ForgetLogArgs {
     /// The holder's key file.
     #[arg(long, value_name = "FILE")]
     holder_key: PathBuf,
-    /// The file that you pass as --seen when you answer.
+    /// The checkpoint file that you pass as --seen when you answer.
     #[arg(long, value_name = "FILE")]
     seen: Option<PathBuf>,
     /// The authority id.

@@ -57,6 +57,6 @@ pub(crate) fn run(args: &ChangePassphraseArgs) -> Result {
         return print_json(&json!({ "name": key.name().as_str(), "key_file": args.holder_key }));
     }
     println!("Changed the passphrase of {}.", args.holder_key.display());
-    println!("Replace your other copies: they still open with the old passphrase.");
+    println!("Replace your other copies: they still use the old passphrase.");
     Ok(())
 }

@@ -24,16 +24,14 @@ use crate::cli::{STATE_ENTRIES, last_attempt_policy, resume};
 use crate::init;
 use crate::terminal::{CeremonyPrompter, TerminalPrompter, screens};
 
-const REPLACES_SO_PIN: &str = "The ceremony's last step replaces the token's SO PIN with one that only the admin set \
-    can put together. The PIN that you type here then stops working.";
+const REPLACES_SO_PIN: &str = "The ceremony's last step replaces the token's SO PIN with a new PIN that only the admin holders can reconstruct. \
+    The PIN that you type here then stops working.";
 
-/// Found a D-TA from a plan. Nothing that exists is changed, and a failed run removes what it created.
+/// Initialise a D-TA from a plan. Existing data is never changed, and a failed run removes what it created.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example: dta ceremony run plan.toml --out \
-     ceremony/\n\
-     \n\
-     The tool calls each holder in turn. If you pass --holder-key and --passphrase-file for every holder in the \
-     plan, there are no prompts.")]
+#[command(after_help = "Example: dta ceremony run plan.toml --out ceremony/\n\n\
+    The tool prompts each holder in turn. If you pass --holder-key and --passphrase-file for every holder in the \
+    plan, there are no prompts.")]
 pub struct InitCeremonyArgs {
     /// The plan.
     plan: PathBuf,
@@ -44,11 +42,11 @@ pub struct InitCeremonyArgs {
     out: PathBuf,
     #[command(flatten)]
     deal: ShareDealingArgs,
-    /// With an admin set: a file of mode 0600 with the token's current SO PIN. By default the tool prompts for it. The
-    /// PIN is tried once, and replaced at the end by the one that the admin set shares.
+    /// For a plan with admin holders: a file of mode 0600 with the token's current SO PIN. By default the tool prompts
+    /// for it. The PIN is tried once, and replaced at the end by a new PIN that is split among the admin holders.
     #[arg(long, value_name = "FILE")]
     so_pin_file: Option<PathBuf>,
-    /// Try the user PIN and the SO PIN even if the token reports that only one try is left.
+    /// Try the user PIN and the SO PIN even if the token reports that only one attempt is left.
     #[arg(long)]
     spend_last_try: bool,
 }
@@ -169,7 +167,7 @@ fn print_report(report: &InitReport) -> Result {
     }
 
     println!(
-        "\nThe D-TA exists, and {} holders can open it.",
+        "\nThe D-TA is initialised, and {} holders can unlock it.",
         report.threshold
     );
     for (set, _) in report

@@ -114,7 +114,7 @@ pub struct InitialSecurityOfficer<'a> {
 impl InitialSecurityOfficer<'_> {
     /// The officer that a plan with an admin set needs.
     pub(crate) fn require(officer: Option<Self>) -> Result<Self> {
-        let message = "the plan has an admin set, but the token's current SO PIN was not given";
+        let message = "the plan lists admin holders, but the token's current SO PIN was not given";
         let remedy =
             "pass --so-pin-file, or run this command on a terminal to be prompted for the PIN";
         officer.ok_or_else(|| usage(message).remedy_is(remedy))

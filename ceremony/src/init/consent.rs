@@ -53,7 +53,7 @@ impl ManifestOffer {
         let how = if before.is_some() {
             "recovered"
         } else {
-            "founded"
+            "initialised"
         };
 
         let mut lines = vec![ReviewLine::text(format!(
@@ -105,12 +105,12 @@ impl Signable for ManifestOffer {
         for (kind, set) in self.manifest.sets().filter(|(kind, _)| is_dealt(*kind)) {
             let signed = match (kind, &self.before) {
                 (SetKind::Unlock, None) => "the manifest",
-                _ => "for it",
+                _ => "a confirmation",
             };
             let own = set.holder_by_key(&holder.sign_key);
             lines.extend(own.map(|own| {
                 ReviewLine::text(format!(
-                    "You take {kind} share {} and sign {signed}.",
+                    "You receive {kind} share {} and sign {signed}.",
                     own.index
                 ))
             }));
@@ -124,15 +124,15 @@ impl Signable for RecoveryAuthorisation<'_> {
         let mut lines = self.offer.describe(holder);
         let backup = self.backup;
         lines.push(ReviewLine::entry("backup    ", Hex(backup.sha256())));
-        lines.push(ReviewLine::entry("          made ", backup.created()));
+        lines.push(ReviewLine::entry("          created ", backup.created()));
         if self.pins == 0 {
             lines.push(ReviewLine::note(
-                "No customer's pins vouch for this backup.",
+                "This backup was not checked against any customer's pinned public keys.",
             ));
         }
 
-        lines.push(ReviewLine::text("You give your domain share and sign this manifest. That hands every key in the backup to these unlock \
-             holders and this HSM."));
+        lines.push(ReviewLine::text("You give your domain share and sign this manifest. These unlock holders and this HSM then control every \
+            key in the backup."));
         lines
     }
 }

@@ -32,7 +32,7 @@ impl InitCeremony<'_> {
     pub(crate) fn dry_pass(&mut self, info: &HsmTokenInfo) -> Result {
         self.run_dry_steps(info)
             .map_err(with_child_hsm_remedy)
-            .context("the dry pass failed; no real keys or shares were created")
+            .context("the dry run failed; no real keys or shares were created")
     }
 
     fn run_dry_steps(&mut self, info: &HsmTokenInfo) -> Result {
@@ -149,7 +149,7 @@ fn stand_ins(plan: &CeremonyPlan) -> Result<Vec<ThrowawayHolder<'_>>> {
 
 pub(crate) fn generate_throwaway_key(name: &HolderName) -> Result<HolderSecrets> {
     HolderSecrets::generate(name)
-        .context("cannot generate a throw-away key for the dry pass")
+        .context("cannot generate a throw-away key for the dry run")
         .with_exit(ExitKind::Failed)
 }
 

@@ -267,7 +267,7 @@ impl DealtSet {
         let commitments = self.commitments.clone();
         self.plan
             .to_holder_set(self.set_id, self.epoch, commitments)
-            .map_err(|error| failed("the planned set is not valid").because(error))
+            .map_err(|error| failed("the holder set in the plan is not valid").because(error))
     }
 
     /// Pairs each share with its recipient.
@@ -363,7 +363,7 @@ impl ManifestDraft {
                 "the signing key of {} is not the one that the plan lists for holder {index}",
                 agreed.key().name()
             );
-            let remedy = "open the key file of the holder named in the plan";
+            let remedy = "use the key file of the holder named in the plan";
             return Err(failed(message).remedy_is(remedy));
         }
 
@@ -493,14 +493,14 @@ pub(crate) fn add_share(
 ) -> Result {
     let verdict = collector.offer(index, encoded);
     if !verdict.is_accepted() {
-        let message = format!("share {index} does not open the set: {verdict}");
+        let message = format!("share {index} is not valid for the holder set: {verdict}");
         return Err(failed(message).remedy_is(CHECK_MEDIUM));
     }
     Ok(())
 }
 
 pub(crate) fn combine(collector: &ShareCollector) -> Result<QuorumSecret> {
-    let message = "the shares that were read back do not open the set";
+    let message = "the shares that were read back do not reconstruct the original secret";
     collector
         .combine()
         .map_err(|error| failed(message).because(error))
@@ -563,7 +563,7 @@ mod tests {
         assert_eq!(
             draft.offer().unwrap_err().to_string(),
             format!(
-                "the manifest that begins epoch 2 is not the one that set {set_id} was dealt for"
+                "holder set {set_id} was created for a different manifest from the first manifest of epoch 2"
             )
         );
     }
@@ -669,7 +669,10 @@ mod tests {
                 let foreign = read_back(&DtaWithHolders::new(2, 3).shares[2]);
                 draft.slots[at].confirmed.as_mut().unwrap().read_back = foreign;
             };
-            assert_refused(finish(|_| {}, swap), "share 3 does not open the set");
+            assert_refused(
+                finish(|_| {}, swap),
+                "share 3 is not valid for the holder set",
+            );
         }
     }
 

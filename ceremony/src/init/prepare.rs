@@ -150,13 +150,14 @@ fn dta_exists(state: &Path, purpose: InitPurpose) -> Error {
     );
     conflict(message).remedy_is(match purpose {
         InitPurpose::Initialise | InitPurpose::Rehearse => {
-            "name another directory for a new D-TA; if the founding of this one was killed at its last step, the \
-             D-TA is complete, and if it has an admin set, dta ceremony admin status shows whether the SO PIN was \
-             handed over"
+            "to create a new D-TA, choose another directory. If this D-TA's initialisation was killed at its last \
+             step, the D-TA is complete. If it has admin holders, run dta ceremony admin status to see whether the \
+             SO PIN was handed over"
         }
         InitPurpose::Recover => {
-            "if a recovery that was killed at its last step created it, it is complete: start the authority with it \
-             and a new anchor_dir; otherwise name another directory"
+            "if this directory comes from a recovery that was killed at its last step, the recovery is complete. \
+             In that case, start the authority with this directory and a new anchor_dir. Otherwise choose another \
+             directory"
         }
     })
 }
@@ -194,8 +195,8 @@ fn ensure_unused(dir: &Path, in_the_way: impl Fn(&str) -> bool) -> Result {
     for entry in base::files::low_level::entries(dir).map_err(directory_error("read", dir))? {
         if in_the_way(&entry.file_name().unwrap_or_default().to_string_lossy()) {
             return Err(conflict(FileExistsError(entry)).remedy_is(
-                "name new directories; if an earlier ceremony was killed halfway, its files open nothing and you can \
-                 delete them",
+                "name new directories; if an earlier ceremony was killed halfway, its files cannot unlock \
+                 anything, and you can delete them",
             ));
         }
     }

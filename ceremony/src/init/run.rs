@@ -456,8 +456,10 @@ impl<'a> InitCeremony<'a> {
         );
 
         let total = u32::try_from(self.sequence.len()).unwrap_or(u32::MAX);
-        let record = self.steps.record_step(step, self.prompter.now());
-        self.prompter.report(record, total);
+        let line = step.line.clone();
+        let mut displayed = self.steps.record_step(step, self.prompter.now()).clone();
+        displayed.detail = line;
+        self.prompter.report(&displayed, total);
     }
 }
 
@@ -469,16 +471,17 @@ fn label(text: String) -> Name {
 /// Refuses a plan that is for an existing D-TA.
 pub(super) fn ensure_init_plan(plan: &CeremonyPlan) -> Result {
     if plan.succeeds.is_some() {
-        let message = "the plan has `succeeds`, so it is for an existing D-TA";
+        let message = "the plan sets `succeeds`, so it is for an existing D-TA";
         return Err(conflict(message).remedy_is(
-            "run `dta ceremony reshare` or `dta restore --new-hsm`; only a founding can be rehearsed",
+            "run `dta ceremony reshare` or `dta restore --new-hsm`; only an initial key ceremony can be rehearsed",
         ));
     }
 
     if plan.follows.is_some() {
-        let message = "the plan has `follows`, so it is for the admin set of an existing D-TA";
+        let message =
+            "the plan sets `follows`, so it is for renewing the admin shares of an existing D-TA";
         return Err(conflict(message).remedy_is(
-            "run `dta ceremony admin renew --plan`, or remove `follows` to found another D-TA",
+            "run `dta ceremony admin renew --plan`, or remove `follows` to initialise another D-TA",
         ));
     }
     Ok(())
@@ -492,7 +495,7 @@ pub(crate) fn verify_wrap(
     manifest: &Manifest,
 ) -> Result<HsmSecret> {
     unwrap_k_hsm(hsm, wrap, context, &manifest.check_value)
-        .context("cannot reopen the HSM's half of the lock")
+        .context("cannot unwrap the HSM's half of the state encryption key")
         .with_exit(ExitKind::Failed)
 }
 
@@ -546,8 +549,7 @@ fn hand_over_error(index: ShareIndex, error: ShareHandOverError<PrompterError>) 
 }
 
 fn so_pin_pending(error: Error) -> Error {
-    let message = "the D-TA exists and all its shares are valid, but the token's SO PIN was not handed over to the \
-                   admin set";
+    let message = "the D-TA exists and all its shares are valid, but the token's SO PIN was not handed over to the admin holders";
     error.context(message).remedy_is(
         "do not run the ceremony again: run dta ceremony admin finish with M admin shares and the same SO PIN",
     )

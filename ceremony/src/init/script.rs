@@ -40,7 +40,7 @@ fn sections(plan: &CeremonyPlan) -> Vec<ScriptSection> {
 fn roles(plan: &CeremonyPlan) -> ScriptSection {
     let threshold = plan.unlock.threshold;
     let attendance = format!(
-        "All {} holders must attend. Afterwards, any {} of them can open this D-TA together, with the HSM.",
+        "All {} holders must attend. Afterwards, any {} of them can unlock this D-TA together, with the HSM.",
         threshold.n(),
         threshold.m()
     );
@@ -73,14 +73,16 @@ fn describe_privileges(kind: SetKind, set: &HolderSetPlan) -> String {
 
 fn materials(plan: &CeremonyPlan) -> ScriptSection {
     let mut entries = vec![
-        task("a machine that nobody else uses today, with dta, and hsm.toml for its token"),
+        task(
+            "a machine that nobody else uses today; dta is installed on it, and its hsm.toml points to the token",
+        ),
         task(format!(
             "the HSM with token {}, serial {}",
             plan.token.label, plan.token.serial
         )),
         task("the plan file, whose hash is on the first page"),
         task(
-            "each holder: your own key file on your own medium, your passphrase, a medium for the share",
+            "each holder brings their key file on their own storage medium, their passphrase, and a medium for the share",
         ),
         task("pens, envelopes, and a copy of this script for each witness"),
     ];
@@ -107,11 +109,11 @@ fn before(plan: &CeremonyPlan) -> ScriptSection {
 fn steps(plan: &CeremonyPlan) -> ScriptSection {
     let approvals = approval_flags(plan.approval.as_ref());
     let mut entries = vec![task(format!(
-        "command: dta ceremony run plan.toml --site NAME --out DIR{approvals}"
+        "command: dta ceremony run plan.toml --instance NAME --out DIR{approvals}"
     ))];
     entries.extend(screens(plan, steps::sequence(plan)));
     ScriptSection {
-        title: "The ceremony: each line as the screen shows it",
+        title: "Run the ceremony, and check each line of output",
         entries,
     }
 }
@@ -144,7 +146,7 @@ fn after(plan: &CeremonyPlan) -> ScriptSection {
 
     if plan.admin.is_some() {
         entries.push(task(
-            "command: dta ceremony admin status --site NAME - it says: follows it",
+            "command: dta ceremony admin status --instance NAME - it says: in sync",
         ));
         entries.push(task(
             "every note and file containing the HSM's old SO PIN is destroyed",
@@ -173,10 +175,10 @@ fn exceptions(plan: &CeremonyPlan) -> ScriptSection {
         ),
         Some(_) => (
             "If state.db does not exist, there is no D-TA: start section 4 again. If it exists, the SO PIN has not \
-             been handed over, so keep the current one. Run dta ceremony admin finish --so-pin-file FILE with the \
-             admin holders, then continue with section 5.",
-            "If state.db exists, the D-TA is complete, but the SO PIN may be unchanged, so keep it. Run dta ceremony \
-             admin finish --so-pin-file FILE with the admin holders, then continue with section 5.",
+             been handed over, so keep the current SO PIN. Run dta ceremony admin finish --so-pin-file FILE with \
+             the admin holders, then continue with section 5.",
+            "If state.db exists, the D-TA is complete, but the SO PIN may be unchanged, so keep that PIN. Run dta \
+             ceremony admin finish --so-pin-file FILE with the admin holders, then continue with section 5.",
         ),
     };
     let failed = format!(
@@ -186,9 +188,9 @@ fn exceptions(plan: &CeremonyPlan) -> ScriptSection {
 
     common_sections::exceptions([
         (
-            "A holder is absent, or a key file does not open",
-            "Stop before the command in section 4. All holders in the plan must attend; otherwise you need a new plan. \
-             Holders who cannot travel can join later, in a reshare by mail, with their own copy of \
+            "A holder is absent, or a key file cannot be decrypted",
+            "Stop before the command in section 4. All holders in the plan must attend; otherwise you need a new \
+             plan. Holders who cannot travel can join later, in a reshare by email, with their own copy of \
              dta-holder.html.".to_owned(),
         ),
         ("A holder does not agree", DOES_NOT_AGREE.to_owned()),

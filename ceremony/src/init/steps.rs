@@ -118,7 +118,10 @@ pub(crate) fn open_backup(keys: impl Display) -> CeremonyStep {
         "opened every master key from escrow and checked its commitment, {keys} in all; an unlocked authority made \
          the backup"
     );
-    CeremonyStep::new("open-backup", line)
+    CeremonyStep::new("open-backup", line).displayed_as(format!(
+        "decrypted every master key from escrow and checked its commitment, {keys} in all; an unlocked authority \
+         created the backup"
+    ))
 }
 
 pub(crate) fn compare(with: impl Display) -> CeremonyStep {
@@ -132,7 +135,9 @@ pub(super) fn dry_deal(plan: &CeremonyPlan) -> CeremonyStep {
     };
     let sizes = sizes(plan);
     let line = format!("dry pass: created two keys on the token, and dealt {secrets} {sizes}");
-    CeremonyStep::new("dry-deal", line)
+    CeremonyStep::new("dry-deal", line).displayed_as(format!(
+        "dry run: created two keys on the token, and split {secrets} {sizes}"
+    ))
 }
 
 pub(super) fn dry_shares(plan: &CeremonyPlan) -> CeremonyStep {
@@ -145,7 +150,11 @@ pub(super) fn dry_shares(plan: &CeremonyPlan) -> CeremonyStep {
          throw-away key and opened it",
         pluralise(shares, "share")
     );
-    CeremonyStep::new("dry-shares", line)
+    CeremonyStep::new("dry-shares", line).displayed_as(format!(
+        "dry run: encrypted {} to the holders' keys, wrote them and read them back; also encrypted each to a \
+         throw-away key and decrypted it",
+        pluralise(shares, "share")
+    ))
 }
 
 pub(super) fn dry_open(plan: &CeremonyPlan) -> CeremonyStep {
@@ -158,7 +167,10 @@ pub(super) fn dry_open(plan: &CeremonyPlan) -> CeremonyStep {
         "dry pass: {m} throw-away shares and the HSM open both locks{others}; destroyed the keys, shares and \
          secret{plural}"
     );
-    CeremonyStep::new("dry-open", line)
+    CeremonyStep::new("dry-open", line).displayed_as(format!(
+        "dry run: unlocking works with {m} throw-away shares and the HSM{others}; destroyed the keys, shares and \
+         secret{plural}"
+    ))
 }
 
 pub(super) fn seal_key(plan: &CeremonyPlan, label: impl Display) -> CeremonyStep {
@@ -194,6 +206,7 @@ pub(crate) fn manifest(plan: &CeremonyPlan, hash: impl Display) -> CeremonyStep 
 pub(crate) fn k_hsm() -> CeremonyStep {
     let line = "the HSM wrapped its half of the lock, and can unwrap it";
     CeremonyStep::new("k-hsm", line)
+        .displayed_as("the HSM wrapped its half of the state encryption key, and can unwrap it")
 }
 
 pub(super) fn share(
@@ -211,7 +224,9 @@ pub(super) fn share(
     let line = format!(
         "{of}share {index} of {n} sealed to {name}, written, read back and verified; {name} signed {signed}"
     );
-    CeremonyStep::new(by_set(set, SHARE), line)
+    CeremonyStep::new(by_set(set, SHARE), line).displayed_as(format!(
+        "{of}share {index} of {n} encrypted to {name}, written, read back and verified; {name} signed {signed}"
+    ))
 }
 
 pub(crate) fn open_set(plan: &CeremonyPlan, set: SetKind) -> CeremonyStep {
@@ -223,7 +238,13 @@ pub(crate) fn open_set(plan: &CeremonyPlan, set: SetKind) -> CeremonyStep {
     let m = threshold(plan, set).m();
     let of = prefix(set);
     let line = format!("{m} of the {of}shares that were read back {open}");
-    CeremonyStep::new(name, line)
+    let secret = by_set(
+        set,
+        ["unlock secret", "admin secret", "manifest's domain key"],
+    );
+    CeremonyStep::new(name, line).displayed_as(format!(
+        "{m} of the {of}shares that were read back reconstruct the {secret}"
+    ))
 }
 
 pub(crate) fn authorise(names: impl Display) -> CeremonyStep {
@@ -244,9 +265,9 @@ pub(super) fn files() -> CeremonyStep {
 pub(crate) fn commit(plan: &CeremonyPlan, state: impl Display) -> CeremonyStep {
     let line = match plan.succeeds {
         Some(_) => {
-            format!("the D-TA is recovered: its state, new audit log and anchor are in {state}")
+            format!("the D-TA is recovered: its state and new audit log are in {state}")
         }
-        None => format!("the D-TA exists: its state, audit log and anchor are in {state}"),
+        None => format!("the D-TA is initialised: its state and audit log are in {state}"),
     };
     CeremonyStep::new("commit", line)
 }
@@ -271,26 +292,29 @@ pub(crate) fn drill_shares(plan: &CeremonyPlan) -> CeremonyStep {
         "drill: {} again",
         pluralise_with(
             m,
-            "holder opened their share file",
-            "holders opened their share files"
+            "holder decrypted their share file",
+            "holders decrypted their share files"
         )
     );
     CeremonyStep::new("drill-shares", line)
 }
 
 pub(crate) fn drill_open() -> CeremonyStep {
-    let line = "drill: their shares and the HSM open the state directory, as after a restart";
+    let line = "drill: their shares and the HSM unlock the state directory, as after a restart";
     CeremonyStep::new("drill-open", line)
 }
 
 pub(crate) fn drill_set(plan: &CeremonyPlan, set: SetKind) -> CeremonyStep {
     let (name, result) = match set {
-        SetKind::Unlock => ("drill-unlock", "they open the set"),
+        SetKind::Unlock => ("drill-unlock", "the shares reconstruct the set's secret"),
         SetKind::Admin => ("drill-admin", "the SO PIN from their shares logs in"),
-        SetKind::Domain => ("drill-domain", "their domain key opens the escrow"),
+        SetKind::Domain => (
+            "drill-domain",
+            "their domain key decrypts the escrowed keys",
+        ),
     };
     let m = threshold(plan, set).m();
-    let line = format!("drill: {m} {set} holders opened their share files again, and {result}");
+    let line = format!("drill: {m} {set} holders decrypted their share files again, and {result}");
     CeremonyStep::new(name, line)
 }
 

@@ -61,7 +61,7 @@ pub fn verify(documents: InitDocuments<'_>) -> Result<ProvenFacts, TranscriptMis
         plan_fact(transcript),
         approvals,
         format!(
-            "it records every step of a ceremony for this plan, {} in all, run by {}",
+            "the transcript records every step of a ceremony for this plan, {} in all, run by {}",
             transcript.steps.len(),
             transcript.tool
         ),
@@ -129,7 +129,7 @@ fn check_further_set(
     }
 
     Ok(format!(
-        "the {kind} set is {}, and each of its holders has confirmed that their share opens: {}",
+        "the {kind} set is {}, and each of its holders has confirmed that they can decrypt their share: {}",
         set.threshold(),
         names(&recorded.present)
     ))

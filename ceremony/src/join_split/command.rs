@@ -24,15 +24,16 @@ use crate::unlock::fetch_request::{eprint_lines, read_text, write_request_file};
 use crate::unlock::submit_answers::submit_several;
 
 const CUSTOMER_FINGERPRINT: RequiredInput = RequiredInput {
-    what: "the first 12 words that the customer read to you",
+    what: "the first 12 words of the split proposal's fingerprint",
     remedy: "pass them with --words",
 };
 
-/// Join a customer's split, which makes this D-TA a member of a group.
+/// Join a customer's key split, which makes this D-TA a member of a group.
 ///
-/// The customer begins with `dta login change` or `dta request split`, and reads its words to you. Each other member's
-/// operator reads that D-TA's words to you, or sends you its .vkey file. Never take those from the customer. If this
-/// D-TA hands on its key, M holders must also sign: at this terminal, or elsewhere with `dta answer`.
+/// The customer begins with `dta login change` or `dta request split`, and reads the proposal's fingerprint to you.
+/// Each other member's operator reads that D-TA's fingerprint to you, or sends you its .vkey file. Never accept the
+/// members' fingerprints or .vkey files from the customer. If this D-TA distributes shares of its key, M holders must
+/// also sign: at this terminal, or elsewhere with `dta answer`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta customer join acme\n  \
@@ -46,23 +47,25 @@ const CUSTOMER_FINGERPRINT: RequiredInput = RequiredInput {
 pub struct JoinSplitArgs {
     /// The customer's name.
     pub name: String,
-    /// One party's machines: the output of `dta audit vkey` of each, with commas between the files. Repeat for every
-    /// party, your own too.
+    /// The verifier key files (from `dta audit vkey`) of one party's machines, separated by commas. Repeat for every
+    /// party, including your own.
     #[arg(long = "party", value_name = "FILES")]
     parties: Vec<String>,
-    /// Another party's name, and the first 12 words that its operator read to you; repeat for each. Without this or
-    /// --party, the tool prompts for them. --show prints your own.
-    #[arg(long, value_name = "NAME=WORDS", value_parser = parse_name_and_fingerprint)]
+    /// Another party's name, and the first 12 words of its fingerprint, as read to you by its operator; repeat for
+    /// each. Without this flag or
+    /// --party, the tool prompts for the fingerprints. --show prints your own fingerprint.
+    #[arg(long = "fingerprint", alias = "heard", value_name = "NAME=WORDS", value_parser = parse_name_and_fingerprint)]
     heard: Vec<(String, String)>,
-    /// The first 12 words that the customer read to you. By default the tool prompts for them.
+    /// The first 12 words of the split proposal's fingerprint, as read to you by the customer. By default the tool
+    /// prompts for them.
     #[arg(long, value_name = "WORDS", conflicts_with_all = ["request", "submit", "show", "abort"])]
     words: Option<String>,
-    /// How long the holders' signatures count, 1 to 1440 minutes. Every other member must have joined by then
+    /// How long the holders' signatures remain valid, 1 to 1440 minutes. Every other member must have joined by then
     /// [default: 1440].
     #[arg(long, conflicts_with_all = ["request", "submit", "show", "abort"], value_parser = clap::value_parser!(u16).range(1..=1440))]
     minutes: Option<u16>,
-    /// The key file of a holder who signs here; repeat for each. By default the tool offers to call the holders to the
-    /// terminal.
+    /// The key file of a holder who signs here; repeat for each. By default the tool offers to prompt each holder in
+    /// turn at this terminal.
     #[arg(long = "holder-key", value_name = "FILE", conflicts_with_all = ["request", "submit", "show", "abort"])]
     holder_keys: Vec<PathBuf>,
     /// The passphrase file for each --holder-key, in the same order. By default the tool prompts for each passphrase.
@@ -75,10 +78,10 @@ pub struct JoinSplitArgs {
     /// Write a public request for remote holders.
     #[arg(long, requires = "out")]
     request: bool,
-    /// With --request: the new file for it.
+    /// With --request: the new file for the request.
     #[arg(long, value_name = "FILE", requires = "request")]
     out: Option<PathBuf>,
-    /// Submit a remote holder's answer (`-`: standard input). Further answers may follow it.
+    /// Submit one or more answer files from remote holders (`-`: standard input).
     #[arg(long, value_name = "FILE")]
     submit: Vec<PathBuf>,
     // These are no values of `--submit`, which would then swallow the name in `--submit FILE NAME`.
@@ -89,10 +92,10 @@ pub struct JoinSplitArgs {
         conflicts_with_all = ["parties", "heard", "words", "minutes", "holder_keys", "request", "show", "abort"]
     )]
     further_answers: Vec<PathBuf>,
-    /// Show how far the split is, and who has signed.
+    /// Show the progress of the key split, and who has signed.
     #[arg(long)]
     show: bool,
-    /// Leave the split. A key that was already dealt stays dealt.
+    /// Leave the key split. Threshold shares that were already distributed are not recalled.
     #[arg(long)]
     abort: bool,
     #[command(flatten)]
@@ -159,7 +162,7 @@ fn current_order(report: &SplitReport) -> Option<(&SplitOrder, Option<&SplitOrde
 }
 
 fn print_own_fingerprint(hash: &[u8; 32]) -> Result {
-    let mut lines = vec!["Read these words of your D-TA to each other operator:".to_owned()];
+    let mut lines = vec!["Read your D-TA's fingerprint to each of the other operators:".to_owned()];
     lines.extend(
         fingerprint::lines_from_hash(hash)
             .iter()
@@ -179,7 +182,7 @@ impl JoinSplitArgs {
 
         match &report.joined {
             None if !terminal_io::can_ask() => Err(usage("--party is needed").remedy_is(
-                "pass --party with the .vkey files of each party, or --heard with the words of each other party",
+                "pass --party with the .vkey files of each party, or --fingerprint with the fingerprint of each other party",
             )),
             None => Ok(true),
             Some(joined) => {
@@ -250,8 +253,9 @@ impl JoinSplitArgs {
             .map(|list| member_keys::read_party(list));
         let files = files.collect::<Result<Vec<_>>>()?;
         let (order, before) = current_order(report).ok_or_else(|| {
-            refused(format!("customer {} has sent no order for a split", self.name))
-                .remedy_is("the customer begins with `dta request split`; after a restart here, it must ask again")
+            refused(format!("customer {} has not proposed a key split", self.name))
+                .remedy_is("the customer begins with `dta request split`; if this D-TA has restarted since, the customer must \
+                    send the proposal again")
         })?;
 
         let parties = match files.is_empty() {
@@ -260,8 +264,8 @@ impl JoinSplitArgs {
         };
         let names = order.verify_parties(&parties).map_err(|refusal| {
             refused(refusal).remedy_is(
-                "pass one --party for each party, and name each file after its D-TA; if the files are right, do not \
-                 join, and tell the other operators",
+                "pass one --party for each party, and name each file after its D-TA. If the files are right, do \
+                 not join, and tell the other operators",
             )
         })?;
         eprint_lines(&screens::rows(&split_consent::describe(
@@ -272,7 +276,10 @@ impl JoinSplitArgs {
         match &self.words {
             Some(typed) => verify_fingerprint(typed, order)?,
             None => verify_fingerprint(
-                &terminal_io::ask("The customer's first 12 words: ", CUSTOMER_FINGERPRINT)?,
+                &terminal_io::ask(
+                    "Fingerprint from the customer (first 12 words): ",
+                    CUSTOMER_FINGERPRINT,
+                )?,
                 order,
             )?,
         }
@@ -331,12 +338,13 @@ impl JoinSplitArgs {
         }) = report.joined.clone()
         else {
             let remedy = format!(
-                "`dta customer join {} --show` shows how far the split is",
+                "`dta customer join {} --show` shows the progress of the key split",
                 self.name
             );
-            return Err(
-                refused("no split of this customer is waiting for holders").remedy_is(remedy)
-            );
+            return Err(refused(
+                "no key split of this customer is waiting for holders' signatures",
+            )
+            .remedy_is(remedy));
         };
 
         Ok(SplitConsentRequest::new(
@@ -375,9 +383,11 @@ impl JoinSplitArgs {
 
         match (&report.joined, &report.offered) {
             _ if self.abort => print_line(format!("This D-TA has left the split of {name}.")),
-            (_, Some(_)) => print_line(format!("An order of {name} is waiting for you to join.")),
+            (_, Some(_)) => print_line(format!(
+                "The customer {name} has proposed a key split, which this D-TA has not joined."
+            )),
             (None, None) => print_line(format!(
-                "No split of {name} is under way. `dta customer show {name}` lists its parts."
+                "No key split is in progress for {name}. `dta customer show {name}` lists its threshold shares."
             )),
             (Some(_), None) => {}
         }
@@ -386,21 +396,22 @@ impl JoinSplitArgs {
     fn next_step(&self, joined: &JoinedSplit) -> String {
         let Some(consent) = &joined.consent else {
             return match joined.must_deal {
-                true => "The holders' session has ended. Join again to open a new one.".to_owned(),
-                false => "Joined. Once the customer has its new file, run `dta backup`.".to_owned(),
+                true => "The signing session for the holders has ended. Join the split again to open a new session.".to_owned(),
+                false => "Joined. Once the customer has its new configuration, run `dta backup`."
+                    .to_owned(),
             };
         };
 
         let until = consent.session.session.expires;
         let next = match consent.progress.describe_missing() {
             Some(missing) => format!(
-                "Joined, but {missing} by {until}. Here: `dta customer join {0} --holder-key FILE`. Elsewhere: `dta \
-                 customer join {0} --request --out FILE`.",
+                "Joined, but {missing} by {until}. To sign here: `dta customer join {0} --holder-key FILE`. For \
+                 remote holders: `dta customer join {0} --request --out FILE`.",
                 self.name
             ),
             None => format!(
-                "Joined and signed. The key is dealt if all members have joined by {until}. Once the customer has its \
-                 new file, run `dta backup`."
+                "Joined and signed. The threshold shares are distributed if all members have joined by {until}. \
+                 Once the customer has its new configuration, run `dta backup`."
             ),
         };
 
@@ -419,9 +430,9 @@ fn open_consent(report: &SplitReport) -> Option<&SplitConsentReport> {
 fn verify_fingerprint(typed: &str, order: &SplitOrder) -> Result {
     match TypedFingerprint::parse(typed, TYPED_WORDS, "the customer")?.is_prefix_of(&order.hash()) {
         true => Ok(()),
-        false => Err(refused("the check `words` failed: the order that this D-TA received has other words").remedy_is(
-            "have the customer read them again; if they still differ, somebody else has sent an order with the \
-             customer's signing key",
+        false => Err(refused("the check `words` failed: the split proposal that this D-TA received has a different fingerprint").remedy_is(
+            "have the customer read the fingerprint again; if it still differs, somebody else has sent a split \
+             proposal with the customer's signing key",
         )),
     }
 }

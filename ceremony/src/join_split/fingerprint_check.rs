@@ -14,8 +14,8 @@ use split::{AttestedMember, SplitMember, SplitOrder};
 pub(super) const TYPED_WORDS: usize = 12;
 
 const OTHER_FINGERPRINTS: RequiredInput = RequiredInput {
-    what: "the words of the other parties",
-    remedy: "pass --heard or --party for each",
+    what: "the fingerprints of the other parties",
+    remedy: "pass --fingerprint or --party for each party",
 };
 
 /// The hash behind the fingerprint that this D-TA's operator reads out.
@@ -27,8 +27,10 @@ pub(super) fn own_hash(order: &SplitOrder, own: &AttestedMember) -> Result<Hash>
             .all(|key| own.node_keys.contains(key))
     };
     let member = order.member(own.authority).filter(is_true).ok_or_else(|| {
-        refused("the check `parties` failed: the order does not have this D-TA's true keys")
-            .remedy_is("do not join; send the customer a new answer, and tell the other operators")
+        refused(
+            "the check `parties` failed: the split proposal does not list this D-TA's actual keys",
+        )
+        .remedy_is("do not join; send the customer a new answer file from this D-TA, and tell the other operators")
     })?;
     Ok(member_hash(order, member))
 }
@@ -69,7 +71,7 @@ pub(super) fn confirm_parties(
             OTHER_FINGERPRINTS,
         )?;
         let typed = terminal_io::ask(
-            "The first 12 words that its operator reads to you: ",
+            "Fingerprint from its operator (first 12 words): ",
             OTHER_FINGERPRINTS,
         )?;
         match identify(order, &known, name.trim(), &typed) {
@@ -91,14 +93,15 @@ fn identify(
     let mut members = order.members.iter();
     let member = members.find(|member| typed.is_prefix_of(&member_hash(order, member)));
     let member = member.ok_or_else(|| {
-        refused(format!("the check `parties` failed: no member of the order has the words of {name}")).remedy_is(
-            "have that operator read them again; if they still differ, the order does not name that D-TA, so do not join",
+        refused(format!("the check `parties` failed: no member in the split proposal has the fingerprint of {name}")).remedy_is(
+            "have that operator read the fingerprint again; if it still differs, the split proposal does not name \
+             that D-TA, so do not join",
         )
     })?;
 
     if let Some(same) = known.iter().find(|one| one.authority == member.authority) {
-        return Err(refused(format!("these are the words of {}", same.name))
-            .remedy_is("type those of another party"));
+        return Err(refused(format!("this is the fingerprint of {}", same.name))
+            .remedy_is("type the fingerprint of another party"));
     }
 
     Ok(AttestedMember {
@@ -145,8 +148,8 @@ mod tests {
     fn an_operator_gets_words_only_for_an_order_with_the_true_keys() {
         let (order, own) = order();
         let rows: &[RefusalCase<SplitOrder>] = &[
-            ("*true keys", |order| drop(order.members.remove(0))),
-            ("*true keys", |order| {
+            ("*actual keys", |order| drop(order.members.remove(0))),
+            ("*actual keys", |order| {
                 let key = test_ceremony::refusal::unknown_holder().public().sign_key;
                 let key = wire::keys::VerifyingKey::from_raw(key.as_bytes()).unwrap();
                 order.members[0].node_keys.push(split::MemberNodeKey(key));
@@ -166,10 +169,12 @@ mod tests {
         };
 
         let rows: &[RefusalCase<SplitOrder>] = &[
-            ("*no member of the order has", |order| order.threshold = 1),
+            ("*no member in the split proposal has", |order| {
+                order.threshold = 1
+            }),
             ("*has several machines", |order| order.members[1].number = 1),
         ];
         assert_each_refused(&order, |received| hear(received, 1), rows);
-        assert_refused(hear(&order, 0), "these are the words of Test D-TA");
+        assert_refused(hear(&order, 0), "this is the fingerprint of Test D-TA");
     }
 }

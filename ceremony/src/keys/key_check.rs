@@ -11,7 +11,7 @@ use super::HolderSecrets;
 use super::sharefile::{self, ShareFileError};
 
 const TEST_PLAINTEXT: &[u8] = b"dta trial\n";
-const NAME_IN_ERRORS: &str = "the trial";
+const NAME_IN_ERRORS: &str = "the test file";
 
 /// A ceremony on this machine would stop at this holder.
 #[derive(Debug, thiserror::Error)]

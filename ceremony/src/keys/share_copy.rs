@@ -73,7 +73,7 @@ pub(crate) enum ShareHandOverError<E> {
 pub(crate) const CANNOT_WRITE_SHARE: &str = "cannot write a share";
 
 pub(crate) fn read_back_error(index: ShareIndex, error: ShareFileError) -> Error {
-    let message = format!("share {index} was written, but does not open when read back");
+    let message = format!("share {index} was written, but cannot be decrypted when read back");
     Error::from(error)
         .context(message)
         .with_exit(ExitKind::Failed)

@@ -27,18 +27,18 @@ use crate::keys::check_plugins;
 use crate::recover;
 use crate::terminal::{CeremonyPrompter, ShareCheckOutcome, TerminalPrompter, screens};
 
-/// Recover a D-TA that has lost its HSM on another one, from a backup and with M holders of its domain set.
+/// Recover a D-TA onto a new HSM after losing the old one, from a backup and with M holders of its domain set (the
+/// recovery quorum).
 ///
 /// The plan names the new token and the new unlock holders, and sets `succeeds` to the manifest hash that `dta backup
-/// inspect` shows. The customers' keys stay the same. Old shares and the old HSM cannot open the new state. Nothing
-/// that exists is changed, and a failed run removes what it created.
+/// inspect` shows. The customers' keys stay the same. Old shares and the old HSM cannot decrypt the new state. Existing
+/// data is never changed, and a failed run removes what it created.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example: dta ceremony recover plan.toml --backup east.backup --state-dir /var/lib/dta --hsm-config \
-     /etc/dta/hsm.toml --out recovery/ --pins acme.toml\n\
-     \n\
-     The tool calls everybody in turn: M domain holders with their share and key, then each new holder with their \
-     key. With --holder-key and --passphrase-file, there are no prompts.",
+        /etc/dta/hsm.toml --out recovery/ --pins acme.toml\n\n\
+        The tool prompts everybody in turn: M domain holders with their share and key, then each new holder with \
+        their key. With --holder-key and --passphrase-file, there are no prompts.",
     override_usage = "dta ceremony recover [OPTIONS] PLAN --backup FILE --state-dir DIR\n         \
                       --hsm-config FILE --out DIR"
 )]
@@ -62,13 +62,14 @@ pub struct RecoverArgs {
     #[arg(long, value_name = "FILE")]
     checkpoint: Option<PathBuf>,
     /// A copy of the lost log, or what survives of it: the directory with `journal` and `checkpoint`. It is only read.
-    /// The backup's checkpoint and the one you pass must both belong to it.
+    /// The backup's checkpoint and --checkpoint must both match this log.
     #[arg(long, value_name = "DIR")]
     audit: Option<PathBuf>,
     /// A customer.toml whose pinned commitments must be among the recovered keys; repeat for each customer.
     #[arg(long, value_name = "FILE")]
     pins: Vec<PathBuf>,
-    /// Recover even though no customer's pins are available. Only the backup's own signature then vouches for it.
+    /// Recover even though no customer's pinned public keys are available. The backup is then verified only by its own
+    /// signature.
     #[arg(long, conflicts_with = "pins")]
     without_pins: bool,
     /// A domain holder's share file, or a file with the words or scanned QR code of a paper share; repeat for each.
@@ -77,7 +78,7 @@ pub struct RecoverArgs {
     /// The PIN of a share file that has one, as SHARE=FILE; repeat for each.
     #[arg(long = "share-pin", value_name = "SHARE=FILE", requires = "shares")]
     share_pins: Vec<String>,
-    /// Do not ask before taking the token from an earlier recovery.
+    /// Do not ask for confirmation before claiming a token that an earlier recovery used.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -114,8 +115,9 @@ pub(crate) fn run(args: RecoverArgs) -> Result {
     if follows_a_recovery {
         cli_support::confirmation::confirm_or_warn(
             args.yes || !args.deal.passphrase_files.is_empty(),
-            "An earlier recovery of this D-TA has used this token. This recovery takes the HSM from that machine.",
-            "Is every other one off for good?",
+            "An earlier recovery of this D-TA has used this token. This recovery takes over the HSM from the \
+             previously recovered machine.",
+            "Are this D-TA's other machines permanently shut down?",
             "name another token in the plan, or restore that machine's own backup without --new-hsm",
         )?;
     }
@@ -156,7 +158,7 @@ fn print_changes(plan: &CeremonyPlan, before: &Manifest) {
 
 /// The backup's signature is not enough: the HSM with the node key is missing, and somebody else may have it.
 fn pins_required_error() -> Error {
-    let message = "without --pins, only the backup's own signature would vouch for it";
+    let message = "without --pins, the backup would be verified only by its own signature";
     usage(message).remedy_is(
         "pass --pins with at least one customer's customer.toml, or --without-pins if none is available",
     )
@@ -238,7 +240,7 @@ fn print_report(recovered: &RecoveryReport) -> Result {
     }
 
     println!(
-        "\nThe D-TA is recovered, and {} holders can open it. Master keys: {}.",
+        "\nThe D-TA is recovered, and {} holders can unlock it. Master keys: {}.",
         recovered.threshold, recovered.master_keys
     );
     println!("Files:");
@@ -256,8 +258,9 @@ fn print_report(recovered: &RecoveryReport) -> Result {
     print_deletion_advice();
     print_wrapped(
         "Next: ",
-        "give every customer the new node key (authority.vkey); their own keys are unchanged. Unless `dta restore` \
-         leads this recovery, give the authority a new anchor_dir: the old one belongs to the old log.",
+        "give every customer the new node key (authority.vkey); their own keys are unchanged. Unless you started \
+         this recovery with `dta restore`, give the authority a new anchor_dir: the old directory belongs to the \
+         old log.",
     );
 
     screens::print_fingerprints([

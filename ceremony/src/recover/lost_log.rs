@@ -61,11 +61,11 @@ impl LostAuditLog {
             let theirs = given.head();
             if have.size == theirs.size && have.root != theirs.root {
                 let message = format!(
-                    "the backup's checkpoint and the one you passed are from two different logs, both with {}",
+                    "the backup's checkpoint and the checkpoint that you passed are from two different logs, both with {}",
                     pluralise(have.size, "entry")
                 );
                 return Err(refused(message).remedy_is(
-                    "stop: one of the two is forged; ask the witnesses, and find out who had access to the node key",
+                    "stop: one of the two checkpoints is forged; ask the witnesses, and find out who had access to the node key",
                 ));
             }
 

@@ -320,7 +320,7 @@ impl RecoveryRun<'_> {
             .request
             .backup
             .decrypt_with_domain(key)
-            .context("cannot open the backup")?;
+            .context("cannot decrypt the backup")?;
         self.ceremony
             .record_step(steps::open_backup(opened.master_keys().count()));
         Ok(opened)
@@ -347,11 +347,11 @@ impl RecoveryRun<'_> {
         // Commitments are public, so anybody can forge the row of a retired key. One key whose secret was decrypted
         // authenticates the whole file, because the file's MAC depends on that secret.
         if !pins.is_empty() && !pins.iter().any(|pin| has(pin, true)) {
-            let message = "every key that the customers have pinned is retired in the backup, so it has none of their \
-                           secrets";
+            let message = "every key that the customers have pinned is retired in the backup, so the backup contains none of \
+                those keys' secrets";
             return Err(refused(message).remedy_is(
-                "pass the customer.toml of a customer whose key is in use; if there is none, this backup is forged or \
-                 was made after the keys were retired",
+                "pass the customer.toml of a customer whose key is in use. If there is no such customer, this \
+                 backup is forged or was made after the keys were retired",
             ));
         }
 
@@ -433,7 +433,8 @@ fn ensure_token_not_in_use(hsm: &HsmClient, chain: &ManifestChain, serial: &str)
         Ok(_) => return Ok(false),
         Err(AnchorError::RolledBack { token, .. }) => token,
         Err(error) => {
-            let message = format!("token {serial} has an unusable anchor for this D-TA");
+            let message =
+                format!("token {serial} has an unusable rollback marker (anchor) for this D-TA");
             let remedy = "name another token in the plan, and find out who wrote that anchor";
             return Err(refused(message).because(error).remedy_is(remedy));
         }
@@ -444,8 +445,8 @@ fn ensure_token_not_in_use(hsm: &HsmClient, chain: &ManifestChain, serial: &str)
             "token {serial} belongs to this D-TA: it records a manifest of epoch {epoch} that is not in the backup"
         );
         return Err(refused(message).remedy_is(
-            "start the D-TA with that token, or restore onto it from a later backup; to abandon that token, name \
-             another one in the plan",
+            "start the D-TA with that token, or restore onto it from a later backup. To abandon that token, \
+             specify another token in the plan",
         ));
     }
     Ok(true)
@@ -525,10 +526,11 @@ pub fn check_plan<'a>(plan: &CeremonyPlan, current: &'a Manifest) -> Result<&'a 
     if plan.succeeds != Some(hash) {
         let message = match plan.succeeds {
             None => {
-                "the plan has no `succeeds`, so it is for a founding, not a recovery".to_owned()
+                "the plan has no `succeeds`, so it is for an initial key ceremony, not a recovery"
+                    .to_owned()
             }
             Some(planned) => format!(
-                "the plan succeeds manifest {planned}, but the backup's current manifest is {hash}"
+                "`succeeds` in the plan refers to manifest {planned}, but the backup's current manifest is {hash}"
             ),
         };
         return Err(refused(message).remedy_is(
@@ -546,9 +548,9 @@ pub fn check_plan<'a>(plan: &CeremonyPlan, current: &'a Manifest) -> Result<&'a 
     }
 
     if plan.domain.is_some() {
-        let message = "the plan has a [domain] table, but a recovery keeps the domain set";
+        let message = "the plan has a [domain] table, but a recovery cannot change the recovery quorum (domain set)";
         return Err(refused(message).remedy_is(
-            "remove [domain]; afterwards, renew the domain set with a reshare that has [domain] in its plan",
+            "remove [domain] from the plan. To change the recovery quorum afterwards, run a reshare with [domain] in its plan",
         ));
     }
 
@@ -567,17 +569,18 @@ pub fn check_plan<'a>(plan: &CeremonyPlan, current: &'a Manifest) -> Result<&'a 
     if keys.any(|key| key.hsm.as_str() == serial) {
         let message = format!("the D-TA in the backup already uses token {serial}");
         return Err(refused(message).remedy_is(
-            "if you still have that token, use `dta restore` without --new-hsm; otherwise name another token in the \
-             plan. If a new token's serial number is all zeros, give it its own with `token_serial` in hsm.toml",
+            "if you still have that token, use `dta restore` without --new-hsm; otherwise name another token in \
+             the plan. If a new token's serial number is all zeros, assign a unique serial number with \
+             `token_serial` in hsm.toml",
         ));
     }
     Ok(domain)
 }
 
 pub fn no_domain_set() -> Error {
-    refused("the D-TA in the backup has no domain set: nobody can recover it without its HSM")
+    refused("the D-TA in the backup has no recovery quorum (domain set), so nobody can recover it without its HSM")
         .remedy_is(
-            "use `dta restore` without --new-hsm if you still have the HSM and the unlock set",
+            "use `dta restore` without --new-hsm if you still have the HSM and the unlock shares",
         )
 }
 

@@ -41,7 +41,8 @@ fn roles(plan: &CeremonyPlan, domain: &HolderSet) -> ScriptSection {
     let old = domain.threshold();
     let new = plan.unlock.threshold;
     let attendance = format!(
-        "Any {} of these {} domain holders must attend, with share and key. All {} new unlock holders must attend, with their keys.",
+        "Any {} of these {} domain holders must attend, and bring their shares and key files. All {} new unlock \
+         holders must attend, with their keys.",
         old.m(),
         old.n(),
         new.n()
@@ -56,7 +57,7 @@ fn roles(plan: &CeremonyPlan, domain: &HolderSet) -> ScriptSection {
 fn materials(plan: &CeremonyPlan) -> ScriptSection {
     let own = vec![
         task(
-            "a machine that nobody else uses today, with dta, and the library of the new HSM's vendor",
+            "a machine that nobody else uses today; dta and the new HSM's PKCS#11 library are installed on it",
         ),
         task(format!(
             "the new HSM with token {}, serial {}",
@@ -71,8 +72,10 @@ fn materials(plan: &CeremonyPlan) -> ScriptSection {
         task(
             "the last checkpoint that a witness or a customer has, and a copy of the lost log if there is one",
         ),
-        task("each domain holder: share file, key file, your passphrase"),
-        task("each new holder: your own key file, your passphrase, a medium for the share"),
+        task("each domain holder brings their share file, key file and passphrase"),
+        task(
+            "each new holder brings their own key file and passphrase, and a storage medium for the share",
+        ),
         task(
             "the plan file, whose hash is on the first page; pens, envelopes, and a copy of this script for each witness",
         ),
@@ -120,7 +123,7 @@ fn steps(plan: &CeremonyPlan, domain: &HolderSet) -> ScriptSection {
     entries.extend(shown);
 
     ScriptSection {
-        title: "The recovery: each line as the screen shows it",
+        title: "Run the recovery, and check each line of output",
         entries,
     }
 }
@@ -129,15 +132,15 @@ fn after(plan: &CeremonyPlan) -> ScriptSection {
     let mut entries = vec![ScriptEntry::WriteIn("authority id, first 6 words")];
     entries.extend(TRANSCRIPT);
     entries.extend([
-        task("the authority id is the one that everybody wrote down when the D-TA was founded"),
+        task("the authority id is the one that everybody wrote down when the D-TA was initialised"),
         task(
             "command: dta ceremony verify --transcript transcript.json --manifest manifest.json --plan plan.toml --vkey authority.vkey",
         ),
-        task("the new holders unlock when the command calls them, and it says that the D-TA is back"),
+        task("the new holders unlock when the command prompts them, and the command reports that the D-TA is unlocked"),
         task(
             "every customer receives the new authority.vkey, and checks it over a channel other than the network",
         ),
-        task("if the old HSM turns up, its keys are destroyed"),
+        task("if the old HSM is found, its keys are destroyed"),
     ]);
     entries.extend(hand_over_checks("", [(SetKind::Unlock, &plan.unlock)]));
 
@@ -155,7 +158,7 @@ fn exceptions() -> ScriptSection {
         ),
         ("A holder does not agree", DOES_NOT_AGREE.to_owned()),
         (
-            "The backup lacks what a customer has pinned, or the log does not match",
+            "The backup is missing a key that a customer has pinned, or the log does not match",
             "Stop. The backup may be forged or too old. The command removes what it created. Use another backup, \
              and find out who had access to the node key.".to_owned(),
         ),
@@ -166,8 +169,8 @@ fn exceptions() -> ScriptSection {
         ),
         (
             "The power fails, or the process is killed",
-            "Run the same command again. If it calls the domain holders, start section 4 again. Otherwise the D-TA is \
-             recovered: continue with section 5.".to_owned(),
+            "Run the same command again. If it prompts the domain holders, start section 4 again. Otherwise the \
+             D-TA is recovered: continue with section 5.".to_owned(),
         ),
     ])
 }

@@ -92,18 +92,18 @@ pub fn verify_recovery(
             authorised.join(", ")
         ),
         format!(
-            "each holder of the new unlock set has confirmed that their share opens: {}",
+            "each holder of the new unlock set has confirmed that they can decrypt their share: {}",
             names(&transcript.present)
         ),
         signer_fact(node),
         plan_fact(transcript),
         format!(
-            "it records that every master key in backup {} was opened and matches its commitment, {} in all",
+            "the transcript records that every master key in backup {} was decrypted and matches its commitment, {} in all",
             record.backup, record.master_keys
         ),
         approvals,
         format!(
-            "it records every step of a recovery for this plan, {} in all, run by {}",
+            "the transcript records every step of a recovery for this plan, {} in all, run by {}",
             transcript.steps.len(),
             transcript.tool
         ),

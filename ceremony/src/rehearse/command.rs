@@ -30,7 +30,7 @@ use crate::terminal::screens;
 /// Rehearse a plan: every step of the ceremony on a throw-away SoftHSM2 token, then a drill. Nothing is kept.
 ///
 /// At a terminal the holders practise: each gets the same prompts as in the ceremony, and M of them enter their shares
-/// again in the drill. A throw-away key replaces each holder's own. With --non-interactive or --json there are no
+/// again in the drill. A throw-away key replaces each holder's own key. With --non-interactive or --json there are no
 /// prompts.
 ///
 /// A plan with `succeeds` is rehearsed on a throw-away D-TA modelled on --manifest. The real D-TA is not touched and
@@ -52,7 +52,7 @@ pub struct RehearseArgs {
     /// For a plan with `succeeds`: the current manifest, or a chain of manifests that ends with it.
     #[arg(long, value_name = "FILE")]
     manifest: Option<PathBuf>,
-    /// What a plan with `succeeds` is for [default: reshare].
+    /// The ceremony to rehearse, if the plan sets `succeeds` [default: reshare].
     #[arg(
         long = "for",
         value_name = "CEREMONY",
@@ -60,14 +60,15 @@ pub struct RehearseArgs {
         requires = "manifest"
     )]
     ceremony: Option<SuccessorCeremony>,
-    /// A holder's own key file, which is tried at the start; repeat for each. With --passphrase-file, a founding is
-    /// also rehearsed with that key.
+    /// A holder's own key file, which is tried at the start; repeat for each. With --passphrase-file, an initial key
+    /// ceremony is also rehearsed with that key.
     #[arg(long = "holder-key", value_name = "FILE")]
     holder_keys: Vec<PathBuf>,
     /// The passphrase file for each --holder-key, in the same order.
     #[arg(long = "passphrase-file", value_name = "FILE")]
     passphrase_files: Vec<PathBuf>,
-    /// For a founding: rehearse one copy of one holder's share on paper, such as alice:2=paper; repeat for each.
+    /// For an initial key ceremony: rehearse one copy of one holder's share on paper, such as alice:2=paper; repeat for
+    /// each.
     #[arg(
         long = "onto",
         value_name = "HOLDER:[SET:]COPY=MEDIUM",
@@ -164,8 +165,7 @@ impl RehearseArgs {
         match (plan.succeeds, &self.manifest) {
             (None, None) => Ok(None),
             (None, Some(_)) => {
-                let message =
-                    "the plan has no `succeeds`: it founds a D-TA, so there is no current manifest";
+                let message = "the plan has no `succeeds`: it initialises a D-TA, so there is no current manifest";
                 let remedy = "omit --manifest";
                 Err(usage(message).remedy_is(remedy))
             }
@@ -224,7 +224,7 @@ impl RehearseArgs {
                 && recipient.to_recipient() != own.recipient.to_recipient()
             {
                 let what = format!(
-                    "the plan has another recipient for {} than their key file",
+                    "the plan's recipient for {} differs from the one in their key file",
                     key.name()
                 );
                 let remedy = "write the plan again from their `.holder.pub`";
@@ -285,7 +285,7 @@ fn print_removed(forgotten: &[(PathBuf, io::Result<()>)]) {
                 format!("removed {path}, left over from a killed rehearsal")
             }
             Err(error) => format!(
-                "cannot remove {path}, left over from a killed rehearsal ({error}); it opens nothing, so remove it by hand"
+                "cannot remove {path}, left over from a killed rehearsal ({error}); it cannot unlock anything, so remove it by hand"
             ),
         };
         terminal_io::print_diagnostic("note: ", &text);

@@ -206,7 +206,7 @@ impl ExistingDtaRehearsal<'_> {
         for approver in needed {
             let mut keys = stand_ins.keys();
             let key = keys.find(|key| key.public().sign_key == approver.sign_key);
-            let key = key.ok_or_else(|| failed("an approver has no stand-in"))?;
+            let key = key.ok_or_else(|| failed("an approver has no throw-away key"))?;
             let signed = turn.take(key, &approving)?.approve(screens::wall_clock())?;
             let file = signed.file_name();
             self.write(&file, &signed.to_bytes())?;
@@ -227,14 +227,14 @@ impl ExistingDtaRehearsal<'_> {
             SetKind::Unlock | SetKind::Admin => "",
         };
         self.runner.print_remark(
-            "a throw-away D-TA stands in for yours, with the same names and the same M of N, but different keys. The \
-             real commands now run against it. The plan names those keys, so its hash differs too.",
+            "a throw-away D-TA is used instead of yours, with the same names and the same M of N, but different \
+             keys. The real commands now run against it. The plan names those keys, so its hash differs too.",
         );
 
         let hsms = self.in_force.hsm_keys.len();
         if hsms > 1 && old == SetKind::Unlock {
             self.runner.print_remark(&format!(
-                "your D-TA has {hsms} HSMs, and this one has one: the real ceremony has an extra step for each."
+                "your D-TA has {hsms} HSMs, but the rehearsal uses only one. The real ceremony has an extra step for each HSM."
             ));
         }
 
@@ -287,7 +287,7 @@ impl ExistingDtaRehearsal<'_> {
         }
 
         let message = "the drill failed: too few of the new shares were entered";
-        let remedy = "rehearse again, until M holders can open it";
+        let remedy = "rehearse again, until M holders can unlock the D-TA";
         Err(refused(message).remedy_is(remedy))
     }
 
@@ -303,7 +303,7 @@ impl ExistingDtaRehearsal<'_> {
 impl ThrowawayKeyFiles {
     fn file(&self, key: &HolderKey) -> Result<&str> {
         let file = self.files.get(key);
-        let file = file.ok_or_else(|| failed("a holder has no stand-in"))?;
+        let file = file.ok_or_else(|| failed("a holder has no throw-away key"))?;
         Ok(file)
     }
 

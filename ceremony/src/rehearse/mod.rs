@@ -246,7 +246,9 @@ fn drill(
 
     let context = SealContext::from_chain(chain);
     let wrap = state.wraps().first().ok_or_else(|| {
-        failed("the new state directory has no wrapped copy of the HSM's half of the lock")
+        failed(
+            "the new state directory is missing the HSM-wrapped half of the state encryption key",
+        )
     })?;
     let k_hsm = init::verify_wrap(inputs.hsm, wrap, &context, chain.current())?;
     let set_id = chain.current().unlock.set_id();
@@ -332,9 +334,11 @@ fn open_copy(index: ShareIndex, path: &Path, key: &HolderSecrets) -> Result<Decr
     let [page_ending, _] = PAGE_ENDINGS;
     if path.to_string_lossy().ends_with(page_ending) {
         let opened = paper::read(path).and_then(|page| Ok(page.decrypt(key)?.without_pin()?));
-        return opened.context(format!("the drill cannot open the page of share {index}"));
+        return opened.context(format!(
+            "the drill cannot decrypt the paper copy of share {index}"
+        ));
     }
-    sharefile::open(path, key).context(format!("the drill cannot open share {index}"))
+    sharefile::open(path, key).context(format!("the drill cannot decrypt share {index}"))
 }
 
 struct RehearsalPrompter<'a> {

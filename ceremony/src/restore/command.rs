@@ -19,10 +19,10 @@ use crate::cli::spawn_hsm::spawn_hsm;
 use crate::restore;
 use crate::terminal::screens;
 
-/// Restore the state directory from a backup, when the disk is lost but the HSM and the unlock set remain.
+/// Restore the state directory from a backup, when the disk is lost but the HSM and the unlock shares remain.
 ///
-/// No file that exists is changed. The D-TA comes up sealed, and M holders unlock it as usual. A backup from before a
-/// reshare needs an HSM from before that reshare.
+/// No file that exists is changed. The D-TA comes up sealed, and M holders unlock it as usual. To restore a backup that
+/// predates a reshare, the HSM must also be in its state from before that reshare.
 #[derive(Debug, clap::Args)]
 #[command(
     group = clap::ArgGroup::new("log").required(true),
@@ -50,8 +50,8 @@ pub struct RestoreStateArgs {
     /// Start a new audit log, whose first entry records that the old one is lost.
     #[arg(long, group = "log")]
     log_is_lost: bool,
-    /// The `anchor_dir` of authority.toml, with the copy of the log's last checkpoint. Always pass it if it has
-    /// survived.
+    /// The `anchor_dir` of authority.toml, with the copy of the log's last checkpoint. Always pass this flag if the
+    /// directory still exists.
     #[arg(long, value_name = "DIR")]
     anchor_dir: Option<PathBuf>,
     /// Discard the changes that were made after the backup, even a change of HSMs.
@@ -103,9 +103,10 @@ pub(crate) fn run(args: RestoreStateArgs) -> Result {
 fn print_report(args: &RestoreStateArgs, restored: &RestoreReport) -> Result {
     if restored.undoes_hsm_change {
         let warning = format!(
-            "the D-TA has the HSMs of the backup again. Holders who have signed the later change {MOVE_CHECKPOINT_FILES}. \
-             Keep the `dta hsm` of every other HSM stopped until the unlock, and then run `dta hsm reclaim`. Remove again \
-             any HSM that you had removed. Then reshare, because an HSM that was added since still has its keys."
+            "the D-TA has reverted to the list of HSMs in the backup. Holders who have signed the later change \
+             {MOVE_CHECKPOINT_FILES}. Keep the `dta hsm` of every other HSM stopped until the unlock, and then run \
+             `dta hsm reclaim`. Remove again any HSM that you had removed. Then reshare, because an HSM that was \
+             added after the backup still has its keys."
         );
         print_diagnostic("warning: ", &warning);
     }

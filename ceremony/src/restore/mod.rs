@@ -39,10 +39,11 @@ use crate::failure::{CeremonyFailure, CleanupList};
 
 const NOT_VERIFIED: &str = "the audit log does not verify";
 const CHECK_TOKEN: &str = "check that hsm.toml points to this D-TA's token";
-const FIND_LOG: &str = "this machine may have been replaced: if the D-TA now runs on another one, do not restore it \
-    here. Otherwise find the newest copy of the log; if it is lost, pass `--log-is-lost`";
+const FIND_LOG: &str = "this machine may have been replaced: if the D-TA now runs on another machine, do not restore it here. Otherwise \
+    find the newest copy of the log; if it is lost, pass `--log-is-lost`";
 /// What holders do before they answer under a manifest that is older than one which they have seen.
-pub const MOVE_CHECKPOINT_FILES: &str = "first move their files NAME.holder.seen* aside";
+pub const MOVE_CHECKPOINT_FILES: &str =
+    "must first move their checkpoint files (NAME.holder.seen*) aside";
 // A failed restore removes what it created, so the log's advice for an authority's operator does not apply.
 const FIX_HSM: &str = "fix the HSM, then run this command again";
 const FIX_DISK: &str = "fix the disk that holds the state directory, then run this command again";
@@ -238,9 +239,9 @@ impl RestoreRun<'_> {
         match keys.find(|key| node_on_hsm(manifest, &key.hsm).is_some_and(is_on_token)) {
             None => error.remedy_is(CHECK_TOKEN),
             Some(HsmKey { hsm: old, .. }) => error.remedy_is(format!(
-                "this token has the node key of HSM {old}. If it replaces that device, wipe the old one, put \
-                 `token_serial = \"{}\"` and `replaces_serial = \"{old}\"` into hsm.toml, and run the same command \
-                 again (docs/reference/hsm.md)",
+                "this token has the node key of HSM {old}. If the token replaces that HSM, wipe the old HSM. Then \
+                 put `token_serial = \"{}\"` and `replaces_serial = \"{old}\"` into hsm.toml, and run the same \
+                 command again (docs/reference/hsm.md)",
                 token.serial
             )),
         }
@@ -258,7 +259,7 @@ impl RestoreRun<'_> {
         let check = &chain.current().check_value;
         unwrap_k_hsm(hsm, wrap, &SealContext::from_chain(chain), check)
             .map(drop)
-            .context("cannot open the HSM's half of the lock")
+            .context("cannot unwrap the HSM's half of the state encryption key")
     }
 
     fn write_state(&mut self) -> Result {
@@ -477,7 +478,7 @@ fn ensure_no_key_in_force_was_destroyed(log: &Path, chain: &ManifestChain, since
         return Ok(());
     };
     let message = format!(
-        "the audit log records that the backup's seal key on HSM {hsm} was destroyed, so that log cannot go on"
+        "the audit log records that the backup's seal key on HSM {hsm} was destroyed, so that log cannot be continued"
     );
     Err(conflict(message)
         .remedy_is("use a later backup, or begin a new log with `--log-is-lost --accept-older`"))
@@ -570,8 +571,8 @@ fn ensure_empty(directory: &Path) -> Result {
         Ok(_) => {
             let message = format!("{shown} is not empty, and a restore never overwrites anything");
             Err(conflict(message).remedy_is(
-                "name a directory that is missing or empty; an interrupted restore leaves one without state.db, which \
-                 you can delete",
+                "choose a new or empty directory. An interrupted restore leaves a directory without state.db, and \
+                 you can delete that directory",
             ))
         }
     }

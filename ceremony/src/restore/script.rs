@@ -30,8 +30,8 @@ fn sections(in_backup: &Manifest) -> Vec<ScriptSection> {
 fn roles(in_backup: &Manifest) -> ScriptSection {
     let threshold = in_backup.unlock.threshold();
     let attendance = format!(
-        "The disk is lost, but the HSM and the holders are still available. The restore needs no shares. Afterwards, \
-         any {} of the {} holders unlock, with share and key.",
+        "The disk is lost, but the HSM and the holders are still available. The restore needs no shares. \
+         Afterwards, any {} of the {} holders unlock the D-TA with their shares and key files.",
         threshold.m(),
         threshold.n()
     );
@@ -46,7 +46,9 @@ fn materials(in_backup: &Manifest) -> ScriptSection {
         .collect();
 
     let own = vec![
-        task("the authority's machine with a new disk and dta; the HSM's PIN, and the TLS key"),
+        task(
+            "the authority's machine, with a new disk and dta installed, as well as the HSM's PIN and the TLS key",
+        ),
         task(format!(
             "the HSM that the authority uses: {}",
             tokens.join(", or ")
@@ -56,7 +58,7 @@ fn materials(in_backup: &Manifest) -> ScriptSection {
         ),
         task("the audit log, if it survives: the directory with journal and checkpoint"),
         task("the anchor_dir, which is on another disk"),
-        task("each holder: share file, key file, your passphrase"),
+        task("each holder brings their share file, key file and passphrase"),
     ];
     common_sections::materials(own, None)
 }
@@ -82,7 +84,7 @@ fn steps(in_backup: &Manifest) -> ScriptSection {
     )];
     entries.extend(numbered(sequence.into_iter().map(|step| (None, step.line))));
     ScriptSection {
-        title: "The restore: each line as the screen shows it",
+        title: "Run the restore, and check each line of output",
         entries,
     }
 }
@@ -93,16 +95,16 @@ fn after(in_backup: &Manifest) -> ScriptSection {
         title: "Afterwards",
         entries: vec![
             task(
-                "if the log is lost, two minutes have passed, because the record of spent nonces is lost with it",
+                "if the audit log is lost, the operator has waited two minutes, because the record of used nonces was lost with the log",
             ),
             task(format!(
-                "{} unlocked, alone, when the command called them",
+                "{} entered their share, alone at the keyboard, when prompted",
                 pluralise_with(m, "holder has", "holders have each")
             )),
             task("command: dta status - it says: unlocked"),
             task("every change that the screen reported as lost is made again, revocations first"),
             task("if the log is lost, the auditors are told"),
-            task("command: dta doctor - the backup and its copy are ok"),
+            task("command: dta doctor - the backup and its off-site copy are ok"),
         ],
     }
 }
@@ -118,7 +120,7 @@ fn exceptions() -> ScriptSection {
         ),
         (
             "The token records a later manifest",
-            "The backup predates a reshare and no longer opens. Find a later one.".to_owned(),
+            "The backup predates a reshare and can no longer be decrypted. Find a later one.".to_owned(),
         ),
         (
             "The log does not verify, or does not belong to the backup",
@@ -130,7 +132,7 @@ fn exceptions() -> ScriptSection {
         ),
         (
             "The command fails, the power fails, or the process is killed",
-            "Run the same command again. It goes on where it was."
+            "Run the same command again. It resumes where it stopped."
                 .to_owned(),
         ),
     ])

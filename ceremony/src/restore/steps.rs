@@ -49,7 +49,7 @@ pub(super) fn token(label: impl Display, serial: impl Display) -> CeremonyStep {
 }
 
 pub(super) fn seal_key(key: impl Display) -> CeremonyStep {
-    let line = format!("seal key {key} opens the HSM's half of the lock");
+    let line = format!("seal key {key} unwraps the HSM's half of the state encryption key");
     CeremonyStep::new("seal-key", line)
 }
 

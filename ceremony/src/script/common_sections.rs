@@ -106,9 +106,9 @@ pub(crate) fn plan_checks(
 ) -> Vec<ScriptEntry> {
     let mut entries = vec![
         task("command: dta ceremony check plan.toml - it says: no mistakes"),
-        task("the plan's 24 words are read out and match the first page"),
+        task("the plan's fingerprint is read out and matches the first page"),
         task(
-            "each holder reads out their signing key from their own paper; it matches the one under Roles",
+            "each holder reads out their signing key from their own notes, and it matches the key listed under Roles",
         ),
         task(COMPARE_FINGERPRINTS),
     ];
@@ -120,11 +120,11 @@ pub(crate) fn plan_checks(
 }
 
 /// The check of everybody's fingerprint. A signing key alone does not show to whom a share is encrypted.
-pub(crate) const COMPARE_FINGERPRINTS: &str = "each person whom dta ceremony check lists has read out their own six words; they match those under that name";
+pub(crate) const COMPARE_FINGERPRINTS: &str = "each person listed by dta ceremony check has read out their own fingerprint, and it matches the fingerprint shown under their name";
 
 /// The check that the approvers have signed, if the plan names any.
 pub(crate) fn approval_check(approval: Option<&ApprovalPlan>) -> Option<ScriptEntry> {
-    let text = "each approver has heard the same 24 words and run: dta ceremony approve plan.toml --holder-key FILE";
+    let text = "each approver has confirmed the same fingerprint and run: dta ceremony approve plan.toml --holder-key FILE";
     approval.map(|_| task(text))
 }
 
@@ -150,16 +150,16 @@ pub(crate) const AGREES: &str =
     "reads what is asked, compares it with this script, and answers y only if they agree";
 
 /// What to do when a holder answers no.
-pub(crate) const DOES_NOT_AGREE: &str = "Nothing was signed with that key. Write down why. If the reason stands, the \
-    operator ends the ceremony with Ctrl-C. Otherwise the holder may come again.";
+pub(crate) const DOES_NOT_AGREE: &str = "Nothing was signed with that key. Write down why. If the objection remains, the operator ends the ceremony with \
+    Ctrl-C. Otherwise the holder may come again.";
 
 /// The exception sheet for a holder who answers remotely. `commands` says how the operator gets the request.
 pub(crate) fn remote_holder_sheet(commands: &str) -> (&'static str, String) {
     let steps = format!(
-        "{commands}. Send the request as text. The holder answers it with their own copy of dta-holder.html, or with \
-         dta answer. Never send the page."
+        "{commands}. Send the request as text. The holder answers it with their own copy of dta-holder.html, or \
+         with dta answer. Never send dta-holder.html itself."
     );
-    ("A holder can only answer from elsewhere", steps)
+    ("A holder can only answer remotely", steps)
 }
 
 /// An unnumbered screen line.
@@ -219,7 +219,7 @@ pub(crate) fn hand_over_checks<'a>(
 /// The exception sheets: this ceremony's own problems, placed between those common to all ceremonies.
 pub(crate) fn exceptions(own: impl IntoIterator<Item = (&'static str, String)>) -> ScriptSection {
     let differs = (
-        "A hash, word or key that is read out does not match",
+        "A hash, fingerprint or key that is read out does not match",
         "Stop. Nobody continues alone. Find out which file is wrong, and start again with the right one.".to_owned(),
     );
     let leaves = (

@@ -46,10 +46,10 @@ impl CeremonyScriptError {
         Some(match self {
             Self::OtherAuthority => "pass a plan and a manifest of the same D-TA",
             Self::NoSet(_) => {
-                "check the manifest; a set is created at the founding or by a reshare"
+                "check the manifest; a holder set is created at the initial key ceremony or by a reshare"
             }
             Self::NoAdminTable => {
-                "pass a plan that lists them in [admin], such as the founding plan"
+                "pass a plan that lists the admin holders in [admin], such as the plan of the initial key ceremony"
             }
         })
     }

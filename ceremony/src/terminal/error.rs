@@ -19,7 +19,7 @@ use crate::keys::sharefile::ShareFileError;
 pub enum PrompterError {
     #[error("no key was passed for {0}")]
     Absent(HolderName),
-    #[error("cannot open the key of {holder}")]
+    #[error("cannot decrypt the key of {holder}")]
     Key {
         holder: String,
         #[source]
@@ -47,7 +47,7 @@ pub enum PrompterError {
     #[error("this key belongs to {have}; it is not the key that the plan lists for {want}")]
     OtherKey { have: HolderName, want: HolderName },
     /// A valid key, but the ceremony is not waiting for its holder.
-    #[error("the key of {have} was opened, but {why}")]
+    #[error("the key of {have} was decrypted, but {why}")]
     UnexpectedHolder { have: HolderName, why: String },
     #[error("{0:?} is not a valid medium for a copy")]
     NoMedium(String),
@@ -57,7 +57,7 @@ pub enum PrompterError {
     /// The holder has answered "no".
     #[error("you did not agree; your key signed nothing, and you gave no share")]
     Declined,
-    #[error("cannot show what is asked")]
+    #[error("cannot display the request")]
     NotShown(#[source] std::io::Error),
     #[error(transparent)]
     Console(#[from] PromptError),
@@ -100,9 +100,7 @@ impl PrompterError {
             }
             Self::Console(error) => error.remedy(),
             Self::OtherKey { .. } => Some("use the key file that matches the plan"),
-            Self::UnexpectedHolder { .. } => {
-                Some("use the key file of a holder who is being called")
-            }
+            Self::UnexpectedHolder { .. } => Some("use the key file of a holder whose turn it is"),
             Self::NoMedium(_) => Some("type file or paper"),
             Self::Postponed => Some("run this command again when everybody is ready"),
             Self::Declined | Self::NotShown(_) => None,

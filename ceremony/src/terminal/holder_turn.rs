@@ -92,8 +92,8 @@ pub(crate) fn allow_decline<T>(
     match outcome.map_err(Into::into) {
         Err(error) if matches!(error.downcast_ref(), Some(PrompterError::Declined)) => {
             let text = format!(
-                "{0} has not agreed, and the key of {0} signed nothing. The ceremony goes on. The operator can stop \
-                 this command with Ctrl-C.",
+                "{0} has not agreed, and the key of {0} signed nothing. The ceremony continues. The operator can \
+                 stop this command with Ctrl-C.",
                 key.name()
             );
             terminal_io::print_diagnostic("", &text);

@@ -26,7 +26,7 @@ use crate::keys::share_pin::SharePin;
 fn share_instructions(set: SetKind) -> String {
     // An admin set has no drill.
     let proof = match set {
-        SetKind::Admin => "`dta holder inspect` has opened your copy",
+        SetKind::Admin => "`dta holder inspect` has decrypted your copy",
         SetKind::Unlock | SetKind::Domain => "your copy has passed a drill",
     };
     format!(
@@ -125,7 +125,7 @@ impl CeremonyPrompter for TerminalPrompter {
     fn finish_turn(&mut self, slot: HolderSlot<'_>, files: &[PathBuf]) {
         terminal_io::print_line("");
         let text = format!(
-            "Thank you, {}. Your share is on this machine; nobody else can open it:",
+            "Thank you, {}. Your share is on this machine; nobody else can decrypt it:",
             slot.holder.name
         );
         print_wrapped("", &text);

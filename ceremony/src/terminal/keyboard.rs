@@ -128,7 +128,7 @@ impl SharedKeyboard {
             );
             terminal_io::print_error(
                 &too_few,
-                Some("answer again when they have come, or end with Ctrl-C"),
+                Some("answer again when more holders have arrived, or end with Ctrl-C"),
             );
         }
     }

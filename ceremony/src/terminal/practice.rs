@@ -96,7 +96,9 @@ impl PracticeTerminal {
     /// As [`CeremonyPrompter::finish_turn`].
     pub(crate) fn finish_turn(&mut self, slot: HolderSlot<'_>, files: &[PathBuf]) {
         self.terminal.finish_turn(slot, files);
-        print_note("leave it here today. The drill opens it, and then it is deleted.");
+        print_note(
+            "leave the share on this machine today. The drill decrypts it, and then it is deleted.",
+        );
     }
 
     /// The drill: the holder enters the share in `file` as after a restart. `None` when the holder gives up on its PIN, and
@@ -162,7 +164,7 @@ fn ask_for_passphrase(key_file: &str) -> Result<(), PrompterError> {
             return Ok(());
         }
         terminal_io::print_error(
-            &"this passphrase does not open the throw-away key",
+            &"this passphrase does not decrypt the throw-away key",
             Some("type the word rehearsal; your own passphrase is not needed today"),
         );
     }
@@ -172,8 +174,8 @@ fn ask_for_passphrase(key_file: &str) -> Result<(), PrompterError> {
 fn print_rehearsal_notice() {
     terminal_io::print_line("");
     print_note(
-        "nothing here is kept, and you need nothing of your own. A throw-away key replaces yours; its passphrase is \
-         the word rehearsal.",
+        "nothing here is kept, and you need none of your own files. A throw-away key replaces your key; its \
+         passphrase is the word rehearsal.",
     );
 }
 

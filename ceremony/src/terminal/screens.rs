@@ -254,7 +254,7 @@ pub(crate) fn print_turn(slot: HolderSlot<'_>) {
 
 /// Prints a ceremony's two hashes last, so that they do not scroll away.
 pub fn print_fingerprints(hashes: [(&str, &[u8; 32]); 2]) {
-    terminal_io::print_line("Read both out and write them down:");
+    terminal_io::print_line("Read out both fingerprints and write them down:");
     for (label, hash) in hashes {
         print_hash(label, hash);
     }

@@ -73,7 +73,9 @@ impl ShareCheckOutcome {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Verdict(verdict) => verdict.remedy(),
-            Self::UnknownHolder(..) => Some("ask a holder of the requested set to enter a share"),
+            Self::UnknownHolder(..) => {
+                Some("ask a member of the requested holder set to enter a share")
+            }
         }
     }
 }

@@ -13,9 +13,9 @@ const DEALT_EXTENSION: &str = "dealt";
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum HolderCheckpointFileError {
-    #[error("cannot use the file that records the epochs you have seen")]
+    #[error("cannot use your checkpoint file")]
     File(#[from] FileError),
-    #[error("the file that records the epochs you have seen is damaged: {}", .0.display())]
+    #[error("your checkpoint file is damaged: {}", .0.display())]
     Damaged(PathBuf, #[source] serde_json::Error),
     #[error("line {} of {} is damaged", .1, .0.display())]
     DamagedLine(PathBuf, usize),
@@ -32,8 +32,9 @@ impl HolderCheckpointFileError {
             ),
             // The shell completes `--seen alice` to the holder's key.
             Self::Damaged(path, _) if !is_named_like_a_record(path) => Some(
-                "keep that file, because it may be a key or a share. Name your .seen file with --seen, or a new file; \
-                 with a new one, compare the manifest's hash with another holder's before you answer",
+                "keep that file, because it may be a key or a share. Pass --seen with your .seen file or with a \
+                 new file name. If you use a new file, compare the manifest's hash with another holder's before \
+                 you answer",
             ),
             Self::Damaged(..) => Some(
                 "remove only that file; at the next request, compare the manifest's hash with another holder's \
@@ -181,10 +182,7 @@ mod tests {
         let error = HolderCheckpointStore::read(&path).unwrap_err();
         assert_eq!(
             error.to_string(),
-            format!(
-                "the file that records the epochs you have seen is damaged: {}",
-                path.display()
-            )
+            format!("your checkpoint file is damaged: {}", path.display())
         );
     }
 }

@@ -29,9 +29,9 @@ use crate::terminal::{EchoTarget, HolderTurn, ShareInputError, SuppliedShare, sc
 ///
 /// Without flags it shows which D-TA is asking, lists the files that it finds, and prompts for the passphrase.
 ///
-/// The tool opens the share locally, checks it against the authority, and seals it to the session. The share never
-/// leaves this machine in the clear. Remote holders use `dta answer`. Exits with 0 if the share was accepted and with 4
-/// if it was refused.
+/// The tool decrypts the share locally, checks it against the authority, and encrypts it to the session. The share
+/// never leaves this machine in the clear. Remote holders use `dta answer`. Exits with 0 if the share was accepted and
+/// with 4 if it was refused.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta unlock east\n  dta unlock --share east-unlock-alice-...share --holder-key alice.holder",
@@ -47,19 +47,19 @@ pub struct UnlockArgs {
     /// Take the key's passphrase from the first line of this file.
     #[arg(long, value_name = "FILE", requires = "holder_key")]
     pub(crate) passphrase_file: Option<PathBuf>,
-    /// Keep the record of what you have seen of the authority in this file, instead of next to the key.
+    /// Use this checkpoint file, which records the authority's last known state, instead of the one next to the key.
     #[arg(long, value_name = "FILE")]
     seen: Option<PathBuf>,
-    /// Answer the request in this file (`-`: standard input) that `dta session request` wrote.
-    #[arg(long, value_name = "FILE", hide = true, conflicts_with_all = ["socket", "SiteArgs", "wait", "no_wait"])]
+    /// Answer the request in this file (`-`: standard input), which `dta session request` wrote.
+    #[arg(long, value_name = "FILE", hide = true, conflicts_with_all = ["socket", "InstanceArgs", "wait", "no_wait"])]
     remote: Option<PathBuf>,
     /// Write the answer to this new file instead of standard output.
     #[arg(long, value_name = "FILE", hide = true, requires = "remote")]
     out: Option<PathBuf>,
-    /// Do not ask before a restored machine takes the HSM.
+    /// Do not ask for confirmation before a restored machine claims the HSM.
     #[arg(long)]
     yes: bool,
-    /// For `dta restore`, which has asked already: neither ask nor warn.
+    /// Skip the confirmation and the warning. Used by `dta restore`, which has already asked for confirmation.
     #[arg(long, hide = true)]
     confirmed: bool,
     #[command(flatten)]
@@ -310,7 +310,8 @@ fn report(
         return Ok(());
     }
 
-    watch::watch(&args.socket, request)
+    let already_shown = (!is_json()).then_some(reply.share.index);
+    watch::watch(&args.socket, request, already_shown)
 }
 
 /// Prints the verdict on a share, and the authority's state.

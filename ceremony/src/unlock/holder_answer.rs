@@ -31,7 +31,7 @@ pub(crate) struct HolderAnswerOptions<'a> {
     pub(crate) copies: ShareCopyFlags<'a>,
     /// New holders who need not confirm.
     pub(crate) waived: &'a [String],
-    /// The names and fingerprints that a script passes with `--heard`.
+    /// The names and fingerprints that a script passes with `--fingerprint`.
     pub(crate) fingerprints: &'a [(String, String)],
     /// Where new shares are written.
     pub(crate) directory: &'a Path,

@@ -57,7 +57,7 @@ pub(super) fn ensure_sealed(socket: &OperatorSocketArgs) -> Result<(StatusReport
     let chain = manifest_chain(socket)?;
     if status.state == AuthorityState::Unlocked {
         let done = format!("{} is already unlocked", chain.current().authority);
-        return Err(Error::new(ExitKind::Conflict, done).remedy_is("nobody else is needed"));
+        return Err(Error::new(ExitKind::Conflict, done).remedy_is("no more shares are needed"));
     }
     Ok((status, chain))
 }

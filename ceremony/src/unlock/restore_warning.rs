@@ -7,11 +7,11 @@ use cli_support::terminal_io::print_diagnostic;
 use operator_protocol::operator::{AuthorityState, StatusReport};
 use quorum::Timestamp;
 
-const TAKEOVER_NOTICE: &str = "This restored machine takes the HSM.";
+const TAKEOVER_NOTICE: &str = "This restored machine will claim the HSM.";
 
 /// What follows for an operator who says no.
-const DECLINED_REMEDY: &str = "the HSM is as it was, and the restore has proved the backup, the PIN and the seal key. If this was \
-    a practice, stop this machine and wipe it (docs/guide/site/practice.md). Otherwise switch the other one off, and run \
+const DECLINED_REMEDY: &str = "the HSM is unchanged, and the restore has verified the backup, the PIN and the seal key. If this was a practice \
+    run, stop this machine and wipe it (docs/reference/operations/troubleshooting.md). Otherwise switch the other machine off, and run \
     the same command again";
 
 /// Asks before the first session of a restored D-TA. A script, for which consent `is_given`, gets a warning.
@@ -22,7 +22,7 @@ pub fn confirm_hsm_takeover(status: &StatusReport, is_given: bool) -> Result {
     confirm_or_warn(
         is_given,
         TAKEOVER_NOTICE,
-        "Is every other one off for good?",
+        "Are this D-TA's other machines permanently shut down?",
         DECLINED_REMEDY,
     )
 }

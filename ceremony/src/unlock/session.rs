@@ -28,7 +28,7 @@ pub enum SessionCommand {
     Extend(SessionExtendArgs),
     /// Show the open session, and who has answered.
     Show(SessionShowArgs),
-    /// Write the open session as a request for remote holders.
+    /// Write a request file, with which remote holders can answer the open session.
     Request(SessionRequestArgs),
     /// Submit remote holders' answers to the authority.
     Submit(SessionSubmitArgs),
@@ -43,10 +43,10 @@ pub enum SessionCommand {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta session open --minutes 120")]
 pub struct SessionOpenArgs {
-    /// How long it stays open, 1 to 1440 minutes [default: session_minutes of authority.toml].
+    /// How long the session stays open, 1 to 1440 minutes [default: session_minutes of authority.toml].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1440))]
     minutes: Option<u16>,
-    /// Do not ask before a restored machine takes the HSM.
+    /// Do not ask for confirmation before a restored machine claims the HSM.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -78,7 +78,7 @@ pub struct SessionShowArgs {
     socket: OperatorSocketArgs,
 }
 
-/// Write the open session as a request for remote holders.
+/// Write a request file, with which remote holders can answer the open session.
 ///
 /// The request is public and contains no secret, so you can send it over any channel. Holders answer it with `dta
 /// answer`.
@@ -94,17 +94,17 @@ pub struct SessionRequestArgs {
 
 /// Submit remote holders' answers to the authority.
 ///
-/// Nobody who carries an answer can read the share in it. Exits with 0 if the share was accepted and with 4 if it was
-/// refused.
+/// The share in an answer file is encrypted, so nobody can read it in transit. Exits with 0 if the share was accepted
+/// and with 4 if it was refused.
 ///
-/// Of several answers, it names each that fails, submits the others, and exits with the code of the first failure. It
-/// skips those that are left once the D-TA is unlocked.
+/// If you pass several answer files, the command reports each file that fails, submits the others, and exits with the
+/// code of the first failure. It skips the remaining answers once the D-TA is unlocked.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta session submit answer.txt\n  dta session submit alice.txt bob.txt"
 )]
 pub struct SessionSubmitArgs {
-    /// The answer that a holder's tool wrote (`-`: standard input), or several.
+    /// One or more answer files that the holders' tools wrote (`-`: standard input).
     #[arg(value_name = "FILE", required = true)]
     answers: Vec<PathBuf>,
     #[command(flatten)]
@@ -169,8 +169,8 @@ fn late_answer_error(socket: &OperatorSocketArgs, holder: &Name) -> Option<Error
         AuthorityState::Unlocked => ("the authority is already unlocked", "nothing is left to do"),
         AuthorityState::Sealed => (
             "the unlock session is no longer open",
-            "run `dta session open --minutes 120`, then send the output of `dta session request` to the holders, who \
-             must all answer again; next time, use `dta session extend` before the session ends",
+            "run `dta session open --minutes 120`, then send the output of `dta session request` to the holders, \
+             who must all answer again. Next time, use `dta session extend` before the session ends",
         ),
     };
 
@@ -200,7 +200,7 @@ fn show(args: &SessionShowArgs) -> Result {
     }
 
     if args.wait.is_explicit() || (args.wait.should_wait() && !is_json()) {
-        return watch::watch(socket, &request);
+        return watch::watch(socket, &request, None);
     }
 
     if !is_json() {

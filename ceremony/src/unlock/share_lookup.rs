@@ -67,7 +67,7 @@ pub(crate) fn find_own_share(
     }
     terminal_io::print_diagnostic(
         "warning: ",
-        "no share of yours was found, so the request is not checked against one; pass --share or --paper",
+        "your share was not found, so it cannot be used to verify the request; pass --share or --paper",
     );
     Ok(None)
 }
@@ -80,12 +80,12 @@ fn pins_a_manifest(id: SetId, chain: &ManifestChain) -> bool {
 
 fn not_in_chain(share: &Path) -> Error {
     base::error::refused(format!(
-        "the request's manifests do not have the set of your share {}",
+        "the request's manifests do not include the holder set of your share {}",
         share.display()
     ))
     .remedy_is(
-        "if this share is from a reshare that was aborted, pass your current one with --share or --paper; otherwise \
-         do not answer, and call the other holders",
+        "if this share is from a reshare that was aborted, pass your current share with --share or --paper; \
+         otherwise do not answer, and call the other holders",
     )
 }
 

@@ -62,7 +62,7 @@ pub(crate) fn submit_several<Reply: Serialize>(
     let remedy = if has_enough {
         "nothing is left to submit, because the other answers were enough"
     } else {
-        "see above for each; the accepted answers still count"
+        "see the error above for each failed answer; the accepted answers remain valid"
     };
     Err(Error::new(exit, message).remedy_is(remedy))
 }

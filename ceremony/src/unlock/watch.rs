@@ -47,14 +47,19 @@ pub(crate) fn roster(request: &SessionRequest) -> Vec<String> {
     roster.map(|holder| holder.name.to_string()).collect()
 }
 
-/// Shows a session's progress until it ends.
+/// Shows a session's progress until it ends. `already_shown` is the index of a share that the caller has reported.
 ///
 /// # Errors
 /// `sealed` when the session ended and nothing was unlocked.
-pub(crate) fn watch(socket: &OperatorSocketArgs, request: &SessionRequest) -> Result {
+pub(crate) fn watch(
+    socket: &OperatorSocketArgs,
+    request: &SessionRequest,
+    already_shown: Option<u8>,
+) -> Result {
     let id = request.session.session.session.to_string();
     let roster = roster(request);
     let mut progress = UnlockProgressTracker::new(&id, &roster);
+    progress.shown.extend(already_shown);
     print_line("Waiting for the other holders. Ctrl-C ends only this display.")?;
 
     loop {

@@ -147,7 +147,7 @@ pub(crate) fn signer_fact(node: &NodeKey) -> String {
 /// States which ceremony the transcript is proven to record.
 pub(crate) fn plan_fact(transcript: &Transcript) -> String {
     format!(
-        "it matches this plan, {} of {}, on token {}, serial {}, firmware {}",
+        "the transcript matches this plan, {} of {}, on token {}, serial {}, firmware {}",
         transcript.m,
         transcript.n,
         transcript.token.label,

@@ -24,7 +24,7 @@ pub enum TranscriptMismatch {
     )]
     Signature,
     /// A field of the transcript differs from the manifest or the plan.
-    #[error("{field}: the transcript says {transcript}, {paper} says {other}")]
+    #[error("{field}: the transcript says {transcript}, but {paper} says {other}")]
     Field {
         field: &'static str,
         transcript: String,
@@ -32,7 +32,7 @@ pub enum TranscriptMismatch {
         paper: &'static str,
         other: String,
     },
-    #[error("holder {index}: the manifest names {manifest}, the plan names {plan}")]
+    #[error("holder {index}: the manifest names {manifest}, but the plan names {plan}")]
     Holder {
         /// The holder's index, from 1.
         index: usize,
@@ -42,14 +42,18 @@ pub enum TranscriptMismatch {
         plan: String,
     },
     /// A holder of a set has not signed a confirmation.
-    #[error("the transcript lacks a valid confirmation from at least one holder of the {0} set")]
+    #[error(
+        "the transcript is missing a valid confirmation from at least one holder of the {0} set"
+    )]
     Confirmation(SetKind),
     #[error("the transcript has too few valid approvals")]
     Approvals(#[from] TooFewApprovals),
     /// The resulting manifest changes more than its ceremony may.
     #[error(transparent)]
     Change(#[from] ProposalError),
-    #[error("step {number}: the transcript has {found}, a ceremony for this plan has {expected}")]
+    #[error(
+        "step {number}: the transcript has {found}, but a ceremony for this plan has {expected}"
+    )]
     Step {
         /// The step's number, from 1.
         number: usize,
@@ -58,12 +62,13 @@ pub enum TranscriptMismatch {
     },
     /// The transcript records a different kind of ceremony from the expected one.
     #[error(
-        "the transcript records a ceremony after the founding; pass every manifest up to the one it created"
+        "the transcript is from a later ceremony than the initial key ceremony; pass all manifests, including the \
+         manifest that this ceremony created"
     )]
     OtherCeremony,
     /// The manifest that the ceremony produced is not among those supplied.
     #[error(
-        "the transcript names {wanted} as its result, but that is not among the {} passed",
+        "the transcript's ceremony produced {wanted}, which is not among the {} passed",
         pluralise(given, "manifest")
     )]
     NoSuchManifest {
@@ -81,7 +86,7 @@ pub enum TranscriptMismatch {
     },
     /// Somebody neither confirmed nor was waived by enough old holders.
     #[error(
-        "{name} has not confirmed the new share, and {have} of {need} old holders have waived it"
+        "{name} has not confirmed the new share, and {have} of {need} old holders have waived the confirmation"
     )]
     NotConfirmed {
         name: String,
@@ -91,7 +96,7 @@ pub enum TranscriptMismatch {
         need: u8,
     },
     #[error(
-        "only {}; at least {need} must, even with waivers",
+        "only {}; at least {need} must confirm, even with waivers",
         pluralise_with(
             have,
             "new holder has confirmed their share",
@@ -119,7 +124,7 @@ impl TranscriptMismatch {
                 Some("pass the plan file that was used, byte for byte")
             }
             _ => Some(
-                "pass files from the same ceremony; if you did, do not trust this D-TA, and call its holders",
+                "pass files from the same ceremony. If you have already done so, do not trust this D-TA, and call its holders",
             ),
         }
     }

@@ -97,7 +97,7 @@ fn a_plan_with_an_admin_set_is_not_carried_out_without_the_so_pin() {
     let failure = fixture.initialise_without_officer().unwrap_err();
     assert_eq!(
         failure.error.to_string(),
-        "the plan has an admin set, but the token's current SO PIN was not given"
+        "the plan lists admin holders, but the token's current SO PIN was not given"
     );
     assert!(failure.error.remedy().unwrap().contains("--so-pin-file"));
     fixture.machine.assert_clean(&failure, "dta");
@@ -214,12 +214,12 @@ fn a_new_set_whose_holders_are_not_here_is_not_put_in_force() {
     assert_error(
         &error,
         ExitKind::Refused,
-        "the SO PIN of admin set 1 was reconstructed, but no new set was dealt",
+        "the SO PIN of admin set 1 was reconstructed, but no new set was created",
     );
     let source = std::error::Error::source(&error).unwrap();
     assert_eq!(
         source.to_string(),
-        "only 0 holders of the new admin set opened their shares; 2 are needed"
+        "only 0 holders of the new admin set decrypted their shares; 2 are needed"
     );
     let left = std::fs::read_dir(fixture.path("two")).unwrap().count();
     assert_eq!(left, 0, "the shares that were written are removed");
@@ -263,7 +263,7 @@ fn what_was_interrupted_is_refused_for_use_and_finished_with_the_shares_of_both_
     assert_error(
         &error,
         ExitKind::Conflict,
-        "is not settled: a change of the admin set was interrupted",
+        "is out of sync: a change of the admin set was interrupted",
     );
     assert!(
         error
@@ -300,7 +300,7 @@ fn an_interrupted_founding_is_finished_with_the_first_so_pin() {
     assert_error(
         &error,
         ExitKind::Usage,
-        "the first admin set never took effect, and the original SO PIN was not given",
+        "the SO PIN was never handed over to the admin holders, and you did not supply the original SO PIN",
     );
     fixture
         .finish_with_first(&["ann", "bea"], &["dta"])
@@ -359,7 +359,7 @@ fn one_set_serves_two_hsms_each_with_a_pin_of_its_own() {
     assert_error(
         &error,
         ExitKind::Conflict,
-        "belongs to this D-TA but was not passed",
+        "belongs to this D-TA but you did not pass its hsm.toml",
     );
     assert!(error.remedy().unwrap().contains("--leave-behind"));
 }
@@ -390,13 +390,13 @@ fn a_disk_that_fails_while_the_record_is_kept_leaves_the_shares_that_finish_it()
     let error = fixture.renew_on_a_failing_disk("two").unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the new admin set was dealt, but its record may not have been stored; no HSM was changed"
+        "the new admin set was created, but its record may not have been stored; no HSM was changed"
     );
     assert!(
         error
             .remedy()
             .unwrap()
-            .contains("keep the shares of both the new and the previous set")
+            .contains("keep both the new and the previous admin shares")
     );
     let left = admin_fixture::share_files(&fixture.path("two")).len();
     assert_eq!(left, 3, "they would be needed if it was kept");
@@ -408,7 +408,7 @@ fn who_the_next_set_is_for_is_said_before_anybody_gives_a_share_for_it() {
     let key = |name| fixture.machine.key(name);
     let other = machine::holder("bea");
     fixture.renew_to(1, &[key("ann"), &other], "two").unwrap();
-    let told = "holds the SO PIN; the next one is for ann, bea (new), without bea, cleo, 1 of 2";
+    let told = "holds the SO PIN; the next set is for ann, bea (new), without bea, cleo, 1 of 2";
     assert!(
         fixture.reported_steps()[0].ends_with(told),
         "{:?}",
@@ -427,10 +427,10 @@ fn an_admin_set_of_people_who_unlock_as_well_is_refused() {
     let error = error.unwrap_err();
     assert_eq!(
         error.to_string(),
-        "1 of the planned admin holders are in the unlock set: with unlock M = 1 and admin M = 1 they could open \
+        "1 of the planned admin holders are in the unlock set. With unlock M = 1 and admin M = 1 these people could reach the quorum of \
          both sets alone, which is never allowed"
     );
-    assert!(error.remedy().unwrap().contains("higher M"));
+    assert!(error.remedy().unwrap().contains("higher threshold"));
     assert_eq!(
         fixture.share_verdicts().len(),
         0,
@@ -452,8 +452,8 @@ fn an_unlock_set_of_people_who_have_the_so_pin_is_refused_and_of_an_hsm_that_was
         let checked = check_planned_unlock_set(&unlock, &fixture.state());
         checked.map_err(|error| error.to_string())
     };
-    let of_set_one = "2 of the planned unlock holders are in admin set 1, which holds the SO PIN: with unlock M \
-                      = 2 and admin M = 2 they could open both sets alone, which is never allowed";
+    let of_set_one = "2 of the planned unlock holders are in admin set 1, which holds the SO PIN. With unlock M \
+                      = 2 and admin M = 2 these people could reach the quorum of both sets alone, which is never allowed";
     assert_eq!(refused(["bea", "cleo"]).unwrap_err(), of_set_one);
     refused(["uma", "cleo"]).unwrap();
 

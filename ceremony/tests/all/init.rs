@@ -178,11 +178,9 @@ fn a_second_run_into_the_same_directories_is_refused_and_changes_nothing() {
             .ends_with("already contains a D-TA, and a ceremony never overwrites anything"),
         "{failure}"
     );
-    assert!(
-        failure.error.remedy().unwrap().contains(
-            "if the founding of this one was killed at its last step, the D-TA is complete"
-        )
-    );
+    assert!(failure.error.remedy().unwrap().contains(
+        "If this D-TA's initialisation was killed at its last step, the D-TA is complete"
+    ));
     assert!(failure.cleanup_report.is_empty());
     assert_eq!(
         fs::read(machine.path("a-state").join("state.db")).unwrap(),

@@ -275,14 +275,14 @@ mod slow {
                 }
                 Err(failure) => {
                     let mut error = &failure.error;
-                    if error.to_string().starts_with("the dry pass failed") {
+                    if error.to_string().starts_with("the dry run failed") {
                         let cause = std::error::Error::source(error).unwrap();
                         error = cause.downcast_ref::<Error>().unwrap();
                     }
                     let named = match failure.error.exit() {
                         ExitKind::Hsm => error.downcast_ref::<HsmError>().is_some(),
                         ExitKind::Failed => [
-                            "cannot reopen the HSM's half of the lock",
+                            "cannot unwrap the HSM's half of the state encryption key",
                             "cannot create the audit log",
                             "cannot create the audit log's first checkpoint",
                         ]

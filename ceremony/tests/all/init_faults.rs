@@ -61,13 +61,13 @@ fn a_share_that_does_not_read_back_ends_the_ceremony() {
         .unwrap_err();
     assert_eq!(
         failure.to_string(),
-        "share 2 was written, but does not open when read back"
+        "share 2 was written, but cannot be decrypted when read back"
     );
     let cause = std::error::Error::source(&failure.error)
         .unwrap()
         .to_string();
     assert!(
-        cause.ends_with("is not sealed to the key of holder-2: it is another holder's share"),
+        cause.ends_with("is not encrypted to the key of holder-2: it is another holder's share"),
         "{cause}"
     );
     machine.assert_clean(&failure, "a");

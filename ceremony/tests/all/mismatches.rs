@@ -90,7 +90,7 @@ const INIT_MISMATCHES: &[RefusalCase<CeremonyEvidence>] = &[
     ("the manifest does not verify", |it| {
         it.manifest.signatures.truncate(2)
     }),
-    ("*a ceremony after the founding", |it| {
+    ("*a later ceremony than the initial key ceremony", |it| {
         it.transcript.ceremony = CeremonyKind::Recovery
     }),
     ("manifest_hash:", |it| {

@@ -30,10 +30,10 @@ fn a_founding_takes_only_an_approved_plan_for_a_new_d_ta_on_this_token() {
     };
 
     let rows: &[RefusalCase<CeremonyPlan>] = &[
-        ("the plan has `succeeds`", |plan| {
+        ("the plan sets `succeeds`", |plan| {
             plan.succeeds = Some(other_hash())
         }),
-        ("the plan has `follows`", |plan| {
+        ("the plan sets `follows`", |plan| {
             plan.follows = Some(other_set())
         }),
         ("the plan names token", |plan| {
@@ -89,7 +89,10 @@ fn a_recovery_takes_only_an_approved_plan_that_keeps_the_domain_set() {
     manifest.domain = None;
     let mut plan = lost.plan.clone();
     plan.succeeds = Some(manifest.hash());
-    assert_refused(check_plan(&plan, &manifest), "*has no domain set");
+    assert_refused(
+        check_plan(&plan, &manifest),
+        "*has no recovery quorum (domain set)",
+    );
 }
 
 #[test]
@@ -101,8 +104,10 @@ fn a_renewal_takes_only_an_approved_plan_for_this_admin_set() {
         ("the plan is for another D-TA", |plan| {
             plan.authority = other_name()
         }),
-        ("the plan does not follow", |plan| plan.follows = None),
-        ("the plan does not follow", |plan| {
+        ("`follows` in the plan is not the id", |plan| {
+            plan.follows = None
+        }),
+        ("`follows` in the plan is not the id", |plan| {
             plan.follows = Some(other_set())
         }),
         UNAPPROVED,

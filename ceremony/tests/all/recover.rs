@@ -175,13 +175,13 @@ fn a_plan_that_does_not_fit_the_backup_is_refused_before_anything_is_asked() {
     let init_plan = plan_text(2, holders, &token_of(&lost.spare.client()));
     assert_eq!(
         refused(&plan::parse_plan(&init_plan).unwrap()),
-        "the plan has no `succeeds`, so it is for a founding, not a recovery"
+        "the plan has no `succeeds`, so it is for an initial key ceremony, not a recovery"
     );
     let hash = lost.backup.chain().current().hash().to_string();
     let other = plan_for(&lost.backup, holders, &lost.spare, |text| {
         text.replace(&hash, &"ab".repeat(32))
     });
-    assert!(refused(&other).starts_with("the plan succeeds manifest abab"));
+    assert!(refused(&other).starts_with("`succeeds` in the plan refers to manifest abab"));
     let name = plan_for(&lost.backup, holders, &lost.spare, |text| {
         text.replace("authority = \"Test D-TA\"", "authority = \"Other\"")
     });
@@ -219,7 +219,7 @@ fn a_token_on_which_the_d_ta_lives_by_a_change_that_the_backup_does_not_know_is_
     let node = node_name(&authority, &serial.parse().unwrap()).unwrap();
     client.create_node_key(node.as_str()).unwrap();
     assert!(refused(&anchor(2)).starts_with(&format!("{message} 2 that ")));
-    assert!(refused("?").contains("has an unusable anchor"));
+    assert!(refused("?").contains("has an unusable rollback marker (anchor)"));
     // The leftovers of an interrupted recovery do not block the next one.
     client.destroy_key(node.as_str()).unwrap();
     client.put_data(&label, anchor(2).as_bytes()).unwrap();
@@ -238,8 +238,8 @@ fn a_recovery_to_people_who_have_the_so_pin_is_refused() {
     assert_rolled_back(&lost, &failure);
     assert_eq!(
         failure.to_string(),
-        "1 of the planned unlock holders are in admin set 1, which holds the SO PIN: with unlock M = 1 and admin \
-         M = 1 they could open both sets alone, which is never allowed"
+        "1 of the planned unlock holders are in admin set 1, which holds the SO PIN. With unlock M = 1 and admin \
+         M = 1 these people could reach the quorum of both sets alone, which is never allowed"
     );
 }
 
@@ -258,7 +258,8 @@ fn nobody_gets_shares_of_two_sets_by_a_later_plan_unless_it_says_so() {
         text.replacen("plan = 1\n", &head, 1)
     };
     let in_force = lost.backup.chain().current();
-    let message = "gina would be in two sets: the planned unlock set and the current domain set";
+    let message =
+        "gina would be in two holder sets: the planned unlock set and the current domain set";
     let gina = plan_with("gina", |text| text);
     let error = check_plan(&gina, in_force).unwrap_err();
     assert_eq!(error.to_string(), message);
@@ -278,7 +279,7 @@ fn nobody_gets_shares_of_two_sets_by_a_later_plan_unless_it_says_so() {
     assert_rolled_back(&lost, &failure);
     assert_eq!(
         failure.to_string(),
-        "dora would be in two sets: the planned unlock set and the current admin set"
+        "dora would be in two holder sets: the planned unlock set and the current admin set"
     );
     recover_to(plan_with("dora", say_so), "b").unwrap();
 }
@@ -394,7 +395,7 @@ fn the_pin_of_a_retired_key_vouches_for_nothing_alone() {
     let failure = recover(&retired).unwrap_err();
     assert_eq!(
         failure.to_string(),
-        "every key that the customers have pinned is retired in the backup, so it has none of their secrets"
+        "every key that the customers have pinned is retired in the backup, so the backup contains none of those keys' secrets"
     );
     assert_rolled_back(&lost, &failure);
     recover(&both).unwrap();
@@ -420,7 +421,7 @@ fn the_papers_of_a_recovery_fit_and_what_does_not_is_named() {
         proven[0].ends_with("is signed for its domain set, 2 of 3, by fred, gina"),
         "{proven:#?}"
     );
-    assert!(proven[4].ends_with("was opened and matches its commitment, 3 in all"));
+    assert!(proven[4].ends_with("was decrypted and matches its commitment, 3 in all"));
 
     let mismatch = |change: fn(&mut Transcript)| {
         let mut changed = good.clone();

@@ -52,7 +52,10 @@ fn a_backup_goes_only_onto_a_token_with_its_anchor_and_its_keys() {
     let seal_key = chain.current().hsm_keys[0].key_label.as_str();
     hsm.destroy_key(seal_key).unwrap();
     hsm.create_seal_key(seal_key).unwrap();
-    assert_refused(restore(&lost, None), "cannot open the HSM's half");
+    assert_refused(
+        restore(&lost, None),
+        "cannot unwrap the HSM's half of the state encryption key",
+    );
 
     hsm.destroy_key(lost.report.node.as_str()).unwrap();
     hsm.create_node_key(lost.report.node.as_str()).unwrap();

@@ -104,7 +104,7 @@ fn the_papers_of_a_ceremony_with_three_sets_fit_and_what_does_not_is_named() {
     let proven = check(&good).unwrap().0;
     assert_eq!(
         proven[2],
-        "the domain set is 2 of 3, and each of its holders has confirmed that their share opens: fred, anna, gina"
+        "the domain set is 2 of 3, and each of its holders has confirmed that they can decrypt their share: fred, anna, gina"
     );
 
     let mismatch = |change: fn(&mut Transcript)| {
@@ -121,10 +121,10 @@ fn the_papers_of_a_ceremony_with_three_sets_fit_and_what_does_not_is_named() {
     };
     assert_eq!(
         mismatch(|t| drop(t.sets.pop())),
-        "sets: the transcript says unlock, admin, the manifest says unlock, admin, domain"
+        "sets: the transcript says unlock, admin, but the manifest says unlock, admin, domain"
     );
     let unconfirmed =
-        "the transcript lacks a valid confirmation from at least one holder of the domain set";
+        "the transcript is missing a valid confirmation from at least one holder of the domain set";
     assert_eq!(
         mismatch(|t| drop(t.sets[1].confirmations.pop())),
         unconfirmed
@@ -153,7 +153,7 @@ fn the_papers_of_a_ceremony_with_three_sets_fit_and_what_does_not_is_named() {
     });
     assert_eq!(
         more.unwrap_err().to_string(),
-        "sets.n: the transcript says 3, the plan says 2"
+        "sets.n: the transcript says 3, but the plan says 2"
     );
     assert!(mismatch(|t| t.sets[1].m = 1).starts_with("sets.m: the transcript says 1"));
     assert!(

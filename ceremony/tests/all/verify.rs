@@ -76,7 +76,11 @@ fn the_papers_of_a_ceremony_fit_and_the_first_thing_that_does_not_is_named() {
         proven[0],
         "the manifest is the genesis of Test D-TA and is signed by holder-1, holder-2, holder-3"
     );
-    assert!(proven[4].starts_with("it records every step of a ceremony for this plan, 15 in all"));
+    assert!(
+        proven[4].starts_with(
+            "the transcript records every step of a ceremony for this plan, 15 in all"
+        )
+    );
 
     let mut unsigned = held.transcript.clone();
     unsigned.transcript.steps[0].detail.push('x');
@@ -88,7 +92,7 @@ fn the_papers_of_a_ceremony_fit_and_the_first_thing_that_does_not_is_named() {
 
     assert!(
         held.misfit(|t| t.n = 4)
-            .starts_with("n: the transcript says 4, the manifest says 3")
+            .starts_with("n: the transcript says 4, but the manifest says 3")
     );
     assert!(
         held.misfit(|t| t.token.serial = "00".into())
@@ -100,7 +104,7 @@ fn the_papers_of_a_ceremony_fit_and_the_first_thing_that_does_not_is_named() {
     );
     assert_eq!(
         held.misfit(|t| drop(t.steps.remove(4))),
-        "step 5: the transcript has 6 dry-open, a ceremony for this plan has 5 dry-shares"
+        "step 5: the transcript has 6 dry-open, but a ceremony for this plan has 5 dry-shares"
     );
     assert!(
         held.misfit(|t| t.present.truncate(2))
@@ -256,6 +260,6 @@ fn a_genesis_with_one_token_more_than_the_ceremony_had_does_not_fit() {
     });
     assert_eq!(
         mismatch,
-        "number of tokens: the transcript says 1, the manifest says 2"
+        "number of tokens: the transcript says 1, but the manifest says 2"
     );
 }

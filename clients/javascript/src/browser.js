@@ -1,8 +1,8 @@
 // A browser as an M-Pin device, for a server that uses `loginServer` or `login_server`.
 //
 // The PIN and the token never leave the browser. The client share exists only inside page.wasm, during the enrolment.
-// The browser stores a `Kept` for each device, and nothing else. A share, a proof, a sealed reply, the key that opens it,
-// `x`, or a hash of one of these would let a thief test PINs offline.
+// The browser stores a `Kept` for each device, and nothing else. A share, a proof, an encrypted reply, its decryption key,
+// `x`, or a hash of one of these would let an attacker test PINs offline.
 //
 // Sites without a bundler serve this file and its two imports by name, so a further import would break them.
 import { PAGE_WASM } from './page-wasm.js';
@@ -39,7 +39,7 @@ async function askForPersistence() {
 }
 
 /**
- * Proves the PIN to the server. The logins of one device take turns, even across tabs, so give `send` a time-out.
+ * Proves the PIN to the server. The sign-ins of one device take turns, even across tabs, so give `send` a time-out.
  * No refusal deletes the device.
  * @param {Device} device @param {string} pin @param {Send} send
  * @returns {Promise<any>} The server's reply to `verify`.

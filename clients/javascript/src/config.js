@@ -210,14 +210,14 @@ function readCommitment(text) {
 /** @param {Record<string, any>} top @param {Pins[]} dtas @returns {Group | undefined} */
 function readGroup({ group, together = {} }, dtas) {
   if (!group) {
-    if (dtas.some(({ number }) => number !== undefined)) throw new Error('group: is missing, but a D-TA has a `number`');
+    if (dtas.some(({ number }) => number !== undefined)) throw new Error('group: is missing, but a D-TA has a party `number`');
     return undefined;
   }
   if (Object.keys(together).length) throw new Error('together: cannot be used with [group]');
   const members = dtas.flatMap(({ name, number, keys }) =>
     within(`dta ${name}`, () => {
-      if (number === undefined) throw new Error('number: every member of a group needs one');
-      if (keys.length !== 1) throw new Error('keys: a member of a group has exactly one, its part');
+      if (number === undefined) throw new Error('number: every member of a group needs a party number');
+      if (keys.length !== 1) throw new Error('keys: a member of a group must have exactly one key, which is its threshold share');
       if (keys[0].suite !== dtas[0].keys[0].suite) throw new Error('keys: all members of a group have the same suite');
       return [String(number), keys[0].commitment];
     }),

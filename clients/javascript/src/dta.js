@@ -31,7 +31,7 @@ export class Dta {
   }
 
   /**
-   * Fetches a share or one chunk of permits. The reply is sealed to a one-time key.
+   * Fetches a share or one chunk of permits. The reply is encrypted to a one-time key.
    * @param {string} path @param {MasterKey} key @param {object} body @param {AbortSignal} [signal]
    */
   async issue(path, key, body, signal) {
@@ -49,14 +49,14 @@ export class Dta {
   }
 
   /**
-   * Fetches a reply that is sealed to `body.recipient`, and returns what that recipient needs to open it, in hex.
+   * Fetches a reply that is encrypted to `body.recipient`, and returns what that recipient needs to decrypt it, in hex.
    * @param {string} path @param {MasterKey} key @param {{recipient: string}} body @param {AbortSignal} [signal]
    * @returns {Promise<{info: string, enc: string, ciphertext: string}>}
    */
   async sealed(path, key, body, signal) {
     const { base, reply } = await this.post(path, { ...body, key: key.version }, signal);
     const [{ enc, ciphertext }] = reply.chunks ?? [reply];
-    if (!/^[0-9a-f]{64}$/.test(enc) || !/^([0-9a-f]{2})+$/.test(ciphertext)) throw new Error('its reply is not sealed');
+    if (!/^[0-9a-f]{64}$/.test(enc) || !/^([0-9a-f]{2})+$/.test(ciphertext)) throw new Error('its reply is not encrypted');
 
     const info = Buffer.concat([Buffer.from('dta reply v1'), Buffer.from(this.pins.authority, 'hex'), sha256(base)]);
     return { info: info.toString('hex'), enc, ciphertext };

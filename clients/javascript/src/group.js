@@ -1,6 +1,6 @@
-// Asks the members of a group at once, and goes on as soon as enough have answered.
+// Asks the members of a group at once, and continues as soon as enough have answered.
 //
-// A call that nobody waits for any more is late. It goes on for a moment, so a member that is merely the slowest keeps
+// A call that nobody waits for any more is late. It continues for a moment, so a member that is merely the slowest keeps
 // its connection, and one that lies is found out. Then it is aborted, because it would keep the process running.
 import { Refused, reason } from './errors.js';
 
@@ -10,9 +10,9 @@ import { Refused, reason } from './errors.js';
 
 /** How long a healthy member may lag behind the others. */
 const GRACE_MS = 300;
-/** How long the other members get once a revocation is in force. Each must write it to disk and have its HSM sign. */
+/** How long the other members get once a revocation is in effect. Each must write it to disk and have its HSM sign. */
 const FOR_THE_REST_MS = 2000;
-/** How long a late call goes on. */
+/** How long a late call continues. */
 const LATE_MS = 1000;
 /** How many late calls a member may have. Further ones are aborted at once. */
 const MOST_LATE = 64;

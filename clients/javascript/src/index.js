@@ -114,7 +114,7 @@ export class Client {
    * @param {string} identity
    * @param {{onLacking?: (dta: string, reason: string) => void}} [options] `onLacking` is called for each member of a
    *   group that has not confirmed the revocation.
-   * @returns {Promise<string>} The first day on which the device cannot log in.
+   * @returns {Promise<string>} The first day on which the device cannot sign in.
    */
   async revoke(identity, { onLacking } = {}) {
     const body = { identity: checked(identity) };
@@ -136,14 +136,14 @@ export class Client {
   }
 
   /**
-   * Fetches the server share, and returns the server's side of a login with `dta-client/browser`.
-   * @param {Store} store Keeps devices, tries and challenges.
+   * Fetches the server share, and returns the server's side of a sign-in with `dta-client/browser`.
+   * @param {Store} store Keeps devices, attempt counters and challenges.
    * @param {object} [options]
    * @param {string} [options.key] The key that new devices get. Needed once several are pinned.
-   * @param {string[]} [options.otherKeys] During a rotation, the devices under these keys can log in too.
-   * @param {boolean} [options.wait] With `false` the call returns even if a D-TA is down, and logins throw `Unavailable`
+   * @param {string[]} [options.otherKeys] During a rotation, the devices under these keys can sign in too.
+   * @param {boolean} [options.wait] With `false` the call returns even if a D-TA is down, and sign-ins throw `Unavailable`
    *   until it is back.
-   * @param {boolean} [options.fetchShare] With `false` only a login fetches the share. That suits a job that renews
+   * @param {boolean} [options.fetchShare] With `false` only a sign-in fetches the share. That suits a job that renews
    *   permits or revokes.
    * @returns {Promise<LoginServer>}
    */
@@ -169,7 +169,7 @@ export class Client {
   /** @param {string} [key] @returns {import('./login.js').LoginKey} */
   #loginKey(key) {
     const pinned = masterKeys(this.#config, key);
-    if (pinned[0].suite !== 'RO') throw new ConfigError(`a login needs master keys of the suite RO, not ${pinned[0].suite}`);
+    if (pinned[0].suite !== 'RO') throw new ConfigError(`a login server needs master keys of the suite RO, not ${pinned[0].suite}`);
 
     const { group, dtas } = this.#config;
     const commitments = group ? [group.commitment] : pinned.map((one) => one.commitment);

@@ -1,11 +1,11 @@
 // How a login server waits for the D-TAs.
 import { DtaError, Unavailable } from './errors.js';
 
-/** How long a worker's start, or a login, waits for the server share. */
+/** How long a worker's start, or a sign-in, waits for the server share. */
 const PATIENCE_MS = 5000;
 
 /**
- * Whether a call succeeds or fails within `ms`. It goes on in any case.
+ * Whether a call succeeds or fails within `ms`. It continues in any case.
  * @param {Promise<unknown>} call @param {number} ms
  * @returns {Promise<boolean>}
  */

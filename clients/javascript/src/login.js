@@ -1,8 +1,8 @@
-// The server's side of a login with browser.js.
+// The server's side of a sign-in with browser.js.
 //
 // The order in `verify` matters. The challenge is taken out of the store first, so it works once. The device's signature
-// is next, so only the device's holder can spend a try. Then comes the proof of `x`, so the try tests this device's PIN
-// and nobody else's. Then the try is recorded as wrong. Only then is the pairing computed, so neither a crash nor a race
+// is next, so only the device's holder can use an attempt. Then comes the proof of `x`, so that it tests this device's PIN
+// and nobody else's. Then a failed attempt is recorded. Only then is the pairing computed, so neither a crash nor a race
 // gives a free guess.
 //
 // The Python package keeps the same keys and values in its store.
@@ -101,7 +101,7 @@ export class LoginServer {
   }
 
   /**
-   * The first step of a login. The D-TAs are asked once a day for each device.
+   * The first step of a sign-in. The D-TAs are asked once a day for each device.
    * @param {unknown} message
    * @returns {Promise<{day: number, permit: string}>} The reply for the browser.
    */
@@ -114,7 +114,7 @@ export class LoginServer {
   }
 
   /**
-   * The second step of a login.
+   * The second step of a sign-in.
    * @param {unknown} message
    * @returns {Promise<{login: string, y: string}>} The reply for the browser.
    */
@@ -124,7 +124,7 @@ export class LoginServer {
     if (!Number.isInteger(day)) throw new LoginRefused('malformed', 'day: expected a whole number');
 
     const device = await this.#device({ identity });
-    if (day !== today()) throw refusal(device, 'expired', 'the permit is not for today; log in again');
+    if (day !== today()) throw refusal(device, 'expired', 'the permit is not for today; sign in again');
     // A revoked device may have its permit from elsewhere, and skip the first step.
     await this.#permit(device, day);
 
@@ -137,16 +137,16 @@ export class LoginServer {
   }
 
   /**
-   * The last step of a login. It returns only if the PIN is right.
+   * The last step of a sign-in. It returns only if the PIN is right.
    * @param {unknown} message
-   * @returns {Promise<Device>} Who has logged in.
+   * @returns {Promise<Device>} Who has signed in.
    */
   async verify(message) {
     const { login, v, proof, signature } = read(message, { login: 16, v: 48, proof: 64, signature: 64 });
 
     const pending = JSON.parse((await this.#store.take(`challenge:${login}`)) ?? 'null');
     const device = pending ? await this.#device({ identity: pending.identity }) : undefined;
-    if (!device || pending.expires < now()) throw refusal(device, 'expired', 'the challenge is used or too old; log in again');
+    if (!device || pending.expires < now()) throw refusal(device, 'expired', 'the challenge is used or too old; sign in again');
     const { identity, day, u, y } = pending;
 
     const signed = ['dta login v1', login, identity, u, y, v].join('\n');
@@ -203,7 +203,7 @@ export class LoginServer {
   }
 
   /**
-   * Ends the device's logins at once, and then revokes it at the D-TAs. After an error, call it again.
+   * Ends the device's sign-ins at once, and then revokes it at the D-TAs. After an error, call it again.
    * @param {string} identity @param {RevokeOptions} [options] As for `Client.revoke`.
    */
   async revoke(identity, options) {

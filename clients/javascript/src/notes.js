@@ -1,4 +1,4 @@
-// Notes each request before it is sent, so that `dta request log` knows it again in the D-TA's log.
+// Records each request before it is sent, so that `dta request log` recognises it in the D-TA's log.
 import { existsSync } from 'node:fs';
 import fs from 'node:fs/promises';
 import { join } from 'node:path';
@@ -25,6 +25,6 @@ export async function writeNote(seenDir, { authority, keyid, nonce, expires, pat
       await handle.sync().finally(() => handle.close());
     }
   } catch (error) {
-    process.emitWarning(`a request is not noted, so \`dta request log\` will take it for somebody else's: ${reason(error)}`);
+    process.emitWarning(`a request is not recorded, so \`dta request log\` will report it as unknown: ${reason(error)}`);
   }
 }

@@ -1,6 +1,6 @@
-// Keeps each device's permits ahead, so that it can log in while a D-TA is down.
+// Caches each device's future permits, so that it can sign in while a D-TA is down.
 //
-// A D-TA dates a revocation after the last permit that it has issued. So a kept permit says nothing about a revocation,
+// A D-TA dates a revocation after the last permit that it has issued. So a cached permit says nothing about a revocation,
 // and neither does a request for today's permit. But each day adds a day to the permit window, and a request for that day
 // is refused. We therefore ask once a day for the window's last day, however many permits the device has left.
 //
@@ -15,7 +15,7 @@ import { endsWithin } from './issuer.js';
  */
 
 const DAY = 86_400;
-/** How long a login that has a kept permit waits for the D-TAs. */
+/** How long a sign-in that has a cached permit waits for the D-TAs. */
 const PATIENCE_MS = 3000;
 /** How many devices are renewed before their permits are stored. */
 const BATCH = 256;
@@ -31,7 +31,7 @@ export class Permits {
   #issuer;
   /** @type {Limits & {minute: number} | undefined} */
   #limits;
-  /** How many renewals go on that their logins have stopped waiting for. */
+  /** How many renewals are still running after their sign-ins stopped waiting. */
   #late = 0;
 
   /** @param {Store} store @param {Issuer} issuer */
@@ -41,7 +41,7 @@ export class Permits {
   }
 
   /**
-   * Returns the permit, or nothing for a revoked device. In an outage, `spare` stands in for a kept permit.
+   * Returns the permit, or nothing for a revoked device. In an outage, `spare` stands in for a cached permit.
    * @param {LoginKey} key @param {string} identity @param {number} day @param {string} [spare]
    * @returns {Promise<string | undefined>}
    */
@@ -78,7 +78,7 @@ export class Permits {
   }
 
   /**
-   * Fetches a new device's permits. If that fails, its first login asks again.
+   * Fetches a new device's permits. If that fails, its first sign-in asks again.
    * @param {LoginKey} key @param {string} identity
    */
   async begin(key, identity) {
@@ -102,7 +102,7 @@ export class Permits {
       const held = {};
       for (const identity of identities.slice(start, start + BATCH)) {
         const kept = await this.#read(key, identity);
-        // A job that runs again goes on where it has stopped.
+        // A job that runs again resumes where it stopped.
         if (kept?.day !== day || kept.permits.length < days) held[identity] = since(kept, day);
       }
 
@@ -160,4 +160,4 @@ const since = (kept, day) => (kept && day >= kept.day ? kept.permits.slice(day -
 const says = (error, problems) => error instanceof Refused && error.signed && problems.includes(error.type);
 
 /** @param {unknown} error */
-const warnOfOutage = (error) => process.emitWarning(`logins use kept permits: ${reason(error)}`);
+const warnOfOutage = (error) => process.emitWarning(`sign-ins use cached permits: ${reason(error)}`);

@@ -1,6 +1,6 @@
 // A store for a login server, in PostgreSQL.
 //
-// Each call is one transaction on the store's own connections, so no rollback of the site's can give a try back. The
+// Each call is one transaction on the store's own connections, so no rollback by the site can refund an attempt. The
 // Python package uses the same table.
 import { reason } from './errors.js';
 import { StoreError } from './store-check.js';

@@ -1,4 +1,4 @@
-// Finds stores that would give a thief more than three tries: in a site's tests, and while the site runs.
+// Finds stores that would give an attacker more than three attempts: in a site's tests, and while the site runs.
 import { randomBytes } from 'node:crypto';
 
 /** @typedef {import('./login.js').Store} Store */
@@ -17,9 +17,9 @@ export class StoreError extends Error {
 }
 
 /**
- * Stops a device's logins in this process if the store has lost the device's last wrong PIN.
+ * Stops a device's sign-ins in this process if the store has lost the device's last wrong PIN.
  *
- * The count of tries cannot show that, because a right PIN in another process resets it too. So a wrong PIN also raises a
+ * The attempt count cannot show that, because a right PIN in another process resets it too. So a wrong PIN also raises a
  * count that is never reset.
  *
  * A restored database loses wrong PINs too. But it keeps what the failed check has added, so the next check passes.
@@ -123,7 +123,7 @@ async function checkRollback(store, key, counter, transaction) {
     await transaction(async () => {
       await store.take(key);
       count = await store.increment(counter);
-      throw new Error('checkStore ends this transaction as a refused login would');
+      throw new Error('checkStore ends this transaction as a refused sign-in would');
     });
   } catch (error) {
     if (!count) throw error;

@@ -36,7 +36,7 @@ export class TestDevice {
   }
 
   /**
-   * Proves the PIN to the server. Unlike a browser's logins, those of a test device may overlap.
+   * Proves the PIN to the server. Unlike a browser's sign-ins, those of a test device may overlap.
    * @param {string} pin
    * @param {Send} [send] By default, the enrolment's `send`.
    * @returns {Promise<any>} The server's reply to `verify`.
@@ -46,7 +46,7 @@ export class TestDevice {
   }
 
   /**
-   * Runs a login up to its last step, and returns the message for `verify` without sending it.
+   * Runs a sign-in up to its last step, and returns the message for `verify` without sending it.
    * @param {string} pin @param {Send} [send]
    * @returns {Promise<{login: string, v: string, proof: string, signature: string}>}
    */

@@ -15,7 +15,7 @@
  */
 export function enrol(pin: string, send: Send): Promise<Device>;
 /**
- * Proves the PIN to the server. The logins of one device take turns, even across tabs, so give `send` a time-out.
+ * Proves the PIN to the server. The sign-ins of one device take turns, even across tabs, so give `send` a time-out.
  * No refusal deletes the device.
  * @param {Device} device @param {string} pin @param {Send} send
  * @returns {Promise<any>} The server's reply to `verify`.

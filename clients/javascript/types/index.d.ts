@@ -34,7 +34,7 @@ export class Client {
      * @param {string} identity
      * @param {{onLacking?: (dta: string, reason: string) => void}} [options] `onLacking` is called for each member of a
      *   group that has not confirmed the revocation.
-     * @returns {Promise<string>} The first day on which the device cannot log in.
+     * @returns {Promise<string>} The first day on which the device cannot sign in.
      */
     revoke(identity: string, { onLacking }?: {
         onLacking?: (dta: string, reason: string) => void;
@@ -46,14 +46,14 @@ export class Client {
      */
     troubles(): Promise<Map<string, string>>;
     /**
-     * Fetches the server share, and returns the server's side of a login with `dta-client/browser`.
-     * @param {Store} store Keeps devices, tries and challenges.
+     * Fetches the server share, and returns the server's side of a sign-in with `dta-client/browser`.
+     * @param {Store} store Keeps devices, attempt counters and challenges.
      * @param {object} [options]
      * @param {string} [options.key] The key that new devices get. Needed once several are pinned.
-     * @param {string[]} [options.otherKeys] During a rotation, the devices under these keys can log in too.
-     * @param {boolean} [options.wait] With `false` the call returns even if a D-TA is down, and logins throw `Unavailable`
+     * @param {string[]} [options.otherKeys] During a rotation, the devices under these keys can sign in too.
+     * @param {boolean} [options.wait] With `false` the call returns even if a D-TA is down, and sign-ins throw `Unavailable`
      *   until it is back.
-     * @param {boolean} [options.fetchShare] With `false` only a login fetches the share. That suits a job that renews
+     * @param {boolean} [options.fetchShare] With `false` only a sign-in fetches the share. That suits a job that renews
      *   permits or revokes.
      * @returns {Promise<LoginServer>}
      */

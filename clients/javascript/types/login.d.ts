@@ -14,7 +14,7 @@ export class LoginServer {
         shares: object;
     }>;
     /**
-     * The first step of a login. The D-TAs are asked once a day for each device.
+     * The first step of a sign-in. The D-TAs are asked once a day for each device.
      * @param {unknown} message
      * @returns {Promise<{day: number, permit: string}>} The reply for the browser.
      */
@@ -23,7 +23,7 @@ export class LoginServer {
         permit: string;
     }>;
     /**
-     * The second step of a login.
+     * The second step of a sign-in.
      * @param {unknown} message
      * @returns {Promise<{login: string, y: string}>} The reply for the browser.
      */
@@ -32,9 +32,9 @@ export class LoginServer {
         y: string;
     }>;
     /**
-     * The last step of a login. It returns only if the PIN is right.
+     * The last step of a sign-in. It returns only if the PIN is right.
      * @param {unknown} message
-     * @returns {Promise<Device>} Who has logged in.
+     * @returns {Promise<Device>} Who has signed in.
      */
     verify(message: unknown): Promise<Device>;
     /**
@@ -47,7 +47,7 @@ export class LoginServer {
         enrolledAt: Date | null;
     })[]>;
     /**
-     * Ends the device's logins at once, and then revokes it at the D-TAs. After an error, call it again.
+     * Ends the device's sign-ins at once, and then revokes it at the D-TAs. After an error, call it again.
      * @param {string} identity @param {RevokeOptions} [options] As for `Client.revoke`.
      */
     revoke(identity: string, options?: RevokeOptions): Promise<void>;

@@ -11,9 +11,9 @@ export function checkStore(store: Store, options: {
 export class StoreError extends Error {
 }
 /**
- * Stops a device's logins in this process if the store has lost the device's last wrong PIN.
+ * Stops a device's sign-ins in this process if the store has lost the device's last wrong PIN.
  *
- * The count of tries cannot show that, because a right PIN in another process resets it too. So a wrong PIN also raises a
+ * The attempt count cannot show that, because a right PIN in another process resets it too. So a wrong PIN also raises a
  * count that is never reset.
  *
  * A restored database loses wrong PINs too. But it keeps what the failed check has added, so the next check passes.

@@ -172,7 +172,7 @@ impl DtaCapabilities {
             return Some("has suspended this customer".to_owned());
         }
         if !self.has_pinned_key {
-            return Some("does not serve its pinned part".to_owned());
+            return Some("does not serve its pinned threshold share".to_owned());
         }
         needs.iter().find_map(|role| self.role_refusal(*role))
     }
@@ -243,7 +243,7 @@ impl<'a> CapabilitySurvey<'a> {
             let all = self.limits().filter(|_| needs.contains(&KeyRole::Permit))?;
             if own.permit_days < all.permit_days {
                 return Some(format!(
-                    "has a permit window of {}, and the group of {}",
+                    "has a permit window of {}, but the group has {}",
                     own.permit_days,
                     pluralise(all.permit_days, "day")
                 ));
@@ -253,7 +253,7 @@ impl<'a> CapabilitySurvey<'a> {
             let needed = (all.permits_at_once as usize).min(MAX_CHUNK_PERMITS);
             ((own.permits_at_once as usize) < needed).then(|| {
                 format!(
-                    "gives {} at once, and the group {}",
+                    "issues {} at once, but the group issues {}",
                     pluralise(own.permits_at_once, "permit"),
                     all.permits_at_once
                 )

@@ -161,7 +161,7 @@ impl Config {
             None if numbers.iter().any(Option::is_some) => {
                 return Err(ConfigError::value(
                     "group",
-                    "is missing, but a D-TA has a `number`",
+                    "is missing, but a D-TA has a party `number`",
                 ));
             }
             None => KeyCombinations::validate(file.together, &dtas)?,

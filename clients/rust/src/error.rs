@@ -76,7 +76,7 @@ pub enum ClientError {
         known: String,
     },
     /// A sum of shares under keys that do not belong together would be useless.
-    #[error("cannot combine the shares: the master keys {keys} do not belong together")]
+    #[error("cannot combine the shares: the master keys {keys} are not a configured combination")]
     NotTogether {
         /// The keys, each with its D-TA.
         keys: String,
@@ -87,7 +87,7 @@ pub enum ClientError {
     #[error("cannot combine the shares")]
     Combine(#[from] CombineError),
     /// Permits of different D-TAs do not belong together.
-    #[error("the D-TAs' permits do not belong together")]
+    #[error("the D-TAs' time permits do not match each other")]
     Permits,
     /// One of the identities is revoked and gets no permits.
     #[error("identity {identity} is revoked at D-TA {dta} from {from} onwards")]
@@ -121,7 +121,7 @@ impl ClientError {
                 Some(format!("choose one of these tables with `--together`: {known}"))
             }
             ClientError::NotTogether { .. } => Some(
-                "list the keys that belong together in a [together.NAME] table in customer.toml, then select that table".into(),
+                "list the master keys to combine in a [together.NAME] table in customer.toml, then select that table".into(),
             ),
             ClientError::Combine(error) => error.remedy().map(str::to_owned),
             ClientError::NoKey => {
@@ -248,7 +248,7 @@ pub enum DtaError {
     #[error("{}", describe_malformed(.0))]
     Form(#[from] FieldError),
     /// A signed reply that is sealed to another key, or for another request.
-    #[error("its reply cannot be opened")]
+    #[error("its reply cannot be decrypted")]
     Sealed(#[from] ReplyDecryptionError),
     /// A signed reply whose status or media type indicates neither a success nor a problem.
     #[error("its reply has status {status} and type {content_type:?}")]
@@ -325,7 +325,7 @@ pub enum DtaError {
     #[error("a chunk of its reply failed verification")]
     Chunk(#[from] ChunkError),
     /// The permits differ from the requested ones, or are in the wrong order.
-    #[error("its permits do not match the request")]
+    #[error("its time permits do not match the request")]
     OtherPermits,
 }
 
@@ -350,7 +350,7 @@ impl DtaError {
     pub fn stray_part(key: KeyVersion) -> Self {
         DtaError::Form(FieldError {
             field: THRESHOLD_SHARE_FIELD.to_owned(),
-            reason: format!("master key {key} is one party's part of a group's key"),
+            reason: format!("master key {key} is one party's threshold share of a group's key"),
         })
     }
 
@@ -367,7 +367,7 @@ impl DtaError {
             DtaError::ResponseKey(error) => return Some(error.remedy()),
             DtaError::Refused(problem) => problem.remedy(),
             DtaError::Form(error) if error.field == THRESHOLD_SHARE_FIELD => Some(
-                "use customer.toml as `dta request split` wrote it, with [group] and each `number`",
+                "use the customer.toml that `dta request split` wrote, including [group] and each D-TA's `number`",
             ),
             DtaError::Unverified {
                 claim: Some(claim), ..

@@ -40,16 +40,19 @@ impl DtaGroup {
         for (dta, number) in dtas.iter().zip(numbers) {
             let refuse =
                 |key, reason: &str| ConfigError::value(format!("dta {}: {key}", dta.name), reason);
-            let number =
-                number.ok_or_else(|| refuse("number", "every member of a group needs one"))?;
+            let number = number
+                .ok_or_else(|| refuse("number", "every member of a group needs a party number"))?;
             let [pin] = Vec::from_iter(dta.keys.values())[..] else {
                 return Err(refuse(
                     "keys",
-                    "a member of a group has exactly one, its part",
+                    "a member of a group must have exactly one key, which is its threshold share",
                 ));
             };
             if *suite.get_or_insert(pin.suite) != pin.suite {
-                return Err(refuse("keys", "all members of a group have the same suite"));
+                return Err(refuse(
+                    "keys",
+                    "all members of a group must have the same suite",
+                ));
             }
             members.push((number, pin.commitment));
         }

@@ -159,7 +159,7 @@ impl ReloadableConfig for Config {
         }
 
         if self.tls == TlsSide::To && !self.listen.ip().is_loopback() && !self.anybody_may_connect {
-            return Err(usage(format!("whoever reaches {} would speak in this machine's name", self.listen))
+            return Err(usage(format!("anybody who can connect to {} would be authenticated as this machine", self.listen))
                 .remedy_is("set `listen` to a loopback address; if a firewall guards it, set `anybody_may_connect = true`"));
         }
         if self.allow.is_empty() {

@@ -82,7 +82,7 @@ impl TunnelCredentials {
 
         let pass = text.trim().parse().map_err(|why| {
             refused(format!("{source} is not a pass: {why}"))
-                .remedy_is("`pass` must name this machine's file of `dta machine renew`")
+                .remedy_is("`pass` must name this machine's file from `dta machine renew`")
         })?;
         let claim = PeerClaim {
             pass,
@@ -155,7 +155,7 @@ impl PassCache {
         ) {
             tracing::warn!(
                 error = error_chain(&error),
-                "the next start will need `pass`"
+                "cannot cache this machine's credential, so the source in `pass` must be available at the next start"
             );
         }
     }

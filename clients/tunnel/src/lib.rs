@@ -117,8 +117,9 @@ pub async fn serve(file: &Path, hangup: &Notify) -> Result {
         .or_bind(Some(listen))
         .await
         .map_err(|error| {
-            failed(format!("cannot listen on {listen}: {error}"))
-                .remedy_is("check that the `listen` address is free, and its port above 1023")
+            failed(format!("cannot listen on {listen}: {error}")).remedy_is(
+                "check that the `listen` address is free, and that its port is above 1023",
+            )
         })?;
     if let Some(address) = tunnel.config.monitor_listen {
         tokio::spawn(monitoring::serve(
@@ -212,7 +213,7 @@ impl Tunnel {
         self.verifier.set_identity(new.identity);
         *lock(&self.credentials) = Arc::new(new);
         self.last_pass.store(&pass);
-        tracing::info!(name = %pass.name, last_day = %pass.last_day, "has a new pass");
+        tracing::info!(name = %pass.name, last_day = %pass.last_day, "loaded a new pass");
     }
 
     /// Reloads the configuration. Returns the changed keys that take effect only at a restart.
@@ -235,12 +236,12 @@ impl MonitoredProcess for Tunnel {
         let end = f64::from(self.credentials().pass.last_day.day_number() + 1) * 86_400.0;
         scrape.gauge(
             "dta_tunnel_pass_end_timestamp_seconds",
-            "When this machine's pass ends.",
+            "When this machine's credential (pass) expires.",
             end,
         );
         scrape.gauge(
             "dta_tunnel_pass_stale",
-            "Whether the last attempt to read the pass failed.",
+            "Whether the last attempt to read this machine's credential (pass) failed.",
             self.is_stale.load(Ordering::Relaxed),
         );
         scrape.gauge(

@@ -39,7 +39,8 @@ impl FromStr for MachineName {
         {
             true => Ok(Self(text.to_owned())),
             false => Err(format!(
-                "expected a name such as sensor-7.plant: at most {MAX_NAME_LEN} of a-z, 0-9, and after the first also . and -"
+                "expected a name such as sensor-7.plant: a-z, 0-9, dots and hyphens, starting with a letter or \
+                 digit, with a length of at most {MAX_NAME_LEN}"
             )),
         }
     }

@@ -28,20 +28,22 @@ const MAX_DAYS_AHEAD: u32 = 31;
 #[derive(Debug, PartialEq, Eq, thiserror::Error, strum::IntoStaticStr)]
 #[strum(serialize_all = "kebab-case")]
 pub(crate) enum PeerRefusal {
-    #[error("the certificate has no pass, or no Ed25519 key; both ends must be `dta tunnel`")]
+    #[error(
+        "the certificate contains no machine credential (pass), or no Ed25519 key; both ends must be `dta tunnel`"
+    )]
     NoPass,
     #[error("{0} is not in `allow`")]
     NotAllowed(MachineName),
     #[error("{0} is in `deny`")]
     Denied(MachineName),
     #[error(
-        "the peer is {0} with this machine's own key; check `to`, and that each machine has a key of its own"
+        "the peer {0} uses this machine's own key; check the `to` setting, and check that each machine has a key of its own"
     )]
     Itself(MachineName),
     #[error("{0} has reached `max_connections_per_peer`")]
     PeerFull(MachineName),
     #[error(
-        "the pass of {0} ended with {1}; check that `dta machine renew` runs, and that the machine is not revoked"
+        "the pass of {0} expired after {1}; check that `dta machine renew` runs, and that the machine is not revoked"
     )]
     Expired(MachineName, PermitDate),
     #[error(
@@ -49,7 +51,7 @@ pub(crate) enum PeerRefusal {
     )]
     TooLong(MachineName, PermitDate),
     #[error(
-        "the pass of {0} is damaged, or was made for another key or under another `public`; see `dta machine add`"
+        "the pass of {0} is damaged, or was issued for a different machine key or under a different `public` key; see `dta machine add`"
     )]
     NotGenuine(MachineName),
 }
@@ -123,7 +125,7 @@ impl PassVerifier {
             open: Mutex::default(),
             checks: server_support::monitoring::counter(
                 "dta_tunnel_pass_checks_total",
-                "Passes that were new, and cost a pairing.",
+                "New machine credentials (passes) that were verified. Each verification computes one pairing.",
                 &[],
             ),
         }

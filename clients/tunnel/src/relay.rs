@@ -60,12 +60,14 @@ impl RelayError {
                 }
                 rustls::Error::AlertReceived(alert) => (
                     "by-peer",
-                    format!("the other end refused this one ({alert:?}); its log says why"),
+                    format!(
+                        "the peer refused this connection ({alert:?}); see the peer's log for the reason"
+                    ),
                 ),
                 other => (
                     "tls",
                     format!(
-                        "{other}; both ends must be `dta tunnel`, with `tls` facing each other"
+                        "{other}; both ends must be `dta tunnel`, and `tls` must be set on the side that faces the other tunnel"
                     ),
                 ),
             },
@@ -84,7 +86,7 @@ impl Default for RelayMetrics {
         Self {
             relayed: counter(
                 "dta_tunnel_connections_total",
-                "Connections that were let through.",
+                "Connections that were accepted.",
                 &[],
             ),
             refused: counter(
@@ -212,7 +214,7 @@ impl Tunnel {
         // The program behind `plain` sees only `via`, so this line alone ties its log to a peer.
         let key = peer.key.keyid();
         let via = plain.0.local_addr()?;
-        tracing::info!(peer = %peer.pass.name, key, %from, %via, "carrying a connection");
+        tracing::info!(peer = %peer.pass.name, key, %from, %via, "relaying a connection");
 
         tokio::select! {
             biased;

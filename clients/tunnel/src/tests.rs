@@ -366,7 +366,11 @@ fn the_plain_side_is_opened_to_other_hosts_only_on_purpose() {
     let settings = "tls = 'to'\nto = 'broker.example:1'\nlisten = '192.0.2.1:1'\n";
 
     let refusal = tunnel_in(&folder, &master, settings).err().unwrap();
-    assert!(refusal.to_string().contains("in this machine's name"));
+    assert!(
+        refusal
+            .to_string()
+            .contains("authenticated as this machine")
+    );
     tunnel_in(
         &folder,
         &master,

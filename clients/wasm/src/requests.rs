@@ -53,7 +53,7 @@ pub(crate) fn handle_request(request: &[u8]) -> HostResult {
                 &decode_hex(ciphertext)?,
                 &[],
             );
-            Ok(opened.ok_or("it is sealed to another key or for another request")?)
+            Ok(opened.ok_or("it is encrypted to another key or for another request")?)
         }
 
         [

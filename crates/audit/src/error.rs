@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The remedy for an `anchor_dir` that has lost its checkpoint.
-pub const MISSING_ANCHOR_REMEDY: &str = "mount the disk that holds `anchor_dir`. If you have replaced that disk, see docs/reference/dta/repair.md";
+pub const MISSING_ANCHOR_REMEDY: &str = "mount the disk that holds `anchor_dir`. If you have replaced that disk, see docs/reference/operations/troubleshooting.md";
 
 /// An event was not logged, so the caller must not do what it records.
 ///
@@ -83,7 +83,7 @@ impl AppendError {
             Self::TimedOut { .. } | Self::QueueFull { .. } => {
                 Some("check the load and health of the audit log's disk")
             }
-            Self::Displaced => Some("put `audit/journal` back; `dta status` explains how"),
+            Self::Displaced => Some("restore `audit/journal`; `dta status` explains how"),
             Self::ClockBehind { .. } | Self::ClockJumped { .. } => {
                 Some("correct the machine's clock; if it is already right, run `dta clock confirm`")
             }
@@ -238,7 +238,7 @@ pub enum OpenLogError {
         first: u64,
     },
     /// A checkpoint ends in a shard that has left the log, and the tiles needed to check it are unusable.
-    #[error("a checkpoint predates the current shard and cannot be checked against it")]
+    #[error("a checkpoint predates the current shard and cannot be checked against that shard")]
     Tiles(#[source] TileError),
     #[error(
         "entry {index} of the audit log records a restore of the state directory, but no checkpoint covers it"
@@ -246,7 +246,7 @@ pub enum OpenLogError {
     UnsignedRestore { index: u64 },
     /// The journal's first entry does not match the previous shard.
     #[error(
-        "entry {index}, the first of the current shard, does not match the previous shard, and no checkpoint covers it"
+        "entry {index} begins the current shard, but does not match the previous shard and is not covered by a checkpoint"
     )]
     UnsignedShard { index: u64 },
     #[error("the log's checkpoint {} is missing, although it was stored there earlier", path.display())]
@@ -259,8 +259,8 @@ pub enum OpenLogError {
 }
 
 /// What to do about a folder in `shards` that does not hold the shard it is named after.
-pub const MISNAMED_REMEDY: &str = "a shard's folder must be named after the index of its first entry, in 12 \
- digits; move any other copy out of `shards`, and compare it with the one that remains";
+pub const MISNAMED_REMEDY: &str = "a shard's folder must be named after the index of its first entry, in 12 digits. Move any duplicate out of \
+    `shards`, and compare it with the remaining copy";
 
 base::into_error!(OpenLogError => OpenLogError::exit);
 
@@ -295,8 +295,8 @@ impl OpenLogError {
             ),
             Self::Misnamed { .. } => Some(MISNAMED_REMEDY),
             Self::Tiles(_) => Some(
-                "stop the authority, and restore the `tile` folder from a copy of the log, or with `dta audit \
-                 restore-tiles` and every archived shard",
+                "stop the authority, and restore the `tile` folder from a copy of the log. Alternatively, rebuild \
+                 the folder by running `dta audit restore-tiles` with every archived shard",
             ),
             Self::BadEntry(_)
             | Self::Shorter { .. }
@@ -309,8 +309,8 @@ impl OpenLogError {
                 Some("check that the directory and the node key belong to the same authority")
             }
             Self::OutOfPlace(_) => Some(
-                "keep a copy of the journal and find out who had write access; then truncate it at that byte \
-                 (`truncate -s BYTE FILE`), which loses no signed entry",
+                "keep a copy of the journal and find out who had write access. Then truncate the journal at the \
+                 reported byte (`truncate -s BYTE FILE`), which loses no signed entry",
             ),
             Self::UnsignedRestore { .. } | Self::UnsignedShard { .. } => Some(
                 "somebody wrote to the log: find out who, and run `dta restore` with the newest copy of the log",

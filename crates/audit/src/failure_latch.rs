@@ -76,7 +76,7 @@ impl FailureLatch {
             if let Err(error) = files::write_atomically(path, text.as_bytes())
                 .or_else(|_| files::replace(path, text.as_bytes()))
             {
-                tracing::error!(%error, path = %path.display(), "cannot write the audit log's latch");
+                tracing::error!(%error, path = %path.display(), "cannot write the audit log's failure marker");
             }
         }
     }

@@ -200,7 +200,7 @@ pub enum RecordFramingError {
     #[error("its length is {0}, expected 1 to 65535")]
     Length(usize),
     /// The record claims that its batch starts after the record itself.
-    #[error("it claims that its batch starts later in the file")]
+    #[error("the record's batch offset points past the record itself")]
     Synced,
     #[error("its checksum does not match")]
     Checksum,

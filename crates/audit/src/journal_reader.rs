@@ -37,7 +37,9 @@ pub enum JournalRecordError {
     #[error("it is a `shard-opened` entry, but is not at the start of a shard")]
     ShardWithin,
     /// An entry that only a running authority writes comes after `stop`.
-    #[error("it comes after `stop`, but only a running authority writes such an entry")]
+    #[error(
+        "it follows a `stop` entry, although only a running authority can write this kind of entry"
+    )]
     AfterStop,
 }
 

@@ -620,7 +620,7 @@ pub enum ShardRotationError {
     Checkpoint(#[from] CheckpointError),
     #[error("cannot read the journal back: {0}")]
     Read(String),
-    #[error("the facts to carry into the next shard do not fit in one entry")]
+    #[error("the summary for the next shard does not fit in one entry")]
     SummaryTooLarge,
     #[error("cannot access {}", path.display())]
     Io {
@@ -646,7 +646,9 @@ impl ShardRotationError {
             Self::Io { .. } => {
                 Some("check that the audit log's disk is writable and has free space")
             }
-            Self::Occupied { .. } => Some("find out where it came from, and move it away"),
+            Self::Occupied { .. } => {
+                Some("find out where that journal came from, and move it away")
+            }
             Self::LogUnavailable => Some("check `dta status`; the authority will retry"),
             Self::TooSlow => Some("check the HSM and the disk; the authority will retry"),
         }

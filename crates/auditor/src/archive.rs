@@ -300,7 +300,7 @@ pub enum ArchiveError {
     Occupied { path: PathBuf },
     #[error("{} is the log's own shard, not a copy of it", path.display())]
     Itself { path: PathBuf },
-    #[error("the log in {} is missing tiles, so it could no longer prove the entries of a removed shard", path.display())]
+    #[error("the log in {} is missing tiles, so inclusion proofs would be impossible for the entries of a removed shard", path.display())]
     NoTiles { path: PathBuf },
 }
 

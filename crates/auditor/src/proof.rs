@@ -156,11 +156,13 @@ impl InclusionProof {
         }
 
         let extra = lines.next().and_then(|line| line.strip_prefix("extra "));
-        let extra = extra.ok_or(InvalidProofError::Form("the line `extra` with the entry"))?;
+        let extra = extra.ok_or(InvalidProofError::Form(
+            "an `extra` line that contains the log entry",
+        ))?;
         let proof = Self {
-            entry: BASE64
-                .decode(extra)
-                .map_err(|_| InvalidProofError::Form("the line `extra` with the entry"))?,
+            entry: BASE64.decode(extra).map_err(|_| {
+                InvalidProofError::Form("an `extra` line that contains the log entry")
+            })?,
             index: parse_number(lines.next(), "index ")?,
             hashes: parse_hashes(lines)?,
             note: note.to_owned(),
@@ -384,17 +386,17 @@ impl BuildProofError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::NotCovered { .. } => {
-                Some("pass a later checkpoint; a log that is being written gets one every second")
+                Some("pass a later checkpoint; an active log gets a new checkpoint every second")
             }
             Self::Backwards { .. } => Some("pass the older of the two checkpoints to --since"),
             Self::Tile(TileError::Missing { .. }) => Some(
                 "start the authority to rebuild the tiles from the journal, or run `dta audit restore-tiles` if \
-                 shards were archived; for an archived entry, pass its shard with --shard",
+                 shards were archived. For an archived entry, pass its shard with --shard",
             ),
             Self::Shard(error) => error.remedy(),
             Self::OtherShard { .. } => Some(
-                "a shard's directory is named after its first entry: pass the one with the highest number that does \
-                 not exceed the entry's index",
+                "a shard's directory is named after its first entry. Pass the directory with the highest number \
+                 that does not exceed the entry's index",
             ),
             Self::Tile(_) | Self::Unsigned { .. } => Some(
                 "keep `tile` and run `dta audit verify` to find out whether a tile is wrong or an entry was rewritten",
@@ -424,13 +426,19 @@ impl BuildProofError {
 pub enum InvalidProofError {
     #[error("it is not a proof: expected {0}")]
     Form(&'static str),
-    #[error("it proves that a log extends an earlier one, not that an entry is in the log")]
+    #[error(
+        "this is a consistency proof between two checkpoints, not an inclusion proof for an entry"
+    )]
     OfGrowth,
-    #[error("it proves that an entry is in a log, not that the log extends an earlier one")]
+    #[error(
+        "this is an inclusion proof for an entry, not a consistency proof between two checkpoints"
+    )]
     OfEntry,
     #[error("its checkpoint was rejected: {0}")]
     Checkpoint(#[from] InvalidCheckpointError),
-    #[error("it does not prove that the entry is number {index} of the {size} signed entries")]
+    #[error(
+        "the proof does not show that the entry is number {index} of the {size} signed entries"
+    )]
     NotIncluded {
         index: u64,
         /// How many entries were signed.
@@ -443,12 +451,12 @@ pub enum InvalidProofError {
     #[error("the entry claims to be number {said}, but is number {index}")]
     Index { said: u64, index: u64 },
     #[error(
-        "it starts from {}, but the earlier checkpoint covers {expected}",
+        "the proof starts from {}, but the earlier checkpoint covers {expected}",
         pluralise(found, "entry")
     )]
     OtherOld { found: u64, expected: u64 },
     #[error(
-        "it does not prove that the log of {} begins with the {} of the earlier checkpoint",
+        "the proof does not show that the log of {} begins with the {} of the earlier checkpoint",
         pluralise(new, "entry"),
         pluralise(old, "entry")
     )]
@@ -471,7 +479,7 @@ impl InvalidProofError {
             | Self::Index { .. }
             | Self::Entry(_)
             | Self::Inconsistent { .. } => Some(
-                "ask for the proof again; if that one fails too, keep it and compare the log with another copy",
+                "ask for the proof again. If the new proof fails too, keep it and compare the log with another copy",
             ),
         }
     }

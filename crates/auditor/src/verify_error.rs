@@ -88,7 +88,7 @@ pub enum LogVerifyError {
     #[error("{} is not the checkpoint that closed the shard", path.display())]
     Closing { path: PathBuf },
     #[error(
-        "{} covers {}, but neither they nor their tiles are available: the log begins with entry {begin}",
+        "{} covers {}, but neither those entries nor their tiles are available: the log begins with entry {begin}",
         path.display(),
         pluralise(size, "entry")
     )]
@@ -101,7 +101,7 @@ pub enum LogVerifyError {
     /// An entry is well formed, but is not the one that was signed. The tiles identify it, because they lead to the
     /// signed root.
     #[error(
-        "entry {index} at byte {offset} of {} is not the one signed in {}: its hash differs from the one in {}",
+        "entry {index} at byte {offset} of {} is not the entry signed in {}: its hash differs from the hash in {}",
         path.display(),
         checkpoint.display(),
         tile.display()
@@ -117,7 +117,7 @@ pub enum LogVerifyError {
     },
     /// Entries and tiles disagree, and no available checkpoint shows which was changed.
     #[error(
-        "{} does not match {}, and no available checkpoint covers it: the latest covers {}",
+        "{} does not match {}, and no available checkpoint covers it: the latest checkpoint covers {}",
         describe_entries(entries, *offset, path),
         tile.display(),
         pluralise(covered, "entry")
@@ -185,8 +185,8 @@ impl LogVerifyError {
                 "the entries themselves are intact: move that file away and restart the authority, which rebuilds it",
             ),
             Self::ArchivedTile(_) => Some(
-                "keep `tile`: it is the log's only record of the archived entries; restore that file from a copy of \
-                 the log, or pass all archived shards to `dta audit restore-tiles`",
+                "keep the `tile` folder, because it is the log's only record of the archived entries. Restore the \
+                 reported file from a copy of the log, or pass all archived shards to `dta audit restore-tiles`",
             ),
             Self::Shorter { .. } => Some(
                 "if you got that checkpoint after you copied the log, check a newer copy. Otherwise keep the files as \

@@ -352,7 +352,7 @@ pub enum WitnessError {
     Fork { size: u64 },
     /// No consistency proof was supplied.
     #[error(
-        "there is no proof that the log of {} begins with the {last} already cosigned",
+        "there is no proof that the log of {} begins with the entries that were already cosigned ({last})",
         pluralise(new, "entry")
     )]
     NoProof { last: u64, new: u64 },
@@ -380,8 +380,8 @@ impl WitnessError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Smaller { .. } => Some(
-                "pass the log's latest checkpoint. If that is also too small, the log was truncated: keep both \
-                 checkpoints as evidence, and warn everyone who relies on the log",
+                "pass the log's latest checkpoint. If that checkpoint also covers too few entries, the log was \
+                 truncated: keep both checkpoints as evidence, and warn everyone who relies on the log",
             ),
             Self::Fork { .. } => {
                 Some("keep both checkpoints as evidence, and warn everyone who relies on the log")

@@ -93,11 +93,11 @@ impl EnvFile {
             ),
             (false, _) => None,
             (true, false) => Some(
-                "no shell reads this file, so `$`, `;` and all after a blank are part of the value; if you mean that, put \
-                 it in single quotes",
+                "no shell reads this file, so `$`, `;` and everything after a space are part of the value. If that \
+                 is intended, put the value in single quotes",
             ),
             (true, true) => {
-                let what = "only a shell could read this line, so it is ignored; write one NAME=VALUE and nothing else";
+                let what = "this line uses shell syntax, so it is ignored; write a single NAME=VALUE on each line";
                 return (rest.as_str(), Some(what));
             }
         };

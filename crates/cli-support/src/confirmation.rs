@@ -21,7 +21,7 @@ pub fn confirm(is_given: bool, question: &str, otherwise: &str) -> Result {
 
     CONSENT.ensure_can_ask()?;
     if !terminal_io::ask_yes(question)? {
-        return Err(refused("you said no").remedy_is(otherwise));
+        return Err(refused("you answered no").remedy_is(otherwise));
     }
     Ok(())
 }

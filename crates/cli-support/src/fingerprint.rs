@@ -20,7 +20,8 @@ pub fn hash_lines(label: &str, hash: &[u8; 32]) -> Vec<String> {
     let mut lines = Vec::new();
     if terminal_io::is_rehearsal() {
         lines.push(
-            "REHEARSAL: on the day you read out a hash here; this one is a dummy.".to_owned(),
+            "REHEARSAL: the real ceremony has a fingerprint to read out; this is a dummy."
+                .to_owned(),
         );
     }
 

@@ -13,34 +13,34 @@ pub const BY_PATH_HEADING: &str = "For files that are not in /etc/dta";
 
 /// The help of `[NAME]` for a command that uses [`InstanceArgs::find_any`].
 pub const ANY_INSTANCE_HELP: &str =
-    "The D-TA or login [default: the only D-TA, or else the only login]";
+    "The D-TA or login service [default: the only D-TA, or else the only login service]";
 /// The help of `[NAME]` for a command that only a D-TA has.
 pub const DTA_NAME_HELP: &str = "The D-TA [default: the only one on this machine]";
 
-const FLAG: &str = "site";
-const ARGUMENT: &str = "site_name";
+const FLAG: &str = "instance";
+const ARGUMENT: &str = "instance_name";
 
 // `--root` alone, for a command that creates an instance. A doc comment would become that command's help.
 #[derive(Clone, Debug, Args)]
 pub struct RootDirArgs {
-    /// Everything is under this directory, and owned by you. Does not need root.
+    /// Keep all files under this directory, owned by your user. Root privileges are not needed.
     #[arg(long, value_name = "DIR", default_value = "/", hide_default_value = true, value_parser = parse_unit_safe_path, help_heading = BY_PATH_HEADING)]
     pub root: PathBuf,
 }
 
-/// `--site` and `--root`, for a command that acts on an instance.
+/// `--instance` and `--root`, for a command that acts on an instance.
 #[derive(Clone, Debug)]
 pub struct InstanceArgs {
     pub name: Option<String>,
     pub root: PathBuf,
 }
 
-/// `[NAME]`, which an everyday verb adds to its [`InstanceArgs`], so that nobody has to type `--site`.
+/// `[NAME]`, which an everyday verb adds to its [`InstanceArgs`], so that nobody has to type `--instance`.
 pub fn name_argument(help: &'static str) -> Arg {
     Arg::new(ARGUMENT)
         .value_name("NAME")
         .help(help)
-        .group("SiteArgs")
+        .group("InstanceArgs")
 }
 
 impl InstanceArgs {
@@ -66,7 +66,7 @@ impl InstanceArgs {
         all.retain(|instance| instance.has_role("authority"));
         let instance = match all.pop() {
             Some(only) if all.is_empty() && self.name.is_none() => only,
-            _ => self.find_among("site", |instance| instance.kind().is_some())?,
+            _ => self.find_among("instance", |instance| instance.kind().is_some())?,
         };
 
         let kind = instance.kind().unwrap_or(InstanceKind::Dta);
@@ -81,11 +81,11 @@ impl InstanceArgs {
 
         match (&self.name, all.as_slice()) {
             (_, []) => Err(usage(format!("no {noun} is set up on this machine")).remedy_is(
-                "run this on its machine, as root; --help has the flags for files that are not in /etc/dta",
+                "run this on the machine that hosts the instance, as root; --help lists the flags for files that are not in /etc/dta",
             )),
             (None, [only]) => Ok(only.clone()),
             (None, _) => {
-                let flags = Vec::from_iter(all.iter().map(|instance| format!("--site {}", instance.name)));
+                let flags = Vec::from_iter(all.iter().map(|instance| format!("--instance {}", instance.name)));
                 Err(usage(format!("this machine has several {noun}s: {names}")).remedy_is(format!("pass {}", flags.join(" or "))))
             }
             (Some(name), _) => all.into_iter().find(|instance| instance.name == *name).ok_or_else(|| {
@@ -109,9 +109,10 @@ impl Args for InstanceArgs {
     fn augment_args(command: Command) -> Command {
         let flag = Arg::new(FLAG)
             .long(FLAG)
+            .alias("site")
             .value_name("NAME")
-            .group("SiteArgs")
-            .help("Which site, if this machine has several");
+            .group("InstanceArgs")
+            .help("The instance to use, if this machine has several");
         RootDirArgs::augment_args(command.arg(flag))
     }
 

@@ -22,7 +22,7 @@ impl Instance {
         let instance = Self::at(name, root);
         if instance.is_system && !geteuid().is_root() {
             return Err(failed(
-                "only root can write /etc/dta and give files to the services' users",
+                "only root can write /etc/dta and assign files to the services' users",
             )
             .remedy_is("run it with sudo, or try it in a directory of your own with --root DIR"));
         }
@@ -129,7 +129,10 @@ impl Instance {
             .status()
         {
             Ok(status) if status.success() => Ok(()),
-            _ => Err(failed(format!("cannot give {} to {user}", path.display()))),
+            _ => Err(failed(format!(
+                "cannot change the owner of {} to {user}",
+                path.display()
+            ))),
         }
     }
 

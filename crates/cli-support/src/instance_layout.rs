@@ -40,7 +40,7 @@ impl InstanceKind {
     pub fn noun(self) -> &'static str {
         match self {
             Self::Dta => "D-TA",
-            Self::Login => "login",
+            Self::Login => "login service",
         }
     }
 

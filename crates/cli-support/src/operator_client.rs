@@ -75,7 +75,7 @@ pub struct OperatorSocketArgs {
     #[command(flatten)]
     pub site: InstanceArgs,
     /// The authority's operator socket [default: $DTA_SOCKET].
-    #[arg(long, value_name = "PATH", conflicts_with_all = ["SiteArgs", "root"], help_heading = BY_PATH_HEADING)]
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["InstanceArgs", "root"], help_heading = BY_PATH_HEADING)]
     socket: Option<PathBuf>,
 }
 
@@ -242,10 +242,10 @@ impl From<OperatorSocketError> for Error {
     fn from(error: OperatorSocketError) -> Self {
         let remedy = match &error {
             OperatorSocketError::TimedOut(_) => {
-                "the authority is frozen or overloaded: check its state with `ps`, and check its disks. A restart seals it"
+                "the authority is frozen or overloaded: check its state with `ps`, and check its disks. A restart seals the authority"
             }
             OperatorSocketError::Connect { .. } => {
-                "check that `dta authority` is running, and that you may use that socket; `dta doctor` says more"
+                "check that `dta authority` is running, and that you may use that socket; `dta doctor` shows details"
             }
             OperatorSocketError::Broken { .. } => "check the log of `dta authority`",
             OperatorSocketError::Closed(_) => {

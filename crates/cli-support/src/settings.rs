@@ -116,12 +116,11 @@ impl Instance {
             false => format!("`{key}` = {}", in_force.join(", ")),
         };
         let what = format!(
-            "{flag} cannot take effect any more: {} has {has}",
+            "{flag} can no longer be applied: {} has {has}",
             file.display()
         );
 
-        Err(conflict(what)
-            .remedy_is("leave the flag out, or edit that file and restart its service"))
+        Err(conflict(what).remedy_is("omit the flag, or edit that file and restart its service"))
     }
 }
 
@@ -143,11 +142,10 @@ pub fn ensure_same_file_content(flag: &str, given: Option<&Path>, copy: &Path) -
     }
 
     let what = format!(
-        "{flag} cannot take effect any more: {} is not a copy of that file",
+        "{flag} can no longer be applied: {} is not a copy of that file",
         copy.display()
     );
-    Err(conflict(what)
-        .remedy_is("leave the flag out, or replace that file and restart its service"))
+    Err(conflict(what).remedy_is("omit the flag, or replace that file and restart its service"))
 }
 
 /// Compares in constant time, since both may be secrets. `copy` need not exist.

@@ -62,7 +62,7 @@ impl Signable for VerifiedHsmChange<'_> {
             ));
         }
         lines.push(ReviewLine::text(
-            "You sign the new manifest; no share is shown.",
+            "You sign the new manifest; your share is not sent.",
         ));
         lines
     }
@@ -84,8 +84,8 @@ impl HolderAgreement<'_, VerifiedHsmChange<'_>> {
 pub fn describe(proposal: &VerifiedProposal<'_, HsmChangePlan>) -> Vec<ReviewLine> {
     let change = proposal.change();
     let what = match change.kind() {
-        HsmChangeKind::Add => "comes: ",
-        HsmChangeKind::Remove => "goes: ",
+        HsmChangeKind::Add => "add: ",
+        HsmChangeKind::Remove => "remove: ",
     };
     let key = change.key();
     let node = change.node();

@@ -80,8 +80,9 @@ impl ClaimedKeyOwner {
         // A seventh word is a typing mistake, and must not raise the alarm of a false key.
         let count = fingerprint::split_words(text).count();
         if count != FINGERPRINT_WORDS {
-            let message =
-                format!("expected {FINGERPRINT_WORDS} words of {name}, but you gave {count}");
+            let message = format!(
+                "expected {FINGERPRINT_WORDS} words in the fingerprint of {name}, but you gave {count}"
+            );
             return Err(usage(message)
                 .remedy_is("give only the six words, on one line, with spaces between them"));
         }
@@ -89,10 +90,11 @@ impl ClaimedKeyOwner {
         if !TypedFingerprint::parse(text, FINGERPRINT_WORDS, name.as_str())?
             .is_prefix_of(&self.hash())
         {
-            let message = format!("these words do not fit the key that the plan has for {self}");
+            let message =
+                format!("this fingerprint does not match the key that the plan lists for {self}");
             return Err(refused(message).remedy_is(format!(
-                "have {name} read out the words \"{}\" again; if they still do not fit, the key is somebody \
-                 else's, so do not answer, and call the other holders",
+                "have {name} read out their fingerprint \"{}\" again. If it still does not match, the key is \
+                 somebody else's. In that case, do not answer, and call the other holders",
                 self.role()
             )));
         }
@@ -190,8 +192,8 @@ impl fmt::Display for ForeignRecipientWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "Your {} share of epoch {} was sealed to a key that is NOT YOURS, so somebody else may have read it. If \
-             this is news to you, call the other holders before you answer.",
+            "Your {} share of epoch {} was encrypted to a key that is NOT YOURS, so somebody else may have read \
+             it. If you did not know this, call the other holders before you answer.",
             self.kind, self.epoch
         )
     }
@@ -250,21 +252,22 @@ mod tests {
     #[test]
     fn a_slip_is_told_from_a_false_key() {
         let (five, last) = AS_A_HOLDER.rsplit_once(' ').unwrap();
-        let misfit = "these words do not fit the key that the plan has for dave as a holder";
+        let misfit =
+            "this fingerprint does not match the key that the plan lists for dave as a holder";
         for (typed, message) in [
-            (String::new(), "expected 6 words of dave, but you gave 0"),
+            (
+                String::new(),
+                "expected 6 words in the fingerprint of dave, but you gave 0",
+            ),
             (
                 format!("{five}{last}"),
-                "expected 6 words of dave, but you gave 5",
+                "expected 6 words in the fingerprint of dave, but you gave 5",
             ),
             (
                 format!("Dave: {AS_A_HOLDER}"),
-                "expected 6 words of dave, but you gave 7",
+                "expected 6 words in the fingerprint of dave, but you gave 7",
             ),
-            (
-                format!("{five} q{last}"),
-                "word 6 is not on the list of words",
-            ),
+            (format!("{five} q{last}"), "word 6 is not on the word list"),
             (format!("{five} zoo"), misfit),
             (format!("{last} {five}"), misfit),
             (AS_AN_APPROVER.to_owned(), misfit),

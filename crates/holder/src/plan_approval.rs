@@ -76,7 +76,7 @@ impl Signable for ApprovalSubject<'_> {
     fn question(&self) -> &'static str {
         match self {
             Self::Plan(_) | Self::Hsms(_) => "Approve this plan?",
-            Self::KeyRequest(..) => "Approve this order?",
+            Self::KeyRequest(..) => "Approve this key request?",
         }
     }
 }
@@ -149,7 +149,7 @@ fn detail_lines(plan: &CeremonyPlan) -> Vec<ReviewLine> {
     for (kind, set) in plan.sets() {
         let copies = set.copies;
         lines.push(ReviewLine::text(format!(
-            "the {kind} shares (copies of each: {copies}) are sealed to"
+            "the {kind} shares (copies of each: {copies}) are encrypted to"
         )));
         for (holder, number) in set.holders.iter().zip(1..) {
             lines.push(ReviewLine::entry(

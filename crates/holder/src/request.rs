@@ -14,8 +14,7 @@ use quorum::{ManifestChain, Timestamp};
 
 use crate::session::{HolderCheckpointFile, IncomingSession};
 
-const NEWER_VERSION_REMEDY: &str =
-    "this request may need a newer dta; get it from the place on your card, never from the sender";
+const NEWER_VERSION_REMEDY: &str = "this request may need a newer dta; get it from the source named on your holder's card, never from the sender";
 
 /// A request of any kind.
 #[derive(Debug)]

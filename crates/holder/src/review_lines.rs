@@ -94,7 +94,7 @@ pub fn new_recipients(before: &[Holder], after: &[Holder]) -> Vec<ReviewLine> {
     };
     let note = |holder: &Holder| {
         ReviewLine::note(format!(
-            "The new share of {} is sealed to ANOTHER KEY than the old one.",
+            "The new share of {} is encrypted to A DIFFERENT KEY from the old one.",
             holder.name
         ))
     };
@@ -109,7 +109,7 @@ pub fn plan(plan: &CeremonyPlan) -> Vec<ReviewLine> {
     if let Some(approval) = &plan.approval {
         let names = Vec::from_iter(approval.approvers.iter().map(|one| one.name.as_str()));
         let text = format!(
-            "{} of {} can approve further signing keys of customers",
+            "{} of {} can approve additional signing keys for customers",
             approval.m,
             names.join(", ")
         );
@@ -141,7 +141,7 @@ pub fn share_from_file_name(file: &Path, share: &ShareHeader) -> Option<ReviewLi
     let label = ShareFileLabel::from_path(file, share.set_id);
     let (authority, kind) = label.authority_and_kind(&share.holder)?;
     Some(ReviewLine::text(format!(
-        "By its file name, this is your {kind} share of the D-TA {authority}. Its holders together {}.",
+        "According to its file name, this is your {kind} share of the D-TA {authority}. Its holders together {}.",
         kind.privilege()
     )))
 }
@@ -150,7 +150,10 @@ pub fn share_from_file_name(file: &Path, share: &ShareHeader) -> Option<ReviewLi
 #[must_use]
 pub fn fingerprints(public: &HolderPublicKeys) -> [ReviewLine; 2] {
     ClaimedKeyOwner::roles_of(public).map(|person| {
-        ReviewLine::entry(format!("words {:<15}", person.role()), person.fingerprint())
+        ReviewLine::entry(
+            format!("fingerprint {:<15}", person.role()),
+            person.fingerprint(),
+        )
     })
 }
 
@@ -166,7 +169,7 @@ mod tests {
         assert!(new_recipients(&before, &after).is_empty());
 
         after[1].recipient = before[2].recipient.clone();
-        let note = "The new share of holder-2 is sealed to ANOTHER KEY than the old one.";
+        let note = "The new share of holder-2 is encrypted to A DIFFERENT KEY from the old one.";
         assert_eq!(new_recipients(&before, &after), [ReviewLine::note(note)]);
     }
 }

@@ -19,7 +19,7 @@ const SLOW_THRESHOLD: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum CapabilityLevel {
+pub enum CapabilityVerdict {
     Ok,
     Info,
     Fail,
@@ -27,7 +27,7 @@ pub enum CapabilityLevel {
 
 #[derive(Debug, Clone, Serialize)]
 pub struct CapabilityFinding {
-    pub level: CapabilityLevel,
+    pub level: CapabilityVerdict,
     pub topic: &'static str,
     pub what: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -62,7 +62,7 @@ impl HsmCapabilityReport {
         report.check_node_key(client, info);
         if report.is_suitable() {
             report.add_finding(
-                CapabilityLevel::Ok,
+                CapabilityVerdict::Ok,
                 "attributes",
                 "both keys read back as sensitive and never extractable",
             );
@@ -77,14 +77,14 @@ impl HsmCapabilityReport {
         let signing = self.signing_time.as_secs_f64();
         let opening = self.round_trip_time.as_secs_f64();
         let what = format!(
-            "{:.1} ms to sign, {:.1} ms to seal and open",
+            "{:.1} ms to sign, {:.1} ms to encrypt and decrypt",
             signing * 1e3,
             opening * 1e3
         );
         match self.signing_time.max(self.round_trip_time) < SLOW_THRESHOLD {
-            true => self.add_finding(CapabilityLevel::Ok, "time", what),
+            true => self.add_finding(CapabilityVerdict::Ok, "time", what),
             false => self.add_finding(
-                CapabilityLevel::Info,
+                CapabilityVerdict::Info,
                 "time",
                 format!("{what}; above 2 s, `dta status` reports the HSM as unavailable"),
             ),
@@ -95,18 +95,18 @@ impl HsmCapabilityReport {
         // The initial ceremony creates both keys three times: in this check, in the dry pass, and for real.
         let init = 3.0 * (self.keygen_time.as_secs_f64() + unlock);
         self.add_finding(
-            CapabilityLevel::Info,
+            CapabilityVerdict::Info,
             "waiting",
-            format!("holders wait about {unlock:.1} s to unlock, {init:.1} s at a founding"),
+            format!("holders wait about {unlock:.1} s to unlock, {init:.1} s to initialise"),
         );
     }
 
     pub fn is_suitable(&self) -> bool {
-        self.findings_at(CapabilityLevel::Fail).next().is_none()
+        self.findings_at(CapabilityVerdict::Fail).next().is_none()
     }
 
     /// Each finding of this level, as `topic: what`.
-    pub fn findings_at(&self, level: CapabilityLevel) -> impl Iterator<Item = String> {
+    pub fn findings_at(&self, level: CapabilityVerdict) -> impl Iterator<Item = String> {
         self.findings
             .iter()
             .filter(move |one| one.level == level)
@@ -118,7 +118,7 @@ impl HsmCapabilityReport {
         self.mechanism
             .filter(|_| self.is_suitable())
             .ok_or_else(|| HsmError::Unfit {
-                lacks: self.findings_at(CapabilityLevel::Fail).collect(),
+                lacks: self.findings_at(CapabilityVerdict::Fail).collect(),
             })
     }
 
@@ -129,7 +129,7 @@ impl HsmCapabilityReport {
             topic
         };
         self.findings.push(CapabilityFinding {
-            level: CapabilityLevel::Fail,
+            level: CapabilityVerdict::Fail,
             topic,
             what: error.to_string(),
             remedy: error.remedy(),
@@ -139,7 +139,7 @@ impl HsmCapabilityReport {
     /// Warns that `who` keeps its keys outside the device.
     pub fn warn_of_key_files(&mut self, who: &str) {
         self.add_finding(
-            CapabilityLevel::Info,
+            CapabilityVerdict::Info,
             "key files",
             format!(
                 "{who} keeps keys and objects as files on this host: a destroyed seal key survives in every backup \
@@ -151,7 +151,7 @@ impl HsmCapabilityReport {
     /// Warns that `who` has backups of its own, which a reshare cannot reach.
     pub fn warn_of_vendor_backups(&mut self, who: &str) {
         self.add_finding(
-            CapabilityLevel::Info,
+            CapabilityVerdict::Info,
             "backups",
             format!("{who}'s backups contain its keys: a destroyed seal key survives in every older backup"),
         );
@@ -159,7 +159,7 @@ impl HsmCapabilityReport {
 
     pub fn add_finding(
         &mut self,
-        level: CapabilityLevel,
+        level: CapabilityVerdict,
         topic: &'static str,
         what: impl Into<String>,
     ) {
@@ -174,27 +174,27 @@ impl HsmCapabilityReport {
     fn check_token(&mut self, info: &HsmTokenInfo) {
         let make = format!("{} {}", info.manufacturer, info.model);
         self.add_finding(
-            CapabilityLevel::Ok,
+            CapabilityVerdict::Ok,
             "token",
             format!("{}: {make}, firmware {}", info.id(), info.firmware),
         );
 
         if info.id().hides_serial() {
             self.findings.push(CapabilityFinding {
-                level: CapabilityLevel::Fail,
+                level: CapabilityVerdict::Fail,
                 topic: "token",
                 what: "its module cannot read the serial number".to_owned(),
                 remedy: Some(
-                    "give NetHSM's module an `administrator` in its own configuration; in a namespace, also set \
-                     `token_serial` in hsm.toml (docs/reference/hsm.md)",
+                    "set `administrator` in the configuration of NetHSM's PKCS#11 module. If you use a namespace, \
+                     also set `token_serial` in hsm.toml (docs/reference/hsm.md)",
                 ),
             });
         } else if info.id().lacks_serial() {
             self.add_finding(
-                CapabilityLevel::Info,
+                CapabilityVerdict::Info,
                 "token",
-                "its serial number is all zeros; give a spare or replacement of this make a different one with \
-                 `token_serial` in its hsm.toml",
+                "its serial number is all zeros. If you add a spare or replacement of this make, assign it a \
+                 different serial number with `token_serial` in its hsm.toml",
             );
         }
 
@@ -210,12 +210,12 @@ impl HsmCapabilityReport {
 
         match info.pin {
             HsmPinState::Normal => self.add_finding(
-                CapabilityLevel::Ok,
+                CapabilityVerdict::Ok,
                 "PIN tries",
-                "the PIN is correct, with no failed tries counted",
+                "the PIN is correct, with no failed attempts counted",
             ),
             tries => self.add_finding(
-                CapabilityLevel::Info,
+                CapabilityVerdict::Info,
                 "PIN tries",
                 format!("the PIN is correct, but the token reports {tries}"),
             ),
@@ -255,20 +255,20 @@ impl HsmCapabilityReport {
         };
         if planned.is_some_and(|planned| planned != mechanism) {
             return self.add_finding(
-                CapabilityLevel::Fail,
+                CapabilityVerdict::Fail,
                 TOPIC,
                 format!("SHA-1 is only a last resort, and this token supports {mechanism}"),
             );
         }
 
         self.add_finding(
-            CapabilityLevel::Ok,
+            CapabilityVerdict::Ok,
             TOPIC,
             match mechanism {
                 SealMechanism::AesGcm => "AES-GCM",
                 SealMechanism::RsaOaepSha256 => "RSA-OAEP with SHA-256",
                 SealMechanism::RsaOaepSha1 => {
-                    "RSA-OAEP with SHA-1, because the token has nothing better"
+                    "RSA-OAEP with SHA-1, because the token supports no stronger mechanism"
                 }
             },
         );
@@ -277,7 +277,7 @@ impl HsmCapabilityReport {
             // If the token ignores one key's attributes, do not trust it with another key.
             match error {
                 HsmError::UnsafeKey { .. } => self.add_failure(TOPIC, &error),
-                _ => self.add_finding(CapabilityLevel::Info, TOPIC, error.to_string()),
+                _ => self.add_finding(CapabilityVerdict::Info, TOPIC, error.to_string()),
             }
         }
     }
@@ -286,22 +286,22 @@ impl HsmCapabilityReport {
         &mut self,
         client: &HsmClient,
         info: &HsmTokenInfo,
-        way: SealMechanism,
+        mechanism: SealMechanism,
     ) -> Result<(), HsmError> {
-        let mechanism = String::from(if way == SealMechanism::AesGcm {
+        let pkcs11_name = String::from(if mechanism == SealMechanism::AesGcm {
             "CKM_AES_GCM"
         } else {
             "CKM_RSA_PKCS_OAEP"
         });
-        if !info.mechanisms.contains(&mechanism) {
+        if !info.mechanisms.contains(&pkcs11_name) {
             return Err(HsmError::MechanismUnsupported {
                 token: info.id(),
-                mechanism,
+                mechanism: pkcs11_name,
             });
         }
 
         (self.keygen_time, self.round_trip_time) = self.with_temporary_label(client, |label| {
-            let (seal, keygen_time) = timed(|| SealKey::generate(client, label, way))?;
+            let (seal, keygen_time) = timed(|| SealKey::generate(client, label, mechanism))?;
             let key = SealKey {
                 client,
                 label,
@@ -335,17 +335,17 @@ impl HsmCapabilityReport {
             ),
             (HsmNodeKeyAlgorithm::EcdsaP256, _) => "ECDSA P-256".to_owned(),
         };
-        self.add_finding(CapabilityLevel::Ok, "node key", what);
+        self.add_finding(CapabilityVerdict::Ok, "node key", what);
     }
 
     fn check_anchor(&mut self, client: &HsmClient) {
         match client.test_data_objects() {
             Ok(()) => {
                 self.has_data_objects = true;
-                self.add_finding(CapabilityLevel::Ok, "anchor", "a data object on the token");
+                self.add_finding(CapabilityVerdict::Ok, "anchor", "a data object on the token");
             }
             Err(error @ HsmError::NoDataObjects { .. }) => self.add_finding(
-                CapabilityLevel::Info,
+                CapabilityVerdict::Info,
                 "anchor",
                 format!(
                     "{error}, so only the seal key's label can reveal a rolled-back disk. The token cannot support \
@@ -368,10 +368,10 @@ impl HsmCapabilityReport {
 
         if let Err(error) = client.destroy_key(label.as_str()) {
             self.findings.push(CapabilityFinding {
-                level: CapabilityLevel::Fail,
+                level: CapabilityVerdict::Fail,
                 topic: "destroying",
                 what: format!(
-                    "test key {label} may remain on the token; it opens nothing ({error})"
+                    "test key {label} may remain on the token; it protects no data ({error})"
                 ),
                 remedy: error.remedy(),
             });

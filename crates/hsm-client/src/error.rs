@@ -75,7 +75,7 @@ pub enum HsmError {
     #[error("the security officer's PIN of token {token} is locked")]
     SoPinLocked { token: HsmTokenId },
     #[error(
-        "did not try the security officer's PIN of token {token}: only one try is left (FINAL_TRY)"
+        "did not try the security officer's PIN of token {token}: only one attempt is left (FINAL_TRY)"
     )]
     SoFinalTry { token: HsmTokenId },
     /// Another login on the token blocks the security officer's.
@@ -144,7 +144,7 @@ pub enum HsmError {
     Unfit { lacks: Vec<String> },
     /// The ciphertext, IV or AAD differs from what was sealed under this key. The HSM itself works.
     #[error(
-        "the ciphertext does not open under key {label:?}: the ciphertext, IV or context differs from what was sealed"
+        "the ciphertext cannot be decrypted with key {label:?}: the ciphertext, IV or context differs from what was encrypted"
     )]
     DoesNotOpen {
         /// The label of the seal key.
@@ -172,7 +172,7 @@ pub enum HsmError {
     #[error("the HSM did not answer within {} s while {doing}", *milliseconds as f64 / 1_000.0)]
     Timeout { doing: String, milliseconds: u64 },
     /// The caller exited or gave up before its turn. Nothing was done.
-    #[error("the caller disconnected before its turn, so nothing was done")]
+    #[error("the caller disconnected while its request was queued, so nothing was done")]
     CallerGone {},
     #[error("protocol error between client and dta hsm: {problem}")]
     Protocol { problem: String },
@@ -239,8 +239,8 @@ impl HsmError {
             Self::ModuleNotLoadable { problem, .. }
                 if problem.ends_with(Self::UNREADABLE_FILE_TEXT) =>
             {
-                "if that is this D-TA's token, its keys are still there: give its folder to the user of `dta hsm` with \
-                 `chown -R`. Otherwise correct `token_label` in hsm.toml"
+                "if that is this D-TA's token, its keys are still there: make the user of `dta hsm` the owner of \
+                 the token's folder with `chown -R`. Otherwise correct `token_label` in hsm.toml"
             }
             Self::ModuleNotLoadable { .. } => {
                 "check that the file is the vendor's PKCS#11 library for this machine, that its own \
@@ -262,7 +262,7 @@ impl HsmError {
                 tries: HsmPinState::FinalTry,
                 ..
             } => {
-                "only one try is left, so dta has stopped trying PINs: correct `pin_file`, run `dta hsm check \
+                "only one attempt is left, so dta has stopped trying PINs: correct `pin_file`, run `dta hsm check \
                  --config hsm.toml --spend-last-try` once, then `systemctl restart dta-hsm@NAME`"
             }
             Self::WrongPin { .. } => {
@@ -277,23 +277,23 @@ impl HsmError {
                 "set the user PIN with the vendor's tool, then write it to `pin_file`"
             }
             Self::WrongSoPin { .. } => {
-                "do not guess: a real HSM erases itself after a few wrong tries; first find out which PIN is current \
-                 (dta ceremony admin status)"
+                "do not guess: a real HSM erases itself after a few wrong attempts; first find out which PIN is \
+                 current (dta ceremony admin status)"
             }
             Self::SoPinLocked { .. } => {
-                "the token must be reinitialised, which destroys its keys: first recover onto another HSM with the \
-                 domain set"
+                "the token must be reinitialised, which destroys its keys. First use the recovery quorum (domain \
+                 set) to recover onto another HSM"
             }
             Self::SoFinalTry { .. } => {
-                "double-check the PIN: one more wrong try erases a real HSM, and a correct one resets the count \
-                 (pass --spend-last-try to try anyway)"
+                "double-check the PIN: one more wrong attempt erases a real HSM, and a correct PIN resets the \
+                 count (pass --spend-last-try to try anyway)"
             }
             Self::OfficerBlocked { .. } => {
                 "stop every process that is logged in to the token (systemctl stop dta-hsm@NAME), then try again"
             }
             Self::OfficerUnsupported { .. } => {
-                "leave the admin set out of the plan: the PED or PIN pad of this HSM has its own keys \
-                 for the security officer"
+                "remove [admin] from the plan, because the PED or PIN pad of this HSM has its own keys for the \
+                 security officer"
             }
             Self::NewPinRefused { .. } => "choose a PIN within the token's limits",
             Self::SoPinUnsure { .. } | Self::OfficerLost { .. } => {
@@ -304,8 +304,9 @@ impl HsmError {
                  request"
             }
             Self::KeyMissing { .. } => {
-                "check that this is the token named in the manifest. If it has lost the key, load the vendor's backup of \
-                 the HSM from after the last reshare, use a second HSM, or have the domain set recover the D-TA"
+                "check that this is the token named in the manifest. If the token has lost the key, load an HSM \
+                 backup made after the last reshare. Alternatively, use a second HSM, or have the recovery quorum \
+                 (domain set) recover the D-TA"
             }
             Self::AlreadyExists { .. } => {
                 "use another label; if the object is left over from an abandoned ceremony, remove it with the \
@@ -321,7 +322,7 @@ impl HsmError {
                  FIPS token, check the partition's policy"
             }
             Self::NoDataObjects { .. } => {
-                "leave the admin set out of the plan; if the token is just full, free some space on it"
+                "remove [admin] from the plan; if the token is just full, free some space on it"
             }
             Self::Unfit { .. } => {
                 "`dta hsm check --config hsm.toml` shows a remedy for each problem; docs/reference/hsm.md lists the settings for each HSM"
@@ -443,9 +444,9 @@ fn remedy_for_code(message: &str) -> Option<&'static str> {
 
     if message.ends_with(NOT_OFFERED_AGAIN_TEXT) {
         return Some(
-            "check the PIN in `pin_file`, and the HSM's own log: some tokens give this code for a wrong PIN, and some \
-             now and then for the right one. To offer the PIN once more, run `systemctl restart dta-hsm@NAME` (the authority \
-             stays unlocked), or repeat the check or ceremony",
+            "check the PIN in `pin_file`, and the HSM's own log. Some tokens return this code for a wrong PIN, and \
+             some occasionally return it for the correct PIN. To try the PIN once more, run `systemctl restart \
+             dta-hsm@NAME` (the authority stays unlocked), or repeat the check or ceremony",
         );
     }
     if message == "C_GenerateKeyPair returned CKR_FUNCTION_FAILED" {

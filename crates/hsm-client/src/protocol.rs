@@ -129,7 +129,7 @@ impl HsmRequest {
             }
             Self::CheckSealKey { .. } => "checking the seal key",
             Self::Seal { .. } => "sealing",
-            Self::OpenOaep { .. } | Self::Open { .. } => "opening a ciphertext",
+            Self::OpenOaep { .. } | Self::Open { .. } => "decrypting a ciphertext",
             Self::Sign { .. } => "signing",
             Self::Random { .. } => "generating random bytes",
             Self::TryData {} | Self::PutData { .. } => "writing a data object",
@@ -261,10 +261,12 @@ pub fn parse<Head: DeserializeOwned>(frame: &[u8]) -> Result<HsmFrame<Head>, Hsm
 
     let head_length = usize::from(u16::from_be_bytes([*high, *low]));
     let Some((head, body)) = rest.split_at_checked(head_length) else {
-        return Err(protocol_error("the head extends past the end of the frame"));
+        return Err(protocol_error(
+            "the frame's head section extends past the end of the frame",
+        ));
     };
     let head = serde_json::from_slice(head)
-        .map_err(|e| protocol_error(&format!("cannot parse the head: {e}")))?;
+        .map_err(|e| protocol_error(&format!("cannot parse the frame's head section: {e}")))?;
 
     Ok(HsmFrame {
         head,
@@ -278,7 +280,7 @@ pub fn parse<Head: DeserializeOwned>(frame: &[u8]) -> Result<HsmFrame<Head>, Hsm
 /// [`HsmError::TooLarge`] when head and body exceed [`MAX_FRAME_BYTES`].
 pub fn encode<Head: Serialize>(head: &Head, body: &[u8]) -> Result<Zeroizing<Vec<u8>>, HsmError> {
     let head = serde_json::to_vec(head)
-        .map_err(|e| protocol_error(&format!("cannot encode the head: {e}")))?;
+        .map_err(|e| protocol_error(&format!("cannot encode the frame's head section: {e}")))?;
 
     let size = HEADER_BYTES + head.len() + body.len();
     let too_large = || HsmError::TooLarge {

@@ -189,7 +189,7 @@ pub enum HsmPinState {
 impl fmt::Display for HsmPinState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Normal => "the token does not report how many tries are left",
+            Self::Normal => "the token does not report how many attempts are left",
             Self::CountLow => "COUNT_LOW: at least one wrong PIN since the last login",
             Self::FinalTry => "FINAL_TRY: the next wrong PIN locks it",
             Self::Locked => "LOCKED",

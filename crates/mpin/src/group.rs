@@ -111,11 +111,11 @@ pub enum GroupError {
     #[error("a group has at most {MAX_MEMBERS} members, but there are {0}")]
     TooMany(usize),
     /// The numbers do not run from 1 to k.
-    #[error("the numbers must run from 1 without a gap, but no member has number {0}")]
+    #[error("party numbers must be consecutive from 1, but no member has party number {0}")]
     Gap(u8),
     /// The threshold is not from 2 to k.
     #[error(
-        "the threshold must be from 2 to the number of parties, which is {parties}, but is {threshold}"
+        "the threshold is {threshold}, but must be between 2 and the number of parties ({parties})"
     )]
     Threshold {
         /// The threshold given.
@@ -124,18 +124,18 @@ pub enum GroupError {
         parties: u8,
     },
     /// Two machines of one party disagree.
-    #[error("the members with number {0} have different commitments")]
+    #[error("the members with party number {0} have different commitments")]
     PartyDiffers(u8),
     /// A party would know more than its own threshold share.
-    #[error("the commitment of number {0} is that of another number, or of the whole group")]
+    #[error("party {0} has the same commitment as another party or as the whole group")]
     NotItsOwn(u8),
     /// The commitments lie on no polynomial through the group's.
     #[error(
-        "the commitments of number {0} and of the lowest numbers do not interpolate to the group's"
+        "interpolating the commitments of party {0} and the lowest-numbered parties does not produce the group's commitment"
     )]
     DoesNotFit(u8),
     /// The polynomial's degree is too low.
-    #[error("fewer parties than the threshold would be enough")]
+    #[error("the key could be reconstructed by fewer parties than the threshold")]
     Weaker,
 }
 

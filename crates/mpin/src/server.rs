@@ -343,10 +343,10 @@ struct ReplayCacheEntry {
 #[derive(Debug, thiserror::Error)]
 pub enum LoginError {
     /// A permit is required, but the login names no day.
-    #[error("a time permit is required, but the login names no day")]
+    #[error("a time permit is required, but the sign-in does not specify a day")]
     PermitRequired,
     /// The permit is for another day.
-    #[error("the login is for day {}, but today is day {}", named.number(), today.number())]
+    #[error("the sign-in is for day {}, but today is day {}", named.number(), today.number())]
     WrongDay {
         /// The day of the permit.
         named: Day,
@@ -354,31 +354,31 @@ pub enum LoginError {
         today: Day,
     },
     /// The server wants a proof of `x`, and the login has none.
-    #[error("the login has no proof of x")]
+    #[error("the sign-in has no proof of knowledge of the device's scalar x")]
     ProofRequired,
     /// `U` is not shown to be a multiple of this identity's base.
-    #[error("the proof of x is not valid for this login")]
+    #[error("the proof of knowledge of the device's scalar x is not valid for this sign-in")]
     BadProof,
     /// An expired one-pass login.
-    #[error("the login is {by} second{} too old", if *by == 1 { "" } else { "s" })]
+    #[error("the sign-in is {by} second{} too old", if *by == 1 { "" } else { "s" })]
     TooOld {
         /// Seconds past the limit.
         by: u64,
     },
     /// A one-pass login from the future.
-    #[error("the login is {by} second{} too early", if *by == 1 { "" } else { "s" })]
+    #[error("the sign-in is {by} second{} too early", if *by == 1 { "" } else { "s" })]
     TooEarly {
         /// Seconds past the limit.
         by: u64,
     },
     /// A one-pass login seen before.
-    #[error("the login has already been used")]
+    #[error("the sign-in has already been used")]
     Replayed,
     /// No room to remember another login.
-    #[error("too many logins at once: the replay cache is full")]
+    #[error("too many sign-ins at once: the replay cache is full")]
     CacheFull,
     /// No randomness for the challenge.
-    #[error("cannot generate a challenge for the login")]
+    #[error("cannot generate a challenge for the sign-in")]
     Random(#[from] RandomError),
 }
 
@@ -387,16 +387,16 @@ impl LoginError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             LoginError::PermitRequired | LoginError::WrongDay { .. } => {
-                Some("fetch today's time permit and log in with it")
+                Some("fetch today's time permit and sign in with it")
             }
             LoginError::TooOld { .. } | LoginError::TooEarly { .. } => {
-                Some("correct the device's clock and log in again")
+                Some("correct the device's clock and sign in again")
             }
             LoginError::ProofRequired | LoginError::BadProof => {
                 Some("update the device's software")
             }
-            LoginError::Replayed => Some("log in again"),
-            LoginError::CacheFull => Some("log in again in a minute"),
+            LoginError::Replayed => Some("sign in again"),
+            LoginError::CacheFull => Some("sign in again in a minute"),
             LoginError::Random(error) => error.remedy(),
         }
     }

@@ -108,8 +108,8 @@ impl ArmourKind {
             Self::OldGroup => "the second half of a split request",
             Self::Holder => "a holder's public file",
             Self::Approval => "an approval",
-            Self::LoginRequest => "a login's request",
-            Self::LoginAnswer => "a D-TA's answer to a login",
+            Self::LoginRequest => "a login service's request",
+            Self::LoginAnswer => "a D-TA's answer to a login service",
         }
     }
 
@@ -300,7 +300,8 @@ impl ArmourError {
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
             Self::OtherKind { .. } => {
-                "`dta answer` reads requests; `dta session submit`, or `--submit` of the ceremony, reads answers"
+                "pass a request file to `dta answer`. Pass a holder's answer file to `dta session submit`, or to \
+                 the ceremony's `--submit` flag"
             }
             Self::SeveralBlocks => "put each block in a separate file",
             Self::TooLong(_) => "check that this is the file you meant",

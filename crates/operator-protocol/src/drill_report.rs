@@ -145,11 +145,11 @@ impl SignedDrillReport {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DrillError {
-    #[error("this D-TA has no domain set")]
+    #[error("this D-TA has no recovery quorum (domain set)")]
     NoDomainSet,
     #[error(transparent)]
     Combine(#[from] quorum::CombineSharesError),
-    #[error("cannot open the backup")]
+    #[error("cannot decrypt the backup")]
     Backup(#[from] BackupError),
     /// More than [`MAX_REPORT_LEN`] bytes.
     #[error("the report is {0} bytes long; the limit is {MAX_REPORT_LEN}")]
@@ -174,7 +174,7 @@ impl DrillError {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
-            Self::NoDomainSet => "omit --domain to run a drill of the unlock set",
+            Self::NoDomainSet => "omit --domain to test the unlock shares",
             Self::Combine(_) => "pass --share and --holder-key for each of M domain holders",
             Self::Backup(error) => return error.remedy(),
             Self::TooLong(_) | Self::NotJson(_) => {

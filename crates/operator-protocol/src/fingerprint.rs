@@ -118,7 +118,7 @@ impl TypedFingerprint {
     /// passphrase that was typed out of habit.
     pub fn parse(text: &str, needed: usize, reader: &str) -> base::Result<Self> {
         let typed: Vec<_> = split_words(text).map(word_index).collect();
-        let again = format!("have {reader} read the words again, six at a time");
+        let again = format!("have {reader} read the fingerprint again, six words at a time");
 
         if typed.len() < needed {
             let what = format!(
@@ -128,7 +128,7 @@ impl TypedFingerprint {
             return Err(usage(what).remedy_is(again));
         }
         if let Some(at) = typed.iter().position(Option::is_none) {
-            let what = format!("word {} is not on the list of words", at + 1);
+            let what = format!("word {} is not on the word list", at + 1);
             return Err(refused(what).remedy_is(again));
         }
 

@@ -185,8 +185,8 @@ pub fn plan_from_set(set: &HolderSet, copies: u8) -> Result<HolderSetPlan, RoleS
 pub enum RoleSeparationError {
     /// The planned holders could open the unlock set as well.
     #[error(
-        "{overlap} of the planned admin holders are in the unlock set: with unlock M = {m_unlock} and admin M = \
-         {m_admin} they could open both sets alone, which is never allowed"
+        "{overlap} of the planned admin holders are in the unlock set. With unlock M = {m_unlock} and admin M = \
+         {m_admin} these people could reach the quorum of both sets alone, which is never allowed"
     )]
     AdminsCouldUnlock {
         overlap: usize,
@@ -195,8 +195,9 @@ pub enum RoleSeparationError {
     },
     /// The planned unlock holders could also act as security officer.
     #[error(
-        "{overlap} of the planned unlock holders are in admin set {number}, which holds the SO PIN: with unlock M = \
-         {m_unlock} and admin M = {m_admin} they could open both sets alone, which is never allowed"
+        "{overlap} of the planned unlock holders are in admin set {number}, which holds the SO PIN. With unlock M \
+         = {m_unlock} and admin M = {m_admin} these people could reach the quorum of both sets alone, which is \
+         never allowed"
     )]
     UnlockersCouldAdminister {
         overlap: usize,
@@ -210,7 +211,7 @@ pub enum RoleSeparationError {
     #[error("{0} is both an approver of this plan and a holder of the current admin set")]
     OfficerApproves(String),
     /// A holder of the current set cannot be given a new share.
-    #[error("cannot address a new share to {holder}: {what}")]
+    #[error("cannot encrypt a new share to {holder}: {what}")]
     Roster { holder: Name, what: String },
     #[error(transparent)]
     Chain(#[from] AdminChainError),
@@ -232,9 +233,12 @@ impl RoleSeparationError {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
-            Self::AdminsCouldUnlock { .. } => Some("choose other admin holders, or a higher M"),
+            Self::AdminsCouldUnlock { .. } => {
+                Some("choose other admin holders, or a higher threshold")
+            }
             Self::UnlockersCouldAdminister { .. } => Some(
-                "choose other unlock holders, or a higher M; or first hand the SO PIN to other people with dta ceremony admin renew",
+                "choose other unlock holders, or a higher threshold. Alternatively, first hand the SO PIN to other \
+                 people with dta ceremony admin renew",
             ),
             Self::OfficerApproves(_) => Some(HOLDER_APPROVES_REMEDY),
             Self::HolderInTwoSets(error) => Some(error.remedy()),

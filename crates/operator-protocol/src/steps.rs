@@ -10,8 +10,10 @@ use crate::transcript::StepRecord;
 pub struct CeremonyStep {
     /// The step's name in a transcript, such as `seal-key`.
     pub name: &'static str,
-    /// What the step established, in words.
+    /// What the step established, as screens and scripts show it.
     pub line: String,
+    /// The text in a transcript, if it differs from `line`.
+    recorded: Option<String>,
 }
 
 impl CeremonyStep {
@@ -19,6 +21,17 @@ impl CeremonyStep {
         Self {
             name,
             line: line.into(),
+            recorded: None,
+        }
+    }
+
+    /// Changes the displayed text only. Transcripts keep the same wording across releases.
+    #[must_use]
+    pub fn displayed_as(self, line: impl Into<String>) -> Self {
+        Self {
+            name: self.name,
+            line: line.into(),
+            recorded: self.recorded.or(Some(self.line)),
         }
     }
 }
@@ -34,7 +47,7 @@ impl CompletedSteps {
         self.0.push(StepRecord {
             number: u32::try_from(before + 1).unwrap_or(u32::MAX),
             step: step.name.to_owned(),
-            detail: step.line,
+            detail: step.recorded.unwrap_or(step.line),
             time,
         });
         &self.0[before]

@@ -401,7 +401,7 @@ pub enum AdminRecordError {
     #[error("it belongs to authority {have}")]
     OtherAuthority { have: AuthorityId },
     /// The record's number is out of sequence.
-    #[error("its set is number {have}, expected {want}")]
+    #[error("its admin set is number {have}, expected {want}")]
     WrongNumber { have: u32, want: u32 },
     /// The record names a different predecessor.
     #[error("it does not follow the previous record")]
@@ -415,7 +415,7 @@ pub enum AdminRecordError {
     #[error("it names no HSM")]
     NoHsm,
     /// A signer is not a holder.
-    #[error("{name} signed but is not a holder of that set")]
+    #[error("{name} signed but is not a holder of that admin set")]
     UnknownSigner {
         /// The name in the signature.
         name: Name,
@@ -425,7 +425,7 @@ pub enum AdminRecordError {
     #[error("the signature of {name} does not verify")]
     BadSignature { name: Name },
     /// Fewer than M holders of the previous set signed.
-    #[error("it has {have} of the {need} signatures it needs from the previous set")]
+    #[error("it has {have} of the {need} signatures it needs from the previous admin holders")]
     TooFewSignatures {
         have: usize,
         /// M of the previous set.

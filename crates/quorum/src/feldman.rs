@@ -220,7 +220,9 @@ impl From<FeldmanCommitments> for Vec<String> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CommitmentsError {
     /// None, or more than 16.
-    #[error("a set must have 1 to 16 commitments, one for each holder needed, not {have}")]
+    #[error(
+        "a holder set must have 1 to 16 commitments (as many as its threshold), but has {have}"
+    )]
     Count { have: usize },
     /// A commitment is not a compressed point of G1.
     #[error("commitment {number} is not a compressed point of G1 other than the identity")]
@@ -345,7 +347,7 @@ mod tests {
                     .unwrap_err()
                     .to_string(),
                 format!(
-                    "a set must have 1 to 16 commitments, one for each holder needed, not {count}"
+                    "a holder set must have 1 to 16 commitments (as many as its threshold), but has {count}"
                 )
             );
         }

@@ -180,14 +180,14 @@ pub enum HolderSetError {
     #[error(transparent)]
     Threshold(#[from] ThresholdError),
     /// The roster does not have N holders.
-    #[error("the roster has {}, but N is {n}", pluralise(have, "holder"))]
+    #[error("the list of holders has {}, but N is {n}", pluralise(have, "holder"))]
     RosterSize {
         /// Holders in the roster.
         have: usize,
         n: u8,
     },
     /// The indexes are not 1..=N in order.
-    #[error("{name} has index {have} but is at position {want} in the roster")]
+    #[error("{name} has index {have} but is at position {want} in the list of holders")]
     RosterOrder {
         /// The first misplaced holder.
         name: Name,
@@ -294,11 +294,11 @@ mod tests {
         );
         assert_eq!(
             rebuilt(|set| set.n = 4),
-            "the roster has 3 holders, but N is 4"
+            "the list of holders has 3 holders, but N is 4"
         );
         assert_eq!(
             rebuilt(|set| set.roster.swap(0, 1)),
-            "holder 2 has index 2 but is at position 1 in the roster"
+            "holder 2 has index 2 but is at position 1 in the list of holders"
         );
         assert_eq!(
             rebuilt(|set| set.m = 3),

@@ -366,7 +366,7 @@ pub enum ManifestError {
     SetOfLaterEpoch { kind: SetKind, epoch: Epoch },
     /// `authorised_by` names the unlock set, which signs by default, or the admin set, which never may.
     #[error(
-        "it claims to be authorised by the {kind} set, but only the domain set may be named there"
+        "it claims to be authorised by the {kind} set, but only the domain set may appear in that field"
     )]
     AuthorisedBy { kind: SetKind },
     /// The list of suites is empty, so no customer could have a key.
@@ -385,7 +385,7 @@ pub enum ManifestError {
 
 /// The signing key belongs to nobody who may sign.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("this key belongs to no holder of the set that signs the manifest")]
+#[error("this key does not belong to any of the holders who sign the manifest")]
 pub struct NotAHolder;
 
 #[derive(Serialize, Deserialize)]

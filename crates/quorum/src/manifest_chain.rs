@@ -133,8 +133,8 @@ impl ManifestChainError {
         match self {
             Self::Empty | Self::Json(_) => "pass the manifest.json that the ceremony wrote",
             Self::InvalidManifest { .. } => {
-                "get the manifests from the operators again and compare the authority id with the pinned one; if \
-                 they still do not verify, do not enter a share"
+                "get the manifests from the operators again and compare the authority id with the pinned id. If \
+                 the manifests still do not verify, do not enter a share"
             }
         }
     }
@@ -174,10 +174,10 @@ pub enum ChainLinkError {
         current: Epoch,
     },
     /// The unlock set or `k_hsm` changed within an epoch.
-    #[error("it changes the unlock set or the check value but not the epoch")]
+    #[error("it changes the unlock set or the check value without starting a new epoch")]
     ChangedWithinEpoch,
     /// The domain set changed or was dropped within an epoch.
-    #[error("it changes the domain set but not the epoch")]
+    #[error("it changes the domain set without starting a new epoch")]
     DomainSetWithinEpoch,
     /// The manifest drops the domain set.
     #[error("it has no domain set, but the previous manifest has one")]
@@ -192,7 +192,7 @@ pub enum ChainLinkError {
     },
     /// The admin set differs from the one in genesis.
     #[error(
-        "it changes the admin set; manifests must keep the one from genesis, because admin sets have their own chain"
+        "it changes the admin set. Every manifest must list the original admin set, because later admin sets are recorded separately"
     )]
     AdminSetChanged,
     /// Genesis claims to be a recovery.
@@ -202,7 +202,7 @@ pub enum ChainLinkError {
     #[error("it claims that a domain set authorised it, but the previous manifest has none")]
     RecoveredWithoutDomainSet,
     /// A recovery within one epoch.
-    #[error("a recovery must begin a new epoch, but this one keeps epoch {epoch}")]
+    #[error("a recovery must begin a new epoch, but this manifest keeps epoch {epoch}")]
     RecoveredWithinEpoch { epoch: Epoch },
     /// The manifest reuses a set id from an earlier epoch.
     #[error("it reuses set id {set_id}")]

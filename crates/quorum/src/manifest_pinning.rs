@@ -106,7 +106,9 @@ impl ManifestChain {
 
 /// An unlock set has a marked id that was made for another manifest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the manifest that begins epoch {epoch} is not the one that set {set_id} was dealt for")]
+#[error(
+    "holder set {set_id} was created for a different manifest from the first manifest of epoch {epoch}"
+)]
 pub struct ManifestNotPinned {
     pub set_id: SetId,
     pub epoch: Epoch,
@@ -163,7 +165,7 @@ mod tests {
             assert_eq!(
                 changed.check_set_id().unwrap_err().to_string(),
                 format!(
-                    "the manifest that begins epoch 2 is not the one that set {set_id} was dealt for"
+                    "holder set {set_id} was created for a different manifest from the first manifest of epoch 2"
                 )
             );
         }

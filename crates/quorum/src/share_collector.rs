@@ -72,13 +72,13 @@ impl ShareVerdict {
             Self::Accepted { .. } => None,
             Self::Duplicate { .. } => Some("ask another holder to enter a share"),
             Self::OtherSet { kind: Some(_), .. } => Some(
-                "keep that share for its own purpose, and enter a share from the set that is needed here",
+                "keep that share for its own purpose, and enter a share from the holder set that this operation requires",
             ),
             Self::OtherSet { kind: None, .. } => {
                 Some("look for the share whose file name begins with this authority's set id")
             }
             Self::StaleEpoch { .. } => {
-                Some("use the share from the latest ceremony; this one no longer opens anything")
+                Some("use the share from the latest ceremony; this share is no longer valid")
             }
             Self::Damaged { .. } => {
                 Some("use another copy of this share, or ask another holder to enter one")

@@ -135,7 +135,7 @@ impl BackupFolderMetrics {
         for (what, is_outdated) in ["folder", "copy"].into_iter().zip(outdated) {
             scrape.labelled_gauge(
                 "dta_backup_outdated",
-                "Whether the backup folder or its copy lacks the last change of keys, customers or holders.",
+                "Whether the backup folder or the off-site backup is missing the latest change to the keys, customers or holders.",
                 &[("what", what)],
                 is_outdated,
             );

@@ -101,7 +101,9 @@ impl TryFrom<String> for PublicUrlAuthority {
         let endpoint = wire::address::Endpoint::parse(&format!("https://{text}"));
         match endpoint.map(|endpoint| endpoint.public_authority) {
             Ok(canonical) if canonical == text => Ok(Self(text)),
-            Ok(canonical) => Err(format!("{expected} as customers sign it: {canonical}")),
+            Ok(canonical) => Err(format!(
+                "{expected} in the form that customers sign: {canonical}"
+            )),
             Err(_) => Err(format!("{expected}, got {text:?}")),
         }
     }

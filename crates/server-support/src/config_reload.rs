@@ -87,8 +87,8 @@ impl<T: ReloadableConfig> ServerConfigFile<T> {
                 .map_err(|error| {
                     let keys = needs_restart.join(", ");
                     error
-                        .context(format!("the new settings do not fit the old {keys}"))
-                        .remedy_is("restart the server, which puts the whole file in force")
+                        .context(format!("the new settings conflict with the old {keys}"))
+                        .remedy_is("restart the server to apply the whole file")
                 })?;
         }
 
@@ -156,7 +156,7 @@ fn log(outcome: &Result<Vec<String>>) {
         }
         Ok(needs_restart) => tracing::warn!(
             keys = needs_restart.join(", "),
-            "reloaded the configuration, but these settings wait for a restart"
+            "reloaded the configuration, but these settings need a restart"
         ),
         Err(error) => tracing::error!(
             error = error_chain(error),

@@ -1,4 +1,4 @@
-//! `/health` and `/metrics` on a loopback listener, or for listed callers. docs/reference/site/metrics.md lists the names.
+//! `/health` and `/metrics` on a loopback listener, or for listed callers. docs/reference/operations/metrics.md lists the names.
 
 use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
@@ -68,7 +68,7 @@ pub fn check_config(
         (_, Some([])) => Err("`monitor_callers` is empty"),
         (None, Some(_)) => Err("`monitor_callers` needs `monitor_listen`"),
         (Some(address), None) if !address.ip().is_loopback() => Err(
-            "`monitor_listen` must be a loopback address, unless `monitor_callers` lists who may ask",
+            "`monitor_listen` must be a loopback address, unless `monitor_callers` lists the allowed callers",
         ),
         _ => Ok(()),
     }
@@ -238,10 +238,15 @@ impl MetricsScrape {
             ),
             ("commit", COMMIT.get().copied().unwrap_or("unknown commit")),
         ];
-        this.labelled_gauge("dta_build_info", "The running program.", &build, 1);
+        this.labelled_gauge(
+            "dta_build_info",
+            "Build information about the running program.",
+            &build,
+            1,
+        );
         this.gauge(
             "dta_uptime_seconds",
-            "Time since the start.",
+            "Time since the process started.",
             started.elapsed().as_secs_f64(),
         );
 
@@ -253,7 +258,7 @@ impl MetricsScrape {
         if let Some(reason) = &health.reason {
             this.labelled_gauge(
                 "dta_not_issuing",
-                "Why nothing is issued.",
+                "The reason why the D-TA is not issuing shares.",
                 &[("reason", reason)],
                 1,
             );
@@ -302,7 +307,7 @@ impl MetricsScrape {
     pub fn limit(&mut self, resource: &str, is_too_low: bool) {
         self.labelled_gauge(
             "dta_limit_too_low",
-            "Whether a limit of the process is too low.",
+            "Whether a resource limit of the process is too low.",
             &[("resource", resource)],
             is_too_low,
         );

@@ -29,7 +29,7 @@ pub fn init_server(on_hangup: impl Fn() + Send + 'static) -> Result {
                 // The write that caused this signal fails anyway. It may be a log write, so logging here would raise
                 // the signal again.
                 SIGXFSZ => {}
-                _ => tracing::info!(signal, "ignored a signal that has no meaning here"),
+                _ => tracing::info!(signal, "ignored a signal that this process does not use"),
             }
         }
     });

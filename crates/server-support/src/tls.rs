@@ -37,7 +37,7 @@ pub enum TlsError {
         path: PathBuf,
         why: CertificateFileError,
     },
-    #[error("the key {} belongs to no certificate in {}", path.display(), chain.display())]
+    #[error("the key {} does not match any certificate in {}", path.display(), chain.display())]
     OtherKey {
         key: &'static str,
         path: PathBuf,
@@ -71,21 +71,24 @@ impl From<TlsError> for Error {
                 format!("set `{key}` to the key for which the certificate was issued")
             }
             TlsError::Regression(RenewalRegression::Incomplete(_)) => {
-                "use the file with the whole chain, which certbot calls fullchain.pem; if callers trust that very issuer, name it with --ca-file".to_owned()
+                "use the file with the whole chain, which certbot calls fullchain.pem. If callers trust the issuer \
+                 directly, pass its certificate with --ca-file".to_owned()
             }
             TlsError::Regression(RenewalRegression::Faulty(_)) => "get another certificate".to_owned(),
             TlsError::Regression(RenewalRegression::OtherCa { .. }) => {
-                "check that the chain is whole. If all callers trust its CA, run `dta certificate install` with --force, and name a private CA with --ca-file".to_owned()
+                "check that the chain is complete. If all callers trust its CA, run `dta certificate install` with \
+                 --force. For a private CA, also pass --ca-file".to_owned()
             }
             TlsError::Regression(RenewalRegression::ExpiresSooner(_)) => {
-                "if you mean this, run `dta certificate install` with --force".to_owned()
+                "if the earlier expiry is intended, run `dta certificate install` with --force".to_owned()
             }
             TlsError::Exposed { .. } => {
                 "chmod 600 the file; only its owner and group may have access".to_owned()
             }
             TlsError::Unusable { key, .. } => {
                 format!(
-                    "`{key}` must be RSA with 2,048 bits or more, ECDSA on a NIST curve, or Ed25519, and its certificate of version 3"
+                    "`{key}` must be RSA with 2,048 bits or more, ECDSA on a NIST curve, or Ed25519. Its \
+                     certificate must be X.509 version 3"
                 )
             }
             TlsError::Roots { key, .. } => {

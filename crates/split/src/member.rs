@@ -116,7 +116,7 @@ impl PendingSplit {
         let Some(order) = known.find(|order| order.hash() == split) else {
             return Err(SplitRefusal::new(
                 "words",
-                "the customer's newest order has other words",
+                "the customer's newest split proposal has a different fingerprint",
             ));
         };
 
@@ -171,7 +171,10 @@ impl PendingSplit {
             return local.answer_with_share(round, request, served, share);
         }
         if matches!(round, SplitRound::Keep | SplitRound::Finish) {
-            return Err(local.refuse("part", "it serves no part of this split"));
+            return Err(local.refuse(
+                "part",
+                "the D-TA has no active threshold share from this split",
+            ));
         }
 
         local.check_new_order(order)?;
@@ -219,7 +222,7 @@ impl JoinedSplitState {
             true => Ok(hash),
             false => Err(local.refuse(
                 "own-opening",
-                "the opening under its name is not its current one",
+                "the opening message attributed to this D-TA is not its current opening message",
             )),
         }
     }
@@ -232,7 +235,12 @@ impl JoinedSplitState {
         let order = &self.order;
         let split = self.order.hash();
         let dealer = order.dealer(local.authority);
-        let dealer = dealer.ok_or_else(|| local.refuse("dealers", "it is not a dealer"))?;
+        let dealer = dealer.ok_or_else(|| {
+            local.refuse(
+                "dealers",
+                "the D-TA is not a dealer (a member that distributes its key)",
+            )
+        })?;
         let openings = self.check_openings(local, request)?;
 
         if let Some(dealing) = &self.dealing {
@@ -240,7 +248,10 @@ impl JoinedSplitState {
                 true => Ok(SplitAction::Reply(UnsignedMemberAnswer::Dealing(
                     dealing.clone(),
                 ))),
-                false => Err(local.refuse("dealt-once", "it has dealt to other openings")),
+                false => Err(local.refuse(
+                    "dealt-once",
+                    "the D-TA has already distributed its key in response to different opening messages",
+                )),
             };
         }
         if local.consent != Some(split) {
@@ -262,7 +273,7 @@ impl JoinedSplitState {
                     SplitRefusal::for_member(
                         "opening",
                         member.authority,
-                        "anybody could open what is sealed to its key",
+                        "the D-TA's encryption key is weak, so anybody could decrypt messages sent to it",
                     )
                 })?;
 
@@ -303,7 +314,10 @@ impl JoinedSplitState {
             .iter()
             .find(|dealing| dealing.authority == local.authority);
         if own.map(|own| &own.says) != self.dealing.as_ref() {
-            return Err(local.refuse("own-dealing", "the dealing under its name is not its own"));
+            return Err(local.refuse(
+                "own-dealing",
+                "the D-TA did not create the dealing message that is attributed to it",
+            ));
         }
 
         let position = order
@@ -358,8 +372,12 @@ impl LocalMemberState<'_> {
         let found = self
             .threshold_shares()
             .find(|(served, _)| served.version == key);
-        let (served, share) =
-            found.ok_or_else(|| self.refuse("part", format!("it serves no part {key}")))?;
+        let (served, share) = found.ok_or_else(|| {
+            self.refuse(
+                "part",
+                format!("the D-TA has no active threshold share {key}"),
+            )
+        })?;
         Ok((
             *share,
             self.ready_message(served, share)?,
@@ -411,13 +429,21 @@ impl LocalMemberState<'_> {
         order.check()?;
 
         let own = order.member(self.authority);
-        let own = own.ok_or_else(|| self.refuse("own-entry", "it is not a member"))?;
+        let own = own.ok_or_else(|| {
+            self.refuse(
+                "own-entry",
+                "the D-TA is not a member of the proposed group",
+            )
+        })?;
         let has_signer = own
             .node_keys
             .iter()
             .any(|key| self.node_keys.first() == Some(&key.0));
         if own.customer != self.customer {
-            return Err(self.refuse("own-entry", "the order names another customer there"));
+            return Err(self.refuse(
+                "own-entry",
+                "the split proposal lists a different customer name for this D-TA",
+            ));
         }
         if !has_signer
             || !own
@@ -425,32 +451,47 @@ impl LocalMemberState<'_> {
                 .iter()
                 .all(|key| self.node_keys.contains(&key.0))
         {
-            return Err(self.refuse("own-entry", "the order does not have its current node keys"));
+            return Err(self.refuse(
+                "own-entry",
+                "the split proposal does not list this D-TA's current node keys",
+            ));
         }
 
         if order.created > self.now + MAX_CLOCK_SKEW_SECONDS {
-            return Err(self.refuse("time", "by its clock, the order was made in the future"));
+            return Err(self.refuse(
+                "time",
+                "the split proposal is dated in the future, according to this D-TA's clock",
+            ));
         }
         if self.now >= order.expires {
-            return Err(self.refuse("time", "the order has expired"));
+            return Err(self.refuse("time", "the split proposal has expired"));
         }
         if self
             .threshold_shares()
             .any(|(_, share)| share.created >= order.created)
         {
-            return Err(self.refuse("time", "it has a part from an order that is no older"));
+            return Err(self.refuse(
+                "time",
+                "the D-TA already has a threshold share from a split proposal that is at least as recent",
+            ));
         }
 
         if !self.suites.contains(&order.suite) {
             return Err(self.refuse(
                 "suite",
-                format!("it does not allow suite {} for this customer", order.suite),
+                format!(
+                    "the D-TA does not allow suite {} for this customer",
+                    order.suite
+                ),
             ));
         }
         if self.threshold_shares().any(|(served, share)| {
             share.commitment == order.commitment && served.suite != order.suite
         }) {
-            return Err(self.refuse("suite", "its part of this key has another suite"));
+            return Err(self.refuse(
+                "suite",
+                "the D-TA's threshold share of this key uses a different suite",
+            ));
         }
 
         match order.dealer(self.authority) {
@@ -473,7 +514,12 @@ impl LocalMemberState<'_> {
                 && role == dealer.number.map(|number| (number, order.commitment))
         };
 
-        let reason = || format!("it serves no key {} as the order describes it", dealer.key);
+        let reason = || {
+            format!(
+                "the D-TA has no active key {} that matches the split proposal",
+                dealer.key
+            )
+        };
         self.keys
             .iter()
             .find(is_dealt_key)
@@ -491,11 +537,14 @@ impl LocalMemberState<'_> {
         let transcript = share.transcript;
         let answer = match round {
             SplitRound::Open | SplitRound::Deal => {
-                return Err(self.refuse("dealt-once", "it already has its part"));
+                return Err(self.refuse("dealt-once", "the D-TA already has its threshold share"));
             }
             SplitRound::Store => {
                 if order.check_dealings(&request.openings, &request.dealings)? != transcript {
-                    return Err(self.refuse("transcript", "its part is from other dealings"));
+                    return Err(self.refuse(
+                        "transcript",
+                        "the D-TA's threshold share was computed from different dealing messages",
+                    ));
                 }
                 UnsignedMemberAnswer::Ready(self.ready_message(served, share)?)
             }

@@ -182,7 +182,7 @@ impl SplitRoundRequest {
         }
     }
 
-    pub(crate) const ROUNDS: &str = "the order alone, or with `openings`, with `openings` and `dealings`, with `readies`, or with `kepts`";
+    pub(crate) const ROUNDS: &str = "`order` alone, or with `openings`, with `openings` and `dealings`, with `readies`, or with `kepts`";
 
     pub(crate) fn round(&self) -> Option<SplitRound> {
         match (

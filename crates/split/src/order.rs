@@ -126,7 +126,7 @@ impl SplitOrder {
         ) {
             return Err(SplitRefusal::new(
                 "time",
-                "an order lasts from 1 second to 7 days",
+                "a split proposal must be valid for between 1 second and 7 days",
             ));
         }
 
@@ -150,14 +150,14 @@ impl SplitOrder {
             let reason = if !(1..=MAX_NODE_KEYS).contains(&member.node_keys.len()) {
                 format!("it must have 1 to {MAX_NODE_KEYS} node keys")
             } else if !is_name(&member.customer) {
-                "the customer's name there is not a name".to_owned()
+                "the customer's name at this D-TA is not valid".to_owned()
             } else if earlier
                 .iter()
                 .any(|other| other.authority == member.authority)
             {
-                "it is a member twice".to_owned()
+                "the D-TA is listed as a member twice".to_owned()
             } else if earlier.iter().any(shares_a_key) {
-                "it has a node key of another member".to_owned()
+                "the D-TA has the same node key as another member".to_owned()
             } else {
                 continue;
             };
@@ -176,20 +176,20 @@ impl SplitOrder {
         for (at, dealer) in self.dealers.iter().enumerate() {
             let earlier = &self.dealers[..at];
             let reason = if self.member(dealer.authority).is_none() {
-                "it deals, but is not a member"
+                "the D-TA is listed as a dealer, but not as a member"
             } else if earlier
                 .iter()
                 .any(|other| other.authority == dealer.authority)
             {
-                "it deals twice"
+                "it is listed as a dealer twice"
             } else if dealer.number.is_some() != self.dealers[0].number.is_some() {
-                "parts and ordinary keys cannot be dealt together"
+                "threshold shares and ordinary keys cannot be distributed in the same split"
             } else if dealer.number == Some(0) {
-                "no part has the number 0"
+                "a threshold share cannot have party number 0"
             } else if dealer.number.is_some()
                 && earlier.iter().any(|other| other.number == dealer.number)
             {
-                "another dealer has the same old number"
+                "another dealer has the same party number in the old group"
             } else {
                 continue;
             };
@@ -205,7 +205,7 @@ impl SplitOrder {
             Ok(sum) if sum.to_compressed() == *self.commitment.as_bytes() => Ok(()),
             _ => Err(SplitRefusal::new(
                 "sum",
-                "the dealers' keys do not add up to the order's commitment",
+                "the dealers' keys do not add up to the split proposal's commitment",
             )),
         }
     }
@@ -251,14 +251,16 @@ impl SplitOrder {
                 let refuse =
                     |reason: String| Err(SplitRefusal::for_member("parties", *authority, reason));
                 let Some(member) = self.member(*authority) else {
-                    return refuse(format!("{name:?} is not a member in the customer's order"));
+                    return refuse(format!(
+                        "{name:?} is not a member in the customer's split proposal"
+                    ));
                 };
                 if named.iter().any(|(other, _)| other == authority) {
                     return refuse(format!("{name:?} is named twice"));
                 }
                 if !member.node_keys.iter().all(|key| node_keys.contains(key)) {
                     return refuse(format!(
-                        "the order has a node key that the file of {name:?} lacks"
+                        "the split proposal has a node key that is missing from the file of {name:?}"
                     ));
                 }
 
@@ -270,7 +272,7 @@ impl SplitOrder {
                     || machines.count() != party.len()
                 {
                     return refuse(format!(
-                        "the order puts {name:?} into a party with other machines than you do"
+                        "the split proposal puts {name:?} into a party with different machines than you specified"
                     ));
                 }
 
@@ -284,7 +286,7 @@ impl SplitOrder {
                 None => Err(SplitRefusal::for_member(
                     "parties",
                     member.authority,
-                    "it is a member, but no party has it",
+                    "the D-TA is a member of the group, but is not assigned to a party",
                 )),
             };
 
@@ -303,7 +305,7 @@ pub fn check_names(order: &SplitOrder, names: &[String]) -> Result<(), SplitRefu
     if names.len() != order.members.len() {
         return Err(SplitRefusal::new(
             "parties",
-            "there is not one name for each member",
+            "each member must have exactly one name",
         ));
     }
 

@@ -60,12 +60,15 @@ impl SplitOrder {
             let refuse =
                 |check, reason: &str| SplitRefusal::for_member(check, dealer.authority, reason);
             if dealing.openings != openings {
-                return Err(refuse("same-openings", "it has dealt to other openings"));
+                return Err(refuse(
+                    "same-openings",
+                    "the D-TA distributed its key in response to different opening messages",
+                ));
             }
             if dealing.commitments.len() != usize::from(self.threshold) {
                 return Err(refuse(
                     "commitments",
-                    "it has not one commitment for each party needed",
+                    "its number of commitments differs from the threshold",
                 ));
             }
 
@@ -78,12 +81,15 @@ impl SplitOrder {
             if commitments[0] != self.contribution(dealer)? {
                 return Err(refuse(
                     "first-commitment",
-                    "it has dealt another secret than its key",
+                    "the D-TA distributed a secret other than its key",
                 ));
             }
 
             if dealing.values.len() != self.members.len() {
-                return Err(refuse("value", "it has not dealt one value to each member"));
+                return Err(refuse(
+                    "value",
+                    "it did not send exactly one value to each member",
+                ));
             }
             published.push(commitments);
         }
@@ -96,13 +102,18 @@ impl SplitOrder {
         let sum = PolynomialCommitment::sum(polynomials()).ok_or_else(|| {
             SplitRefusal::new(
                 "degree",
-                "the highest commitments cancel, so fewer parties would be enough",
+                "the highest-degree commitments sum to zero, so fewer parties than the threshold could reconstruct the key",
             )
         })?;
 
         let shares = self.members.iter().map(|member| {
-            let zero =
-                || SplitRefusal::for_member("group", member.authority, "its part would be zero");
+            let zero = || {
+                SplitRefusal::for_member(
+                    "group",
+                    member.authority,
+                    "its threshold share would be zero",
+                )
+            };
             sum.at(member.number).ok_or_else(zero)
         });
         self.check_share_commitments(&shares.collect::<Result<Vec<_>, _>>()?)?;
@@ -140,7 +151,7 @@ impl SplitOrder {
                     SplitRefusal::for_member(
                         "knowledge",
                         member,
-                        "it has not proven that it knows its part",
+                        "the D-TA has not proved knowledge of its threshold share",
                     )
                 })?;
             shares.push(share);
@@ -167,7 +178,7 @@ impl SplitOrder {
                 return Err(SplitRefusal::for_member(
                     "fresh",
                     member,
-                    "its word that it keeps its part is not from the last hour",
+                    "the D-TA has not confirmed within the last hour that it still has its threshold share",
                 ));
             }
         }
@@ -206,7 +217,7 @@ impl SplitOrder {
                 return Err(SplitRefusal::for_member(
                     "complete",
                     sender,
-                    format!("its {name} is missing from its place"),
+                    format!("its {name} is missing or out of order"),
                 ));
             };
             if message.split != split {
@@ -223,7 +234,9 @@ impl SplitOrder {
                 .into_iter()
                 .flat_map(|member| &member.node_keys);
             if !keys.any(|key| key.0.verify(&bytes, &message.signature.0).is_ok()) {
-                let reason = format!("no node key that the order has for it signed its {name}");
+                let reason = format!(
+                    "its {name} is not signed by any of its node keys in the split proposal"
+                );
                 return Err(SplitRefusal::for_member("signature", sender, reason));
             }
             contents.push(&message.says);
@@ -234,7 +247,7 @@ impl SplitOrder {
             Some(more) => Err(SplitRefusal::for_member(
                 "complete",
                 more.authority,
-                format!("its {name} is one too many"),
+                format!("its {name} is an unexpected extra message"),
             )),
         }
     }
@@ -250,7 +263,7 @@ fn ensure_same_transcript(
         false => Err(SplitRefusal::for_member(
             "transcript",
             member,
-            "its part is from other dealings",
+            "the D-TA's threshold share was computed from different dealing messages",
         )),
     }
 }

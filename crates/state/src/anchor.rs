@@ -170,8 +170,8 @@ pub enum AnchorError {
         disk: AuthorityId,
     },
     #[error(
-        "the state directory is at epoch {disk} and lacks the manifest that the token records for epoch {token}: an \
-         older copy was put back"
+        "the state directory is at epoch {disk} and does not contain the manifest that the token records for epoch \
+         {token}. The directory was rolled back to an older copy"
     )]
     RolledBack { token: Epoch, disk: Epoch },
 }
@@ -185,7 +185,7 @@ impl AnchorError {
                 "check in hsm.toml that this is the right token for this D-TA"
             }
             Self::RolledBack { .. } => {
-                "put back the latest copy of the state directory, not an older one"
+                "restore the latest copy of the state directory, not an older one"
             }
         })
     }
@@ -217,8 +217,8 @@ mod tests {
                 .compare(&old)
                 .unwrap_err()
                 .to_string(),
-            "the state directory is at epoch 1 and lacks the manifest that the token records for epoch 2: an older \
-             copy was put back"
+            "the state directory is at epoch 1 and does not contain the manifest that the token records for epoch 2. \
+             The directory was rolled back to an older copy"
         );
         assert_eq!(
             AnchorObject::from_chain(&old).compare(&new).unwrap(),

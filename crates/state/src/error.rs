@@ -32,7 +32,7 @@ pub enum StateError {
     #[error("state.db has schema version {found}, but this program supports version {known}")]
     NewerSchema { found: i64, known: i64 },
     /// The file is not a state database, or contains unknown objects.
-    #[error("state.db is not what this program created: {detail}")]
+    #[error("state.db does not have the expected format: {detail}")]
     NotState { detail: String },
     #[error("cannot {doing} {path}", path = path.display())]
     Io {
@@ -49,7 +49,7 @@ pub enum StateError {
     },
     /// A commit failed, and what it wrote may or may not be on the disk.
     #[error(
-        "the disk cannot be synced, so only a restart will show which manifest it holds: {reason}"
+        "the disk cannot be synced, so only a restart will show which manifest was stored: {reason}"
     )]
     InDoubt {
         /// What failed after the commit.
@@ -61,7 +61,8 @@ pub enum StateError {
     Chain(#[from] ManifestChainError),
     /// The successor of a backup's manifest is not signed by the backup's domain set, or changes that set.
     #[error(
-        "the successor manifest is not a valid recovery: the domain set must authorise it and must stay the same"
+        "the successor manifest is not a valid recovery: it must be authorised by the recovery quorum (domain \
+         set), and must not change that quorum"
     )]
     NotARecovery,
     /// An admin record is not a valid successor of the previous one.
@@ -74,7 +75,7 @@ pub enum StateError {
     #[error("table {table} in state.db was changed by hand: {detail}")]
     TamperedTable { table: &'static str, detail: String },
     #[error(
-        "state.db is at generation {disk}, but the audit log records generation {log}: an older copy was put back"
+        "state.db is at generation {disk}, but the audit log records generation {log}: it was rolled back to an older copy"
     )]
     OlderThanLog {
         disk: u64,
@@ -83,8 +84,8 @@ pub enum StateError {
     },
     /// The registry is not older, but it neither matches nor continues the one that the log records.
     #[error(
-        "state.db is at generation {disk}, but its registry has diverged from the one that the audit log records at \
-         generation {log}: a copy from before a restore was put back, or it was changed by hand"
+        "state.db is at generation {disk}, but its registry differs from the registry that the audit log records \
+         at generation {log}. The file was rolled back to a copy from before a restore, or changed by hand"
     )]
     OtherThanLog {
         disk: u64,
@@ -121,7 +122,7 @@ impl StateError {
         Some(match self {
             Self::InUse { .. } => "stop the other process first; only one may use the directory",
             Self::Missing { .. } => {
-                "run `dta found`, or check `state_dir` in authority.toml; if the state is lost, run `dta restore PATH`"
+                "run `dta init`, or check `state_dir` in authority.toml; if the state is lost, run `dta restore PATH`"
             }
             Self::Exists { .. } => "name another directory; an existing D-TA is never overwritten",
             Self::NotPrivate { .. } => {
@@ -132,7 +133,8 @@ impl StateError {
                 "free some space and repeat the command; state.db is unchanged"
             }
             Self::InDoubt { .. } => {
-                "fix the disk, then restart the authority; keep both the old and the new shares until it shows which ones unlock it"
+                "fix the disk, then restart the authority. Keep both the old and the new shares until the \
+                 authority shows which shares unlock it"
             }
             Self::NotState { .. } | Self::Corrupt { .. } | Self::Chain(_) | Self::AdminChain(_) => {
                 "restore state.db from the latest backup, with `dta restore PATH`"
@@ -142,14 +144,14 @@ impl StateError {
                  --replace`, and investigate who could have written to it"
             }
             Self::OtherThanLog { .. } => {
-                "put back the state.db that this log belongs to; if it is lost, `dta restore PATH --replace` \
+                "restore the state.db that this log belongs to; if it is lost, `dta restore PATH --replace` \
                  recreates it from the latest backup"
             }
             Self::OlderThanLog { .. } => {
-                "put back the latest copy of the state directory, not an older one"
+                "restore the latest copy of the state directory, not an older one"
             }
             Self::LogIsBehind { .. } => {
-                "put back the latest copy of the audit log, not an older one"
+                "restore the latest copy of the audit log, not an older one"
             }
             // SQLite gives no more specific error when the disk has no space for its shared memory.
             Self::Io { .. } | Self::Database { .. } => {
@@ -242,7 +244,7 @@ pub enum RegistryChangeError {
         version: MasterKeyVersion,
     },
     #[error(
-        "master key {version} of customer {id} is part of a group's key, or is needed until a split is finished"
+        "master key {version} of customer {id} is a threshold share of a group's key, or is needed until a split is finished"
     )]
     NeededByGroup {
         id: CustomerId,
@@ -275,7 +277,8 @@ impl RegistryChangeError {
         Some(match self {
             Self::UnknownCustomer { .. } | Self::UnknownKey { .. } => "dta customer list",
             Self::CustomerExists { .. } => {
-                "choose another name; names are never reused. `dta customer show NAME --json` has an existing customer's lines, as `customer_toml`"
+                "choose another name; names are never reused. `dta customer show NAME --json` prints an existing \
+                 customer's configuration in `customer_toml`"
             }
             Self::KeyExists { .. } | Self::AlreadyRevoked { .. } => {
                 "create a new key pair; a key belongs to one customer, and revoking it is permanent"
@@ -285,10 +288,11 @@ impl RegistryChangeError {
             }
             Self::UnknownMasterKey { .. } => "`dta customer show` lists the master keys",
             Self::LastKey { .. } => {
-                "create its successor first with `dta customer rotate`; to stop serving the customer, use `dta customer suspend`"
+                "create a new master key first with `dta customer rotate`; to stop serving the customer, use `dta customer suspend`"
             }
             Self::NeededByGroup { .. } => {
-                "the customer's `dta request split --finish` wipes old keys; if this D-TA has left the group, or the split was given up, pass --force"
+                "old keys are wiped when the customer runs `dta request split --finish`. If this D-TA has left the \
+                 group, or the split was abandoned, pass --force"
             }
             Self::SuiteNotAllowed { .. } => "allow the suite in the customer's policy, or use RO",
             Self::TooManyRevocations | Self::TooManyOfCustomer { .. } => {

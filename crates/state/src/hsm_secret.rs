@@ -131,7 +131,7 @@ impl HsmUnwrapError {
         match self {
             Self::Hsm(error) => error.remedy(),
             Self::WrongKey => Some(
-                "restore state.db from the latest backup: this wrap does not belong to this epoch",
+                "restore state.db from the latest backup: this wrapped key does not belong to this epoch",
             ),
         }
     }

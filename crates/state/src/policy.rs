@@ -74,8 +74,8 @@ impl CustomerPolicy {
 
     /// The rate limit for this operation.
     pub fn rate(&self, operation: PolicyOperation) -> PolicyRateLimit {
-        let highest_used = self.rates.get(&operation).copied();
-        highest_used.unwrap_or_else(|| PolicyRateLimit::default_for(operation))
+        let configured = self.rates.get(&operation).copied();
+        configured.unwrap_or_else(|| PolicyRateLimit::default_for(operation))
     }
 
     /// Whether replies to this operation must be encrypted.

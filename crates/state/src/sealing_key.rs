@@ -299,19 +299,21 @@ impl SealedKey {
 /// Why sealing or opening failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SealError {
-    #[error("{what} does not open: it was changed, or sealed under another key or epoch")]
+    #[error("{what} cannot be decrypted: it was changed, or encrypted under another key or epoch")]
     DoesNotOpen { what: String },
     /// The opened secret does not match its commitment.
     #[error("the secret of {what} does not match its commitment")]
     OtherCommitment { what: String },
     #[error("{what} is retired, and its secret is wiped")]
     Wiped { what: String },
-    #[error("{what} is not escrowed to a domain set")]
+    #[error("{what} has no escrow copy for a recovery quorum (domain set)")]
     NoEscrow { what: String },
     /// An escrow's key, ciphertext or header differs from what was sealed.
-    #[error("the escrow of {what} does not open: it was changed, or sealed to another domain set")]
+    #[error(
+        "the escrow copy of {what} cannot be decrypted: it was changed, or encrypted to another recovery quorum"
+    )]
     EscrowDoesNotOpen { what: String },
-    #[error("nothing can be sealed to the domain set's public key")]
+    #[error("the public key of the recovery quorum (domain set) cannot be used for encryption")]
     DomainKey,
     #[error("the system provided no random bytes")]
     Random,
@@ -326,14 +328,14 @@ impl SealError {
                 "do not serve from this directory; restore the latest backup and investigate who changed the directory",
             ),
             Self::NoEscrow { .. } => Some(
-                "it was created when there was no domain set; only the HSM and the unlock set together can open it",
+                "the key was created before the D-TA had a recovery quorum, so decrypting it requires both the HSM and the unlock shares",
             ),
             Self::EscrowDoesNotOpen { .. } => {
-                Some("use another backup, and investigate who changed this one")
+                Some("use another backup, and investigate who changed this backup")
             }
-            Self::DomainKey => {
-                Some("deal a new domain set: run a reshare with [domain] in its plan")
-            }
+            Self::DomainKey => Some(
+                "create a new recovery quorum by running a reshare with a [domain] table in its plan",
+            ),
             Self::Wiped { .. } | Self::Random => None,
         }
     }

@@ -198,7 +198,7 @@ impl StateDir {
     }
 
     fn sealed_key(&self, table: &'static str) -> Result<Option<SealedKey>, StateError> {
-        let failed = |e| StateError::database("reading a sealed key", e);
+        let failed = |e| StateError::database("reading an encrypted key", e);
         let sql = format!("SELECT sealed FROM {table}");
         let sealed: Option<Vec<u8>> = self
             .db
@@ -334,7 +334,7 @@ pub(crate) fn insert_sealed(
     table: &'static str,
     key: &SealedKey,
 ) -> Result<(), StateError> {
-    let failed = |e| StateError::database("writing a sealed key", e);
+    let failed = |e| StateError::database("writing an encrypted key", e);
     let sql = format!("INSERT OR REPLACE INTO {table} (id, sealed) VALUES (1, ?1)");
     db.execute(&sql, [key.sealed.to_bytes()]).map_err(failed)?;
 
@@ -400,7 +400,7 @@ pub(crate) fn insert_wraps(db: &Connection, wraps: &[WrappedHsmSecret]) -> Resul
             sealed.ciphertext
         ];
         db.execute(sql, values)
-            .map_err(|e| StateError::database("writing a wrap", e))?;
+            .map_err(|e| StateError::database("writing a wrapped key", e))?;
     }
     Ok(())
 }
@@ -428,7 +428,7 @@ fn read_chain(db: &Connection) -> Result<ManifestChain, StateError> {
 
 /// The table does not store each wrap's sealing method. That comes from the signed manifest.
 fn read_wraps(db: &Connection, chain: &ManifestChain) -> Result<Vec<WrappedHsmSecret>, StateError> {
-    let failed = |e| StateError::database("reading the wraps", e);
+    let failed = |e| StateError::database("reading the wrapped keys", e);
     let sql =
         "SELECT hsm, token_label, key_label, iv, ciphertext FROM wrap ORDER BY hsm, key_label";
     let mut statement = db.prepare(sql).map_err(failed)?;
@@ -472,7 +472,7 @@ pub(crate) fn check_wraps(
     {
         return Err(StateError::Corrupt {
             detail: format!(
-                "there is no wrap of k_hsm for key {} of HSM {}",
+                "there is no wrapped copy of k_hsm for key {} of HSM {}",
                 missing.key_label, missing.hsm
             ),
         });
@@ -481,7 +481,7 @@ pub(crate) fn check_wraps(
     if wraps.len() != keys.len() {
         return Err(StateError::Corrupt {
             detail: format!(
-                "there are {} wraps of k_hsm for {} HSM keys",
+                "there are {} wrapped copies of k_hsm for {} HSM keys",
                 wraps.len(),
                 keys.len()
             ),

@@ -264,31 +264,31 @@ fn parse_time(text: &str, name: &'static str) -> Result<u64, KeyRequestError> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyRequestError {
-    #[error("it has {0} bytes; a key order has at most {MAX_KEY_REQUEST_LEN}")]
+    #[error("it has {0} bytes; a key request has at most {MAX_KEY_REQUEST_LEN}")]
     TooLong(usize),
-    #[error("it is not a key order: the first line is not {HEADER:?}")]
+    #[error("it is not a key request: the first line is not {HEADER:?}")]
     Header,
-    #[error("the key order's {0:?} line is missing or invalid")]
+    #[error("the key request's {0:?} line is missing or invalid")]
     Line(&'static str),
-    #[error("the key order's \"key\" line does not contain a public key: {0}")]
+    #[error("the key request's \"key\" line does not contain a public key: {0}")]
     Key(#[from] KeyError),
     /// Every value parses, but the text differs from what `dta` would write.
-    #[error("the key order is not in canonical form, or has extra text at the end")]
+    #[error("the key request is not in canonical form, or has extra text at the end")]
     NotCanonical,
     /// `expires` is before `created`, or too long after.
-    #[error("the key order's lifetime is not between 1 second and 7 days")]
+    #[error("the key request's lifetime is not between 1 second and 7 days")]
     Lifetime,
-    #[error("the key order has expired")]
+    #[error("the key request has expired")]
     Expired,
-    #[error("the key order is dated in the future, according to this machine's clock")]
+    #[error("the key request is dated in the future, according to this machine's clock")]
     Early,
 }
 
 impl KeyRequestError {
     pub fn remedy(&self) -> &'static str {
         match self {
-            Self::Early => "compare the clocks, then create a new key order",
-            Self::Expired | Self::Lifetime => "have a new key order created and signed",
+            Self::Early => "compare the clocks, then create a new key request",
+            Self::Expired | Self::Lifetime => "have a new key request created and signed",
             _ => {
                 "use the file exactly as `dta request sign-key` or `dta customer key order` wrote it"
             }

@@ -302,7 +302,7 @@ impl ProblemType {
                 "recipient-required",
                 422,
                 "the reply must be sealed to a recipient",
-                "set `recipient` to your X25519 public key, so that the reply can be sealed to it",
+                "set `recipient` to your X25519 public key, so that the reply can be encrypted to it",
             ),
             Self::ShareRefused => (
                 "share-refused",

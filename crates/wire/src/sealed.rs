@@ -217,7 +217,7 @@ impl SealedReply {
 
 /// Nothing can be sealed to this key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("field `recipient`: cannot seal to this key because it is a point of small order")]
+#[error("field `recipient`: cannot encrypt to this key because it is a point of small order")]
 pub struct InvalidRecipientError;
 
 impl From<InvalidRecipientError> for Problem {
@@ -228,7 +228,7 @@ impl From<InvalidRecipientError> for Problem {
 
 /// A sealed reply cannot be decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("cannot decrypt the sealed reply: it is for another key or request, or was altered")]
+#[error("cannot decrypt the reply: it is for another key or request, or was altered")]
 pub struct ReplyDecryptionError;
 
 // Former names, which customers' programs may still use.

@@ -1,4 +1,4 @@
-// ChaCha20-Poly1305 (RFC 8439). Sealed replies use it, but browsers do not provide it.
+// ChaCha20-Poly1305 (RFC 8439). Encrypted replies use it, but browsers do not provide it.
 //
 // This code only decrypts. Speed does not matter for one share, and the key is used once, on its own device.
 // If you have a library for it (@noble/ciphers, libsodium.js), use that instead.

@@ -1,7 +1,7 @@
 // The device's side: redeems a ticket for a client share at a D-TA, and verifies the reply.
 //
 // For browsers (Chrome 137, Firefox 130, Safari 17 or newer) and Node.js 18 or newer: WebCrypto, and chacha20poly1305.mjs.
-// It does not check `proof` or add shares, which needs BLS12-381. docs/reference/building/tickets.md says what is left to do.
+// It does not check `proof` or add shares, which needs BLS12-381. docs/reference/building/clients.md says what is left to do.
 
 import { open } from './chacha20poly1305.mjs';
 
@@ -77,7 +77,7 @@ async function send(dta, path, request) {
   }
 }
 
-// --- Believing a reply (docs/specification/api.md) --------------------------------------------------------------
+// --- Verifying a reply (docs/specification/api.md) --------------------------------------------------------------
 
 /** The key that signs replies: certified by the pinned node key, and no older than one seen before. */
 async function askResponseKey(dta) {
@@ -149,7 +149,7 @@ function claim({ status, body }) {
   }
 }
 
-// --- Sealed replies: HPKE (RFC 9180), base mode, X25519, HKDF-SHA256, ChaCha20-Poly1305 -----------
+// --- Encrypted replies: HPKE (RFC 9180), base mode, X25519, HKDF-SHA256, ChaCha20-Poly1305 -----------
 
 const KEM = join(text('KEM'), [0, 0x20]);
 const HPKE = join(text('HPKE'), [0, 0x20, 0, 1, 0, 3]);

@@ -20,7 +20,7 @@ if (!user) {
   process.exit(2);
 }
 
-/** Who is logged in; `undefined` if nobody is. */
+/** Who is signed in; `undefined` if nobody is. */
 const userOf = (_request) => user;
 
 // --- The pins of each D-TA ------------------------------------------------------------------------
@@ -43,7 +43,7 @@ function readPins(toml) {
 const toml = fs.readFileSync(config, 'utf8');
 // The page hands on shares to be added. Those of a group would add up to a token that never logs in.
 if (/^\s*number\s*=/m.test(toml)) {
-  console.error(`server.mjs: ${config} describes a group, which this example cannot use; see "In a group" in docs/reference/building/tickets.md`);
+  console.error(`server.mjs: ${config} describes a group, which this example cannot use; see "Tickets in a group" in docs/reference/building/clients.md`);
   process.exit(2);
 }
 const pins = readPins(toml);
@@ -108,7 +108,7 @@ async function answer(request, reply) {
   // Another site's page needs a CORS preflight to send this type, and this server never grants one.
   if (request.headers['content-type'] !== 'application/json') return send(415, 'text/plain', 'expected JSON');
   const who = userOf(request);
-  if (!who) return send(401, 'text/plain', 'log in first');
+  if (!who) return send(401, 'text/plain', 'sign in first');
   let body = '';
   for await (const piece of request) {
     body += piece;

@@ -1,4 +1,4 @@
-// This example fetches one D-TA's client share, sealed, and verifies it in the five steps of "Believing a reply" in
+// This example fetches one D-TA's client share, sealed, and verifies it in the five steps of "Verifying a reply" in
 // docs/specification/api.md. It prints the share in hex. Add the shares of all your D-TAs before a device uses them.
 //
 // It has no retries, knows no groups, and keeps no notes for `dta request log`. Its signing key must be Ed25519.

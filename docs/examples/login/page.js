@@ -4,7 +4,7 @@ import { devices, enrol, forget, logIn } from 'dta-client/browser';
 const form = document.forms[0];
 const output = /** @type {HTMLOutputElement} */ (document.querySelector('output'));
 
-/** Refusals after which a device can never log in again. */
+/** Refusals after which a device can never sign in again. */
 const FINAL = ['locked', 'revoked', 'unknown-device'];
 
 /** The identities of devices under another key than the server's. They stay stored, in case the site goes back to that key. */
@@ -26,20 +26,20 @@ async function enrolOrLogIn(pin) {
   const device = await usableDevice();
   if (!device) {
     const { user } = await enrol(pin, send);
-    return `This browser is now a device of ${user}. Log in with your PIN.`;
+    return `This browser is now a device of ${user}. Sign in with your PIN.`;
   }
 
   try {
     const { user } = await logIn(device, pin, send);
     form.revoke.hidden = false;
-    return `You are logged in as ${user}.`;
+    return `You are signed in as ${user}.`;
   } catch (/** @type {any} */ error) {
     if (error.reason === 'key-changed') {
       outdated.add(device.identity);
       return (await usableDevice()) ? enrolOrLogIn(pin) : 'This site has a new key. Enrol this browser again.';
     }
 
-    if (error.triesLeft) return `The PIN is wrong. Tries left: ${error.triesLeft}.`;
+    if (error.triesLeft) return `The PIN is wrong. Attempts left: ${error.triesLeft}.`;
     if (error.triesLeft === 0 || FINAL.includes(error.reason)) await forget(device);
     if (error.triesLeft === 0) return 'The PIN is wrong, and this device is now locked. Enrol it again.';
     throw error;
@@ -60,7 +60,7 @@ async function show(action) {
   const outcome = await action().catch((error) => `That did not work: ${error.message}.`);
 
   form.pin.value = '';
-  form.go.textContent = (await usableDevice()) ? 'Log in' : 'Enrol';
+  form.go.textContent = (await usableDevice()) ? 'Sign in' : 'Enrol';
   form.go.disabled = false;
   form.revoke.disabled = false;
   output.value = outcome;

@@ -1,4 +1,4 @@
-// A site with a PIN login, in Node.js. docs/guide/building/own-login.md explains it.
+// A site with a PIN login, in Node.js. docs/reference/building/own-login.md explains it.
 //
 //   dta dev -- node server.mjs
 //   node server.mjs CUSTOMER.TOML [PORT]
@@ -67,7 +67,7 @@ async function act(request, response) {
     case '/revoke': {
       const session = /\bsession=([\w-]+)/.exec(request.headers.cookie ?? '')?.[1];
       const device = sessions.get(session);
-      if (!device) return [403, { message: 'log in first' }];
+      if (!device) return [403, { message: 'sign in first' }];
       await logins.revoke(device.identity);
       sessions.delete(session);
       return [200, device];

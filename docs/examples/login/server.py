@@ -1,4 +1,4 @@
-"""A site with a PIN login, in Python. docs/guide/building/own-login.md explains it.
+"""A site with a PIN login, in Python. docs/reference/building/own-login.md explains it.
 
 dta dev -- python server.py
 python server.py CUSTOMER.TOML [PORT]
@@ -67,7 +67,7 @@ class Site(BaseHTTPRequestHandler):
             case "/revoke":
                 cookie = re.search(r"\bsession=([\w-]+)", self.headers.get("cookie", ""))
                 if not cookie or cookie[1] not in sessions:
-                    return 403, {"message": "log in first"}
+                    return 403, {"message": "sign in first"}
                 logins.revoke(sessions[cookie[1]].identity)
                 return 200, asdict(sessions.pop(cookie[1]))
             case _:

@@ -1,13 +1,13 @@
 //! Checks that a token's security officer can do what an admin set needs.
 
-use hsm_client::capability_check::{CapabilityFinding, CapabilityLevel, HsmCapabilityReport};
+use hsm_client::capability_check::{CapabilityFinding, CapabilityVerdict, HsmCapabilityReport};
 use hsm_client::{HsmError, LastPinAttemptPolicy};
 
 use super::SecurityOfficer;
 use crate::pin::HsmPin;
 
 const NO_ADMIN_SET_REMEDY: &str =
-    "leave the admin set out of the plan, or change the HSM's policy (docs/reference/hsm.md)";
+    "remove [admin] from the plan, or change the HSM's policy (docs/reference/hsm.md)";
 
 impl SecurityOfficer {
     /// Tests the operations that an admin set needs, for an SO PIN of `length` characters. Without `so_pin`, it runs
@@ -44,18 +44,18 @@ impl SecurityOfficer {
                 .map(|(pin, last_attempt)| self.log_in(pin, last_attempt)?.test_admin_operations())
             {
                 None => report.add_finding(
-                    CapabilityLevel::Info,
+                    CapabilityVerdict::Info,
                     TOPIC,
                     "officer login not tested; pass --so-pin-file to test it",
                 ),
                 Some(Ok(())) => report.add_finding(
-                    CapabilityLevel::Ok,
+                    CapabilityVerdict::Ok,
                     TOPIC,
-                    "the officer can set both PINs and write notes",
+                    "the security officer can set both PINs and write data objects",
                 ),
                 Some(Err(HsmError::Unfit { lacks: refused })) => lacks = refused,
                 Some(Err(error @ HsmError::Pkcs11 { .. })) => {
-                    lacks.push(format!("the officer cannot log in ({error})"))
+                    lacks.push(format!("the security officer cannot log in ({error})"))
                 }
                 Some(Err(error)) => report.add_failure(TOPIC, &error),
             }
@@ -63,7 +63,7 @@ impl SecurityOfficer {
 
         for what in lacks {
             report.findings.push(CapabilityFinding {
-                level: CapabilityLevel::Fail,
+                level: CapabilityVerdict::Fail,
                 topic: TOPIC,
                 what,
                 remedy: Some(NO_ADMIN_SET_REMEDY),

@@ -91,7 +91,7 @@ pub(super) fn round_trip(
     match decrypt(login, key, PROBE_AAD, &sealed) {
         Ok(opened) if opened.as_slice() == value.as_slice() => Ok(()),
         Ok(_) | Err(GcmDecryptError::Data) => {
-            let problem = "it cannot open what it has just sealed".to_owned();
+            let problem = "it cannot decrypt what it has just encrypted".to_owned();
             Err(TokenCallError::SessionLost { problem })
         }
         Err(GcmDecryptError::Token(fault)) => Err(fault),

@@ -195,7 +195,7 @@ pub(super) fn ensure_attempt_allowed(
     match (tries, last_attempt) {
         (HsmPinState::FinalTry, LastPinAttemptPolicy::Spare) => Err(HsmError::PinUnusable {
             token: token.clone(),
-            problem: "only one try is left (FINAL_TRY), so the PIN was not tried".to_owned(),
+            problem: "only one attempt is left (FINAL_TRY), so the PIN was not tried".to_owned(),
         }),
         _ => Ok(()),
     }

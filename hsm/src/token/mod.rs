@@ -168,7 +168,7 @@ impl Pkcs11Token<'_> {
         for _ in 0..2 {
             match create(state, &algs[..1]) {
                 Ok(key) => return Ok(key),
-                Err(error) => tracing::info!(%error, "the token failed at Ed25519"),
+                Err(error) => tracing::info!(%error, "the token failed an Ed25519 operation"),
             }
             // A failed signature may still be active in the session.
             state.reset();

@@ -197,21 +197,21 @@ impl SecurityOfficerToken {
             data_objects::test_round_trip(session, DataObjectVisibility::Everybody, &label)
         {
             lacks.push(format!(
-                "the officer cannot write a note ({})",
+                "the security officer cannot write a data object ({})",
                 fault.into_error(None)
             ));
         }
 
         if let Err(error) = session.set_pin(&pin.to_auth(), &pin.to_auth()) {
             lacks.push(format!(
-                "the officer cannot change the SO PIN ({})",
+                "the security officer cannot change the SO PIN ({})",
                 describe_error(&error)
             ));
         }
 
         if let Err(error) = session.init_pin(&user_pin.to_auth()) {
             lacks.push(format!(
-                "the officer cannot reset the user PIN ({})",
+                "the security officer cannot reset the user PIN ({})",
                 describe_error(&error)
             ));
         } else if let Err(error) = self.sign_as_user(&token, user_pin, &label) {
@@ -224,7 +224,7 @@ impl SecurityOfficerToken {
                 false => "change it now with the vendor's tool",
             };
             lacks.push(format!(
-                "the user PIN does not work after the officer sets it ({error}); {now}"
+                "the user PIN does not work after the security officer sets it ({error}); {now}"
             ));
         }
 
@@ -411,7 +411,7 @@ mod tests {
                 .unwrap_err();
         assert_eq!(
             refused.to_string(),
-            "did not try the security officer's PIN of token \"acme\" (serial 7): only one try is left (FINAL_TRY)"
+            "did not try the security officer's PIN of token \"acme\" (serial 7): only one attempt is left (FINAL_TRY)"
         );
         assert!(refused.remedy().unwrap().contains("erases a real HSM"));
         ensure_login_is_safe(&info(HsmPinState::FinalTry), LastPinAttemptPolicy::Spend).unwrap();

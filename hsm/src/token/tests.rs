@@ -287,7 +287,11 @@ fn a_locked_pin_is_told_by_the_code_or_by_the_flag() {
         last.to_string()
             .ends_with("(FINAL_TRY: the next wrong PIN locks it)")
     );
-    assert!(last.remedy().unwrap().starts_with("only one try is left"));
+    assert!(
+        last.remedy()
+            .unwrap()
+            .starts_with("only one attempt is left")
+    );
     let unusable = told(RvError::UserPinNotInitialized, HsmPinState::Normal).to_string();
     assert!(
         unusable.contains("CKR_USER_PIN_NOT_INITIALIZED"),

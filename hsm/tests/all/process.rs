@@ -159,7 +159,10 @@ fn a_frame_that_is_not_of_this_protocol_ends_the_connection_with_the_reason() {
             "the frame is 1195725856 bytes long",
         ),
         (other_version, "the frame has version 2, expected 1"),
-        (long_head, "the head extends past the end of the frame"),
+        (
+            long_head,
+            "the frame's head section extends past the end of the frame",
+        ),
         (vec![0, 0, 0, 1, 1], "the frame is shorter than its header"),
         (vec![0, 0, 0, 0], "the frame is shorter than its header"),
         (head("{}"), "missing field `op`"),
@@ -175,7 +178,10 @@ fn a_frame_that_is_not_of_this_protocol_ends_the_connection_with_the_reason() {
             head("{\"op\":\"sign\",\"label\":\"no spaces\"}"),
             "is not a valid label",
         ),
-        (head("{\"op\":\"sign\""), "cannot parse the head"),
+        (
+            head("{\"op\":\"sign\""),
+            "cannot parse the frame's head section",
+        ),
     ];
     for (bytes, expected) in cases {
         let mut stream = greeted(&softhsm.socket());

@@ -282,7 +282,7 @@ fn added_files(instance: &Instance, warn: impl Fn(&str)) -> Result<Vec<PathBuf>>
             added.push(file);
         } else {
             let warning = format!(
-                "line {number} of {} names no file in that directory.",
+                "line {number} of {} does not name a file in that directory.",
                 list.display()
             );
             warn(&warning);
@@ -488,10 +488,10 @@ impl<'a> FileCollector<'a> {
             || path.to_str().is_none_or(|it| it.contains(char::is_control))
         {
             let what = format!(
-                "cannot back up {source:?}: its name is no text, or there are over {MAX_FILES} files"
+                "cannot back up {source:?}: its name is not valid UTF-8, or there are over {MAX_FILES} files"
             );
             return Err(
-                failed(what).remedy_is("keep only the site's configuration in its directory")
+                failed(what).remedy_is("keep only the instance's configuration in its directory")
             );
         }
 
@@ -513,7 +513,7 @@ impl<'a> FileCollector<'a> {
                 "cannot back up {}, which a restore needs",
                 file.display()
             ))
-            .remedy_is("make it a plain file, and take out any key that does not belong in it")),
+            .remedy_is("make it a regular file, and remove any key that does not belong in it")),
         }
     }
 
@@ -632,7 +632,7 @@ pub(crate) fn real_path(path: &Path) -> PathBuf {
 
 fn unreadable(path: &Path, error: &std::io::Error) -> Error {
     failed(format!("cannot back up {}: {error}", path.display()))
-        .remedy_is("run this as root, and keep only the site's configuration in its directory")
+        .remedy_is("run this as root, and keep only the instance's configuration in its directory")
 }
 
 pub(super) fn file_name(path: &Path) -> String {

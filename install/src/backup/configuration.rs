@@ -79,7 +79,7 @@ impl ConfigBackup {
             let line = error.line();
             let column = error.column();
             refused(format!(
-                "it is damaged, or of a later release (line {line}, column {column})"
+                "it is damaged, or from a later release (line {line}, column {column})"
             ))
         })?;
 
@@ -121,7 +121,7 @@ impl ConfigBackup {
 
         match foreign {
             Some(foreign) => Err(refused(format!(
-                "it names {foreign:?}, which is not this site's"
+                "it lists the file {foreign:?}, which does not belong to this instance"
             ))),
             None => Ok(parsed),
         }
@@ -335,7 +335,9 @@ mod tests {
                 .err()
                 .unwrap();
             assert!(
-                refusal.to_string().contains("not this site's"),
+                refusal
+                    .to_string()
+                    .contains("does not belong to this instance"),
                 "{new}: {refusal}"
             );
         }
@@ -354,7 +356,10 @@ mod tests {
             "etc/systemd/system/dta-proxy@east-2.service.d/a.conf",
         ] {
             let refusal = with_spare(path).err().unwrap().to_string();
-            assert!(refusal.contains("not this site's"), "{path}: {refusal}");
+            assert!(
+                refusal.contains("does not belong to this instance"),
+                "{path}: {refusal}"
+            );
         }
         with_spare("etc/systemd/system/dta-hsm@east-2.service.d/a.conf").unwrap();
 

@@ -63,7 +63,7 @@ fn find_instance_with_folder(args: &InstanceArgs) -> Result<(Instance, InstanceK
     let (instance, kind) = args.find_any()?;
     if !instance.is_named() {
         return Err(usage(format!(
-            "the files of this site lie in {} itself, so it has no backup folder",
+            "the files of this instance are directly in {}, so it has no backup folder",
             instance.name
         ))
         .remedy_is("write its state to a file with --out"));
@@ -79,7 +79,7 @@ pub fn run_backup(args: &InstanceArgs, recovery_key: Option<&Path>) -> Result {
     if let Some(file) = recovery_key {
         if kind == InstanceKind::Dta {
             return Err(usage(
-                "a D-TA needs no --recovery-key: its folder holds no secret in the clear",
+                "a D-TA needs no --recovery-key: its folder contains no secret in the clear",
             ));
         }
         recovery_key::configure(&instance, file)?;
@@ -141,7 +141,7 @@ pub(crate) fn create(instance: &Instance, kind: InstanceKind) -> Result<BackupOu
     if let Some(unit) = off_site::unit(instance).filter(|_| geteuid().is_root())
         && steps::systemctl(&["start", &unit]).is_err()
     {
-        let warning = format!("it was not copied off the machine; see `journalctl -u {unit}`.");
+        let warning = format!("the off-site backup failed; see `journalctl -u {unit}`.");
         print_wrapped("warning: ", &warning);
     }
     Ok(outcome)
@@ -190,7 +190,7 @@ fn add_set(instance: &Instance, kind: InstanceKind) -> Result<BackupOutcome> {
         print_wrapped("", &format!("The backup is in {}.", folder.display()));
     } else {
         let warning = format!(
-            "{} holds only the database, which opens only with the secrets in {}. To add those, run: {}",
+            "{} holds only the database, which can be used only with the secrets in {}. To back up the secrets too, run: {}",
             folder.display(),
             instance.config_dir().display(),
             recovery_key::setup_command(instance)
@@ -354,7 +354,7 @@ fn copy_log(log: &Path, key: &VerifierKey, folder: &Path) -> Result {
         }
 
         let note = format!(
-            "the log does not continue its earlier copy, which is kept in {}.",
+            "the audit log is not a continuation of the previously backed-up log, which is kept in {}.",
             old.display()
         );
         print_wrapped("note: ", &note);
@@ -398,7 +398,7 @@ fn print_left_out(instance: &Instance, kind: InstanceKind, left_out: &[PathBuf])
     );
     if kind == InstanceKind::Dta {
         note += &format!(
-            " To add a file that is no secret, name it in {}.",
+            " To add a file that is not secret, list it in {}.",
             instance.etc(ADDED_FILES).display()
         );
     }

@@ -29,20 +29,24 @@ const LOCAL_WITHOUT_DEVICE: [u32; 3] = [0x9123_683e, 0x2fc1_2fc1, 0x794c_7630];
 
 /// Record that the backup folder has just been copied off this machine.
 ///
-/// The package's unit does this after your `copy-backup`. Run it yourself if you copy the folder in another way.
+/// The packaged systemd unit runs this command after your `copy-backup` script. Run it yourself if you copy the folder
+/// in another way.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta backup copied east\n  dta backup copied east --kept pin",
     arg = cli_support::name_argument(cli_support::ANY_INSTANCE_HELP)
 )]
 pub struct BackupCopiedArgs {
-    /// The folder's file `last-backup`, as you saved it before the copy. A later backup then does not count as copied.
+    /// A copy of the folder's `last-backup` file, saved before copying began. Backups created after that are not
+    /// recorded as copied.
     #[arg(long, value_name = "FILE")]
     began_with: Option<PathBuf>,
-    /// Record instead that a copy of this item would outlive this machine and any one HSM. `dta doctor` names the items.
+    /// Record that you keep an off-site copy of this item, instead of recording a copy of the folder. The copy must
+    /// survive the loss of this machine and of any one HSM. `dta doctor` lists the items.
     #[arg(long, value_name = "ITEM", conflicts_with = "began_with")]
     kept: Vec<String>,
-    /// Record nothing. Before a copy, refuse this directory if it is on this machine's own file system or in its memory, or has a later backup.
+    /// Only check the destination directory before copying. The check fails if it is on this machine's own file system
+    /// or in memory, or if it contains a newer backup.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["began_with", "kept"])]
     check: Option<PathBuf>,
     #[command(flatten)]
@@ -67,7 +71,7 @@ pub fn run_copied(args: &BackupCopiedArgs) -> Result {
         output::print(&serde_json::json!({ "kept": args.kept }), |_| {})
     } else {
         Err(usage("--kept is only for a D-TA")
-            .remedy_is("keep the login's recovery key elsewhere, and delete it here"))
+            .remedy_is("keep the login service's recovery key elsewhere, and delete it here"))
     }
 }
 
@@ -120,8 +124,8 @@ fn check_medium(destination: &Path) -> Result<bool> {
     let is_local_disk = major(device) != 0 || LOCAL_WITHOUT_DEVICE.contains(&magic);
     if is_local_disk {
         let warning = format!(
-            "{shown} is a disk of this machine, which is not off-site. Whatever destroys the machine can destroy the \
-             copy too, unless you take that disk away or copy it on."
+            "{shown} is a disk of this machine, which is not off-site. Whatever destroys the machine can destroy \
+             the copy too, unless you move or copy that disk off-site."
         );
         print_diagnostic("warning: ", &warning);
     }
@@ -149,7 +153,7 @@ fn ensure_no_later_backup(instance: &Instance, kind: InstanceKind, destination: 
             && is_rolled_back(&folder, &theirs)
         {
             let what = format!(
-                "{} has the later backup {theirs}, which this machine lacks",
+                "{} contains the newer backup {theirs}, which is not on this machine",
                 copy.display()
             );
 
@@ -161,16 +165,17 @@ fn ensure_no_later_backup(instance: &Instance, kind: InstanceKind, destination: 
                 ),
                 // A restore in place would keep the login's older keys.
                 InstanceKind::Login => format!(
-                    "`dta restore {copy}` on an empty machine. If the login's keys have not changed since, you can instead \
-                     run `dta restore {copy}/{theirs} --site {}{}` here, and then rename that copy",
+                    "`dta restore {copy}` on an empty machine. If the login service's keys have not changed since, \
+                     you can instead run `dta restore {copy}/{theirs} --instance {}{}` here, and then rename the \
+                     off-site folder",
                     instance.name,
                     instance.root_flag()
                 ),
             };
 
             return Err(refused(what).remedy_is(format!(
-                "if this machine has gone back to a snapshot, stop the site and run {restore}. If only its backup folder \
-                 was lost, rename that copy, and copy again"
+                "if this machine was rolled back to a snapshot, stop the instance and run {restore}. If only its \
+                 backup folder was lost, rename the off-site folder, and copy again"
             )));
         }
     }
@@ -209,10 +214,12 @@ fn write_copied_stamp(
             if stamped.is_none() && !bytes.is_empty() {
                 let stamp = BackupStampFile::LastBackup.path(&folder);
                 return Err(
-                    refused(format!("{} names no backup", file.display())).remedy_is(format!(
-                        "save {} before the copy, and name that file",
-                        stamp.display()
-                    )),
+                    refused(format!("{} does not name a backup", file.display())).remedy_is(
+                        format!(
+                            "save {} before copying, and pass that file",
+                            stamp.display()
+                        ),
+                    ),
                 );
             }
             stamped
@@ -302,11 +309,13 @@ fn find_flaw(program: &str) -> Option<&'static str> {
     if !has("rsync") {
         None
     } else if has("--del") && !has("--backup-dir") && !has("--link-dest") {
-        Some("erases from the copy whatever this machine has lost")
+        Some("deletes files from the off-site backup when they are lost on this machine")
     } else if is_remote || has("backup copied") && (has("--check ") || has("--check=")) {
         None
     } else {
-        Some("copies to a local path without checking it, so a missing mount would count as a copy")
+        Some(
+            "copies to a local path without checking it, so a missing mount would be recorded as an off-site backup",
+        )
     }
 }
 

@@ -28,7 +28,7 @@ const KEY_PREFIX: &str = "AGE-SECRET-KEY-1";
 const KEY_LEN: usize = 74;
 const MAX_KEY_FILE_LEN: u64 = 64 << 10;
 const RECOVERY_KEY: RequiredInput = RequiredInput {
-    what: "the login's recovery key",
+    what: "the login service's recovery key",
     remedy: "pass --recovery-key with a file, or with - and the key in a pipe",
 };
 
@@ -60,17 +60,17 @@ pub(crate) fn configure(instance: &Instance, source: &Path) -> Result {
         .iter()
         .any(|it| file.starts_with(it))
         {
-            return Err(
-                refused("the recovery key must not lie in what is backed up").remedy_is(
-                    "name a file elsewhere with --recovery-key, and take it off this machine",
-                ),
-            );
+            return Err(refused(
+                "the recovery key must not be stored in a directory that is backed up",
+            )
+            .remedy_is("name a file elsewhere with --recovery-key, and take it off this machine"));
         }
 
         if !file.exists() {
             // A new key under the old name would take the place of the one that opens the earlier backups.
             if is_in_use(instance, &file)? {
-                let note = "the login keeps the recovery key that was written to that file. To replace it, name another file.";
+                let note = "the login service continues to use the recovery key that was written to that file. To replace the \
+                    key, specify a different file.";
                 print_wrapped("note: ", note);
                 return Ok(());
             }
@@ -84,7 +84,7 @@ pub(crate) fn configure(instance: &Instance, source: &Path) -> Result {
         // The doctor still has to know where this key was written.
         Some(old) if old == public && remark.is_empty() => return Ok(()),
         Some(old) if old != public => {
-            let note = "this is a new recovery key. Keep the old one too, because only that opens the earlier backups.";
+            let note = "this is a new recovery key. Keep the old one too, because only the old key decrypts the earlier backups.";
             print_wrapped("note: ", note);
             invalidate_stamps(instance)?;
         }
@@ -192,7 +192,8 @@ pub(super) fn recipient(instance: &Instance) -> Result<Option<Recipient>> {
     let text = files::read_text(&file, MAX_KEY_FILE_LEN)?;
     let found = text.lines().find_map(|line| line.trim().parse().ok());
     found.map(Some).ok_or_else(|| {
-        failed(format!("{} holds no public key", file.display())).remedy_is(setup_command(instance))
+        failed(format!("{} contains no public key", file.display()))
+            .remedy_is(setup_command(instance))
     })
 }
 
@@ -232,7 +233,9 @@ pub(crate) fn read(source: &Path) -> Result<Identity> {
 
     if !source.is_file() {
         // The name is not repeated, because it may be a part of the key.
-        return Err(usage("--recovery-key names no file").remedy_is(RECOVERY_KEY.remedy));
+        return Err(
+            usage("--recovery-key does not name an existing file").remedy_is(RECOVERY_KEY.remedy)
+        );
     }
     parse(&files::read_text(source, MAX_KEY_FILE_LEN)?)
         .ok_or_else(|| no_key_error(source.display()))
@@ -272,7 +275,7 @@ pub(crate) fn prompt() -> Result<Identity> {
             Some(key) => Ok(key),
             None if typed.starts_with('#') => continue,
             None if file.is_file() => read(file),
-            None => Err(no_key_error("that line names no file, and")),
+            None => Err(no_key_error("the input is not a file name, and")),
         };
         match found {
             Ok(key) => return Ok(key),
@@ -282,7 +285,10 @@ pub(crate) fn prompt() -> Result<Identity> {
 }
 
 fn no_key_error(what: impl std::fmt::Display) -> base::Error {
-    refused(format!("{what} holds no recovery key, or a mistyped one")).remedy_is(format!(
+    refused(format!(
+        "{what} contains no recovery key, or a mistyped one"
+    ))
+    .remedy_is(format!(
         "the key has {KEY_LEN} characters, and begins with {KEY_PREFIX}"
     ))
 }
@@ -324,10 +330,10 @@ pub(crate) fn decrypt(
 
     try_decrypt().map_err(|error| match error {
         age::DecryptError::NoMatchingKeys => refused(format!(
-            "this recovery key does not open {}",
+            "this recovery key does not decrypt {}",
             file.display()
         ))
-        .remedy_is("use the key that this login had when that backup was made"),
+        .remedy_is("use the key that this login service had when that backup was made"),
         other => refused(format!("{} is damaged: {other}", file.display()))
             .remedy_is("copy it again, or name an earlier backup with --backup"),
     })

@@ -158,7 +158,7 @@ fn list_items(
             let name = file.strip_prefix(instance.config_dir()).unwrap_or(&file);
             items.push(RestorePrerequisite {
                 name: name.display().to_string(),
-                description: format!("{}, which the backups lack", file.display()),
+                description: format!("{}, which is not in the backups", file.display()),
                 version: file_version(Some(&file)),
                 requirement: CopyRequirement::Always,
             });
@@ -260,8 +260,8 @@ fn read_record(folder: &Path) -> BTreeSet<String> {
 /// The risk of an [irreplaceable HSM](RestorePrerequisites::irreplaceable_hsm), and its remedy.
 pub(crate) fn no_backup_warning(hsm: &CurrentHsm) -> (String, String) {
     (
-        format!("the HSM {hsm} cannot be backed up, and with it you would lose every master secret"),
-        "add a domain set in a reshare (docs/reference/ceremonies/reshare.md), or add a second HSM \
+        format!("the HSM {hsm} cannot be backed up, and losing it would lose every master secret"),
+        "add a recovery quorum (domain set) in a reshare (docs/guide/ceremonies/reshare.md), or add a second HSM \
          (docs/reference/ceremonies/hsms.md)"
             .to_owned(),
     )
@@ -283,13 +283,15 @@ pub(crate) fn record_command(instance: &Instance, items: &[&RestorePrerequisite]
 /// `dta backup copied --kept`. Records all of these items, or none.
 pub(super) fn record(instance: &Instance, names: &[String]) -> Result {
     let list = RestorePrerequisites::load(instance).ok_or_else(|| {
-        failed("cannot tell what this D-TA needs: its authority does not answer, and no backup can be read")
+        failed("cannot list the items needed to restore this D-TA: its authority is not responding, and no backup can be read")
             .remedy_is("start the authority, and run this as root")
     })?;
 
     let known = Vec::from_iter(list.items.iter().map(|item| item.name.as_str()));
     if let Some(unknown) = names.iter().find(|name| !known.contains(&name.as_str())) {
-        let what = format!("{unknown:?} is not on the list of what to keep; nothing was recorded");
+        let what = format!(
+            "{unknown:?} is not on the list of items to keep off-site; nothing was recorded"
+        );
         return Err(refused(what).remedy_is(format!("name one of: {}", known.join(", "))));
     }
 
@@ -313,7 +315,7 @@ pub(super) fn record(instance: &Instance, names: &[String]) -> Result {
 
 /// Ends a ceremony's screen with all that a restore needs and that is not recorded as kept.
 pub(crate) fn print_what_to_keep(instance: &Instance, kind: InstanceKind) {
-    terminal_io::print_line("\nTo come back after this machine is lost, keep elsewhere:");
+    terminal_io::print_line("\nTo recover from the loss of this machine, keep these off-site:");
     let keep = |what: &str| print_wrapped("  - ", what);
     let folder = format!(
         "the folder {}, copied every night",
@@ -324,7 +326,7 @@ pub(crate) fn print_what_to_keep(instance: &Instance, kind: InstanceKind) {
         let file = recovery_key::secret_key_path(instance).map(|it| format!(" {}", it.display()));
         keep(&folder);
         return keep(&format!(
-            "the recovery key{}, apart from those copies and not on this machine",
+            "the recovery key{}, separate from the backups and not on this machine",
             file.unwrap_or_default()
         ));
     }
@@ -354,7 +356,7 @@ pub(crate) fn print_what_to_keep(instance: &Instance, kind: InstanceKind) {
         keep(&item.description);
     }
     keep("whatever else the vendor's library needs, such as its client certificate");
-    keep("the holders' keys and shares, each with its holder; only a drill proves their copies");
+    keep("each holder's key and share, kept by that holder; only a drill verifies these copies");
     keep("the proxy's TLS key, unless you can get a new certificate from the same CA");
 
     if let Some(hsm) = list
@@ -368,7 +370,7 @@ pub(crate) fn print_what_to_keep(instance: &Instance, kind: InstanceKind) {
     if !missing.is_empty() {
         print_wrapped(
             "",
-            "Different people keep the HSM's backup and its PIN (docs/guide/site/backup.md). Then record that:",
+            "Have different people keep the HSM's backup and its PIN (docs/guide/operations/backup.md). Then record that you have done so:",
         );
         terminal_io::print_line(&format!("  {}", record_command(instance, &missing)));
     }

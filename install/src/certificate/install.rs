@@ -35,31 +35,32 @@ pub enum CertificateCommand {
     Install(CertificateInstallArgs),
 }
 
-/// Give a new certificate to each proxy, portal and console on this machine whose host name it has.
+/// Install a new TLS certificate for each proxy, portal and console on this machine whose host name it covers.
 ///
-/// A service keeps its certificate if its callers would refuse the new one, and the others are renewed all the same. No
-/// D-TA is sealed, and only the console may restart. As certbot's --deploy-hook it needs no flags.
+/// A service keeps its old certificate if its clients would refuse the new one; the other services are still renewed.
+/// The command does not seal any D-TA, and only the console may restart. It needs no flags when run as certbot's
+/// --deploy-hook.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta certificate install --tls-cert fullchain.pem --tls-key privkey.pem\n  \
-    dta certificate install --site east --self-signed --force", arg = cli_support::name_argument("").hide(true))]
+    dta certificate install --instance east --self-signed --force", arg = cli_support::name_argument("").hide(true))]
 pub struct CertificateInstallArgs {
     /// The certificate with its chain, in any order.
     #[arg(long, value_name = "FILE", value_parser = existing_file)]
     tls_cert: Option<PathBuf>,
-    /// Its private key [default: in the same file, or else the key in use].
+    /// The certificate's private key [default: in the same file, or else the key in use].
     #[arg(long, value_name = "FILE", value_parser = existing_file, requires = "tls_cert")]
     tls_key: Option<PathBuf>,
-    /// Make a certificate for the proxy or the portal, from a new private CA.
+    /// Generate a certificate for the proxy or the portal, from a new private CA.
     #[arg(long, conflicts_with_all = ["tls_cert", "ca_file"])]
     self_signed: bool,
-    /// The private CA that callers trust. It is kept, so that the doctor and later renewals check against it.
+    /// The private CA that callers trust. It is kept, so that `dta doctor` and later renewals check against it.
     #[arg(long, value_name = "FILE", value_parser = existing_file)]
     ca_file: Option<PathBuf>,
-    /// Install it even if it is from another CA, or ends sooner than the old one.
+    /// Install the certificate even if it is from another CA, or expires sooner than the old one.
     #[arg(long)]
     force: bool,
-    /// Give it only to this service, although it has the host names of others too.
+    /// Install the certificate only for this service, even if it covers other services' host names.
     #[arg(long, value_name = "ROLE", value_parser = ["proxy", "portal", "console"])]
     only: Option<String>,
     #[command(flatten)]
@@ -73,7 +74,9 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
         (Some(chain), _) => (Some(chain.clone()), args.tls_key.clone()),
         (None, Some(at)) => (Some(at.join("fullchain.pem")), Some(at.join("privkey.pem"))),
         (None, None) => {
-            return Err(usage("no certificate is named").remedy_is("pass --tls-cert and --tls-key"));
+            return Err(
+                usage("no certificate was specified").remedy_is("pass --tls-cert and --tls-key")
+            );
         }
     };
 
@@ -89,7 +92,7 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
 
     // A supplied certificate names its hosts. A generated one is for a single instance.
     if args.self_signed && instances.len() > 1 {
-        instances = vec![args.site.find_among("site", |instance| {
+        instances = vec![args.site.find_among("instance", |instance| {
             instances.iter().any(|one| one.name == instance.name)
         })?];
     }
@@ -120,12 +123,12 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
     if chosen.is_empty() {
         let error = match hosts.is_empty() {
             true => refused("no such service with a certificate is set up on this machine")
-                .remedy_is("`dta doctor` lists what is"),
+                .remedy_is("run `dta doctor` to list the services on this machine"),
             false => refused(format!(
-                "the certificate is for none of these names: {}",
+                "the certificate covers none of these names: {}",
                 hosts.join(", ")
             ))
-            .remedy_is("get one that has the name as a subject alternative name"),
+            .remedy_is("get a certificate that lists the host name as a subject alternative name"),
         };
         if args.tls_cert.is_some() || args.self_signed || args.site.name.is_some() {
             return Err(error);
@@ -153,7 +156,7 @@ fn listeners_of(instance: &Instance) -> impl Iterator<Item = TlsListenerConfig> 
     TlsListenerConfig::ROLES.into_iter().filter_map(|role| {
         TlsListenerConfig::read(&instance.config_dir(), role).unwrap_or_else(|error| {
             let what = format!(
-                "the {role} of {} is not renewed: {}",
+                "the certificate of the {role} of {} was not renewed: {}",
                 instance.name,
                 error_chain(&error)
             );
@@ -206,7 +209,7 @@ fn renew_each(
 
     match fatal {
         Some((true, error)) if !done.is_empty() => Err(error.remedy_is(
-            "if that service is to keep its CA, name the other with --site or --only; if not, pass --force with --ca-file",
+            "if that service should keep its CA, select the other service with --instance or --only; if not, pass --force with --ca-file",
         )),
         Some((_, error)) => Err(error),
         None => Ok(()),
@@ -433,7 +436,8 @@ impl ValidatedRenewal<'_> {
         if has_other_ca && self.new.trust == ChainTrust::Unknown {
             let old = self.listener.callers.ca_file.with_added_extension("old");
             let warning = format!(
-                "no known CA verifies this chain, and callers who trust {} refuse it. If it only lacks its issuer, install the whole chain, with that file as --ca-file.",
+                "no known CA verifies this chain, and callers who trust {} refuse it. If the chain is only missing \
+                 the issuer's certificate, install the full chain, and pass that CA file with --ca-file.",
                 old.display()
             );
             print_wrapped("warning: ", &warning);
@@ -444,7 +448,8 @@ impl ValidatedRenewal<'_> {
                 "Next: ",
                 match role {
                     "proxy" => {
-                        "customers must trust the new CA. Send a login a new answer from `dta customer accept`, for `dta login change`."
+                        "customers must trust the new CA. For a login service, run `dta customer accept` again and \
+                         have its operator pass the new answer file to `dta login change`."
                     }
                     _ => "browsers and applications must trust the new CA.",
                 },

@@ -68,7 +68,7 @@ impl ServiceFile {
                 FileVisibility::Secret,
             )?;
             let note = format!(
-                "{user} cannot read {}, so it has a copy. After each renewal, run `dta certificate install`.",
+                "{user} cannot read {}, so the file was copied. After each renewal, run `dta certificate install`.",
                 source.display()
             );
             print_wrapped("note: ", &note);
@@ -110,10 +110,12 @@ pub(crate) fn ensure_issued_by_named_ca(new: &ConfiguredCertificate) -> Result {
         _ if new.trust == ChainTrust::PrivateCa => Ok(()),
         Some(fault) => Err(refusal(RenewalRegression::Faulty(fault))),
         None => Err(refused(format!(
-            "--ca-file lacks the CA of the certificate, {}",
+            "--ca-file does not contain the CA of the certificate, {}",
             new.chain.anchor()
         ))
-        .remedy_is("name the CA that callers trust, and give --tls-cert the whole chain")),
+        .remedy_is(
+            "pass the CA that callers trust with --ca-file, and the full chain with --tls-cert",
+        )),
     }
 }
 

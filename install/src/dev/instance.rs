@@ -138,12 +138,12 @@ impl DevInstance {
         dev_key::create(&self.directory)?;
 
         let plan = format!(
-            "ceremony plan {root} --site dev --authority {} --m 1 --holder-pub dev.holder.pub",
+            "ceremony plan {root} --instance dev --authority {} --m 1 --holder-pub dev.holder.pub",
             self.name()
         );
         self.write("plan.toml", &self.run(processes, &plan)?)?;
         let ceremony =
-            format!("ceremony run plan.toml {root} --site dev --out ceremony {HOLDER_FLAGS}");
+            format!("ceremony run plan.toml {root} --instance dev --out ceremony {HOLDER_FLAGS}");
         self.run(processes, &ceremony)?;
 
         // The ceremony puts a random id into the share's name, and tests need a name that they know.

@@ -26,16 +26,16 @@ const PREFIX: &str = "dta-throw-away-";
 const MAX_TEMP_PATH_LEN: usize = 50;
 
 const WARNING: &str =
-    "This D-TA is no place for real keys: it keeps all its secrets in a temporary directory.";
+    "Do not use this D-TA for real keys: it keeps all its secrets in a temporary directory.";
 
 /// Run a throw-away D-TA with one customer, to develop and test against.
 ///
-/// The D-TA is unlocked, and listens on a free port of 127.0.0.1. It needs SoftHSM2, but no root. It runs until Ctrl-C or
-/// until COMMAND ends, and then removes its files. It is no place for real keys.
+/// The D-TA is unlocked, and listens on a free port of 127.0.0.1. It needs SoftHSM2, but no root. It runs until Ctrl-C
+/// or until COMMAND ends, and then removes its files. Do not use it for real keys.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  dta dev\n  dta dev --count 2 -- pytest")]
 pub struct DevArgs {
-    /// How many D-TAs to run. customer.toml names them all, as that of a real customer does.
+    /// How many D-TAs to run. customer.toml lists them all, as it would in production.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=5))]
     count: u8,
     /// Run this command with the path of customer.toml in DTA_CUSTOMER_CONFIG, and exit with its exit code.

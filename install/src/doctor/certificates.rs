@@ -11,13 +11,13 @@ use super::{DoctorTopic, FindingLevel, InstanceChecker, with_timeout};
 use crate::certificate::{TlsListenerConfig, fetch_served_chain, is_trusted};
 
 const TOPIC: DoctorTopic = DoctorTopic::Certificate;
-const RENEW_REMEDY: &str = "get a new one, and run `dta certificate install --tls-cert FILE --tls-key FILE`; no restart is needed";
+const RENEW_REMEDY: &str = "get a new certificate, and run `dta certificate install --tls-cert FILE --tls-key FILE`; no restart is needed";
 
 impl InstanceChecker<'_> {
     /// Checks the certificates of the link between a proxy and its authority.
     pub(super) fn check_link_certificates(&mut self, read: Result<Vec<ConfiguredCertificate>>) {
         for certificate in self.ok_or_record(TOPIC, read).unwrap_or_default() {
-            let remedy = "replace it with a new one; no restart is needed";
+            let remedy = "replace the certificate; no restart is needed";
             if self.check_validity(&certificate, &format!("`{}`", certificate.key), remedy) {
                 self.record_ok(
                     TOPIC,
@@ -68,11 +68,11 @@ impl InstanceChecker<'_> {
             let left = served.time_left();
             let (why, remedy) = match configured.regression_from(&served) {
                 Some(worse) => (
-                    format!("the new one {worse}"),
+                    format!("the new certificate {worse}"),
                     "run `dta certificate install` with the right files",
                 ),
                 None => (
-                    "it has not loaded the new one".to_owned(),
+                    "it has not loaded the new certificate".to_owned(),
                     "read its log, and reload it",
                 ),
             };
@@ -112,7 +112,7 @@ impl InstanceChecker<'_> {
                 self.record_ok(
                     TOPIC,
                     format!(
-                        "{} serves one with {} left",
+                        "{} serves a certificate with {} left",
                         origin.as_str(),
                         served.time_left()
                     ),
@@ -121,7 +121,7 @@ impl InstanceChecker<'_> {
             failure => {
                 let why = failure
                     .and_then(Result::err)
-                    .map_or("this machine does not reach it".to_owned(), |it| {
+                    .map_or("it is unreachable from this machine".to_owned(), |it| {
                         it.to_string()
                     });
                 let what = format!(
@@ -132,7 +132,7 @@ impl InstanceChecker<'_> {
                     FindingLevel::Next,
                     TOPIC,
                     what,
-                    "watch it from another machine",
+                    "monitor the certificate from another machine",
                 );
             }
         }
@@ -180,7 +180,7 @@ impl InstanceChecker<'_> {
             }
             _ if chain.is_leaf_only() => {
                 let what = format!(
-                    "{name} lacks the certificate of its issuer {anchor}, so only callers who trust that very CA accept it"
+                    "{name} is missing the certificate of its issuer {anchor}, so only callers who trust that CA directly accept it"
                 );
                 return self.record(
                     FindingLevel::Warn,

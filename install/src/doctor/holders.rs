@@ -14,15 +14,17 @@ impl InstanceChecker<'_> {
             self.record(
                 FindingLevel::Warn,
                 DoctorTopic::Holders,
-                format!("the shares of epoch {epoch} do not pin their manifest, so former holders can deceive a holder who has no .seen file"),
-                "once the authority runs this release, reshare, if you like to the same holders (docs/guide/ceremonies/reshare.md)",
+                format!("the shares of epoch {epoch} are not bound to their manifest, so former holders can deceive a \
+                    holder who has no checkpoint (.seen) file"),
+                "upgrade the authority to this release, and then run a reshare; the holders can stay the same \
+                 (docs/guide/ceremonies/reshare.md)",
             );
         } else if chain.check_pinned().is_err() {
             // One in 16 million of the earlier releases' random ids looks marked.
             self.record(
                 FindingLevel::Warn,
                 DoctorTopic::Holders,
-                format!("the set id of epoch {epoch} does not fit its manifest, so holders with this release refuse every request"),
+                format!("the holder set id of epoch {epoch} does not match its manifest, so holders who use this release refuse every request"),
                 "have the holders use release 0.5.0 until they have reshared (docs/specification/ceremonies.md)",
             );
         }
@@ -64,11 +66,11 @@ mod tests {
         for (successor, wanted) in [
             (
                 "unmarked",
-                "the shares of epoch 2 do not pin their manifest",
+                "the shares of epoch 2 are not bound to their manifest",
             ),
             (
                 "false-node",
-                "the set id of epoch 2 does not fit its manifest",
+                "the holder set id of epoch 2 does not match its manifest",
             ),
         ] {
             let [finding] = &findings(&["genesis", successor])[..] else {

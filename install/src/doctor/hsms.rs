@@ -91,8 +91,9 @@ impl InstanceChecker<'_> {
             self.record(
                 FindingLevel::Warn,
                 TOPIC,
-                format!("the removed HSM {serial} may still have its keys, so whoever has it can ask for today's shares"),
-                "destroy them with `dta hsm remove --finish`; if that HSM is lost, reshare (docs/guide/ceremonies/reshare.md)",
+                format!("the removed HSM {serial} may still have its keys, so anyone who has that HSM can ask the holders \
+                    for their current shares"),
+                "destroy the keys with `dta hsm remove --finish`; if that HSM is lost, reshare (docs/guide/ceremonies/reshare.md)",
             );
         }
     }
@@ -103,22 +104,23 @@ impl InstanceChecker<'_> {
             Some(HsmCheckpointStatus::Ready) => {}
             Some(HsmCheckpointStatus::Unsupported) => self.record_ok(
                 TOPIC,
-                "the token has no data objects, so only the copy can reveal an older snapshot of this machine",
+                "the HSM token cannot store data objects, so only the off-site backup can reveal a rollback of \
+                 this machine to a snapshot",
             ),
             Some(HsmCheckpointStatus::Failed { reason }) => self.record(
                 FindingLevel::Warn,
                 DoctorTopic::Kept,
                 format!(
-                    "the HSM did not store the last checkpoint, so an older snapshot of this machine could start \
-                     unnoticed: {reason}"
+                    "the HSM did not store the last checkpoint, so a rollback of this machine could go undetected: \
+                     {reason}"
                 ),
-                "make room on the token, or fix what else the HSM reports; the authority tries again every minute",
+                "make room on the token, or fix the error that the HSM reports; the authority tries again every minute",
             ),
             None => self.record(
                 FindingLevel::Warn,
                 DoctorTopic::Kept,
-                "cannot tell whether the HSM would reveal an older snapshot, because the authority runs an earlier release",
-                "restart it when M holders can unlock it (docs/guide/site/upgrade.md)",
+                "cannot tell whether the HSM would detect a rollback, because the authority runs an earlier release",
+                "restart the authority when enough holders are available to unlock it (docs/guide/operations/upgrade.md)",
             ),
         }
     }

@@ -70,7 +70,12 @@ impl InstanceChecker<'_> {
         {
             if self.is_disabled("console") {
                 let start = format!("systemctl enable --now dta-console@{}", self.name);
-                self.record(FindingLevel::Next, DoctorTopic::Console, "it is off", start);
+                self.record(
+                    FindingLevel::Next,
+                    DoctorTopic::Console,
+                    "the console is not running",
+                    start,
+                );
             } else {
                 self.record_no_answer(self.level_when_down(true), "console", why);
             }
@@ -82,21 +87,19 @@ impl InstanceChecker<'_> {
             .map(|desk| desk.settings().application)
             .filter(|named| named != id)
         {
-            let what = format!(
-                "the console is the application {id}, but `help_desk.application` is {named}"
-            );
+            let what =
+                format!("the console's client id is {id}, but `help_desk.application` is {named}");
             self.record(
                 FindingLevel::Fail,
                 DoctorTopic::Console,
                 what,
-                "make the two the same",
+                "set both to the same value",
             );
         }
 
         let shares_the_user = user.is_some() && user == self.user("verifier");
         if shares_the_user {
-            let what =
-                "the console runs as the verifier's user, so an intruder there has every account";
+            let what = "the console runs as the verifier's user, so an attacker who compromises it controls every account";
             self.record(
                 FindingLevel::Warn,
                 DoctorTopic::Console,
@@ -118,7 +121,10 @@ impl InstanceChecker<'_> {
                 .iter()
                 .all(|one| one.uid != user.uid)
         {
-            let what = format!("`help_desk.users` in verifier.toml lacks {}", user.name);
+            let what = format!(
+                "`help_desk.users` in verifier.toml does not include {}",
+                user.name
+            );
             self.record(
                 FindingLevel::Fail,
                 DoctorTopic::Permissions,
@@ -147,7 +153,7 @@ impl InstanceChecker<'_> {
             self.record(
                 FindingLevel::Fail,
                 DoctorTopic::Ldap,
-                "saslauthd drops the domain of a name, so the password of kim opens the entry of kim@corp.example",
+                "saslauthd drops the domain of a name, so the password of kim also authenticates kim@corp.example",
                 "add -r to OPTIONS in /etc/default/saslauthd, and restart saslauthd",
             );
         }
@@ -169,8 +175,8 @@ impl InstanceChecker<'_> {
             self.record(
                 FindingLevel::Fail,
                 DoctorTopic::Configuration,
-                "`verifier_socket` in portal.toml is not `portal_socket` in verifier.toml",
-                "make them the same",
+                "`verifier_socket` in portal.toml does not match `portal_socket` in verifier.toml",
+                "set both to the same value",
             );
         }
 
@@ -180,7 +186,10 @@ impl InstanceChecker<'_> {
             self.record(
                 FindingLevel::Fail,
                 DoctorTopic::Permissions,
-                format!("`portal_users` in verifier.toml lacks {}", user.name),
+                format!(
+                    "`portal_users` in verifier.toml does not include {}",
+                    user.name
+                ),
                 "add that user",
             );
         }
@@ -233,7 +242,8 @@ impl InstanceChecker<'_> {
             self.record(
                 FindingLevel::Warn,
                 DoctorTopic::Database,
-                "any public CA or CA of this system can vouch for PostgreSQL, and a false server gets the password in the clear",
+                "the verifier accepts a PostgreSQL certificate from any public or system CA, and a spoofed server \
+                 would receive the password in the clear",
                 "set `database.ca_file` in verifier.toml to the certificate of the servers' own CA, and restart the verifier",
             );
         }
@@ -282,7 +292,7 @@ impl InstanceChecker<'_> {
         }
 
         if self.directory.join(key_set::OLD_KEYS_FILE).exists() {
-            let what = "a change of keys is not finished, and the old private keys are still here";
+            let what = "a key rotation is not finished, and the old private keys are still here";
             self.record(
                 FindingLevel::Fail,
                 DoctorTopic::Keys,
@@ -295,7 +305,8 @@ impl InstanceChecker<'_> {
             self.record(
                 FindingLevel::Warn,
                 DoctorTopic::Proof,
-                "logins without a proof of x are accepted, so each account is worth ten guesses a month at any stolen token",
+                "sign-ins are accepted without the device's identity proof (proof of x). Any account can therefore \
+                 test ten PIN guesses a month against a stolen device token",
                 "once the portals and your own programs send the proof, set `require_proof = true`",
             );
         }
@@ -313,7 +324,7 @@ impl InstanceChecker<'_> {
         )
         .unwrap_or_default()
         {
-            let remedy = "if that is a slip, correct it with `dta app set`, in the console, or in verifier.toml";
+            let remedy = "if that is a mistake, correct it with `dta app set`, in the console, or in verifier.toml";
             self.record(FindingLevel::Warn, DoctorTopic::Names, warning, remedy);
         }
 
@@ -322,7 +333,7 @@ impl InstanceChecker<'_> {
                 FindingLevel::Warn,
                 DoctorTopic::StockClients,
                 "MIRACL's client gets tokens for every application, with the user's name as `sub`",
-                "set `stock = true` in the [[app]] tables of those that use it",
+                "set `stock = true` in the [[app]] tables of the applications that use it",
             );
         }
 
@@ -344,7 +355,8 @@ impl InstanceChecker<'_> {
         self.check_monitoring(config.monitor_listen);
 
         if config.mail_command.is_empty() {
-            let what = "none is sent, so nobody hears of a new device on their account";
+            let what =
+                "no email is sent, so users are not notified of new devices on their accounts";
             self.record(
                 FindingLevel::Next,
                 DoctorTopic::Mail,
@@ -357,7 +369,7 @@ impl InstanceChecker<'_> {
             self.record(
                 FindingLevel::Next,
                 DoctorTopic::Console,
-                "this machine has none",
+                "no console is set up on this machine",
                 "follow docs/reference/by-hand/login.md, if a help desk needs one",
             );
         }
@@ -391,7 +403,8 @@ impl InstanceChecker<'_> {
         }
 
         let what = format!(
-            "an earlier console has joined the groups of {} into one that nobody is in, which shuts their members out",
+            "an earlier release of the console merged the groups of {} into one empty group, so members of the \
+             original groups are denied access",
             app.id
         );
         self.record(FindingLevel::Fail, DoctorTopic::Applications, what, remedy);
@@ -402,7 +415,10 @@ impl InstanceChecker<'_> {
         match cluster.agrees() {
             true => self.record_ok(
                 DoctorTopic::Verifiers,
-                format!("{} running, all alike", cluster.verifiers.len()),
+                format!(
+                    "{} running, with the same release and settings",
+                    cluster.verifiers.len()
+                ),
             ),
             false => self.record(
                 FindingLevel::Warn,
@@ -421,7 +437,7 @@ impl InstanceChecker<'_> {
                 FindingLevel::Warn,
                 DoctorTopic::Verifiers,
                 odd,
-                "run `dta doctor` on that machine, and compare its files with another's",
+                "run `dta doctor` on that machine, and compare its files with those on another machine",
             );
         }
     }
@@ -433,7 +449,7 @@ impl InstanceChecker<'_> {
                 FindingLevel::Warn,
                 DoctorTopic::Database,
                 risk,
-                "run PostgreSQL with fsync and `synchronous_standby_names = 'ANY 1 (a, b)'` (docs/guide/login/several-machines.md)",
+                "run PostgreSQL with fsync and `synchronous_standby_names = 'ANY 1 (a, b)'` (docs/reference/login/several-machines.md)",
             ),
         }
     }
@@ -459,9 +475,11 @@ impl InstanceChecker<'_> {
             "the verifiers may open {wanted} ({verifiers} with {each} each), and {set_by} allows {max}"
         );
         let remedy = match max / verifiers {
-            0 => "logins wait or fail at that limit: raise it".to_owned(),
+            0 => "sign-ins wait or fail when the connection limit is reached: raise the limit"
+                .to_owned(),
             fair => format!(
-                "logins wait at that limit: raise it, or set `database.connections = {fair}` on each machine"
+                "sign-ins wait when the connection limit is reached: raise the limit, or set `database.connections \
+                 = {fair}` on each machine"
             ),
         };
 
@@ -491,7 +509,8 @@ impl InstanceChecker<'_> {
             );
             self.record(FindingLevel::Fail, DoctorTopic::Logs, alarm, remedy);
         } else if let Some(untold) = status_text::unattributed_warning(&logs.findings) {
-            let remedy = "compare the shares and revocations that `dta request log` counts with your enrolments, and run `dta login acknowledge`";
+            let remedy = "compare your enrolments with the numbers of shares and revocations that `dta request log` reports, \
+                and then run `dta login acknowledge`";
             self.record(FindingLevel::Warn, DoctorTopic::Logs, untold, remedy);
         } else if logs.unchecked.is_empty() && findings.unsuspended.is_empty() {
             self.record_ok(
@@ -523,7 +542,7 @@ impl InstanceChecker<'_> {
                 FindingLevel::Warn,
                 DoctorTopic::Logs,
                 status_text::unchecked_log_warning(dta, unchecked),
-                remedy.unwrap_or("have its operators upgrade it, or verify its audit log"),
+                remedy.unwrap_or("have the D-TA's operators upgrade it, or verify its audit log"),
             );
         }
     }
@@ -550,8 +569,8 @@ impl InstanceChecker<'_> {
             self.record(
                 level,
                 DoctorTopic::Permits,
-                format!("everybody is covered until {}", format_time(until)),
-                "ask the D-TAs for a week, with `dta login request --permit-days 7` (docs/reference/login/permits.md)",
+                format!("all devices have time permits until {}", format_time(until)),
+                "ask the D-TAs for a week of time permits, with `dta login request --permit-days 7` (docs/reference/login/security.md)",
             );
         }
     }
@@ -589,11 +608,11 @@ impl InstanceChecker<'_> {
 
         match health.reason.as_deref() {
             None if status.is_out_of_permits() => self.record_ok(DoctorTopic::Service, "sessions and refresh tokens still work"),
-            None => self.record_ok(DoctorTopic::Service, "people can log in"),
+            None => self.record_ok(DoctorTopic::Service, "people can sign in"),
             Some("database") => self.record(
                 FindingLevel::Fail,
                 DoctorTopic::Service,
-                "the database cannot be written, or something else has changed it",
+                "the database cannot be written, or was modified outside the verifier",
                 "the verifier's log has the cause; free disk space, connect PostgreSQL's synchronous standby, or `dta restore FILE`",
             ),
             Some(cluster_sync::OTHER_KEY_REASON) => self.record(FindingLevel::Fail, DoctorTopic::Service, cluster_sync::OTHER_KEY, cluster_sync::OTHER_KEY_REMEDY),
@@ -601,15 +620,15 @@ impl InstanceChecker<'_> {
                 FindingLevel::Fail,
                 DoctorTopic::Service,
                 format!(
-                    "the database was restored, and lacks revocations that only {} may know",
+                    "the database was restored, and may be missing revocations that are recorded only at {}",
                     counts.waiting_for.join(", ")
                 ),
-                format!("{any_remedy}, or overrule with `dta login resume`"),
+                format!("{any_remedy}, or override this with `dta login resume`"),
             ),
             Some(_) => self.record(
                 FindingLevel::Fail,
                 DoctorTopic::Service,
-                "no D-TA has sent its revocations since the start",
+                "no D-TA has sent its revocations since the verifier started",
                 any_remedy,
             ),
         }
@@ -627,7 +646,7 @@ impl InstanceChecker<'_> {
                 FindingLevel::Warn,
                 DoctorTopic::Applications,
                 format!(
-                    "the change of {} in verifier.toml is not in force",
+                    "the change of {} in verifier.toml is not in effect",
                     unapplied.join(", ")
                 ),
                 "correct the file, or run `dta app apply`",
@@ -686,7 +705,7 @@ impl InstanceChecker<'_> {
                 FindingLevel::Warn,
                 DoctorTopic::Revocations,
                 format!("{} not yet delivered to a D-TA", counts.owed),
-                "if the D-TA answers, check that the signing key has its revoke role",
+                "if the D-TA is reachable, check that the signing key has the `revoke` role there",
             );
         }
 

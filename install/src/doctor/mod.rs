@@ -39,19 +39,19 @@ use cli_support::settings::is_same_socket;
 
 const DISK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Check this machine's D-TAs and login services, and suggest a remedy for each finding.
+/// Check this machine's D-TAs and login services, and suggest fixes.
 ///
 /// It exits with 1 if any check reports FAIL. It logs in to each HSM once.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example: dta doctor east",
-    arg = cli_support::name_argument("The D-TA or login [default: all on this machine]")
+    arg = cli_support::name_argument("The D-TA or login service [default: all on this machine]")
 )]
 pub struct DoctorArgs {
     #[command(flatten)]
     site: InstanceArgs,
     /// Check the configuration files in this directory.
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["SiteArgs", "root"], help_heading = cli_support::BY_PATH_HEADING)]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["InstanceArgs", "root"], help_heading = cli_support::BY_PATH_HEADING)]
     config_dir: Option<PathBuf>,
 }
 
@@ -112,7 +112,7 @@ pub(crate) fn report(instances: impl IntoIterator<Item = Vec<DoctorFinding>>) ->
         0 => Ok(()),
         _ => Err(
             failed(format!("{failures} of {} checks failed", findings.len()))
-                .remedy_is("apply the suggested remedies, then run `dta doctor` again"),
+                .remedy_is("apply the suggested fixes, then run `dta doctor` again"),
         ),
     }
 }
@@ -123,7 +123,7 @@ fn select_instances(args: &InstanceArgs) -> Result<Vec<Instance>> {
         return Ok(all);
     }
 
-    let named = args.find_among("site", |instance| {
+    let named = args.find_among("instance", |instance| {
         all.iter().any(|one| one.name == instance.name)
     });
     Ok(vec![named.with_exit(ExitKind::Failed)?])
@@ -266,7 +266,7 @@ impl InstanceChecker<'_> {
             self.record(
                 FindingLevel::Next,
                 DoctorTopic::Restore,
-                "it is not finished",
+                "a restore is unfinished",
                 "run the same `dta restore` again",
             );
         }
@@ -368,8 +368,8 @@ impl InstanceChecker<'_> {
                 self.record(
                     FindingLevel::Fail,
                     DoctorTopic::Configuration,
-                    format!("{theirs} is not `{ours}` in authority.toml"),
-                    "make them the same",
+                    format!("{theirs} does not match `{ours}` in authority.toml"),
+                    "set both to the same value",
                 );
             }
         }
@@ -392,7 +392,7 @@ impl InstanceChecker<'_> {
                 self.record(
                     FindingLevel::Fail,
                     DoctorTopic::Permissions,
-                    format!("{key} lacks {}", user.name),
+                    format!("{key} does not include {}", user.name),
                     "add that user",
                 );
             }
@@ -505,13 +505,13 @@ impl InstanceChecker<'_> {
         let database = config.state_dir.join("state.db");
         if matches!(with_timeout(move || database.try_exists()), Some(Ok(false))) {
             let remedy = match self.instance() {
-                Some(instance) => format!("dta found {name}{}", instance.root_flag()),
+                Some(instance) => format!("dta init {name}{}", instance.root_flag()),
                 None => "follow docs/guide/dta/install.md".to_owned(),
             };
             return self.record(
                 FindingLevel::Next,
                 DoctorTopic::Ceremony,
-                "the D-TA is not founded yet",
+                "the D-TA is not initialised yet",
                 remedy,
             );
         }
@@ -530,7 +530,7 @@ impl InstanceChecker<'_> {
 
     fn check_running_authority(&mut self, config: &authority::Config, status: &StatusReport) {
         match status.not_issuing_reason() {
-            None => self.record_ok(DoctorTopic::Service, "it is issuing"),
+            None => self.record_ok(DoctorTopic::Service, "the D-TA is issuing"),
             Some(one) => self.record(
                 if one == NotIssuingReason::Sealed {
                     self.level_when_down(outages::was_unlocked(config))
@@ -549,7 +549,7 @@ impl InstanceChecker<'_> {
                 FindingLevel::Fail,
                 DoctorTopic::Clock,
                 clock_warning(ahead),
-                "correct it, then run `dta clock confirm`",
+                "correct the clock, then run `dta clock confirm`",
             );
         }
 
@@ -575,15 +575,15 @@ impl InstanceChecker<'_> {
         if is_running(&own.with_file_name("dta-authority")) || is_running(&own) {
             return self.record_ok(
                 DoctorTopic::Program,
-                "the authority runs the installed program, so no upgrade waits for a restart",
+                "the authority runs the installed program, so no restart is needed",
             );
         }
 
         self.record(
             FindingLevel::Warn,
             DoctorTopic::Program,
-            "the authority runs another program than the installed one",
-            "restart it when M holders can unlock it (docs/guide/site/upgrade.md)",
+            "the running authority differs from the installed program",
+            "restart the authority when enough holders are available to unlock it (docs/guide/operations/upgrade.md)",
         );
     }
 
@@ -595,12 +595,12 @@ impl InstanceChecker<'_> {
         {
             Some(hours @ ..48) => self.record_ok(
                 DoctorTopic::Backup,
-                format!("the last one is {hours} h old"),
+                format!("the last backup is {hours} h old"),
             ),
             _ => self.record(
                 FindingLevel::Warn,
                 DoctorTopic::Backup,
-                "none was made in the last two days",
+                "no backup was created in the last two days",
                 "run `dta backup --out FILE`, and see `systemctl list-timers 'dta-*'`",
             ),
         }
@@ -658,7 +658,7 @@ impl InstanceChecker<'_> {
             _ if metadata.mode() & forbidden_mode != 0 => self.record(
                 FindingLevel::Fail,
                 DoctorTopic::Permissions,
-                format!("{shown} is open to other users"),
+                format!("{shown} is accessible to other users"),
                 format!("chmod 700 {shown}"),
             ),
             Ok(None) => self.record_ok(
@@ -669,7 +669,7 @@ impl InstanceChecker<'_> {
                 FindingLevel::Warn,
                 DoctorTopic::Permissions,
                 format!("cannot inspect {shown}"),
-                "run it as root",
+                "run this command as root",
             ),
         }
 
@@ -684,7 +684,7 @@ impl InstanceChecker<'_> {
                 },
                 DoctorTopic::Disk,
                 what,
-                "free space there; `dta audit archive --remove` moves old shards away",
+                "free space there; `dta audit archive --remove` archives and removes old log shards",
             ),
             false => self.record_ok(DoctorTopic::Disk, what),
         }
@@ -702,7 +702,8 @@ impl InstanceChecker<'_> {
 
         if !can_read(&name, path) {
             let remedy = format!(
-                "let group {name} read it and enter its parent directories, outside /home, /root, /tmp and /var/tmp"
+                "give group {name} read access to the file and access to its parent directories. The file must be \
+                 outside /home, /root, /tmp and /var/tmp"
             );
             self.record(
                 FindingLevel::Fail,
@@ -770,13 +771,13 @@ impl InstanceChecker<'_> {
                 FindingLevel::Fail,
                 DoctorTopic::SocketUnit,
                 what,
-                format!("change `{key}`, or ListenStream with `systemctl edit {unit}`"),
+                format!("change `{key}`, or change ListenStream with `systemctl edit {unit}`"),
             );
         } else if role == "proxy" {
             self.record(
                 FindingLevel::Warn,
                 DoctorTopic::SocketUnit,
-                "none, so connections are refused while the proxy restarts",
+                "there is no socket unit, so connections are refused while the proxy restarts",
                 "install the package, and use its units",
             );
         }
@@ -811,7 +812,9 @@ impl InstanceChecker<'_> {
                     FindingLevel::Fail,
                     topic,
                     error_chain(&error),
-                    error.remedy().unwrap_or("see docs/reference/dta/repair.md"),
+                    error
+                        .remedy()
+                        .unwrap_or("see docs/reference/operations/troubleshooting.md"),
                 )
             })
             .ok()

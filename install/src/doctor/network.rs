@@ -10,7 +10,7 @@ use crate::certificate::TlsListenerConfig;
 use crate::setup::outbound_proxy;
 
 const TOPIC: DoctorTopic = DoctorTopic::Network;
-const GUIDE: &str = "docs/reference/site/network.md";
+const GUIDE: &str = "docs/reference/operations/network.md";
 
 impl InstanceChecker<'_> {
     /// Warns of a listener on IPv4 alone whose name has an IPv6 address.
@@ -49,7 +49,7 @@ impl InstanceChecker<'_> {
         self.record_ok(
             TOPIC,
             format!(
-                "the services call out through {}, as {SETTINGS_FILE} says",
+                "the services use the outbound proxy {}, as set in {SETTINGS_FILE}",
                 proxy.url().unwrap_or_default()
             ),
         );
@@ -82,7 +82,7 @@ impl InstanceChecker<'_> {
             return;
         };
 
-        let what = "this shell calls the D-TAs through https_proxy, but a service does not get that variable";
+        let what = "this shell calls the D-TAs through https_proxy, but the services do not inherit that variable";
         let url = proxy.url().unwrap_or("http://HOST:PORT");
         let remedy = format!("write https_proxy={url} into {} ({GUIDE})", file.display());
         self.record(FindingLevel::Warn, TOPIC, what, remedy);

@@ -50,7 +50,7 @@ impl InstanceChecker<'_> {
                 FindingLevel::Warn,
                 DoctorTopic::Backup,
                 format!("cannot inspect {shown}"),
-                "run it as root",
+                "run this command as root",
             );
         }
 
@@ -65,7 +65,7 @@ impl InstanceChecker<'_> {
                 FindingLevel::Warn,
                 DoctorTopic::Copy,
                 what,
-                "replace it with the program in docs/guide/site/backup.md",
+                "replace the script with the one in docs/guide/operations/backup.md",
             );
         }
 
@@ -78,7 +78,7 @@ impl InstanceChecker<'_> {
                 FindingLevel::Next,
                 DoctorTopic::RecoveryKey,
                 what,
-                "keep it elsewhere, and delete it here",
+                "store the recovery key elsewhere, and delete it from this machine",
             );
         }
     }
@@ -96,26 +96,26 @@ impl InstanceChecker<'_> {
             _ if !file.exists() => self.record(
                 FindingLevel::Next,
                 DoctorTopic::Audit,
-                "the nightly check trusts the key that the authority reports",
+                "the nightly audit log check has no pinned key, so it trusts the key that the authority reports",
                 remedy,
             ),
             _ => self.record(
                 FindingLevel::Warn,
                 DoctorTopic::Audit,
-                format!("{shown} lacks a node key of this D-TA"),
+                format!("{shown} is missing a node key of this D-TA"),
                 remedy,
             ),
         }
     }
 
     pub(super) fn check_monitoring(&mut self, address: Option<SocketAddr>) {
-        const GUIDE: &str = "have Prometheus read it, with the alerts in /usr/share/dta (docs/guide/site/monitoring.md)";
+        const GUIDE: &str = "have Prometheus scrape the metrics, with the alerts in /usr/share/dta (docs/guide/operations/monitoring.md)";
         let Some(address) = address else {
             return self.record(
                 FindingLevel::Next,
                 DoctorTopic::Monitoring,
                 "`monitor_listen` is not set",
-                "set it (docs/guide/site/monitoring.md)",
+                "set it (docs/guide/operations/monitoring.md)",
             );
         };
 
@@ -127,7 +127,7 @@ impl InstanceChecker<'_> {
             _ => self.record(
                 FindingLevel::Next,
                 DoctorTopic::Monitoring,
-                format!("nothing reads http://{address}/metrics"),
+                format!("nothing scrapes http://{address}/metrics"),
                 GUIDE,
             ),
         }
@@ -167,7 +167,7 @@ impl BackupFolderStatus {
 
     fn backup_finding(&self, instance: &Instance, kind: InstanceKind) -> BackupFinding {
         if kind == InstanceKind::Login && !recovery_key::is_configured(instance) {
-            let what = "no backup has the login's secrets, and none opens without them";
+            let what = "the backups do not include the login service's secrets, and cannot be restored without them";
             return (
                 FindingLevel::Warn,
                 what.to_owned(),
@@ -182,7 +182,7 @@ impl BackupFolderStatus {
         let (level, what) = match self.last_backup {
             None => (
                 FindingLevel::Warn,
-                format!("{shown} has no backup that is enough for a restore"),
+                format!("{shown} contains no backup that is complete enough to restore"),
             ),
             Some((_, BackupFreshness::Outdated)) => {
                 if self.live.is_sealed {
@@ -190,12 +190,12 @@ impl BackupFolderStatus {
                 }
                 (
                     FindingLevel::Fail,
-                    format!("the last one lacks {}", last_change(kind)),
+                    format!("the last backup does not include {}", last_change(kind)),
                 )
             }
             Some(_) if !is_intact(&instance.backup_folder(kind)) => (
                 FindingLevel::Warn,
-                "the last one is unfinished, damaged or gone".to_owned(),
+                "the last backup is incomplete, damaged or missing".to_owned(),
             ),
             Some(_) if !instance.is_owner(&path, kind.user()) => (
                 FindingLevel::Warn,
@@ -203,21 +203,25 @@ impl BackupFolderStatus {
             ),
             Some((hours @ MAX_BACKUP_AGE_HOURS.., _)) => {
                 remedy = format!("run `{remedy}`, and see `systemctl list-timers 'dta-*'`");
-                (FindingLevel::Warn, format!("the last one is {hours} h old"))
+                (
+                    FindingLevel::Warn,
+                    format!("the last backup is {hours} h old"),
+                )
             }
             Some((_, BackupFreshness::Unknown)) => return self.unknown_finding(kind, remedy),
-            Some((hours, BackupFreshness::Current)) => {
-                (FindingLevel::Ok, format!("the last one is {hours} h old"))
-            }
+            Some((hours, BackupFreshness::Current)) => (
+                FindingLevel::Ok,
+                format!("the last backup is {hours} h old"),
+            ),
         };
         (level, what, remedy)
     }
 
     fn off_site_finding(&self, instance: &Instance, kind: InstanceKind) -> BackupFinding {
         if !off_site::is_set_up(instance, kind) {
-            let what = "nothing copies the backups off this machine";
+            let what = "no off-site backup is configured";
             let remedy = format!(
-                "write the program {} (docs/guide/site/backup.md)",
+                "write the program {} (docs/guide/operations/backup.md)",
                 instance.etc(OFFSITE_BACKUP_COMMAND).display()
             );
             return (FindingLevel::Next, what.to_owned(), remedy);
@@ -226,7 +230,7 @@ impl BackupFolderStatus {
         let remedy = match self.last_backup {
             Some((_, BackupFreshness::Current)) => off_site::remedy(instance, kind),
             _ => format!(
-                "make a backup first. Then {}",
+                "create a backup first. Then {}",
                 off_site::remedy(instance, kind)
             ),
         };
@@ -236,7 +240,7 @@ impl BackupFolderStatus {
         let (level, what) = match self.last_copy {
             None => (
                 FindingLevel::Warn,
-                "no backup has left this machine yet".to_owned(),
+                "no backup has been copied off-site yet".to_owned(),
             ),
             Some((_, BackupFreshness::Outdated)) if is_under_way() => (
                 FindingLevel::Warn,
@@ -244,16 +248,19 @@ impl BackupFolderStatus {
             ),
             Some((_, BackupFreshness::Outdated)) => (
                 FindingLevel::Fail,
-                format!("the last one lacks {}", last_change(kind)),
+                format!(
+                    "the last off-site backup does not include {}",
+                    last_change(kind)
+                ),
             ),
             Some((hours @ MAX_BACKUP_AGE_HOURS.., _)) => (
                 FindingLevel::Warn,
-                format!("the backups last left the machine {hours} h ago"),
+                format!("the last off-site backup was {hours} h ago"),
             ),
             Some((_, BackupFreshness::Unknown)) => return self.unknown_finding(kind, remedy),
             Some((hours, BackupFreshness::Current)) => (
                 FindingLevel::Ok,
-                format!("the backups left the machine {hours} h ago"),
+                format!("the last off-site backup was {hours} h ago"),
             ),
         };
         (level, what, remedy)
@@ -264,12 +271,16 @@ impl BackupFolderStatus {
         let remedy = match (self.live.state_digest, kind) {
             (Some(_), _) => renewal,
             (None, InstanceKind::Dta) => {
-                "have the authority run this release (docs/guide/site/upgrade.md)".to_owned()
+                "upgrade the authority to this release (docs/guide/operations/upgrade.md)"
+                    .to_owned()
             }
-            (None, InstanceKind::Login) => "run it as root".to_owned(),
+            (None, InstanceKind::Login) => "run this command as root".to_owned(),
         };
 
-        let what = format!("cannot tell whether the last one has {}", last_change(kind));
+        let what = format!(
+            "cannot tell whether the last backup includes {}",
+            last_change(kind)
+        );
         (FindingLevel::Warn, what, remedy)
     }
 }
@@ -277,7 +288,7 @@ impl BackupFolderStatus {
 fn last_change(kind: InstanceKind) -> &'static str {
     match kind {
         InstanceKind::Dta => "the latest change of keys, customers or holders",
-        InstanceKind::Login => "the latest change of the login's keys",
+        InstanceKind::Login => "the latest change of the login service's keys",
     }
 }
 

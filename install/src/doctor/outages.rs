@@ -78,7 +78,7 @@ impl InstanceChecker<'_> {
             .and_then(|reply| serde_json::from_slice::<IssuingHealth>(reply.body().as_ref()).ok());
         if let Some(reason) = health.and_then(|health| health.reason) {
             let what = format!("the proxy answers, but nothing is issued: {reason}");
-            let remedy = "read the proxy's log, and run the doctor on the authority's host";
+            let remedy = "read the proxy's log, and run `dta doctor` on the authority's host";
             self.record(self.outage_level, DoctorTopic::Service, what, remedy);
         }
     }
@@ -124,19 +124,19 @@ impl InstanceChecker<'_> {
             return self.record(
                 FindingLevel::Warn,
                 TOPIC,
-                "systemd does not say whether one has failed",
-                "run it as root",
+                "cannot query systemd for failed units",
+                "run this command as root",
             );
         };
 
         let output = String::from_utf8_lossy(&output.stdout);
         let failures = Vec::from_iter(output.split("\n\n").filter_map(parse_unit_failure));
         if failures.is_empty() {
-            self.record_ok(TOPIC, "none has failed");
+            self.record_ok(TOPIC, "no unit has failed");
         }
         for (unit, how) in failures {
             let remedy = format!(
-                "read `journalctl -u {unit}`, mend the cause, and run `systemctl start {unit}`"
+                "read `journalctl -u {unit}`, fix the cause, and run `systemctl start {unit}`"
             );
             self.record(self.outage_level, TOPIC, format!("{unit} {how}"), remedy);
         }
@@ -238,7 +238,7 @@ fn start_blocker(state: &Path, anchor: &Path) -> Option<(String, &'static str)> 
     let journal = match LogShard::open(&log).and_then(LogShard::into_reader) {
         Ok(journal) => journal,
         Err((file, error)) => {
-            let remedy = "put the audit log back, or run `dta restore FOLDER`";
+            let remedy = "return the audit log to its directory, or run `dta restore FOLDER`";
             return Some((format!("{}: {error}", file.display()), remedy));
         }
     };

@@ -35,12 +35,12 @@ impl InstanceChecker<'_> {
                         FindingLevel::Warn,
                         DoctorTopic::Paths,
                         format!(
-                            "`{key}` in {role}.toml counts from the working directory, not from the file: here it is \
-                             {}, under systemd {}",
+                            "`{key}` in {role}.toml is relative to the working directory, not to the file: here it \
+                             is {}, under systemd {}",
                             display_absolute(Path::new(path)),
                             display_absolute(&Path::new("/").join(path)),
                         ),
-                        "write the absolute path that you mean",
+                        "use an absolute path",
                     ),
                     None => {}
                 }
@@ -53,7 +53,7 @@ impl InstanceChecker<'_> {
             let keys = from_file.join(", ");
             self.record_ok(
                 DoctorTopic::Paths,
-                format!("relative paths in {role}.toml count from {directory}: {keys}"),
+                format!("relative paths in {role}.toml are resolved against {directory}: {keys}"),
             );
         }
     }

@@ -38,13 +38,13 @@ impl InstanceChecker<'_> {
 
         if warnings.is_empty() {
             let what = if list.has_drilled_domain_set() {
-                "both sets have passed a drill, and the domain set can replace the HSM"
+                "the unlock holders and the recovery quorum (domain set) have passed a drill, so a lost HSM can be replaced"
             } else if list.hsms.len() > 1 {
-                "by your word, what each HSM needs is kept elsewhere"
+                "you have confirmed that everything needed to restore each HSM is kept off-site"
             } else if !list.hsms.iter().any(CurrentHsm::can_be_backed_up) {
-                "by your word, the PIN is kept elsewhere, and the domain set can replace the HSM"
+                "you have confirmed that the PIN is kept off-site, and the recovery quorum (domain set) can replace the HSM"
             } else {
-                "by your word, the seal key and the PIN are kept elsewhere"
+                "you have confirmed that the seal key and the PIN are kept off-site"
             };
             self.record_ok(TOPIC, what);
         }
@@ -62,12 +62,12 @@ impl InstanceChecker<'_> {
 /// The remedy for a set that needs a drill.
 pub(super) fn drill_remedy(drill: &DrillStatus) -> String {
     let how = if drill.kind == "domain" {
-        "on an offline machine of theirs with `dta ceremony drill --domain --backup FILE --out REPORT`, then run \
-         `dta ceremony drill --record REPORT` here"
+        "on their own offline machine with `dta ceremony drill --domain --backup FILE --out REPORT`, then run `dta \
+         ceremony drill --record REPORT` here"
     } else {
         "with `dta ceremony drill --backup FILE`"
     };
-    format!("have its holders open a backup {how} (docs/guide/ceremonies/drills.md)")
+    format!("have the holders decrypt a backup {how} (docs/guide/ceremonies/unlocking.md)")
 }
 
 /// Each way in which a single loss could still cost the master secrets.
@@ -87,20 +87,21 @@ fn risks(
     match status.drills.iter().find(|drill| drill.kind == "unlock") {
         Some(drill) if drill.last.is_some() => {}
         Some(drill) => risks.push((
-            "no drill has proved the holders' own copies of the unlock shares".to_owned(),
+            "no drill has verified the holders' own copies of the unlock shares".to_owned(),
             drill_remedy(drill),
         )),
         None => risks.push((
             "cannot tell whether the holders have passed a drill".to_owned(),
-            "have the authority run this release (docs/guide/site/upgrade.md)".to_owned(),
+            "upgrade the authority to this release (docs/guide/operations/upgrade.md)".to_owned(),
         )),
     }
 
     let n = status.set.n;
     if status.set.m == n && list.manifest.domain.is_none() {
         risks.push((
-            format!("the D-TA needs {n} of {n} shares and has no domain set, so one lost share loses every master secret"),
-            "reshare to more holders, or add a domain set (docs/guide/ceremonies/reshare.md)".to_owned(),
+            format!("the D-TA needs {n} of {n} shares and has no recovery quorum (domain set), so losing one share would \
+                lose every master secret"),
+            "reshare to more holders, or add a recovery quorum (docs/guide/ceremonies/reshare.md)".to_owned(),
         ));
     }
 
@@ -114,8 +115,8 @@ fn unrecorded_item_warnings(
 ) -> Vec<WarningWithRemedy> {
     let folder = instance.backup_folder(InstanceKind::Dta).read_dir();
     if folder.is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied) {
-        let what = "cannot tell what is kept elsewhere";
-        return vec![(what.to_owned(), "run it as root".to_owned())];
+        let what = "cannot tell which items are kept off-site";
+        return vec![(what.to_owned(), "run this command as root".to_owned())];
     }
 
     let missing = list.missing();
@@ -124,9 +125,9 @@ fn unrecorded_item_warnings(
         let things = Vec::from_iter(items.iter().map(|item| item.description.as_str())).join("; ");
         let command = restore_prerequisites::record_command(instance, items);
         (
-            format!("nothing shows that a copy is kept elsewhere of {things}"),
+            format!("no off-site copy is recorded for {things}"),
             format!(
-                "keep a copy off this machine (docs/guide/site/backup.md), then run `{command}`"
+                "keep a copy off this machine (docs/guide/operations/backup.md), then run `{command}`"
             ),
         )
     });
@@ -148,25 +149,27 @@ fn hsm_recovery_options(list: &RestorePrerequisites) -> WarningWithRemedy {
     }
     if let Some(CurrentHsm { key, .. }) = list.hsms.iter().find(|hsm| hsm.can_be_backed_up()) {
         ways.push(format!(
-            "bring back a backup of the HSM that has the seal key {}, on another device with `replaces_serial` (docs/reference/hsm.md)",
+            "restore an HSM backup that contains the seal key {}; on a different device, also set \
+             `replaces_serial` (docs/reference/hsm.md)",
             key.key_label
         ));
     }
     if manifest.domain.is_some() {
         ways.push(
-            "have the domain set recover the D-TA with `dta restore FOLDER --new-hsm` (docs/guide/site/restore.md)".to_owned(),
+            "have the recovery quorum (domain set) recover the D-TA with `dta restore FOLDER --new-hsm` \
+             (docs/guide/operations/restore.md)".to_owned(),
         );
     }
 
     if ways.is_empty() {
-        let what =
-            "this HSM has no backup and the D-TA has no domain set, so nothing can replace the HSM";
+        let what = "this HSM has no backup and the D-TA has no recovery quorum (domain set), so the HSM cannot be replaced";
         return (
             what.to_owned(),
-            "bring this very HSM back. If the authority is unlocked, keep it running".to_owned(),
+            "get this same HSM working again. If the authority is unlocked, keep it running"
+                .to_owned(),
         );
     }
 
-    let what = "if the HSM is lost for good, only these ways remain";
+    let what = "if the HSM is lost permanently, only these options remain";
     (what.to_owned(), ways.join("; or "))
 }

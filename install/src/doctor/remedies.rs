@@ -6,7 +6,7 @@ use cli_support::Instance;
 
 /// These commands take the name as their argument.
 const COMMANDS_WITH_NAME: [&str; 4] = ["status", "doctor", "backup", "unlock"];
-/// Commands with these prefixes take `--site`.
+/// Commands with these prefixes take `--instance`.
 const COMMANDS_WITH_FLAG: [&str; 7] = [
     "app ",
     "audit ",
@@ -30,7 +30,7 @@ pub(super) fn with_instance_name(instance: &Instance, remedy: &str) -> String {
 fn add_name_to_command(instance: &Instance, text: &str) -> Option<String> {
     let command = text.strip_prefix("dta ")?.trim_end_matches(" LOGIN");
     // A domain drill is for another machine.
-    if ["--site", "--root", "--config", "--domain"]
+    if ["--instance", "--root", "--config", "--domain"]
         .iter()
         .any(|flag| command.contains(flag))
     {
@@ -47,7 +47,7 @@ fn add_name_to_command(instance: &Instance, text: &str) -> Option<String> {
     let takes_the_flag = COMMANDS_WITH_FLAG
         .iter()
         .any(|start| words.starts_with(start));
-    takes_the_flag.then(|| format!("{text} --site {name}"))
+    takes_the_flag.then(|| format!("{text} --instance {name}"))
 }
 
 #[cfg(test)]
@@ -60,14 +60,14 @@ mod tests {
         for (remedy, wanted) in [
             ("see `dta status LOGIN`", "see `dta status east`"),
             ("dta ceremony drill --domain", "dta ceremony drill --domain"),
-            ("dta user add alice", "dta user add alice --site east"),
+            ("dta user add alice", "dta user add alice --instance east"),
             (
                 "run `dta backup --out FILE`",
                 "run `dta backup east --out FILE`",
             ),
             (
                 "pass that of `dta customer accept` to `dta login change`",
-                "pass that of `dta customer accept` to `dta login change --site east`",
+                "pass that of `dta customer accept` to `dta login change --instance east`",
             ),
         ] {
             assert_eq!(with_instance_name(&instance, remedy), wanted);

@@ -31,26 +31,28 @@ const ROLES: [KeyRole; 4] = [
     KeyRole::Revoke,
 ];
 
-/// Show what a login asks for, register it as a customer, and print the answer for it.
+/// Review a login service's registration request, register it as a customer, and print an answer file to send to its
+/// operator.
 ///
-/// The answer holds no secret. Run again, the command prints the same answer. If the request differs from what is in
-/// force, the command shows the difference and asks first.
+/// The answer file contains no secrets. Running the command again prints the same answer. If the request differs from
+/// the current registration, the command shows the difference and asks for confirmation.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta customer accept login.request > east.answer")]
 pub struct CustomerAcceptArgs {
-    /// The text of `dta login request`. It may be a whole mail.
+    /// A file with the output of `dta login request`. It may be a complete email.
     #[arg(value_name = "FILE")]
     request: PathBuf,
     /// The customer's name at this D-TA [default: the name in the request].
     #[arg(long)]
     name: Option<CustomerId>,
-    /// The certificate of the proxy's private CA, for the answer [default: the D-TA's ca.pem, if it has one].
+    /// The certificate of the proxy's private CA. It is included in the answer file, so that the login service trusts
+    /// the proxy [default: the D-TA's ca.pem, if it has one].
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    /// Write the answer to this file, and not to standard output.
+    /// Write the D-TA's answer to this file instead of standard output.
     #[arg(long, value_name = "FILE", conflicts_with = "json")]
     out: Option<PathBuf>,
-    /// Accept the request without asking, even if it changes what is in force.
+    /// Accept the request without asking, even if it changes the current registration.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -88,8 +90,8 @@ pub fn accept(args: &CustomerAcceptArgs) -> Result {
     if !is_known {
         print_wrapped(
             "warning: ",
-            "the login would not trust the proxy's certificate. If that is from a private CA, pass the CA's \
-             certificate with --ca-file.",
+            "the login service would not trust the proxy's certificate. If the certificate is from a private CA, \
+             pass the CA's certificate with --ca-file.",
         );
     }
 
@@ -122,7 +124,7 @@ pub fn accept(args: &CustomerAcceptArgs) -> Result {
     out.write(&answer.to_armour())?;
     print_wrapped(
         "",
-        "Send this answer to the login's operator, and read its words to them on the phone:",
+        "Send this answer to the login service's operator, and confirm its fingerprint with them by phone:",
     );
     print_hash("sha256", &answer.hash().0);
     Ok(())
@@ -156,7 +158,7 @@ fn register(
         .is_none_or(|policy| *policy != apply_request(request, policy.clone()));
     if !changes_policy && accepted.as_ref() == Some(request) {
         terminal_io::print_line(&format!(
-            "This login is the customer {name} already, and nothing is changed."
+            "{name} is already registered for this login service. Nothing was changed."
         ));
         // The first sender of this request may have been somebody else, who had added its public key to their own
         // customer.
@@ -174,8 +176,8 @@ fn register(
     }
     confirm(
         args.yes,
-        "Has the login's operator read the same words to you, and do you accept?",
-        "the same command asks again; if the words differ, ask for the request again",
+        "Has the requester confirmed this fingerprint, and do you accept?",
+        "run the same command to try again; if the fingerprints differ, ask for the request again",
     )?;
 
     if is_new {
@@ -204,13 +206,14 @@ fn register(
         && let Err(error) =
             files::replace(file, request.to_armour().as_bytes(), FileVisibility::Public)
     {
-        let warning = format!("no copy of the request is kept to compare the next with: {error}");
+        let warning =
+            format!("cannot save the request for comparison with later requests: {error}");
         print_wrapped("warning: ", &warning);
     }
 
     // No earlier backup has the new master key, or the new policy. A backup folder gets them when the command ends.
     if changes_policy && instance.is_none() {
-        print_wrapped("", "Make a backup now, with `dta backup --out FILE`.");
+        print_wrapped("", "Create a backup now, with `dta backup --out FILE`.");
     }
     show()
 }
@@ -224,11 +227,13 @@ fn is_registered(socket: &OperatorSocketArgs, name: &str, keyid: &str) -> Result
         Some(CustomerReport { name: owner, .. }) => Err(conflict(format!(
             "this request's key belongs to the customer {owner}"
         ))
-        .remedy_is(format!("if that is this login, pass --name {owner}"))),
+        .remedy_is(format!(
+            "if that customer is this login service, pass --name {owner}"
+        ))),
         None if customers.iter().any(|one| one.name == name) => Err(conflict(format!(
-            "another customer is called {name}, with another signing key"
+            "a customer named {name} already exists, and has a different signing key"
         ))
-        .remedy_is("choose a name for this one with --name")),
+        .remedy_is("choose a different name for the new customer with --name")),
         None => Ok(false),
     }
 }
@@ -244,8 +249,9 @@ fn other_keys(customer: Option<&CustomerReport>, keyid: &str) -> Vec<String> {
 fn warn_of_other_keys(others: &[String], name: &str) {
     if !others.is_empty() {
         let warning = format!(
-            "the customer {name} has other keys too, and whoever has held one of them may have its server share. Give \
-             the answer only if the login's operator confirms each of these as the login's own: {}",
+            "the customer {name} has other signing keys too. Anyone who has held one of them may have the \
+             customer's server share. Send the answer file only if the login service's operator confirms that each \
+             of these keys belongs to the login service: {}",
             others.join(", ")
         );
         print_wrapped("warning: ", &warning);
@@ -255,7 +261,7 @@ fn warn_of_other_keys(others: &[String], name: &str) {
 /// The customer's policy, if the D-TA serves this key as a login needs it. A request lifts no block that an operator
 /// has set.
 fn serving_policy(customer: CustomerReport, keyid: &str) -> Result<CustomerPolicy> {
-    const NEW_KEY: &str = "ask the login's operator for a request with a new key, and accept that under another --name";
+    const NEW_KEY: &str = "ask the login service's operator for a request with a new key, and accept that request under a different --name";
     let name = customer.name;
     let policy = customer.policy.unwrap_or_default();
     let now = unix_seconds();
@@ -267,7 +273,7 @@ fn serving_policy(customer: CustomerReport, keyid: &str) -> Result<CustomerPolic
     });
 
     let refusal = |what: String, remedy: &str| {
-        Err(conflict(format!("{what}, so the request gets no answer")).remedy_is(remedy))
+        Err(conflict(format!("{what}, so the request is refused")).remedy_is(remedy))
     };
 
     let Some(key) = key else {
@@ -275,7 +281,7 @@ fn serving_policy(customer: CustomerReport, keyid: &str) -> Result<CustomerPolic
         return refusal(what, NEW_KEY);
     };
     if let Some(role) = ROLES.iter().find(|role| !key.roles.contains(role)) {
-        let what = format!("this key of the customer {name} lacks the role {role}");
+        let what = format!("this key of the customer {name} is missing the role {role}");
         return refusal(what, NEW_KEY);
     }
 
@@ -288,8 +294,9 @@ fn serving_policy(customer: CustomerReport, keyid: &str) -> Result<CustomerPolic
         .find(|one| !policy.allows(**one))
     {
         let what = format!("the policy of the customer {name} forbids {operation}");
-        let remedy =
-            format!("to allow it, add it to `operations` with `dta customer policy set {name}`");
+        let remedy = format!(
+            "to allow the operation, add it to `operations` with `dta customer policy set {name}`"
+        );
         return refusal(what, &remedy);
     }
 
@@ -323,20 +330,22 @@ fn print_request(
 
     let issuer = issuer.as_str();
     let heading = match in_force {
-        None => format!("The login at {issuer} asks to become a customer."),
-        Some(_) => format!("The login at {issuer} asks with the key of the customer {name}."),
+        None => format!("The login service at {issuer} asks to become a customer."),
+        Some(_) => format!(
+            "The login service at {issuer} has sent a request with the key of the customer {name}."
+        ),
     };
     print_wrapped("", &heading);
 
     let line = |label: &str, asked: &str, before: Option<&str>| {
         print_wrapped(&format!("  {label:<13}"), asked);
         if let Some(before) = before.filter(|before| *before != asked) {
-            print_wrapped("    until now  ", before);
+            print_wrapped("    currently  ", before);
         }
     };
     let named = |proposed: &CustomerId| match proposed.as_str() == name {
         true => name.to_owned(),
-        false => format!("{name}, though it calls itself {proposed}"),
+        false => format!("{name}, although the request proposes {proposed}"),
     };
     let permits = |window: PermitWindow| match window.days() {
         1 => "for today only".to_owned(),
@@ -357,8 +366,8 @@ fn print_request(
     line("permits", &permits(*permit_window_days), before.as_deref());
 
     let is_lax = in_force.is_some_and(|it| it.require_sealed != PolicyOperation::ALL.into());
-    let before = is_lax.then_some("not always sealed");
-    line("replies", "always sealed to the caller", before);
+    let before = is_lax.then_some("not always encrypted");
+    line("replies", "always encrypted to the caller", before);
 
     print_hash("sha256", &request.hash().0);
     Ok(())

@@ -24,7 +24,7 @@ pub(super) struct ReceivedAnswer {
 pub(super) fn load_request(instance: &Instance) -> Result<CustomerRegistrationRequest> {
     if !instance.etc(REQUEST_FILE).exists() {
         return Err(usage(format!(
-            "{} holds no request",
+            "{} contains no request",
             instance.config_dir().display()
         ))
         .remedy_is("run this command on the machine where you ran `dta login request`"));
@@ -57,17 +57,17 @@ pub(super) fn read_for(
 
         if answer.request != request.hash() {
             return Err(
-                refused(format!("{shown} answers another request")).remedy_is(format!(
-                    "send that operator this login's request, which `{command}` prints again"
+                refused(format!("{shown} is the answer to a different request")).remedy_is(format!(
+                    "run `{command}` to print this login service's request again, and send the request to that D-TA's operator"
                 )),
             );
         }
         if answers.iter().any(|one| one.dta.authority == dta.authority) {
             return Err(refused(format!(
-                "{shown} is a second answer of the D-TA {}",
+                "{shown} is a second answer from the D-TA {}",
                 dta.name
             ))
-            .remedy_is("pass one answer from each D-TA"));
+            .remedy_is("pass one answer file from each D-TA"));
         }
 
         let file = file.clone();
@@ -105,17 +105,17 @@ pub(super) fn with_guided_remedy(error: Error) -> Error {
             "check that this machine reaches that D-TA at the address above, and run the same command again"
         }
         DtaError::Tls(_) => {
-            "have its operator run `dta doctor`. If its certificate is from a private CA, ask for a new answer, by `dta \
-             customer accept FILE --ca-file CA`"
+            "have the D-TA's operator run `dta doctor`. If its certificate is from a private CA, ask for a new \
+             answer file, created with `dta customer accept FILE --ca-file CA`"
         }
         DtaError::Certificate(_) => {
-            "whoever answers at that address does not have the node key that the answer pins. Compare the answer's \
-             words with its operator, and ask for a new answer if they differ"
+            "the server at that address does not have the node key that is pinned in the answer file. Confirm the \
+             file's fingerprint with the D-TA's operator, and ask for a new file if the fingerprint differs"
         }
         DtaError::NotPinned(_)
         | DtaError::OtherCommitment { .. }
         | DtaError::ServerShare { .. } => {
-            "the D-TA serves another key than its answer pins; ask its operator for a new answer"
+            "the D-TA serves a different key from the one pinned in its answer file; ask its operator for a new file"
         }
         _ => return error,
     };

@@ -32,41 +32,46 @@ const ENDPOINT_KEYS: [&str; 5] = [
     "more_node_keys",
 ];
 
-/// Add or replace a D-TA, take a D-TA's new address, CA or node key, or give the login new keys.
+/// Add or replace a D-TA, update a D-TA's address, CA or node key, or rotate the login service's keys.
 ///
-/// New members make a group, in which any --threshold D-TAs are enough. Each member's operator runs `dta customer join`,
-/// and this command waits for them. Answers to `dta login request --new-keys` replace all of the login's keys. Nobody has to enrol again. If it stops, run it again: it goes on where it was.
+/// Adding D-TAs forms a group, and --threshold sets how many of its members are required. Each member's operator runs
+/// `dta customer join`, and this command waits for them. To replace all of the login service's keys, first run
+/// `dta login request --new-keys`, and then pass the D-TAs' answer files to this command. Nobody has to enrol again. If
+/// the command is interrupted, run it again: it resumes where it stopped.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  dta login change north.answer\n  \
     dta login change south.answer --remove north\n  \
     dta login change east.answer west.answer --stolen")]
 pub struct LoginChangeArgs {
-    /// The text of `dta customer accept` from each new or changed D-TA. Each may be a whole mail.
+    /// Files with the output of `dta customer accept` from each new or changed D-TA. Each may be a complete email.
     #[arg(value_name = "ANSWER")]
     pub(super) answers: Vec<PathBuf>,
-    /// Leave this member out; repeat for several.
+    /// Remove this D-TA from the group; repeat for several.
     #[arg(long, value_name = "NAME")]
     pub(super) remove: Vec<String>,
-    /// How many D-TAs are enough, at least 2. That many can impersonate your users [default: as now, or a majority].
+    /// How many D-TAs are required, at least 2. That many D-TAs together can impersonate your users [default:
+    /// unchanged, or a majority].
     #[arg(long, value_name = "NUMBER")]
     pub(super) threshold: Option<u8>,
-    /// Trust the answers, and make the change without asking.
+    /// Trust the D-TAs' answer files, and make the change without asking for confirmation.
     #[arg(long)]
     pub(super) yes: bool,
     /// Exit with 6 instead of waiting for operators, holders or a backup. Run it again later.
     #[arg(long)]
     pub(super) no_wait: bool,
-    /// With new keys: somebody may have the old ones. Devices get 14 days to move and a new PIN. An open alarm implies it.
+    /// When rotating keys: treat the old keys as compromised. Devices have 14 days to migrate, and need a new PIN. An
+    /// unacknowledged alarm implies this flag.
     #[arg(long)]
     pub(super) stolen: bool,
-    /// With --stolen: when the theft may have happened, at the earliest, as 2030-01-31 or 2030-01-31T06:00:00Z.
-    /// Revokes the devices that were added since. Without a time, those of the last 30 days are only listed.
+    /// With --stolen: the earliest possible time of the compromise, as 2030-01-31 or 2030-01-31T06:00:00Z. Devices that
+    /// were added after that time are revoked. Without a time, the devices added in the last 30 days are only listed.
     #[arg(long, value_name = "TIME", value_parser = suspect_devices::parse_past_time, requires = "stolen", conflicts_with = "from")]
     pub(super) since: Option<login::Seconds>,
-    /// With new keys: the file for a new recovery key [default after a theft, or if there is none: NAME-NUMBER.recovery-key].
+    /// When rotating keys: the file for a new recovery key [default after a compromise, or if no recovery key exists:
+    /// NAME-NUMBER.recovery-key].
     #[arg(long, value_name = "FILE")]
     pub(super) recovery_key: Option<PathBuf>,
-    /// On a further machine: take the new keys from this copy of the first machine's directory.
+    /// On an additional machine: import the new keys from this copy of the first machine's directory.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["answers", "remove", "threshold", "recovery_key"])]
     from: Option<PathBuf>,
     #[command(flatten)]
@@ -83,8 +88,8 @@ pub(super) fn change(args: &LoginChangeArgs) -> Result {
     }
     if args.stolen || args.recovery_key.is_some() {
         return Err(
-            usage("--stolen and --recovery-key need answers that bring new keys")
-                .remedy_is("send the D-TAs' operators the text of `dta login request --new-keys`"),
+            usage("--stolen and --recovery-key apply only to a key rotation, which requires new answer files from the D-TAs")
+                .remedy_is("send the output of `dta login request --new-keys` to the D-TAs' operators"),
         );
     }
 
@@ -114,7 +119,7 @@ pub(super) fn change(args: &LoginChangeArgs) -> Result {
         terminal_io::mirror_until_prompt(!args.yes);
         print_heading(1, 4, "the D-TAs");
         for one in &moved {
-            print_wrapped("", "This member has another address, CA or node key:");
+            print_wrapped("", "This D-TA has a new address, CA or node key:");
             one.print();
         }
         for one in &new {
@@ -123,13 +128,13 @@ pub(super) fn change(args: &LoginChangeArgs) -> Result {
         }
         leaving
             .iter()
-            .for_each(|name| terminal_io::print_line(&format!("{name} leaves.")));
+            .for_each(|name| terminal_io::print_line(&format!("{name} will be removed.")));
 
         if splits {
             print_wrapped(
                 "",
                 &format!(
-                    "{} At the end, all wipe the keys that they have now.",
+                    "{} At the end, all D-TAs wipe their current keys.",
                     describe_threshold(threshold)
                 ),
             );
@@ -137,33 +142,32 @@ pub(super) fn change(args: &LoginChangeArgs) -> Result {
 
         let question = match moved.is_empty() && new.is_empty() {
             true => "Make this change?",
-            false => "Has each operator read the same words to you, and do you make this change?",
+            false => "Has each operator confirmed their fingerprint, and do you want this change?",
         };
         confirm(
             args.yes,
             question,
-            "nothing was changed; if the words differ, ask for that answer again",
+            "nothing was changed; if the fingerprints differ, ask that operator to resend the answer file",
         )?;
     }
 
     moved.iter().try_for_each(|one| change.repin(one))?;
     if splits {
-        print_heading(2, 4, "the split");
+        print_heading(2, 4, "the key split");
         let files = Vec::from_iter(new.iter().map(|one| &one.file));
         change.split(&files, &leaving, threshold)?;
     }
 
     if !splits && moved.is_empty() && in_force.is_none() && args.answers.is_empty() {
-        return Err(
-            usage("there is nothing to change").remedy_is("pass the answer of a further D-TA")
-        );
+        return Err(usage("there is nothing to change")
+            .remedy_is("pass the answer file from an additional D-TA; to replace the keys, start with `dta login request --new-keys`"));
     }
 
-    print_heading(3, 4, "the login");
+    print_heading(3, 4, "the login service");
     change.activate()?;
 
     if splits || moved.is_empty() && in_force.is_some() && !change.is_finished() {
-        print_heading(4, 4, "the finish");
+        print_heading(4, 4, "finishing the split");
         // This run has not shown the split, and `dta request split` may have made it.
         if !splits {
             MembershipChange::confirm_finish(args.yes)?;
@@ -181,7 +185,7 @@ pub(super) fn majority(parties: usize) -> u8 {
 
 pub(super) fn describe_threshold(threshold: u8) -> String {
     format!(
-        "Any {threshold} of the D-TAs will be enough to serve the login, and to impersonate its users."
+        "Any {threshold} of the D-TAs will be enough to serve the login service, and to impersonate its users."
     )
 }
 
@@ -264,14 +268,13 @@ impl<'a> MembershipChange<'a> {
                 now if was.is_some() && was != now => {}
                 _ => {
                     let all = Vec::from_iter(pinned.dtas.iter().map(|dta| dta.name.as_str()));
-                    return Err(
-                        usage(format!("--remove: {name:?} is no member that can leave")).remedy_is(
-                            format!(
-                                "the members are {}; pass no answer of the one that leaves",
-                                all.join(", ")
-                            ),
-                        ),
-                    );
+                    return Err(usage(format!(
+                        "--remove: {name:?} is not a member that can be removed"
+                    ))
+                    .remedy_is(format!(
+                        "the members are {}; do not pass an answer file from the D-TA that you remove",
+                        all.join(", ")
+                    )));
                 }
             }
         }
@@ -301,9 +304,12 @@ impl<'a> MembershipChange<'a> {
                 &received.dta,
             )
         });
-        let section = sections
-            .next()
-            .ok_or_else(|| failed(format!("{} has no [[dta]] table for it", file.display())))?;
+        let section = sections.next().ok_or_else(|| {
+            failed(format!(
+                "{} has no [[dta]] table for that D-TA",
+                file.display()
+            ))
+        })?;
 
         for key in ENDPOINT_KEYS {
             match new.get(key) {
@@ -369,8 +375,9 @@ impl<'a> MembershipChange<'a> {
 
         let status: VerifierStatus = call_verifier(&self.config, &LoginOperatorRequest::Status)?;
         if status.cluster.is_some_and(|cluster| !cluster.agrees()) {
-            return Err(conflict("other machines of this login still have the old configuration").remedy_is(format!(
-                "copy {} and the ca-*.pem files beside it to each, reload their verifiers, and run the same command again",
+            return Err(conflict("other machines of this login service still have the old configuration").remedy_is(format!(
+                "copy {} and the ca-*.pem files in the same directory to each machine, reload their verifiers, and \
+                 run the same command again",
                 self.config.customer.display()
             )));
         }
@@ -387,13 +394,13 @@ impl<'a> MembershipChange<'a> {
                 "copy the backup folder off this machine now. Earlier copies pin the old keys.",
             ),
             Some(false) => {
-                return Err(
-                    conflict("no backup with the new configuration has left this machine")
-                        .remedy_is(format!(
-                            "{}. Then run the same command again",
-                            backup::off_site::remedy(self.instance, InstanceKind::Login)
-                        )),
-                );
+                return Err(conflict(
+                    "no backup with the new configuration has been copied off-site",
+                )
+                .remedy_is(format!(
+                    "{}. Then run the same command again",
+                    backup::off_site::remedy(self.instance, InstanceKind::Login)
+                )));
             }
         }
         Ok(())
@@ -410,7 +417,7 @@ impl<'a> MembershipChange<'a> {
     pub(super) fn confirm_finish(is_given: bool) -> Result {
         confirm(
             is_given,
-            "Finish the last split, so that every D-TA wipes its old keys for good?",
+            "Finish the last split, so that every D-TA permanently wipes its old keys?",
             "nothing was wiped; run the same command again once all your servers have the new customer.toml",
         )
     }
@@ -436,7 +443,7 @@ impl<'a> MembershipChange<'a> {
         print_wrapped(
             "",
             &format!(
-                "\nThe login's D-TAs are {}, and it needs {needed} of them.",
+                "\nThe login service's D-TAs are {}, and it needs {needed} of them.",
                 names.join(", ")
             ),
         );

@@ -1,4 +1,4 @@
-//! `dta found`: guides the operator from an installed package, through the initial key ceremony, to an unlocked D-TA.
+//! `dta init`: guides the operator from an installed package, through the initial key ceremony, to an unlocked D-TA.
 
 use std::fs::File;
 use std::net::ToSocketAddrs;
@@ -29,13 +29,13 @@ use crate::unlock::{GuidedUnlock, ScriptedHolderKey, pair_with_passphrases};
 const RENAME_REMEDY: &str =
     "follow \"Another host name\" in /usr/share/doc/dta/guide/dta/install.md";
 
-/// Set up a D-TA on this machine, found it, start it and unlock it.
+/// Set up, initialise, start and unlock a D-TA on this machine.
 ///
-/// It asks for whatever the flags do not say, and shows the plan before the ceremony begins. All holders must be present.
-/// If it stops, run it again in the same directory: it goes on where it was.
+/// It prompts for anything that the flags do not set, and shows the plan before the initial key ceremony begins. All
+/// holders must be present. If it is interrupted, run it again in the same directory: it resumes where it stopped.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  dta found east\n  \
-    dta found east --public-authority east.example --softhsm --self-signed --new-holder alice")]
+#[command(after_help = "Examples:\n  dta init east\n  \
+    dta init east --public-authority east.example --softhsm --self-signed --new-holder alice")]
 pub struct GuidedInitArgs {
     /// The D-TA's name: 1 to 28 characters from a-z 0-9 -
     #[arg(value_parser = parse_instance_name)]
@@ -58,7 +58,8 @@ pub struct GuidedInitArgs {
     /// For scripts: the passphrase of each --holder-key, and then of each --new-holder.
     #[arg(long = "passphrase-file", value_name = "FILE")]
     passphrase_files: Vec<PathBuf>,
-    /// For a plan with an admin set: a file with the HSM token's current SO PIN.
+    /// A file with the HSM token's current security officer (SO) PIN. Needed if the plan splits that PIN among holders
+    /// (an admin set).
     #[arg(long, value_name = "FILE")]
     so_pin_file: Option<PathBuf>,
     /// Carry out the plan without asking.
@@ -93,7 +94,7 @@ pub fn initialise(mut args: GuidedInitArgs) -> Result {
         .exists();
     if is_initialised {
         terminal_io::print_line(&format!(
-            "The D-TA {} has been founded already.",
+            "The D-TA {} is already initialised.",
             instance.name
         ));
         init.apply_flags(true)?;
@@ -111,7 +112,8 @@ pub fn initialise(mut args: GuidedInitArgs) -> Result {
     }
 
     if instance.etc(INIT_MARKER).exists() || args.plan.is_some() || args.out.is_some() {
-        init.verify_records()?;
+        // A ceremony that has just run has shown its fingerprints already.
+        init.verify_records(is_initialised)?;
     }
 
     print_heading(4, 5, "the services");
@@ -159,7 +161,7 @@ fn ensure_never_started(instance: &Instance) -> Result {
     Err(conflict(format!(
         "the D-TA {name} has run before, but {state} has no state.db"
     ))
-    .remedy_is("mount its disk, or bring it back with `dta restore FOLDER`"))
+    .remedy_is("mount its disk, or restore the D-TA with `dta restore FOLDER`"))
 }
 
 struct GuidedInit<'a> {
@@ -178,7 +180,8 @@ impl<'a> GuidedInit<'a> {
         let generated = generated.map(|name| key_path(Path::new(""), name));
         let keys = Vec::from_iter(args.holder_keys.iter().cloned().chain(generated));
         let is_scripted = !args.holder_keys.is_empty() || !args.passphrase_files.is_empty();
-        let order = "pass one for each --holder-key, and then one for each --new-holder";
+        let order =
+            "pass one --passphrase-file for each --holder-key, and then one for each --new-holder";
         let keys = match is_scripted {
             true => pair_with_passphrases(keys, &args.passphrase_files, order)?,
             false => Vec::new(),
@@ -235,12 +238,11 @@ impl<'a> GuidedInit<'a> {
         {
             if !self.plan.exists() {
                 let what = format!(
-                    "the flags that name people cannot be checked without {}",
+                    "the flags that name holders or approvers cannot be checked without {}",
                     self.plan.display()
                 );
-                return Err(
-                    conflict(what).remedy_is("leave them out; only a reshare changes the holders")
-                );
+                return Err(conflict(what)
+                    .remedy_is("omit these flags; only a reshare changes the holders"));
             }
             self.ensure_flags_take_effect()?;
         }
@@ -252,11 +254,11 @@ impl<'a> GuidedInit<'a> {
     fn ensure_flags_take_effect(&self) -> Result {
         let plan = self
             .planner()
-            .ensure_flags_match_plan("leave that flag out; only a reshare changes the holders")?;
+            .ensure_flags_match_plan("omit that flag; only a reshare changes the holders")?;
         match self.args.so_pin_file.is_some() && plan.admin.is_none() {
             true => Err(
-                conflict("the plan has no admin set, so --so-pin-file cannot take effect")
-                    .remedy_is("leave the flag out"),
+                conflict("the plan does not split the SO PIN among holders (no admin set), so --so-pin-file cannot take effect")
+                    .remedy_is("omit the flag"),
             ),
             false => Ok(()),
         }
@@ -305,15 +307,18 @@ impl<'a> GuidedInit<'a> {
     fn run_ceremony(&self, approvals: &[PathBuf]) -> Result {
         let marker = self.instance.etc(INIT_MARKER);
         if let Some(file) = self.leftovers().first().filter(|_| !marker.exists()) {
-            return Err(conflict(format!("{} exists already", file.display()))
-                .remedy_is("find out whose it is. Move it away, or name another --out"));
+            return Err(
+                conflict(format!("{} already exists", file.display())).remedy_is(
+                    "check who created it. Then move it elsewhere, or pass a different --out",
+                ),
+            );
         }
 
         let lock = File::create(&marker).map_err(create_error(&marker))?;
         if lock.try_lock().is_err() {
             return Err(
                 conflict("this D-TA's ceremony is under way in another process")
-                    .remedy_is("let it end, and run the same command again"),
+                    .remedy_is("wait for it to finish, and run the same command again"),
             );
         }
         // The ceremony inherits the lock, since it may outlive this process.
@@ -356,19 +361,19 @@ impl<'a> GuidedInit<'a> {
         };
 
         let note = format!(
-            "An earlier ceremony was killed before it had founded the D-TA. Its files are now in {}, and its shares \
-             open nothing. It may have left keys on the HSM token too, which the vendor's tool can remove.",
+            "An earlier ceremony was killed before it had initialised the D-TA. Its files are now in {}, and its \
+             shares are unusable. It may have left keys on the HSM token too, which the vendor's tool can remove.",
             aside.display()
         );
         print_wrapped("note: ", &note);
         Ok(())
     }
 
-    fn verify_records(&self) -> Result {
+    fn verify_records(&self, show_fingerprints: bool) -> Result {
         let marker = self.instance.etc(INIT_MARKER);
         if !self.out.exists() && !marker.exists() {
             let what = format!("the ceremony's records are not in {}", self.out.display());
-            return Err(conflict(what).remedy_is("leave out --plan and --out"));
+            return Err(conflict(what).remedy_is("omit --plan and --out"));
         }
         if !self.out.exists() {
             let what = format!(
@@ -376,12 +381,12 @@ impl<'a> GuidedInit<'a> {
                 self.out.display()
             );
             return Err(failed(what).remedy_is(format!(
-                "run this command in the ceremony's directory. If you have verified them by hand, remove {}",
+                "run this command in the ceremony's directory. If you have verified the records by hand, remove {}",
                 marker.display()
             )));
         }
 
-        steps::verify_records(&self.out, &self.plan)?;
+        steps::verify_records(&self.out, &self.plan, show_fingerprints)?;
         ceremony::cli::current_set_plan::store(
             self.instance,
             1,
@@ -415,7 +420,7 @@ impl<'a> GuidedInit<'a> {
         print_wrapped(
             "",
             &format!(
-                "Each holder copies their share from {}, and keeps it: the D-TA needs its holders after every restart.",
+                "Each holder copies their share from {}, and keeps it: the D-TA must be unlocked by its holders after every restart.",
                 self.out.display()
             ),
         );
@@ -424,7 +429,7 @@ impl<'a> GuidedInit<'a> {
         steps::print_remaining_steps(self.instance);
         print_wrapped(
             "Next: ",
-            "register a login's request with `dta customer accept FILE`.",
+            "register a login service's request with `dta customer accept FILE`.",
         );
         Ok(())
     }

@@ -16,7 +16,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub struct JoinAndWaitArgs {
     #[command(flatten)]
     join: JoinSplitArgs,
-    /// Then wait until this D-TA has its part, and make the backup without which the split cannot finish.
+    /// After joining, wait until this D-TA has its threshold share, and create the backup that is required to finish
+    /// the split.
     #[arg(long, conflicts_with_all = ["request", "show", "abort"])]
     wait: bool,
 }
@@ -29,8 +30,9 @@ pub fn join(JoinAndWaitArgs { join, wait }: &JoinAndWaitArgs) -> Result {
     let socket = &join.socket;
     let name = || join.name.clone();
     let instance = socket.instance()?.ok_or_else(|| {
-        usage("--wait needs a D-TA that `dta found` or `dta setup` has laid out")
-            .remedy_is("leave it out, and run `dta backup` once the customer has its new file")
+        usage("--wait needs a D-TA that was set up by `dta init` or `dta setup`").remedy_is(
+            "omit --wait, and run `dta backup` once the customer has its new customer.toml",
+        )
     })?;
 
     let has_new_share = || -> Result<bool> {
@@ -61,10 +63,12 @@ pub fn join(JoinAndWaitArgs { join, wait }: &JoinAndWaitArgs) -> Result {
     }
 
     if !has_new_share()? {
-        return Err(conflict("the split has ended without a part for this D-TA")
-            .remedy_is("ask the customer what has happened"));
+        return Err(
+            conflict("the split has ended without a threshold share for this D-TA")
+                .remedy_is("ask the customer what has happened"),
+        );
     }
 
-    terminal_io::print_line("This D-TA has its part.");
+    terminal_io::print_line("This D-TA has its threshold share.");
     backup::create(&instance, InstanceKind::Dta).map(drop)
 }

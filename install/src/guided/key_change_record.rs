@@ -111,7 +111,7 @@ impl KeyChangeRecord {
         let read = serde_json::from_str(&files::read_json(&file, MAX_FILE_LEN)?);
         read.map(Some).map_err(|error| {
             failed(format!("{} is damaged: {error}", file.display())).remedy_is(
-                "put it back from a backup, or remove it and run `dta login request --new-keys`",
+                "restore it from a backup, or remove it and run `dta login request --new-keys`",
             )
         })
     }
@@ -194,8 +194,8 @@ impl KeyChangeRecord {
     /// A note about the pending key's age. Only the operator can know of a compromise that has raised no alarm.
     pub(super) fn key_age_note(&self, instance: &Instance) -> String {
         format!(
-            "the new signing key is from {}. If somebody may have copied the login's directory since, remove {}, and \
-             run `dta login request --new-keys` again.",
+            "the new signing key was generated on {}. If somebody may have copied the login service's directory \
+             since, remove {}, and run `dta login request --new-keys` again.",
             format_time(self.made),
             instance.etc(PENDING_KEY_FILE).display()
         )

@@ -1,4 +1,4 @@
-//! The guided commands. To set up a login service: `dta found` at each D-TA, then `dta login request`,
+//! The guided commands. To set up a login service: `dta init` at each D-TA, then `dta login request`,
 //! `dta customer accept` and `dta login start`. A further D-TA is added in the same way, with `dta login change` and
 //! `dta customer join`. So are new keys, with `dta login request --new-keys`.
 //!

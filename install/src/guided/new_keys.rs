@@ -62,11 +62,9 @@ pub(super) fn find_key_change(
                 args.answers.is_empty() && args.remove.is_empty() && args.threshold.is_none();
             let is_repeated = command == agreed.command;
             if !agreed.is_finished && !is_bare && !is_repeated {
-                return Err(
-                    conflict("the last change of keys is not finished").remedy_is(
-                        "finish it with `dta login change`, and then run this command again",
-                    ),
-                );
+                return Err(conflict("the last key rotation is not finished").remedy_is(
+                    "finish it with `dta login change`, and then run this command again",
+                ));
             }
 
             // The answers may be long gone when the time of a theft comes out.
@@ -110,9 +108,9 @@ pub(super) fn change(
     let was_stolen = config.previous.as_ref().is_some_and(|old| old.new_pin);
     if args.stolen && !was_stolen {
         return Err(conflict(
-            "these keys are in force already, so --stolen cannot take effect any more",
+            "these keys are in effect already, so --stolen can no longer be applied",
         )
-        .remedy_is(format!("get newer ones with `{REQUEST_COMMAND}`")));
+        .remedy_is(format!("request new keys with `{REQUEST_COMMAND}`")));
     }
 
     // The operator may learn the time of the theft only after the first run.
@@ -163,7 +161,7 @@ pub(super) fn change(
         // Earlier copies of the database open only with the old keys.
         backup::create(instance, InstanceKind::Login)?;
         key_set::delete_old(instance)?;
-        terminal_io::print_line("The old private keys are deleted. That backup has them.");
+        terminal_io::print_line("The old private keys were deleted. They remain in that backup.");
     }
 
     call_verifier::<()>(&config, &LoginOperatorRequest::Reload)?;
@@ -220,7 +218,7 @@ fn switch_keys(
     print_heading(1, STEPS, "the D-TAs");
     answers.iter().for_each(ReceivedAnswer::print);
     for name in &args.remove {
-        terminal_io::print_line(&format!("{name} leaves."));
+        terminal_io::print_line(&format!("{name} will be removed."));
     }
     print_consequences(&config, &status, is_stolen, threshold);
     print_wrapped("note: ", &key_change.key_age_note(instance));
@@ -237,8 +235,8 @@ fn switch_keys(
     suspects.preview()?;
     confirm(
         args.yes,
-        "Has each operator read the same words to you, and do you replace all keys?",
-        "nothing was changed; if the words differ, ask for that answer again",
+        "Has each operator confirmed their fingerprint, and do you replace all keys?",
+        "nothing was changed; if the fingerprints differ, ask that operator to resend the answer file",
     )?;
 
     print_heading(2, STEPS, "the new keys");
@@ -285,7 +283,7 @@ fn switch_keys(
     }
     keys.install(instance)?;
     terminal_io::print_line(&format!(
-        "{} names the new keys.",
+        "{} now lists the new keys.",
         instance.config_file("verifier").display()
     ));
     Ok(agreed)
@@ -298,12 +296,12 @@ fn usable_key(
 ) -> Result<SigningKey> {
     let ask_again = |what| {
         conflict(what).remedy_is(format!(
-            "run `{REQUEST_COMMAND}` again, and get new answers"
+            "run `{REQUEST_COMMAND}` again, and get new answer files from the D-TAs"
         ))
     };
     if key_change.may_be_stolen(Some(status)) {
         return Err(ask_again(
-            "the alarm began after the request for new keys, so the thief may have that key too",
+            "the alarm was raised after the new keys were requested, so the attacker may have the new signing key too",
         ));
     }
 
@@ -323,7 +321,7 @@ fn ensure_ready_for_key_change(status: &VerifierStatus, is_stolen: bool) -> Resu
         .is_none_or(|logs| logs.accounts.is_empty())
     {
         return refusal(
-            "the verifier that runs here is of an earlier release",
+            "the verifier on this machine runs an earlier release",
             "restart it",
         );
     }
@@ -334,28 +332,29 @@ fn ensure_ready_for_key_change(status: &VerifierStatus, is_stolen: bool) -> Resu
     {
         return refusal(
             "the verifiers differ in their release or their settings",
-            "upgrade them all, or stop those that `dta status` names",
+            "upgrade all verifiers, or stop the ones that `dta status` reports as different",
         );
     }
     if status.health.reason.as_deref() == Some(OTHER_KEY_REASON) {
         return refusal(
-            "this verifier's signing key is not the site's",
-            "put the site's key back into customer.toml, and reload",
+            "this verifier's signing key differs from the login service's",
+            "set the login service's signing key in customer.toml, and reload",
         );
     }
     if !counts.waiting_for.is_empty() {
         return refusal(
-            "the restored database still waits for revocations that only the old customer can read",
-            "mend what `dta status` says, or overrule with `dta login resume`",
+            "the restored database is still waiting for revocation lists, which can be fetched only with the old customer account",
+            "fix the problem that `dta status` reports, or override this with `dta login resume`",
         );
     }
     if counts.move_until.is_some() && counts.devices_to_move > 0 && !is_stolen {
         return refusal(
             &format!(
-                "{} not moved to the present keys yet",
+                "{} not migrated to the current keys yet",
                 pluralise_with(counts.devices_to_move, "device has", "devices have")
             ),
-            "wait until they have, or until their last day. After a theft, pass --stolen, and invite them again",
+            "wait until the devices have migrated, or until the deadline. After a compromise, pass --stolen, and \
+             invite the devices' users again",
         );
     }
     Ok(())
@@ -385,10 +384,10 @@ fn ensure_new_customers(
         let mut old_keys = old().flat_map(|one| one.keys.values());
         if has_old_name || old_keys.any(|old| dta.keys.values().any(|new| new == old)) {
             return Err(refused(format!(
-                "{} names the old customer or one of its master keys",
+                "{} refers to the old customer account or one of its master keys",
                 file.display()
             ))
-            .remedy_is("have that operator accept the request as a new customer"));
+            .remedy_is("have that D-TA's operator accept the request under a new customer name"));
         }
     }
 
@@ -408,7 +407,7 @@ fn validate_membership(
         .find(|name| pinned.dtas.iter().all(|dta| dta.name != **name))
     {
         return Err(usage(format!(
-            "--remove: {name:?} is no D-TA of this login"
+            "--remove: {name:?} is not a D-TA of this login service"
         )));
     }
 
@@ -426,22 +425,25 @@ fn validate_membership(
         let name = &dta.name;
 
         if answered > 1 {
-            return Err(
-                usage(format!("two machines of the party of {name} have answered")).remedy_is(
-                    "pass one answer for each party, and add second machines afterwards",
-                ),
-            );
+            return Err(usage(format!(
+                "two answer files come from the organisation that runs {name}"
+            ))
+            .remedy_is(
+                "pass one answer file for each organisation, and add an organisation's additional machines afterwards",
+            ));
         }
         if answered == 0 && !args.remove.iter().any(|other| is_of_its_party(&other)) {
             return Err(
-                usage(format!("the answer of {name} is missing")).remedy_is(format!(
-                    "pass it too, or leave that D-TA out with --remove {name}"
+                usage(format!("the answer file from {name} is missing")).remedy_is(format!(
+                    "pass that answer file too, or leave that D-TA out with --remove {name}"
                 )),
             );
         }
         if answering.contains(&name) && args.remove.contains(name) {
-            return Err(usage(format!("--remove: {name} has answered"))
-                .remedy_is("pass no answer of a D-TA that leaves"));
+            return Err(usage(format!(
+                "--remove: an answer file from {name} was also given"
+            ))
+            .remedy_is("do not pass an answer file from a D-TA that you remove"));
         }
     }
 
@@ -449,11 +451,11 @@ fn validate_membership(
     let needed = in_force.map_or(pinned.dtas.len(), usize::from);
     if answers.len() < needed {
         return Err(usage(format!(
-            "it takes {} today to impersonate a user, and only {} would be left",
+            "impersonating a user currently requires {}, but only {} would be left after this change",
             pluralise(needed, "D-TA"),
             answers.len()
         ))
-        .remedy_is("have another D-TA accept the request, and pass its answer too"));
+        .remedy_is("have another D-TA accept the request, and pass its answer file too"));
     }
 
     if args
@@ -461,7 +463,7 @@ fn validate_membership(
         .is_some_and(|it| !(2..=answers.len()).contains(&it.into()))
     {
         return Err(usage(
-            "--threshold must be at least 2, and at most the number of answers",
+            "--threshold must be at least 2, and at most the number of answer files",
         ));
     }
     Ok(args.threshold.or(in_force))
@@ -504,9 +506,11 @@ fn print_consequences(
     threshold: Option<u8>,
 ) {
     let print_item = |text: &str| print_wrapped("  - ", text);
-    terminal_io::print_line("\nThe login gets a new signing key, server share and ID token keys.");
+    terminal_io::print_line(
+        "\nThe login service gets a new signing key, server share and ID token keys.",
+    );
     print_item(
-        "All sessions, refresh tokens and invitations end. Users, groups and applications stay.",
+        "All sessions, refresh tokens and invitations are invalidated. Users, groups and applications are kept.",
     );
 
     let pin = if is_stolen {
@@ -515,7 +519,7 @@ fn print_consequences(
         ""
     };
     print_item(&format!(
-        "Each device moves at its next login within {} days{pin}.",
+        "Each device migrates at its next sign-in within {} days{pin}.",
         days_to_move(is_stolen)
     ));
 
@@ -532,7 +536,7 @@ fn print_consequences(
 
     if let Some(threshold) = threshold {
         print_item(&format!(
-            "The login needs all D-TAs until they have split the new key. {}",
+            "The login service needs all D-TAs until they have split the new key. {}",
             describe_threshold(threshold)
         ));
     }
@@ -542,10 +546,12 @@ fn print_consequences(
 
     print_item("Backups get a new recovery key.");
     if config.stock_clients {
-        print_item("MIRACL's client is turned off, because its devices cannot move.");
+        print_item("MIRACL's client is turned off, because its devices cannot migrate.");
     }
 
-    terminal_io::print_line("\nThe thief may also have these, which you must replace yourself:");
+    terminal_io::print_line(
+        "\nYou must replace these yourself, because the attacker may have them too:",
+    );
     print_item("the TLS keys of the portal and the console, with `dta certificate install`");
     if config.database.is_some() {
         print_item("the password of PostgreSQL");
@@ -729,8 +735,8 @@ fn reload_and_wait(instance: &Instance, config: &Config) -> Result {
     let status: VerifierStatus = call_verifier(config, &LoginOperatorRequest::Status)?;
     let keeps_out = status.health.reason.as_deref() == Some(OTHER_KEY_REASON);
     if keeps_out && status.cluster.is_some_and(|cluster| !cluster.agrees()) {
-        return Err(conflict("the login's other machines still have the old keys, and only they serve").remedy_is(format!(
-            "copy {} to each, and run `dta login change --from COPY` there. Then run the same command here again",
+        return Err(conflict("the login service's other machines still have the old keys, and only those machines serve requests").remedy_is(format!(
+            "copy {} to each machine, and run `dta login change --from COPY` there. Then run the same command here again",
             instance.config_dir().display()
         )));
     }
@@ -738,7 +744,7 @@ fn reload_and_wait(instance: &Instance, config: &Config) -> Result {
     if !steps::wait_until(|| steps::is_login_ready(instance)) {
         return Err(steps::login_not_ready_error(instance));
     }
-    terminal_io::print_line("The database is sealed under the new keys, and people can log in.");
+    terminal_io::print_line("The database now uses the new keys, and users can sign in.");
     Ok(())
 }
 
@@ -755,11 +761,12 @@ fn acknowledge_alarm(
     let is_open = findings.unacknowledged() > 0;
 
     if is_open && !answers_a_theft || findings.unknown.iter().any(|one| one.keyid == in_use) {
-        return Err(
-            conflict("an alarm is open, which these keys do not answer").remedy_is(format!(
-                "find out how keys leave the login, and get newer ones with `{REQUEST_COMMAND}`"
-            )),
-        );
+        return Err(conflict(
+            "there is an unacknowledged alarm that this key rotation does not resolve",
+        )
+        .remedy_is(format!(
+            "find out how the keys were leaked, and request new keys with `{REQUEST_COMMAND}`"
+        )));
     }
 
     let mut old = agreed.to_suspend.iter();
@@ -797,11 +804,14 @@ fn print_summary(instance: &Instance, config: &Config, agreed: &ConfirmedKeyChan
     }
 
     let until = last_day
-        .map(|day| format!(" Devices can move until {day}."))
+        .map(|day| format!(" Devices can migrate until {day}."))
         .unwrap_or_default();
     print_wrapped(
         "",
-        &format!("\nThe login has new keys from {}.{until}", dtas.join(", ")),
+        &format!(
+            "\nThe login service has new keys from {}.{until}",
+            dtas.join(", ")
+        ),
     );
     print_next_steps(config, agreed)?;
 
@@ -828,14 +838,14 @@ fn print_next_steps(config: &Config, agreed: &ConfirmedKeyChange) -> Result {
     if !open.is_empty() {
         print_wrapped(
             "Next: ",
-            "once every old customer is suspended, run `dta login acknowledge`. Until then, `dta doctor` fails.",
+            "once every D-TA has suspended the old customer account, run `dta login acknowledge`. Until then, `dta doctor` fails.",
         );
     }
 
     let blocked = blocked_users(config)?;
     if !blocked.is_empty() {
         let next = format!(
-            "the old customer has revoked devices of these users, who need `dta user invite`: {}",
+            "these users had devices revoked under the old customer account, and need `dta user invite`: {}",
             blocked.join(", ")
         );
         print_wrapped("Next: ", &next);
@@ -859,12 +869,14 @@ pub(super) fn take_from(instance: &Instance, first: &Path, is_agreed: bool) -> R
     let theirs = Config::read(&first.join("verifier.toml"))?;
     let refusal = |what: &str| {
         Err(refused(format!("{} {what}", first.display())).remedy_is(
-            "copy the directory of the machine on which `dta login change` has made the new keys",
+            "copy the directory of the machine on which `dta login change` generated the new keys",
         ))
     };
 
     if theirs.issuer != own.issuer || own.database.is_none() {
-        return refusal("is not of a login that shares its database with this machine");
+        return refusal(
+            "does not belong to a login service that shares its database with this machine",
+        );
     }
 
     let number = KeyChangeRecord::key_number(&theirs);
@@ -876,13 +888,13 @@ pub(super) fn take_from(instance: &Instance, first: &Path, is_agreed: bool) -> R
         return refusal("has no newer keys than this machine");
     };
     if theirs.customer.file_name() != Some("customer.toml".as_ref()) {
-        return refusal("is from the middle of a change");
+        return refusal("was copied during an unfinished key rotation");
     }
 
     let keys = read_key_set(instance, first)?;
     confirm(
         is_agreed,
-        "Replace all keys of the login on this machine?",
+        "Replace all keys of the login service on this machine?",
         "nothing was changed",
     )?;
 
@@ -910,12 +922,12 @@ pub(super) fn take_from(instance: &Instance, first: &Path, is_agreed: bool) -> R
 
     print_wrapped(
         "",
-        "This machine has the new keys. It serves again once every running verifier has them.",
+        "This machine has the new keys. It resumes service once every running verifier has them.",
     );
     print_wrapped(
         "Next: ",
         &format!(
-            "delete {}. After the last machine, run `dta login change` on the first.",
+            "delete {}. After you have updated all machines, run `dta login change` on the first machine.",
             first.display()
         ),
     );

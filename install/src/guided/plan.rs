@@ -24,31 +24,33 @@ use crate::steps::DtaSubprocess;
 
 const HOLDERS: RequiredInput = RequiredInput {
     what: "the holders",
-    remedy: "pass --holder-pub for each, or --plan",
+    remedy: "pass --holder-pub for each holder, or --plan",
 };
 const QUORUM: RequiredInput = RequiredInput {
     what: "the number of holders who are needed",
-    remedy: "pass --m, and --domain-m for a domain set",
+    remedy: "pass --m, and --domain-m for a recovery quorum (domain set)",
 };
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
 pub(crate) struct ParticipantArgs {
-    /// The public file that a holder has made with `dta holder new`; repeat for each holder.
+    /// The public key file that a holder has created with `dta holder new`; repeat for each holder.
     #[arg(long = "holder-pub", value_name = "FILE")]
     pub(crate) holders: Vec<PathBuf>,
-    /// Make this holder's key in the current directory, as for a trial; repeat for several.
+    /// Generate this holder's key in the current directory, for example for a trial; repeat for several.
     #[arg(long = "new-holder", value_name = "NAME")]
     pub(crate) new_holders: Vec<HolderName>,
     /// How many holders are needed to unlock.
     #[arg(long)]
     pub(crate) m: Option<u8>,
-    /// The public file of a domain holder, who helps to recover the D-TA if its HSM is lost; repeat for each.
+    /// The public key file of a holder in the recovery quorum (domain set), which recovers the D-TA if its HSM is lost;
+    /// repeat for each holder.
     #[arg(long = "domain-pub", value_name = "FILE")]
     pub(crate) domain: Vec<PathBuf>,
-    /// How many domain holders are needed for that.
+    /// How many holders of the recovery quorum (domain set) are needed to recover the D-TA.
     #[arg(long, value_name = "M", requires = "domain")]
     pub(crate) domain_m: Option<u8>,
-    /// The public file of an approver, who signs the plan before it is carried out; repeat for each, at least twice.
+    /// The public key file of an approver, who signs the plan before it is carried out. Repeat for each approver; at
+    /// least two are required.
     #[arg(long = "approver-pub", value_name = "FILE")]
     pub(crate) approvers: Vec<PathBuf>,
     /// For a plan with approvers: an approval, or a directory of them; repeat for several [default: this directory].
@@ -81,7 +83,7 @@ impl CeremonyPlanner<'_> {
         let shown = self.file.display();
         if self.file.exists() {
             self.ensure_flags_match_plan(
-                "remove it, or leave out the flags that name people to carry it out",
+                "remove the plan file. To use the existing plan instead, omit the flags that specify holders or approvers",
             )?;
         } else {
             files::create(self.file, &self.draft()?, FileVisibility::Public)?;
@@ -94,8 +96,8 @@ impl CeremonyPlanner<'_> {
             )
             .map_err(|error| {
                 let remedy = format!(
-                    "{}. To have another plan written, remove {shown}",
-                    error.remedy().unwrap_or("mend the plan")
+                    "{}. To generate a new plan, remove {shown}",
+                    error.remedy().unwrap_or("fix the plan")
                 );
                 error.remedy_is(remedy)
             })?;
@@ -108,17 +110,17 @@ impl CeremonyPlanner<'_> {
 
         let (question, again, for_others) = match self.recovery {
             None => (
-                "Found the D-TA by this plan?",
-                format!("`dta found {}`", self.instance.name),
+                "Initialise the D-TA with this plan?",
+                format!("`dta init {}`", self.instance.name),
                 format!(
-                    "For an admin set, say no, and write {shown} anew with `dta ceremony plan`."
+                    "To split the HSM's SO PIN among holders (an admin set), answer no, and regenerate {shown} with `dta ceremony plan`."
                 ),
             ),
             Some(_) => (
-                "Recover the D-TA by this plan?",
+                "Recover the D-TA with this plan?",
                 "the same command".to_owned(),
                 format!(
-                    "All of them must be here. For other holders, say no, remove {shown}, and pass --holder-pub for each."
+                    "All holders must be present. To choose other holders, answer no, remove {shown}, and pass --holder-pub for each."
                 ),
             ),
         };
@@ -126,19 +128,21 @@ impl CeremonyPlanner<'_> {
         print_wrapped(
             "",
             &format!(
-                "Each holder now checks that the six words under their name are their own. {for_others}"
+                "Each holder now checks that the six-word fingerprint under their name is their own. {for_others}"
             ),
         );
         confirm(
             self.yes,
             question,
-            &format!("{again} asks again; for another plan, edit or remove {shown} first"),
+            &format!(
+                "run {again} to be asked again; to use a different plan, edit or remove {shown} first"
+            ),
         )?;
 
         // The ceremony reads the file again, and the question may have been open for long.
         if fs::read(self.file).ok() != text {
             return Err(conflict(format!("{shown} has changed since it was shown"))
-                .remedy_is(format!("run {again}, which shows it as it is now")));
+                .remedy_is(format!("run {again} to review the changed plan")));
         }
         Ok(approvals)
     }
@@ -196,7 +200,7 @@ impl CeremonyPlanner<'_> {
 
         match flags.into_iter().find(|(_, is_in_plan)| !is_in_plan) {
             Some((flag, _)) => Err(conflict(format!(
-                "{} holds another plan than {flag} asks for",
+                "the plan in {} does not match {flag}",
                 self.file.display()
             ))
             .remedy_is(remedy)),
@@ -246,7 +250,8 @@ impl CeremonyPlanner<'_> {
         if self.is_interactive() && approvers.is_empty() && kept.is_none() {
             print_wrapped(
                 "",
-                "Approvers sign the plan beforehand. Without two or more, everybody must trust you to have named the right holders.",
+                "Approvers sign the plan beforehand. Without at least two approvers, everybody must trust that you \
+                 have listed the right holders.",
             );
             approvers = self.ask_for_people("approver", 2, true)?;
         }
@@ -322,18 +327,19 @@ impl CeremonyPlanner<'_> {
             HOLDERS.ensure_can_ask()?;
             print_wrapped(
                 "",
-                "Each holder makes a key on their own machine, with `dta holder new NAME`, and sends you \
+                "Each holder generates a key on their own machine, with `dta holder new NAME`, and sends you \
                  NAME.holder.pub. For a trial, type a name in place of a file.",
             );
             holders = self.ask_for_people("holder", 1, false)?;
         }
-        let m = ask_threshold(args.m, holders.len(), "holders must come to unlock it")?;
+        let m = ask_threshold(args.m, holders.len(), "holders are needed to unlock it")?;
 
         let mut domain = args.domain.clone();
         if self.is_interactive() && domain.is_empty() {
             print_wrapped(
                 "",
-                "A domain set is a second group of holders. Without one, the D-TA is lost for good when its HSM breaks.",
+                "A domain set is a second group of holders, the recovery quorum. Without one, the D-TA is lost \
+                 permanently when its HSM breaks.",
             );
             domain = self.ask_for_people("domain holder", 1, true)?;
         }
@@ -342,7 +348,7 @@ impl CeremonyPlanner<'_> {
             ask_threshold(
                 args.domain_m,
                 domain.len(),
-                "domain holders must come to recover it",
+                "domain holders are needed to recover it",
             )
         });
         let domain_m = domain_m.transpose()?;
@@ -374,8 +380,8 @@ impl CeremonyPlanner<'_> {
                 Ok(name) if !typed.contains('.') && !Path::new(&typed).is_file() => {
                     let public = public_path(Path::new(""), &name);
                     let question = match public.exists() {
-                        true => format!("{} exists already. Use that key?", public.display()),
-                        false => format!("Make a key for {name} on this machine?"),
+                        true => format!("{} already exists. Use that key?", public.display()),
+                        false => format!("Generate a key for {name} on this machine?"),
                     };
                     if terminal_io::ask_yes(&question)? {
                         people.push(self.new_holder(&name, None)?);
@@ -406,7 +412,7 @@ impl CeremonyPlanner<'_> {
     fn new_holder(&self, name: &HolderName, passphrase: Option<&PathBuf>) -> Result<PathBuf> {
         let public = public_path(Path::new(""), name);
         if public.exists() {
-            let note = format!("{name} keeps the key in {}.", public.display());
+            let note = format!("{name} uses the existing key in {}.", public.display());
             print_wrapped("note: ", &note);
         } else {
             let new = DtaSubprocess::new("holder new")?.arg(name.as_str());
@@ -419,7 +425,7 @@ impl CeremonyPlanner<'_> {
 fn ask_for_last_plan(chain: &ManifestChain) -> Result<Option<CeremonyPlan>> {
     print_wrapped(
         "",
-        "If this D-TA has approvers, name the plan of its last founding, reshare or recovery to keep them.",
+        "To keep this D-TA's approvers, if it has any, enter the plan file of its latest ceremony (initialisation, reshare or recovery).",
     );
 
     flag_or_prompt(None, "the last plan, or the word none: ", HOLDERS, |text| {
@@ -429,7 +435,7 @@ fn ask_for_last_plan(chain: &ManifestChain) -> Result<Option<CeremonyPlan>> {
         match current_set_plan::read(Path::new(text)) {
             Some(plan) if current_set_plan::matches_chain(&plan, chain) => Ok(Some(plan)),
             Some(_) => Err(format!(
-                "{text} is not the plan that dealt this backup's shares"
+                "{text} is not the plan that created this backup's shares"
             )),
             None => Err("expected a file with a valid plan, or the word none".to_owned()),
         }

@@ -26,27 +26,28 @@ use client::failure;
 
 const DEFAULT_PERMIT_DAYS: u32 = PermitWindow::FOR_NEW_CUSTOMERS.days();
 
-/// Make a login's signing key, and print the text that asks D-TAs to serve it.
+/// Generate a login service's signing key, and print its registration request for the D-TAs.
 ///
-/// Send the text to the operator of each D-TA. It holds no secret. Run again, the command prints the same text.
+/// Send the request to the operator of each D-TA. It contains no secrets. Running the command again prints the same
+/// request.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta login request https://login.example > login.request\n  \
     dta login request --new-keys > login.request"
 )]
 pub struct LoginRequestArgs {
-    /// The address at which people and applications will reach the login. It can never change. A login that is set up
-    /// knows it.
+    /// The address at which people and applications will reach the login service. It can never change. You can omit it
+    /// once the login service is set up.
     #[arg(value_name = "URL")]
     issuer: Option<Origin>,
-    /// The login's name at the D-TAs [default: its host name, with hyphens for dots].
+    /// The login service's name at the D-TAs [default: its host name, with hyphens for dots].
     #[arg(long, value_name = "NAME")]
     customer: Option<CustomerId>,
-    /// For how many days the login may fetch permits, today included. Seven days cover a D-TA that is down over a long
-    /// weekend [default: 7].
+    /// For how many days the login service may fetch time permits, today included. Seven days cover a D-TA that is down
+    /// over a long weekend [default: 7].
     #[arg(long, value_name = "DAYS")]
     permit_days: Option<u32>,
-    /// Ask to become a new customer, so that `dta login change` can replace all of the login's keys.
+    /// Request registration as a new customer, so that `dta login change` can replace all of the login service's keys.
     #[arg(long, conflicts_with = "issuer")]
     new_keys: bool,
     /// Write the request to this file, and not to standard output.
@@ -74,7 +75,7 @@ pub(super) fn request(args: &LoginRequestArgs) -> Result {
             "a D-TA on this machine is called {}",
             instance.name
         ))
-        .remedy_is("give the login another --site"));
+        .remedy_is("choose a different name for the login service with --instance"));
     }
 
     let file = instance.etc(REQUEST_FILE);
@@ -90,7 +91,8 @@ pub(super) fn request(args: &LoginRequestArgs) -> Result {
 
     let issuer = (args.issuer.clone()).or(earlier.as_ref().map(|it| it.issuer.clone()));
     let issuer = issuer.ok_or_else(|| {
-        usage("the login's address is missing").remedy_is("name it, as in https://login.example")
+        usage("the login service's address is missing")
+            .remedy_is("specify the address, for example https://login.example")
     })?;
     let customer = match (&args.customer, &earlier) {
         (Some(customer), _) => customer.clone(),
@@ -126,11 +128,13 @@ pub(super) fn request(args: &LoginRequestArgs) -> Result {
         let customer = &earlier.customer;
         let days = earlier.permit_window_days.days();
         let what = format!(
-            "this login has made another request, for {issuer} as {customer}, with --permit-days {days}"
+            "this login service has already created a different request, for {issuer} as {customer}, with --permit-days {days}"
         );
         return Err(conflict(what).remedy_is(match is_set_up {
-            true => "for a second login on this machine, pass another --site".to_owned(),
-            false => format!("to give that one up, remove {}", file.display()),
+            true => {
+                "for a second login service on this machine, pass another --instance".to_owned()
+            }
+            false => format!("to discard that request, remove {}", file.display()),
         }));
     }
 
@@ -141,7 +145,7 @@ pub(super) fn request(args: &LoginRequestArgs) -> Result {
     )?;
 
     let next = match is_set_up {
-        true => "`dta login change`, unless you only ask for more days",
+        true => "`dta login change`, unless you are only raising --permit-days",
         false => "`dta login start`",
     };
     print_request(&request, &out, next)
@@ -156,8 +160,8 @@ fn request_new_keys(
     if instance.etc(OLD_KEYS_FILE).exists()
         && last.as_ref().is_some_and(|last| last.is_in_force(instance))
     {
-        return Err(conflict("the last change of keys is not finished")
-            .remedy_is("finish it with `dta login change`, and then ask again"));
+        return Err(conflict("the last key rotation is not finished")
+            .remedy_is("finish it with `dta login change`, and then run this command again"));
     }
 
     let is_as_asked = |request: &CustomerRegistrationRequest| {
@@ -218,13 +222,15 @@ fn next_customer_name(in_use: &CustomerId, number_in_use: u32, number: u32) -> R
         .strip_suffix(&ending)
         .unwrap_or(in_use.as_str());
     let name = format!("{stem}-{number}").parse();
-    name.map_err(|error| usage(error).remedy_is("choose one with --customer"))
+    name.map_err(|error| usage(error).remedy_is("choose a customer name with --customer"))
 }
 
 fn ensure_not_machine_customer(customer: &CustomerId) -> Result {
     if customer.as_str().ends_with(mpin::pass::CUSTOMER_SUFFIX) {
-        return Err(usage(format!("the name {customer} is kept for machines"))
-            .remedy_is("choose another with --customer"));
+        return Err(usage(format!(
+            "the name {customer} is reserved for machine credentials"
+        ))
+        .remedy_is("choose a different name with --customer"));
     }
     Ok(())
 }
@@ -244,19 +250,21 @@ fn print_request(
     out.write(&request.to_armour())?;
     print_wrapped(
         "",
-        "Send this request to the operator of each D-TA, and read its words to them on the phone:",
+        "Send this request to the operator of each D-TA, and confirm its fingerprint with them by phone:",
     );
     print_hash("sha256", &request.hash().0);
     print_wrapped(
         "Next: ",
-        &format!("each operator runs `dta customer accept FILE`. Pass their answers to {next}."),
+        &format!(
+            "each operator runs `dta customer accept FILE`. Pass their answer files to {next}."
+        ),
     );
     Ok(())
 }
 
 fn default_customer_name(issuer: &Origin) -> Result<CustomerId> {
     let name = issuer.host().replace('.', "-").parse();
-    name.map_err(|error| usage(error).remedy_is("choose one with --customer"))
+    name.map_err(|error| usage(error).remedy_is("choose a customer name with --customer"))
 }
 
 /// Reconstructs the request of a login service that `dta setup` has set up without one.
@@ -294,7 +302,7 @@ fn key_in_use(pins: &client::Config) -> Result<String> {
     let key = pins
         .key
         .as_ref()
-        .ok_or_else(|| failed("customer.toml names no `key_file`"))?;
+        .ok_or_else(|| failed("customer.toml does not set `key_file`"))?;
     Ok(key.verifying_key().to_pem())
 }
 

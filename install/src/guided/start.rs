@@ -36,38 +36,42 @@ const ADMINISTRATOR: RequiredInput = RequiredInput {
     remedy: "pass --admin",
 };
 
-/// Take the D-TAs' answers, set up and start the login with its console, and invite the first administrator.
+/// Set up and start the login service and its console from the D-TAs' answer files, and invite the first administrator.
 ///
-/// It asks for whatever the flags do not say. If it stops, run it again: it goes on where it was. Once the
-/// first administrator is invited, it invites nobody else.
+/// It prompts for anything that the flags do not set. If it is interrupted, run it again: it resumes where it stopped.
+/// Once the first administrator is invited, it invites nobody else.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta login start east.answer west.answer\n  \
     dta login start east.answer west.answer --admin alice --self-signed --yes"
 )]
 pub struct LoginStartArgs {
-    /// The text of `dta customer accept` from each D-TA. Each may be a whole mail.
+    /// Files with the output of `dta customer accept` from each D-TA. Each may be a complete email.
     #[arg(value_name = "ANSWER", required = true)]
     answers: Vec<PathBuf>,
     /// The user name of the first administrator.
     #[arg(long, value_name = "NAME")]
     admin: Option<String>,
-    /// If an earlier run has invited that administrator, do not replace the invitation. For scripts that run twice.
+    /// If an earlier run has invited the first administrator, do not replace the invitation. Use this in scripts that
+    /// may run more than once.
     #[arg(long, requires = "admin")]
     keep_invitation: bool,
-    /// Allow a login with one D-TA, whose operators can then impersonate every user.
+    /// Allow a login service with one D-TA, whose operators can then impersonate every user.
     #[arg(long)]
     single_dta: bool,
-    /// Make the D-TAs a group, in which so many are enough [default: with three or more, a terminal asks].
+    /// Combine the D-TAs into a threshold group, and set how many of them are required [default: prompt if there are
+    /// three or more].
     #[arg(long, value_name = "NUMBER")]
     threshold: Option<u8>,
-    /// Exit with 6 instead of waiting for the operators of that group. Run it again later.
+    /// Exit with 6 instead of waiting for the D-TAs' operators to join the group. Run it again later.
     #[arg(long, requires = "threshold")]
     no_wait: bool,
-    /// The key to which backups encrypt the login's secrets. It is made unless it exists [default: NAME.recovery-key].
+    /// The recovery key, which encrypts the login service's secrets in backups. It is generated if it does not exist
+    /// [default: NAME.recovery-key].
     #[arg(long, value_name = "FILE")]
     recovery_key: Option<PathBuf>,
-    /// Trust the answers without asking. With --threshold, also finish a split that is still open, which wipes the old keys.
+    /// Trust the D-TAs' answer files without asking. With --threshold, also finish a pending key split, which wipes the
+    /// old keys.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -88,13 +92,14 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
 
     if answers.len() == 1 && !args.single_dta {
         return Err(
-            usage("with only one D-TA, its operators could impersonate every user")
-                .remedy_is("pass the answers of two or more, or accept that with --single-dta"),
+            usage("with only one D-TA, its operators could impersonate every user").remedy_is(
+                "pass the answer files from two or more D-TAs, or accept the risk with --single-dta",
+            ),
         );
     }
     if (args.threshold).is_some_and(|threshold| !(2..=answers.len()).contains(&threshold.into())) {
         return Err(usage(
-            "--threshold must be at least 2, and at most the number of answers",
+            "--threshold must be at least 2, and at most the number of answer files",
         ));
     }
 
@@ -112,7 +117,7 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
         apply_flags(&instance, args)?;
         let directory = instance.config_dir();
         terminal_io::print_line(&format!(
-            "This login is set up already, in {}.",
+            "This login service is already set up in {}.",
             directory.display()
         ));
     } else {
@@ -123,8 +128,8 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
             answers.iter().for_each(ReceivedAnswer::print);
             confirm(
                 args.yes,
-                "Has each D-TA's operator read the same words to you, and are these all?",
-                "the same command asks again; if the words differ, ask for that answer again",
+                "Has each operator confirmed their fingerprint, and is the list complete?",
+                "run the same command to try again; if the fingerprints differ, ask that operator to resend the answer file",
             )?;
             write_customer(&instance, &answers)?;
         }
@@ -171,7 +176,7 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
 
     match admin.filter(|_| matches!(first, FirstAdminOutcome::NobodyInvited)) {
         Some(name) => Err(conflict(
-            "--admin cannot take effect any more: the login has its first administrator",
+            "--admin can no longer be applied: the login service already has its first administrator",
         )
         .remedy_is(format!(
             "run `dta user add {name} --group {ADMINISTRATORS}`"
@@ -210,10 +215,10 @@ fn ensure_recovery_key(instance: &Instance, args: &LoginStartArgs) -> Result {
             recovery_key::configure(instance, given.as_ref().unwrap_or(&usual))
         }
         Some(file) if !recovery_key::is_in_use(instance, file)? => Err(conflict(
-            "--recovery-key cannot take effect any more: the login has another",
+            "--recovery-key can no longer be applied: the login service already has a different recovery key",
         )
         .remedy_is(format!(
-            "leave the flag out, or replace the key with `{}`",
+            "omit the flag, or replace the key with `{}`",
             recovery_key::setup_command(instance)
         ))),
         _ => Ok(()),
@@ -230,7 +235,7 @@ fn form_group(instance: &Instance, args: &LoginStartArgs) -> Result {
     let threshold = match (args.threshold, in_force) {
         (Some(given), Some(in_force)) if given != in_force => {
             return Err(conflict(format!(
-                "--threshold cannot take effect any more: the group needs {in_force}"
+                "--threshold can no longer be applied: the group's threshold is {in_force}"
             ))
             .remedy_is(format!("run `dta login change --threshold {given}`")));
         }
@@ -244,7 +249,7 @@ fn form_group(instance: &Instance, args: &LoginStartArgs) -> Result {
         (None, Some(_)) => {
             print_wrapped(
                 "note: ",
-                "this machine has no record that the last split is finished. To finish it, run `dta login change`.",
+                "this machine has no record that the last key split is finished. To finish it, run `dta login change`.",
             );
             return Ok(());
         }
@@ -253,7 +258,8 @@ fn form_group(instance: &Instance, args: &LoginStartArgs) -> Result {
         (None, None) => {
             let threshold = majority(parties);
             let what = format!(
-                "\nThe login now needs all {parties} D-TAs. They can form a group instead, if their operators and holders are at hand."
+                "\nThe login service now needs all {parties} D-TAs. They can form a threshold group instead, if \
+                 their operators and holders are available."
             );
             terminal_io::mirror_until_prompt(!args.yes);
             print_wrapped("", &format!("{what} {}", describe_threshold(threshold)));
@@ -261,7 +267,7 @@ fn form_group(instance: &Instance, args: &LoginStartArgs) -> Result {
             {
                 print_wrapped(
                     "",
-                    &format!("For that, run `dta login change --threshold {threshold}`."),
+                    &format!("To form the group, run `dta login change --threshold {threshold}`."),
                 );
                 return Ok(());
             }
@@ -319,11 +325,11 @@ fn check_pinned_dtas(instance: &Instance, answers: &[ReceivedAnswer]) -> Result 
     for one in answers {
         let how = match one.find_member(&pinned) {
             None => "without that",
-            Some(_) if has_endpoint_changed(&path, one)? => "with another answer of the",
+            Some(_) if has_endpoint_changed(&path, one)? => "with a different answer from the",
             Some(_) => continue,
         };
         let what = format!(
-            "this login was set up {how} D-TA {}; nothing was changed",
+            "this login service was set up {how} D-TA {}; nothing was changed",
             one.dta.name
         );
         return Err(
@@ -332,7 +338,7 @@ fn check_pinned_dtas(instance: &Instance, answers: &[ReceivedAnswer]) -> Result 
     }
 
     let heading = format!(
-        "This login already has its D-TAs, and keeps them. {} lists them:",
+        "This login service already has its D-TAs, and keeps them. {} lists them:",
         path.display()
     );
     print_wrapped("", &heading);
@@ -395,11 +401,12 @@ fn invite_first_admin(
             LoginOperatorRequest::Add(person, delivery)
         }
         Some(user) if !is_admin(&user) => {
-            return Err(
-                conflict(format!("{name} is a user already, and no administrator")).remedy_is(
-                    format!("run `dta user set NAME --add-group {ADMINISTRATORS}`"),
-                ),
-            );
+            return Err(conflict(format!(
+                "{name} already exists, and is not an administrator"
+            ))
+            .remedy_is(format!(
+                "run `dta user set NAME --add-group {ADMINISTRATORS}`"
+            )));
         }
         Some(admin) if has_logged_in(&admin) => return Ok(FirstAdminOutcome::Enrolled(name)),
         Some(_) if keep_invitation => return Ok(FirstAdminOutcome::Waiting(name)),
@@ -418,7 +425,7 @@ fn invite_first_admin(
     }
 
     let url = outcome.invitations.into_iter().find_map(|one| one.url);
-    let url = url.ok_or_else(|| failed("the verifier has made no invitation"))?;
+    let url = url.ok_or_else(|| failed("the verifier did not create an invitation"))?;
     let url = url.0.to_string();
     Ok(FirstAdminOutcome::Invited { name, url })
 }
@@ -440,7 +447,7 @@ fn print_summary(instance: &Instance, issuer: &Origin, first: &FirstAdminOutcome
     }
 
     terminal_io::print_line(&format!(
-        "\nThe login is at {issuer}, and its console at {url}."
+        "\nThe login service is at {issuer}.\nIts console is at {url}."
     ));
     if let Some(port) = address.url().port().filter(|_| !address.is_https()) {
         let forward = format!("ssh -L {port}:localhost:{port} THIS-MACHINE");
@@ -474,10 +481,9 @@ fn print_summary(instance: &Instance, issuer: &Origin, first: &FirstAdminOutcome
     }
 
     terminal_io::print_line(&format!(
-        "\nThe login is set up, so this command has invited nobody. To invite somebody:\n\n  \
-         dta user add NAME                 a new user\n  \
-         dta user add NAME --group {ADMINISTRATORS}  a new administrator\n  \
-         dta user invite NAME              a user who exists"
+        "\nThe login service is already set up, so nobody was invited. To invite somebody:\n\n  dta user add \
+         NAME                 a new user\n  dta user add NAME --group {ADMINISTRATORS}  a new administrator\n  dta \
+         user invite NAME              an existing user"
     ));
     Ok(())
 }

@@ -32,8 +32,8 @@ pub(super) fn ask_theft_time(args: &LoginChangeArgs) -> Result<Option<Seconds>> 
 
     print_wrapped(
         "",
-        "\nWhen may the theft have happened, at the earliest? Devices that were added since then will be revoked. \
-         If you do not know, press Enter, and the recent ones will only be listed.",
+        "\nWhat is the earliest time at which the keys may have been stolen? Devices that were added since then \
+         will be revoked. If you do not know, press Enter, and the recent ones will only be listed.",
     );
     loop {
         let typed = terminal_io::ask(
@@ -110,8 +110,8 @@ impl SuspectDevices<'_> {
             ),
             None => (
                 "are NOT revoked",
-                "ask each owner, and end an unknown device with `dta user revoke`. To end all since some day, run \
-                 `dta login change --stolen --since DAY`.",
+                "ask each owner, and revoke any unknown device with `dta user revoke`. To revoke all devices added \
+                 since a given day, run `dta login change --stolen --since DAY`.",
             ),
         };
 

@@ -10,14 +10,14 @@ use crate::setup_args::{CertificateArgs, existing_file, parse_token_label};
 
 const DTA_HEADING: &str = "For a D-TA";
 const RECOVERY_HEADING: &str = "For a D-TA whose HSM is lost";
-const LOGIN_HEADING: &str = "For a login";
+const LOGIN_HEADING: &str = "For a login service";
 
-/// Bring a D-TA or a login back from a backup, also on another machine or a new HSM.
+/// Restore a D-TA or a login service from a backup, optionally on another machine or a new HSM.
 ///
-/// It says what will be lost, and asks before it writes anything. It then asks for what no backup holds. If it stops,
-/// run it again: it goes on where it was.
+/// It says what will be lost, and asks before it writes anything. It then asks for the items that backups do not
+/// contain. If it is interrupted, run it again: it resumes where it stopped.
 ///
-/// Given a login's database file, it replaces only the database of the stopped verifier, and keeps the old one.
+/// Given a login service's database file, it replaces only the database of the stopped verifier, and keeps the old one.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  dta restore /mnt/backups/east\n  \
     dta restore /mnt/backups/east --check\n  \
@@ -25,10 +25,10 @@ const LOGIN_HEADING: &str = "For a login";
     dta restore /mnt/backups/login --recovery-key login.recovery-key\n  \
     dta restore login-backup.db")]
 pub struct RestoreArgs {
-    /// A backup folder or a copy of it, one of its nightly-* files, or a file of `dta backup --out`.
+    /// A backup folder or a copy of it, one of its nightly-* files, or a file written by `dta backup --out`.
     #[arg(value_name = "PATH")]
     pub(super) path: PathBuf,
-    /// Only check that the backup would do. This changes nothing, and needs no HSM.
+    /// Only check that the backup can be restored. This changes nothing, and needs no HSM.
     #[arg(long, conflicts_with_all = ["yes", "CertificateArgs", "TokenArgs", "holder_keys"])]
     pub(super) check: bool,
     /// One of the folder's nightly-* files [default: the newest].
@@ -50,16 +50,16 @@ pub struct RestoreArgs {
 #[derive(Debug, Default, PartialEq, clap::Args)]
 #[command(next_help_heading = DTA_HEADING)]
 pub(super) struct DtaRestoreArgs {
-    /// Put the backup in the place of a state that still opens. That state is kept.
+    /// Replace the existing state even if it is still usable. A copy of that state is kept.
     #[arg(long)]
     pub(super) replace: bool,
     /// The directory on another disk for the last checkpoint [default: as before].
     #[arg(long, value_name = "DIR", value_parser = parse_unit_safe_path)]
     pub(super) anchor_dir: Option<PathBuf>,
-    /// The directory of the audit log, if that has survived elsewhere. The log then goes on.
+    /// The directory of the audit log, if it has survived elsewhere. The D-TA then continues that log.
     #[arg(long, value_name = "DIR")]
     pub(super) audit: Option<PathBuf>,
-    /// Discard the changes that the log or the HSM shows and the backup lacks.
+    /// Discard changes that were made after the backup, according to the audit log or the HSM.
     #[arg(long)]
     pub(super) accept_older: bool,
     /// Begin a new log, even if a copy of the old one seems complete.
@@ -73,10 +73,10 @@ pub(super) struct DtaRestoreArgs {
     /// For scripts: the passphrase of each --holder-key.
     #[arg(long = "passphrase-file", value_name = "FILE")]
     pub(super) passphrase_files: Vec<PathBuf>,
-    /// For scripts: a share file under its own name, or a directory of them; repeat for several.
+    /// For scripts: a share file with its original file name, or a directory of them; repeat for several.
     #[arg(long = "share", value_name = "FILE|DIR", requires = "holder_keys")]
     pub(super) shares: Vec<PathBuf>,
-    /// Have the domain set recover the D-TA on an HSM that it has never used.
+    /// Recover the D-TA onto a new HSM, using the shares of the recovery quorum (domain set).
     #[arg(long, help_heading = RECOVERY_HEADING)]
     pub(super) new_hsm: bool,
     #[command(flatten)]
@@ -88,10 +88,10 @@ pub(super) struct TokenArgs {
     /// The PKCS#11 library of the HSM [default: as before].
     #[arg(long, value_name = "FILE", value_parser = existing_file)]
     pub(super) module: Option<PathBuf>,
-    /// The label of its token [default: as before].
+    /// The label of the HSM token [default: as before].
     #[arg(long, value_name = "LABEL", value_parser = parse_token_label)]
     pub(super) token_label: Option<String>,
-    /// The token's serial number, if its label does not tell it from others.
+    /// The token's serial number, if several tokens have the same label.
     #[arg(long, value_name = "SERIAL")]
     pub(super) token_serial: Option<String>,
     /// A file of mode 0600 with the token's user PIN. It is copied.
@@ -103,22 +103,24 @@ pub(super) struct TokenArgs {
 #[command(next_help_heading = RECOVERY_HEADING)]
 #[group(requires = "new_hsm")]
 pub(super) struct RecoveryArgs {
-    /// A customer's customer.toml, whose keys vouch for the backup; repeat for several.
+    /// A customer's customer.toml, whose pinned keys are used to verify the backup; repeat for several.
     #[arg(long, value_name = "FILE", value_parser = existing_file)]
     pub(super) pins: Vec<PathBuf>,
-    /// Recover although no customer's file is at hand.
+    /// Recover without verifying the backup against a customer's customer.toml.
     #[arg(long, conflicts_with = "pins")]
     pub(super) without_pins: bool,
     /// The old log's last checkpoint, from a witness or a customer.
     #[arg(long, value_name = "FILE", value_parser = existing_file)]
     pub(super) checkpoint: Option<PathBuf>,
-    /// The public file of an unlock holder from now on; repeat for each [default: the same holders].
+    /// The public key file of a holder who will unlock the recovered D-TA; repeat for each holder [default: the same
+    /// holders].
     #[arg(long = "holder-pub", value_name = "FILE")]
     pub(super) holders: Vec<PathBuf>,
     /// How many holders are needed to unlock [default: as before].
     #[arg(long)]
     pub(super) m: Option<u8>,
-    /// The public file of an approver, who signs the plan first; repeat for each, at least twice.
+    /// The public key file of an approver, who signs the plan first. Repeat for each approver; at least two are
+    /// required.
     #[arg(long = "approver-pub", value_name = "FILE")]
     pub(super) approvers: Vec<PathBuf>,
     /// An approval, or a directory of them; repeat for several [default: this directory].
@@ -137,11 +139,12 @@ pub(super) struct LoginRestoreArgs {
     pub(super) recovery_key: Option<PathBuf>,
     #[command(flatten)]
     pub(super) postgres: PostgresArgs,
-    /// For a database file: do not check the MACs of its rows, because every key of its time is lost.
+    /// For a database file: do not check the MACs of its rows. Use this if all keys from the time of the backup are
+    /// lost.
     #[arg(long, conflicts_with = "recovery_key")]
     pub(super) unverified: bool,
-    /// For a database file: the login's verifier.toml [default: $DTA_LOGIN_CONFIG].
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["SiteArgs", "root", "recovery_key"], help_heading = BY_PATH_HEADING)]
+    /// For a database file: the login service's verifier.toml [default: $DTA_LOGIN_CONFIG].
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["InstanceArgs", "root", "recovery_key"], help_heading = BY_PATH_HEADING)]
     pub(super) config: Option<PathBuf>,
 }
 
@@ -163,5 +166,5 @@ pub(super) fn ensure_no_flags<T: Default + PartialEq>(flags: &T, why: &str) -> R
     if *flags == T::default() {
         return Ok(());
     }
-    Err(usage(why.to_owned()).remedy_is("leave them out"))
+    Err(usage(why.to_owned()).remedy_is("omit these flags"))
 }

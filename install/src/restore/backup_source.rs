@@ -17,9 +17,9 @@ const FILE_MAGIC: [(InstanceKind, &[u8; 12]); 2] = [
     (InstanceKind::Dta, b"dta backup v"),
     (InstanceKind::Login, b"SQLite forma"),
 ];
-const PATH_REMEDY: &str = "name a copy of /var/backups/dta/NAME or /var/backups/dta-login/NAME, or a file that \
-    `dta backup --out` has written, and run this as root";
-const COPY_AGAIN_REMEDY: &str = "copy the folder again, or take an earlier backup with --backup";
+const PATH_REMEDY: &str = "run this as root, and specify a copy of /var/backups/dta/NAME or /var/backups/dta-login/NAME, or a file written \
+    by `dta backup --out`";
+const COPY_AGAIN_REMEDY: &str = "copy the folder again, or use an earlier backup with --backup";
 
 /// The files of one backup.
 pub(super) struct BackupSource {
@@ -109,7 +109,7 @@ impl BackupSource {
             || configuration.backup != backup::hash_file(&self.state)?
         {
             let what = format!(
-                "{} is cut off or changed: it is not the file that was backed up",
+                "{} is truncated or modified: it is not the file that was backed up",
                 self.state.display()
             );
             return Err(refused(what).remedy_is(COPY_AGAIN_REMEDY));
@@ -138,7 +138,7 @@ fn find_named_set(folder: &Path, file: &Path) -> Result<BackupSet> {
     set.filter(|set| is_inside && BackupSet::list(folder).contains(set))
         .ok_or_else(|| {
             usage(format!(
-                "{} is no backup in {}",
+                "{} is not a backup in {}",
                 file.display(),
                 folder.display()
             ))
@@ -160,7 +160,7 @@ fn find_newest_set(folder: &Path) -> Result<BackupSet> {
         let inner = Vec::from_iter(inner.map(|path| path.display().to_string()));
         if inner.is_empty() {
             return Err(
-                refused(format!("{} holds no backup", folder.display())).remedy_is(PATH_REMEDY)
+                refused(format!("{} contains no backup", folder.display())).remedy_is(PATH_REMEDY)
             );
         }
         return Err(refused(format!(
@@ -181,7 +181,7 @@ fn find_newest_set(folder: &Path) -> Result<BackupSet> {
 
     let otherwise = match all.iter().rfind(|set| set.is_complete()) {
         Some(whole) => format!(
-            "take an earlier backup with --backup {}",
+            "use an earlier backup with --backup {}",
             whole.state_file().display()
         ),
         // Only a folder that has had a configuration is stamped.
@@ -214,7 +214,7 @@ fn detect_kind(file: &Path) -> Result<InstanceKind> {
     let known = known.filter(|_| !file.ends_with(super::state_swap::STATE_FILE));
     known.map(|(kind, _)| kind).ok_or_else(|| {
         refused(format!(
-            "{} is no backup of a D-TA or a login",
+            "{} is not a backup of a D-TA or a login service",
             file.display()
         ))
         .remedy_is(PATH_REMEDY)

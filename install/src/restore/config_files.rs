@@ -124,7 +124,7 @@ pub(super) fn write(
 pub(super) fn print(instance: &Instance, configuration: &ConfigBackup, rewrites: &PathRewrites) {
     print_wrapped(
         "",
-        "\nWhoever could write to this copy could have changed its settings. Check that they are yours:",
+        "\nAnybody with write access to this backup could have changed its settings. Check that they are yours:",
     );
 
     for entry in &configuration.files {

@@ -43,11 +43,12 @@ pub(super) fn run(args: &RestoreArgs, source: &BackupSource) -> Result {
         None if has_login(args) => args.site.find(InstanceKind::Login)?.config_file("verifier"),
         None => {
             let what = format!(
-                "{file} is a login's database without its secrets, and no login is set up on this machine"
+                "{file} is a login service's database without its secrets, and no login service is set up on this machine"
             );
             return Err(refused(what).remedy_is(
-                "restore the login's backup folder first. If the login had no recovery key, put your own copy of \
-                 /etc/dta/NAME back, or name its verifier.toml with --config. Then run this `dta restore` again",
+                "restore the login service's backup folder first. If the login service had no recovery key, \
+                 restore your own copy of /etc/dta/NAME, or name its verifier.toml with --config. Then run this \
+                 `dta restore` again",
             ));
         }
     };
@@ -58,11 +59,11 @@ pub(super) fn run(args: &RestoreArgs, source: &BackupSource) -> Result {
         || args.certificate.has_any()
     {
         let what = format!(
-            "{file} is only a database, so the settings stay as {} has them",
+            "{file} is only a database, so the settings in {} are not changed",
             config.display()
         );
         return Err(usage(what).remedy_is(
-            "leave out the flags for a recovery key, a certificate or PostgreSQL; for another database, edit that file",
+            "omit the flags for a recovery key, a certificate or PostgreSQL; to use a different database, edit the configuration file",
         ));
     }
 
@@ -75,14 +76,14 @@ pub(super) fn run(args: &RestoreArgs, source: &BackupSource) -> Result {
         let facts = serde_json::json!({ "ok": true, "kind": InstanceKind::Login, "backup": source.state, "users": users });
         return output::print(&facts, |_| {
             terminal_io::print_line(&format!(
-                "This database would do. It has {}.",
+                "This database can be restored. It has {}.",
                 pluralise(users, "user")
             ))
         });
     }
 
     // Whoever names a folder has not seen which file that means.
-    let question = format!("Put {file} in the place of the login's database?");
+    let question = format!("Replace the login service's database with {file}?");
     confirm(
         args.yes || !args.path.is_dir(),
         &question,
@@ -131,19 +132,20 @@ fn print_summary(restored: &LoginRestoreReport) {
             "warning: its rows were not checked against MACs; compare `dta user list` with your own records",
         );
         note(
-            "If the login has got new keys since this backup, devices that were revoked before that change can log in again. \
-             Revoke them, and check that the old customer is suspended (docs/reference/site/restore.md).",
+            "If the login service's keys were rotated since this backup, devices that were revoked before that \
+             change can sign in again. Revoke them, and check that the old customer is suspended \
+             (docs/reference/operations/restore.md).",
         );
     }
 
     if let Some(path) = &restored.replaced {
         note(&format!(
-            "The database that was there is now {}. Delete it when all is well.",
+            "The previous database is now {}. Delete it once you have checked the restore.",
             path.display()
         ));
     }
     note(
-        "Start the verifier. Then import your list of users again, since the backup may lack changes.",
+        "Start the verifier. Then import your list of users again, since the backup may be out of date.",
     );
-    note("With a group, also run `dta request revocations --sync` once.");
+    note("With a group of D-TAs, also run `dta request revocations --sync` once.");
 }

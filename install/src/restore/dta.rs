@@ -34,8 +34,8 @@ use crate::steps::{self, DtaSubprocess, print_heading};
 use crate::unlock::{GuidedUnlock, ScriptedHolderKey, pair_with_passphrases};
 
 const ROLES: [&str; 3] = ["hsm", "authority", "proxy"];
-const MANUAL_RESTORE_HINT: &str = "A D-TA whose files are not in /etc/dta/NAME needs `dta ceremony restore`, or on a new HSM \
-    `dta ceremony recover` (docs/reference/by-hand/restore.md)";
+const MANUAL_RESTORE_HINT: &str = "If a D-TA's files are not in /etc/dta/NAME, use `dta ceremony restore`, or `dta ceremony recover` for a new HSM \
+    (docs/reference/by-hand/restore.md)";
 
 /// A D-TA's backup, and the places that it is restored to.
 pub(super) struct DtaRestore<'a> {
@@ -57,7 +57,7 @@ pub(super) fn run(args: &RestoreArgs, source: BackupSource) -> Result {
     let holders = pair_with_passphrases(
         flags.holder_keys.clone(),
         &flags.passphrase_files,
-        "pass one for each --holder-key",
+        "pass one --passphrase-file for each --holder-key",
     )?;
 
     let configuration = source.read_configuration(None)?;
@@ -124,7 +124,7 @@ fn find_instance_name(
         }
         _ if is_check => Ok(args.name.as_deref().unwrap_or(own_name).to_owned()),
         Ok(instance) => Err(usage(format!(
-            "this machine's D-TA has its files in {} itself",
+            "this machine's D-TA has its files directly in {}",
             instance.name
         ))
         .remedy_is(MANUAL_RESTORE_HINT)),
@@ -133,7 +133,8 @@ fn find_instance_name(
                 cli_support::parse_instance_name(own_name).unwrap_or_else(|_| "NAME".to_owned());
             let root = Instance::at(&name, &args.root).root_flag();
             Err(refused(format!("this backup of {own_name} has its state, but no configuration")).because(error).remedy_is(format!(
-                "run `dta setup {name}{root}` and then the same command, or name a D-TA that is set up with --site. {MANUAL_RESTORE_HINT}"
+                "run `dta setup {name}{root}` and then the same command, or select an existing D-TA with \
+                 --instance. {MANUAL_RESTORE_HINT}"
             )))
         }
     }
@@ -288,10 +289,10 @@ impl DtaRestore<'_> {
         } = *self;
         let other_dta_error = || {
             conflict(format!(
-                "{} on this machine is another D-TA than the backup's; nothing was changed",
+                "{} on this machine is not the D-TA in this backup; nothing was changed",
                 instance.name
             ))
-            .remedy_is("name its own backup, or restore this one on a site of its own")
+            .remedy_is("use that D-TA's own backup, or restore this backup as a separate instance")
         };
 
         let own_anchor = self.anchor_file();
@@ -313,8 +314,9 @@ impl DtaRestore<'_> {
             // The restore stops an authority by itself only if that has lost its HSM.
             if !(flags.new_hsm && instance.has_systemd() && status.hsm_reason.is_some()) {
                 return Err(restore.already_exists_error().remedy_is(format!(
-                    "its authority runs: `dta unlock` opens it, and `dta doctor` says what else it lacks. To give that \
-                     state up, run `dta backup` if it is unlocked, stop {}, and run the same command again",
+                    "the D-TA's authority is running. Unlock it with `dta unlock`, or run `dta doctor` to find \
+                     other problems. To discard its current state, first run `dta backup` if the D-TA is unlocked. \
+                     Then stop {}, and run the same command again",
                     InstanceKind::Dta.systemd_target(&instance.name)
                 )));
             }
@@ -349,8 +351,8 @@ impl DtaRestore<'_> {
         }
         if chain.manifests().len() > self.backup.chain().manifests().len() {
             return Err(restore.already_exists_error().remedy_is(
-                "that state has had a reshare, a change of HSMs or a recovery since this backup. Start it, take a \
-                 later backup, or give it up with --replace",
+                "the state on this machine is newer: a reshare, a change of HSMs or a recovery took place after \
+                 this backup. Start the D-TA, use a later backup, or discard the state with --replace",
             ));
         }
 
@@ -358,8 +360,8 @@ impl DtaRestore<'_> {
             return Ok(());
         }
         Err(restore.already_exists_error().remedy_is(
-            "this machine may have been replaced: if the D-TA now runs on another one, do not restore it here. \
-             Otherwise start it. If it refuses its state, pass --replace; if its HSM is lost, pass --new-hsm",
+            "if the D-TA now runs on another machine, do not restore it here. Otherwise start the D-TA. If the \
+             authority rejects the existing state, pass --replace. If the HSM is lost, pass --new-hsm",
         ))
     }
 
@@ -370,7 +372,7 @@ impl DtaRestore<'_> {
             cli_support::settings::read(&trial.config_file(role)).map_err(|error| {
                 refused(format!("the backup's {role}.toml is damaged"))
                     .because(error)
-                    .remedy_is("take another backup with --backup")
+                    .remedy_is("use another backup with --backup")
             })?;
         }
         Ok(())
@@ -400,15 +402,15 @@ impl DtaRestore<'_> {
 
         if log.is_some() && self.anchor_checkpoint().is_none() {
             let note = format!(
-                "{} has no checkpoint to show that this log is complete. If the disk of `anchor_dir` has survived, say \
-                 no, and mount it first.",
+                "{} has no checkpoint to show that this log is complete. If the disk of `anchor_dir` has survived, \
+                 answer no, and mount it first.",
                 self.anchor.display()
             );
             print_wrapped("note: ", &note);
         }
         if !self.staging.old_files().is_empty() {
             let note = format!(
-                "the files in {} are replaced, and kept.",
+                "the files in {} will be replaced, and the old files kept.",
                 self.staging.state_dir.display()
             );
             print_wrapped("note: ", &note);
@@ -421,7 +423,7 @@ impl DtaRestore<'_> {
         let manifest = self.backup.chain().current();
         let needs = match manifest.domain.as_ref().filter(|_| self.flags.new_hsm) {
             Some(domain) => format!(
-                "a new HSM, {} domain holders, and all who are to unlock it",
+                "a new HSM, {} domain holders, and all holders of the new unlock set",
                 domain.set.threshold()
             ),
             None => format!("its HSM, and {} holders", manifest.unlock.threshold()),
@@ -443,7 +445,10 @@ impl DtaRestore<'_> {
         if !left_out.is_empty() {
             print_wrapped(
                 "",
-                &format!("No backup holds these files: {}.", left_out.join(", ")),
+                &format!(
+                    "These files are not in any backup: {}.",
+                    left_out.join(", ")
+                ),
             );
         }
     }
@@ -452,10 +457,10 @@ impl DtaRestore<'_> {
     fn review_losses(&self, log: Option<&Path>) -> Result {
         let changes = "every change since the backup: new customers and keys, suspensions, and revoked signing keys";
         print_losses(&match log.filter(|_| !self.flags.new_hsm) {
-            Some(log) => vec![format!("{changes}. The log in {} goes on, and shows whether there were any", log.display())],
+            Some(log) => vec![format!("{changes}. The log in {} is continued, and shows whether there were any such changes", log.display())],
             None => vec![
                 changes.to_owned(),
-                "the revocations since the backup, until the customers repeat them. A login does that by itself".to_owned(),
+                "the revocations since the backup, until the customers repeat them. A login service does that automatically".to_owned(),
                 "the audit log's entries since the backup. A new log begins, which each customer must accept. What is \
                  left of the old one is kept for auditors"
                     .to_owned(),
@@ -510,7 +515,7 @@ impl DtaRestore<'_> {
             print_wrapped(
                 "note: ",
                 &format!(
-                    "what an earlier attempt had left is now in {}.",
+                    "the files from an earlier attempt are now in {}.",
                     aside.display()
                 ),
             );
@@ -579,7 +584,7 @@ impl DtaRestore<'_> {
         };
         if is_too_late {
             let what = "the state is restored already, so --audit, --log-is-lost and --new-hsm cannot take effect";
-            return Err(conflict(what).remedy_is(format!("leave the flag out. If the authority has not started yet, you can also remove {}, and begin again with --replace", instance.etc(cli_support::RESTORE_MARKER).display())));
+            return Err(conflict(what).remedy_is(format!("omit the flag. If the authority has not started yet, you can also remove {}, and begin again with --replace", instance.etc(cli_support::RESTORE_MARKER).display())));
         }
         Ok(log_start)
     }
@@ -601,7 +606,7 @@ impl DtaRestore<'_> {
         }
 
         terminal_io::print_line(&format!(
-            "\nThe D-TA {} is back, and unlocked.",
+            "\nThe D-TA {} is restored and unlocked.",
             self.instance.name
         ));
         print_what_to_keep(self.instance, InstanceKind::Dta);

@@ -35,16 +35,16 @@ impl DtaRestore<'_> {
             None => Ok(()),
             Some(latest) if latest == epoch => {
                 Err(refused("this backup was made before a change of HSMs").remedy_is(
-                    "take a later backup. If there is none, pass --accept-older, which undoes that change",
+                    "use a later backup. If there is none, pass --accept-older, which undoes that change",
                 ))
             }
             Some(_) => Err(refused(format!(
-                "this backup was made before a reshare, so it opens only with an HSM that still has the seal key of \
-                 epoch {epoch}, such as the HSM's backup from that time"
+                "this backup was made before a reshare. Decrypting it requires an HSM that still has the seal key \
+                 of epoch {epoch}, for example one restored from an HSM backup of that time"
             ))
             .remedy_is(format!(
-                "take a later backup; `dta backup` makes one while the D-TA is unlocked. If only such an HSM is left, \
-                 restore this one. {}",
+                "use a later backup; `dta backup` creates one while the D-TA is unlocked. If the only remaining \
+                 HSM is from before the reshare, restore this backup. {}",
                 steps_for_holders(epoch)
             ))),
         }
@@ -89,12 +89,13 @@ impl DtaRestore<'_> {
         let epoch = epoch_of(&chain);
         if epoch > epoch_of(own) {
             return Some(format!(
-                "run the same command with --backup {name}, whose seal key this token has"
+                "run the same command with --backup {name}; this HSM token has the seal key for that backup"
             ));
         }
         Some(format!(
-            "this token is from before a reshare. If no later backup of the HSM exists, run the same command with \
-             --backup {name}, the newest backup whose seal key the token has. That loses all changes since. {}",
+            "this HSM token is from before a reshare. If no later backup of the HSM exists, run the same command \
+             with --backup {name}, which is the newest backup that the token can decrypt. All later changes are \
+             lost. {}",
             steps_for_holders(epoch)
         ))
     }
@@ -116,7 +117,7 @@ fn epoch_of(chain: &ManifestChain) -> Epoch {
 
 fn steps_for_holders(epoch: Epoch) -> String {
     format!(
-        "The holders of epoch {epoch} bring their old shares, and {MOVE_CHECKPOINT_FILES}. Then reshare again, because \
-         the shares of former holders count once more (docs/reference/site/restore.md)"
+        "The holders of epoch {epoch} bring their old shares, and {MOVE_CHECKPOINT_FILES}. Then reshare again, \
+         because the shares of former holders become valid again (docs/reference/operations/restore.md)"
     )
 }

@@ -99,7 +99,7 @@ impl DtaRestore<'_> {
                 file = instance.etc("pin");
                 keys.push(("pin_file", Some("pin".to_owned())));
                 let note = format!(
-                    "hsm.toml named a PIN file outside --root, which stays as it is. The PIN goes to {}.",
+                    "hsm.toml referred to a PIN file outside --root. That file is left unchanged, and the PIN is written to {}.",
                     file.display()
                 );
                 terminal_io::print_wrapped("note: ", &note);
@@ -139,7 +139,7 @@ impl DtaRestore<'_> {
         }
 
         let remedy = format!(
-            "if the HSM's library needs a file that no backup holds, put your kept copy back: {}. Otherwise {}",
+            "if the HSM's library needs a file that is not in the backup, restore your own copy: {}. Otherwise {}",
             missing.join(", "),
             error.remedy().unwrap_or_default()
         );
@@ -172,13 +172,12 @@ impl DtaRestore<'_> {
             .iter()
             .map(|key| format!("{} (serial {})", key.token_label, key.hsm));
         let mut remedy = format!(
-            "{}. The backup opens with the token {}, which --module, --token-label and --token-serial can name",
+            "{}. The backup can be decrypted with the token {}. Select the token with --module, --token-label and --token-serial",
             error.remedy().unwrap_or_default(),
             Vec::from_iter(tokens).join(" or ")
         );
         if manifest.domain.is_some() {
-            remedy +=
-                ". If no such HSM is left, pass --new-hsm, and the domain set recovers the D-TA";
+            remedy += ". If no such HSM is left, pass --new-hsm to recover the D-TA with the recovery quorum (domain set)";
         }
 
         error.remedy_is(remedy)
@@ -284,7 +283,7 @@ impl DtaRestore<'_> {
                 &[("hsm_socket", socket), ("other_hsm_sockets", None)],
             )?;
             let note = format!(
-                "authority.toml now names only the HSM of {}.",
+                "authority.toml now lists only the HSM of {}.",
                 instance.config_file("hsm").display()
             );
             terminal_io::print_wrapped("note: ", &note);

@@ -44,8 +44,8 @@ impl InstanceRestore<'_> {
             state_dir.join("login.db").exists() || LoginDatabase::is_anchored(&state_dir);
         if has_state && self.backup_in_progress().is_none() {
             return Err(self.already_exists_error().remedy_is(format!(
-                "this machine may have been replaced: if the login now runs on another one, do not restore it here. \
-                 Otherwise, to replace its database, stop the verifier, and run `dta restore {} --site {}{}`",
+                "if the login service now runs on another machine, do not restore it here. Otherwise, to replace \
+                 its database, stop the verifier, and run `dta restore {} --instance {}{}`",
                 base::paths::shell_quote(&self.source.state),
                 instance.name,
                 instance.root_flag()
@@ -55,8 +55,11 @@ impl InstanceRestore<'_> {
         if !self.is_resuming(has_state)? {
             // Such files are of a new set-up, whose keys the D-TAs do not know.
             if let Some(other) = self.differing_files().first().filter(|_| !file.exists()) {
-                let remedy = format!("move {} away", instance.config_dir().display());
-                return Err(conflict(format!("{other} is not this login's")).remedy_is(remedy));
+                let remedy = format!("move {} elsewhere", instance.config_dir().display());
+                return Err(
+                    conflict(format!("{other} does not belong to this login service"))
+                        .remedy_is(remedy),
+                );
             }
 
             terminal_io::mirror_until_prompt(!self.args.yes);
@@ -94,7 +97,7 @@ impl InstanceRestore<'_> {
             None => state_dir.join("login.db").exists(),
         };
         if is_there {
-            terminal_io::print_line("It is there already, and stays as it is.");
+            terminal_io::print_line("The database already exists, and was not changed.");
         } else {
             steps::stop_services(
                 instance,
@@ -105,7 +108,7 @@ impl InstanceRestore<'_> {
             )?;
             let users = database::restore(&loaded, &self.source.state, BackupTrust::Macs)?.users;
             terminal_io::print_line(&format!(
-                "It is restored, with {}.",
+                "The database is restored, with {}.",
                 pluralise(users, "user")
             ));
         }
@@ -128,7 +131,7 @@ impl InstanceRestore<'_> {
             return self.print_json_report(json!({ "issuer": issuer }));
         }
 
-        terminal_io::print_line(&format!("\nThe login is back at {issuer}."));
+        terminal_io::print_line(&format!("\nThe login service is restored at {issuer}."));
         steps::print_remaining_steps(instance);
         print_wrapped("Next: ", "take the recovery key off this machine again.");
         Ok(())
@@ -147,10 +150,11 @@ impl InstanceRestore<'_> {
 
         let new_logs = accept_log::dtas_with_refused_log(instance)?.join(" and ");
         if !new_logs.is_empty() {
-            let what =
-                format!("the login runs, but has not accepted the new audit log of {new_logs}");
+            let what = format!(
+                "the login service runs, but has not accepted the new audit log of {new_logs}"
+            );
             let accept = format!(
-                "`dta login accept-log --site {}{}`",
+                "`dta login accept-log --instance {}{}`",
                 instance.name,
                 instance.root_flag()
             );
@@ -190,7 +194,7 @@ impl InstanceRestore<'_> {
             // A check runs on any machine, so it calls only a database that its flags are about.
             Some(_) if self.args.check && *flags == PostgresArgs::default() => {
                 let note = format!(
-                    "the restore needs PostgreSQL, which this check has not called. {NEW_DATABASE_HINT}."
+                    "the restore needs PostgreSQL, which this check has not contacted. {NEW_DATABASE_HINT}."
                 );
                 print_wrapped("note: ", &note);
                 false
@@ -206,7 +210,7 @@ impl InstanceRestore<'_> {
 
     fn print_login_backup(&self, trial: &DryRunReport) {
         let what = format!(
-            "This is the login at {}, as it was at {}, with {}.",
+            "This is the login service at {}, as it was at {}, with {}.",
             self.configuration
                 .setting("verifier", "issuer")
                 .unwrap_or_default(),
@@ -227,11 +231,12 @@ impl InstanceRestore<'_> {
         print_losses(&[
             "all sessions, refresh tokens and invitations. People type their PIN again".to_owned(),
             "users, devices and applications that were added since the backup. Such a device must enrol again".to_owned(),
-            "other changes since then: a user who was disabled or removed can log in again, and so can a device that \
-             was replaced. A device that was revoked as lost stays blocked, unless the login has got new keys since"
+            "other changes since then: a user who was disabled or removed can sign in again, and so can a device \
+             that was replaced. A device that was revoked as lost stays blocked, unless the keys were rotated since"
                 .to_owned(),
-            "new keys since the backup, if there are any. The old keys return, even stolen ones, and so does every device \
-             that was revoked under the new keys. Restore a later backup then, or see docs/reference/site/restore.md"
+            "any key rotation since the backup. The old keys are restored, even if they were stolen. Devices that \
+             were revoked under the new keys are restored too. In that case restore a later backup, or see \
+             docs/reference/operations/restore.md"
                 .to_owned(),
             settings,
         ]);
@@ -275,8 +280,8 @@ impl PostgresArgs {
                 file(&self.database_ca_file, "database.ca_file"),
             ))),
             None if *self == Self::default() => Ok(None),
-            None => Err(usage("this login has no PostgreSQL database")
-                .remedy_is("name one with --database, or leave its other flags out")),
+            None => Err(usage("this login service has no PostgreSQL database")
+                .remedy_is("specify a database with --database, or omit the other database flags")),
         }
     }
 

@@ -57,14 +57,14 @@ pub fn restore(args: &RestoreArgs) -> Result {
         InstanceKind::Dta => {
             ensure_no_flags(
                 &args.login,
-                "this is a D-TA's backup, which needs no --recovery-key or other flags for a login",
+                "this is a D-TA's backup, which needs no --recovery-key or other flags for a login service",
             )?;
             dta::run(args, source)
         }
         InstanceKind::Login => {
             ensure_no_flags(
                 &args.dta,
-                "this is a login's backup, so the flags for a D-TA do not fit",
+                "this is a login service's backup, so the flags for a D-TA do not apply",
             )?;
             if database::is_database_only(args, &source) {
                 return database::run(args, &source);
@@ -100,9 +100,9 @@ impl<'a> InstanceRestore<'a> {
         let name = &configuration.name;
         if args.site.name.as_ref().is_some_and(|given| given != name) {
             return Err(usage(format!(
-                "this is a backup of {name}, and a site keeps its name"
+                "this is a backup of {name}, and an instance cannot be renamed"
             ))
-            .remedy_is("leave out --site"));
+            .remedy_is("omit --instance"));
         }
 
         source.ensure_readable()?;
@@ -164,7 +164,7 @@ impl<'a> InstanceRestore<'a> {
 
         let named = here.or(in_backup).ok_or_else(|| {
             refused(format!("the backup has no {role}.toml with `{key}`")).remedy_is(format!(
-                "take another backup with --backup, or put your own copy of {} back first",
+                "use another backup with --backup, or restore your own copy of {} first",
                 self.instance.config_dir().display()
             ))
         })?;
@@ -185,9 +185,9 @@ impl<'a> InstanceRestore<'a> {
             &rewrites,
         )
         .map_err(|error| {
-            refused("the backup's files cannot be laid out")
+            refused("the backup's files cannot be installed")
                 .because(error)
-                .remedy_is("take another backup with --backup")
+                .remedy_is("use another backup with --backup")
         })?;
         Ok((root, instance))
     }
@@ -199,7 +199,7 @@ impl<'a> InstanceRestore<'a> {
             } else {
                 "file"
             };
-            terminal_io::print_line(&format!("\nThis {noun} would do."));
+            terminal_io::print_line(&format!("\nThis {noun} can be restored."));
             return Ok(());
         }
 
@@ -248,7 +248,7 @@ impl<'a> InstanceRestore<'a> {
 
         Err(
             conflict(format!("a restore from {begun} is under way")).remedy_is(format!(
-                "name that file. To begin anew, stop the site's services, and remove {}",
+                "pass that file to resume. To start over, stop the instance's services, and remove {}",
                 self.instance.etc(RESTORE_MARKER).display()
             )),
         )
@@ -307,12 +307,11 @@ impl<'a> InstanceRestore<'a> {
         }
 
         let mut what = format!(
-            "{} has a later backup, which may have keys that this one lacks",
+            "{} has a later backup, which may have keys that are not in this backup",
             own.display()
         );
         if backup::off_site::is_rolled_back(&own, &self.source.name()) {
-            what +=
-                ". If this machine has gone back to a snapshot, this copy is still the right one";
+            what += ". If this machine was rolled back to a snapshot, the backup that you selected is still the correct one";
         } else if copy_digest.is_some() && self.args.backup.is_none() {
             return Err(conflict(what).remedy_is(format!(
                 "restore that folder, or choose the earlier backup with --backup {}",
@@ -332,18 +331,18 @@ impl<'a> InstanceRestore<'a> {
                 let to = self.instance.root.join(&entry.path);
                 print_wrapped(
                     "note: ",
-                    &format!("{from:?} comes back as {}.", to.display()),
+                    &format!("{from:?} is restored as {}.", to.display()),
                 );
             }
         }
         for (from, to) in &self.rewrites.exact {
-            print_wrapped("note: ", &format!("{from:?} comes back as {to}."));
+            print_wrapped("note: ", &format!("{from:?} is restored as {to}."));
         }
 
         let differing = self.differing_files().join(", ");
         if !differing.is_empty() {
             let fate = if self.is_second_attempt() {
-                "are moved away"
+                "are moved aside"
             } else {
                 "stay"
             };
@@ -356,7 +355,7 @@ impl<'a> InstanceRestore<'a> {
         let warning = if self.was_set_up() {
             "If another machine has replaced this one, do not restore here, and keep this one off."
         } else if self.source.kind == InstanceKind::Dta {
-            "Unless this is a practice, the old machine must be off, and must never start again."
+            "Unless this is a practice restore, the old machine must be off, and must never start again."
         } else {
             "The old machine must be off, and must never start again."
         };
@@ -389,7 +388,8 @@ impl<'a> InstanceRestore<'a> {
         let marker = self.instance.etc(RESTORE_MARKER);
         let lock = File::open(&marker).map_err(create_error(&marker))?;
         lock.try_lock().map_err(|_| {
-            conflict("another restore of this site is running").remedy_is("let it end")
+            conflict("another restore of this instance is running")
+                .remedy_is("wait for it to finish")
         })?;
         Ok(lock)
     }
@@ -469,7 +469,7 @@ impl<'a> InstanceRestore<'a> {
                 .exists()
                 .then(|| format!(", which is {}", chain.display()));
             let what = format!(
-                "No backup holds the TLS key. Name a new certificate, or the old one{}.",
+                "The TLS key is not in the backup. Specify a new certificate, or the old one{}.",
                 held.unwrap_or_default()
             );
             print_wrapped("", &what);

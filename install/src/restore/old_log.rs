@@ -64,10 +64,12 @@ impl DtaRestore<'_> {
         });
         if is_in_a_folder && !self.flags.new_hsm && self.anchor_checkpoint().is_none() {
             let what = format!(
-                "{} ends at the backup, and customers may have seen later entries",
+                "{} ends at the time of the backup, and customers may have seen later entries",
                 log.display()
             );
-            return Err(refused(what).remedy_is("name the directory `audit` of the old state, or leave out --audit to begin a new log"));
+            return Err(refused(what).remedy_is(
+                "specify the `audit` directory of the old state, or omit --audit to begin a new log",
+            ));
         }
 
         self.ensure_complete_log(log).map(Some)
@@ -76,8 +78,8 @@ impl DtaRestore<'_> {
     fn ensure_complete_log(&self, log: PathBuf) -> Result<PathBuf> {
         self.verify_log(&log, self.anchor_checkpoint().as_ref(), Vec::new()).map_err(|error| {
             error.remedy_is(
-                "if the D-TA now runs on another machine, do not restore it here. Otherwise name the newest copy of \
-                 the log with --audit, or give the log up with --log-is-lost",
+                "if the D-TA now runs on another machine, do not restore it here. Otherwise name the newest copy \
+                 of the log with --audit, or discard the log with --log-is-lost",
             )
         })?;
         Ok(log)
@@ -217,7 +219,7 @@ impl DtaRestore<'_> {
             self.anchor.display()
         );
         Err(conflict(what)
-            .remedy_is("name an empty directory, or a copy of that one, with --anchor-dir"))
+            .remedy_is("pass --anchor-dir with an empty directory, or with a copy of the directory that is in use"))
     }
 
     /// The last checkpoint, if the disk of `anchor_dir` has survived.

@@ -18,7 +18,7 @@ use crate::steps::{self, DtaSubprocess};
 use crate::unlock::find_share_file;
 
 const PINS: RequiredInput = RequiredInput {
-    what: "a customer's file that vouches for the backup",
+    what: "a customer.toml to verify the backup against",
     remedy: "pass --pins with a customer.toml, or --without-pins if none is available",
 };
 
@@ -116,7 +116,8 @@ impl DtaRestore<'_> {
 
         print_wrapped(
             "",
-            "Whoever has the lost HSM could have signed this backup. A customer's customer.toml shows that it has the true keys.",
+            "Whoever has the lost HSM could have signed this backup. A customer's customer.toml shows that the \
+             backup has the genuine keys.",
         );
         flag_or_prompt(None, "a customer.toml, or the word none: ", PINS, |text| {
             if text == "none" {
@@ -161,7 +162,7 @@ impl DtaRestore<'_> {
                 .remedy_is("run this command in the directory in which the recovery was held"));
         }
 
-        steps::verify_records(&records, &self.plan_file())?;
+        steps::verify_records(&records, &self.plan_file(), true)?;
         let plan = files::read_text(&self.plan_file(), MAX_FILE_LEN)?;
         ceremony::cli::current_set_plan::store(self.instance, self.next_epoch(), &plan);
 
@@ -179,13 +180,13 @@ impl DtaRestore<'_> {
         let instance = self.instance;
         let next = |what: &str| print_wrapped("Next: ", what);
         next(&format!(
-            "each holder copies their new share from {}. Delete it there only after that copy has passed a drill. \
-             If the old HSM turns up, destroy its keys.",
+            "each holder copies their new share from {}. Delete the original only after the holder's copy has \
+             passed a drill. If the old HSM is found, destroy its keys.",
             self.records_dir().display()
         ));
         if self.backup.chain().current().admin.is_some() {
             next(
-                "let the admin set take over the new HSM's SO PIN (docs/reference/ceremonies/admin.md).",
+                "split the new HSM's SO PIN among the holders of the admin set (docs/reference/ceremonies/hsms.md).",
             );
         }
 
@@ -196,7 +197,8 @@ impl DtaRestore<'_> {
         for request in entries(&instance.config_dir()) {
             if request.extension().is_some_and(|it| it == "request") {
                 next(&format!(
-                    "run `dta customer accept {} --site {}{}`. That login's operator passes the answer to `dta login change`.",
+                    "run `dta customer accept {} --instance {}{}`. That login service's operator passes the answer \
+                     file to `dta login change`.",
                     request.display(),
                     instance.name,
                     instance.root_flag()

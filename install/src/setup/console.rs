@@ -33,7 +33,7 @@ pub(crate) struct ConsoleSetupArgs {
     /// The console's certificate chain.
     #[arg(long, value_name = "FILE", value_parser = existing_file, requires = "console_key")]
     console_cert: Option<PathBuf>,
-    /// Its private key.
+    /// The private key of the console's certificate.
     #[arg(long, value_name = "FILE", value_parser = existing_file, requires = "console_cert")]
     console_key: Option<PathBuf>,
 }
@@ -108,15 +108,17 @@ impl<'a> ConsoleSetup<'a> {
 
         // Cookies know no ports.
         if url == issuer || (url.is_https() && url.host() == issuer.host()) {
-            return Err(usage("the console must not share the login's host name")
-                .remedy_is("name another with --console"));
+            return Err(
+                usage("the console must not share the login service's host name")
+                    .remedy_is("specify a different host name with --console"),
+            );
         }
 
         if let Some((chain, key)) = args.console_cert.as_ref().zip(args.console_key.as_ref()) {
             read_supplied_identity([chain, key], ["--console-cert", "--console-key"])?;
         } else if !listen.ip().is_loopback() {
             return Err(usage("the console has no certificate").remedy_is(
-                "pass --console-cert and --console-key, or a loopback address as --console-listen behind a reverse proxy",
+                "pass --console-cert and --console-key. Behind a reverse proxy, set --console-listen to a loopback address instead",
             ));
         }
 

@@ -20,10 +20,10 @@ pub(super) fn join(instance: &Instance, args: &SetupArgs, first: &Path) -> Resul
     if config.database.is_none() {
         return Err(Error::new(
             ExitKind::Refused,
-            "this login keeps its data in login.db, which only one machine can use",
+            "this login service keeps its data in login.db, which only one machine can use",
         )
         .remedy_is(
-            "move it to PostgreSQL first (docs/guide/login/several-machines.md), and copy the directory again",
+            "migrate the data to PostgreSQL first (docs/reference/login/several-machines.md), and copy the directory again",
         ));
     }
 

@@ -161,7 +161,7 @@ pub(crate) fn delete_old(instance: &Instance) -> Result {
             fs::remove_file(&file).map_err(create_error(&file))?;
         } else {
             let note = format!(
-                "the login no longer uses {}. Delete it, unless another program does.",
+                "the login service no longer uses {}. Delete it, unless another program uses it.",
                 file.display()
             );
             print_wrapped("note: ", &note);

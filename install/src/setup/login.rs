@@ -57,7 +57,7 @@ pub(crate) fn set_up(
     let key = config
         .key
         .as_ref()
-        .ok_or_else(|| failed(format!("{} names no `key_file`", customer.display())))?
+        .ok_or_else(|| failed(format!("{} does not set `key_file`", customer.display())))?
         .to_pem()
         .map_err(failed)?;
 
@@ -88,10 +88,13 @@ pub(crate) fn set_up(
         if database::has_a_login(&PostgresConfig::new(url, password, ca))?
             && !instance.has_role("verifier")
         {
-            return Err(
-                Error::new(ExitKind::Conflict, "this database has a login already")
-                    .remedy_is("add this machine to it with --join, or name an empty database"),
-            );
+            return Err(Error::new(
+                ExitKind::Conflict,
+                "this database already belongs to a login service",
+            )
+            .remedy_is(
+                "add this machine to that login service with --join, or specify an empty database",
+            ));
         }
     }
 

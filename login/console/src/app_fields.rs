@@ -63,11 +63,11 @@ const fn rule_column(key: &'static str, label: &'static str) -> RuleColumn {
     }
 }
 
-const ONE_PER_LINE_HINT: &str = "One in each line.";
+const ONE_PER_LINE_HINT: &str = "One per line.";
 const CLAIMS: FormFieldKind = FormFieldKind::Rules(&[
     rule_column("name", "Claim"),
     rule_column("group", "Members of"),
-    rule_column("value", "Get the value"),
+    rule_column("value", "Value"),
 ]);
 const SCOPES: FormFieldKind = FormFieldKind::Rules(&[
     rule_column("resource", "API"),
@@ -81,38 +81,38 @@ const SCOPES: FormFieldKind = FormFieldKind::Rules(&[
 /// The keys that are not here keep what an operator has given them.
 #[rustfmt::skip]
 pub(crate) const SECTIONS: &[AppFormSection] = &[
-    AppFormSection { title: "Every application", fields: &[
-        field("name", FormFieldKind::Text, "Name that people see", ""),
-        field("groups", FormFieldKind::List, "Groups that may enter", "One in each line. Without any, everybody may."),
+    AppFormSection { title: "General", fields: &[
+        field("name", FormFieldKind::Text, "Display name", ""),
+        field("groups", FormFieldKind::List, "Allowed groups", "One per line. Leave empty to allow all users."),
     ]},
-    AppFormSection { title: "If people sign in to it", fields: &[
+    AppFormSection { title: "User sign-in", fields: &[
         field("redirect", FormFieldKind::List, "Addresses to return to after signing in (redirect URIs)", ONE_PER_LINE_HINT),
         field("logout_redirect", FormFieldKind::List, "Addresses to return to after signing out (post-logout redirect URIs)", ONE_PER_LINE_HINT),
-        field("backchannel_logout", FormFieldKind::Text, "Address at which it hears of a logout (back-channel logout URI)", ""),
+        field("backchannel_logout", FormFieldKind::Text, "Address for logout notifications (back-channel logout URI)", ""),
         field("refresh_tokens", FormFieldKind::Switch, "People stay signed in (refresh tokens)", ""),
-        field("phone", FormFieldKind::Switch, "A phone may sign somebody in on another screen", ""),
-        field("device_grant", FormFieldKind::Switch, "A terminal may sign in by a code (device authorization grant)",
-            "Whoever gets a person to approve a code gets in as them."),
+        field("phone", FormFieldKind::Switch, "Users may sign in on another screen with their phone", ""),
+        field("device_grant", FormFieldKind::Switch, "A terminal may sign in with a code (device authorization grant)",
+            "An attacker who persuades a user to approve a code is signed in as that user."),
     ]},
-    AppFormSection { title: "If it calls APIs", fields: &[
+    AppFormSection { title: "Access to APIs", fields: &[
         field("may_call", FormFieldKind::List, "Resources of the APIs that it may call (audiences)", ONE_PER_LINE_HINT),
-        field("default_resource", FormFieldKind::Text, "Default resource", "For an application that cannot send the parameter resource."),
-        field("allowed_scopes", SCOPES, "Scopes that it may get at those APIs", "A rule without a group is for everybody."),
+        field("default_resource", FormFieldKind::Text, "Default resource", "For an application that cannot send the resource parameter."),
+        field("allowed_scopes", SCOPES, "Scopes that the application may request for these APIs", "A rule without a group applies to all users."),
     ]},
-    AppFormSection { title: "If it is a service", fields: &[
-        field("client_credentials", FormFieldKind::Switch, "It may call those APIs in its own name (client credentials)", ""),
-        field("service_groups", FormFieldKind::List, "Groups of the service", "One in each line. They count at APIs, and never in this console."),
+    AppFormSection { title: "Service account", fields: &[
+        field("client_credentials", FormFieldKind::Switch, "It may call those APIs on its own behalf (client credentials)", ""),
+        field("service_groups", FormFieldKind::List, "Groups of the service", "One per line. These groups apply to APIs, and never to this console."),
     ]},
-    AppFormSection { title: "If it is an API", fields: &[
+    AppFormSection { title: "API (resource server)", fields: &[
         field("resource", FormFieldKind::Text, "Its resource (audience)", "Such as https://api.example"),
-        field("api_scopes", FormFieldKind::List, "Scopes of the API", "One in each line, such as orders:read"),
-        field("introspect", FormFieldKind::Switch, "It may ask whether a token for it is active (token introspection)", ""),
+        field("api_scopes", FormFieldKind::List, "Scopes of the API", "One per line, such as orders:read"),
+        field("introspect", FormFieldKind::Switch, "The API may check whether its access tokens are active (token introspection)", ""),
     ]},
-    AppFormSection { title: "What it learns", fields: &[
-        field("scopes", FormFieldKind::Limit, "What it may read about a person (scopes)", "One in each line, of profile, email and groups. Without any, it may read all."),
-        field("visible_groups", FormFieldKind::Limit, "Groups that it sees", "One in each line. Without any, it sees all."),
-        field("claims", CLAIMS, "Claims", "The first rule that fits gives the value."),
-        field("list_claims", CLAIMS, "Claims that are lists", "Each rule that fits adds its value."),
+    AppFormSection { title: "User information", fields: &[
+        field("scopes", FormFieldKind::Limit, "What it may read about a person (scopes)", "One per line: profile, email or groups. Leave empty to allow all."),
+        field("visible_groups", FormFieldKind::Limit, "Visible groups", "One per line. Leave empty to make all groups visible."),
+        field("claims", CLAIMS, "Claims", "The first matching rule sets the value."),
+        field("list_claims", CLAIMS, "Claims that are lists", "Each matching rule adds its value."),
     ]},
 ];
 

@@ -93,8 +93,9 @@ impl Config {
             .clone()
             .or_else(beside)
             .ok_or_else(|| {
-                Error::new(ExitKind::Usage, "console.toml has no `verifier_socket`")
-                    .remedy_is("name console.sock, which is beside the verifier's operator socket")
+                Error::new(ExitKind::Usage, "console.toml has no `verifier_socket`").remedy_is(
+                    "set it to console.sock, which is beside the verifier's operator socket",
+                )
             })?;
 
         let claimed = self.group.clone().map(|group| HelpDesk {
@@ -136,7 +137,7 @@ async fn serve(file: &Path, config: Config, inherited: InheritedListeners) -> Re
         _ => {
             return Err(Error::new(
                 ExitKind::Usage,
-                "set both `tls_cert` and `tls_key`, or neither and a loopback address in `listen`",
+                "set both `tls_cert` and `tls_key`, or omit both and set `listen` to a loopback address",
             ));
         }
     };
@@ -144,7 +145,7 @@ async fn serve(file: &Path, config: Config, inherited: InheritedListeners) -> Re
     let console = Arc::new(ConsoleServer::new(&config)?);
     let listeners = inherited.or_bind(Some(listen)).await.map_err(|error| {
         failed(format!("cannot listen on {listen}: {error}"))
-            .remedy_is("check that the `listen` address is free, and its port above 1023")
+            .remedy_is("check that the `listen` address is free, and that its port is above 1023")
     })?;
 
     if let Some(address) = config.monitor_listen {

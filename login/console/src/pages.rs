@@ -31,9 +31,9 @@ use crate::event_query::EventPage;
 
 /// The limit on suggestions for one field. A browser becomes slow with more.
 pub(crate) const MAX_SUGGESTIONS: usize = 500;
-const FAILURE_MESSAGE: &str = "the console got no usable answer from the login. If you have sent a change, check whether it was made. \
-                      If this goes on, tell the login's operator, who finds the cause in the console's log";
-const NO_EVENTS: &str = "Nothing has happened yet.";
+const FAILURE_MESSAGE: &str = "the console got no usable answer from the login service. If you have sent a change, check whether it was made. If \
+    the problem persists, tell the login service's operator, who can find the cause in the console's log";
+const NO_EVENTS: &str = "There are no events yet.";
 
 /// What every page of a session has.
 pub(crate) struct PageContext<'a> {
@@ -90,7 +90,7 @@ pub(crate) fn reason_for(error: &base::Error) -> String {
 pub(crate) fn error_page(status: u16, error: &base::Error) -> BufferedResponse {
     let content = html! {
         p { (format_reason(&reason_for(error))) }
-        p { a href="/" { "Go to the start" } }
+        p { a href="/" { "Go to the start page" } }
     };
     page(status, "That did not work", html! {}, content)
 }
@@ -101,7 +101,7 @@ pub(crate) fn session_ended_page() -> BufferedResponse {
     let content = html! {
         p {
             "Your session has ended, so nothing has changed yet. The console has kept what you typed. "
-            "After your PIN it shows you the change, and makes it if you agree."
+            "After you enter your PIN, you can review and confirm the change."
         }
         div.actions { a href="/confirm" { "Type my PIN" } a href="/" { "Cancel" } }
     };
@@ -121,7 +121,7 @@ impl PageContext<'_> {
             ("Users", counts.users),
             ("Devices", counts.devices),
             ("Locked devices", counts.locked),
-            ("Mails waiting", counts.mails),
+            ("Queued emails", counts.mails),
         ];
 
         let content = html! {
@@ -129,7 +129,7 @@ impl PageContext<'_> {
                 h2 { "Alarm" }
                 p { strong { "Signing key" } (badge(BadgeColour::Error, &alarm)) }
                 (unknown_requests(&logs.findings))
-                p { "Tell the login's operator now. The login needs new keys." }
+                p { "Tell the login service's operator now. Its keys must be rotated." }
                 @if self.is_admin {
                     (self.form("/acknowledge", html! { (hidden("last", &logs.findings.found.to_string())) button { "Acknowledge" } }))
                 }
@@ -138,7 +138,7 @@ impl PageContext<'_> {
             dl.figures { @for (what, count) in figures { div { dt { (what) } dd { (count) } } } }
             h2 { "Health" }
             (health::list(status))
-            h2 { "Logins by day" }
+            h2 { "Sign-ins by day" }
             (chart(days))
             h2 { "Latest events" }
             (self.event_table(events, NO_EVENTS))
@@ -176,7 +176,7 @@ impl PageContext<'_> {
                 "Name",
                 html! { (strip_invisible(&user.display_name().unwrap_or_default())) },
             ),
-            ("Mail address", address_with_source(user_view)),
+            ("Email address", address_with_source(user_view)),
             (
                 "Same address",
                 html! { (strip_invisible(&shares_address_with.join(", "))) },
@@ -246,7 +246,7 @@ impl PageContext<'_> {
             let app = session.name.as_ref().or(session.application.as_ref());
             let app = app.map_or("", String::as_str);
             let place = match session.kind {
-                SessionKind::Browser => "The login, in a browser".to_owned(),
+                SessionKind::Browser => "The login service, in a browser".to_owned(),
                 SessionKind::Application => app.to_owned(),
                 SessionKind::Screen => format!("{app}, on another screen"),
                 SessionKind::Terminal => format!("{app}, in a terminal"),
@@ -266,7 +266,7 @@ impl PageContext<'_> {
             "Sessions",
             &titles,
             sessions.iter().map(row),
-            "This user is signed in nowhere.",
+            "This user has no active sessions.",
         )
     }
 
@@ -296,7 +296,7 @@ impl PageContext<'_> {
             }
             @match &found {
                 Ok(EventPage { events, older }) => {
-                    (self.event_table(events, "No event fits this filter."))
+                    (self.event_table(events, "No event matches this filter."))
                     @if let Some(older) = older { p { a href=(older) { "Older events" } } }
                 },
                 Err(mistake) => (alert(Some(mistake))),
@@ -328,10 +328,10 @@ impl PageContext<'_> {
         html! {
             (form("/invite", html! {
                 button.main { "Invite with a QR code" }
-                @if user.email.is_some() && !needs_confirming { button name="mail" value="yes" { "Invite by mail" } }
+                @if user.email.is_some() && !needs_confirming { button name="mail" value="yes" { "Invite by email" } }
             }))
             @if let Some(address) = user.email.as_ref().filter(|_| needs_confirming) {
-                (form("/address", html! { (hidden("email", address)) button { "Confirm the mail address" } }))
+                (form("/address", html! { (hidden("email", address)) button { "Confirm the email address" } }))
             }
             (form("/disable", html! { button { "Disable" } }))
         }
@@ -346,7 +346,7 @@ impl PageContext<'_> {
             (hidden("name", &user_view.user.name))
             (hidden("device", &device.identity.to_string()))
             (checkbox("lost", "It is lost or stolen", true))
-            button.main { "Revoke for good" }
+            button.main { "Revoke permanently" }
         };
         let content = html! {
             p { "This device of " (user_link(&user_view.user.name)) " is signed out at once, and can never sign in again." }
@@ -365,14 +365,14 @@ impl PageContext<'_> {
         let fields = html! {
             (person_fields(values))
             (alert(mistake))
-            (checkbox("mail", "Send the invitation by mail", typed.get("mail").is_some()))
+            (checkbox("mail", "Send the invitation by email", typed.get("mail").is_some()))
             button.main { "Add and invite" }
         };
 
         let content = html! {
             p {
-                "Applications take the mail address as verified, and the login remembers that you gave it. "
-                "If an import keeps the users, add this person to its list too, or it disables them."
+                "Applications treat the email address as verified, and the login service records that you entered it. "
+                "If users are imported, add this person to the imported list too, or the next import will disable them."
             }
             (self.form("/add", fields))
         };
@@ -508,9 +508,9 @@ fn invitation(one: &InvitationView) -> Markup {
     let picture = PreEscaped(&code[code.find("<svg").unwrap_or_default()..]);
 
     html! {
-        @if one.mail_failed { p id="message" role="alert" { "The mail could not be sent." } }
+        @if one.mail_failed { p id="message" role="alert" { "The email could not be sent." } }
         p {
-            "Show this only to " (whom) ", once you are sure who is asking. It sets up one device, until " (until)
+            "Show this only to " (whom) ", after you have verified their identity. It can set up one device until " (until)
             ", and replaces earlier invitations."
         }
         div.qr role="img" aria-label="QR code of the invitation" { (picture) }
@@ -525,7 +525,7 @@ fn address_with_source(user_view: &UserView) -> Markup {
         @if let Some(source) = user_view.address_source() {
             ", given by " (strip_invisible(&source.given_by))
             @if source.needs_confirming {
-                div { (badge(BadgeColour::Notice, "It invites nobody until somebody confirms it. Ask the user first.")) }
+                div { (badge(BadgeColour::Notice, "No invitations are sent to this address until it is confirmed. Check it with the user first.")) }
             }
         }
     }
@@ -555,7 +555,7 @@ fn chart(days: &[DailyLoginCounts]) -> Markup {
         let (logins, wrong_pins) = (day.logins, day.wrong_pins);
         let said = format!(
             "{date}: {}, {}",
-            pluralise(logins, "login"),
+            pluralise(logins, "sign-in"),
             pluralise(wrong_pins, "wrong PIN")
         );
         let rounded = |length: f64| format!("{length:.1}");
@@ -574,7 +574,7 @@ fn chart(days: &[DailyLoginCounts]) -> Markup {
 
     html! {
         ol.chart { @for day in days { (bar(day)) } }
-        p.legend { (badge(BadgeColour::Good, "logins")) (badge(BadgeColour::Notice, "wrong PINs")) "Days end at midnight UTC." }
+        p.legend { (badge(BadgeColour::Good, "sign-ins")) (badge(BadgeColour::Notice, "wrong PINs")) "Days end at midnight UTC." }
     }
 }
 
@@ -611,7 +611,7 @@ fn facts<const N: usize>(all: [(&str, Markup); N]) -> Markup {
 fn search(text: &str, more: Markup) -> Markup {
     html! {
         form role="search" action="/users" {
-            label { "Name or mail address" input type="search" name="q" value=(text); }
+            label { "Name or email address" input type="search" name="q" value=(text); }
             (more)
             button.main { "Search" }
         }
@@ -655,7 +655,7 @@ fn person_fields([name, full_name, email]: [&str; 3]) -> Markup {
     html! {
         (input("name", "User name", name, FieldRequirement::Required))
         (input("full_name", "Full name", full_name, FieldRequirement::Optional))
-        (input("email", "Mail address", email, FieldRequirement::Optional))
+        (input("email", "Email address", email, FieldRequirement::Optional))
     }
 }
 

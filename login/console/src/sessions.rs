@@ -91,7 +91,7 @@ impl ConsoleSession {
         let body = body.ok().and_then(Result::ok);
         let form = FormParams::parse(&body.ok_or_else(|| {
             refused(format!(
-                "the form did not arrive whole, or has more than {} KiB",
+                "the form is incomplete, or larger than {} KiB",
                 MAX_FORM_LEN >> 10
             ))
         })?);
@@ -99,7 +99,7 @@ impl ConsoleSession {
         let token = form.get("token").unwrap_or_default();
         if !constant_time_eq(lineage_of(token), self.lineage()) {
             return Err(refused(
-                "this form is from a session that the console has forgotten, or from another site, so nothing was changed",
+                "this form is from an expired session, or from another website, so nothing was changed",
             ));
         }
         Ok(form)
@@ -242,7 +242,7 @@ impl ConsoleServer {
             },
         };
         let none_waits = || {
-            let none = "no change is waiting for you. If it has not been made, send its form again";
+            let none = "no change is waiting for your confirmation. If your change was not applied, submit the form again";
             request.context.error_page(409, none)
         };
 
@@ -336,19 +336,19 @@ impl ConsoleServer {
         let cookie = SecretText::random_long();
 
         if !session.is_fresh() {
-            return Err(refused("the login's clock is behind the console's"));
+            return Err(refused("the login service's clock is behind the console's"));
         }
         self.membership(&session).await?;
 
-        let return_path = see_other(&session.sign_in.return_path);
+        let redirect = see_other(&session.sign_in.return_path);
         let mut sessions = lock(&self.sessions);
         sessions.retain(|_, session| now() < session.sign_in.claims.auth_time + SESSION_RETENTION);
         sessions.insert(base::sha256(cookie.0.as_bytes()), Arc::new(session));
 
-        let return_path = self.relying_party.set_cookie(return_path, state, "", 0);
+        let redirect = self.relying_party.set_cookie(redirect, state, "", 0);
         Ok(self
             .relying_party
-            .set_cookie(return_path, SESSION_COOKIE, &cookie.0, SESSION_RETENTION))
+            .set_cookie(redirect, SESSION_COOKIE, &cookie.0, SESSION_RETENTION))
     }
 
     fn find_session(&self, head: &Parts) -> Option<Arc<ConsoleSession>> {

@@ -83,8 +83,8 @@ impl VerifierClient {
         let reply = tokio::time::timeout(REPLY_TIMEOUT, asking).await;
         let reply = reply.map_err(|late| broken(&late))?.map_err(|error| {
             ConsoleActionError::Other(failed(format!(
-                "the verifier has hung up ({error}). It does so while it stops, and if verifier.toml has no \
-                 `[help_desk]` or its `users` lack the console's user"
+                "the verifier closed the connection ({error}). This happens during shutdown. It also happens if \
+                 verifier.toml has no `[help_desk]`, or if `help_desk.users` does not include the console's user"
             )))
         })?;
 

@@ -117,10 +117,12 @@ impl RegisteredApp {
 
     fn find_api_mistake(&self) -> Option<String> {
         if self.public && (self.introspect || self.client_credentials) {
-            return Some("`introspect` and `client_credentials` need a secret".to_owned());
+            return Some(
+                "`introspect` and `client_credentials` require a client secret".to_owned(),
+            );
         }
         if self.client_credentials && self.may_call.is_empty() {
-            return Some("`client_credentials` needs `may_call`, to name its APIs".to_owned());
+            return Some("`client_credentials` requires `may_call`, which lists the APIs that the application may call".to_owned());
         }
 
         if let Some(rule) = self
@@ -129,7 +131,7 @@ impl RegisteredApp {
             .find(|rule| rule.resource.is_empty())
         {
             return Some(format!(
-                "the rule for the scope {:?} names no API",
+                "the rule for the scope {:?} does not specify an API",
                 rule.scope
             ));
         }
@@ -165,11 +167,11 @@ impl RegisteredApp {
             return Some("it needs either `secret_sha256` or `public = true`".to_owned());
         }
         if self.public && (self.may_enrol || self.may_sign || self.radius) {
-            return Some("`may_enrol`, `may_sign` and `radius` need a secret".to_owned());
+            return Some("`may_enrol`, `may_sign` and `radius` require a client secret".to_owned());
         }
         if self.may_sign && self.may_enrol {
             return Some(
-                "with `may_enrol` it could forge signatures, so it cannot have `may_sign` too"
+                "`may_enrol` and `may_sign` cannot be combined, because an application that enrols devices could forge signatures"
                     .to_owned(),
             );
         }
@@ -225,7 +227,7 @@ impl RegisteredApp {
             .flatten()
             .find(|scope| !SCOPES.contains(&scope.as_str()))?;
         Some(format!(
-            "unknown scope {unknown:?}; the scopes are {}, and those of an API belong in `api_scopes` and `allowed_scopes`",
+            "unknown scope {unknown:?}; the scopes are {}. The scopes of an API belong in `api_scopes` and `allowed_scopes`",
             SCOPES.join(", ")
         ))
     }

@@ -49,7 +49,7 @@ impl ClaimRule {
         let mut registered = REGISTERED_CLAIMS.iter().flat_map(|line| line.split(' '));
         if registered.any(|one| one.eq_ignore_ascii_case(name)) {
             return Some(format!(
-                "{name:?} is a registered claim, which no table can set; choose another name"
+                "{name:?} is a registered claim, which a claim rule cannot set; choose another name"
             ));
         }
 

@@ -148,7 +148,7 @@ impl TryFrom<String> for Sender {
                 name: name.map(str::to_owned),
                 address,
             }),
-            None => Err("`mail_from` must be a mail address, or a name and an address in <>"),
+            None => Err("`mail_from` must be an email address, or a name and an address in <>"),
         }
     }
 }
@@ -174,7 +174,7 @@ impl TryFrom<String> for PhoneNumber {
         match text.strip_prefix('+').is_some_and(is_number) {
             true => Ok(Self(text)),
             false => Err(
-                "a phone number must be + and its digits, with the country's code and without blanks",
+                "a phone number must be + followed by the country code and number, without spaces",
             ),
         }
     }

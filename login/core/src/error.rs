@@ -17,7 +17,7 @@ pub enum Error {
     #[error("{name}: {0}", name = database_name(.0))]
     Database(sql::Error),
     /// Something else has changed a row, a value or a part of the schema.
-    #[error("the database was changed by something else: {0} is not as the verifier left it")]
+    #[error("the database was modified outside the verifier: {0} failed its integrity check")]
     Forged(String),
     /// The database cannot be opened, and an operator knows what to do about it.
     #[error("{what}")]
@@ -152,7 +152,7 @@ pub enum LoginRefusal {
     Malformed,
     #[error("the invitation is unknown, used or expired")]
     UnknownCode,
-    #[error("wrong PIN; tries left on this device: {left}")]
+    #[error("wrong PIN; attempts left on this device: {left}")]
     WrongPin { left: u32 },
     #[error("this device is locked after too many wrong PINs")]
     Locked,
@@ -166,13 +166,13 @@ pub enum LoginRefusal {
     TooManyDevices,
     #[error("the device's signature is not valid")]
     BadSignature,
-    #[error("this user has enrolled too many devices lately")]
+    #[error("this user has enrolled too many devices recently")]
     TooManyEnrolments,
-    #[error("the proof of x is not valid")]
+    #[error("the device's identity proof (proof of x) is not valid")]
     BadProof,
-    #[error("this login needs a proof of x")]
+    #[error("this login service requires the device's identity proof (proof of x)")]
     ProofRequired,
-    #[error("the login took too long")]
+    #[error("the sign-in took too long")]
     Expired,
     #[error("the application's request has expired, or was started in another browser")]
     StaleRequest,
@@ -180,15 +180,15 @@ pub enum LoginRefusal {
     OtherUser,
     #[error("this user is in none of the application's groups")]
     NotAllowed,
-    #[error("the logout names no session, and has ended none")]
+    #[error("the logout request identifies no session, so no session was ended")]
     NoSession,
     #[error("the code for the phone is unknown, used or expired")]
     UnknownPhoneCode,
     #[error("no phone has approved this code yet")]
     NotApproved,
-    #[error("wrong digits; tries left: {left}")]
+    #[error("wrong digits; attempts left: {left}")]
     WrongDigits { left: u32 },
-    #[error("this application takes no passwords")]
+    #[error("this application does not accept one-time passwords")]
     NoPasswords,
     #[error("nobody is signed in")]
     SignedOut,

@@ -104,48 +104,50 @@ impl LoginEventKind {
             Self::Moved => "A device of {user} got a new key",
             Self::Removed => "A device of {user} was removed",
             Self::Revoked => "A device of {user} was revoked",
-            Self::RevokedHere => "A device of {user} was revoked here, and the D-TAs were not told",
+            Self::RevokedHere => {
+                "A device of {user} was revoked here, and the D-TAs were not notified"
+            }
             Self::Blocked => "The D-TA {app} blocked a device of {user}",
             Self::Unblocked => "The D-TA {app} no longer blocks a device of {user}",
             Self::LogAccepted => "An operator accepted that the D-TA {app} has begun a new log",
-            Self::LogRefused => "The log of the D-TA {app} contradicts what it has shown before",
+            Self::LogRefused => "The log of the D-TA {app} contradicts its earlier checkpoints",
             Self::UnknownRequest => {
-                "The D-TA {app} served a request under the login's signing key that the login did not make"
+                "The D-TA {app} served a request under the login service's signing key that the login service did not make"
             }
             Self::Acknowledged => "The unknown requests were acknowledged",
-            Self::DtaChanged => "The log of the D-TA {app} has news about the login",
+            Self::DtaChanged => "The D-TA {app} logged a change that affects the login service",
             Self::Login => "{user} typed the right PIN",
             Self::WrongPin => "A wrong PIN was typed on a device of {user}",
             Self::Locked => "A device of {user} was locked after too many wrong PINs",
             Self::BadProof => "Somebody tried to sign in as {user} without the device",
             Self::ProofRequired => "A device of {user} was refused, because it sent no proof",
-            Self::UnprovenLimit => "{user} has no more tries on devices that send no proof",
+            Self::UnprovenLimit => "{user} has no attempts left on devices that send no proof",
             Self::Token => "{user} signed in to {app}",
             Self::TokenRefreshed => "{app} refreshed its tokens for {user}",
-            Self::TokenRevoked => "{app} gave up its tokens for {user}",
+            Self::TokenRevoked => "{app} revoked its tokens for {user}",
             Self::TokenReused => {
-                "A token of {user} at {app} was used twice, so that access has ended"
+                "A token of {user} at {app} was used twice, so the access was revoked"
             }
             Self::PasswordUsed => "{user} signed in to {app} with a one-time password",
             Self::Approved => "{user} let another screen sign in to {app}",
             Self::Signed => "{user} signed a text for {app}",
-            Self::NotAllowed => "{user} is in no group that {app} lets in",
+            Self::NotAllowed => "{user} is not in any group that may use {app}",
             Self::Logout => "{user} signed out",
             Self::SessionEnded => "A session of {user} at {app} was ended",
             Self::AllSessionsEnded => "All sessions of {user} were ended",
-            Self::LogoutSent => "{app} was told that {user} has signed out",
-            Self::LogoutDropped => "{app} could not be told that {user} has signed out",
-            Self::UnknownApplication => "An unknown application called",
+            Self::LogoutSent => "{app} was notified that {user} has signed out",
+            Self::LogoutDropped => "{app} could not be notified that {user} has signed out",
+            Self::UnknownApplication => "An unknown application sent a request",
             Self::WrongSecret => "{app} called with a wrong secret",
-            Self::UnknownRedirect => "{app} named an address to return to that is not registered",
-            Self::RequestRefused => "A request of {app} to sign somebody in was refused",
-            Self::CallRefused => "A call of {app} was refused",
-            Self::LogoutRefused => "A request of {app} to sign somebody out was refused",
-            Self::LogoutFailed => "{app} did not take a logout",
-            Self::WrongHost => "The portal was asked for another site",
-            Self::MailDropped => "A mail to {user} could not be sent",
+            Self::UnknownRedirect => "{app} sent a redirect URI that is not registered",
+            Self::RequestRefused => "A sign-in request from {app} was refused",
+            Self::CallRefused => "A request from {app} was refused",
+            Self::LogoutRefused => "A sign-out request from {app} was refused",
+            Self::LogoutFailed => "{app} did not accept a logout notification",
+            Self::WrongHost => "The portal received a request for a different host name",
+            Self::MailDropped => "An email to {user} could not be sent",
             Self::EventsDropped => {
-                "{user} caused so many events that not all of this day's are listed one by one"
+                "{user} caused so many events that not all of this day's events are listed individually"
             }
         }
     }

@@ -418,8 +418,9 @@ impl ConsoleGivenEmail {
     /// Why the address invites nobody, and what an operator can do.
     pub(crate) fn advice(&self, user: &User) -> String {
         format!(
-            "{0} gave the mail address of {1} and has since lost the right to invite this user, so the address invites nobody \
-             until somebody confirms it; if {2} is right, give it again with `dta user set NAME --email ADDRESS`",
+            "{0} entered the email address of {1}, but is no longer allowed to invite this user. No invitations \
+             are sent to the address until it is confirmed; if {2} is correct, confirm it with `dta user set NAME \
+             --email ADDRESS`",
             self.member_name, user.name, self.address
         )
     }

@@ -45,7 +45,7 @@ impl RegisteredApp {
                 ));
             }
             (scope == OFFLINE_ACCESS || SCOPES.contains(&&**scope)).then(|| {
-                format!("{scope:?} is a scope of the login itself; give the API's scope another name")
+                format!("{scope:?} is a scope of the login service itself; give the API's scope another name")
             })
         })
     }
@@ -90,7 +90,7 @@ impl RegisteredApp {
             let mut all = apps.iter().filter_map(|api| api.resource.as_ref());
             let near = all.find(|other| strsim::osa_distance(&gist(other), &gist(resource)) <= 1);
             let advice = String::from_iter(near.map(|near| format!("; did you mean {near:?}?")));
-            let warning = format!("no API has the resource {resource:?} so far{advice}");
+            let warning = format!("no API has the resource {resource:?} yet{advice}");
             ("may_call", warning)
         }));
 
@@ -103,7 +103,7 @@ impl RegisteredApp {
                     format!("the resource {resource:?} is not in `may_call`")
                 }
                 Some(api) if !api.api_scopes.contains(scope) => {
-                    format!("the API {} has no scope {scope:?} so far", api.id)
+                    format!("the API {} has no scope {scope:?} yet", api.id)
                 }
                 _ => continue,
             };

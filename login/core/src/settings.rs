@@ -65,7 +65,7 @@ impl LoginSettings {
     }
 
     /// Every place where the settings name a group.
-    pub(crate) fn named_groups(&self) -> impl Iterator<Item = GroupReference<'_>> {
+    pub(crate) fn named_groups(&self) -> impl Iterator<Item = UserGroupReference<'_>> {
         let of_apps = self.apps.iter().flat_map(|app| {
             let named = app.named_groups();
             named.map(|(key, group)| (Some(&*app.id), key, group))
@@ -86,7 +86,7 @@ impl LoginSettings {
 
         of_apps
             .chain(of_the_desk)
-            .map(|(app, key, group)| GroupReference {
+            .map(|(app, key, group)| UserGroupReference {
                 app,
                 key,
                 group,
@@ -149,7 +149,7 @@ impl LoginSettings {
 }
 
 /// A group that the settings name.
-pub(crate) struct GroupReference<'s> {
+pub(crate) struct UserGroupReference<'s> {
     /// The id of the application that names it. `None` for `[help_desk]`.
     pub(crate) app: Option<&'s str>,
     pub(crate) key: &'static str,

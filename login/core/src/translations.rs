@@ -138,23 +138,25 @@ fn check(key: &str, text: &str) -> Result<(), String> {
         .filter(|(_, form)| PLURALS.contains(form))
         .map_or(key, |(stem, _)| stem);
     let model = BUILT_IN[LANGUAGES[0].0].get(stem).ok_or_else(|| {
-        format!("there is no text {key:?}; /words/en.json at the portal has the keys")
+        format!("there is no text {key:?}; /words/en.json at the portal lists the valid keys")
     })?;
 
     let known = placeholders(model);
     let used = placeholders(text);
     if !used.is_subset(&known) || text.matches('{').count() != text.matches('}').count() {
-        return Err(format!("{key:?} can have only the blanks of {model:?}"));
+        return Err(format!(
+            "{key:?} can use only the placeholders of {model:?}"
+        ));
     }
     if known.contains("url") && !used.contains("url") {
-        return Err(format!("{key:?} needs its {{url}}"));
+        return Err(format!("{key:?} must contain {{url}}"));
     }
 
     let is_line = |line: &str| line.len() <= MAX_LINE_LEN && !line.contains(char::is_control);
     match (key.ends_with(".body") && text.lines().all(is_line)) || is_line(text) {
         true => Ok(()),
         false => Err(format!(
-            "{key:?} must be plain text, in lines of at most {MAX_LINE_LEN} bytes; only a mail's body can have several"
+            "{key:?} must be plain text, in lines of at most {MAX_LINE_LEN} bytes; only an email's body can have several lines"
         )),
     }
 }

@@ -185,7 +185,7 @@ fn decrypt_share(
             &encrypted.ciphertext,
             &[],
         )
-        .ok_or("it is not sealed to this device")?;
+        .ok_or("it is not encrypted to this device")?;
     let reply: ShareWithProof<'_> =
         serde_json::from_slice(&body).map_err(|_| "it is not a share with a proof")?;
 

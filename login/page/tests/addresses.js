@@ -12,7 +12,7 @@ const hana = await member('hana', 'desk');
 for (const name of ['neo', 'una']) {
   await hana.goto(`${DESK}/add`);
   await hana.getByLabel('User name').fill(name);
-  await hana.getByLabel('Mail address').fill(`hana+${name}@example.org`);
+  await hana.getByLabel('Email address').fill(`hana+${name}@example.org`);
   await click(hana, 'Add and invite');
   await sees(hana, 'Show this only to');
 }
@@ -28,7 +28,7 @@ while (!mailed()) await setTimeout(50);
 await enrol(stranger, `${ISSUER}/#code=${mailed()}`, PIN);
 assert.match(dta('user', 'show', 'neo'), /given by console hana[^]*by mail to an address from console hana/);
 dta('user', 'disable', 'hana');
-assert.match(said('user', 'invite', 'una'), /hana gave the mail address of una .* invites nobody/s);
+assert.match(said('user', 'invite', 'una'), /hana entered the email address of una, .* No invitations are sent to the address/s);
 
 /** Promotes Neo at a terminal, and gives this answer. Returns the screen and the exit code. */
 async function promote(answer) {
@@ -59,37 +59,37 @@ const join = async () => {
   await sees(ada, 'Add neo to the group root.');
 };
 await join();
-await examine(ada, 'console-promotion', 'What came through the help desk');
+await examine(ada, 'console-promotion', 'Added by the help desk');
 assert.match(await ada.innerText('main'), DOUBTS);
 assert.deepEqual(user('neo').groups, []);
 // The click counts only for the user whom the page showed.
 dta('user', 'set', 'neo', '--full-name', 'Neo Other');
-await click(ada, 'Carry it out');
-await sees(ada, 'neo has changed since you looked');
+await click(ada, 'Apply the change');
+await sees(ada, 'neo has changed since you loaded the page');
 await join();
-await click(ada, 'Carry it out');
-await ada.getByRole('button', { name: 'Take out: neo from root' }).waitFor();
+await click(ada, 'Apply the change');
+await ada.getByRole('button', { name: 'Remove: neo from root' }).waitFor();
 
 await ada.goto(`${DESK}/user?name=una`);
-await examine(ada, 'console-unconfirmed-address', 'It invites nobody until somebody confirms it');
-assert.equal(await ada.getByRole('button', { name: 'Invite by mail' }).count(), 0);
-await click(ada, 'Confirm the mail address');
+await examine(ada, 'console-unconfirmed-address', 'No invitations are sent to this address until it is confirmed');
+assert.equal(await ada.getByRole('button', { name: 'Invite by email' }).count(), 0);
+await click(ada, 'Confirm the email address');
 await sees(ada, 'given by ada');
-await click(ada, 'Invite by mail');
+await click(ada, 'Invite by email');
 await sees(ada, 'was sent to hana+una@example.org');
-assert.match(said('user', 'set', 'una', '--email', 'hana+una@example.org'), /confirmed the mail address/);
+assert.match(said('user', 'set', 'una', '--email', 'hana+una@example.org'), /confirmed the email address/);
 assert.equal(user('una').provenance.address, undefined);
 
 await ada.goto(`${DESK}/user?name=neo`);
 await click(ada, 'End all sessions');
-await sees(ada, 'This user is signed in nowhere');
+await sees(ada, 'This user has no active sessions');
 
 // Vic's invitation has ended with his address, and Una's is still open.
 dta('user', 'add', 'vic', '--no-mail');
 dta('user', 'set', 'vic', '--email', 'vic@example.org');
 await ada.goto(`${DESK}/users?only=no-device`);
 await examine(ada, 'console-without-a-device', 'vic@example.org');
-await click(ada, 'Remind them all by mail');
-await sees(ada, 'Reminders on their way: 1.');
+await click(ada, 'Remind them all by email');
+await sees(ada, 'Reminders queued: 1.');
 while (!readFileSync('mailbox', 'utf8').includes('<vic@example.org>')) await setTimeout(50);
 await browser.close();

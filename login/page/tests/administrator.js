@@ -37,7 +37,7 @@ await ada.goto(`${DESK}/confirmed`);
 await sees(ada, 'no change is waiting');
 // Leaving a group can uncover another claim rule, so it needs the PIN too.
 await ada.goto(`${DESK}/user?name=kim`);
-await click(ada, 'Take out: kim from staff');
+await click(ada, 'Remove: kim from staff');
 await sees(ada, 'This change needs your PIN');
 
 // Whichever form somebody has left waiting, its review says what it would do.
@@ -53,13 +53,13 @@ for (const [path, form, sentence] of [
   ['/invite', { name: 'kim' }, /Show an invitation for kim/],
   ['/enable', { name: 'kim' }, /Enable kim/],
   ['/address', { name: 'kim', email: 'k@evil.example' }, /Confirm that k@evil.example belongs to kim/],
-  ['/describe', { user: 'kim', name: 'kim', email: 'k@evil.example' }, /Mail address\s+nothing\s+k@evil.example/],
+  ['/describe', { user: 'kim', name: 'kim', email: 'k@evil.example' }, /Email address\s+nothing\s+k@evil.example/],
   ['/join', { name: '\u202eKIM', group: 'root' }, /Add kim to the group root/],
-  ['/leave', { name: 'kim', group: 'staff' }, /Take kim out of the group staff/],
+  ['/leave', { name: 'kim', group: 'staff' }, /Remove kim from the group staff/],
   ['/remove', { name: 'kim' }, /Remove the user kim/],
-  ['/app/add', { id: 'spy', redirect: 'https://evil.example/' }, /application spy.*evil.example.*everybody may/s],
+  ['/app/add', { id: 'spy', redirect: 'https://evil.example/' }, /application spy.*evil.example.*all users may/s],
   ['/app', { id: 'site', seen, redirect: 'https://evil.example/' }, /site.example\/\s+https:..evil.example/],
-  ['/app', { id: 'site', seen, groups: 'staff' }, /Groups that may enter\s+everybody\s+staff/],
+  ['/app', { id: 'site', seen, groups: 'staff' }, /Allowed groups\s+everybody\s+staff/],
   ['/app/secret', { id: 'site' }, /secret of the application site.*enrol a device for anybody/s],
   ['/app/remove', { id: 'site' }, /Remove the application site/],
 ]) {
@@ -69,7 +69,7 @@ for (const [path, form, sentence] of [
 }
 // A click counts only for the order that its page showed.
 await post('/remove', { token, name: 'kim' });
-await click(ada, 'Carry it out');
+await click(ada, 'Apply the change');
 await sees(ada, 'no change is waiting');
 
 // The PIN alone carries nothing out.
@@ -79,10 +79,10 @@ await click(ada, 'Type my PIN');
 await type(ada, 'continue to Console', PIN);
 await examine(ada, 'console-review', 'Add kim to the group Desk.');
 assert.deepEqual(user('kim').groups, ['staff']);
-await click(ada, 'Carry it out');
+await click(ada, 'Apply the change');
 await examine(ada, 'console-new-group', 'did you mean "desk"?');
 assert.deepEqual(user('kim').groups, ['staff', 'Desk']);
-await click(ada, 'Take out: kim from Desk');
+await click(ada, 'Remove: kim from Desk');
 await join(ODD);
 await click(ada, 'Keep it');
 await click(ada, 'Change name or address');
@@ -90,7 +90,7 @@ await ada.getByLabel('User name').fill('HANA');
 await click(ada, 'Save');
 await examine(ada, 'console-describe', 'hana has this name already');
 await ada.getByLabel('User name').fill('kim.lee');
-await ada.getByLabel('Mail address').fill('kim@example.com');
+await ada.getByLabel('Email address').fill('kim@example.com');
 await click(ada, 'Save');
 await examine(ada, 'console-administered-user', 'kim.lee was changed.');
 assert.deepEqual([user('kim.lee').email, user('kim.lee').groups], ['kim@example.com', ['staff', ODD]]);
@@ -98,7 +98,7 @@ assert.deepEqual([user('kim.lee').email, user('kim.lee').groups], ['kim@example.
 await click(ada, 'Groups');
 await examine(ada, 'console-groups', ODD);
 await click(ada, 'root');
-await click(ada, 'Take out: ada from root');
+await click(ada, 'Remove: ada from root');
 await sees(ada, 'would lock you out');
 await click(ada, 'Groups');
 await click(ada, 'staff');
@@ -111,9 +111,9 @@ assert.deepEqual(user('hana').groups, ['desk', 'staff']);
 await click(ada, 'Applications');
 await click(ada, 'Add an application');
 await ada.getByLabel('Client id').fill('notes');
-await ada.getByLabel('Name that people see').fill('Notes');
+await ada.getByLabel('Display name').fill('Notes');
 await ada.getByLabel('after signing in').fill('notes.example/back');
-await ada.getByLabel('Groups that may enter').fill(' /staff \n\n');
+await ada.getByLabel('Allowed groups').fill(' /staff \n\n');
 await click(ada, 'Add');
 await examine(ada, 'console-add-application', 'must be a full https URL');
 await ada.getByLabel('after signing in').fill('https://notes.example/back');
@@ -130,13 +130,13 @@ await click(ada, 'Go to its page');
 await sees(ada, 'did you mean "staff"?');
 // What an operator sets meanwhile is neither lost nor undone.
 dta('app', 'set', 'notes', '--scope', 'email');
-await ada.getByLabel('Groups that may enter').fill('staff');
+await ada.getByLabel('Allowed groups').fill('staff');
 await click(ada, 'Save');
 await sees(ada, 'somebody has changed it');
 await ada.goto(`${DESK}/app?id=notes`);
-await ada.getByLabel('Groups that may enter').fill('staff');
+await ada.getByLabel('Allowed groups').fill('staff');
 await click(ada, 'Save');
-await click(ada, 'Make a new secret');
+await click(ada, 'Generate a new secret');
 await click(ada, 'Replace the secret');
 await sees(ada, 'shown only now');
 assert.deepEqual([await call(first), await call(await secret())], [401, 200]);
@@ -146,8 +146,8 @@ await click(ada, 'Go to its page');
 await ada.setViewportSize(PHONE.viewport);
 await examine(ada, 'console-application', 'Notes called with a wrong secret.');
 await click(ada, 'Remove this application');
-await click(ada, 'Remove for good');
-await examine(ada, 'console-applications', 'Who may enter');
+await click(ada, 'Remove permanently');
+await examine(ada, 'console-applications', 'Allowed groups');
 assert.equal(notes(), undefined);
 
 await click(ada, 'site');
@@ -164,13 +164,13 @@ assert.ok((await suggested('claims.0.group')).includes(ODD));
 // Unused sections are folded. A mistake names fields by their labels, and unfolds them.
 const unfolded = () => ada.locator('details.part[open] > summary').allInnerTexts();
 const unfold = (title) => ada.locator('summary', { hasText: title }).click();
-assert.deepEqual(await unfolded(), ['Every application', 'If people sign in to it']);
-await unfold('If it is a service');
+assert.deepEqual(await unfolded(), ['General', 'User sign-in']);
+await unfold('Service account');
 await ada.getByLabel('client credentials').check();
 await ada.getByLabel('Client id').fill('bot');
 await click(ada, 'Add');
-await sees(ada, 'needs “Resources of the APIs that it may call (audiences)”');
-await unfold('What it learns');
+await sees(ada, 'requires “Resources of the APIs that it may call (audiences)”');
+await unfold('User information');
 const typed = {
   id: 'bot',
   may_call: ORDERS,
@@ -185,12 +185,12 @@ await sees(ada, 'a rule for the claim "role" has the value ""');
 await ada.locator('[name="claims.1.value"]').fill('Clerk');
 await ada.locator('[name="allowed_scopes.0.group"]').fill('staff');
 await click(ada, 'Add');
-await sees(ada, 'Claims: no user has the group "Staff" so far; did you mean "staff"?');
+await sees(ada, 'Claims: no user is in the group "Staff" yet; did you mean "staff"?');
 assert.deepEqual(app('bot').allowed_scopes, [{ resource: ORDERS, scope: 'orders:read', group: 'staff' }]);
 await click(ada, 'Go to its page');
-await sees(ada, 'What it may do');
+await sees(ada, 'Privileges');
 await ada.waitForLoadState();
-assert.deepEqual(await unfolded(), ['Every application', 'If it calls APIs', 'If it is a service', 'What it learns']);
+assert.deepEqual(await unfolded(), ['General', 'Access to APIs', 'Service account', 'User information']);
 for (const member of ['name', 'group', 'value']) await ada.locator(`[name="claims.1.${member}"]`).fill('');
 await click(ada, 'Save');
 await ada.goto(`${DESK}/group?name=staff`);
@@ -200,9 +200,9 @@ assert.deepEqual([app('bot').claims, await suggested('name')], [[], ['ada', 'han
 
 // A session of somebody else ends, and the events of that kind can be found among many.
 await ada.goto(`${DESK}/user?name=hana`);
-await examine(ada, 'console-sessions', 'The login, in a browser');
-await click(ada, 'End: The login, in a browser');
-await sees(ada, 'This user is signed in nowhere');
+await examine(ada, 'console-sessions', 'The login service, in a browser');
+await click(ada, 'End: The login service, in a browser');
+await sees(ada, 'This user has no active sessions');
 const many = Array.from({ length: 205 }, (_, at) => `u${at}`);
 writeFileSync('many.csv', `name\n${['ada', 'hana', 'kim.lee', ...many].join('\n')}\n`);
 dta('user', 'import', 'many.csv');
@@ -224,7 +224,7 @@ await click(ada, 'Filter');
 await examine(ada, 'console-filtered-events', 'A browser of hana was signed out.');
 await ada.getByLabel('Up to this day').fill('2020-01-31');
 await click(ada, 'Filter');
-await sees(ada, 'No event fits');
+await sees(ada, 'No event matches');
 await ada.getByLabel('User name').fill('hanna');
 await click(ada, 'Filter');
 await sees(ada, 'there is no user "hanna"');
@@ -239,7 +239,7 @@ assert.deepEqual([statuses.toSorted(), app('site').groups], [[303, 409], [status
 // A click counts only for the application, and for the user, that its page showed.
 for (const [address, button, change, refusal] of [
   ['/app/secret?id=site', 'Replace the secret', ['app new-secret site'], 'somebody has changed it'],
-  ['/app/remove?id=site', 'Remove for good', ['app set site --phone'], 'somebody has changed it'],
+  ['/app/remove?id=site', 'Remove permanently', ['app set site --phone'], 'somebody has changed it'],
   ['/user?name=hana', 'Disable', ['user rename hana hanna', 'user add hana'], 'is now the name of another user'],
 ]) {
   await ada.goto(DESK + address);
@@ -251,26 +251,26 @@ for (const [address, button, change, refusal] of [
 // This is what the console of 0.4.0 made of two groups. The doctor's remedy takes them apart.
 dta('app', 'set', 'site', '--group', "staff\ufffdkim's team");
 const doctor = () => spawnSync(DTA, ['doctor', '--root', '.', '--json'], { encoding: 'utf8' }).stdout;
-const { remedy } = JSON.parse(doctor()).findings.find(({ what }) => what.includes('has joined the groups of site'));
+const { remedy } = JSON.parse(doctor()).findings.find(({ what }) => what.includes('merged the groups of site'));
 spawnSync('sh', ['-c', remedy.replace('dta', '"$DTA"')]);
 assert.deepEqual(app('site').groups, ['staff', "kim's team"]);
-assert.doesNotMatch(doctor(), /has joined the groups/);
+assert.doesNotMatch(doctor(), /merged the groups/);
 
 await ada.goto(`${DESK}/user?name=kim.lee`);
 await click(ada, 'Remove this user');
-await click(ada, 'Remove for good');
+await click(ada, 'Remove permanently');
 await ada.goto(`${DESK}/events?app=notes`);
 await examine(ada, 'console-events', 'ada removed the application notes.');
 assert.throws(() => user('kim.lee'));
 
 // Once a list has groups, the pages that change groups say what the next import will do.
 await ada.goto(`${DESK}/user?name=ada`);
-assert.doesNotMatch(await ada.innerText('main'), /The next import undoes/);
+assert.doesNotMatch(await ada.innerText('main'), /The next import overwrites/);
 writeFileSync('few.csv', `name,groups\nada,root\n${many.map((name) => `${name},\n`).join('')}`);
 dta('user', 'import', 'few.csv');
 for (const address of ['/user?name=ada', '/group?name=root']) {
   await ada.goto(DESK + address);
-  await sees(ada, 'The next import undoes a change of groups');
+  await sees(ada, 'The next import overwrites group changes');
 }
 
 // A form survives the end of its session, and a PIN in another tab. Either way, Ada sees it again first.
@@ -296,9 +296,9 @@ for (const [id, interrupt] of Object.entries({ late: endSession, tabbed: useAnot
   await interrupt();
   await sees(ada, `Add the application ${id}`);
   assert.equal(app(id), undefined);
-  await click(ada, 'Carry it out');
+  await click(ada, 'Apply the change');
   await sees(ada, 'shown only now');
   assert.deepEqual(app(id).redirect, [`https://${id}.example/`]);
 }
-assert.match(said('user', 'disable', 'ada'), /no administrator gets into the console/);
+assert.match(said('user', 'disable', 'ada'), /no administrator can sign in to the console/);
 await browser.close();

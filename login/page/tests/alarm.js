@@ -1,9 +1,9 @@
-// A thief has used the login's signing key. Ada administers, and Hana is of the help desk.
+// A thief has used the login service's signing key. Ada administers, and Hana is of the help desk.
 import assert from 'node:assert/strict';
 import { DESK, member, stopClock } from './desk.js';
 import { browser, click, dta, sees } from './stage.js';
 
-const ALARM = "somebody else has used the login's signing key";
+const ALARM = "somebody else has used the login service's signing key";
 const hana = await member('hana', 'desk');
 await hana.goto(DESK);
 await sees(hana, ALARM);

@@ -75,7 +75,7 @@ async function approve(code, atEachStep = () => {}) {
 
 // Somebody has mailed Ann the code of his own screen, and she approves it. He can only guess.
 const guess = (await approve(await newCode())) === '000-000' ? '000001' : '000000';
-for (const answer of ['2 tries left', '1 try left', 'show a new one']) {
+for (const answer of ['2 attempts left', '1 attempt left', 'show a new one']) {
   await screen.getByRole('textbox').fill(guess);
   await click(screen, 'Continue');
   await sees(screen, answer);
@@ -116,7 +116,7 @@ await sees(phone, 'pin,swk,mfa.');
 
 // The manual's script, with nothing but two files.
 writeFileSync('jwks.json', await (await fetch(`${ISSUER}/jwks`)).text());
-const script = readFileSync(new URL('../../../docs/reference/applications/signing.md', import.meta.url), 'utf8').match(
+const script = readFileSync(new URL('../../../docs/reference/applications/openid-connect.md', import.meta.url), 'utf8').match(
   /```js\n(import \{ readFileSync[^`]*)```/,
 )[1];
 function check(receipt) {

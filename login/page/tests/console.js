@@ -48,7 +48,7 @@ await sees(other, 'only for members of the group desk');
 
 await hana.goto(DESK);
 await examine(hana, 'console-overview', 'D-TA two');
-assert.match(await hana.locator('.chart').ariaSnapshot(), /(1 login|2 logins), 0 wrong PINs/);
+assert.match(await hana.locator('.chart').ariaSnapshot(), /(1 sign-in|2 sign-ins), 0 wrong PINs/);
 if (!EARLIER) forTheManual('console', await pictureOf(hana, 'tbody tr:nth-child(3)'));
 
 const current = hana.locator('nav [aria-current]');
@@ -81,10 +81,10 @@ assert.deepEqual([answer.statusCode, await json(answer)], [200, null]);
 await click(hana, 'Add a user');
 await hana.getByLabel('User name').fill(EVE);
 await hana.getByLabel('Full name').fill('Eve Evans');
-await hana.getByLabel('Mail address').fill('IVAN@example.com');
+await hana.getByLabel('Email address').fill('IVAN@example.com');
 await click(hana, 'Add and invite');
-await examine(hana, 'console-add', 'ivan has this mail address already');
-await hana.getByLabel('Mail address').fill('eve@example.com');
+await examine(hana, 'console-add', 'ivan has this email address already');
+await hana.getByLabel('Email address').fill('eve@example.com');
 await click(hana, 'Add and invite');
 await examine(hana, 'console-invitation', `Show this only to ${EVE}`);
 await enrol(other, await hana.innerText('.link'), PIN);
@@ -92,7 +92,7 @@ await enrol(other, await hana.innerText('.link'), PIN);
 await click(hana, 'Users');
 await hana.getByRole('searchbox').fill('%');
 await click(hana, 'Search');
-await sees(hana, 'Nobody has this');
+await sees(hana, "No user's name or email address matches");
 await hana.getByRole('searchbox').fill('EVANS');
 await click(hana, 'Search');
 await examine(hana, 'console-users', 'eve@example.com');
@@ -101,7 +101,7 @@ await click(hana, 'Disable');
 await click(hana, 'Enable');
 await click(hana, 'Revoke: Chrome on Linux');
 await examine(hana, 'console-revoke', 'can never sign in again');
-await click(hana, 'Revoke for good');
+await click(hana, 'Revoke permanently');
 await examine(hana, 'console-user', 'revoked');
 assert.equal(await current.innerText(), 'Users');
 assert.deepEqual(await red.allInnerTexts(), []);
@@ -148,14 +148,14 @@ assert.equal(await post('/disable', { name: 'ivan', token }), 303);
 await hana.goto(`${DESK}/confirmed`);
 await sees(hana, 'Disable ivan.');
 assert.equal(JSON.parse(dta('user', 'show', 'ivan', '--json')).disabled, false);
-await click(hana, 'Carry it out');
+await click(hana, 'Apply the change');
 await hana.getByRole('button', { name: 'Enable' }).waitFor();
 
 // Ivan leaves, so the help desk can no longer undo that.
 writeFileSync('staff.csv', `name\nhana\n${Array.from({ length: 60 }, (_, at) => `u${at}\n`).join('')}`);
 dta('user', 'import', 'staff.csv', '--force');
 await click(hana, 'Enable');
-await sees(hana, 'wants ivan disabled');
+await sees(hana, 'ivan was disabled by an import, an administrator or an operator');
 await hana.goto(`${DESK}/user?name=ivan`);
 await sees(hana, 'Only an administrator or an operator can enable this user');
 
@@ -165,7 +165,7 @@ const rowsAt = async (query) => {
   return hana.locator('tbody tr').count();
 };
 await hana.goto(`${DESK}/users`);
-await click(hana, 'Further users');
+await click(hana, 'More users');
 assert.equal(await rowsAt('skip=50'), 14);
 await click(hana, 'Previous users');
 assert.equal(await rowsAt('skip=0'), 50);
@@ -174,6 +174,6 @@ for (const [only, rows] of Object.entries({ disabled: 3, locked: 0, 'no-device':
   await click(hana, 'Search');
   assert.equal(await rowsAt(`only=${only}`), rows);
 }
-await click(hana, 'Further users');
+await click(hana, 'More users');
 assert.equal(await rowsAt('skip=50'), 10);
 await browser.close();

@@ -73,6 +73,6 @@ if (LDAP) {
   assert.match(spawnSync('ldapmodify', own, { input, encoding: 'utf8' }).stderr, /Insufficient access/);
 }
 await page.goto(`${ISSUER}/#password=vpn&state=1`);
-await sees(page, 'gets no passwords');
+await sees(page, 'does not accept one-time passwords');
 await browser.close();
 server.close();

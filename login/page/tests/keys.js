@@ -55,14 +55,14 @@ const plain = await plugIn(false);
 await page.goto(dta('user', 'add', 'ann'));
 await type(page, 'choose a PIN', PIN);
 await page.getByLabel('fingerprint or face').check();
-await examine(page, 'third-factor', 'same PIN again');
+await examine(page, 'third-factor', 'Repeat the PIN');
 await page.locator('[type=password]').focus();
-await type(page, 'same PIN again', PIN);
+await type(page, 'Repeat the PIN', PIN);
 await sees(page, 'remove the tick');
 assert.equal(await prompts(), 0);
 await cdp.send('WebAuthn.removeVirtualAuthenticator', plain);
 const finger = await plugIn(true);
-await type(page, 'same PIN again', PIN);
+await type(page, 'Repeat the PIN', PIN);
 await sees(page, 'You are signed in');
 const [[enrolled, parts, ...unwrapped]] = await stored();
 assert.deepEqual([parts, unwrapped], ['credential,iv,sealed', []]);
@@ -110,12 +110,12 @@ await type(page, 'needs a new PIN', NEXT);
 await page.route('**/api/begin', (route) =>
   route.request().postDataJSON().purpose.to === 'sign-in' ? route.abort() : route.continue(),
 );
-await type(page, 'same PIN again', NEXT);
+await type(page, 'Repeat the PIN', NEXT);
 await sees(page, 'no connection');
 await page.unrouteAll();
 await type(page, 'ann, your PIN', NEXT);
 await sees(page, 'You are signed in');
-await signIn(PIN, '2 tries left');
+await signIn(PIN, '2 attempts left');
 
 // All that a copy of the profile holds, without the person, and then with a thief's own authenticator.
 await cdp.send('WebAuthn.setUserVerified', { ...finger, isUserVerified: false });

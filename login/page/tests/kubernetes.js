@@ -41,7 +41,7 @@ execFileSync('openssl', ['ecparam', '-genkey', '-noout', '-name', 'prime256v1', 
 await runServer(
   inRepository('target/kubernetes/bin/kube-apiserver'),
   [
-    // These flags are those of docs/reference/applications/apis.md.
+    // These flags are those of docs/reference/applications/recipes.md.
     ...[`--oidc-issuer-url=${ISSUER}`, `--oidc-ca-file=${CA}`, `--oidc-client-id=${CLUSTER}`],
     ...['--oidc-username-prefix=login:', '--oidc-groups-claim=groups', '--oidc-groups-prefix=login:'],
     // The API server advertises a loopback address only without its endpoint reconciler.

@@ -11,7 +11,7 @@ import { ISSUER, PHONE, PORT, browser, click, device, dta, enrol, sees, type } f
 const PIN = '904711';
 const WRONG = '581306';
 const APP = `http://localhost:${PORT}/`;
-const UNSURE = 'cannot tell whether that try has counted';
+const UNSURE = 'cannot tell whether that attempt was counted';
 
 // The application shows what it is sent.
 dta('app', 'add', 'wiki', '--name', 'Team wiki', '--redirect', APP);
@@ -75,7 +75,7 @@ await enrol(page, invitation, PIN);
 await meddle('invitation', withoutShares);
 await click(page, 'Change PIN');
 await type(page, 'the PIN that you use now', PIN);
-await sees(page, 'No PIN can be changed');
+await sees(page, 'You cannot change your PIN');
 await click(page, 'Back');
 
 // Without a permit, neither the account nor a sign-in asks for the PIN.
@@ -83,13 +83,13 @@ const withoutPermit = (/** @type {Route} */ route) =>
   route.fulfill({ status: 503, json: { error: 'unavailable', no_permit: true } });
 await meddle('permit', withoutPermit);
 await click(page, 'Add a device');
-await sees(page, 'until a key server is back');
+await sees(page, 'while a key server is unavailable');
 await click(page, 'Back');
 await click(page, 'Sign out');
 await sees(page, 'You are signed out');
 await meddle('permit', withoutPermit);
 await visit(page, 'first');
-await sees(page, 'until a key server is back');
+await sees(page, 'while a key server is unavailable');
 assert.equal(await page.locator('[type=password]').count(), 0);
 await click(page, 'Try again');
 
@@ -131,7 +131,7 @@ const stall = () => page.evaluate(() => window.limit.abort());
 await isUnsureAfter(stall);
 await meddle('begin', stall);
 await type(page, 'your PIN', PIN);
-await sees(page, 'No usable answer came from this site. Try again');
+await sees(page, 'This site did not respond correctly. Try again');
 
 // Ann reads the news for longer than `onward` lasts.
 await type(page, 'your PIN', PIN);

@@ -50,11 +50,11 @@ await sees(desktop, 'The link is copied');
 assert.equal(await desktop.evaluate(() => navigator.clipboard.readText()), invitation);
 await tabTo('PIN (6 digits)');
 await type(desktop, 'choose a PIN', '123456');
-await type(desktop, 'first that a thief would try', PIN);
-await type(desktop, 'same PIN again', '904712');
+await type(desktop, 'too easy to guess', PIN);
+await type(desktop, 'Repeat the PIN', '904712');
 await type(desktop, 'were not the same', PIN);
-await examine(desktop, 'repeat', 'same PIN again');
-await type(desktop, 'same PIN again', PIN);
+await examine(desktop, 'repeat', 'Repeat the PIN');
+await type(desktop, 'Repeat the PIN', PIN);
 await sees(desktop, 'You are signed in as Alice');
 assert.equal(desktop.url(), `${ISSUER}/`);
 await choose('Sign out');
@@ -72,7 +72,7 @@ await tab.goto(APP);
 await desktop.bringToFront();
 await type(desktop, 'continue to example', '12');
 await type(desktop, 'The PIN has 6 digits', '111111');
-await examine(desktop, 'wrong', 'Wrong PIN. 2 tries left on this device.');
+await examine(desktop, 'wrong', 'Wrong PIN. 2 attempts left on this device.');
 assert.match(await desktop.locator('main').ariaSnapshot(), /textbox "PIN \(6 digits\)".*\n.*alert: Wrong PIN/);
 await type(desktop, 'Wrong PIN', PIN);
 await examine(desktop, 'news', '1 wrong PIN was typed');
@@ -81,7 +81,7 @@ await tab.keyboard.type(PIN);
 forTheManual('pin-page', await pictureOf(tab));
 assert.deepEqual(fetched.splice(0).sort(), ['context', 'en.json', 'page.wasm', 'permit']);
 await tab.keyboard.press('Enter');
-await sees(tab, 'You are logged in as Alice');
+await sees(tab, 'You are signed in as Alice');
 assert.deepEqual(fetched, ['begin', 'finish?onward'], 'the browser waits twice after the PIN');
 await tab.close();
 await choose('Continue');
@@ -113,7 +113,7 @@ await pad('Dieselbe PIN', '008255', 'Gerät einrichten');
 await examine(phone, 'phone-replace', 'Ersetzt dieses Gerät');
 await sees(phone, 'wird sofort abgemeldet');
 await tap('Nein, alle behalten');
-await phone.getByRole('link', { name: 'Log out' }).tap();
+await phone.getByRole('link', { name: 'Sign out' }).tap();
 await examine(phone, 'phone-pin', 'Alice, Ihre PIN');
 assert.equal(await phone.getAttribute('[type=password]', 'inputmode'), 'none');
 
@@ -152,7 +152,7 @@ await sees(phone, 'Haben Sie eine Einladung?');
 for (const command of ['add', 'invite']) {
   await desktop.goto(dta('user', command, 'Bob'));
   await type(desktop, 'Bob, choose a PIN', PIN);
-  await type(desktop, 'same PIN again', PIN);
+  await type(desktop, 'Repeat the PIN', PIN);
   if (command === 'invite') break;
   await sees(desktop, 'signed in as Bob');
   await desktop.goto(`${ISSUER}/logout`);
@@ -162,7 +162,7 @@ for (const command of ['add', 'invite']) {
   await choose('Sign in');
   await examine(desktop, 'who', 'Who is signing in?');
   await choose('Bob');
-  for (const text of ['Bob, your PIN', '2 tries left', 'locks this device for good'])
+  for (const text of ['Bob, your PIN', '2 attempts left', 'locks this device permanently'])
     await type(desktop, text, '000000');
   await sees(desktop, 'locked after too many');
 }

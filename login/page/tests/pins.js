@@ -38,7 +38,7 @@ const invitation = dta('user', 'add', 'alice');
 await page.goto(invitation);
 await type(page, 'choose a PIN', FIRST);
 await examine(page, 'storage', 'Firefox will now ask');
-await type(page, 'same PIN again', FIRST);
+await type(page, 'Repeat the PIN', FIRST);
 await sees(page, 'You are signed in');
 assert.equal(await page.title(), 'Your devices · <Acme>');
 assert.equal(
@@ -52,9 +52,9 @@ await page.evaluate(async () => ([window.copy] = await (await import('/device.js
 await click(page, 'Change PIN');
 await type(page, 'PIN that you use now', FIRST);
 await type(page, 'Choose a new PIN', '111111');
-await examine(page, 'guessable', 'first that a thief would try');
+await examine(page, 'guessable', 'too easy to guess');
 await type(page, 'Choose a new PIN', SECOND);
-await type(page, 'same PIN again', SECOND);
+await type(page, 'Repeat the PIN', SECOND);
 await examine(page, 'changed', 'Your PIN is changed');
 assert.deepEqual(states(), ['removed', 'active']);
 const theft = await page.evaluate(
@@ -82,7 +82,7 @@ await click(page, 'Change PIN');
 await type(page, 'PIN that you use now', THIRD);
 await type(page, 'Choose a new PIN', FIRST);
 await page.route('**/api/begin', (route) => route.abort(), { times: 1 });
-await type(page, 'same PIN again', FIRST);
+await type(page, 'Repeat the PIN', FIRST);
 await sees(page, 'no connection');
 dta('user', 'invite', 'alice');
 dta('user', 'rename', 'alice', 'alicia');

@@ -40,7 +40,7 @@ export async function enrolRestartAndSignIn(setup) {
   let browser = await openBrowser(setup);
   await browser.goTo(dta('user', 'add', 'Alice'));
   await browser.type('Alice, choose a PIN', PIN);
-  await browser.type('same PIN again', PIN);
+  await browser.type('Repeat the PIN', PIN);
   await browser.sees('You are signed in as Alice');
   await browser.close();
 
@@ -49,7 +49,7 @@ export async function enrolRestartAndSignIn(setup) {
   await browser.goTo(APP);
   await browser.sees('Sign in to continue to Team wiki');
   await browser.type('Alice, your PIN', '111111');
-  await browser.sees('Wrong PIN. 2 tries left on this device.');
+  await browser.sees('Wrong PIN. 2 attempts left on this device.');
   assert.deepEqual(logins, []);
   await browser.type('Alice, your PIN', PIN);
   await browser.sees('1 wrong PIN was typed on this device.');

@@ -150,6 +150,6 @@ export async function enrol(page, invitation, pin) {
   await page.goto('about:blank');
   await page.goto(invitation);
   await type(page, 'choose a PIN', pin);
-  await type(page, 'same PIN again', pin);
+  await type(page, 'Repeat the PIN', pin);
   await sees(page, 'You are signed in');
 }

@@ -41,7 +41,7 @@ await examine(phone, 'terminal', 'Sign a terminal in to Cluster?');
 await sees(phone, 'Did somebody send you this code');
 await sees(phone, 'It will stay signed in');
 await sees(phone, 'refresh tokens. They work for 30 days');
-await sees(phone, 'It learns your name.');
+await sees(phone, 'It can see your name.');
 assert.equal(await phone.locator('.code').innerText(), sent.user_code);
 // The page does not claim to have ended a code that still works.
 await phone.route('**/api/decline', (route) => route.abort(), { times: 1 });

@@ -104,6 +104,6 @@ assert.deepEqual([app('blind').scopes, app('blind').visible_groups], [[], []]);
 await ada.goto(`${DESK}/describe?name=ada`);
 dta('user', 'set', 'ada', '--email', 'ada@example.com');
 await click(ada, 'Save');
-await sees(ada, 'ada has changed since you looked');
+await sees(ada, 'ada has changed since you loaded the page');
 assert.equal(user('ada').email, 'ada@example.com');
 await browser.close();

@@ -18,7 +18,7 @@ use server_support::tls::PemFileSetting;
 use tokio::net::TcpStream;
 use url::{Position, Url};
 
-use crate::private_networks;
+use crate::plain_http_networks;
 
 pub const FORM: &str = "application/x-www-form-urlencoded";
 const REPLY_TIMEOUT: Duration = Duration::from_secs(45);
@@ -178,7 +178,7 @@ async fn private_addresses(url: &Url) -> Result<Vec<SocketAddr>> {
 
 fn only_private(found: impl Iterator<Item = SocketAddr>) -> Result<Vec<SocketAddr>> {
     let addresses = found
-        .filter(|address| private_networks::contains(address.ip()))
+        .filter(|address| plain_http_networks::contains(address.ip()))
         .map(|address| SocketAddr::new(address.ip().to_canonical(), address.port()));
     Some(Vec::from_iter(addresses))
         .filter(|addresses| !addresses.is_empty())

@@ -9,7 +9,7 @@
 #![forbid(unsafe_code)]
 
 pub mod http_client;
+mod plain_http_networks;
 pub mod portal;
 pub mod portal_protocol;
-mod private_networks;
 pub mod verifier;

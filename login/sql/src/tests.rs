@@ -356,7 +356,12 @@ fn a_commit_whose_wait_for_the_standby_is_cancelled_has_failed() {
         while !writer.is_finished() {
             cluster.sql("postgres", cancel);
         }
-        assert!(writer.join().unwrap().contains("a commit is in doubt"));
+        assert!(
+            writer
+                .join()
+                .unwrap()
+                .contains("the outcome of a commit is unknown")
+        );
     });
 }
 

@@ -1,10 +1,10 @@
-# One D-TA: its HSM process, its authority and its proxy. docs/guide/site/containers.md has the commands.
+# One D-TA: its HSM process, its authority and its proxy. docs/guide/operations/containers.md has the commands.
 #
 # The file .env beside this one can set:
-#   DTA_NAME        the name that you give to `dta found`
+#   DTA_NAME        the name that you give to `dta init`
 #   DTA_PORT        the port in the D-TA's public name
 #   DTA_HSM_IMAGE   the image dta with your HSM's PKCS#11 library added
-#   DTA_MEMORY      the most memory for each server
+#   DTA_MEMORY      the memory limit for each server
 
 x-server: &server
   image: dta
@@ -51,7 +51,7 @@ services:
     user: dta-proxy
     command: [proxy, --config, "/etc/dta/${DTA_NAME:-east}/proxy.toml"]
     depends_on: [authority]
-    # Podman keeps the networks of Compose apart, so a login on this machine could not reach the port on one of those.
+    # Podman keeps the networks of Compose apart, so a login service on this machine could not reach the port on one of those.
     network_mode: bridge
     ports: ["${DTA_PORT:-8443}:8443"]
     volumes:

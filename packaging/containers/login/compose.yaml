@@ -1,4 +1,4 @@
-# The login on one machine, behind nginx. docs/guide/site/containers.md has the commands.
+# The login service on one machine, behind nginx. docs/guide/operations/containers.md has the commands.
 
 x-server: &server
   image: dta
@@ -55,7 +55,7 @@ services:
     depends_on: [verifier]
     # Set CONSOLE_ADDRESS in the file .env to an address of this machine that only the help desk reaches.
     ports: ["${CONSOLE_ADDRESS:-127.0.0.1}:8444:8444"]
-    # It calls the login by its public name, and no application needs to reach it.
+    # It calls the login service by its public name, and no application needs to reach it.
     network_mode: bridge
     volumes:
       - etc:/etc/dta:ro

@@ -86,9 +86,9 @@ fn each_call_has_its_body_limit_its_credentials_and_its_operation_id() {
         let limit = operation["requestBody"]["x-max-bytes"].as_u64();
         assert_eq!(limit.unwrap_or(0), call.body_limit() as u64, "{id}");
         let mut schemes = BTreeSet::new();
-        for route in operation["security"].as_array().unwrap() {
-            schemes.extend(members(route));
-            let open = route.as_object().unwrap().is_empty();
+        for requirement in operation["security"].as_array().unwrap() {
+            schemes.extend(members(requirement));
+            let open = requirement.as_object().unwrap().is_empty();
             assert!(!(open && call.needs_signature()), "{id}");
         }
         assert_eq!(

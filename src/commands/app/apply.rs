@@ -21,7 +21,7 @@ pub(super) fn run(verifier_args: &VerifierArgs, dry_run: bool) -> Result {
     let ids = Vec::from_iter(differences.iter().map(|one| &*one.id));
     let result = json!({ "changed": ids, "differences": differences, "dry_run": dry_run });
     output::print(&result, |_| match (&ids[..], dry_run) {
-        ([], _) => println!("these tables were in force already"),
+        ([], _) => println!("these tables are already in effect"),
         (_, false) => println!("changed {}", ids.join(", ")),
         (_, true) => {
             differences.iter().for_each(|one| println!("{one}"));

@@ -22,7 +22,7 @@ use toml_edit::{DocumentMut, Table, value};
 
 use crate::commands::login::verifier_client::{VerifierArgs, call_verifier};
 
-const KEEP_CURRENT_REMEDY: &str = "to keep what is in force, correct the [[app]] tables of verifier.toml; `dta app list --json` prints the values";
+const KEEP_CURRENT_REMEDY: &str = "to keep the current settings, correct the [[app]] tables of verifier.toml; `dta app list --json` prints the values";
 
 /// How a command reaches the login service's applications.
 enum AppChangeRoute {
@@ -49,7 +49,7 @@ pub(super) fn current_apps(verifier_args: &VerifierArgs) -> Result<AppListRespon
         .unwrap_or_else(|error| (AppChangeRoute::File(Some(error)), apps_from_config(&config)));
     if let AppChangeRoute::File(Some(error)) = route {
         eprintln!(
-            "warning: these are only this machine's tables: {}",
+            "warning: showing only the applications in this machine's file: {}",
             error_chain(&error)
         );
     }
@@ -134,12 +134,12 @@ pub(super) fn change(
             let why = error_chain(&error);
             Err(
                 failed(format!("only this machine's file has the change: {why}"))
-                    .remedy_is("repeat the command once this verifier runs, or on another machine"),
+                    .remedy_is("repeat the command once this verifier is running, or run it on another machine"),
             )
         }
         AppChangeRoute::File(Some(error)) => {
             eprintln!(
-                "warning: only this machine's file has the change; make it on a running machine too: {}",
+                "warning: only this machine's file has the change; repeat the command on a running machine too: {}",
                 error_chain(&error)
             );
             Ok(AppListResponse::default())
@@ -252,8 +252,8 @@ fn lock_config_for_reload(verifier_args: &VerifierArgs) -> Result<File> {
         ) {
             Ok(edits) if !edits.differences.is_empty() && agreed != Some(edits.seen) => {
                 drop(lock);
-                eprintln!("note: this command also puts these edits of verifier.toml in force:");
-                confirm_differences(&edits.differences, "Put these edits in force?")?;
+                eprintln!("note: this command also applies these edits of verifier.toml:");
+                confirm_differences(&edits.differences, "Apply these edits?")?;
                 agreed = Some(edits.seen);
             }
             _ => return Ok(lock),
@@ -341,7 +341,7 @@ fn is_running(config: &Config) -> bool {
 fn warn_of_earlier_releases(current: AppListResponse) {
     for name in current.of_earlier_releases {
         eprintln!(
-            "warning: the verifier {name} is of an earlier release: copy the [[app]] tables to it, and reload there"
+            "warning: the verifier {name} runs an earlier release: copy the [[app]] tables to it, and reload there"
         );
     }
 }

@@ -20,7 +20,7 @@ use crate::commands::request::run_blocking;
 
 const PAYMENT: &str = "Pay 25.00 EUR to Example Books\nOrder 1042";
 
-/// Run a small application on this machine to try out the login.
+/// Run a small application on this machine to try out the login service.
 ///
 /// Register it first, with its address as --redirect and as --logout-redirect. It needs --public, or a secret.
 #[derive(Debug, clap::Args)]
@@ -35,7 +35,8 @@ pub(super) struct ExampleAppArgs {
     /// The port to listen on, on localhost.
     #[arg(long, default_value_t = 8_000)]
     port: u16,
-    /// The file with its secret. It then also offers what --phone and --may-sign allow.
+    /// The file with the application's client secret. The example then also offers the features that --phone and
+    /// --may-sign allow.
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
     /// The certificate of a private CA.
@@ -107,7 +108,7 @@ async fn handle_request(party: &RelyingParty, head: Parts) -> BufferedResponse {
         page(
             403,
             &format!(
-                "<h1>Not logged in</h1>\n<p>{}</p>",
+                "<h1>Not signed in</h1>\n<p>{}</p>",
                 escape(&error.to_string())
             ),
         )
@@ -147,10 +148,12 @@ async fn welcome_page(party: &RelyingParty, entered: &CompletedSignIn) -> Result
     Ok(page(
         200,
         &format!(
-            "<h1>You are logged in as {name}</h1>\n\
-             <p>Your PIN never left your device. Your key comes from these authorities, and none of them knows your name:</p>\n\
-             <ul>\n{dtas}</ul>\n{offers}\
-             <p><a href=\"{account}\">Your devices</a> · <a href=\"{logout}\">Log out</a></p>"
+            "<h1>You are signed in as {name}</h1>\n\
+             <p>Your PIN never left your device. Your key comes from these authorities, and none of them knows \
+             your name:</p>\n\
+             <ul>\n\
+             {dtas}</ul>\n\
+             {offers}<p><a href=\"{account}\">Your devices</a> · <a href=\"{logout}\">Sign out</a></p>"
         ),
     ))
 }

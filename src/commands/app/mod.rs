@@ -20,7 +20,7 @@ use self::change::{AppChangeResult, change, current_apps};
 use self::example_app::ExampleAppArgs;
 use crate::commands::login::verifier_client::VerifierArgs;
 
-/// Register the applications that people log in to.
+/// Register the applications that people sign in to.
 #[derive(Debug, clap::Args)]
 pub(crate) struct AppArgs {
     #[command(flatten)]
@@ -36,7 +36,8 @@ enum AppSubcommand {
         after_help = "Example: dta app add grafana --redirect https://grafana.example/login/generic_oauth"
     )]
     Add(AppAddArgs),
-    /// Change an application. A list replaces the old one, an empty value clears a setting, and `=false` turns a switch off.
+    /// Change an application. A new list of values replaces the existing list, an empty value clears a setting, and
+    /// `=false` turns a switch off.
     #[command(after_help = "Example: dta app set grafana --group admins --refresh-tokens=false")]
     Set {
         /// The application's client id.
@@ -59,9 +60,11 @@ enum AppSubcommand {
         /// The application's client id.
         id: String,
     },
-    /// Make the site's applications exactly those of this machine's verifier.toml. It removes all others.
+    /// Replace the instance's applications with those in this machine's verifier.toml. All other applications are
+    /// removed.
     ///
-    /// It shows each difference. If one undoes a change from elsewhere, such as the console, it asks at a terminal, and warns in a script.
+    /// The command shows each difference. If a difference would undo a change made elsewhere, such as in the console,
+    /// the command asks for confirmation. In a script, it only prints a warning.
     #[command(after_help = "Example: dta app apply --dry-run")]
     Apply {
         /// Show the differences, and change nothing.
@@ -95,73 +98,74 @@ struct AppAddArgs {
 /// What `add` and `set` have in common.
 #[derive(Debug, clap::Args)]
 struct AppSettingsArgs {
-    /// The exact URL that users return to after a login; repeat for several.
+    /// The exact URL that users return to after signing in; repeat for several.
     #[arg(long, value_name = "URL")]
     redirect: Option<Vec<String>>,
-    /// The URL that users return to after a logout; repeat for several.
+    /// The URL that users return to after signing out; repeat for several.
     #[arg(long, value_name = "URL")]
     logout_redirect: Option<Vec<String>>,
-    /// Where the application hears that a session has ended.
+    /// The URL at which the application is notified that a session has ended.
     #[arg(long, value_name = "URL")]
     backchannel_logout: Option<String>,
-    /// Let that address be plain HTTP on a private network, such as that of a neighbour container.
+    /// Allow plain HTTP for the back-channel logout URL on a private network, for example between containers.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     plain_backchannel: Option<bool>,
     /// The name that the PIN page shows.
     #[arg(long)]
     name: Option<String>,
-    /// Only members of this group may enter; repeat for several [default: everybody].
+    /// Only members of this group may sign in; repeat for several [default: everybody].
     #[arg(long = "group", value_name = "GROUP")]
     groups: Option<Vec<String>>,
     /// What the application may read: profile, email or groups; repeat for several [default: all].
     #[arg(long = "scope", value_name = "SCOPE")]
     scopes: Option<Vec<String>>,
-    /// The claim `groups` names only this group; repeat for several [default: all].
+    /// Include only this group in the claim `groups`; repeat for several [default: all].
     #[arg(long = "visible-group", value_name = "GROUP")]
     visible_groups: Option<Vec<String>>,
-    /// Members of GROUP get VALUE in the claim NAME; repeat for several. The first that fits a user counts.
+    /// Members of GROUP get VALUE in the claim NAME; repeat for several. The first rule that matches a user applies.
     #[arg(long = "claim", num_args = 3, value_names = ["NAME", "GROUP", "VALUE"])]
     claims: Option<Vec<String>>,
-    /// Like --claim, but the claim is a list of all values that fit.
+    /// Like --claim, but the claim is a list of all matching values.
     #[arg(long = "list-claim", num_args = 3, value_names = ["NAME", "GROUP", "VALUE"])]
     list_claims: Option<Vec<String>>,
-    /// Remove the claims that --claim and --list-claim have given it before.
+    /// Remove the claims that were set with --claim and --list-claim.
     #[arg(long)]
     no_claims: bool,
-    /// The application is an API, and others ask for its tokens by this URI.
+    /// Register the application as an API. Other applications request access tokens for it with this resource URI.
     #[arg(long, value_name = "URI")]
     resource: Option<String>,
     /// A scope of this API, such as orders:read; repeat for several. It needs --resource.
     #[arg(long = "api-scope", value_name = "SCOPE")]
     api_scopes: Option<Vec<String>>,
-    /// Let it ask at /introspect about the access tokens that are meant for it.
+    /// Let the application use /introspect to check the access tokens that are meant for it.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     introspect: Option<bool>,
-    /// Let it get access tokens for the API with this resource; repeat for several.
+    /// Let the application get access tokens for the API with this resource; repeat for several.
     #[arg(long, value_name = "URI")]
     may_call: Option<Vec<String>>,
-    /// A login that names no resource is for this one of --may-call, and for no other.
+    /// The resource (audience) to use when a sign-in request does not specify one. It must be listed in --may-call.
     #[arg(long, value_name = "URI")]
     default_resource: Option<String>,
-    /// Let it have SCOPE at the API with the resource URI; repeat for several.
+    /// Let the application request SCOPE at the API with the resource URI; repeat for several.
     #[arg(long, num_args = 2, value_names = ["URI", "SCOPE"])]
     allow_scope: Vec<String>,
-    /// Like --allow-scope, but only for members of GROUP. Either flag replaces the earlier rules of both.
+    /// Like --allow-scope, but only for members of GROUP. Passing either flag replaces all existing scope rules.
     #[arg(long, num_args = 3, value_names = ["URI", "SCOPE", "GROUP"])]
     allow_group_scope: Vec<String>,
-    /// Remove the scopes that --allow-scope and --allow-group-scope have given it before.
+    /// Remove the scopes that were allowed with --allow-scope and --allow-group-scope.
     #[arg(long)]
     no_allowed_scopes: bool,
-    /// The service is in this group, for the claims and the scopes of its APIs; repeat for several.
+    /// Put the service in this group, which determines its claims and scopes at the APIs that it calls; repeat for
+    /// several.
     #[arg(long = "service-group", value_name = "GROUP")]
     service_groups: Option<Vec<String>>,
-    /// Let it get tokens for APIs in its own name, without a person. It needs --may-call.
+    /// Let the application get access tokens in its own name, without a user. Requires --may-call.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     client_credentials: Option<bool>,
-    /// Give it refresh tokens, so that people stay signed in.
+    /// Give the application refresh tokens, so that people stay signed in.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     refresh_tokens: Option<bool>,
-    /// Sign its ID tokens with ES256 instead of RS256.
+    /// Sign the application's ID tokens with ES256 instead of RS256.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     es256: Option<bool>,
     /// Let the application invite a device for any user. It can then impersonate anyone.
@@ -170,10 +174,11 @@ struct AppSettingsArgs {
     /// The application checks one-time passwords, for RADIUS or LDAP.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     radius: Option<bool>,
-    /// Let MIRACL's client log in to it. Once one application has this, no other gets that client's tokens.
+    /// Let MIRACL clients sign in to this application. Once any application has this setting, applications without the
+    /// setting get no tokens from MIRACL clients.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     stock: Option<bool>,
-    /// Let a phone sign people in on a screen that has no device.
+    /// Let users sign in with their phone on a computer that is not enrolled.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     phone: Option<bool>,
     /// Let a program without a browser sign in by a code that a person approves (RFC 8628).
@@ -182,7 +187,7 @@ struct AppSettingsArgs {
     /// Let the application ask people to sign a text with their PIN.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     may_sign: Option<bool>,
-    /// The page with form.js to which its one-time passwords go. It needs --radius.
+    /// The application's sign-in page, which includes form.js and receives the one-time passwords. Requires --radius.
     #[arg(long, value_name = "URL")]
     password_form: Option<String>,
 }

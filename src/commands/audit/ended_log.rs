@@ -82,7 +82,7 @@ impl EndedLogEvidence {
         let mut unchecked = self.damage.clone();
         if self.unknown_key_count > 0 {
             let count = pluralise(self.unknown_key_count, "checkpoint");
-            unchecked.push(format!("--vkey lacks the key of {count}"));
+            unchecked.push(format!("--vkey does not contain the key for {count}"));
         }
 
         let Some(signed) = signed else {
@@ -183,7 +183,7 @@ impl EndedLogComparison<'_> {
 
     pub(super) fn headline(&self) -> String {
         let location = printable_path(&self.ended.location);
-        format!("ACCEPTED: a new log, in the place of the one in {location}")
+        format!("ACCEPTED: a new log replaces the one in {location}")
     }
 
     /// What is left of the old log, and what the auditor should do, in lines.
@@ -210,7 +210,7 @@ impl EndedLogComparison<'_> {
         } else if self.ended.checkpoints.is_empty() && self.unchecked.is_empty() {
             lines.push("no checkpoint of the old log is left".to_owned());
         } else if self.unchecked.is_empty() {
-            lines.push("this log contains every checkpoint that is left of the old one".to_owned());
+            lines.push("this log contains every remaining checkpoint of the old log".to_owned());
         }
 
         for why in &self.unchecked {

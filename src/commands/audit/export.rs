@@ -26,8 +26,8 @@ pub(crate) struct ExportArgs {
     what: FilterArgs,
     #[command(flatten)]
     log: LogLocationArgs,
-    /// A checkpoint that you saw earlier, or your NAME.holder.seen. The log must contain everything it covers, and is
-    /// read up to that point (repeatable).
+    /// A checkpoint that you saw earlier, or your NAME.holder.seen. The log must contain all entries that the
+    /// checkpoint covers, and is read up to that checkpoint (repeatable).
     #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
     /// ndjson: the entries byte for byte, one per line. csv: a table for spreadsheets.

@@ -103,8 +103,8 @@ fn confirm(args: &ExportKeyArgs, name: &str) -> Result {
             NAME.ensure_can_ask()?;
             terminal_io::print_diagnostic(
                 "",
-                "Anyone with the log key can test identities against the whole log, for as long as the log is kept. \
-                 You cannot revoke the key. This export is logged.",
+                "Anyone with the log key can search the whole log for a given identity, for as long as the log is \
+                 kept. You cannot revoke the key. This export is logged.",
             );
             terminal_io::ask(&format!("Type {name} to export it: "), NAME)?
         }

@@ -34,8 +34,8 @@ pub(crate) struct FindArgs {
     shard: Vec<PathBuf>,
     #[command(flatten)]
     log: LogLocationArgs,
-    /// A checkpoint that you saw earlier, or your NAME.holder.seen. The log must contain everything it covers, and is
-    /// read up to that point (repeatable).
+    /// A checkpoint that you saw earlier, or your NAME.holder.seen. The log must contain all entries that the
+    /// checkpoint covers, and is read up to that checkpoint (repeatable).
     #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
     /// The log key that `dta audit export-key` wrote.
@@ -140,7 +140,7 @@ impl LogKeyCommitments {
         };
 
         let what = format!(
-            "{} is not this log's key: entry {other} commits to a different key, so this one would find nothing",
+            "{} is the wrong key for this log, so the search would find nothing. Entry {other} shows that the log uses a different key",
             path.display()
         );
         let remedy = "export the log key again: dta audit export-key";
@@ -149,9 +149,9 @@ impl LogKeyCommitments {
 
     fn describe(&self) -> String {
         match self.first {
-            Some(index) => format!("matches this log: entry {index} commits to it"),
+            Some(index) => format!("matches this log, according to entry {index}"),
             None => {
-                "NOT CHECKED: these entries name no log key; a wrong key finds nothing".to_owned()
+                "NOT CHECKED: no entry identifies the key; a wrong key finds nothing".to_owned()
             }
         }
     }

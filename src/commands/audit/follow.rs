@@ -37,19 +37,21 @@ pub(crate) struct FollowArgs {
     /// The authority's verifier key, `authority.vkey`.
     #[arg(long, value_name = "FILE")]
     vkey: PathBuf,
-    /// The directory that keeps the checkpoints. `dta audit verify --seen` takes it.
+    /// The directory that stores the checkpoints. You can pass it to `dta audit verify --seen`.
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// The certificate of the D-TA's private CA.
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    /// A witness: its verifier key or a file with it, and its submission prefix; repeat for several.
+    /// A witness's verifier key (or a file that contains the key), followed by its submission URL prefix; repeat for
+    /// several witnesses.
     #[arg(long = "witness", value_names = ["KEY", "URL"], num_args = 2)]
     witnesses: Vec<String>,
     /// The certificate of the witnesses' private CA.
     #[arg(long, value_name = "FILE", requires = "witnesses")]
     witness_ca_file: Option<PathBuf>,
-    /// After the operators have confirmed a restore or a recovery: keep the old evidence, and begin again.
+    /// Start following a new log, and keep the evidence of the old one. Use it only after the operators have confirmed
+    /// a restore or a recovery.
     #[arg(long)]
     accept_new_log: bool,
 }
@@ -192,11 +194,11 @@ fn explain_error(url: &str, error: DtaError) -> Error {
              run this once with --accept-new-log",
         ),
         (false, true) => failure::from_client_error(error).remedy_is(
-            "check that --dir is writable, and that --vkey is this D-TA's and has all its keys. After a recovery, run this \
-             once with the new --vkey and --accept-new-log",
+            "check that --dir is writable, and that --vkey contains all of this D-TA's keys. After a recovery, run \
+             this once with the new --vkey and --accept-new-log",
         ),
         (false, false) => failed(format!("cannot follow {url}: {}", error.why_unread()))
-            .remedy_is("check the address, and pass a private CA with --ca-file. A sealed D-TA shows no log"),
+            .remedy_is("check the address, and pass a private CA with --ca-file. A sealed D-TA does not serve its log"),
     }
 }
 
@@ -266,7 +268,7 @@ impl RemoteWitness {
                 }
                 None => {
                     return Err(CosignFailure::NoAnswer(format!(
-                        "the D-TA gives no valid proof from {}",
+                        "the D-TA returned no valid consistency proof from {}",
                         pluralise(old, "entry")
                     )));
                 }
@@ -291,7 +293,7 @@ impl RemoteWitness {
         }
 
         Err(CosignFailure::NoAnswer(
-            "it names another size each time".to_owned(),
+            "it reports a different log size each time".to_owned(),
         ))
     }
 
@@ -306,7 +308,7 @@ impl RemoteWitness {
             Ok(cosigned) => cosigned,
             // Many web servers answer every address with a page.
             Err(CosignatureError::None { .. }) => {
-                let why = "its address answers without a cosignature by that key";
+                let why = "its response contains no cosignature by that key";
                 return Err(CosignFailure::NoAnswer(why.to_owned()));
             }
             Err(error) => {
@@ -323,7 +325,8 @@ impl RemoteWitness {
 
     fn contradiction(&self, how: &str) -> CosignFailure {
         CosignFailure::Refused(refused(format!("the witness {} {how}", self.key.name())).remedy_is(
-            "the log was rewritten or has begun anew: ask the witness's operator for its checkpoint, and warn everyone who relies on the log",
+            "the log was rewritten or replaced by a new one: ask the witness's operator for its checkpoint, and \
+             warn everyone who relies on the log",
         ))
     }
 
@@ -347,7 +350,7 @@ impl RemoteWitness {
                 self.key.name()
             ))
             .remedy_is(
-                "check its key and address, and ask its operator whether it has this log's key",
+                "check the witness's key and address, and ask its operator whether the witness is configured with this log's key",
             ),
         })
     }
@@ -375,7 +378,7 @@ impl WitnessReply {
             (200, _) => Self::Lines(text.into_owned()),
             (409, Ok(size)) if size != old => Self::OtherSize(size),
             _ if is_a_page => Self::NoAnswer(format!(
-                "its address answers with a web server's error page (status {status})"
+                "it returned a web server's error page (status {status})"
             )),
             (422, _) | (409, Ok(_)) if can_contradict => Self::OtherLog,
             // The witness of transparency-dev gives this answer to another root of the same size.
@@ -383,7 +386,7 @@ impl WitnessReply {
             (403 | 404, _) => Self::NoAnswer(format!(
                 "no witness at its address knows this log and its key (status {status})"
             )),
-            _ => Self::NoAnswer(format!("its address answers with status {status}")),
+            _ => Self::NoAnswer(format!("it returned HTTP status {status}")),
         }
     }
 }
@@ -410,7 +413,7 @@ mod tests {
                 WitnessReply::OtherLog
             );
 
-            let why = format!("its address answers with status {status}");
+            let why = format!("it returned HTTP status {status}");
             assert_eq!(
                 answer(status, "text/plain", body, 0),
                 WitnessReply::NoAnswer(why)
@@ -421,8 +424,7 @@ mod tests {
     #[test]
     fn an_error_page_is_silence_whatever_its_status() {
         for status in [400, 403, 404, 405, 409, 422, 502] {
-            let why =
-                format!("its address answers with a web server's error page (status {status})");
+            let why = format!("it returned a web server's error page (status {status})");
             for (media_type, body) in [
                 ("text/html; charset=utf-8", "Not here"),
                 ("text/plain", "\n<html>Not here</html>"),
@@ -434,12 +436,8 @@ mod tests {
         }
 
         for (status, body, why) in [
-            (400, "", "its address answers with status 400"),
-            (
-                409,
-                "error code: 1001",
-                "its address answers with status 409",
-            ),
+            (400, "", "it returned HTTP status 400"),
+            (409, "error code: 1001", "it returned HTTP status 409"),
             (
                 404,
                 "404 page not found\n",

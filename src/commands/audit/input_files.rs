@@ -27,7 +27,7 @@ const VERIFIER_KEY: AuditInputKind = AuditInputKind {
 pub(super) const CHECKPOINT: AuditInputKind = AuditInputKind {
     what: "checkpoint",
     limit: 65_536,
-    remedy: "keep that file, and compare it with another copy; move it away to check the others",
+    remedy: "keep that file, and compare it with another copy. To check the other files, move this file elsewhere",
 };
 
 /// The file in which a customer keeps two checkpoints, and the proof that they disagree.

@@ -13,7 +13,7 @@ use super::input_files;
 #[derive(Debug, clap::Args)]
 pub(super) struct LogLocationArgs {
     /// The directory that holds `journal` and `checkpoint` [default: the log of this machine's D-TA].
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["SiteArgs", "root"])]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["InstanceArgs", "root"])]
     log: Option<PathBuf>,
     /// The authority's verifier key, `authority.vkey` [default: without --log, the one in the D-TA's directory].
     #[arg(long, value_name = "FILE")]
@@ -57,8 +57,9 @@ impl LogLocationArgs {
     pub(super) fn dta(&self) -> Result<Instance> {
         self.site.find(InstanceKind::Dta).map_err(|error| {
             if Instance::all(&self.site.root).is_empty() {
-                return error
-                    .remedy_is("name a copy of the log with --log, and its key with --vkey");
+                return error.remedy_is(
+                    "specify a copy of the log with --log, and its verifier key with --vkey",
+                );
             }
             error
         })

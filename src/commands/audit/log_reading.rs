@@ -23,13 +23,13 @@ pub(super) fn describe_missing_shards(report: &auditor::LogVerifyReport) -> [Str
             true => "every signed entry: anybody could have written these files".to_owned(),
             false => young,
         },
-        "archiving leaves these in the log: ask for them (--shard)".to_owned(),
+        "archiving never removes these shards: ask for them (--shard)".to_owned(),
     ]
 }
 
 /// Explains a `checkpoint` file that is not the latest.
 pub(super) const OUTDATED: &str =
-    "the log was copied during a write, or somebody put back an older file";
+    "the log was copied during a write, or somebody rolled a file back";
 
 /// Describes how far the `checkpoint` file lags behind.
 pub(super) fn describe_outdated(outdated: &OutdatedCheckpoint) -> String {

@@ -47,22 +47,22 @@ pub(crate) enum AuditCommand {
     CheckProof(prove::CheckProofArgs),
     /// Copy closed shards to an archive and verify each one. With --remove, delete old shards from the log.
     ///
-    /// Example: dta audit archive --site east --out /srv/audit-archive --remove
+    /// Example: dta audit archive --instance east --out /srv/audit-archive --remove
     Archive(archive::ArchiveArgs),
     /// Rebuild a lost `tile` directory from all the log's shards, including archived ones. Stop the authority first.
     ///
-    /// Example: dta audit restore-tiles --site east --shard /srv/audit-archive
+    /// Example: dta audit restore-tiles --instance east --shard /srv/audit-archive
     RestoreTiles(restore_tiles::RestoreTilesArgs),
     /// Unblock the log after a failed write. Fix the disk and verify the log first.
     ///
-    /// Example: dta audit unblock --site east
+    /// Example: dta audit unblock --instance east
     Unblock(unblock::UnblockArgs),
     /// Print entries. With --follow, keep printing new ones.
     ///
     /// With a verifier key, only signed entries are shown, after all of them are verified. Without one, nothing is verified.
     /// --json prints each entry on a line, exactly as it is stored. --with-origin adds the member `origin`.
     ///
-    /// Example: dta audit show --site east --event refused --since 2026-11-01 --until 2026-11-07
+    /// Example: dta audit show --instance east --event refused --since 2026-11-01 --until 2026-11-07
     Show(show::AuditShowArgs),
     /// Verify all signed entries, and write some or all of them to a new file.
     ///
@@ -80,7 +80,7 @@ pub(crate) enum AuditCommand {
     ///
     /// Example: dta audit report --log east-audit --vkey authority.vkey --from 2026-11-01 --to 2026-11-30 --out november.html
     Report(report::AuditReportArgs),
-    /// Print the verifier key of a running authority. Auditors should take it from the ceremony's papers instead.
+    /// Print the verifier key of a running authority. Auditors should take it from the ceremony documents instead.
     ///
     /// Example: dta audit vkey > authority.vkey
     Vkey(vkey::VkeyArgs),

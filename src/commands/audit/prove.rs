@@ -20,7 +20,7 @@ pub(crate) struct ProofSubjectArgs {
     /// Prove that the entry with this index is in the log.
     #[arg(long, value_name = "INDEX")]
     entry: Option<u64>,
-    /// Prove that the log extends this older checkpoint, or the one in your NAME.holder.seen.
+    /// Prove that the log extends this older checkpoint, or the checkpoint in your NAME.holder.seen.
     #[arg(long, value_name = "FILE")]
     since: Option<PathBuf>,
 }
@@ -185,7 +185,7 @@ fn ensure_same_head(found: &Checkpoint, expected: &Checkpoint, path: &Path) -> R
         expected.size
     );
     let remedy = match found.size == expected.size {
-        true => "keep both as evidence: one key signed two different logs of the same size",
+        true => "keep both files as evidence: one key signed two different logs of the same size",
         false => "create the proof for your checkpoint: dta audit prove --checkpoint FILE",
     };
     Err(Error::new(ExitKind::Refused, what).remedy_is(remedy))

@@ -54,8 +54,7 @@ pub(super) fn read_all(paths: &[PathBuf], key: &VerifierKey) -> Result<SeenEvide
         // The warning comes first, so that no later error hides it.
         for ended in &stored.ended {
             let place = printable_path(ended.location());
-            let text =
-                format!("somebody has accepted a new log in the place of the one in {place}");
+            let text = format!("somebody has accepted a new log that replaces the one in {place}");
             terminal_io::print_diagnostic("warning: ", &text);
         }
 
@@ -108,7 +107,7 @@ fn read_checkpoint_file(path: &Path, key: &VerifierKey) -> Result<UnverifiedNote
 
 fn unusable(path: &Path, why: &str) -> Error {
     Error::new(ExitKind::Failed, format!("{} {why}", path.display())).remedy_is(
-        "the log was not checked: pass the files of somebody who has called this authority",
+        "the log was not checked: pass checkpoint files saved by a client of this authority",
     )
 }
 
@@ -133,7 +132,7 @@ fn verify_notes(
 
     if unknown_key_count > 0 {
         let text = format!(
-            "{} in {} cannot be checked, because --vkey lacks the key",
+            "{} in {} cannot be checked, because --vkey does not contain the key",
             pluralise(unknown_key_count, "checkpoint"),
             path.display()
         );
@@ -173,8 +172,7 @@ fn is_holder_record(path: &Path) -> bool {
 /// Reads a `NAME.holder.seen` file, which its holder wrote and trusts.
 fn read_holder_record(path: &Path, key: &VerifierKey) -> Result<Checkpoint> {
     let failed = |why: String| {
-        let remedy =
-            "the log was not checked: pass the file of a holder who has answered this authority";
+        let remedy = "the log was not checked: pass the checkpoint file of a holder who has answered a request from this authority";
         Error::new(ExitKind::Failed, format!("{} {why}", path.display())).remedy_is(remedy)
     };
 

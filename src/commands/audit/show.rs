@@ -34,8 +34,8 @@ pub(crate) struct AuditShowArgs {
     what: FilterArgs,
     #[command(flatten)]
     log: LogLocationArgs,
-    /// A checkpoint that you saw earlier, or your NAME.holder.seen. The log must contain everything it covers, and is
-    /// shown up to that point (repeatable).
+    /// A checkpoint that you saw earlier, or your NAME.holder.seen. The log must contain all entries that the
+    /// checkpoint covers, and is shown up to that checkpoint (repeatable).
     #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
     /// Keep printing new entries, across shards, until interrupted.
@@ -157,7 +157,7 @@ impl EntrySource {
         if next > last.saturating_add(1) {
             let what =
                 format!("cannot resume after entry {last}: these files begin with entry {next}");
-            let remedy = "pass the archive that has the entries in between with --shard";
+            let remedy = "use --shard to pass the archive that contains the missing entries";
             return Err(Error::new(ExitKind::Failed, what).remedy_is(remedy));
         }
 

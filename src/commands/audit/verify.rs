@@ -24,8 +24,8 @@ use super::{seen_checkpoints, witness};
 pub(crate) struct AuditVerifyArgs {
     #[command(flatten)]
     log: LogLocationArgs,
-    /// A checkpoint that you saw earlier, a holder's NAME.holder.seen, or a customer's or a follower's directory. The
-    /// log must contain everything it covers (repeatable).
+    /// A checkpoint that you saw earlier, a holder's NAME.holder.seen, or the checkpoint directory of a customer or of
+    /// `dta audit follow`. The log must contain all entries that these checkpoints cover (repeatable).
     #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
     /// A witness's public key. The witness must have cosigned one of the --seen checkpoints (repeatable).
@@ -41,8 +41,7 @@ pub(crate) struct AuditVerifyArgs {
 }
 
 /// What to do about a missing tile that can be derived.
-const UNDERIVED_TILE_REMEDY: &str = "free disk space: the authority derives it then or at its next start; or run `dta audit \
- restore-tiles`";
+const UNDERIVED_TILE_REMEDY: &str = "free disk space, and the authority writes the tile by its next start at the latest; or run `dta audit restore-tiles`";
 
 pub(super) fn verify(args: AuditVerifyArgs) -> Result {
     let (log, key) = args.log.open(&args.shard)?;
@@ -160,7 +159,7 @@ pub(super) fn verify(args: AuditVerifyArgs) -> Result {
 
     match report.seen {
         0 if is_continued => {}
-        0 => println!("seen:     nothing to compare with (--seen): truncation would go unnoticed"),
+        0 => println!("seen:     no earlier checkpoint (--seen), so truncation would go unnoticed"),
         1 => println!("seen:     1 earlier checkpoint is part of this log"),
         seen => println!("seen:     {seen} earlier checkpoints are part of this log"),
     }
@@ -177,7 +176,7 @@ pub(super) fn verify(args: AuditVerifyArgs) -> Result {
         );
     }
     if !report.found_unsigned.is_empty() {
-        println!("          a crash or a forger can leave such entries; they grant nothing");
+        println!("          a crash or an attacker can leave these; they grant nothing");
     }
 
     match report.unsigned_tail {

@@ -35,7 +35,7 @@ pub(super) fn describe(report: &CustomerReport) -> String {
             let threshold = part.threshold;
             let stage = part.finished_at.map_or("NOT FINISHED", |_| "finished");
             text += &format!(
-                "    part {number} of a group in which {threshold} parties serve; its split is {stage}\n    split {}\n",
+                "    threshold share {number} of a group with threshold {threshold}; its split is {stage}\n    split {}\n",
                 part.split
             );
         }

@@ -25,7 +25,7 @@ use install::{CustomerAcceptArgs, accept};
 /// `dta customer ...`
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum CustomerCommand {
-    /// Register a customer that is no login, by its public key, and create its master key.
+    /// Register a customer other than a login service, by its public key, and create its master key.
     ///
     /// Prints the lines that the customer adds to customer.toml.
     #[command(after_help = "Example: dta customer add acme --key acme.pub.pem")]
@@ -51,8 +51,8 @@ pub(crate) enum CustomerCommand {
     Rotate(CustomerRotateArgs),
     /// Permanently take a master key out of service and wipe its secret.
     ///
-    /// Devices enrolled under the key can no longer log in with new permits. Shows each key's last use, and asks you to
-    /// type the customer's name. Without a terminal, repeat the key's version with --yes.
+    /// Devices enrolled under the key can no longer sign in with new time permits. Shows each key's last use, and asks
+    /// you to type the customer's name. Without a terminal, repeat the key's version with --yes.
     #[command(after_help = "Example: dta customer retire acme k1")]
     Retire(CustomerRetireArgs),
     Join(install::JoinAndWaitArgs),
@@ -77,7 +77,7 @@ pub(crate) struct CustomerAddArgs {
     /// How identities are hashed to the curve: RO, NU or MILAGRO. Fixed for the life of the key.
     #[arg(long, default_value = "RO")]
     suite: Suite,
-    /// Accept that suite MILAGRO cannot keep time permits and client shares apart.
+    /// Accept that suite MILAGRO has no domain separation between time permits and client shares.
     #[arg(long)]
     accept_milagro_risk: bool,
     /// What the signing key may request (repeatable; default: enrol, permit, server-share, revoke).
@@ -118,7 +118,7 @@ pub(crate) struct CustomerRotateArgs {
     /// How identities are hashed to the curve under the new key: RO, NU or MILAGRO [default: same as the current key].
     #[arg(long)]
     suite: Option<Suite>,
-    /// Accept that suite MILAGRO cannot keep time permits and client shares apart.
+    /// Accept that suite MILAGRO has no domain separation between time permits and client shares.
     #[arg(long)]
     accept_milagro_risk: bool,
     #[command(flatten)]
@@ -134,8 +134,8 @@ pub(crate) struct CustomerRetireArgs {
     /// Skip the prompt by repeating the key's version.
     #[arg(long, value_name = "KEY")]
     yes: Option<KeyVersion>,
-    /// Also retire a part of a group's key, or a key that an unfinished split replaces. For a D-TA that has left the
-    /// group, or a split that was given up.
+    /// Retire the key even if it is a threshold share, or is being replaced by an unfinished key split. Use it if this
+    /// D-TA has left the group, or the split was abandoned.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -170,8 +170,8 @@ pub(crate) fn run_customer(command: CustomerCommand) -> Result {
 #[derive(Debug, Error)]
 pub(crate) enum CustomerCommandError {
     #[error(
-        "suite MILAGRO cannot keep time permits and client shares apart: anybody who may enrol can create tomorrow's \
-         permit for any identity, so revocation cannot be enforced"
+        "suite MILAGRO has no domain separation between time permits and client shares. Anybody who may enrol \
+         devices can create tomorrow's time permit for any identity, so revocation cannot be enforced"
     )]
     MilagroRisk,
     #[error("the name you typed is not {name}, so the key was not retired and nothing was changed")]
@@ -192,7 +192,7 @@ impl From<CustomerCommandError> for Error {
             }
             CustomerCommandError::NamesDiffer { .. } => (
                 ExitKind::Usage,
-                "check which key you want to retire, and name it in both places",
+                "check which key you want to retire, and pass the same version as the argument and to --yes",
             ),
         };
         Self::new(exit, error).remedy_is(remedy)
@@ -235,8 +235,7 @@ fn own_ca_file(socket: &OperatorSocketArgs) -> Option<String> {
     Some(file)
 }
 
-const NU_NOTE: &str =
-    "suite NU: a stock MIRACL Core device hashes the raw id, and cannot log in under a permit";
+const NU_NOTE: &str = "suite NU: an unmodified MIRACL Core device hashes the raw id, and cannot sign in with a time permit";
 const MILAGRO_NOTE: &str = "suite MILAGRO is only for clients built on Milagro's curve BLS381; devices on BN254CX, \
  which existing clients use, must enrol again";
 
@@ -339,7 +338,7 @@ fn confirm_retirement(args: &CustomerRetireArgs) -> Result {
     terminal_io::print_diagnostic(
         "",
         &format!(
-            "Devices enrolled under {} will get no more permits. Its secret will be wiped for good.",
+            "Devices enrolled under {} will get no more time permits. The key's secret will be wiped permanently.",
             args.key
         ),
     );

@@ -18,7 +18,7 @@ pub(crate) enum PolicyCommand {
     Show(PolicyShowArgs),
     /// Set a customer's policy from a file. Settings that the file omits return to their defaults.
     ///
-    /// A file without any setting is refused. Each limit that the new policy loosens is named on standard error.
+    /// A file without any setting is refused. Each limit that the new policy loosens is reported on standard error.
     ///
     /// The audit log records the old and the new policy. New restrictions take effect before this command returns.
     #[command(after_help = "Example: dta customer policy set acme --file policy.toml")]

@@ -27,14 +27,14 @@ const MAX_TRANSCRIPT_LEN: u64 = 512 * 1024;
 /// `dta customer key ...`
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum SigningKeyCommand {
-    /// Register an additional signing key. Needs an order signed by one of the customer's keys or approved by the
+    /// Register an additional signing key. Needs a key request signed by one of the customer's keys or approved by the
     /// approvers.
     #[command(after_help = "Examples:\n  \
         dta customer key add acme --signed-by one-0yI1kC2mJ3nV4bX5zL6pQw.key-order\n  \
         dta customer key add acme --order acme.key-order --plan plan.toml --transcript transcript.json \
         --approval X.approval --approval Y.approval")]
     Add(KeyAddArgs),
-    /// Write an order for an additional signing key, for the customer to sign or the approvers to approve.
+    /// Write a request for an additional signing key, for the customer to sign or the approvers to approve.
     #[command(
         after_help = "Example: dta customer key order acme --key next.pub --role permit --out acme.key-order"
     )]
@@ -48,22 +48,22 @@ pub(crate) enum SigningKeyCommand {
 pub(crate) struct KeyAddArgs {
     /// The customer's name.
     name: String,
-    /// The order that the customer created with `dta request sign-key`.
+    /// The signed key request that the customer created with `dta request sign-key`.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["order", "approval"])]
     signed_by: Option<PathBuf>,
-    /// The order that was approved with `dta ceremony approve`.
+    /// The key request that was approved with `dta ceremony approve`.
     #[arg(long, value_name = "FILE", requires_all = ["approval", "plan", "transcript"])]
     order: Option<PathBuf>,
-    /// An approval of the order (repeatable), or a directory of approvals.
+    /// An approval of the key request (repeatable), or a directory of approvals.
     #[arg(long, value_name = "FILE|DIR", requires = "order")]
     approval: Vec<PathBuf>,
-    /// The plan of the last founding, recovery or reshare, which names the approvers.
+    /// The plan of the latest ceremony (initial key ceremony, recovery or reshare), which names the approvers.
     #[arg(long, value_name = "FILE", requires = "order")]
     plan: Option<PathBuf>,
     /// The transcript of that ceremony.
     #[arg(long, value_name = "FILE", requires = "order")]
     transcript: Option<PathBuf>,
-    /// The public key that the order must be for: PEM, JWK or raw.
+    /// The public key that the key request must be for: PEM, JWK or raw.
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
     #[command(flatten)]
@@ -76,7 +76,7 @@ pub(crate) struct WriteKeyRequestArgs {
     name: String,
     #[command(flatten)]
     wanted: KeyRequestArgs,
-    /// Where to write the order.
+    /// Where to write the key request.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     #[command(flatten)]
@@ -188,7 +188,7 @@ enum KeyAddError {
         path: PathBuf,
         source: KeyRequestError,
     },
-    #[error("the order is not for the key in {}", .0.display())]
+    #[error("the key request is not for the key in {}", .0.display())]
     OtherKey(PathBuf),
 }
 
@@ -196,9 +196,9 @@ impl From<KeyAddError> for Error {
     fn from(error: KeyAddError) -> Self {
         let remedy = match &error {
             KeyAddError::Unauthorised => {
-                "have the customer run `dta request sign-key`, and pass the resulting file with --signed-by; or \
-                 write an order with `dta customer key order`, have it approved, and pass --order, --approval, \
-                 --plan and --transcript"
+                "have the customer run `dta request sign-key`, and pass the resulting file with --signed-by. \
+                 Alternatively, write a key request with `dta customer key order`, have it approved, and pass \
+                 --order, --approval, --plan and --transcript"
             }
             KeyAddError::InvalidRequest { source, .. } => source.remedy(),
             KeyAddError::OtherKey(_) => "ask the customer which of the two keys is correct",

@@ -15,7 +15,7 @@ use crate::commands::request::MasterKeyArgs;
 /// `dta device enroll`
 #[derive(Debug, clap::Args)]
 pub(crate) struct DeviceEnrollArgs {
-    /// The customer's configuration: its D-TAs and pins.
+    /// The customer's configuration: its D-TAs and their pinned keys.
     #[arg(long, value_name = "FILE", required_unless_present = "invitation")]
     config: Option<PathBuf>,
     /// The user's name. A fresh salt is added, and the D-TAs receive only a hash of both.
@@ -62,11 +62,11 @@ pub(super) fn run(args: DeviceEnrollArgs) -> Result {
     let (share, suite) = dtas.client_share(&identity)?;
     let point = IdentityPoint::hash(suite, &identity);
     let token = DeviceToken::extract(share, &point, &pin)
-        .map_err(|error| Error::new(ExitKind::Failed, error).remedy_is("another PIN"))?;
+        .map_err(|error| Error::new(ExitKind::Failed, error).remedy_is("choose a different PIN"))?;
     DeviceFile::new(mpin_id, suite, token).write(&args.device)?;
 
     println!("enrolled {id} in {}", args.device.display());
     println!("identity {identity}, suite {suite}");
-    println!("The file holds only the token; logging in also needs the PIN.");
+    println!("The file holds only the token; signing in also needs the PIN.");
     Ok(())
 }

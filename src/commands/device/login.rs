@@ -27,7 +27,7 @@ pub(crate) struct DeviceLoginArgs {
     /// The test M-Pin server. Not needed for a device enrolled at a login service.
     #[arg(long, value_name = "ADDRESS", requires = "permit")]
     server: Option<SocketAddr>,
-    /// Log in to this application, as a browser does, and print its page.
+    /// Sign in to this application, as a browser does, and print its page.
     #[arg(long, value_name = "URL", conflicts_with = "server")]
     at: Option<url::Url>,
     /// The customer's configuration, to fetch today's time permit from every D-TA.
@@ -35,13 +35,13 @@ pub(crate) struct DeviceLoginArgs {
     config: Option<PathBuf>,
     #[command(flatten)]
     key: MasterKeyArgs,
-    /// Log in without a time permit.
+    /// Sign in without a time permit.
     #[arg(long, group = "permit", requires = "server")]
     no_permit: bool,
     /// Read the PIN from the first line of this file instead of asking for it.
     #[arg(long, value_name = "FILE")]
     pin_file: Option<PathBuf>,
-    /// If the login service demands a new PIN after a theft of its keys, read that PIN from this file.
+    /// If the login service requires a new PIN after a key compromise, read that PIN from this file.
     #[arg(long, value_name = "FILE", conflicts_with = "server")]
     new_pin_file: Option<PathBuf>,
 }
@@ -86,7 +86,7 @@ pub(super) fn run(args: DeviceLoginArgs) -> Result {
             Ok(())
         }
         LoginVerdict::BadPin => Err(Error::new(ExitKind::Refused, "refused: wrong PIN")
-            .remedy_is("the right PIN; if it was right, enrol the device again")),
+            .remedy_is("enter the correct PIN; if the PIN was correct, enrol the device again")),
     }
 }
 

@@ -35,7 +35,7 @@ pub(crate) enum DeviceCommand {
         "Example: dta device server --server-share acme.server-share --require-permit --require-proof\n\n{TEST_TOOL_WARNING}"
     ))]
     Server(test_server::TestServerArgs),
-    /// Log in to a login service or a test M-Pin server, with a PIN and today's time permit.
+    /// Sign in to a login service or a test M-Pin server, with a PIN and today's time permit.
     #[command(after_help = format!(
         "Examples:\n  dta device login --device alice.device\n  \
          dta device login --device alice.device --server 127.0.0.1:4000 \

@@ -47,8 +47,10 @@ impl<'a> PinInput<'a> {
     pub(super) fn choose(&self) -> Result<Pin> {
         let new = read_new_digits(self.new_file, Some(self.typed.len()))?;
         if new.as_bytes().ct_eq(self.typed.as_bytes()).into() {
-            return Err(Error::new(ExitKind::Failed, "the new PIN is the old one")
-                .remedy_is("choose another"));
+            return Err(
+                Error::new(ExitKind::Failed, "the new PIN is the same as the old one")
+                    .remedy_is("choose a different PIN"),
+            );
         }
         parse(&new)
     }
@@ -88,8 +90,10 @@ fn from_file(path: &Path) -> Result<Zeroizing<String>> {
     let text = base::text::read(path)
         .map(|text| base::text::tidy_and_trim(&text))
         .map_err(|error| {
-            Error::new(ExitKind::Failed, error)
-                .remedy_is(format!("a readable PIN file instead of {}", path.display()))
+            Error::new(ExitKind::Failed, error).remedy_is(format!(
+                "pass a readable PIN file instead of {}",
+                path.display()
+            ))
         })?;
     Ok(Zeroizing::new(
         text.lines().next().unwrap_or_default().to_owned(),

@@ -68,7 +68,7 @@ pub(super) fn enrol(
     if invited.no_shares {
         return Err(
             failed("no device can enrol right now, because a D-TA is not available")
-                .remedy_is("again later, with the same invitation"),
+                .remedy_is("retry later, with the same invitation"),
         );
     }
 
@@ -141,7 +141,7 @@ pub(super) fn log_in(
     println!("accepted");
 
     if accepted.wrong > 0 {
-        println!("wrong PINs since the last login: {}", accepted.wrong);
+        println!("wrong PINs since the last sign-in: {}", accepted.wrong);
     }
     for device in &accepted.new_devices {
         println!("new device: {:?}", device.label);
@@ -245,12 +245,12 @@ impl PortalClient {
         let mut wrong = 0;
 
         if moving.no_shares {
-            eprintln!("warning: it moves to the new key another time: a D-TA is not available");
+            eprintln!("warning: the device moves to the new key later: a D-TA is not available");
             return self.prove(&stored, &pin, purpose);
         }
         if moving.new_pin && !pins.can_choose() {
             eprintln!(
-                "warning: the site has new keys, and this device moves only with a new PIN; pass --new-pin-file"
+                "warning: the login service has new keys, and this device needs a new PIN to move to them; pass --new-pin-file"
             );
             return self.prove(&stored, &pin, purpose);
         }
@@ -276,7 +276,7 @@ impl PortalClient {
                     successor.create(&next)?;
                     pin = new_pin.unwrap_or(pin);
                 }
-                Err(error) => eprintln!("warning: it moves to the new key another time: {error}"),
+                Err(error) => eprintln!("warning: the device moves to the new key later: {error}"),
             }
         }
 
@@ -361,7 +361,7 @@ impl PortalClient {
                     ExitKind::Refused
                 },
                 format!(
-                    "the application led to {} ({}) instead of the PIN page",
+                    "the application redirected to {} ({}) instead of the PIN page",
                     &end[..url::Position::AfterPath],
                     page.status()
                 ),
@@ -377,8 +377,9 @@ impl PortalClient {
 
         let context: Value = self.call("context", &json!({ "request": request }))?;
         let application = context["asked"]["application"].as_str();
-        let application =
-            application.ok_or_else(|| failed("the portal does not say which application asks"))?;
+        let application = application.ok_or_else(|| {
+            failed("the portal does not say which application requested the sign-in")
+        })?;
         Ok(format!(
             "to {} at {}",
             application.escape_debug(),
@@ -410,7 +411,7 @@ impl PortalClient {
 
         let (exit, remedy) = match refusal {
             LoginRefusal::Unavailable | LoginRefusal::TooMany | LoginRefusal::Expired => {
-                (ExitKind::Failed, Some("again in a minute"))
+                (ExitKind::Failed, Some("retry in a minute"))
             }
             LoginRefusal::UnknownCode
             | LoginRefusal::Locked

@@ -29,10 +29,11 @@ pub(crate) struct TestServerArgs {
     /// The suite of the customer's key: RO, NU or MILAGRO.
     #[arg(long, default_value = "RO")]
     suite: Suite,
-    /// Refuse logins without today's time permit.
+    /// Refuse sign-ins without today's time permit.
     #[arg(long)]
     require_permit: bool,
-    /// Ask for the proof of x, which stops one user from testing another's PIN.
+    /// Require the device's identity proof (proof of x), which stops one user from testing guesses at another user's
+    /// PIN.
     #[arg(long)]
     require_proof: bool,
 }
@@ -176,13 +177,13 @@ fn parse_point(field: &'static str, text: &str) -> Result<LoginPoint, TestServer
 /// Why a login was refused before its PIN was checked.
 #[derive(Debug, Error)]
 pub(super) enum TestServerRefusal {
-    #[error("no valid login message was received")]
+    #[error("no valid sign-in message was received")]
     Line(#[from] JsonLineError),
-    #[error("login protocol version {0} is not supported, expected {VERSION}")]
+    #[error("sign-in protocol version {0} is not supported, expected {VERSION}")]
     Version(u8),
     #[error("{0} is not hexadecimal")]
     Hex(&'static str),
-    #[error("{field} is not a valid point for a login")]
+    #[error("{field} is not a valid point for a sign-in")]
     Point {
         field: &'static str,
         source: DecodeError,

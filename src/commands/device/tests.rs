@@ -126,8 +126,8 @@ fn a_server_that_requires_the_proof_gets_it_and_refuses_a_device_without() {
     assert_eq!(
         [without, wrong].map(|served| served.unwrap_err().to_string()),
         [
-            "the login has no proof of x",
-            "the proof of x is not valid for this login"
+            "the sign-in has no proof of knowledge of the device's scalar x",
+            "the proof of knowledge of the device's scalar x is not valid for this sign-in"
         ]
     );
 }
@@ -152,14 +152,14 @@ fn a_login_without_a_permit_is_refused_across_a_socket_where_one_is_required() {
     let error = log_in(address, &device(&token, 1234, None), MPIN_ID).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "refused: a time permit is required, but the login names no day"
+        "refused: a time permit is required, but the sign-in does not specify a day"
     );
     let DeviceLoginError::Refused { remedy, .. } = error else {
         panic!("{error}");
     };
     assert_eq!(
         remedy.unwrap(),
-        "fetch today's time permit and log in with it"
+        "fetch today's time permit and sign in with it"
     );
     assert!(serving.join().unwrap().is_err());
 }
@@ -175,7 +175,7 @@ fn a_line_that_is_no_login_is_refused_and_said() {
         ),
         (
             r#"{"version":2,"mpin_id":"00","u":"00"}"#,
-            "login protocol version 2 is not supported",
+            "sign-in protocol version 2 is not supported",
         ),
         (
             r#"{"version":1,"mpin_id":"zz","u":"00"}"#,

@@ -34,35 +34,37 @@ pub(crate) enum LoginCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MaintenanceCommand {
-    /// After a break-in at a portal, revoke every device that was invited, enrolled or used during it.
+    /// After a portal was compromised, revoke every device that was invited, enrolled or used during the compromise.
     ///
-    /// Also ends the sessions and invitations created before the break-in ended, and moves the PIN page to a path
+    /// Also ends the sessions and invitations created before the compromise ended, and moves the PIN page to a path
     /// that no browser has cached.
     #[command(
         after_help = "Example: dta login clean --from 2030-01-30T22:00:00Z --to 2030-01-31T06:00:00Z --dry-run"
     )]
     Clean {
-        /// When the break-in began.
+        /// When the compromise began.
         #[arg(long, value_name = "TIME", value_parser = |text: &str| parse_time_or_now(parse_since, text))]
         from: Seconds,
-        /// When the break-in ended.
+        /// When the compromise ended.
         #[arg(long, value_name = "TIME", value_parser = |text: &str| parse_time_or_now(parse_until, text))]
         to: Seconds,
         /// Show what would happen, without changing anything.
         #[arg(long)]
         dry_run: bool,
     },
-    /// After a restore, let people in although a D-TA has not given its list. A device that only it knows as revoked gets in.
+    /// After a restore, allow sign-ins without every D-TA's revocation list. A revoked device can then sign in if only
+    /// a missing list records its revocation.
     #[command(after_help = "Example: dta login resume")]
     Resume,
-    /// End the alarm about requests under the login's signing key that the login has not made. It shows them, and asks.
+    /// Clear the alarm about unknown requests that were made with the login service's signing key. Shows the requests,
+    /// and asks for confirmation.
     #[command(after_help = "Example: dta login acknowledge")]
     Acknowledge {
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },
-    /// Begin again without users, because the database and its backups are lost.
+    /// Create an empty database, if the database and all its backups are lost.
     #[command(after_help = "Example: dta login new-database")]
     NewDatabase,
     /// Check that a portal serves the PIN page of this release.
@@ -145,7 +147,7 @@ impl MaintenanceCommand {
                 database::create_empty(&LoadedVerifierConfig::read(&verifier_args.path()?)?)?;
                 output::print(&json!({ "users": 0 }), |_| {
                     println!(
-                        "made a database without users; start the verifier, and add them again"
+                        "created an empty database; start the verifier, and add the users again"
                     )
                 })
             }
@@ -224,10 +226,10 @@ fn check_page(origin: &Origin, mut agent: HttpUserAgent) -> Result {
 
     Err(Error::new(
         ExitKind::Refused,
-        format!("these differ: {}", differing.join(" ")),
+        format!("these files differ: {}", differing.join(" ")),
     )
     .remedy_is(
-        "if the portal runs this release, treat it as a break-in (docs/guide/login/break-in.md)",
+        "if the portal runs this release, treat it as compromised (docs/guide/login/break-in.md)",
     ))
 }
 
@@ -259,7 +261,7 @@ fn acknowledge(verifier_args: &VerifierArgs, yes: bool) -> Result {
         eprintln!("{what}");
     }
     if let Some(untold) = status_text::unattributed_warning(&findings) {
-        eprintln!("the login {untold}");
+        eprintln!("the login service {untold}");
     } else if findings.unacknowledged() == 0 && unsuspended.is_none() {
         eprintln!("there is no unknown request to acknowledge");
         return Ok(());
@@ -273,9 +275,8 @@ fn acknowledge(verifier_args: &VerifierArgs, yes: bool) -> Result {
         if unsuspended.is_some()
             && !terminal_io::ask_yes("Has each operator suspended that customer?")?
         {
-            return Err(
-                base::error::refused("the warning stays").remedy_is(status_text::HAVE_IT_SUSPENDED)
-            );
+            return Err(base::error::refused("the warning was not cleared")
+                .remedy_is(status_text::HAVE_IT_SUSPENDED));
         }
 
         let has_requests = findings.unacknowledged() > 0 || findings.cannot_tell_at.is_some();
@@ -284,9 +285,8 @@ fn acknowledge(verifier_args: &VerifierArgs, yes: bool) -> Result {
                 "Is that key revoked, or do you know who has made these requests?",
             )?
         {
-            return Err(
-                base::error::refused("the alarm stays").remedy_is(status_text::GET_NEW_KEYS)
-            );
+            return Err(base::error::refused("the alarm was not cleared")
+                .remedy_is(status_text::GET_NEW_KEYS));
         }
     }
 

@@ -57,7 +57,7 @@ pub(crate) fn print_changes(before: &UserView, after: &UserView) {
         && before.address_source().is_some()
         && after.address_source().is_none()
     {
-        eprintln!("confirmed the mail address");
+        eprintln!("confirmed the email address");
     } else if changes.is_empty() {
         eprintln!("nothing has changed");
     }
@@ -93,7 +93,7 @@ pub(crate) fn print_user(
     if let Some(source) = owner.address_source() {
         println!("          given by console {}", source.given_by);
         if source.needs_confirming {
-            println!("          invites nobody until `dta user set --email` confirms it");
+            println!("          gets no invitations until `dta user set --email` confirms it");
         }
     }
     println!("  groups  {}", user.groups.join(", "));
@@ -129,11 +129,11 @@ pub(crate) fn print_user(
         }
         if device.withheld {
             println!(
-                "          revoked here only, over the user's budget: `dta user revoke` tells the D-TAs"
+                "          revoked only here (user's quota exceeded); `dta user revoke` tells the D-TAs"
             );
         }
         for dta in &device.listed_by {
-            println!("          blocked while D-TA {dta} lists it");
+            println!("          blocked while D-TA {dta} lists it as revoked");
         }
         if device.state == DeviceState::Active && device.after_revoked {
             println!("          added by a revoked device: revoke it unless its owner knows it");
@@ -154,7 +154,7 @@ pub(crate) fn print_sessions(sessions: &[SessionView]) {
         );
     }
     if sessions.is_empty() {
-        eprintln!("this user is signed in nowhere");
+        eprintln!("this user has no active sessions");
     }
 }
 
@@ -278,7 +278,7 @@ pub(crate) fn print_import(
     }
 
     eprintln!(
-        "{} added, {} changed, {} disabled; {} invited, {} of them by mail",
+        "{} added, {} changed, {} disabled; {} invited, {} of them by email",
         changes.added.len(),
         changes.changed.len(),
         changes.disabled.len(),
@@ -327,7 +327,7 @@ pub(crate) fn print_status(
     println!("state     {}{place}", status_text::state(status));
     println!("users     {}", counts.users);
     println!(
-        "devices   {} active, {} locked, {} owed",
+        "devices   {} active, {} locked, {} pending",
         counts.devices,
         counts.locked,
         pluralise(counts.owed, "revocation")
@@ -337,11 +337,11 @@ pub(crate) fn print_status(
         println!("permits   {permits}");
     }
     if counts.mails > 0 {
-        println!("outbox    {}", pluralise(counts.mails, "mail"));
+        println!("outbox    {}", pluralise(counts.mails, "email"));
     }
     if counts.logouts > 0 {
         println!(
-            "logouts   {} wait for applications; see `dta user events`",
+            "logouts   {} not yet delivered to applications; see `dta user events`",
             counts.logouts
         );
     }
@@ -369,7 +369,7 @@ pub(crate) fn print_status(
     }
     if !counts.waiting_for.is_empty() {
         println!(
-            "waiting   for all revocations of {}; `dta login resume` overrules",
+            "waiting   for the revocation list of {}; `dta login resume` skips this",
             counts.waiting_for.join(", ")
         );
     }
@@ -382,7 +382,7 @@ pub(crate) fn print_status(
     }
 
     for (name, trouble) in dtas {
-        let state = trouble.as_deref().unwrap_or("answers");
+        let state = trouble.as_deref().unwrap_or("healthy");
         let unnamed = state.strip_prefix(&format!("D-TA {name}"));
         let state = unnamed.map_or(state, |rest| rest.trim_start_matches([':', ' ']));
         println!("D-TA      {name}: {state}");
@@ -478,10 +478,10 @@ pub(crate) fn ensure_serving(status: &VerifierStatus) -> base::Result {
     );
 
     let what = match (&status.cluster, &serving[..]) {
-        (None, _) => "nobody can log in".to_owned(),
-        (Some(_), []) => "nobody can log in at this machine".to_owned(),
+        (None, _) => "nobody can sign in".to_owned(),
+        (Some(_), []) => "nobody can sign in at this machine".to_owned(),
         (Some(_), _) => format!(
-            "nobody can log in at this machine; by their last reports, these verifiers serve: {}",
+            "nobody can sign in at this machine; these verifiers last reported that they are available: {}",
             serving.join(", ")
         ),
     };

@@ -13,11 +13,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 #[derive(Debug, clap::Args)]
-#[command(mut_arg("site", |flag| flag.global(true)), mut_arg("root", |flag| flag.global(true)))]
+#[command(mut_arg("instance", |flag| flag.global(true)), mut_arg("root", |flag| flag.global(true)))]
 pub(crate) struct VerifierArgs {
     #[command(flatten)]
     site: InstanceArgs,
-    /// The login's verifier.toml [default: $DTA_LOGIN_CONFIG].
+    /// The login service's verifier.toml [default: $DTA_LOGIN_CONFIG].
     #[arg(long, value_name = "FILE", global = true, help_heading = cli_support::BY_PATH_HEADING)]
     config: Option<PathBuf>,
 }
@@ -60,7 +60,7 @@ impl VerifierArgs {
             None => Ok(self.site.find(InstanceKind::Login)?.config_file("verifier")),
             // The parser misses this conflict if a subcommand stands between the flags.
             Some(_) if self.site.is_given() => {
-                Err(usage("--config cannot be used with --site or --root"))
+                Err(usage("--config cannot be used with --instance or --root"))
             }
             Some(path) => Ok(path),
         }

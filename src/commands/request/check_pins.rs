@@ -89,8 +89,11 @@ pub(super) fn run(args: &CheckPinsArgs) -> Result {
 
     if let Some((group, spare)) = client.group().zip(spare) {
         let room = match spare {
-            0.. => format!("{spare} more may be away"),
-            _ => format!("DOWN until {} more serve", -spare),
+            0.. => format!(
+                "tolerates {}",
+                base::plural::pluralise(spare, "more outage")
+            ),
+            _ => format!("DOWN until {} more are available", -spare),
         };
         text += &format!(
             "group: any {} of {} parties; {room}\n",
@@ -227,10 +230,10 @@ impl DtaCheckReport {
         } else if let Some(not_serving_reason) = not_serving_reason {
             let remedy = match pinned().next() {
                 None => {
-                    "if this is the newest customer.toml, renew the parts with `dta request split`"
+                    "if you are using the newest customer.toml, renew the threshold shares with `dta request split`"
                 }
                 Some(_) => {
-                    "ask the operators to give you the same status, roles and policy at every member"
+                    "ask the operators to configure the same customer status, roles and policy at every D-TA in the group"
                 }
             };
             (not_serving_reason, remedy.to_owned())
@@ -238,7 +241,7 @@ impl DtaCheckReport {
             let other = configured.filter(|name| name != customer)?;
             (
                 format!(
-                    "D-TA {dta} knows you as {customer}, not {other}: it would refuse your tickets and key orders"
+                    "D-TA {dta} has registered you as {customer}, not {other}, so it would refuse your tickets and signed key requests"
                 ),
                 format!("write customer = \"{customer}\" into its [[dta]] table"),
             )

@@ -54,7 +54,7 @@ struct WarningNotebook(Box<dyn RequestRecordStore>, Once);
 impl RequestRecordStore for WarningNotebook {
     fn write(&self, note: &RequestRecord) -> Result<(), String> {
         self.0.write(note).inspect_err(|why| {
-            let text = format!("this request is not noted, so a check of the log will take it for somebody else's: {why}");
+            let text = format!("this request was not recorded, so a check of the log will report it as unknown: {why}");
             self.1.call_once(|| terminal_io::print_diagnostic("warning: ", &text));
         })
     }

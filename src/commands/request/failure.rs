@@ -198,7 +198,7 @@ mod tests {
             });
             assert_eq!(
                 json!(FailureDetails::from_error(
-                    &error.context("the revocation is not in force")
+                    &error.context("the revocation is not in effect")
                 )),
                 json!({ "dta": "one", "problem": "rate-limited", "signed": signed, "retry": true, "retry_after": wait })
             );

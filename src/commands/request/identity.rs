@@ -60,7 +60,7 @@ impl IdentityArgs {
 /// Parses the value of `--identity`, where newcomers try a user's name.
 pub(super) fn parse(text: &str) -> Result<IdentityHex, String> {
     text.parse::<IdentityHex>().map_err(|error| {
-        format!("{error}\ntry: the identity that `dta request new-identity --id NAME` printed for this device")
+        format!("{error}\ntry: pass the identity that `dta request new-identity --id NAME` printed for this device")
     })
 }
 
@@ -73,7 +73,7 @@ fn from_mpin_id(text: &str) -> Result<IdentityHex> {
             ExitKind::Usage,
             "--mpin-id-hex: expected hexadecimal digits",
         )
-        .remedy_is("the mpin_id that `dta request new-identity` printed")
+        .remedy_is("pass the mpin_id that `dta request new-identity` printed")
     })?;
 
     let identity = mpin::Identity::of_mpin_id(&bytes);

@@ -31,7 +31,7 @@ const PUBLIC_KEY_FILE: &str = "public";
 /// earlier releases refuse a key that they do not know.
 const HEADING: &str = "# machine: ";
 
-/// Give machines the passes that `dta tunnel` needs.
+/// Issue the credentials (passes) that machines need for `dta tunnel`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct MachinePassArgs {
     /// The configuration of a customer whose id ends in -machines.
@@ -51,21 +51,21 @@ pub(crate) struct MachinePassArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum MachineSubcommand {
-    /// Print the public key with which tunnels check passes.
+    /// Print the public key that tunnels use to verify machine credentials (passes).
     #[command(after_help = "Example: dta machine public")]
     Public(MasterKeyArgs),
-    /// Add a machine, or give its name a new key. This needs the role enrol.
+    /// Add a machine, or replace its key. This needs the `enrol` role.
     #[command(after_help = "Example: dta machine add sensor-7.plant sensor-7.pub")]
     Add {
-        /// Its name: a-z, digits, dots and hyphens.
+        /// The machine's name: a-z, digits, dots and hyphens.
         name: MachineName,
-        /// Its public Ed25519 key, as `dta request new-key` makes one.
+        /// The machine's public Ed25519 key, from `dta request new-key`.
         #[arg(value_name = "KEY")]
         file: PathBuf,
         #[command(flatten)]
         key: MasterKeyArgs,
     },
-    /// Write each machine's pass. Run it hourly. This needs the role permit.
+    /// Write each machine's credential (pass). Run it hourly. This needs the `permit` role.
     #[command(after_help = "Example: dta machine renew --out /var/www/passes")]
     Renew {
         /// The folder for the files NAME.pass. Anybody may read them.
@@ -74,7 +74,7 @@ enum MachineSubcommand {
         #[command(flatten)]
         key: MasterKeyArgs,
     },
-    /// Revoke every key that a name has had. Its last pass still runs out by itself.
+    /// Revoke every key that a machine has had. Its last credential (pass) stays valid until it expires.
     #[command(after_help = "Example: dta machine revoke sensor-7.plant")]
     Revoke {
         /// The machine's name.
@@ -142,7 +142,8 @@ async fn fetch_privileges(client: &Client, need: KeyRole) -> Result<SigningKeyPr
         .find(|offer| !offer.customer.id.ends_with(CUSTOMER_SUFFIX))
     {
         return Err(refused(format!("at D-TA {}, this customer's id does not end in {CUSTOMER_SUFFIX}", offer.dta))
-            .remedy_is("machines need a customer of their own: their server share is public, and one of people would give away PINs"));
+            .remedy_is("machines need a separate customer, because their server share is public. Publishing the server share \
+                of a customer that has users would expose the users' PINs"));
     }
 
     if client.group().is_some() {
@@ -177,7 +178,9 @@ fn ensure_suite<T>(issued: IssuedShare<T>) -> Result<IssuedShare<T>> {
 }
 
 fn damaged_file_error(name: &MachineName) -> base::Error {
-    failed(format!("the file of {name} is damaged; add it again"))
+    failed(format!(
+        "the file of {name} is damaged; add the machine again"
+    ))
 }
 
 fn pass_file(out: &Path, name: &MachineName) -> PathBuf {
@@ -234,7 +237,7 @@ impl MachinePassArgs {
         let public = read_public_key(file)?;
         if public.algorithm() != SignatureAlgorithm::Ed25519 {
             return Err(usage(format!("{} is not an Ed25519 key", file.display()))
-                .remedy_is("make one on the machine with `dta request new-key`"));
+                .remedy_is("generate one on the machine with `dta request new-key`"));
         }
 
         let identity = IdentityHex::from_bytes(*name.identity(&public).as_bytes());
@@ -246,7 +249,7 @@ impl MachinePassArgs {
             .any(|revoked| *revoked == identity)
         {
             return Err(conflict(format!("this key of {name} is revoked"))
-                .remedy_is("make a new key on the machine"));
+                .remedy_is("generate a new key on the machine"));
         }
 
         let issued = ensure_suite(
@@ -303,14 +306,14 @@ impl MachinePassArgs {
             .filter(|_| days >= MIN_PERMIT_DAYS)
             .ok_or_else(|| {
                 refused(
-                    "the D-TAs give permits only for today, so every pass would end at midnight",
+                    "the D-TAs issue time permits only for today, so every machine credential (pass) would expire at midnight",
                 )
                 .remedy_is("ask the operators for a `permit_window_days` of 2 or more")
             })?;
 
         // The directory is not private, because a web server or a tunnel reads it.
         std::fs::create_dir_all(out).map_err(|error| {
-            failed(format!("cannot make {}: {error}", out.display())).remedy_is("check --out")
+            failed(format!("cannot create {}: {error}", out.display())).remedy_is("check --out")
         })?;
 
         let (mut pending, mut failures) = self.collect_pending(out)?;
@@ -360,7 +363,7 @@ impl MachinePassArgs {
         match self.dir.join(PUBLIC_KEY_FILE) {
             _ if !is_unchecked => {}
             file if file.exists() => failures.push(format!(
-                "{} is damaged or of another master key, so {unchecked}",
+                "{} is damaged or belongs to another master key, so {unchecked}",
                 file.display()
             )),
             // An earlier release kept no such file.
@@ -408,7 +411,9 @@ impl MachinePassArgs {
         // The machine's file may have been renamed or lost. This is only a note, because it may have been removed on
         // purpose.
         for name in passes_in(out).filter(|name| !self.path(name).exists()) {
-            let note = format!("{name} has a pass but no file, so it is not renewed");
+            let note = format!(
+                "{name} has a credential (pass) but no machine file, so the credential is not renewed"
+            );
             terminal_io::print_diagnostic("note: ", &note);
         }
 
@@ -416,7 +421,7 @@ impl MachinePassArgs {
         for twins in pending.values().filter(|files| files.len() > 1) {
             let names = Vec::from_iter(twins.iter().map(|(name, _)| name.as_str())).join(" and ");
             failures.push(format!(
-                "the files of {names} are copies, and only one of their passes works; remove the copies"
+                "the files of {names} are copies of each other, and only one of their passes works; remove the copies"
             ));
         }
 
@@ -472,7 +477,7 @@ impl MachinePassArgs {
         })?
         .map_err(|error| {
             error.context(format!(
-                "{name} is renewed no more, but not revoked at the D-TAs; run this again"
+                "{name} is no longer renewed, but is not yet revoked at the D-TAs; run this again"
             ))
         })?;
 
@@ -493,7 +498,7 @@ impl MachinePassArgs {
     fn names(&self) -> Result<Vec<Result<MachineName>>> {
         let unreadable = |error| {
             failed(format!("cannot read {}: {error}", self.dir.display()))
-                .remedy_is("check --dir; `dta machine add` makes the folder")
+                .remedy_is("check --dir; `dta machine add` creates the folder")
         };
         let files = std::fs::read_dir(&self.dir).and_then(|entries| {
             entries
@@ -538,10 +543,12 @@ impl MachinePassArgs {
         let heading = text.lines().find_map(|line| line.strip_prefix(HEADING));
         if let Some(other) = heading.map(str::trim).filter(|one| *one != name.as_str()) {
             let problem = format!("{} is the file of {other}", path.display());
-            return Err(failed(problem).remedy_is("remove a copy, or give the file its name back"));
+            return Err(failed(problem)
+                .remedy_is("remove the file if it is a copy, or restore its original name"));
         }
 
-        let remedy = "restore it from your backup, or remove it and add the machine again; meanwhile `deny` stops a lost machine";
+        let remedy = "restore the file from your backup, or remove it and add the machine again. In the meantime, you can block \
+            a lost machine with the tunnel's `deny` setting";
         let machine = server_support::config::load(&path);
         Ok(Some(machine.map_err(|error| {
             base::Error::from(error).remedy_is(remedy)

@@ -52,7 +52,7 @@ pub(crate) enum RequestCommand {
     /// Create a salted mpin_id and its identity for a new device.
     #[command(after_help = "Example: dta request new-identity --id alice@example.com")]
     NewIdentity(identity::NewIdentityArgs),
-    /// Fetch a client share: from all D-TAs, verified and combined, or from one.
+    /// Fetch a client share from all D-TAs, and verify and combine the results. You can also fetch from a single D-TA.
     #[command(
         after_help = "Example: dta request client-share --config customer.toml \
         --identity 5f1c...e2 --out alice.client-share"
@@ -71,31 +71,31 @@ pub(crate) enum RequestCommand {
         dta request time-permit --from-file ids.txt --days 2 --out permits.ndjson --replace"
     )]
     TimePermit(shares::TimePermitArgs),
-    /// Stop issuing permits for a device. Each D-TA reports the day on which this takes effect.
+    /// Stop issuing time permits for a device. Each D-TA reports the day on which this takes effect.
     #[command(
         after_help = "Example: dta request revoke --config customer.toml --identity 5f1c...e2"
     )]
     Revoke(revoke::RevokeIdentityArgs),
-    /// List the revoked identities, or give each D-TA those that the others have.
+    /// List the revoked identities, or synchronise the revocations between D-TAs.
     #[command(
         after_help = "Examples:\n  dta request revocations --config customer.toml\n  dta request revocations --sync"
     )]
     Revocations(revoke::RevocationsArgs),
-    /// Lift a revocation. The signing key must have the role lift.
+    /// Lift a revocation. The signing key must have the `lift` role.
     #[command(after_help = "Example: dta request lift --config customer.toml --identity 5f1c...e2")]
     Lift(revoke::LiftRevocationArgs),
-    /// Create a device's key pair. Replies to the device's tickets are sealed to it.
+    /// Create a device's key pair. Replies to the device's tickets are encrypted to it.
     #[command(after_help = "Example: dta request new-device-key --out alice.hpke")]
     NewDeviceKey(ticket::NewDeviceKeyArgs),
     /// Create one ticket for each D-TA, so that a device can fetch its own share.
     ///
-    /// The signing key must have the role ticket. Nothing is sent.
+    /// The signing key must have the `ticket` role. Nothing is sent.
     #[command(after_help = "Example: dta request ticket --config customer.toml \
         --identity 5f1c...e2 --recipient 9d01...4b --out alice.tickets")]
     Ticket(ticket::TicketArgs),
-    /// Sign one order for each D-TA to register another key for this customer. Nothing is sent.
+    /// Sign one key request for each D-TA to register another key for this customer. Nothing is sent.
     ///
-    /// The key in customer.toml signs the order, and can grant only roles that it has itself.
+    /// The key in customer.toml signs the key request, and can grant only roles that it has itself.
     #[command(
         after_help = "Example: dta request sign-key --config customer.toml --key next.pub --role permit"
     )]
@@ -103,7 +103,7 @@ pub(crate) enum RequestCommand {
     Split(key_split::SplitArgs),
     Log(log_check::LogCheckArgs),
     AcceptLog(install::CustomerAcceptLogArgs),
-    /// Check each D-TA: whether it answers, its clock, your name there, and its keys against your pins.
+    /// Check that each D-TA is available, and that its clock, its keys and your customer name there are as expected.
     #[command(after_help = "Example: dta request key --config customer.toml --dta alpha")]
     Key(check_pins::CheckPinsArgs),
 }
@@ -145,11 +145,11 @@ fn dispatch(command: RequestCommand) -> Result {
 /// Which D-TAs to ask.
 #[derive(Debug, clap::Args)]
 struct DtaSelectionArgs {
-    /// The customer's configuration: its signing key and its pins for each D-TA
-    /// [default: customer.toml, or else $DTA_CUSTOMER_CONFIG].
+    /// The customer's configuration: its signing key and its pinned keys for each D-TA [default: customer.toml, or else
+    /// $DTA_CUSTOMER_CONFIG].
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Ask only this D-TA. The result is only its part, not the combined share.
+    /// Ask only this D-TA. The result is only that D-TA's share, not the combined share.
     #[arg(long, value_name = "NAME")]
     dta: Option<String>,
 }
@@ -176,7 +176,8 @@ pub(crate) struct MasterKeyArgs {
     /// The master key's version, e.g. k2. Not needed if there is only one.
     #[arg(long, value_name = "VERSION")]
     key: Option<KeyVersion>,
-    /// Use the keys listed in the configuration's [together.NAME] table, when their versions differ.
+    /// Select a named combination of master keys, defined under [together.NAME] in the configuration. Use this if the
+    /// D-TAs have different key versions.
     #[arg(long, value_name = "NAME", conflicts_with = "key")]
     together: Option<String>,
 }
@@ -211,10 +212,10 @@ pub(crate) fn unproved_log_error(
 ) -> base::Error {
     let since = login::email::format_time(since.cast_signed());
     base::error::failed(format!(
-        "D-TA {dta} has not proved its log since {since}: {why}"
+        "D-TA {dta} has not proved its log's consistency since {since}: {why}"
     ))
     .remedy_is(
-        "have its operators upgrade it, or run `dta audit verify`. Your evidence stays until then",
+        "have the D-TA's operators upgrade it, or run `dta audit verify`. Your saved checkpoints are kept until then",
     )
 }
 

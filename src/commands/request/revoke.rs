@@ -21,7 +21,7 @@ pub(crate) struct RevokeIdentityArgs {
     /// The device's identity: SHA-256 of the mpin_id, 64 hexadecimal digits.
     #[arg(long, value_name = "HEX", value_parser = super::identity::parse)]
     identity: IdentityHex,
-    /// The first day (UTC) without permits; by default today.
+    /// The first day (UTC) without time permits; by default today.
     #[arg(long, value_name = "YYYY-MM-DD")]
     from: Option<PermitDate>,
 }
@@ -41,10 +41,10 @@ pub(crate) struct LiftRevocationArgs {
 pub(crate) struct RevocationsArgs {
     #[command(flatten)]
     target: DtaSelectionArgs,
-    /// Give each D-TA the revocations that any other lists. A group needs this regularly.
+    /// Copy each D-TA's revocations to all the others. Run this regularly for a group of D-TAs.
     #[arg(long, conflicts_with = "dta")]
     sync: bool,
-    /// Pass on every list, even if they have more than 25,000 identities together.
+    /// Synchronise all revocation lists, even if they have more than 25,000 identities in total.
     #[arg(long, requires = "sync")]
     force: bool,
 }
@@ -95,17 +95,17 @@ fn report_in_group(group: &DtaGroup, answers: Vec<DtaAnswer<RevocationInfo>>) ->
             println!("{dta}  {}", describe_revocation(info));
         }
         for (dta, error) in &lacking {
-            println!("{dta}  LACKS IT: {error}");
+            println!("{dta}  NOT REVOKED: {error}");
         }
         if let Some(day) = in_force {
-            println!("in force from {day} on");
+            println!("in effect from {day} on");
         }
     }
 
     match error {
         Some(error) if in_force.is_none() => {
             let what = format!(
-                "the revocation is not in force: {} parties would still give permits",
+                "the revocation is not in effect: {} parties would still issue time permits",
                 group.threshold()
             );
             Err(failure::client(error).context(what))
@@ -113,7 +113,7 @@ fn report_in_group(group: &DtaGroup, answers: Vec<DtaAnswer<RevocationInfo>>) ->
         Some(_) if !is_json() => {
             terminal_io::print_diagnostic(
                 "note: ",
-                "`dta request revocations --sync` gives it to the others once they answer",
+                "`dta request revocations --sync` sends the revocation to the other D-TAs once they are reachable",
             );
             Ok(())
         }
@@ -163,8 +163,9 @@ pub(super) async fn sync(
             .filter(|(_, synced)| synced.is_left_out)
             .map(|(dta, _)| dta.as_str());
         let left_out = Vec::from_iter(left_out).join(" and ");
-        return Err(conflict(format!("the lists have more than {MAX_SYNCED} revocations together, so that of {left_out} was not passed on"))
-            .remedy_is("one D-TA may be lying: compare the lists with `dta request revocations`; if they are right, pass --force"));
+        return Err(conflict(format!("the lists have more than {MAX_SYNCED} revocations together, so the list of {left_out} was not synchronised"))
+            .remedy_is("one D-TA may be reporting false revocations: compare the lists with `dta request revocations`; if \
+                they are right, pass --force"));
     }
 
     error.map_or(Ok(done), |error| Err(failure::client(error)))
@@ -183,7 +184,7 @@ fn print_synced(answers: &[DtaAnswer<RevocationSyncReport>]) -> Result {
     for (dta, synced) in done {
         match synced.withheld {
             0 => println!("{dta}: {} added", synced.added),
-            withheld => println!("{dta}: {} added, lacks {withheld}", synced.added),
+            withheld => println!("{dta}: {} added, {withheld} missing", synced.added),
         }
         if synced.unnamed > 0 {
             println!("  {}", unnamed_revocations_note(synced.unnamed));
@@ -217,7 +218,7 @@ pub(super) fn lift(args: &LiftRevocationArgs) -> Result {
     });
     lifted.map_err(|error| match client.group() {
         Some(_) if is_partly_lifted => {
-            error.context("the next sync revokes it again, unless every member lifts it")
+            error.context("the next sync will revoke the identity again, unless the revocation is lifted at every member")
         }
         _ => error,
     })

@@ -46,7 +46,7 @@ pub(crate) struct ServerShareArgs {
 pub(crate) struct TimePermitArgs {
     #[command(flatten)]
     target: DtaSelectionArgs,
-    /// The identity that needs permits: SHA-256 of the mpin_id, 64 hexadecimal digits; may be repeated.
+    /// The identity that needs time permits: SHA-256 of the mpin_id, 64 hexadecimal digits; may be repeated.
     #[arg(long, value_name = "HEX", required_unless_present = "from_file", value_parser = super::identity::parse)]
     identity: Vec<IdentityHex>,
     /// A file of identities, one per line or in a CSV column. Permits are written to --out as they arrive. After an
@@ -54,7 +54,7 @@ pub(crate) struct TimePermitArgs {
     #[arg(long, value_name = "FILE", requires = "out",
           conflicts_with_all = ["identity", "ticket", "raw"])]
     from_file: Option<std::path::PathBuf>,
-    /// For a nightly job: replace the permits in --out once the new ones are complete.
+    /// For a nightly job: replace the time permits in --out once the new ones are complete.
     #[arg(long, requires = "from_file")]
     replace: bool,
     /// The first day, in UTC; by default today.

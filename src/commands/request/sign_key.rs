@@ -46,7 +46,7 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
         let customer = args.customer.as_ref().or(dta.customer.as_ref());
         let customer = customer.ok_or_else(|| {
             let error = format!(
-                "customer.toml does not give your customer name at {}",
+                "customer.toml does not contain your customer name at {}",
                 dta.name
             );
             Error::new(ExitKind::Usage, error).remedy_is("pass the name with --customer")
@@ -82,7 +82,7 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
             let note = RequestRecord::of_key_order(request.authority, keyid, Hex(request.hash()));
             if let Err(why) = login.write(&note) {
                 let text = format!(
-                    "the login has no note of this order, and will raise an alarm for it: {why}"
+                    "the login service has no record of this key request, and will raise an alarm for it: {why}"
                 );
                 cli_support::terminal_io::print_diagnostic("warning: ", &text);
             }

@@ -53,7 +53,7 @@ pub(crate) struct TicketArgs {
     /// What the device may fetch: client-share or time-permit.
     #[arg(long = "for", value_name = "OPERATION", default_value = "client-share")]
     operation: TicketOperation,
-    /// How many days of permits to allow, starting today (UTC); one by default. Only with --for time-permit.
+    /// How many days of time permits to allow, starting today (UTC); one by default. Only with --for time-permit.
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_DAYS)))]
     days: Option<u8>,
     /// The device's public key, as printed by `dta request new-device-key`. Only that device can read the reply.
@@ -110,7 +110,7 @@ fn grant(args: &TicketArgs) -> Result<TicketGrant> {
         (TicketOperation::ClientShare, None) => Ok(TicketGrant::ClientShare),
         (TicketOperation::ClientShare, Some(_)) => {
             let error = "--days does not apply to a client share";
-            let remedy = "leave it out, or pass --for time-permit";
+            let remedy = "omit --days, or pass --for time-permit";
             Err(Error::new(ExitKind::Usage, error).remedy_is(remedy))
         }
         (TicketOperation::TimePermit, days) => {
@@ -163,7 +163,7 @@ fn read_device_key(path: &Path) -> Result<RecipientKey> {
     let mut bytes = Zeroizing::new([0; 32]);
     hex::decode_to_slice(text.trim(), bytes.as_mut()).map_err(|_| {
         let error = format!("{}: expected 64 hexadecimal digits", path.display());
-        let remedy = "the file that `dta request new-device-key` wrote";
+        let remedy = "pass the file that `dta request new-device-key` wrote";
         Error::new(ExitKind::Usage, error).remedy_is(remedy)
     })?;
     Ok(RecipientKey::from_bytes(&bytes))

@@ -165,7 +165,10 @@ fn refuses_the_older_disk(rig: &HsmRig) {
         .split_whitespace()
         .collect::<Vec<_>>()
         .join(" ");
-    assert!(printed.contains("an older copy was put back"), "{printed}");
+    assert!(
+        printed.contains("was rolled back to an older copy"),
+        "{printed}"
+    );
 }
 
 pub(super) fn issue_share(rig: &HsmRig, customer: &TestCustomer) -> String {

@@ -57,7 +57,7 @@ fn key(name: &str) -> String {
 #[test]
 fn the_largest_founding_and_reshare_sign_less_than_the_check_does() {
     let mut rig = HsmRig::softhsm();
-    let [old, new, fixture, new_red, admin, approvers] =
+    let [old, new, old_domain, new_domain, admin, approvers] =
         ["old", "new", "red", "new-red", "admin", "approver"].map(|set| LargestSet::new(&rig, set));
     let plan = |rig: &HsmRig, holders: &LargestSet, domain: &LargestSet, more: &str| {
         let begin = format!(
@@ -70,9 +70,9 @@ fn the_largest_founding_and_reshare_sign_less_than_the_check_does() {
         rig.write("plan.toml", &written.ok());
     };
     let admin_set = format!("--admin-m {ALL} {}", admin.planned_as("admin"));
-    plan(&rig, &old, &fixture, &admin_set);
+    plan(&rig, &old, &old_domain, &admin_set);
     let approvals = approvers.approvals(&rig, "approved");
-    let everybody = [old.keys(), fixture.keys(), admin.keys()].join(" ");
+    let everybody = [old.keys(), old_domain.keys(), admin.keys()].join(" ");
     rig.run(&[INIT, OFFICER, &approvals, &everybody]).ok();
 
     rig.serve();
@@ -81,10 +81,10 @@ fn the_largest_founding_and_reshare_sign_less_than_the_check_does() {
         rig.run(&["unlock", &rig.share("out", name), &key(name)])
             .ok();
     }
-    plan(&rig, &new, &new_red, "--succeeds out/manifest.json");
+    plan(&rig, &new, &new_domain, "--succeeds out/manifest.json");
     let approvals = approvers.approvals(&rig, "approved-next");
     let shares = old.each(|name| rig.share("out", name));
-    let everybody = [old.keys(), new.keys(), new_red.keys()].join(" ");
+    let everybody = [old.keys(), new.keys(), new_domain.keys()].join(" ");
     let reshare = "ceremony reshare plan.toml --out next";
     rig.run(&[reshare, &approvals, &shares, &everybody]).ok();
 

@@ -71,11 +71,7 @@ fn a_vendors_backup_takes_its_originals_place_on_one_device_after_another() {
 
         admin(&format!("finish {OFFICER}")).ok();
         admin(&format!("renew --out {next}")).ok();
-        assert_output(
-            &rig.run(&["ceremony admin status", DISK]),
-            0,
-            &["follows it"],
-        );
+        assert_output(&rig.run(&["ceremony admin status", DISK]), 0, &["in sync"]);
     };
 
     // The first time, the machine is lost too.
@@ -144,7 +140,7 @@ fn a_snapshot_from_before_the_last_answered_change_does_not_start() {
         assert_eq!(older.wait_for_end(), 6, "{change}");
         let printed = Vec::from_iter(older.log().split_whitespace()).join(" ");
         assert!(
-            printed.contains("restore from your copy off the machine"),
+            printed.contains("restore from your off-site backup"),
             "{printed}"
         );
         assert!(!printed.contains("reclaim"), "{printed}");

@@ -31,7 +31,11 @@ fn no_admin_set_is_dealt_that_could_not_come_into_force() {
     for (quirks, lacks) in [
         (
             "no-notes fixed-so-pin no-reset",
-            &["write a note", "change the SO PIN", "reset the user PIN"][..],
+            &[
+                "write a data object",
+                "change the SO PIN",
+                "reset the user PIN",
+            ][..],
         ),
         ("reset-expires", &["CKR_PIN_EXPIRED", "it works again now"]),
         ("no-officer", &["CKR_USER_TYPE_INVALID"]),

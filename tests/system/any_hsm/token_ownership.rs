@@ -14,7 +14,7 @@ use crate::common::pty::{Pty, PtyOptions};
 use crate::reshares::reshare_two_hsms::started_hsm;
 
 const TAKEN: [&str; 3] = [
-    "another machine has taken the HSM",
+    "another machine has claimed the HSM",
     "Do not restart or lock",
     "dta hsm reclaim",
 ];
@@ -76,7 +76,7 @@ impl SecondMachine {
             0,
             &[
                 "was restored from its backup",
-                "warning: This restored machine takes the HSM.",
+                "warning: This restored machine will claim the HSM.",
             ],
         );
         assert_output(&second, 0, &["was restored from its backup", "unlocked"]);
@@ -180,12 +180,15 @@ fn a_sealed_practice_copy_changes_nothing(quirks: &str) {
 
     let mut copy = SecondMachine::start(&rig, "--log-is-lost");
     try_every_change(&rig, |line| copy.run(&rig, line), &["sealed"]);
-    assert_output(&copy.run(&rig, "status"), 3, &["an unlock takes the HSM"]);
+    assert_output(&copy.run(&rig, "status"), 3, &["an unlock claims the HSM"]);
     assert_output(&copy.run(&rig, "hsm reclaim --yes"), 3, &["sealed"]);
 
     let mut terminal = terminal(&rig, "unlock --socket copy/operator.sock");
-    terminal.answer("Is every other one off for good?", "no");
-    assert_output(&terminal.end(), 4, &["the HSM is as it was"]);
+    terminal.answer(
+        "Are this D-TA's other machines permanently shut down?",
+        "no",
+    );
+    assert_output(&terminal.end(), 4, &["the HSM is unchanged"]);
 
     copy.run(&rig, "session open").ok();
     copy.run(&rig, "lock").ok();
@@ -288,14 +291,14 @@ fn a_reshare_on_a_copy_is_survived_by_a_reclaim_and_a_reshare(quirks: &str) {
 
     assert_output(&rig.run(&["status"]), 5, &TAKEN);
     let mut terminal = terminal(&rig, "lock --socket operator.sock");
-    terminal.answer("Lock it all the same?", "no");
-    assert_output(&terminal.end(), 4, &["only live secrets"]);
+    terminal.answer("Lock it anyway?", "no");
+    assert_output(&terminal.end(), 4, &["only usable copy of the secrets"]);
     assert_output(&rig.run(&[&reshare(&rig, "never")]), 6, &TAKEN);
     assert_output(&rig.run(&["hsm reclaim --yes"]), 0, &["Reshare now"]);
     assert_output(
         &rig.run(&["status"]),
         5,
-        &["Do not restart or lock. Reshare now"],
+        &["Do not restart or lock the authority. Reshare now"],
     );
     assert_output(
         &rig.run(&["backup --out doomed.backup"]),
@@ -324,7 +327,7 @@ fn a_stopped_machine_whose_seal_key_is_gone_does_not_take_the_token_from_the_one
     assert_output(
         &rig.run(&["hsm reclaim --yes --config authority.toml"]),
         5,
-        &["does not open on the HSM"],
+        &["the HSM cannot decrypt this machine's state"],
     );
     copy.run(&rig, "status").ok();
 }
@@ -408,7 +411,10 @@ fn a_repeated_recovery_says_that_it_takes_the_token() {
     );
 
     let mut terminal = terminal(&rig, &recover("two"));
-    terminal.answer("Is every other one off for good?", "no");
-    assert_output(&terminal.end(), 4, &["you said no"]);
+    terminal.answer(
+        "Are this D-TA's other machines permanently shut down?",
+        "no",
+    );
+    assert_output(&terminal.end(), 4, &["you answered no"]);
     assert_output(&script("two"), 0, &["warning: An earlier recovery"]);
 }

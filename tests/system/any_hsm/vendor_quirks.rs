@@ -145,7 +145,10 @@ fn a_nethsm_without_an_administrator_is_told_to_get_one() {
     assert_output(
         &rig.run(&[CHECK]),
         5,
-        &["FAIL token", "give NetHSM's module an `administrator`"],
+        &[
+            "FAIL token",
+            "set `administrator` in the configuration of NetHSM's PKCS#11 module",
+        ],
     );
     rig.configure("token_serial", "east");
     assert_output(

@@ -52,7 +52,7 @@ fn take(from: &mut impl Read) -> Option<Vec<u8>> {
 fn the_authority_checks_a_request_on_the_lane_like_any_other() {
     let mut dta = Dta::unlocked("lane");
     let customer = TestCustomer::register(&[&dta], "acme");
-    assert!(dta.proxy_log().contains("asked for a lane open=true"));
+    assert!(dta.proxy_log().contains("asked for a fast path open=true"));
     let draft = || {
         let body = json!({ "identity": new_identity() });
         customer.draft(&dta, "/v1/client-shares", &body)

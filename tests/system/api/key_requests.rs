@@ -110,23 +110,26 @@ fn an_order_that_the_customer_did_not_give_is_refused_and_the_reason_said() {
         assert!(printed.contains("try: "), "{printed}");
     };
 
-    refused(&permit().to_text(), "the order is not signed");
+    refused(&permit().to_text(), "the key request is not signed");
     refused(&signed(permit(), &stranger.key), "is not a key of acme");
     refused(&signed(permit(), &new), "is not a key of acme");
     let good = signed(permit(), &customer.key);
     let altered = good.replace("roles permit", "roles enrol,permit");
-    refused(&altered, "the order was changed after it was signed");
+    refused(&altered, "the request was changed after it was signed");
     let lift = order(&dta, &new, &[KeyRole::Permit, KeyRole::Lift]);
     refused(
         &signed(lift, &customer.key),
-        "the order grants the role lift, which",
+        "the key request grants the role lift, which",
     );
     let expired = KeyRequest {
         created: now() - 7_200,
         expires: now() - 3_600,
         ..permit()
     };
-    refused(&signed(expired, &customer.key), "the key order has expired");
+    refused(
+        &signed(expired, &customer.key),
+        "the key request has expired",
+    );
     let early = KeyRequest {
         created: now() + 7_200,
         expires: now() + 10_800,
@@ -139,7 +142,7 @@ fn an_order_that_the_customer_did_not_give_is_refused_and_the_reason_said() {
     };
     refused(
         &signed(elsewhere, &customer.key),
-        "the order is for D-TA 0707",
+        "the key request is for D-TA 0707",
     );
     let other = KeyRequest {
         customer: "beta".to_owned(),
@@ -147,9 +150,9 @@ fn an_order_that_the_customer_did_not_give_is_refused_and_the_reason_said() {
     };
     refused(
         &signed(other, &customer.key),
-        "the order is for customer beta, not acme",
+        "the key request is for customer beta, not acme",
     );
-    refused("dta key order v2\n", "it is not a key order");
+    refused("dta key order v2\n", "it is not a key request");
 
     // The ticket role grants no more than the roles for shares and permits.
     let ticket = order(&dta, &new_key(), &[KeyRole::Ticket]);
@@ -159,7 +162,7 @@ fn an_order_that_the_customer_did_not_give_is_refused_and_the_reason_said() {
     let enrol = order(&dta, &new_key(), &[KeyRole::Enrol]);
     refused(
         &signed(enrol, &new),
-        "the order grants the role enrol, which",
+        "the key request grants the role enrol, which",
     );
     let next = order(&dta, &new_key(), &[KeyRole::Permit]);
     let keyid = new.verifying_key().keyid();
@@ -238,7 +241,7 @@ fn two_approvers_of_the_plan_give_a_key_its_roles_and_one_of_them_does_not() {
     std::fs::write(dta.path("other.toml"), format!("{text}\n# another\n")).unwrap();
     refused(
         add(&[&xena, &yves], "other.toml", transcript),
-        "but the transcript names",
+        "but the transcript records",
     );
     let text = std::fs::read_to_string(dta.path(transcript)).unwrap();
     std::fs::write(
@@ -248,7 +251,7 @@ fn two_approvers_of_the_plan_give_a_key_its_roles_and_one_of_them_does_not() {
     .unwrap();
     refused(
         add(&[&xena, &yves], plan, "other.json"),
-        "but the latest one in the audit log is",
+        "but the latest transcript hash in the audit log is",
     );
     let mut unsigned: serde_json::Value = serde_json::from_str(&text).unwrap();
     unsigned["signature"] = "00".repeat(64).into();

@@ -37,7 +37,7 @@ fn milagro_is_given_with_a_warning_and_a_revocation_says_what_it_cannot_keep_out
     let given = rotate("--accept-milagro-risk");
     let warned = given.stderr.clone();
     assert!(
-        warned.contains("warning: suite MILAGRO cannot keep"),
+        warned.contains("warning: suite MILAGRO has no domain separation"),
         "{warned}"
     );
     given.ok();

@@ -329,7 +329,7 @@ fn a_revocation_without_a_name_is_lifted_by_whoever_knows_the_identity() {
     );
     let printed = customer.request("revocations").ok();
     assert!(
-        printed.contains("0 revoked\n  1 more without a name"),
+        printed.contains("0 revoked\n  1 more from before a restore, identities unknown"),
         "{printed}"
     );
     let lift = || second(&customer, &format!("lift --identity {identity:?}"));

@@ -171,7 +171,7 @@ fn a_proof_is_made_from_the_log_and_checked_without_it() {
     std::fs::write(&proof, changed).unwrap();
     let printed = check(&format!("--proof {proof:?}")).failed(4);
     assert!(
-        printed.contains("it does not prove that the entry is number 1"),
+        printed.contains("the proof does not show that the entry is number 1"),
         "{printed}"
     );
 }

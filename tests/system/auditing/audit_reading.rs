@@ -308,7 +308,10 @@ fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
     );
     assert_eq!(output.stdout, "");
     let printed = output.failed(4);
-    assert!(printed.contains("is not this log's key"), "{printed}");
+    assert!(
+        printed.contains("is the wrong key for this log"),
+        "{printed}"
+    );
     write_private(
         &dta.path("of-another"),
         &text.replace(dta.authority_id(), &"07".repeat(32)),

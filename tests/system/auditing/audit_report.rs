@@ -80,7 +80,7 @@ fn the_page_of_a_period_says_what_happened_and_whether_the_log_verifies() {
     let anomalies = section(&page, "anomalies");
     assert!(anomalies.contains(">killed</td>"), "{anomalies}");
     let activity = section(&page, "activity");
-    assert!(activity.contains("Each day of acme"), "{activity}");
+    assert!(activity.contains("Daily activity of acme"), "{activity}");
     let refusals = section(&page, "refusals");
     assert!(
         refusals.contains(">acme</td><td class=\"word\">suspended</td><td class=\"number\">1</td>"),
@@ -276,7 +276,7 @@ fn a_month_of_three_customers_is_drawn_and_a_hostile_name_stays_text() {
     assert_well_formed(&path);
     let page = std::fs::read_to_string(&path).unwrap();
     assert!(!page.contains("<script"), "a name became markup");
-    assert!(page.contains("Each day of &lt;script&gt;alert(1)&lt;/script&gt;"));
+    assert!(page.contains("Daily activity of &lt;script&gt;alert(1)&lt;/script&gt;"));
     assert_eq!(
         page.matches("<figure>").count(),
         5,
@@ -463,7 +463,7 @@ fn a_share_after_a_lock_fails_verify_and_heads_the_report() {
     .failed(4);
     let page = std::fs::read_to_string(out).unwrap();
     for printed in [
-        "an IMPOSSIBLE history",
+        "entries that no honest authority would write",
         "the authority was sealed",
         vkey.trim(),
         dta.dta("--version").ok().trim(),

@@ -296,7 +296,7 @@ fn an_archive_stands_for_all_its_shards(fixture: &AuditorFiles) {
     for show in ["show --log three", "show --log three --vkey three-vkey"] {
         let refused = fixture.audit(&format!("{show} --after 1")).failed(1);
         assert_contains(&refused, "these files begin with entry 5");
-        assert_contains(&refused, "with --shard");
+        assert_contains(&refused, "use --shard to pass");
 
         let shown = fixture
             .audit(&format!("{show} --after 1 --shard away"))
@@ -378,7 +378,7 @@ fn the_guide_turns_a_p256_key_into_the_line_that_a_witness_takes() {
     let file = line.parse::<VerifierKey>().unwrap().to_file();
     std::fs::write(directory.path().join("authority.vkey"), file).unwrap();
 
-    let guide = read_guide("reference/dta/witnesses.md");
+    let guide = read_guide("reference/dta/audit.md");
     let commands = guide
         .lines()
         .filter_map(|line| line.strip_prefix("auditor$ "));
@@ -494,4 +494,31 @@ fn an_older_checkpoint_in_the_log_is_said_and_no_later_entry_is_called_signed() 
     ] {
         assert!(printed.contains(expected), "{expected}: {printed}");
     }
+}
+
+#[test]
+fn a_report_needs_no_period_or_file_name_and_overwrites_no_earlier_one() {
+    let fixture = AuditorFiles::new();
+    let report = |flags: &str| {
+        let printed = fixture
+            .audit(&format!("report --log log --vkey vkey --json{flags}"))
+            .ok();
+        let result: serde_json::Value = serde_json::from_str(&printed).unwrap();
+        let name = result["out"].as_str().unwrap().to_owned();
+        assert!(fixture.path(&name).is_file(), "{name}");
+        name
+    };
+
+    for ending in ["html", "2.html"] {
+        assert_eq!(
+            report(" --to 2026-11-30"),
+            format!("audit-report-2026-11-01-2026-11-30.{ending}")
+        );
+    }
+
+    let today = || time::OffsetDateTime::now_utc().date();
+    let before = today();
+    let name = report("");
+    let ends_on = |day| name.ends_with(&format!("{day}.html"));
+    assert!(ends_on(before) || ends_on(today()), "{name}");
 }

@@ -153,7 +153,7 @@ fn a_locked_out_user_is_let_in_again_by_the_admin_set_and_the_d_ta_unlocks_as_be
     let mut dta = initialised_dta("locked");
     let status = admin(&dta, "status", "").ok();
     assert!(
-        status.contains("number 1, 2 of 3") && status.contains("follows it"),
+        status.contains("number 1, 2 of 3") && status.contains("in sync"),
         "{status}"
     );
 
@@ -251,13 +251,13 @@ fn the_set_goes_to_other_holders_by_a_plan() {
     let printed = renewed(&format!("ann:2={pin}")).failed(2);
     assert!(
         printed.contains(
-            "a PIN was given for copy 2 of the share for ann, but the new set has no such copy"
+            "a PIN was given for copy 2 of the share for ann, but the new admin set has no such copy"
         ),
         "{printed}"
     );
     let printed = renewed(&format!("ann:1={pin}")).ok();
     assert!(
-        printed.contains("the next one is for ann, bea, without cleo, 2 of 2"),
+        printed.contains("the next set is for ann, bea, without cleo, 2 of 2"),
         "{printed}"
     );
     assert!(printed.contains("number 2, 2 of 2"), "{printed}");
@@ -271,8 +271,9 @@ fn the_set_goes_to_other_holders_by_a_plan() {
     let printed = admin(&dta, "finish", &people).ok();
     let printed = Vec::from_iter(printed.split_whitespace()).join(" ");
     let set = status["set_id"].as_str().unwrap();
-    let wanted =
-        format!("Nothing to finish: every HSM you named follows admin set {set}, number 2.");
+    let wanted = format!(
+        "Nothing to finish: every HSM you named is in sync with admin set {set}, number 2."
+    );
     assert!(printed.contains(&wanted), "{printed}");
 
     let people = share_flags(&dta, &["ann", "bea"], "admin-2");
@@ -335,7 +336,7 @@ fn a_plan_for_the_next_admin_set_needs_its_approvers_and_is_good_for_one_set() {
     let approvals = ["xena", "yves"].map(approve);
     let printed = renew(&approvals).failed(6);
     assert!(
-        printed.contains("the plan does not follow the current admin set"),
+        printed.contains("`follows` in the plan is not the id of the current admin set"),
         "{printed}"
     );
     follow_the_set_in_force(&dta, "next.toml");
@@ -380,7 +381,7 @@ fn a_plan_for_the_next_admin_set_needs_its_approvers_and_is_good_for_one_set() {
     // The approved plan was valid for one set only.
     let printed = renew(&approvals).failed(6);
     assert!(
-        printed.contains("the plan does not follow the current admin set"),
+        printed.contains("`follows` in the plan is not the id of the current admin set"),
         "{printed}"
     );
     // It cannot found a D-TA either.
@@ -427,8 +428,8 @@ fn a_reshare_to_people_who_have_the_so_pin_is_refused_by_check_and_by_the_author
 
     // Checking the plan alone does not consult the admin set.
     dta.dta(&format!("ceremony check {both:?}")).ok();
-    let wanted = "2 of the planned unlock holders are in admin set 1, which holds the SO PIN: with unlock M = 2 and \
-                  admin M = 2 they could open both sets alone, which is never allowed";
+    let wanted = "2 of the planned unlock holders are in admin set 1, which holds the SO PIN. With unlock M = 2 and \
+                  admin M = 2 these people could reach the quorum of both sets alone, which is never allowed";
     let flat = |printed: String| printed.split_whitespace().collect::<Vec<_>>().join(" ");
     let printed = flat(dta.operator(&format!("ceremony check {both:?}")).failed(6));
     assert!(printed.contains(wanted), "{printed}");
@@ -437,7 +438,8 @@ fn a_reshare_to_people_who_have_the_so_pin_is_refused_by_check_and_by_the_author
     let printed = flat(printed.failed(6));
     assert!(printed.contains(wanted), "{printed}");
     let printed = flat(dta.operator(&format!("ceremony check {one:?}")).failed(6));
-    let wanted = "ann would be in two sets: the planned unlock set and the current admin set";
+    let wanted =
+        "ann would be in two holder sets: the planned unlock set and the current admin set";
     assert!(printed.contains(wanted), "{printed}");
     let plan = std::fs::read_to_string(&one).unwrap();
     let meant = "plan = 1\nsome_hold_two = \"some people hold shares of two sets\"\n";
@@ -457,8 +459,7 @@ fn a_rehearsal_ends_with_a_login_by_the_so_pin_of_the_admin_set() {
         .dta(&format!("ceremony rehearse {:?}", dta.arg("plan.toml")))
         .ok();
     let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
-    let wanted =
-        "2 admin holders opened their share files again, and the SO PIN from their shares logs in";
+    let wanted = "2 admin holders decrypted their share files again, and the SO PIN from their shares logs in";
     assert!(printed.contains(wanted), "{printed}");
     assert!(printed.contains("REHEARSAL passed"), "{printed}");
 }
@@ -495,7 +496,7 @@ fn a_renewed_share_is_made_on_paper_and_renews_the_set_again() {
     assert!(
         renew("ann:2")
             .failed(2)
-            .contains("the new set has no such copy")
+            .contains("the new admin set has no such copy")
     );
     assert!(
         renew("cleo:1")
@@ -571,9 +572,9 @@ fn a_replaced_machine_changes_no_pin() {
     dta.authority.take().unwrap().terminate();
     let rename = |from: &str, to: &str| std::fs::rename(dta.path(from), dta.path(to)).unwrap();
     let wanted = [
-        "another machine has taken HSM",
+        "another machine has claimed HSM",
         "dta hsm reclaim",
-        "docs/guide/site/practice.md",
+        "docs/reference/operations/troubleshooting.md",
     ];
 
     // The token has a checkpoint that this machine's log lacks.

@@ -73,10 +73,10 @@ fn a_so_pin_that_was_put_together_and_no_set_dealt_is_still_in_force_and_to_be_r
     let (serial, number) = settled(&dta);
     assert_eq!(number, 1);
     let state = format!(
-        "the SO PIN of admin set 1 was reconstructed, but no new set was dealt: HSM {serial} is unchanged and still has \
+        "the SO PIN of admin set 1 was reconstructed, but no new set was created: HSM {serial} is unchanged and still has \
          that SO PIN"
     );
-    let remedy = "try: fix the cause, then run dta ceremony admin renew with M shares of that set before anything else";
+    let remedy = "try: fix the cause. Then, before anything else, run dta ceremony admin renew with M shares of that admin set";
 
     // For absent holders, the shares are written but nobody opens them.
     write_next_plan(&dta, "strangers.toml", &["xena", "yves", "zoe"]);
@@ -89,7 +89,8 @@ fn a_so_pin_that_was_put_together_and_no_set_dealt_is_still_in_force_and_to_be_r
     )
     .failed(4);
     let printed = Vec::from_iter(printed.split_whitespace()).join(" ");
-    let cause = "caused by: only 0 holders of the new admin set opened their shares; 2 are needed";
+    let cause =
+        "caused by: only 0 holders of the new admin set decrypted their shares; 2 are needed";
     for wanted in [&state, cause, remedy] {
         assert!(printed.contains(wanted), "{wanted}: {printed}");
     }
@@ -128,7 +129,7 @@ fn the_so_pin_stays_apart_while_a_holder_who_is_here_has_said_no() {
     assert_eq!(screen.code, 1, "{}", screen.stdout);
     let printed = Vec::from_iter(screen.stdout.split_whitespace()).join(" ");
     for wanted in [
-        "ann has not taken a new share, so the SO PIN was not put together",
+        "ann has not received a new share, so the SO PIN was not reconstructed",
         "answer that ann is not here",
     ] {
         assert!(printed.contains(wanted), "{wanted}: {printed}");

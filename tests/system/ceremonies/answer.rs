@@ -38,7 +38,7 @@ fn a_missing_or_other_purpose_is_refused_before_a_key_is_opened() {
         (
             &["--purpose", "drill"],
             4,
-            "is for unlock, but you were told drill",
+            "is for unlock, but you expected drill",
         ),
         (
             &["--purpose", "unlock", "--plan", "plan.toml"],
@@ -110,7 +110,7 @@ fn a_request_begins_with_three_sentences_that_nobody_believes() {
 
         assert_contains(
             answer("drill").failed(4),
-            "is for unlock, but you were told drill",
+            "is for unlock, but you expected drill",
         );
         let answered = answer("unlock");
         let shown = answered.stderr.clone();
@@ -346,8 +346,8 @@ fn a_bad_request_is_named_and_costs_no_other_answer() {
     };
     let printed = refused(&[&east], &["--purpose=drill", "--purpose=split"], 4);
     assert!(
-        printed.contains("told drill")
-            && printed.contains("told split")
+        printed.contains("you expected drill")
+            && printed.contains("you expected split")
             && printed.contains("answered 0 of 2"),
         "{printed}"
     );
@@ -391,7 +391,7 @@ fn a_bad_request_is_named_and_costs_no_other_answer() {
         (torn, "cut off"),
         (
             north.arg("request.txt"),
-            "none of the shares that could be opened is for north",
+            "none of the shares that could be decrypted is for north",
         ),
     ];
     assert_eq!(unanswered.len(), wanted.len(), "{report}");
@@ -401,7 +401,7 @@ fn a_bad_request_is_named_and_costs_no_other_answer() {
             "{one}"
         );
         assert!(
-            printed.contains(&format!("{file} is not answered")),
+            printed.contains(&format!("{file} was not answered")),
             "{printed}"
         );
     }

@@ -149,7 +149,9 @@ fn assert_only_the_true_request_is_answered(
 
     let printed = answer("false.txt").failed(4);
     for wanted in [
-        &format!("the manifest that begins epoch 2 is not the one that set {set_id} was dealt for"),
+        &format!(
+            "holder set {set_id} was created for a different manifest from the first manifest of epoch 2"
+        ),
         "try: do not answer; former holders may have forged this request",
     ] {
         assert!(printed.contains(wanted), "{wanted}: {printed}");

@@ -435,7 +435,7 @@ fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_reco
     let stray: Vec<_> = stray.iter().map(String::as_str).collect();
     let output = world.drill(&[3, 1], &stray);
     let refused = format!(
-        "error: {}, opened by realm-holder-1: the key of realm-holder-1 does not belong to any holder of this domain set",
+        "error: {}, decrypted by realm-holder-1: the key of realm-holder-1 does not belong to any holder of this domain set",
         stray[1]
     );
     assert!(output.stderr.contains(&refused), "{output:?}");

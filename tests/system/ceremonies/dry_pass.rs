@@ -13,15 +13,15 @@ use crate::common::process::CommandOutput;
 #[track_caller]
 fn assert_ended_there(dta: &Dta, output: CommandOutput, (code, cause): (i32, &str)) {
     let CommandOutput { stdout, .. } = &output;
-    for real in ["] created ", "dealt a new", "confirmed"] {
-        let after = stdout.lines().filter(|line| !line.contains("dry pass"));
+    for real in ["] created ", "dealt a new", "generated a new", "confirmed"] {
+        let after = stdout.lines().filter(|line| !line.contains("dry run"));
         assert!(after.clone().all(|line| !line.contains(real)), "{stdout}");
     }
     let printed = output.failed(code);
     let flat = printed.split_whitespace().collect::<Vec<_>>().join(" ");
     let wanted = match code {
         5 => "error: this HSM is not suitable: ",
-        _ => "error: the dry pass failed; no real keys or shares were created caused by: ",
+        _ => "error: the dry run failed; no real keys or shares were created caused by: ",
     };
     assert!(flat.contains(wanted), "{printed}");
     assert!(flat.contains(cause), "{cause}: {printed}");
@@ -51,7 +51,7 @@ fn an_hsm_that_refuses_any_function_of_the_ceremony_fails_its_trial_and_keeps_no
         );
         // The ceremony uses the key itself to tell a bad ciphertext from an HSM that decrypts nothing.
         let cause = match function {
-            "C_Decrypt" => "it cannot open what it has just sealed".to_owned(),
+            "C_Decrypt" => "it cannot decrypt what it has just encrypted".to_owned(),
             _ => format!("{function} returned CKR_FUNCTION_REJECTED"),
         };
         assert_ended_there(&dta, output, (5, &cause));

@@ -136,8 +136,8 @@ fn holders_practise_a_reshare_at_the_terminal_and_the_drill_asks_for_their_pins(
         );
         for name in ["practising-new-2", "xena", "yves"] {
             terminal
-                .expect(&format!("The words of {name}"))
-                .expect("these:");
+                .expect(&format!("The fingerprint of {name}"))
+                .expect("fingerprint is:");
             let (_, words) = terminal.expect_any(&[FINGERPRINT_PROMPT]).unwrap();
             terminal.type_line(words.trim());
         }

@@ -88,7 +88,7 @@ fn a_script_that_cannot_be_is_refused_and_says_what_is_missing() {
         (&["--for", "reset-pin"], "this ceremony needs a plan"),
         (
             &["--for", "drill"],
-            "--manifest is needed to list its holders and HSMs",
+            "--manifest is required for an existing D-TA, because the printed script lists the holders and HSMs",
         ),
         (
             &["plan.toml", "--for", "restore"],

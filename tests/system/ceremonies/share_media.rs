@@ -155,7 +155,7 @@ fn a_share_can_be_seen_from_outside_without_its_key() {
     let printed = dta
         .dta(&format!("holder inspect {:?}", text(&dta.share(1))))
         .ok();
-    assert!(printed.contains("nothing was opened"), "{printed}");
+    assert!(printed.contains("nothing was decrypted"), "{printed}");
     assert!(printed.contains("index     1\ncopy      1"), "{printed}");
     let printed = dta
         .dta(&format!("holder inspect {:?}", dta.arg("plan.toml")))
@@ -217,7 +217,7 @@ fn a_share_on_paper_unlocks_and_a_mangled_word_is_named() {
         .dta(&format!("holder inspect --paper {:?}", text(&page)))
         .ok();
     assert!(
-        said.contains("a share on paper, sealed to the holder's key"),
+        said.contains("a share on paper, encrypted to the holder's key"),
         "{said}"
     );
     unlock(&dta, 1, &flags(&[("--paper", text(&page))])).ok();
@@ -340,7 +340,7 @@ fn a_new_share_is_taken_on_paper_and_a_page_that_reads_wrong_confirms_nothing() 
         "{printed}"
     );
     assert!(
-        printed.contains("the old set is still current"),
+        printed.contains("the old shares are still valid"),
         "{printed}"
     );
     assert!(

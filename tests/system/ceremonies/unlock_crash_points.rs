@@ -262,7 +262,7 @@ fn every_documented_exit_code_occurs() {
     assert_eq!(dta.run_ceremony().code, 5, "HSM");
     write_private(&dta.hsm.pin_file(), &pin);
     dta.run_ceremony().ok();
-    assert_eq!(dta.run_ceremony().code, 6, "exists already");
+    assert_eq!(dta.run_ceremony().code, 6, "already exists");
     dta.hsm.start_with(dta_binary()).unwrap();
     dta.start_authority();
     assert_eq!(dta.operator("status").code, 3, "sealed");

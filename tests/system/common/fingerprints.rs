@@ -11,7 +11,7 @@ pub const FINGERPRINT_PROMPT: &str = "Six words: ";
 
 /// The label of the page's field for this person, and the person's fingerprint.
 pub fn entry_for(person: &ClaimedKeyOwner) -> (String, String) {
-    (format!("The words of {person}"), person.fingerprint())
+    (format!("The fingerprint of {person}"), person.fingerprint())
 }
 
 impl Dta {
@@ -37,7 +37,7 @@ impl Pty {
     /// Types the fingerprint of each new holder whom the tool asks for, until it shows the reshare.
     #[track_caller]
     pub fn confirm_fingerprints(&mut self, dta: &Dta) -> &mut Self {
-        const WHOSE: &str = "The words of ";
+        const WHOSE: &str = "The fingerprint of ";
         while let Some((WHOSE, _)) = self.expect_any(&[WHOSE, "asks for: reshare"]) {
             let (_, name) = self.expect_any(&[" as a holder"]).expect("a name");
             self.answer(FINGERPRINT_PROMPT, &dta.fingerprint_of(&name));

@@ -70,9 +70,9 @@ pub fn task_for(purpose: &str) -> &'static str {
     match purpose {
         "unlock" => "Unlock the D-TA",
         "drill" => "Take part in a drill",
-        "reshare" => "Take part in a reshare, which deals new shares",
-        "hsm-add" => "Agree that an HSM is added",
-        "hsm-remove" => "Agree that an HSM is removed",
+        "reshare" => "Take part in a reshare, which creates new shares",
+        "hsm-add" => "Agree to adding an HSM",
+        "hsm-remove" => "Agree to removing an HSM",
         "split" => "Agree to a split of a customer's key",
         other => panic!("the page has no task for {other}"),
     }
@@ -116,7 +116,7 @@ impl AnswerTask {
             ("Your key file", Some(&self.key)),
             ("Your share", self.share.as_ref()),
             (
-                "Your history, if you have one",
+                "Your checkpoint file, if you have one",
                 self.checkpoint_file.as_ref(),
             ),
         ];
@@ -142,7 +142,7 @@ impl AnswerTask {
         while shown.title.starts_with("Step 3 of 5") {
             let text_for = |label: &str| match label {
                 "The share's PIN" => typed(&self.pin),
-                "The 24 words" => typed(&self.fingerprint),
+                "The fingerprint (24 words)" => typed(&self.fingerprint),
                 person => typed(
                     self.confirmed_fingerprints
                         .get(person)
@@ -188,10 +188,12 @@ pub fn agree(page: &mut dyn PageDriver, folder: &Path) -> Result<SavedAnswerFile
     }
 
     assert_eq!(shown.title, "Step 5 of 5: Send your answer to the operator");
-    let has_history = !shown.text.contains("when you first answer with a share");
+    let has_history = !shown
+        .text
+        .contains("the first time that you answer with a share");
     Ok(SavedAnswerFiles {
         answer: page.save("your answer", folder),
-        checkpoint_file: has_history.then(|| page.save("your history", folder)),
+        checkpoint_file: has_history.then(|| page.save("your checkpoint file", folder)),
         new_shares,
     })
 }
@@ -318,8 +320,17 @@ impl PageDriver for NativePageDriver {
 /// Every refusal in every test has a sentence that says what to do, and names neither a flag nor a command.
 #[track_caller]
 fn assert_helps(text: &str) {
-    const VERBS: [&str; 10] = [
-        "Ask ", "Choose ", "Correct ", "Do not ", "Get ", "Go back", "Have ", "Save ", "Type ",
+    const VERBS: [&str; 11] = [
+        "Ask ",
+        "Choose ",
+        "Correct ",
+        "Do not ",
+        "Get ",
+        "Go back",
+        "Have ",
+        "Otherwise do not ",
+        "Save ",
+        "Type ",
         "Use ",
     ];
     let advises = |sentence: &str| VERBS.iter().any(|verb| sentence.starts_with(verb));

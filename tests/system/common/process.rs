@@ -158,10 +158,10 @@ impl ServerProcess {
             .expect("our own child");
     }
 
-    /// Sends SIGHUP, and waits until the log says that exactly these keys wait for a restart.
+    /// Sends SIGHUP, and waits until the log says that exactly these keys need a restart.
     #[track_caller]
     pub fn reload_expecting_restart_for(&self, keys: &str) {
-        let line = format!("wait for a restart keys=\"{keys}\"");
+        let line = format!("need a restart keys=\"{keys}\"");
         let count = || self.log().matches(&line).count();
         let before = count();
         self.signal(rustix::process::Signal::HUP);

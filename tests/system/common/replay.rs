@@ -30,9 +30,12 @@ const REWORDED_REASONS: [(&str, &str); 6] = [
     ("", "but you chose"),
     (
         "is not a new holder",
-        "The plan gives this key no new share",
+        "The plan does not assign a new share to this key",
     ),
-    ("is not in the roster", "it is another holder's share"),
+    (
+        "is not in the list of holders",
+        "it is another holder's share",
+    ),
 ];
 
 /// Fails unless the page refuses what this command has refused.
@@ -101,7 +104,7 @@ fn answer_task_for(dta: &Dta, line: &CommandLine) -> Option<AnswerTask> {
         .file("--share")
         .or_else(|| share_to_vouch(dta, &request, &key));
 
-    // A script without --heard takes the plan's keys for true.
+    // A script without --fingerprint takes the plan's keys for true.
     let text = plan.as_ref().and_then(|file| fs::read(file).ok());
     let text = text.and_then(|bytes| holder::plan_approval::decode_plan_text(&bytes).ok());
     let checked = text.and_then(|text| operator_protocol::plan::parse_plan(&text).ok());

@@ -234,7 +234,7 @@ fn the_guide_shows_the_javascript_that_is_run() {
         let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
         std::fs::read_to_string(path.join(file)).unwrap()
     };
-    let guide = read("reference/building/tickets.md");
+    let guide = read("reference/building/clients.md");
     let example = read("examples/browser/dta.mjs");
     let mut blocks = guide.split("```js\n");
     let mut before = blocks.next().unwrap();

@@ -241,7 +241,11 @@ fn the_command_keeps_its_streams_and_exit_code_but_not_its_daemons() {
             .stdin(input),
     );
     assert_eq!(output.stdout, "typed\n");
-    assert!(output.failed(42).contains("no place for real keys"));
+    assert!(
+        output
+            .failed(42)
+            .contains("Do not use this D-TA for real keys")
+    );
     fixture.assert_clean();
 }
 

@@ -311,11 +311,15 @@ fn mistakes_are_named_on_the_machine_that_has_them() {
         (
             &*format!("key = 'thief.key'\npass = 'http://localhost:{web}/a'"),
             4,
-            "made for another key",
+            "issued for a different machine key",
         ),
         ("pass = 'thief.pub'", 4, "is not a pass"),
         ("public = 'ab'", 2, "dta machine public"),
-        ("listen = '0.0.0.0:1883'", 2, "in this machine's name"),
+        (
+            "listen = '0.0.0.0:1883'",
+            2,
+            "authenticated as this machine",
+        ),
     ] {
         fleet.configure("a.plant", keys);
         let output = fleet.run("tunnel --config a.plant.toml");
@@ -329,7 +333,7 @@ fn mistakes_are_named_on_the_machine_that_has_them() {
         "setup login --root . --self-signed --customer customer.toml --issuer https://localhost:1",
     );
     assert!(
-        verifier.code != 0 && verifier.stderr.contains("for machines"),
+        verifier.code != 0 && verifier.stderr.contains("for machine credentials"),
         "{verifier:?}"
     );
 
@@ -408,7 +412,7 @@ fn a_reload_takes_a_new_key_even_if_its_pass_is_shorter() {
     renew_for(3);
     fleet.reload("a.plant", &sensor, "key = 'new.key'");
     wait_for("the new key", || {
-        sensor.process.log().contains("has a new pass")
+        sensor.process.log().contains("loaded a new pass")
     });
     assert!(sensor.serves());
     assert!(
@@ -574,7 +578,7 @@ fn renew_names_each_file_that_gives_no_good_pass_and_renews_the_others() {
     let before = ["c", "cut"].map(|name| fleet.read(&format!("passes/{name}.pass")));
     let printed = fleet.run("machine renew").failed(1);
     assert!(
-        printed.contains("moved has a pass but no file"),
+        printed.contains("moved has a credential (pass) but no machine file"),
         "{printed}"
     );
     assert_eq!(

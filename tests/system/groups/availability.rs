@@ -79,7 +79,7 @@ impl GuidePage {
         }
         at_customer(customer, command).ok();
         for dta in members {
-            let backup = format!("rm -f *.backup\n{}", self.block("What the finish needs", 1));
+            let backup = format!("rm -f *.backup\n{}", self.block("Before you finish", 1));
             at_operator(dta, customer, &backup).ok();
         }
         let printed = at_customer(customer, self.block("Finish", 1)).ok();
@@ -87,7 +87,10 @@ impl GuidePage {
             printed.contains("The split is finished"),
             "{case}: {printed}"
         );
-        assert!(printed.contains("1 more may be away"), "{case}: {printed}");
+        assert!(
+            printed.contains("tolerates 1 more outage"),
+            "{case}: {printed}"
+        );
     }
 }
 
@@ -150,8 +153,8 @@ fn every_case_of_the_availability_guide_keeps_the_client_share_and_the_server_sh
     let [east, north, west, east2, south] = &dtas;
     let revoke = page.block("Revocations", 1).replace("IDENTITY", &identity);
     let printed = at_customer(&acme, &revoke).ok();
-    assert!(printed.contains("north  LACKS IT"), "{printed}");
-    assert!(printed.contains("in force from"), "{printed}");
+    assert!(printed.contains("north  NOT REVOKED"), "{printed}");
+    assert!(printed.contains("in effect from"), "{printed}");
 
     let four = [east, west, east2, south];
     page.split("If a member is lost", &acme, &four, &[east, west]);

@@ -32,7 +32,7 @@ enum Misconfiguration {
 const FIXABLE: [(Misconfiguration, &str); 8] = [
     (
         Misconfiguration::Policy("permit_window_days = 1"),
-        "has a permit window of 1, and the group of 3 days",
+        "has a permit window of 1, but the group has 3 days",
     ),
     (
         Misconfiguration::Policy(
@@ -48,7 +48,7 @@ const FIXABLE: [(Misconfiguration, &str); 8] = [
     ),
     (
         Misconfiguration::Policy("permit_window_days = 3\nmax_batch = 1"),
-        "gives 1 permit at once",
+        "issues 1 permit at once",
     ),
     (
         Misconfiguration::Policy("ip_ranges = [\"192.0.2.0/24\"]"),
@@ -65,7 +65,10 @@ const PERMANENT: [(Misconfiguration, &str); 3] = [
         Misconfiguration::Roles,
         "has not given the signing key the role `permit`",
     ),
-    (Misconfiguration::Part, "does not serve its pinned part"),
+    (
+        Misconfiguration::Part,
+        "does not serve its pinned threshold share",
+    ),
     (Misconfiguration::SigningKey, "unknown-key"),
 ];
 
@@ -271,7 +274,10 @@ impl GroupFixture {
 
     fn a_generous_member_raises_no_limit(&self, generous: &Dta) {
         self.set_policy(generous, "permit_window_days = 9");
-        assert_contains(self.fleet.run("request key").ok(), "1 more may be away");
+        assert_contains(
+            self.fleet.run("request key").ok(),
+            "tolerates 1 more outage",
+        );
         self.renew();
         self.set_policy(generous, USUAL);
     }

@@ -110,7 +110,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         (
             &flags[..4],
             2,
-            "a first split needs --server-share or --new",
+            "the first key split requires --server-share or --new",
         ),
         (
             &["--server-share", &half],
@@ -120,12 +120,12 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         (
             &["--new", "--threshold", "3"],
             2,
-            "the threshold must be from 2 to the number of parties, which is 2",
+            "the threshold is 3, but must be between 2 and the number of parties (2)",
         ),
         (
             &["--new", "--remove", "east"],
             2,
-            "--remove does not fit a first split",
+            "--remove cannot be used in a first split",
         ),
         (
             &["--new", "--second", &format!("south={section}")],
@@ -141,7 +141,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         (
             &["--finish"],
             6,
-            "no split has given all members their parts",
+            "no key split has delivered threshold shares to all members yet",
         ),
     ] {
         assert_contains(flat(customer.try_split(flags).failed(code)), message);
@@ -150,7 +150,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
     let join = |dta: &Dta, more: &str| dta.sh(&format!("dta customer join acme {more}"));
     assert_contains(
         flat(join(&east, "--party out/authority.vkey").failed(4)),
-        "has sent no order",
+        "has not proposed a key split",
     );
 
     // Revocations advance the state without a new registry in memory. This backup must not count later.
@@ -167,7 +167,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
     );
     assert_contains(
         flat(customer.try_split("--threshold 2 --new").failed(6)),
-        "a split with other members",
+        "a key split with different members",
     );
     let other_words = cli_support::fingerprint::from_hash(&[7; 32]);
     assert_contains(
@@ -214,7 +214,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
     );
     assert_contains(
         flat(join(&east, "--submit stale.txt").failed(4)),
-        "this answer is for a different session",
+        "this holder's answer does not belong to the open session",
     );
     let reshare = east.sh(
         "sed \"1i succeeds = '$(dta ceremony reshare --hash)'\" plan.toml > next.toml
@@ -222,7 +222,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
     );
     assert_contains(
         flat(reshare.failed(6)),
-        "the holders are being asked for a split of customer acme",
+        "the holders are being asked to approve a key split for customer acme",
     );
     for dta in [&north, &west] {
         customer.join(dta, &all, &words, &[]).ok();
@@ -262,7 +262,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         "any 2 of these 3 parties",
         "the old group: all 2 parties are needed 1 east 2 north the new group",
         &format!(
-            "3 west, customer acme {} A FURTHER PARTY",
+            "3 west, customer acme {} AN ADDITIONAL PARTY",
             west.authority_id()
         ),
         "Joined and signed",
@@ -342,10 +342,10 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         "retired",
     );
     let checked = customer.request("key");
-    assert_contains(&checked.stdout, "0 more may be away");
+    assert_contains(&checked.stdout, "tolerates 0 more outages");
     assert_contains(
         flat(checked.failed(4)),
-        "D-TA east does not serve its pinned part",
+        "D-TA east does not serve its pinned threshold share",
     );
 }
 
@@ -368,7 +368,7 @@ mod smoke {
         let expected = issued(&customer, "customer.toml", &identity);
         assert_contains(
             customer.request("key").ok(),
-            "any 2 of 3 parties; 1 more may be away",
+            "any 2 of 3 parties; tolerates 1 more outage",
         );
         for dta in &dtas {
             dta.proxy.as_ref().unwrap().signal(Signal::STOP);
@@ -475,7 +475,7 @@ fn a_revocation_holds_whoever_was_away_restored_or_added() {
     north.operator("lock").ok();
     assert_contains(
         flat(revoke(&second).failed(3)),
-        "the revocation is not in force",
+        "the revocation is not in effect",
     );
     for dta in [&north, &west] {
         dta.unlock(&[1]);
@@ -627,7 +627,7 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
     let output = customer.try_split("--new");
     assert_contains(
         flat(output.failed(6)),
-        "warning: without --threshold, the new group needs 3 of its 3 parties, so 0 may be away",
+        "warning: without --threshold, the new group needs 3 of its 3 parties, so 0 may be down",
     );
     let mut terminal = at_a_terminal("--new --restart");
     terminal
@@ -654,10 +654,10 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
     restart(&mut dtas[0]);
     let mut terminal = at_a_terminal("--finish");
     terminal
-        .expect("east: the old key k1 was last asked for at 2")
-        .expect("north: the old key k1 was not asked for");
+        .expect("east: the old key k1 was last used at 2")
+        .expect("north: the old key k1 was not used");
     terminal
-        .expect("among them k1 at east")
+        .expect("including k1 at east")
         .answer("Wipe the old keys?", "n")
         .expect("nothing was wiped");
     assert_eq!((terminal.end().code, served(&dtas[0]).len()), (6, 2));
@@ -686,7 +686,7 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
         "the old group: 2 of its 3 parties are needed 1 east 2 north 3 west",
     );
     assert!(
-        !shown.contains("LOWER") && !shown.contains("FURTHER") && !shown.contains("NEW"),
+        !shown.contains("LOWER") && !shown.contains("ADDITIONAL") && !shown.contains("NEW"),
         "{shown}"
     );
     customer.all_join(&all, &words);

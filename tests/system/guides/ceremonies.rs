@@ -8,7 +8,7 @@ fn the_ceremony_guide_can_be_followed_from_the_first_key_to_an_unlocked_d_ta() {
     let printed = shell(empty.path(), &ceremony_script("")).ok();
     assert!(printed.contains("no mistakes"), "{printed}");
     assert!(
-        printed.contains("The D-TA exists, and 2 of 3 holders can open it."),
+        printed.contains("The D-TA is initialised, and 2 of 3 holders can unlock it."),
         "{printed}"
     );
     assert!(
@@ -33,11 +33,12 @@ fn the_ceremony_guide_can_be_followed_from_the_first_key_to_an_unlocked_d_ta() {
     assert!(printed.contains("without/transcript-5.json"), "{printed}");
     // The domain set: its drill, and a recovery onto another HSM.
     assert!(
-        printed.contains("these shares open the backup without the HSM"),
+        printed.contains("these shares decrypt the backup without the HSM"),
         "{printed}"
     );
     assert!(
-        printed.contains("The D-TA is recovered, and 2 of 3 holders can open it. Master keys: 1."),
+        printed
+            .contains("The D-TA is recovered, and 2 of 3 holders can unlock it. Master keys: 1."),
         "{printed}"
     );
 }

@@ -4,21 +4,21 @@
 # --- With an unlock set only ---------------------------------------------------------------------
 
 new_machine plain
-follow 'reference/ceremonies/holders.md#Make a key' 1
+follow 'reference/ceremonies/holders.md#Generate a key' 1
 new_keys bob carol xena yves
-follow 'reference/by-hand/founding.md#Plan' 1 2
-follow 'reference/by-hand/founding.md#Approve' 1
+follow 'reference/by-hand/dta.md#Plan' 1 2
+follow 'reference/by-hand/dta.md#Approve' 1
 dta ceremony approve plan.toml --holder-key yves.holder
 cp plan.toml east-plan.toml
 follow 'guide/dta/install.md#6. Rehearse' 1
-follow 'reference/by-hand/founding.md#Rehearse' 1
+follow 'reference/by-hand/dta.md#Rehearse' 1
 enter alice bob carol
-follow 'reference/by-hand/founding.md#Run' 1
-follow 'reference/by-hand/founding.md#Verify' 1
+follow 'reference/by-hand/dta.md#Run' 1
+follow 'reference/by-hand/dta.md#Verify' 1
 MANIFEST=ceremony/manifest.json SHARE=$(share ceremony unlock alice)
 carol=(--share "$(share ceremony unlock carol)" --holder-key carol.holder)
 follow 'reference/ceremonies/holders.md#Take your share' 1
-follow 'reference/by-hand/founding.md#Start' 1
+follow 'reference/by-hand/dta.md#Start' 1
 unlock ceremony
 
 dta lock
@@ -27,15 +27,15 @@ follow 'reference/ceremonies/holders.md#Answer from elsewhere' 1
 follow 'guide/ceremonies/unlocking.md#With holders elsewhere' 2
 dta answer request.txt --purpose unlock "${carol[@]}" --out carol.txt
 dta session submit carol.txt
-follow 'guide/site/emergencies.md#It is 3 a.m.' 1
+follow 'reference/operations/troubleshooting.md#First steps' 1
 follow 'reference/ceremonies/holders.md#Keep your share' 1
 
-follow 'guide/ceremonies/drills.md#Prepare' 1
-follow 'guide/ceremonies/drills.md#The unlock set' 1 2
+follow 'guide/ceremonies/unlocking.md#Prepare' 1
+follow 'guide/ceremonies/unlocking.md#The unlock set' 1 2
 dta ceremony drill "${carol[@]}"
-follow 'guide/ceremonies/drills.md#With holders elsewhere' 1
+follow 'guide/ceremonies/unlocking.md#A remote drill' 1
 follow 'reference/ceremonies/holders.md#A drill' 1
-follow 'guide/ceremonies/drills.md#With holders elsewhere' 2
+follow 'guide/ceremonies/unlocking.md#A remote drill' 2
 dta answer drill-request.txt --purpose drill "${carol[@]}" --out carol-drill.txt
 dta ceremony drill --submit carol-drill.txt
 
@@ -52,15 +52,15 @@ follow 'reference/by-hand/restore.md#From a single file' 1
 # Only state.db is lost.
 systemctl stop dta@east.target
 rm "$MACHINE/var/lib/dta/east/state.db"
-follow 'guide/site/restore.md#If the machine has survived' 1
+follow 'guide/operations/restore.md#If the machine has survived' 1
 
 # The D-TA moves, with its HSM.
 mkdir "$MACHINE/mnt/move"
-follow 'guide/site/move.md#Move a D-TA' 1
+follow 'guide/operations/restore.md#Move a D-TA' 1
 empty_machine moved
 (cd plain; cp -a --parents mnt/move var/lib/dta-hsm "$MACHINE")
 room+=(--pin-file plain/etc/dta/east/pin --tls-key plain/etc/dta/east/tls.key)
-follow 'guide/site/move.md#Move a D-TA' 2
+follow 'guide/operations/restore.md#Move a D-TA' 2
 
 # Dave replaces Bob.
 new_keys dave erin
@@ -71,7 +71,7 @@ bring ceremony unlock alice carol
 follow 'guide/ceremonies/reshare.md#At one terminal' 1
 ln -s ceremony east-ceremony
 follow 'guide/ceremonies/reshare.md#Verify' 1
-follow 'reference/ceremonies/reshare.md#The records' 1
+follow 'guide/ceremonies/reshare.md#Write the ceremony documents again' 1
 mv reshare second
 
 # Erin replaces Carol, by mail.
@@ -80,7 +80,7 @@ dta ceremony plan --authority east --m 2 --hsm-config "$MACHINE/etc/dta/east/hsm
   --approver-pub xena.holder.pub --approver-pub yves.holder.pub --succeeds second/manifest-2.json >reshare.toml
 approve reshare.toml
 by_mail=(alice dave erin)
-follow 'guide/ceremonies/reshare.md#By mail' 1
+follow 'guide/ceremonies/reshare.md#By email' 1
 SHARE=$(share second unlock alice)
 follow 'reference/ceremonies/holders.md#A reshare' 1
 reshare=(reshare-request.txt --purpose reshare --plan reshare.toml)
@@ -88,7 +88,7 @@ dta answer "${reshare[@]}" --share "$(share second unlock dave)" --holder-key da
 dta answer "${reshare[@]}" --holder-key erin.holder --dir erin --out erin.txt
 dta ceremony reshare --submit dave.txt
 dta ceremony reshare --submit erin.txt
-follow 'guide/ceremonies/reshare.md#By mail' 2 3
+follow 'guide/ceremonies/reshare.md#By email' 2 3
 MANIFEST=reshare/manifest-3.json
 chain=(--manifest ceremony/manifest.json --manifest second/manifest-2.json --manifest "$MANIFEST")
 dta ceremony verify --transcript reshare/transcript-3.json --plan reshare.toml "${chain[@]}"
@@ -113,18 +113,18 @@ follow 'reference/ceremonies/hsms.md#With holders elsewhere' 2 3
 
 new_machine domain
 new_keys fred gina hans
-follow 'reference/by-hand/founding.md#With a domain set' 1
-follow 'reference/by-hand/founding.md#Rehearse' 1
+follow 'reference/by-hand/dta.md#With a domain set' 1
+follow 'reference/by-hand/dta.md#Rehearse' 1
 enter alice bob carol fred gina hans
 found
-follow 'reference/by-hand/founding.md#Start' 1
+follow 'reference/by-hand/dta.md#Start' 1
 unlock ceremony
 dta request new-key --out acme.key
 dta customer add acme --key acme.pub >customer.toml
-follow 'guide/ceremonies/drills.md#Prepare' 1
+follow 'guide/ceremonies/unlocking.md#Prepare' 1
 enter fred hans
 bring ceremony domain fred hans
-follow 'guide/ceremonies/drills.md#The domain set' 1 2
+follow 'guide/ceremonies/unlocking.md#The domain set' 1 2
 
 # The machine and its HSM are lost. A copy of the log and a checkpoint survive.
 dta backup east
@@ -143,63 +143,63 @@ empty_machine led
 cp -a domain/var/backups/dta "$MACHINE/mnt/backups"
 enter alice bob carol fred gina
 room+=(--share ceremony --self-signed --approver-pub xena.holder.pub --approver-pub yves.holder.pub)
-if follow 'guide/site/restore.md#Recover' 1; then exit 1; fi
+if follow 'guide/operations/restore.md#Recover' 1; then exit 1; fi
 approve east-recovery-2.toml
 follow 'reference/by-hand/restore.md#Rehearse a recovery' 1
-follow 'guide/site/restore.md#Recover' 1
+follow 'guide/operations/restore.md#Recover' 1
 
 # --- With an admin set ---------------------------------------------------------------------------
 
 new_machine admin
 new_keys ann bea cleo zoe
-follow 'reference/by-hand/founding.md#With an admin set' 1
+follow 'reference/by-hand/dta.md#With an admin set' 1
 enter alice bob carol ann bea cleo
 room+=(--so-pin-file "$MACHINE/etc/dta/east/so-pin")
 found
-follow 'reference/by-hand/founding.md#With an admin set' 2
-follow 'reference/by-hand/founding.md#Start' 1
+follow 'reference/by-hand/dta.md#With an admin set' 2
+follow 'reference/by-hand/dta.md#Start' 1
 
 enter ann bea
 bring ceremony admin ann bea
-follow 'reference/ceremonies/admin.md#Reset the user PIN' 1 2 3
-follow 'reference/ceremonies/admin.md#Finish a change' 1 2
+follow 'reference/ceremonies/hsms.md#Reset the user PIN' 1 2 3
+follow 'reference/ceremonies/hsms.md#Finish a change' 1 2
 unlock ceremony
 
 SET=$(share admin-2 admin ann | grep -oE '[0-9a-f]{32}')
-follow 'reference/ceremonies/admin.md#Renew the set' 1
-follow 'reference/ceremonies/admin.md#Reset the user PIN' 1
+follow 'reference/ceremonies/hsms.md#Renew the set' 1
+follow 'reference/ceremonies/hsms.md#Reset the user PIN' 1
 enter ann bea
 bring admin-2 admin ann bea
-follow 'reference/ceremonies/admin.md#Renew the set' 2
-follow 'reference/ceremonies/admin.md#Finish a change' 1
+follow 'reference/ceremonies/hsms.md#Renew the set' 2
+follow 'reference/ceremonies/hsms.md#Finish a change' 1
 
 # --- With holders who cannot travel --------------------------------------------------------------
 
 new_machine afar
 rm -rf ceremony reshare east.backup ./*-request.txt ./*-drill.txt report.json taken
 enter olga
-follow 'reference/by-hand/founding.md#With holders who cannot travel' 1
+follow 'reference/by-hand/dta.md#With holders who cannot travel' 1
 SHARE=$(share ceremony unlock olga)
-follow 'reference/by-hand/founding.md#With holders who cannot travel' 2
+follow 'reference/by-hand/dta.md#With holders who cannot travel' 2
 approve reshare.toml
-follow 'reference/by-hand/founding.md#With holders who cannot travel' 3
+follow 'reference/by-hand/dta.md#With holders who cannot travel' 3
 by_mail=(alice bob carol fred gina hans)
 for name in "${by_mail[@]}"; do
   dta answer "${reshare[@]}" --holder-key "$name.holder" --dir taken --out "$name-afar.txt"
   dta ceremony reshare --submit "$name-afar.txt"
 done
-follow 'reference/by-hand/founding.md#With holders who cannot travel' 4
+follow 'reference/by-hand/dta.md#With holders who cannot travel' 4
 
-follow 'guide/ceremonies/drills.md#With holders elsewhere' 1
+follow 'guide/ceremonies/unlocking.md#A remote drill' 1
 SHARE=$(share taken unlock alice)
 follow 'reference/ceremonies/holders.md#A drill' 1
-follow 'guide/ceremonies/drills.md#With holders elsewhere' 2
+follow 'guide/ceremonies/unlocking.md#A remote drill' 2
 dta answer drill-request.txt --purpose drill --share "$(share taken unlock bob)" --holder-key bob.holder --out bob-drill.txt
 dta ceremony drill --submit bob-drill.txt
 MANIFEST=reshare/manifest-2.json
 enter fred gina
 bring taken domain fred gina
-follow 'guide/ceremonies/drills.md#The domain set' 1 2
+follow 'guide/ceremonies/unlocking.md#The domain set' 1 2
 
 # The founder is out, and the real holders unlock.
 dta lock

@@ -1,14 +1,31 @@
 //! The pages for those who run a login, or connect an application to one.
 
-use super::{commands, read_guide, sh_blocks, shell};
+use super::{read_guide, sh_blocks, shell};
 use crate::common::login_instance::LoginInstance;
 use crate::common::{pki, write_private};
+
+/// The commands of a page, without a last section that `logins::machines` or `logins::third_party` runs.
+fn commands_for_one_machine(page: &str) -> String {
+    let mut text = read_guide(page);
+    for heading in [
+        "## Applications in the database and in files",
+        "## Password forms and LDAP",
+    ] {
+        if let Some(start) = text.find(heading) {
+            text.truncate(start);
+        }
+    }
+
+    let commands = sh_blocks(&text);
+    assert!(!commands.is_empty(), "{page} has commands");
+    commands
+}
 
 #[test]
 fn every_command_of_the_logins_guides_works() {
     let instance = LoginInstance::prepare("https");
     let (ca, chain, key) = pki::certificates();
-    let guide = read_guide("guide/login/import.md");
+    let guide = read_guide("reference/login/import.md");
     let list = guide
         .split("```")
         .find_map(|block| block.strip_prefix("csv\n"))
@@ -24,29 +41,25 @@ fn every_command_of_the_logins_guides_works() {
     let guides = [
         "guide/login/running.md",
         "guide/login/devices.md",
-        "reference/site/restore.md",
-        "reference/login/keys.md",
-        "reference/login/watching.md",
+        "reference/operations/restore.md",
+        "guide/login/new-key.md",
+        "reference/login/security.md",
         "guide/login/break-in.md",
         "guide/login/users.md",
-        "guide/login/import.md",
+        "reference/login/import.md",
         "guide/login/console.md",
         "guide/applications/connect.md",
         "reference/applications/openid-connect.md",
         "guide/applications/protect-an-api.md",
-        "reference/applications/grafana.md",
-        "reference/applications/wordpress.md",
-        "reference/applications/oauth2-proxy.md",
-        "reference/applications/saml-radius.md",
-        "reference/login/phone.md",
-        "guide/applications/terminal.md",
-        "reference/applications/signing.md",
+        "reference/applications/recipes.md",
+        "reference/login/page.md",
+        "reference/applications/device-grant.md",
     ];
 
     // `logins::machines` runs the section on PostgreSQL.
     let by_hand = read_guide("reference/by-hand/login.md");
     let (on_one_machine, _) = by_hand.split_once("## On PostgreSQL").unwrap();
-    let all_commands = sh_blocks(on_one_machine) + &guides.map(commands).concat();
+    let all_commands = sh_blocks(on_one_machine) + &guides.map(commands_for_one_machine).concat();
     let filled = all_commands
         .replace("https://login.example", &instance.issuer)
         .replace(" /etc/", " etc/")

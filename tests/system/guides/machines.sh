@@ -1,4 +1,4 @@
-# Stands in for two machines, systemd and ssh, while docs/guide/login/several-machines.md is followed. Each machine is a directory.
+# Stands in for two machines, systemd and ssh, while docs/reference/login/several-machines.md is followed. Each machine is a directory.
 export DTA_LOGIN_CONFIG=etc/dta/login/verifier.toml no_proxy=localhost
 top=$PWD
 declare -A pid port=([one]=$PORT [two]=$OTHER_PORT)

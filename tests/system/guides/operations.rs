@@ -1,18 +1,23 @@
 //! The pages for a D-TA's operators and auditors.
 
-use super::{commands, shell};
+use super::{commands, read_guide, sh_blocks, shell};
 use crate::common::customer::{TestCustomer, new_identity};
 use crate::common::{Dta, write_private};
 
 /// The operator's pages with ```sh blocks, in an order in which they can be followed.
-const OPERATIONS: [&str; 6] = [
-    "guide/site/monitoring.md",
+const OPERATIONS: [&str; 4] = [
+    "guide/operations/monitoring.md",
     "guide/dta/customers.md",
-    "guide/site/backup.md",
+    "guide/operations/backup.md",
     "reference/dta/remote-proxy.md",
-    "reference/dta/repair.md",
-    "reference/dta/archive.md",
 ];
+
+/// The ```sh blocks of a page before and after a heading.
+fn commands_around(page: &str, heading: &str) -> (String, String) {
+    let text = read_guide(page);
+    let (before, after) = text.split_once(heading).unwrap();
+    (sh_blocks(before), sh_blocks(after))
+}
 
 #[test]
 fn every_command_of_the_operations_guide_works() {
@@ -45,7 +50,13 @@ fn every_command_of_the_operations_guide_works() {
     // The reference makes the key order that the guide carries out.
     let add_key = "dta customer key add";
     let sign_and_add_key = commands("reference/dta/customers.md") + add_key;
-    let pages = OPERATIONS.map(commands).concat();
+    // ceremony.sh and the auditor's test run the first blocks of these two pages.
+    let (_, repair) = commands_around(
+        "reference/operations/troubleshooting.md",
+        "## A D-TA does not",
+    );
+    let (_, archive) = commands_around("reference/dta/audit.md", "## Archiving the log");
+    let pages = OPERATIONS.map(commands).concat() + &repair + &archive;
     assert_eq!(pages.matches(add_key).count(), 1);
     let filled = pages
         .replace(add_key, &sign_and_add_key)
@@ -75,14 +86,8 @@ fn every_command_of_the_auditors_guide_works() {
     write_private(&directory.path().join("identity"), &identity);
     let last = dta.audit_entries().pop().unwrap();
     let day = &last["time"].as_str().unwrap()[..10];
-    let pages = [
-        "guide/dta/audit.md",
-        "reference/dta/audit.md",
-        "reference/dta/witnesses.md",
-    ];
-    let filled = pages
-        .map(commands)
-        .concat()
+    let (reference, _) = commands_around("reference/dta/audit.md", "## Archiving the log");
+    let filled = (commands("guide/dta/audit.md") + &reference)
         .replace("AUDIT", &dta.arg("state/audit"))
         .replace("LOGKEY", &key)
         .replace("VKEY", &dta.arg("out/authority.vkey"))
@@ -92,7 +97,7 @@ fn every_command_of_the_auditors_guide_works() {
     let printed = shell(directory.path(), &filled).ok();
     for expected in [
         "seen:     1 earlier checkpoint is part of this log",
-        " to look at",
+        " finding",
         "exported: ",
         "proved: entry 3 of ",
         "entries by witness.example/one at ",

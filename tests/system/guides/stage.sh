@@ -11,9 +11,10 @@ blocks() {
     /^```$/ { inside = 0 }
     inside { print FILENAME "#" heading " " number "\t" $0; next }
     /^#+ / { heading = $0; sub(/^#+ /, "", heading); number = 0 }
+    FILENAME ~ /troubleshooting/ && heading != "First steps" { next } # operations.rs runs the rest.
     /^ *```sh$/ { inside = 1; number++ }' \
     {guide,reference}/ceremonies/*.md guide/dta/install.md \
-    guide/site/{restore,move,emergencies}.md reference/by-hand/{founding,restore}.md)
+    guide/operations/restore.md reference/operations/troubleshooting.md reference/by-hand/{dta,restore}.md)
 }
 
 # follow PAGE#HEADING NUMBER...: runs these blocks of a section. Absolute paths lead into the machine, and each word in
@@ -97,7 +98,7 @@ dta() {
   esac
   for argument in "$@" "${typed[@]}"; do
     if [ "$argument" = --holder-key ]; then typed+=(--passphrase-file passphrase); fi
-    if [ "$argument" = --site ]; then typed+=(--root "$MACHINE"); fi
+    if [ "$argument" = --instance ]; then typed+=(--root "$MACHINE"); fi
   done
   # Without systemd, a restore stops where the services must be started.
   if [ "$1" = restore ] && ! command dta "$@" "${typed[@]}"; then

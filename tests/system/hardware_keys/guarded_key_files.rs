@@ -60,7 +60,7 @@ impl HardwareKeyFixture {
             let printed = self.failed(4, &run(name, "cp sticks/dora sticks/$name; plugin"));
             assert_contains(
                 &printed,
-                &format!("{name}.holder was made with another hardware key"),
+                &format!("{name}.holder was created with another hardware key"),
             );
         }
         assert_eq!(signatures(), 0);
@@ -170,7 +170,7 @@ fn no_key_is_made_for_hardware_that_does_not_open_it() {
     let printed = instance.failed(4, &format!("of=theo; {new}"));
     assert_contains(
         printed,
-        "the key of vera does not open what was just sealed to its recipient",
+        "the key of vera cannot decrypt test data that was encrypted to its recipient",
     );
     let printed = instance.failed(4, &format!("of=gwen; rm sticks/gwen; {new}"));
     assert_contains(printed, "the stick of gwen is not plugged in");
@@ -269,7 +269,7 @@ fn a_key_file_without_its_hardware_opens_no_share_and_redirects_no_tagged_one() 
     };
     assert_contains(
         bring_a_key(&tagged),
-        "no new holder who needs a one-time key",
+        "does not belong to a new holder who needs a one-time key",
     );
 
     // The threat model concedes the next share of a holder with a plugin's recipient.

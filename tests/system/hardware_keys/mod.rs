@@ -194,7 +194,7 @@ fn a_reshare_at_the_table_keeps_adds_and_waives_holders_with_hardware_keys() {
     );
     assert_contains(
         printed,
-        "a share on paper cannot be sealed to an age plugin's key",
+        "a share on paper cannot be encrypted to an age plugin's key",
     );
     assert_eq!(instance.entries("reshare-opened").len(), 0);
 
@@ -203,7 +203,7 @@ fn a_reshare_at_the_table_keeps_adds_and_waives_holders_with_hardware_keys() {
     assert_contains(&printed, "the stick of erin is not plugged in");
     assert_contains(
         &printed,
-        "The reshare was aborted; the old set is still current.",
+        "The reshare was aborted; the old shares are still valid.",
     );
     assert_eq!(instance.entries("reshare-consent").len(), 2);
     assert!(!instance.0.path("new").exists());
@@ -272,10 +272,13 @@ fn from_afar_nothing_commits_until_the_hardware_has_opened_the_kept_share() {
     );
     assert_contains(
         printed,
-        "erin has brought a one-time key. Write the request again",
+        "erin has submitted a one-time key. Write the request again",
     );
     let printed = instance.failed(6, "dta ceremony reshare --submit erin-twice.txt");
-    assert_contains(printed, "erin has already brought a different one-time key");
+    assert_contains(
+        printed,
+        "erin has already submitted a different one-time key",
+    );
     assert_eq!(instance.entries("reshare-key").len(), 2);
     let progress = instance.json("dta ceremony reshare --show --json");
     assert_eq!(progress["one_time_keys"], json!(["dora", "erin"]));
@@ -297,7 +300,10 @@ fn from_afar_nothing_commits_until_the_hardware_has_opened_the_kept_share() {
         "{second}; dta ceremony reshare --submit erin-2.txt"
     ));
     assert_contains(&printed, "If you have not answered this reshare before");
-    assert_contains(&printed, "is your new share. It was read back and opens");
+    assert_contains(
+        &printed,
+        "is your new share. It was read back and decrypted",
+    );
     // Dora comes to the table for her second round, and completes the reshare.
     instance.ok(
         "plugin dta ceremony reshare next.toml --out new $(keys dora); rm first.txt second.txt",
@@ -312,7 +318,7 @@ fn check_and_the_rehearsal_find_what_would_stop_the_ceremony() {
     let printed = instance.ok("dta ceremony check next.toml --socket $DTA_SOCKET");
     assert_contains(
         &printed,
-        "In a reshare, erin cannot be waived, and answers twice if remote.",
+        "In a reshare, erin must confirm the new share, and must answer two requests if taking part remotely.",
     );
     assert_contains(&printed, "The plugin of erin is not on this machine's PATH");
     assert!(
@@ -333,7 +339,7 @@ fn check_and_the_rehearsal_find_what_would_stop_the_ceremony() {
     );
     assert_contains(
         printed,
-        "a share on paper cannot be sealed to an age plugin's key",
+        "a share on paper cannot be encrypted to an age plugin's key",
     );
     let printed = instance.failed(
         4,
@@ -346,7 +352,7 @@ fn check_and_the_rehearsal_find_what_would_stop_the_ceremony() {
     );
     assert_contains(
         printed,
-        "the key of tom does not open what was just sealed to its recipient",
+        "the key of tom cannot decrypt test data that was encrypted to its recipient",
     );
     let report = instance.json(&format!("plugin {rehearse} $(keys erin) --json"));
     assert_eq!(report["hardware_keys_not_tried"], json!(["tom"]));
@@ -390,7 +396,7 @@ fn a_plan_may_have_the_tagged_form_of_a_plugins_key_but_not_the_reverse() {
     replan("tom", "stick");
     assert_contains(
         instance.failed(4, rehearse),
-        "the plan has another recipient for tom than their key file",
+        "the plan's recipient for tom differs from the one in their key file",
     );
 
     replan("dora", "tag");
@@ -401,10 +407,10 @@ fn a_plan_may_have_the_tagged_form_of_a_plugins_key_but_not_the_reverse() {
 
     // Dora reads out the words of that form.
     let shown = instance.ok("plugin answer first.txt dora --out dora.txt");
-    let (_, rest) = shown.split_once("those on your card: ").unwrap();
+    let (_, rest) = shown.split_once("the words on your card: ").unwrap();
     let words = Vec::from_iter(rest.split(' ').take(6)).join(" ");
     instance.ok(&format!(
-        "plugin dta ceremony reshare next.toml --out new $OLD $(keys dora otto tom) --heard 'dora={words}' --heard 'tom={}'",
+        "plugin dta ceremony reshare next.toml --out new $OLD $(keys dora otto tom) --fingerprint 'dora={words}' --fingerprint 'tom={}'",
         instance.0.fingerprint_of("tom")
     ));
     instance.unlocks_with([("dora", "new"), ("tom", "new")]);
@@ -425,7 +431,7 @@ fn a_holder_signs_nothing_if_her_entry_has_somebody_elses_hardware() {
         ));
         assert_contains(
             instance.failed(4, &format!("plugin answer {kind}.txt dora --out dora.txt")),
-            "the plan seals the new share of dora to somebody else's key",
+            "the plan encrypts the new share of dora to somebody else's key",
         );
         assert!(!instance.0.path("dora.txt").exists());
     }

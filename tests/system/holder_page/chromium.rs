@@ -43,7 +43,7 @@ fn a_holder_unlocks_by_keyboard_alone_and_reads_the_deadline_in_her_own_time_zon
     // She changes her mind once, and then pastes the request and copies the answer.
     assert_contains(
         browser.press("No, cancel").text,
-        "Your key is closed, and it signed nothing.",
+        "Your key is no longer loaded, and it signed nothing.",
     );
     browser
         .submit(&[(task_for("unlock"), FieldEntry::Tick)])
@@ -79,7 +79,7 @@ fn a_holder_unlocks_by_keyboard_alone_and_reads_the_deadline_in_her_own_time_zon
 #[test]
 fn the_screens_that_the_story_does_not_reach_work_too() {
     let (dta, task) = asking("rare");
-    let titles = "share|words|Read|Change|new passphrase";
+    let titles = "share|fingerprint|Read|Change|new passphrase";
     let browser = &mut BrowserPageDriver::start("chromium", &[("EXAMINE", titles)]);
 
     let mut rare = with_an_unmarked_set(&dta, &task);
@@ -87,7 +87,7 @@ fn the_screens_that_the_story_does_not_reach_work_too() {
     rare.pin = PIN.to_owned();
     assert_contains(
         rare.read(browser).unwrap().text,
-        "the words that you entered are right",
+        "The fingerprint that you entered matches",
     );
 
     check_share(browser, &rare.key, rare.share.as_ref().unwrap());
@@ -109,7 +109,8 @@ fn the_screens_that_the_story_does_not_reach_work_too() {
 fn markup_in_a_name_stays_text_and_the_page_does_not_run_from_a_web_site() {
     const MARKUP: &str = "<img src=x onerror=alert(1)>";
     let (dta, task) = asking("markup");
-    let browser = &mut BrowserPageDriver::start("chromium", &[("EXAMINE", "problem|cannot go on")]);
+    let browser =
+        &mut BrowserPageDriver::start("chromium", &[("EXAMINE", "problem|cannot continue")]);
 
     let named = AnswerTask {
         key: file(&dta, MARKUP, "no key"),
@@ -128,7 +129,7 @@ fn markup_in_a_name_stays_text_and_the_page_does_not_run_from_a_web_site() {
     assert_contains(shown.unwrap().text, &format!("token {MARKUP}"));
 
     let shown: ScreenContent = browser.ask(json!(["openOverHttp"]));
-    assert_eq!(shown.title, "The page cannot go on");
+    assert_eq!(shown.title, "The page cannot continue");
     assert_contains(&shown.text, "works only as a file on your own computer");
     assert!(shown.labels.is_empty(), "{shown:?}");
 }
@@ -145,7 +146,7 @@ fn too_little_memory_is_not_reported_as_a_wrong_passphrase() {
         "chromium",
         &[
             ("JS_FLAGS", "--wasm-max-mem-pages=2048"),
-            ("EXAMINE", "cannot go on"),
+            ("EXAMINE", "cannot continue"),
         ],
     );
 
@@ -162,7 +163,7 @@ fn too_little_memory_is_not_reported_as_a_wrong_passphrase() {
     let shown = small
         .submit(&[(YOUR_PASSPHRASE, typed(PASSPHRASE))])
         .unwrap();
-    assert_eq!(shown.title, "The page cannot go on");
+    assert_eq!(shown.title, "The page cannot continue");
     assert_contains(
         &shown.text,
         "too little memory. Your passphrase may well be right",

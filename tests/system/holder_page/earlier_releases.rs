@@ -1,4 +1,4 @@
-//! Files go both ways between the page and release 0.5.0, and the page of 0.6.0 answers today's authority.
+//! Files go both ways between the page and release 0.5.0, and the pages of later releases answer today's authority.
 
 use std::fs;
 use std::io::Read;
@@ -13,7 +13,9 @@ use super::{
     ask_to_unlock, assert_unlocks, change_passphrase, file, make_key, read_plan, request,
     with_approvers, with_file,
 };
-use crate::common::page_driver::{AnswerTask, NativePageDriver, PageDriver, agree};
+use crate::common::page_driver::{
+    AnswerTask, FieldEntry, NativePageDriver, PageDriver, ScreenContent, ScreenRefusal, agree,
+};
 use crate::common::process::{CommandOutput, ServerProcess, dta};
 use crate::common::shell_commands::{assert_contains, shell};
 use crate::common::{Dta, PASSPHRASE};
@@ -25,8 +27,6 @@ const PROGRAM_OF_0_5_0: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/target/release-0.5.0/release/dta"
 );
-/// What `packaging/scripts/last-release.sh 0.6.0` builds.
-const FOLDER_OF_0_6_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/release-0.6.0");
 
 /// The D-TA that 0.5.0 has stored, running without its proxy.
 struct EarlierReleaseDta {
@@ -187,7 +187,9 @@ fn each_file_goes_from_0_5_0_to_the_page_and_back() {
         ..AnswerTask::new("reshare", request, anna, None)
     };
     let shown = task.read(browser).unwrap().text;
-    let (_, next) = shown.split_once("The next manifest's 24 words. ").unwrap();
+    let (_, next) = shown
+        .split_once("The next manifest's fingerprint. ")
+        .unwrap();
     let words = Vec::from_iter(next.split(' ').take(24)).join(" ");
     let taken = agree(browser, &dta.path("anna")).unwrap();
     with_file(&dta, &["ceremony", "reshare", "--submit"], &taken.answer);
@@ -211,7 +213,7 @@ fn each_file_goes_from_0_5_0_to_the_page_and_back() {
     };
     assert_contains(
         task.read(browser).unwrap().text,
-        "the words that you entered are right",
+        "The fingerprint that you entered matches",
     );
     with_file(
         &dta,
@@ -237,17 +239,64 @@ fn each_file_goes_from_0_5_0_to_the_page_and_back() {
     assert_unlocks(&dta, &dta.path("anna.txt"));
 }
 
-/// A holder keeps her page and her history while the operator upgrades the D-TA.
+/// Drives the page of an earlier release by today's labels.
+struct EarlierPageDriver(BrowserPageDriver);
+
+fn earlier_label(label: &str) -> &str {
+    match label {
+        "Take part in a reshare, which creates new shares" => {
+            "Take part in a reshare, which deals new shares"
+        }
+        "Your checkpoint file, if you have one" => "Your history, if you have one",
+        "your checkpoint file" => "your history",
+        unchanged => unchanged,
+    }
+}
+
+impl PageDriver for EarlierPageDriver {
+    fn open(&mut self) {
+        self.0.open();
+    }
+
+    fn submit(&mut self, entries: &[(&str, FieldEntry)]) -> Result<ScreenContent, ScreenRefusal> {
+        let entries = entries
+            .iter()
+            .map(|(label, entry)| (earlier_label(label), entry.clone()));
+        self.0.submit(&Vec::from_iter(entries))
+    }
+
+    fn back(&mut self) -> ScreenContent {
+        self.0.back()
+    }
+
+    fn save(&mut self, what: &str, folder: &Path) -> PathBuf {
+        self.0.save(earlier_label(what), folder)
+    }
+}
+
 #[test]
 #[ignore = "needs release 0.6.0"]
 fn the_page_of_0_6_0_answers_an_upgraded_authority() {
+    answer_across_an_upgrade_from("0.6.0");
+}
+
+#[test]
+#[ignore = "needs release 0.7.0"]
+fn the_page_of_0_7_0_answers_an_upgraded_authority() {
+    answer_across_an_upgrade_from("0.7.0");
+}
+
+/// A holder keeps her page and her checkpoint file while the operator upgrades the D-TA.
+/// `packaging/scripts/last-release.sh` builds the earlier release.
+fn answer_across_an_upgrade_from(release: &str) {
+    let folder = format!("{}/target/release-{release}", env!("CARGO_MANIFEST_DIR"));
     let mut east = Dta::before_the_ceremony("east", 1, 1);
-    east.program = Path::new(FOLDER_OF_0_6_0).join("release/dta");
+    east.program = Path::new(&folder).join("release/dta");
     east.run_ceremony().ok();
     east.start();
 
-    let page = format!("{FOLDER_OF_0_6_0}/dta-holder.html");
-    let old_page = &mut BrowserPageDriver::with_page(&page, "chromium", &[]);
+    let page = format!("{folder}/dta-holder.html");
+    let old_page = &mut EarlierPageDriver(BrowserPageDriver::with_page(&page, "chromium", &[]));
     // Each later request replaces this one in the same file.
     let asked = ask_to_unlock(&east);
     let mut unlock = AnswerTask::new("unlock", asked, east.holder_key(1), Some(east.share(1)));

@@ -86,7 +86,7 @@ impl PageHolder {
         let words = ["as a holder", "as an approver"].map(|role| {
             let (_, rest) = shown.split_once(role).unwrap();
             let words = Vec::from_iter(rest.split_whitespace().take(6));
-            (format!("The words of {name} {role}"), words.join(" "))
+            (format!("The fingerprint of {name} {role}"), words.join(" "))
         });
 
         // The built page has no cheap words.
@@ -137,8 +137,8 @@ impl PageScenario {
 
         assert_marks(
             self.initial_holder_task(&plan).read(&mut self.browser),
-            "The words of Chloé Roux as a holder",
-            "These words do not fit the key that the plan has for Chloé Roux",
+            "The fingerprint of Chloé Roux as a holder",
+            "This fingerprint does not match the key that the plan lists for Chloé Roux",
         );
         self.dta.operator("ceremony reshare --abort").ok();
     }
@@ -186,7 +186,7 @@ impl PageScenario {
                 &shown.text,
                 "joining: Anna, Ben, Chloé Roux; leaving: east-holder-1",
             );
-            assert_contains(&shown.text, "The plan's 24 words.");
+            assert_contains(&shown.text, "The plan's fingerprint.");
             self.agree(who, &["ceremony", "reshare", "--submit"]);
         }
 
@@ -263,8 +263,8 @@ impl PageScenario {
         // Ben has only his key, his passphrase and his share. He has nothing to compare.
         assert_eq!(self.holders[BEN].checkpoint_file, None);
         let shown = self.read(BEN, "unlock", &request, None);
-        assert_contains(&shown.text, "cannot notice a shortened log");
-        assert!(!shown.text.contains("24 words"), "{shown:?}");
+        assert_contains(&shown.text, "cannot detect a truncated log");
+        assert!(!shown.text.contains("manifest's fingerprint"), "{shown:?}");
         self.agree(BEN, &["session", "submit"]);
 
         assert_eq!(self.dta.status()["state"], "unlocked");
@@ -298,7 +298,10 @@ impl PageScenario {
 
         for who in signers {
             let shown = self.read(who, &format!("hsm-{verb}"), &request, Some(plan));
-            assert_contains(&shown.text, "You sign the new manifest; no share is shown.");
+            assert_contains(
+                &shown.text,
+                "You sign the new manifest; your share is not sent.",
+            );
             self.agree(who, &["hsm", verb, "--submit"]);
         }
         with_file(

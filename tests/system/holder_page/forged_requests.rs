@@ -23,7 +23,7 @@ use crate::common::page_driver::{AnswerTask, PageDriver, task_for};
 use crate::common::shell_commands::assert_contains;
 use crate::reshares::reshare_driver::ReshareDriver;
 
-const NOT_PINNED: &str = "is not the one that set";
+const NOT_PINNED: &str = "was created for a different manifest";
 
 #[test]
 fn the_browsers_module_refuses_a_forged_signature_and_a_dismissed_quorum() {

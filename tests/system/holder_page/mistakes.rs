@@ -243,7 +243,7 @@ fn the_public_file_appears_only_after_the_saved_key_has_opened() {
     let page = &mut NativePageDriver::default();
     let (earlier, _) = make_key(page, "Anna", PASSPHRASE, &folder.path().join("earlier"));
 
-    page.begin("Make my key");
+    page.begin("Generate my key");
     let mut make = |name, new, again| {
         let labels = [
             "Your name",
@@ -283,7 +283,7 @@ fn the_public_file_appears_only_after_the_saved_key_has_opened() {
     assert_marks(
         check(&earlier, PASSPHRASE),
         SAVED,
-        "is not the file that this page has just made",
+        "is not the file that this page has just created",
     );
     assert_marks(
         check(&key, "what was it again"),
@@ -339,7 +339,7 @@ fn only_an_approver_reads_a_plan_and_a_plan_saved_on_windows_gets_the_same_appro
     assert_marks(
         read(page, &plan, 3),
         KEY_FILE,
-        "does not name this key of plans-holder-3",
+        "does not list this key of plans-holder-3",
     );
 
     let approvals = [
@@ -349,7 +349,7 @@ fn only_an_approver_reads_a_plan_and_a_plan_saved_on_windows_gets_the_same_appro
     .map(|saved| {
         let shown = read(page, &saved, 1).unwrap();
         assert_eq!(
-            shown.text.contains("has changed this file's line ends"),
+            shown.text.contains("has changed this file's line endings"),
             saved != plan
         );
         assert_contains(
@@ -372,13 +372,13 @@ fn the_page_and_dta_keep_one_history() {
 
     assert_contains(
         task.read(page).unwrap().text,
-        "cannot notice a shortened log",
+        "cannot detect a truncated log",
     );
     let first = task.answer(page).unwrap();
     assert_eq!(first.checkpoint_file.as_ref(), Some(&history));
     assert_contains(
         format!("{:?}", page.session.screen()),
-        "keep that one instead",
+        "keep the existing file instead",
     );
     assert_contains(
         dta.sh(with_dta).ok(),
@@ -403,7 +403,7 @@ fn the_page_and_dta_keep_one_history() {
     task.answer(page).unwrap();
     assert_contains(
         format!("{:?}", page.session.screen()),
-        "in place of the last one",
+        "replacing the previous checkpoint file",
     );
     assert_eq!(read(), wanted);
 
@@ -424,7 +424,7 @@ fn the_page_and_dta_keep_one_history() {
 
 #[test]
 fn a_set_of_an_earlier_release_needs_the_manifests_words_until_the_history_names_its_epoch() {
-    const WORDS: &str = "The 24 words";
+    const WORDS: &str = "The fingerprint (24 words)";
     let (dta, genesis) = asking("older");
     let mut task = with_an_unmarked_set(&dta, &genesis);
     let words = task.fingerprint.clone();
@@ -450,7 +450,7 @@ fn a_set_of_an_earlier_release_needs_the_manifests_words_until_the_history_names
         assert_marks(
             page.submit(&[(WORDS, typed(&wrong))]),
             WORDS,
-            "not the words of this request's manifest",
+            "does not match the request's manifest",
         );
     }
     assert_marks(
@@ -466,7 +466,7 @@ fn a_set_of_an_earlier_release_needs_the_manifests_words_until_the_history_names
     assert_marks(
         task.read(page),
         WORDS,
-        "not the words of this request's manifest",
+        "does not match the request's manifest",
     );
 
     task.fingerprint = String::from_iter(
@@ -512,7 +512,7 @@ fn a_hardware_key_of_either_version_is_sent_to_the_terminal() {
             task.read(&mut NativePageDriver::default())
                 .unwrap_err()
                 .text,
-            "a browser cannot reach. Use dta on Linux.",
+            "a browser cannot access. Use dta on Linux.",
         );
     }
 }
@@ -564,7 +564,7 @@ fn a_request_of_a_later_release_asks_for_a_newer_tool_from_the_place_on_the_card
             task.read(&mut NativePageDriver::default())
                 .unwrap_err()
                 .text,
-            "This request may need a newer page. Get it from the place on your card, never from the sender."
+            "This request may need a newer page. Get it from the source named on your holder's card, never from the sender."
         );
         let output = dta.sh("dta answer request.txt --purpose unlock --share $SHARE1 $KEY1");
         assert_contains(output.failed(4), "try: this request may need a newer dta");

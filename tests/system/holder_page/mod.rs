@@ -113,7 +113,7 @@ fn make_key(
     passphrase: &str,
     folder: &Path,
 ) -> (PathBuf, PathBuf) {
-    page.begin("Make my key");
+    page.begin("Generate my key");
     let entries = [
         ("Your name", typed(name)),
         ("Your new passphrase", typed(passphrase)),

@@ -55,7 +55,7 @@ fn an_old_holder_consents_and_waives_and_domain_holders_take_their_shares() {
         .extend(["dora", "dan"].map(voice));
     assert_marks(
         old.read(page),
-        "The words of waived-new-2 as a holder",
+        "The fingerprint of waived-new-2 as a holder",
         "but you gave 0",
     );
 
@@ -65,7 +65,10 @@ fn an_old_holder_consents_and_waives_and_domain_holders_take_their_shares() {
         &shown.text,
         "You present your old share and sign the new manifest.",
     );
-    assert_contains(&shown.text, "You sign that waived-new-2 need not confirm.");
+    assert_contains(
+        &shown.text,
+        "You sign a waiver, so that waived-new-2 need not confirm their new share.",
+    );
     let taken = old.answer(page).unwrap();
     assert_contains(
         format!("{:?}", page.session.screen()),
@@ -80,7 +83,10 @@ fn an_old_holder_consents_and_waives_and_domain_holders_take_their_shares() {
             waived: Vec::new(),
             ..old.clone()
         };
-        assert_contains(task.read(page).unwrap().text, "You take new domain share");
+        assert_contains(
+            task.read(page).unwrap().text,
+            "You receive new domain share",
+        );
         let mut answered = task.answer(page).unwrap();
         with_file(&dta, &SUBMIT, &answered.answer);
         answered.new_shares.remove(0)
@@ -156,7 +162,7 @@ fn nothing_is_signed_until_each_copy_has_opened_from_where_it_was_saved() {
         assert_marks(
             outcome,
             second,
-            "is not the file that this page has just made",
+            "is not the file that this page has just created",
         );
         assert!(
             page.session
@@ -175,7 +181,7 @@ fn nothing_is_signed_until_each_copy_has_opened_from_where_it_was_saved() {
     // Only the second copy asks for a PIN, and `dta` opens both.
     assert_eq!(
         check_share(page, &task.key, plain).title,
-        "Your share opens"
+        "Your share can be decrypted"
     );
     assert_eq!(
         check_share(page, &task.key, with_pin).title,
@@ -211,7 +217,7 @@ fn after_an_aborted_reshare_the_holder_still_has_the_old_share_and_is_sent_back_
     };
     assert_contains(
         unlock(newest).unwrap_err().text,
-        "only if the reshare that dealt this one was aborted",
+        "If this share comes from an aborted or unfinished reshare",
     );
     assert_unlocks(&dta, &unlock(dta.share(1)).unwrap().answer);
 }

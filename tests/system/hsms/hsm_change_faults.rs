@@ -230,7 +230,7 @@ fn a_disk_that_is_full_at_any_write_leaves_the_hsms_of_before_or_those_of_after(
         failed += usize::from(!done);
         pair.check(&format!("write {limit}"));
         // Far beyond the last write nothing fails any more.
-        if output.code == 0 && !output.stdout.contains("not everything is done") {
+        if output.code == 0 && !output.stdout.contains("some steps are incomplete") {
             break;
         }
         limit += stride;

@@ -116,7 +116,7 @@ fn a_revocation_that_waits_for_a_stuck_hsm_is_answered_in_time_and_nothing_was_d
         assert_problem(&answer, 503, "overloaded");
         assert_eq!(answer.header("retry-after"), Some("2"));
         let detail = answer.json()["detail"].as_str().unwrap().to_owned();
-        assert!(detail.contains("nothing was changed"), "{detail}");
+        assert!(detail.contains("Nothing was changed"), "{detail}");
         assert!(time < Duration::from_secs(14), "{time:?}");
         assert_eq!(permit(&identity).status, 200, "nor is it held back");
         drop(stuck);

@@ -21,7 +21,7 @@ fn doctor_warns(dta: &Dta) -> bool {
     let findings = dta
         .dta(&format!("doctor --config-dir {:?}", dta.arg("")))
         .stdout;
-    findings.contains("can ask for today's shares")
+    findings.contains("can ask the holders for their current shares")
 }
 
 /// An unlocked D-TA that removed its second HSM while that HSM was unreachable.

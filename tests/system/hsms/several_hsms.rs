@@ -235,7 +235,7 @@ fn a_change_of_hsms_that_nobody_signs_leaves_nothing_on_the_new_one() {
     }
     let printed = dta.dta(&arguments).failed(4);
     assert!(
-        printed.contains("the key of unsigned-holder-1 is not in the roster"),
+        printed.contains("the key of unsigned-holder-1 is not in the list of holders"),
         "{printed}"
     );
     assert!(printed.contains("The change was aborted"), "{printed}");
@@ -404,7 +404,7 @@ fn an_anchor_that_says_that_this_disk_is_old_is_not_written_over() {
         assert_eq!(client.get_data(&label).unwrap(), bytes.as_bytes());
         assert_eq!(dta.hsms().len(), 1);
     };
-    refused(&anchor(id), &["an older copy was put back"]);
+    refused(&anchor(id), &["was rolled back to an older copy"]);
     let other = "1".repeat(64);
     refused(&anchor(&other), &["the token belongs to authority", &other]);
     refused("?", &["cannot be read"]);
@@ -514,7 +514,7 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
         ))
         .failed(4);
     assert!(
-        printed.contains("the key of xena is not in the roster"),
+        printed.contains("the key of xena is not in the list of holders"),
         "{printed}"
     );
 
@@ -563,7 +563,7 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
         "signed by afar-holder-1, afar-holder-3",
         "2 of 2 approvers have signed the plan",
         "was added with seal key",
-        "every step of such a change, 9 in all",
+        "every step of an HSM change, 9 in all",
     ] {
         assert!(proven.contains(expected), "{expected}: {proven}");
     }
@@ -593,9 +593,9 @@ fn keys_of_an_hsm_that_was_removed_while_it_was_away_are_owed_until_they_are_des
         assert!(urges_a_reshare(&removed), "{removed:?}");
         let printed = removed.ok();
         let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(printed.contains("not everything is done"), "{printed}");
+        assert!(printed.contains("some steps are incomplete"), "{printed}");
         assert!(
-            printed.contains("M shares and the disk can still open this epoch"),
+            printed.contains("M shares and the disk can still decrypt this epoch's secrets"),
             "{printed}"
         );
         assert_eq!(dta.hsms().len(), 1);

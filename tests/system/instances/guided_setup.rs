@@ -56,7 +56,7 @@ fn directory() -> tempfile::TempDir {
 fn trial(root: &Path, name: &str) -> [ServerProcess; 3] {
     let port = free_port();
     let found = format!(
-        "found {name} --public-authority localhost:{port} {SCRIPTED} --new-holder {name}-ann"
+        "init {name} --public-authority localhost:{port} {SCRIPTED} --new-holder {name}-ann"
     );
     let stopped = run_line(root, &found);
     assert!(stopped.stdout.contains("TRIAL: SoftHSM2"), "{stopped:?}");
@@ -97,7 +97,7 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
     let dta = |line: &str| run_line(root, line);
     let [_east, west] = ["east", "west"].map(|name| trial(root, name));
 
-    let renamed = dta("found east --root . --public-authority localhost").failed(6);
+    let renamed = dta("init east --root . --public-authority localhost").failed(6);
     assert!(renamed.contains("is set up for localhost:"), "{renamed}");
 
     let issuer = format!("https://localhost:{}", free_port());
@@ -106,7 +106,7 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
     assert_eq!(dta(&ask).ok(), request);
     let other = dta("login request https://other.example --root .").failed(6);
     assert!(
-        other.contains(&format!("another request, for {issuer}")),
+        other.contains(&format!("a different request, for {issuer}")),
         "{other}"
     );
     fs::write(root.join("request"), forwarded(&request)).unwrap();
@@ -137,7 +137,7 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
     assert!(
         accept("east", "east")
             .failed(4)
-            .contains("but a login's request is expected")
+            .contains("but a login service's request is expected")
     );
 
     dta("login request https://localhost --name second --root . >second").ok();
@@ -158,8 +158,12 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
     };
     for (more, code, printed) in [
         ("east --yes", 2, "--single-dta"),
-        ("east east --yes", 4, "a second answer of the D-TA east"),
-        ("foreign west --yes", 4, "foreign answers another request"),
+        ("east east --yes", 4, "a second answer from the D-TA east"),
+        (
+            "foreign west --yes",
+            4,
+            "foreign is the answer to a different request",
+        ),
         ("east request --yes", 4, "`dta customer accept`"),
         ("east west", 2, "pass --yes"),
     ] {
@@ -247,7 +251,7 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
     let longer = dta("login request --permit-days 9 --root .");
     let advice = Vec::from_iter(longer.stderr.split_whitespace()).join(" ");
     assert!(
-        advice.contains("unless you only ask for more days"),
+        advice.contains("unless you are only raising --permit-days"),
         "{advice}"
     );
     let longer = longer.ok();
@@ -266,7 +270,7 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
     // The console shows the deadline once a D-TA is down.
     drop(west);
     verifier.signal(Signal::HUP);
-    let deadline = "00:00 UTC; logins then fail";
+    let deadline = "00:00 UTC; sign-ins then fail";
     wait_for("the outage", || {
         dta(&format!("user status {config}"))
             .ok()
@@ -341,11 +345,11 @@ fn a_customer_that_has_added_the_logins_key_does_not_pass_for_the_login() {
     let unasked = dta("customer accept request");
     assert_eq!(unasked.stdout, "");
     let shown = unasked.failed(2);
-    assert!(shown.contains("has other keys too"), "{shown}");
+    assert!(shown.contains("has other signing keys too"), "{shown}");
     assert!(shown.contains(keyid), "{shown}");
     dta("customer accept request --yes").ok();
     let again = dta("customer accept request");
-    assert!(again.stderr.contains("nothing is changed"), "{again:?}");
+    assert!(again.stderr.contains("Nothing was changed"), "{again:?}");
     assert!(again.stderr.contains(keyid), "{again:?}");
 }
 
@@ -364,8 +368,8 @@ fn a_changed_request_is_answered_only_after_its_difference_is_shown_and_accepted
     for (arguments, asked, before) in [
         (
             "https://a.example --customer shop --permit-days 31",
-            "replies      always sealed to the caller",
-            "not always sealed",
+            "replies      always encrypted to the caller",
+            "not always encrypted",
         ),
         (
             "https://a.example --customer shop --permit-days 1",
@@ -379,18 +383,18 @@ fn a_changed_request_is_answered_only_after_its_difference_is_shown_and_accepted
         ),
         (
             "https://b.example --customer mall --permit-days 1",
-            "name         shop, though it calls itself mall",
+            "name         shop, although the request proposes mall",
             "shop",
         ),
     ] {
         ask_anew(root, arguments);
-        let difference = format!("{asked}\n    until now  {before}\n");
+        let difference = format!("{asked}\n    currently  {before}\n");
         let in_force = policy();
         let unasked = dta(accept);
         assert_eq!(unasked.stdout, "");
         let shown = unasked.failed(2);
         assert!(shown.contains(&difference), "{shown}");
-        assert_eq!(shown.matches("until now").count(), 1, "{shown}");
+        assert_eq!(shown.matches("currently").count(), 1, "{shown}");
 
         let mut declined = attended(root, accept);
         declined.expect(asked).answer("[y/N] ", "n");
@@ -401,7 +405,7 @@ fn a_changed_request_is_answered_only_after_its_difference_is_shown_and_accepted
         let mut agreed = attended(root, accept);
         agreed.answer("[y/N] ", "y").expect("LOGIN ANSWER");
         assert_eq!(agreed.end().code, 0);
-        assert!(dta(accept).stderr.contains("nothing is changed"));
+        assert!(dta(accept).stderr.contains("Nothing was changed"));
     }
     let granted = policy();
     assert_eq!(granted["permit_window_days"], 1);
@@ -420,7 +424,7 @@ fn a_changed_request_is_answered_only_after_its_difference_is_shown_and_accepted
     fs::remove_file(root.join("etc/dta/login/customer.key")).unwrap();
     ask_anew(root, "https://b.example --customer mall --permit-days 1");
     let refusal = dta(&format!("{accept} --yes")).failed(6);
-    assert!(refusal.contains("with another signing key"), "{refusal}");
+    assert!(refusal.contains("has a different signing key"), "{refusal}");
 }
 
 #[test]
@@ -454,7 +458,7 @@ fn a_request_that_the_d_ta_would_not_serve_gets_no_answer() {
     let key = client::config::read_signing_key(&root.join(key)).unwrap();
     fs::write(root.join("mall.pub"), key.verifying_key().to_pem()).unwrap();
     dta("customer add mall --key mall.pub --role enrol").ok();
-    is_refused("mall", "lacks the role permit");
+    is_refused("mall", "is missing the role permit");
 }
 
 #[test]
@@ -491,12 +495,12 @@ fn a_start_that_was_interrupted_invites_the_first_administrator_and_a_finished_o
 
     let invites_nobody = || {
         let mut again = attended(root, &begin);
-        again.expect("The login is set up, so this command has invited nobody");
+        again.expect("The login service is already set up, so nobody was invited");
         again.expect("dta user add NAME --group admins");
         assert_eq!(again.end().code, 0);
         let other = dta(&format!("{begin} --admin mallory --json"));
         assert!(other.stdout.contains(r#""invitation":null"#), "{other:?}");
-        assert!(other.failed(6).contains("--admin cannot take effect"));
+        assert!(other.failed(6).contains("--admin can no longer be applied"));
         assert_eq!(json(user("list --json")).as_array().unwrap().len(), 1);
     };
     invites_nobody();
@@ -515,7 +519,7 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
     for name in ["ann", "ben"] {
         run_line(root, &format!("holder new {name} --passphrase-file pass")).ok();
     }
-    let found = || attended(root, "found east --root .");
+    let found = || attended(root, "init east --root .");
     let mut first = found();
     first.answer("host name", &format!("localhost:{}", free_port()));
     first
@@ -528,7 +532,7 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
     second.expect("It is set up in");
     second.answer("holder 1: ", "ann.pub").expect("error: ");
     second.answer("holder 1: ", "ann");
-    second.answer("ann.holder.pub exists already. Use that key? [y/N] ", "n");
+    second.answer("ann.holder.pub already exists. Use that key? [y/N] ", "n");
     second.answer("holder 1: ", "ann.holder.pub");
     second
         .answer("holder 2", "./ann.holder.pub")
@@ -547,26 +551,22 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
         .expect("Approvers sign")
         .answer("approver 1 (Enter: none): ", "");
     second
-        .expect("No domain set")
+        .expect("The plan has no recovery quorum")
         .expect("2 of 2 holders unlock");
-    second.answer("by this plan? [y/N] ", "n");
+    second.answer("with this plan? [y/N] ", "n");
     assert_eq!(second.end().code, 4);
     assert_eq!(
         fs::read_dir(root.join("var/lib/dta/east")).unwrap().count(),
         0
     );
-    let other = run_line(
-        root,
-        "found east --root . --holder-pub ann.holder.pub --yes",
-    )
-    .failed(6);
+    let other = run_line(root, "init east --root . --holder-pub ann.holder.pub --yes").failed(6);
     assert!(
-        other.contains("east-plan.toml holds another plan"),
+        other.contains("east-plan.toml does not match --holder-pub"),
         "{other}"
     );
 
     let mut overtaken = found();
-    overtaken.expect("by this plan? [y/N] ");
+    overtaken.expect("with this plan? [y/N] ");
     let plan = fs::read_to_string(root.join("east-plan.toml")).unwrap();
     let weaker = plan.replace("\nm = 2", "\nm = 1");
     assert_ne!(weaker, plan);
@@ -577,7 +577,7 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
     fs::write(root.join("east-plan.toml"), plan).unwrap();
 
     let mut third = found();
-    third.answer("by this plan? [y/N] ", "y");
+    third.answer("with this plan? [y/N] ", "y");
     for name in ["ann", "ben"] {
         if name == "ben" {
             third.answer("then leave the keyboard", "");
@@ -591,13 +591,13 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
             .answer("PIN:", "");
     }
     third
-        .expect("The D-TA exists")
+        .expect("The D-TA is initialised")
         .expect("dta ceremony verify");
     assert_eq!(third.end().code, WAITING);
 
     let _servers = start_dta(root, "east");
     assert!(
-        run_line(root, "found east --root .")
+        run_line(root, "init east --root .")
             .failed(3)
             .contains("0 of 2 shares")
     );
@@ -612,18 +612,18 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
     assert_eq!(last.end().code, 0);
 
     fs::rename(root.join("var/lib/dta/east"), root.join("unmounted")).unwrap();
-    let refusal = run_line(root, "found east --root . --yes").failed(6);
+    let refusal = run_line(root, "init east --root . --yes").failed(6);
     assert!(refusal.contains("has run before"), "{refusal}");
 }
 
 #[test]
 fn a_founding_that_is_killed_in_its_ceremony_is_finished_and_verified_by_the_same_command() {
-    for step in ["[12/16]", "[15/16]", "The D-TA exists"] {
+    for step in ["[12/16]", "[15/16]", "The D-TA is initialised"] {
         let directory = directory();
         let root = directory.path();
         let port = free_port();
         let found =
-            format!("found east --public-authority localhost:{port} {SCRIPTED} --new-holder ann");
+            format!("init east --public-authority localhost:{port} {SCRIPTED} --new-holder ann");
         let mut killed = command(root, &found);
         let mut killed = killed
             .process_group(0)
@@ -641,7 +641,7 @@ fn a_founding_that_is_killed_in_its_ceremony_is_finished_and_verified_by_the_sam
 
         let again = run_line(root, &found);
         assert!(
-            (printed + &again.stdout).contains("it records every step"),
+            (printed + &again.stdout).contains("the transcript records every step"),
             "{step}: {again:?}"
         );
         assert!(again.failed(WAITING).contains("not running yet"));

@@ -46,7 +46,7 @@ fn setup_and_the_steps_that_it_names_lead_to_a_share() {
         .lines()
         .filter_map(|line| line.trim().strip_prefix("try: dta "))
         .collect();
-    assert_eq!(steps, [format!("found east --root {}", root.display())]);
+    assert_eq!(steps, [format!("init east --root {}", root.display())]);
     let keyboard = "--new-holder alice --passphrase-file pass --out ceremony --yes";
     run_line(root, &format!("{} {keyboard}", steps[0]))
         .failed(crate::instances::guided_setup::WAITING);
@@ -93,7 +93,7 @@ fn setup_and_the_steps_that_it_names_lead_to_a_share() {
     wait_for("the doctor", || {
         run_line(root, "doctor --root .")
             .stdout
-            .contains("it is issuing")
+            .contains("the D-TA is issuing")
     });
     run_line(root, "backup east --root .").ok();
     doctor_says(&[], 0, "is served");
@@ -133,8 +133,8 @@ fn setup_and_the_steps_that_it_names_lead_to_a_share() {
         "{printed}"
     );
 
-    run_line(root, "ping authority --site east --root .").ok();
-    let refused = run_line(root, "ping authority --site west --root .").failed(2);
+    run_line(root, "ping authority --instance east --root .").ok();
+    let refused = run_line(root, "ping authority --instance west --root .").failed(2);
     assert!(refused.contains("name one of: east"), "{refused}");
 
     authority.terminate();
@@ -204,7 +204,7 @@ fn the_doctor_names_each_mistake_with_what_to_do() {
         (
             "sed -i s,/authority.sock,/other.sock, proxy.toml",
             "configuration",
-            "is not `proxy_socket`",
+            "does not match `proxy_socket`",
         ),
         (
             "sed -i s/1:8443/1:9443/ proxy.toml",
@@ -266,7 +266,7 @@ fn ping_tells_a_live_verifier_or_portal_from_a_frozen_or_stopped_one() {
             let ping = || instance.run(&format!("ping {role} --config {ETC}/{role}.toml"));
             let silence = format!("no {role} answers on");
             wait_for("an answer", || {
-                ping().stdout == format!("dta {role} answers\n")
+                ping().stdout == format!("dta {role} is responding\n")
             });
             server.signal(Signal::STOP);
             assert!(ping().failed(1).contains(&silence));
@@ -470,7 +470,7 @@ fn the_demo_leaves_a_directory_alone_that_is_not_its_own() {
         assert!(
             run_line(directory.path(), &format!("demo {flag} --dir \"$PWD\""))
                 .failed(1)
-                .contains("files that no demo made")
+                .contains("files that the demo did not create")
         );
     }
     assert!(directory.path().join("thesis").exists());

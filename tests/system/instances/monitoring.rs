@@ -33,7 +33,7 @@ pub(crate) fn names_in_file(path: &str, start: &str) -> BTreeSet<String> {
     names_with_prefix(&fs::read_to_string(path).unwrap(), start)
 }
 
-const REFERENCE: &str = "docs/reference/site/metrics.md";
+const REFERENCE: &str = "docs/reference/operations/metrics.md";
 
 /// The metrics that this section of the reference names.
 pub(crate) fn metrics_under(heading: &str) -> BTreeSet<String> {
@@ -87,8 +87,8 @@ fn every_alert_fires_when_it_should_and_not_before() {
     );
     for page in [
         REFERENCE,
-        "docs/reference/dta/repair.md",
-        "docs/guide/site/monitoring.md",
+        "docs/reference/operations/troubleshooting.md",
+        "docs/guide/operations/monitoring.md",
     ] {
         assert!(alerts.is_superset(&names_in_file(page, "Dta")), "{page}");
     }
@@ -122,14 +122,14 @@ fn the_metrics_count_what_happened_are_documented_and_name_nobody() {
             "{text}"
         );
     }
-    // Only a D-TA that `dta found` has laid out has a backup folder. `maintenance` reads those three.
+    // Only a D-TA that `dta init` has laid out has a backup folder. `maintenance` reads those three.
     let of_the_folder =
         " dta_backup_folder_age_seconds dta_backup_copy_age_seconds dta_backup_outdated";
     let served = names_with_prefix(&(texts.concat() + of_the_folder), "dta_");
     assert_eq!(served, metrics_under("Metrics"));
     // Another test checks the login's table against what the login service serves.
     assert!(
-        (&served | &metrics_under("The login's metrics"))
+        (&served | &metrics_under("The login service's metrics"))
             .is_superset(&names_in_file("packaging/monitoring/alerts.yml", "dta_"))
     );
 }
@@ -172,7 +172,7 @@ fn prometheus_answers_every_query_of_the_dashboard_and_raises_the_alert() {
                 .is_some_and(|(_, body)| body.contains(wanted))
         });
     };
-    let login = metrics_under("The login's metrics");
+    let login = metrics_under("The login service's metrics");
     for target in targets
         .clone()
         .filter(|target| !target["expr"].to_string().contains("(result)"))

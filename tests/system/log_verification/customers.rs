@@ -103,10 +103,7 @@ fn the_auditor_is_shown_the_accepted_fork(dta: &Dta, acme: &TestCustomer) {
     };
 
     let printed = verify_against(dta, &given).ok();
-    assert_contains(
-        &printed,
-        &format!("the place of the one in {given}/old-logs/"),
-    );
+    assert_contains(&printed, &format!("replaces the one in {given}/old-logs/"));
     assert_contains(&printed, "this log does not contain the checkpoint of");
     assert_contains(&printed, "the proof is valid: ");
 
@@ -225,7 +222,7 @@ fn a_request_without_a_note_is_an_alarm_once_its_key_is_declared_and_until_it_is
         acme.request("log --declare acme").failed(2),
         "is not a key id",
     );
-    let undeclared = format!("the signing key {keyid} is not declared");
+    let undeclared = format!("the signing key {keyid} was not registered with --declare");
     assert_contains(
         acme.request("log").stderr,
         &format!("warning: {undeclared}"),
@@ -283,7 +280,7 @@ fn a_request_without_a_note_is_an_alarm_once_its_key_is_declared_and_until_it_is
     acme.request("log --acknowledge").failed(4);
     // An alarm outranks a lost declaration.
     let lost = "mv seen/declared-keys .; trap 'mv declared-keys seen' EXIT; dta request log --require-declared";
-    assert_contains(acme.sh(lost).failed(4), "is not declared");
+    assert_contains(acme.sh(lost).failed(4), "was not registered with --declare");
     dta.sh("dta lock").ok();
     assert_contains(acme.request("log").failed(4), "cannot be read");
     dta.unlock(&[1]);
@@ -597,7 +594,7 @@ fn no_request_waits_for_a_proof_or_a_note_that_cannot_be_had() {
 
     acme.sh("mv seen/notes notes; touch seen/notes").ok();
     let revoked = acme.request(&format!("revoke --identity {:?}", new_identity()));
-    assert_contains(&revoked.stderr, "this request is not noted");
+    assert_contains(&revoked.stderr, "this request was not recorded");
     revoked.ok();
     acme.sh("rm seen/notes; mv notes seen").ok();
     // The writer has derived a wider tile since.

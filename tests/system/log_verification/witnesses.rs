@@ -131,7 +131,7 @@ fn a_follower_has_a_witness_cosign_until_the_log_forks() {
     );
 
     for (status, why) in [
-        (200, "answers without a cosignature by that key"),
+        (200, "response contains no cosignature by that key"),
         (404, "a web server's error page (status 404)"),
     ] {
         let flags = format!("--dir one --witness witness.vkey {url}/{status}");

@@ -58,7 +58,7 @@ fn openid_client_gets_tokens_for_an_api_and_jose_checks_them() {
             "already the resource of orders",
         ),
         ("shop --claim sub staff root", "is a registered claim"),
-        ("stock --client-credentials", "needs `may_call`"),
+        ("stock --client-credentials", "requires `may_call`"),
     ] {
         let output = instance.run(&format!("app set {change}"));
         assert!(
@@ -70,7 +70,7 @@ fn openid_client_gets_tokens_for_an_api_and_jose_checks_them() {
     for (change, doubt) in [
         (
             "set shop --claim role Staff Viewer",
-            "`claims`: no user has the group \"Staff\" so far; did you mean \"staff\"?",
+            "`claims`: no user is in the group \"Staff\" yet; did you mean \"staff\"?",
         ),
         (
             "remove stock",

@@ -126,7 +126,8 @@ fn a_command_says_which_edits_of_the_file_it_puts_in_force_and_revives_no_secret
     instance.write(&file(), &instance.read(&file()).replace("First", "Second"));
 
     let printed = instance.run(&format!("app add blog {REDIRECT}")).stderr;
-    let note = "edits of verifier.toml in force:\nchange shop\n  name: \"First\" -> \"Second\"\n";
+    let note =
+        "applies these edits of verifier.toml:\nchange shop\n  name: \"First\" -> \"Second\"\n";
     assert!(printed.contains(note), "{printed}");
     assert_eq!(instance.json("app list")[0], renewed[0]);
     assert_eq!(instance.json("user status")["unapplied"], json!(["wiki"]));
@@ -168,7 +169,7 @@ fn a_command_asks_before_an_edit_of_the_file_undoes_a_change_from_elsewhere() {
     instance.write(&file(), &instance.read(&file()).replace("First", "Edited"));
 
     let mut adding = at_a_terminal(&instance, &format!("app add blog {REDIRECT}"));
-    let question = "Put these edits in force? [y/N]";
+    let question = "Apply these edits? [y/N]";
     adding
         .expect(r#"name: "Second" -> "Edited" (undoes"#)
         .expect(question);
@@ -190,7 +191,7 @@ fn a_command_asks_before_an_edit_of_the_file_undoes_a_change_from_elsewhere() {
     wait_for("the warning", || {
         verifier
             .log()
-            .contains("has undone a change from elsewhere")
+            .contains("has overwritten a change made elsewhere")
     });
     assert_eq!(
         last_event(&instance)["detail"],

@@ -259,7 +259,7 @@ fn tls_1_2_is_refused_until_it_is_allowed() {
 #[test]
 fn the_logout_address_of_grafanas_guide_leads_back_to_it() {
     let instance = LoginInstance::start();
-    let guide = std::fs::read_to_string("docs/reference/applications/grafana.md").unwrap();
+    let guide = std::fs::read_to_string("docs/reference/applications/recipes.md").unwrap();
     let after = |start| {
         guide
             .lines()

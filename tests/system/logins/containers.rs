@@ -98,7 +98,7 @@ fn plain_http_is_for_the_listed_proxies_alone_and_no_reload_opens_it_to_others()
         ),
         (
             "internal = { names = ['a'], callers = [] }",
-            "one of its `callers`",
+            "one in `callers`",
         ),
         (
             "internal = { names = ['http://a/'], callers = ['::1'] }",
@@ -137,7 +137,7 @@ fn plain_http_is_for_the_listed_proxies_alone_and_no_reload_opens_it_to_others()
     wait_for("the refusal of the reload", || {
         portal
             .log()
-            .contains("the new settings do not fit the old listen")
+            .contains("the new settings conflict with the old listen")
     });
     only_the_proxy_is_served();
     assert!(portal.log().contains("refused plain HTTP"));
@@ -157,7 +157,7 @@ fn a_listed_application_redeems_a_code_by_an_internal_name_and_gets_nothing_else
 
     speak_plainly(&mut instance, BEHIND);
     has(&get(APPLICATION, "/jwks", inside), 403, "not a listed");
-    has(&get(PROXY, "/jwks", inside), 421, "this is served at");
+    has(&get(PROXY, "/jwks", inside), 421, "this service is at");
 
     speak_plainly(&mut instance, &format!("{BEHIND}\n{INTERNAL}"));
     let found = json_of(&get(
@@ -192,11 +192,11 @@ fn a_listed_application_redeems_a_code_by_an_internal_name_and_gets_nothing_else
 
     for path in ["/", "/authorize", "/api/context"] {
         has(&get(APPLICATION, path, inside), 403, "not a listed");
-        has(&get(PROXY, path, inside), 421, "this is served at");
+        has(&get(PROXY, path, inside), 421, "this service is at");
     }
     has(&get(APPLICATION, "/jwks", &public), 403, "not a listed");
     let passed_on = format!("{inside}\r\nx-forwarded-for: 192.0.2.1");
-    has(&get(PROXY, "/jwks", &passed_on), 421, "this is served at");
+    has(&get(PROXY, "/jwks", &passed_on), 421, "this service is at");
     let posing = format!("{inside}\r\nx-forwarded-for: 127.0.0.3");
     has(&get(UNLISTED_CALLER, "/jwks", &posing), 403, "not a listed");
 }

@@ -242,7 +242,7 @@ fn a_certificate_that_psql_takes_works_or_is_refused_with_a_command_that_mends_i
         (
             with("basicConstraints=CA:FALSE"),
             "ca",
-            Some("lacks localhost as an alternative name"),
+            Some("does not list localhost as an alternative name"),
         ),
         (marked, "ca", Some("must have CA:FALSE")),
     ] {
@@ -279,6 +279,10 @@ fn a_certificate_that_psql_takes_works_or_is_refused_with_a_command_that_mends_i
         ));
         let printed = instance.run(&format!("doctor login --root {root}")).stdout;
         assert!(printed.contains("database"), "{printed}");
-        assert_eq!(printed.contains("any public CA"), warns, "{printed}");
+        assert_eq!(
+            printed.contains("any public or system CA"),
+            warns,
+            "{printed}"
+        );
     }
 }

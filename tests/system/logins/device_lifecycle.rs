@@ -39,7 +39,7 @@ mod smoke {
             instance
                 .log_in("alice", "pin")
                 .ok()
-                .contains("since the last login: 1")
+                .contains("since the last sign-in: 1")
         );
         for (pin, printed) in [
             ("wrong-pin", "device: 2"),
@@ -143,7 +143,7 @@ fn a_revoked_device_stays_out_with_yesterdays_database_and_one_d_ta_down() {
         instance
             .run("user status")
             .stdout
-            .contains("all revocations of one;")
+            .contains("the revocation list of one;")
     });
     instance.log_in("bob", "pin").failed(1);
     instance.run("user resume").ok();

@@ -103,8 +103,8 @@ fn revocation_reaches_a_member_that_was_away(instance: &mut LoginInstance, three
     let doctor = instance.run("doctor --root .").stdout;
     assert!(
         doctor.contains("D-TA three")
-            && doctor.contains("no more parties may be away")
-            && doctor.contains("everybody is covered until")
+            && doctor.contains("tolerates no more outages")
+            && doctor.contains("all devices have time permits until")
             && !doctor.contains("nobody can enrol"),
         "{doctor}"
     );
@@ -147,7 +147,7 @@ fn restore_waits_for_t_lists_and_a_start_makes_do_with_one(
         "{status}"
     );
     assert!(
-        status.contains("too few parties have sent their revocations")
+        status.contains("too few D-TAs have sent their revocation lists")
             && status.contains("nobody can enrol without 1 more"),
         "{status}"
     );

@@ -30,7 +30,7 @@ fn setup_requires_the_proof_and_the_doctor_warns_without_it() {
         instance
             .run("doctor --root .")
             .stdout
-            .contains("ten guesses a month")
+            .contains("ten PIN guesses a month")
     };
     assert!(!warns(&instance));
     instance.configure("verifier", "require_proof = false");

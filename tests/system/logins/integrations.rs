@@ -288,7 +288,7 @@ fn a_renamed_user_keeps_sub_and_devices_and_a_removed_one_leaves_nothing_to_inhe
 
     let twin = instance.run("user add alice --email ALICE@example.com");
     assert!(
-        twin.code == 0 && twin.stderr.contains("same mail address as alicia"),
+        twin.code == 0 && twin.stderr.contains("same email address as alicia"),
         "{twin:?}"
     );
     assert!(

@@ -16,7 +16,7 @@ use crate::common::process::{ServerProcess, children_of, free_port, run, wait_fo
 use crate::common::{pki, write_private};
 use crate::guides::{read_guide, sh_blocks, shell};
 
-const GUIDE: &str = "guide/login/several-machines.md";
+const GUIDE: &str = "reference/login/several-machines.md";
 
 pub(super) fn phone(instance: &LoginInstance, name: &str) -> SimulatedPhone {
     SimulatedPhone::enrol(
@@ -161,7 +161,7 @@ fn three_machines_decide_as_one() {
         instance
             .run("doctor --root .")
             .ok()
-            .contains("3 running, all alike")
+            .contains("3 running, with the same release and settings")
             && !differ()
     );
     instance.configure("verifier", "third_factor = true");
@@ -516,14 +516,11 @@ fn a_login_is_set_up_on_postgres_by_hand_and_moves_back_as_the_reference_says() 
     let by_hand = read_guide("reference/by-hand/login.md");
     let (_, first_machine) = by_hand.split_once("## On PostgreSQL").unwrap();
     let (second_machine, fail_over) = after.split_once("## Failover").unwrap();
-    let pages: [&str; 6] = [
-        &before,
-        first_machine,
-        second_machine,
-        &read_guide("reference/applications/tables.md"),
-        fail_over,
-        &read_guide("reference/login/postgresql.md"),
-    ];
+    let applications = read_guide("reference/applications/openid-connect.md");
+    let (_, tables) = applications
+        .split_once("## Applications in the database and in files")
+        .unwrap();
+    let pages: [&str; 5] = [&before, first_machine, second_machine, tables, fail_over];
 
     follow_on_two_machines(&sh_blocks(&pages.concat()));
 }

@@ -157,7 +157,7 @@ fn an_application_is_changed_once_for_all_machines_and_a_stale_file_changes_none
     assert!(
         two.run(&instance, "app list")
             .stderr
-            .contains("for wiki, the [[app]] tables")
+            .contains("[[app]] tables for wiki differ")
     );
     assert_eq!(odd_ones(&instance), [(); 0].map(|()| json!(null)));
 
@@ -168,7 +168,7 @@ fn an_application_is_changed_once_for_all_machines_and_a_stale_file_changes_none
     assert!(alice.is_still_in());
     assert!(
         two.first_server_log()
-            .contains("the change is not in force"),
+            .contains("the change is not in effect"),
         "{}",
         two.first_server_log()
     );
@@ -239,14 +239,14 @@ fn a_new_signing_key_takes_over_once_a_d_ta_accepts_it_and_every_verifier_has_it
     wait_for("the D-TAs", || {
         two.run(&instance, "user status")
             .stdout
-            .contains("one: answers")
+            .contains("one: healthy")
     });
     two.reload_with(&instance, &two.file(&instance));
     let printed = two.run(&instance, "user status").failed(1);
     assert!(
         printed.contains("at this machine")
-            && printed.contains("these verifiers serve")
-            && printed.contains("signing key is not the site's"),
+            && printed.contains("these verifiers last reported that they are available")
+            && printed.contains("signing key differs from the login service's"),
         "{printed}"
     );
     assert!(
@@ -255,10 +255,9 @@ fn a_new_signing_key_takes_over_once_a_d_ta_accepts_it_and_every_verifier_has_it
             .contains("signing key")
     );
     assert!(
-        instance
-            .run("user status")
-            .ok()
-            .contains("serves nobody (signing-key), and differs from the others in key_file")
+        instance.run("user status").ok().contains(
+            "refuses all requests (signing-key), and differs from the others in key_file"
+        )
     );
     // The wrong one is alone while the right one restarts.
     instance.verifier.take().unwrap().terminate();
@@ -355,7 +354,7 @@ fn whichever_setting_is_wrong_at_one_verifier_of_three_the_others_serve_and_name
         .and_then(|seed| seed.parse().ok());
     let seed: u128 = given.unwrap_or_else(|| u128::from_le_bytes(random()));
     println!("PROPTEST_RNG_SEED={seed}");
-    let rng = |key: &str| base::sha256(format!("{seed} {key}").as_bytes()).0;
+    let shuffle_key = |key: &str| base::sha256(format!("{seed} {key}").as_bytes()).0;
     let instance = LoginInstance::prepare("https")
         .with_postgres(true)
         .running();
@@ -363,7 +362,7 @@ fn whichever_setting_is_wrong_at_one_verifier_of_three_the_others_serve_and_name
     let [right, mut odd] = ["two", "three"].map(|root| LoginMachine::join(&instance, root));
     let other = TestCustomer::register(&[&instance.dtas[0], &instance.dtas[1]], "other");
     let mut cases = wrong_values(&instance, &other);
-    cases.sort_by_key(|(key, _)| rng(key));
+    cases.sort_by_key(|(key, _)| shuffle_key(key));
     let own = "portal_socket portal_users operator_socket state_dir database monitor_listen monitor_callers";
     assert_eq!(
         BTreeSet::from_iter(cases.iter().map(|(key, _)| *key).chain(own.split(' '))),
@@ -392,7 +391,7 @@ fn whichever_setting_is_wrong_at_one_verifier_of_three_the_others_serve_and_name
             let mut wrong: toml::Table = good.parse().unwrap();
             wrong.extend(lines.parse::<toml::Table>().unwrap());
             // A reload with other tables is how an operator changes the applications.
-            let by_restart = *key == "app" || rng(key)[31] % 2 == 0;
+            let by_restart = *key == "app" || shuffle_key(key)[31] % 2 == 0;
             let mut give = |file: &str| match by_restart {
                 true => odd.restart_with(&instance, file),
                 false => odd.reload_with(&instance, file),
@@ -436,7 +435,7 @@ fn a_dump_is_noticed_by_a_verifier_with_an_empty_disk() {
             .as_ref()
             .unwrap()
             .log()
-            .contains("cannot know whether")
+            .contains("cannot detect a rollback")
     );
     assert!(alice.is_still_in());
 

@@ -13,7 +13,7 @@ use crate::common::{Dta, write_private};
 
 const DAY: i64 = 86_400;
 pub(super) const NOBODY_ENROLS: &str = "warning: nobody can enrol right now";
-pub(super) const RUN_OUT: &str = "have run out for 1 device, which cannot log in";
+pub(super) const RUN_OUT: &str = "have run out for 1 device, which cannot sign in";
 
 #[test]
 fn logins_outlast_a_weekend_and_only_refreshes_outlast_the_permits() {
@@ -40,7 +40,7 @@ fn logins_outlast_a_weekend_and_only_refreshes_outlast_the_permits() {
         .as_i64()
         .unwrap();
     let deadline = format!(
-        "until {}; logins then fail",
+        "until {}; sign-ins then fail",
         login::email::format_time(until)
     );
     let status = instance.run("status login --root .").ok();
@@ -80,7 +80,7 @@ fn logins_outlast_a_weekend_and_only_refreshes_outlast_the_permits() {
         has_line(&doctor.stdout, "FAIL permits", RUN_OUT),
         "{doctor:?}"
     );
-    assert!(!doctor.stdout.contains("people can log in"), "{doctor:?}");
+    assert!(!doctor.stdout.contains("people can sign in"), "{doctor:?}");
     doctor.failed(1);
 
     // The log has gone unchecked because the D-TA is sealed, and not because it is old.
@@ -164,7 +164,7 @@ fn a_verifier_on_postgres_finds_for_itself_whether_a_d_ta_that_answers_gives_per
     };
 
     for status in at_both() {
-        assert!(status.stdout.contains("two: answers"), "{status:?}");
+        assert!(status.stdout.contains("two: healthy"), "{status:?}");
         assert!(status.failed(1).contains(RUN_OUT));
     }
     for port in [instance.port, other.port] {

@@ -67,7 +67,10 @@ fn a_portal_serves_its_own_host_and_audience_within_each_callers_limit() {
 
 #[test]
 fn a_balancers_error_page_is_no_break_in_and_hides_none() {
-    for (first, exit, printed) in [(502, 1, "502 Bad Gateway"), (200, 4, "these differ: /\n")] {
+    for (first, exit, printed) in [
+        (502, 1, "502 Bad Gateway"),
+        (200, 4, "these files differ: /\n"),
+    ] {
         let balancer = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://localhost:{}", balancer.local_addr().unwrap().port());
         std::thread::spawn(move || {
@@ -92,7 +95,7 @@ fn nothing_ordinary_stops_them_and_whoever_watches_knows() {
     instance.add_enrolled_user("alice");
     instance.run("user invite alice").ok();
     let mut served = names_with_prefix(&instance.monitor_replies("/metrics").concat(), "dta_");
-    let documented = metrics_under("The login's metrics");
+    let documented = metrics_under("The login service's metrics");
     let is_new = served.insert("dta_login_dtas_spare".to_owned());
     assert!(is_new, "only a group has this gauge");
     for gauge in ["dta_login_verifiers", "dta_login_verifiers_differ"] {
@@ -112,7 +115,7 @@ fn nothing_ordinary_stops_them_and_whoever_watches_knows() {
         instance
             .run("doctor --root .")
             .ok()
-            .contains("everybody is covered until")
+            .contains("all devices have time permits until")
     );
 
     let health_is = |instance: &LoginInstance, wanted: &str| {

@@ -1,4 +1,4 @@
-//! A new master key for the login, as docs/reference/login/keys.md has it.
+//! A new master key for the login, as docs/guide/login/new-key.md has it.
 
 use serde_json::json;
 
@@ -118,7 +118,10 @@ fn a_device_moves_at_its_next_login_unless_a_d_ta_is_away() {
     instance.start_verifier();
     let kept =
         instance.run("device login --device ben.device --pin-file pin --new-pin-file missing");
-    assert!(kept.stderr.contains("another time"), "{kept:?}");
+    assert!(
+        kept.stderr.contains("moves to the new key later"),
+        "{kept:?}"
+    );
     kept.ok();
     instance.write(&file, &settings);
 

@@ -30,7 +30,8 @@ fn a_copy_of_the_key_raises_an_alarm_that_ends_no_login_and_stays_until_it_is_ac
     use_stolen_key(&instance);
     instance.start_verifier();
     let keyid = instance.customer.key.verifying_key().keyid();
-    let alarm = format!("somebody else has used the login's signing key {keyid} for 1 request");
+    let alarm =
+        format!("somebody else has used the login service's signing key {keyid} for 1 request");
     let gauge = |count| format!("\ndta_login_unknown_requests{{role=\"verifier\"}} {count}\n");
     wait_for("the lists", || instance.run("user status").code == 0);
     assert_contains(instance.run("user status").ok(), &alarm);
@@ -125,7 +126,7 @@ fn two_verifiers_on_postgres_take_new_keys_and_one_of_them_always_serves() {
     instance
         .run(&format!("login change --from {ETC} --root two --yes"))
         .ok();
-    assert_contains(instance.run(change).ok(), "The login has new keys");
+    assert_contains(instance.run(change).ok(), "The login service has new keys");
     other.servers[0] = None;
     other.start(&instance);
     for root in [".", "two"] {

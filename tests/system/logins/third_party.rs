@@ -118,7 +118,8 @@ fn an_old_form_gets_a_password_that_opens_nothing_else() {
 fn an_old_form_logs_in_through_slapd_by_the_guide() {
     let instance = LoginInstance::start();
     let port = free_port();
-    let guide = std::fs::read_to_string("docs/reference/applications/ldap.md").unwrap();
+    let guide = std::fs::read_to_string("docs/reference/applications/recipes.md").unwrap();
+    let (_, guide) = guide.split_once("## Password forms and LDAP").unwrap();
     let commands = String::from_iter(
         guide
             .split("```")
@@ -287,7 +288,7 @@ fn authlib() {
 }
 
 fn proxy_of_the_guide(instance: &LoginInstance, port: u16, _: &str) -> Command {
-    let guide = std::fs::read_to_string("docs/reference/applications/oauth2-proxy.md").unwrap();
+    let guide = std::fs::read_to_string("docs/reference/applications/recipes.md").unwrap();
     let config = guide
         .split("```")
         .find_map(|block| block.strip_prefix("toml"))

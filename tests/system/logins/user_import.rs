@@ -81,7 +81,7 @@ fn the_nightly_import_follows_slapd_and_its_failure_shows() {
     ));
 
     // The manual's script, with pages so small that there are several.
-    let manual = fs::read_to_string("docs/guide/login/import.md").unwrap();
+    let manual = fs::read_to_string("docs/reference/login/import.md").unwrap();
     let mut blocks = manual
         .split("```")
         .filter_map(|block| block.strip_prefix("text\n"));
@@ -141,7 +141,7 @@ fn the_nightly_import_follows_slapd_and_its_failure_shows() {
     assert!(
         import()
             .failed(4)
-            .contains("\"ben at example\" is not a mail address")
+            .contains("\"ben at example\" is not an email address")
     );
     assert_eq!(
         [
@@ -227,7 +227,7 @@ fn a_list_at_each_stated_limit_is_imported_and_one_beyond_is_refused_in_words() 
     printed(
         import(&posix_directory(100_000, 51), "--dry-run"),
         4,
-        "at most 5000000 groups together",
+        "at most 5000000 group memberships in total",
     );
     printed(
         import(&posix_directory(100_001, 1), "--dry-run"),

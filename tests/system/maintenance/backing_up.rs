@@ -30,7 +30,7 @@ fn a_change_is_backed_up_by_its_command_or_else_the_doctor_fails() {
     assert_eq!(json(added)["name"], "acme");
     assert_output_contains(
         east.findings("copy"),
-        "fail: the last one lacks the latest change",
+        "fail: the last off-site backup does not include the latest change",
     );
     east.copy();
 
@@ -53,7 +53,7 @@ fn a_change_is_backed_up_by_its_command_or_else_the_doctor_fails() {
     east.sh("mv hsm.toml etc/dta/east; dta lock").ok();
     assert_output_contains(
         east.sh("dta doctor --root .").stdout,
-        "lacks the latest change",
+        "does not include the latest change",
     );
     assert_output_contains(east.findings("backup"), "holders; dta unlock east");
 
@@ -71,7 +71,7 @@ fn a_change_is_backed_up_by_its_command_or_else_the_doctor_fails() {
     assert_output_contains(
         east.sh("dta backup copied --root . --began-with acme.pub")
             .failed(4),
-        "acme.pub names no backup",
+        "acme.pub does not name a backup",
     );
     east.sh(&format!(
         "truncate -s -1 $(ls {FOLDER}/*.backup | tail -n 1)"
@@ -79,7 +79,7 @@ fn a_change_is_backed_up_by_its_command_or_else_the_doctor_fails() {
     .ok();
     assert_output_contains(
         east.findings("backup"),
-        "warn: the last one is unfinished, damaged or gone",
+        "warn: the last backup is incomplete, damaged or missing",
     );
 }
 
@@ -130,14 +130,20 @@ fn a_wrong_clock_neither_hides_the_last_backup_nor_prunes_it_and_the_copy_loses_
     assert_eq!(sets(&east), 101);
 
     east.sh(&format!("rm -r {FOLDER}; dta backup")).ok();
-    assert_output_contains(east.try_copy().failed(4), "rename that copy");
+    assert_output_contains(east.try_copy().failed(4), "rename the off-site folder");
     east.sh("mv ../away/east ../away/east-before").ok();
     copy_and_note();
     east.sh("sed -i /--check/d etc/dta/east/copy-backup").ok();
-    assert_output_contains(east.findings("copy"), "a missing mount would count");
+    assert_output_contains(
+        east.findings("copy"),
+        "a missing mount would be recorded as an off-site backup",
+    );
     east.sh("sed -i 's/--backup.*N)\"//' etc/dta/east/copy-backup")
         .ok();
-    assert_output_contains(east.findings("copy"), "copy-backup erases from the copy");
+    assert_output_contains(
+        east.findings("copy"),
+        "copy-backup deletes files from the off-site backup",
+    );
 }
 
 #[test]
@@ -184,7 +190,7 @@ fn nothing_is_copied_into_a_missing_mount_or_over_a_later_backup() {
     assert_output_contains(east.try_copy().failed(4), "mount another machine's disk");
     east.sh("rmdir ../away; mv ../unmounted ../away").ok();
     east.begin_copy();
-    assert_output_contains(east.findings("copy"), "no backup has left this machine");
+    assert_output_contains(east.findings("copy"), "no backup has been copied off-site");
 
     // Neither a copy without its stamp nor one whose backup we have pruned is a later one.
     east.copy();
@@ -205,7 +211,7 @@ fn nothing_is_copied_into_a_missing_mount_or_over_a_later_backup() {
     assert_output_contains(
         east.sh("dta backup copied --root . --check ../away/east")
             .failed(4),
-        "which this machine lacks",
+        "which is not on this machine",
     );
     east.sh("diff -r before ../away/east").ok();
 }
@@ -255,12 +261,12 @@ fn a_person_is_asked_before_a_reshare_while_the_copy_is_failing() {
     };
 
     east.copy();
-    assert!(!by_script().contains("all the same"));
+    assert!(!by_script().contains("anyway"));
     east.sh(&format!("touch -d '3 days ago' {FOLDER}/last-copy"))
         .ok();
     assert_output_contains(
         by_script(),
-        "warning: No backup has left this machine for two days",
+        "warning: No backup has been copied off-site for two days",
     );
 
     east.copy();
@@ -272,8 +278,8 @@ fn a_person_is_asked_before_a_reshare_while_the_copy_is_failing() {
             term: "dumb",
         };
         let mut terminal = Pty::start(place, line);
-        terminal.expect("The off-site backup lacks the latest change");
-        terminal.answer("Reshare all the same?", "no");
+        terminal.expect("The off-site backup does not include the latest change");
+        terminal.answer("Reshare anyway?", "no");
         assert_eq!(terminal.end().code, 4);
         assert_output_contains(
             east.sh("dta ceremony reshare --show").failed(4),
@@ -290,7 +296,7 @@ fn a_person_is_asked_before_a_reshare_while_the_copy_is_failing() {
     let (before, _) = reshared.split_once("From now on").unwrap();
     assert_output_contains(
         before,
-        "Until a new backup is off-site, losing its disk can cost every master secret",
+        "Until a new backup is off-site, losing its disk can destroy every master secret",
     );
 }
 
@@ -309,7 +315,7 @@ fn an_hsm_that_cannot_be_backed_up_needs_a_domain_set_or_a_second_hsm() {
         let findings = east.findings("kept");
         assert_output_contains(
             &findings,
-            "cannot be backed up, and with it you would lose every master secret; add a domain set",
+            "cannot be backed up, and losing it would lose every master secret; add a recovery quorum (domain set)",
         );
         assert_output_contains(&findings, "--kept pin");
         assert!(!findings.contains("seal key"), "{findings}");
@@ -352,7 +358,7 @@ fn the_doctor_asks_for_each_item_until_it_is_kept_and_again_when_it_changes() {
     let first = keep_what_is_asked(&east);
     assert_eq!(first[1..], ["pin"]);
     let left = east.findings("kept");
-    assert_output_contains(&left, "warn: no drill has proved");
+    assert_output_contains(&left, "warn: no drill has verified");
     assert_output_contains(&left, "warn: the D-TA needs 1 of 1 shares");
     assert_eq!(left.lines().count(), 2, "{left}");
     assert_eq!(east.upkeep(), ["ok", "next"]);
@@ -388,14 +394,14 @@ fn the_doctor_asks_for_each_item_until_it_is_kept_and_again_when_it_changes() {
          dta ceremony drill --backup drill.backup --share own.share {key}"
     ))
     .ok();
-    assert_output_contains(east.findings("kept"), "ok: by your word");
+    assert_output_contains(east.findings("kept"), "ok: you have confirmed");
 
     east.servers.clear();
     east.sh("rm -r var/lib/dta-hsm/east/*").ok();
     let ways = east.findings("kept");
     assert_output_contains(
         &ways,
-        &format!("a backup of the HSM that has the seal key {}", second[0]),
+        &format!("an HSM backup that contains the seal key {}", second[0]),
     );
     assert!(!ways.contains("domain set"), "{ways}");
 }
@@ -424,7 +430,10 @@ fn only_a_drilled_domain_set_stands_in_for_the_seal_key_and_the_pin() {
          dta ceremony drill --record report.json"
     ))
     .ok();
-    assert_output_contains(east.findings("kept"), "ok: both sets have passed a drill");
+    assert_output_contains(
+        east.findings("kept"),
+        "ok: the unlock holders and the recovery quorum (domain set) have passed a drill",
+    );
 }
 
 #[test]

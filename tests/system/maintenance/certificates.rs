@@ -65,7 +65,7 @@ fn a_running_proxy_keeps_its_certificate_for_a_worse_one_and_the_doctor_says_why
     for (renewal, printed) in [
         (
             "certify tls issuing 80 $server; cat tls.crt",
-            "lacks the certificate of its issuer CN=issuing",
+            "does not include the certificate of its issuer CN=issuing",
         ),
         (
             "cp issuing.key lapsed.key; openssl req -new -key lapsed.key -subj /CN=issuing | openssl x509 -req -CA root.crt -CAkey root.key $(days -1) -extfile ca.ext | cat tls.crt -",
@@ -88,7 +88,7 @@ fn a_running_proxy_keeps_its_certificate_for_a_worse_one_and_the_doctor_says_why
         let found = east.findings("certificate");
         let keeps = "warn: the proxy still serves an old certificate, with";
         assert!(has_days(&found, keeps, 90), "{found}");
-        assert_output_contains(found, &format!("the new one {printed}"));
+        assert_output_contains(found, &format!("the new certificate {printed}"));
     }
     // Joined without a last line break.
     at_the_ca(
@@ -167,12 +167,12 @@ fn one_command_renews_and_certbot_can_call_it() {
         (
             "--tls-cert ../new.crt --force",
             4,
-            "lacks the certificate of its issuer",
+            "does not include the certificate of its issuer",
         ),
         (
             "--tls-cert ../elsewhere.crt --tls-key ../elsewhere.key",
             4,
-            "for none of these names: localhost",
+            "covers none of these names: localhost",
         ),
         (
             "--tls-cert ../foreign.pem --tls-key ../foreign.key",
@@ -182,7 +182,7 @@ fn one_command_renews_and_certbot_can_call_it() {
         (
             "--tls-cert ../foreign.pem --tls-key ../foreign.key --ca-file ../root.crt --force",
             4,
-            "--ca-file lacks the CA",
+            "--ca-file does not contain the CA",
         ),
         (
             "--tls-cert ../odd.pem --force",
@@ -213,7 +213,7 @@ fn one_command_renews_and_certbot_can_call_it() {
         (
             &format!("{whole} ../root.key"),
             1,
-            "belongs to no certificate",
+            "does not match any certificate",
         ),
     ] {
         assert_output_contains(install(flags).failed(code), printed);
@@ -225,7 +225,7 @@ fn one_command_renews_and_certbot_can_call_it() {
     ));
     // certbot calls its hooks for every certificate of the machine.
     at_the_ca(&east, "cp elsewhere.crt live/fullchain.pem");
-    assert_output_contains(east.sh(hook).ok(), "for none of these names");
+    assert_output_contains(east.sh(hook).ok(), "covers none of these names");
     at_the_ca(
         &east,
         "openssl pkcs12 -in new.p12 -nodes -passin pass: -out both.pem",
@@ -251,7 +251,10 @@ fn one_command_renews_and_certbot_can_call_it() {
         "no known CA verifies this chain",
     );
     east.sh("echo 'typo = 1' >>etc/dta/east/proxy.toml").ok();
-    assert_output_contains(east.sh(hook).stderr, "the proxy of east is not renewed");
+    assert_output_contains(
+        east.sh(hook).stderr,
+        "the certificate of the proxy of east was not renewed",
+    );
 }
 
 #[test]
@@ -304,7 +307,7 @@ fn the_doctor_checks_the_consoles_certificate_and_a_new_ca_reaches_the_login_in_
     wait_for("the refusal", || {
         login
             .findings("D-TA")
-            .contains("pass that to `dta login change --site login")
+            .contains("pass the file to `dta login change --instance login")
     });
     west.answer();
     assert_output_contains(
@@ -317,7 +320,7 @@ fn the_doctor_checks_the_consoles_certificate_and_a_new_ca_reaches_the_login_in_
         login
             .sh("dta login change ../west.answer --root . --yes")
             .ok(),
-        "another address, CA or node key",
+        "a new address, CA or node key",
     );
     login.enrol("add", "bob");
 }
@@ -335,7 +338,7 @@ fn a_restore_refuses_a_certificate_without_the_issuer_that_the_old_one_had() {
     assert_output_contains(
         east.sh(&format!("{restore} --tls-cert ../tls.crt"))
             .failed(4),
-        "lacks the certificate of its issuer",
+        "does not include the certificate of its issuer",
     );
     east.sh(&restore).failed(WAITING);
     assert!(east.root.join("etc/dta/east/ca.pem").exists());
@@ -350,6 +353,6 @@ fn a_restore_refuses_a_certificate_without_the_issuer_that_the_old_one_had() {
         dta certificate install --root . --tls-cert ../bare.crt --tls-key ../bare.key"#;
     assert_output_contains(
         east.sh(renew).failed(4),
-        "lacks the certificate of its issuer",
+        "does not include the certificate of its issuer",
     );
 }

@@ -12,7 +12,7 @@ fn a_corrected_flag_takes_effect_before_the_founding_and_is_refused_after_it() {
         .ok();
     let root = east.root.clone();
     let found = |flags: &str| {
-        let line = format!("found east --root . --yes --holder-pub ann.holder.pub {flags}");
+        let line = format!("init east --root . --yes --holder-pub ann.holder.pub {flags}");
         crate::instances::install::run_line(&root, &line)
     };
     let first = format!(
@@ -21,7 +21,7 @@ fn a_corrected_flag_takes_effect_before_the_founding_and_is_refused_after_it() {
     );
     assert_output_contains(
         found(&format!("{first} --tls-key two.key")).failed(1),
-        "belongs to no certificate",
+        "does not match any certificate",
     );
     assert!(!east.root.join("etc").exists());
     let people = "--domain-pub dora.holder.pub --approver-pub xena.holder.pub --approver-pub yves.holder.pub";
@@ -31,7 +31,7 @@ fn a_corrected_flag_takes_effect_before_the_founding_and_is_refused_after_it() {
     );
     assert_output_contains(
         found("--domain-pub ben.holder.pub").failed(6),
-        "another plan than --domain-pub",
+        "does not match --domain-pub",
     );
 
     east.sh("for name in xena yves; do dta ceremony approve east-plan.toml --holder-key $name.holder --passphrase-file ../pass; done").ok();
@@ -40,10 +40,10 @@ fn a_corrected_flag_takes_effect_before_the_founding_and_is_refused_after_it() {
     found(&corrected).failed(WAITING);
     east.start();
     let done = found(&corrected).ok();
-    assert_output_contains(&done, "keep elsewhere: - the folder");
+    assert_output_contains(&done, "keep these off-site: - the folder");
     assert_output_contains(
         &done,
-        "Still open, as `dta doctor` will remind you: - copy: nothing copies",
+        "Remaining tasks, which `dta doctor` also reports: - copy: no off-site backup is configured",
     );
     assert_output_contains(&done, "the domain set's drill is overdue");
     east.sh("cmp two.pem etc/dta/east/fullchain.pem; cmp east-ceremony/authority.vkey etc/dta/east/authority.vkey").ok();
@@ -54,13 +54,29 @@ fn a_corrected_flag_takes_effect_before_the_founding_and_is_refused_after_it() {
             4,
             "callers trust another CA",
         ),
-        ("--tls-key one.key", 1, "belongs to no certificate"),
+        ("--tls-key one.key", 1, "does not match any certificate"),
         ("--self-signed", 4, "callers trust another CA"),
-        ("--listen 127.0.0.1:1", 6, "--listen cannot take effect"),
-        ("--anchor-dir other", 6, "--anchor-dir cannot take effect"),
-        ("--module one.pem", 6, "--module cannot take effect"),
-        ("--token-label other", 6, "--token-label cannot take effect"),
-        ("--pin-file ../pin", 6, "--pin-file cannot take effect"),
+        (
+            "--listen 127.0.0.1:1",
+            6,
+            "--listen can no longer be applied",
+        ),
+        (
+            "--anchor-dir other",
+            6,
+            "--anchor-dir can no longer be applied",
+        ),
+        ("--module one.pem", 6, "--module can no longer be applied"),
+        (
+            "--token-label other",
+            6,
+            "--token-label can no longer be applied",
+        ),
+        (
+            "--pin-file ../pin",
+            6,
+            "--pin-file can no longer be applied",
+        ),
         (
             "--so-pin-file ../pin",
             6,
@@ -69,9 +85,9 @@ fn a_corrected_flag_takes_effect_before_the_founding_and_is_refused_after_it() {
         (
             "--holder-pub ben.holder.pub",
             6,
-            "another plan than --holder-pub",
+            "does not match --holder-pub",
         ),
-        ("--m 2", 6, "another plan than --m"),
+        ("--m 2", 6, "does not match --m"),
         (
             "--plan other.toml",
             6,
@@ -141,7 +157,7 @@ fn a_login_that_is_set_up_refuses_each_flag_that_says_something_else() {
         let flag = flags.split(' ').next().unwrap();
         assert_output_contains(
             start(flags).failed(6),
-            &format!("{flag} cannot take effect"),
+            &format!("{flag} can no longer be applied"),
         );
     }
     start(&format!("--tls-cert {own}.pem --tls-key {own}.key")).failed(4);
@@ -154,7 +170,7 @@ fn a_login_that_is_set_up_refuses_each_flag_that_says_something_else() {
     let console = format!(" --console http://localhost:{}", free_port());
     assert_output_contains(
         login.sh(&(plain.to_owned() + &console)).failed(2),
-        "this portal does not speak TLS",
+        "this portal does not use TLS",
     );
 }
 

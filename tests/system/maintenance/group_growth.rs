@@ -37,7 +37,7 @@ pub(super) fn join_as(
     let heard = Vec::from_iter(
         members
             .iter()
-            .map(|one| format!("--heard '{}={}' ", one.name, own_words(one, customer))),
+            .map(|one| format!("--fingerprint '{}={}' ", one.name, own_words(one, customer))),
     );
     let joining = members.iter().enumerate().map(|(at, member)| {
         let others = heard.iter().enumerate().filter(|(other, _)| *other != at);
@@ -59,7 +59,7 @@ pub(super) fn join_as(
         .join("var/backups/dta-login/login/last-copy")
         .exists()
     {
-        assert_output_contains(login.sh(change).failed(WAITING), "has left this machine");
+        assert_output_contains(login.sh(change).failed(WAITING), "has been copied off-site");
         for unasked in ["dta login change --root .", &change.replace(" --yes", "")] {
             assert_output_contains(login.sh(unasked).failed(2), "pass --yes");
         }
@@ -70,7 +70,7 @@ pub(super) fn join_as(
     for one in joining {
         assert_output_contains(
             CommandOutput::from(one.wait_with_output().unwrap()).ok(),
-            "This D-TA has its part",
+            "This D-TA has its threshold share",
         );
     }
     printed
@@ -121,7 +121,7 @@ fn a_third_d_ta_makes_a_group_and_a_fourth_replaces_a_lost_member() {
         "run the same `dta restore` again",
     );
     wait_for("the old pins", || {
-        stale.findings("D-TA").contains("from before a split")
+        stale.findings("D-TA").contains("from before a key split")
     });
     drop((stale, west));
     login.log_in("kim").ok();
@@ -160,13 +160,13 @@ fn three_answers_make_a_group_at_once_and_an_operator_joins_only_those_whose_wor
     let (mut login, begin) = world.login_to_be(&[&east, &west, &north]);
     assert_output_contains(
         login.sh(&format!("{begin} --threshold 4")).failed(2),
-        "at most the number of answers",
+        "at most the number of answer files",
     );
     login.sh(&begin).failed(WAITING);
     login.start();
     assert_output_contains(
         login.sh(&begin).ok(),
-        "For that, run `dta login change --threshold 2`",
+        "To form the group, run `dta login change --threshold 2`",
     );
     let begin = format!("{begin} --threshold 2");
     let words = words_in(&login.sh(&format!("{begin} --no-wait")).stdout);
@@ -178,16 +178,16 @@ fn three_answers_make_a_group_at_once_and_an_operator_joins_only_those_whose_wor
         ))
     };
     assert_output_contains(
-        join_with(&format!("--heard 'west={of_west}'")).failed(2),
-        "pass --heard or --party",
+        join_with(&format!("--fingerprint 'west={of_west}'")).failed(2),
+        "pass --fingerprint or --party",
     );
     assert_output_contains(
-        join_with(&format!("--heard 'west={words}'")).failed(4),
-        "no member of the order has the words of west",
+        join_with(&format!("--fingerprint 'west={words}'")).failed(4),
+        "no member in the split proposal has the fingerprint of west",
     );
     assert_output_contains(
-        join_with(&format!("--heard 'west={own}'")).failed(4),
-        "these are the words of east",
+        join_with(&format!("--fingerprint 'west={own}'")).failed(4),
+        "this is the fingerprint of east",
     );
     let socket = east.root.join("run/dta/east/operator.sock");
     let place = PtyOptions {
@@ -204,11 +204,11 @@ fn three_answers_make_a_group_at_once_and_an_operator_joins_only_those_whose_wor
     ] {
         attended
             .answer("Name of other party", name)
-            .answer("reads to you: ", typed);
+            .answer("from its operator (first 12 words): ", typed);
     }
     attended
         .expect("north, customer localhost")
-        .answer("first 12 words: ", &words);
+        .answer("from the customer (first 12 words): ", &words);
     attended.answer("here to sign? [y/N] ", "n");
     assert_eq!(attended.end().code, 0);
 

@@ -11,7 +11,10 @@ fn each_verb_finds_its_site_by_name_and_never_guesses_among_several() {
 
     // The only login is not called `login`, and only its first command has to say so.
     let issuer = format!("https://localhost:{}", super::free_port());
-    dta(&format!("login request {issuer} --site shop --out request")).ok();
+    dta(&format!(
+        "login request {issuer} --instance shop --out request"
+    ))
+    .ok();
     assert_eq!(dta("login request").ok(), east.sh("cat request").ok());
     dta("customer accept request --yes --out answer").ok();
     let begin = format!(
@@ -41,8 +44,8 @@ fn each_verb_finds_its_site_by_name_and_never_guesses_among_several() {
     assert_output_contains(east.sh("head -c 15 shop.db").ok(), "SQLite format 3");
     for line in [
         "user list",
-        "user --site shop list",
-        "user list --site shop",
+        "user --instance shop list",
+        "user list --instance shop",
     ] {
         assert_output_contains(dta(line).ok(), "kim");
     }
@@ -54,8 +57,8 @@ fn each_verb_finds_its_site_by_name_and_never_guesses_among_several() {
     assert_output_contains(dta("lock shop").failed(2), "no D-TA here is called shop");
     assert_output_contains(dta("status eats").failed(2), "name one of: east, shop");
     assert_output_contains(
-        dta("user list --site east").failed(2),
-        "no login here is called east",
+        dta("user list --instance east").failed(2),
+        "no login service here is called east",
     );
 
     // DTA_SOCKET names east in every script here. It loses against the command line.
@@ -64,12 +67,12 @@ fn each_verb_finds_its_site_by_name_and_never_guesses_among_several() {
         assert_output_contains(dta(line).failed(2), "several D-TAs: east, west");
     }
     for line in ["audit verify", "ceremony admin status", "hsm check"] {
-        assert_output_contains(dta(line).failed(2), "--site east or --site west");
+        assert_output_contains(dta(line).failed(2), "--instance east or --instance west");
     }
     assert_output_contains(dta("lock west").failed(1), "run/dta/west/operator.sock");
     assert_output_contains(east.sh("dta backup").ok(), "var/backups/dta/east");
     assert_output_contains(
-        dta("lock east --site west").failed(2),
+        dta("lock east --instance west").failed(2),
         "cannot be used with",
     );
     assert_output_contains(
@@ -79,7 +82,7 @@ fn each_verb_finds_its_site_by_name_and_never_guesses_among_several() {
 
     dta("lock east").ok();
     assert_output_contains(
-        dta("status --site east").failed(3),
+        dta("status --instance east").failed(3),
         "run `dta unlock east --root",
     );
     dta(&format!(

@@ -98,7 +98,7 @@ impl TestDeployment {
             ))
             .ok();
         let found = format!(
-            "dta found {name} --root . --public-authority localhost:{} --softhsm {flags} --yes --out ../{name}-shares \
+            "dta init {name} --root . --public-authority localhost:{} --softhsm {flags} --yes --out ../{name}-shares \
              --holder-pub ../{name}.holder.pub {}",
             free_port(),
             machine.holder()
@@ -223,7 +223,7 @@ impl DeployedMachine {
 
     fn try_copy(&self) -> CommandOutput {
         let name = &self.name;
-        let mut manual = include_str!("../../../docs/guide/site/backup.md").lines();
+        let mut manual = include_str!("../../../docs/guide/operations/backup.md").lines();
         let install = manual
             .find_map(|line| line.strip_prefix("# printf"))
             .unwrap()

@@ -11,7 +11,7 @@ fn recover(east: &mut DeployedMachine, command: &str) {
     assert_output_contains(east.sh(command).failed(WAITING), "not running yet");
     east.start();
     let printed = east.sh(command).ok();
-    assert_output_contains(&printed, "is back, and unlocked");
+    assert_output_contains(&printed, "is restored and unlocked");
     assert_output_contains(&printed, "give each customer the new node key");
     assert_eq!(east.findings("audit"), "");
     east.copy();
@@ -45,7 +45,10 @@ fn one_command_recovers_on_the_surviving_machine_and_again_on_an_empty_one() {
         east.holder()
     );
     let recovery = format!("{restore} --new-hsm --pins ../acme/customer.toml");
-    assert_output_contains(east.sh(&recovery).failed(6), "its authority runs");
+    assert_output_contains(
+        east.sh(&recovery).failed(6),
+        "the D-TA's authority is running",
+    );
     east.servers.clear();
     east.sh("cp var/lib/dta/east/audit/journal ..; rm -r var/lib/dta-hsm/east/*")
         .ok();
@@ -76,11 +79,14 @@ fn one_command_recovers_on_the_surviving_machine_and_again_on_an_empty_one() {
     let oldest = "dta restore $(ls var/backups/dta/east/*.backup | head -n 1) --check --root .";
     assert_output_contains(
         east.sh(oldest).failed(4),
-        "before a reshare, so it opens only with an HSM that still has the seal key of epoch 1",
+        "before a reshare. Decrypting it requires an HSM that still has the seal key of epoch 1",
     );
     east.servers.clear();
     let again = oldest.replace("--check", "--new-hsm --without-pins --yes");
-    assert_output_contains(east.sh(&again).failed(6), "or a recovery since this backup");
+    assert_output_contains(
+        east.sh(&again).failed(6),
+        "or a recovery took place after this backup",
+    );
 
     // The machine is lost too, and its holder has left. The new token is named by flags, as a real one is.
     east.lose();
@@ -113,9 +119,9 @@ fn the_plan_of_a_recovery_keeps_the_suites_and_a_holder_of_two_sets_without_an_e
     ))
     .ok();
     let flags = format!("--root . --yes {}", east.holder());
-    east.sh(&format!("dta found east {flags}")).failed(WAITING);
+    east.sh(&format!("dta init east {flags}")).failed(WAITING);
     east.start();
-    east.sh(&format!("dta found east {flags}; dta backup --out single"))
+    east.sh(&format!("dta init east {flags}; dta backup --out single"))
         .ok();
     east.servers.clear();
 
@@ -146,7 +152,7 @@ fn enter_keeps_the_approvers_in_a_recovery_on_an_empty_machine() {
     ))
     .ok();
     let found = format!(
-        "dta found east --root . --yes {} {DOMAIN_HOLDER}",
+        "dta init east --root . --yes {} {DOMAIN_HOLDER}",
         east.holder()
     );
     east.sh(&found).failed(WAITING);

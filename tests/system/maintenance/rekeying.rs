@@ -185,7 +185,7 @@ impl DeployedMachine {
         };
         assert_output_contains(
             log_in("--pin-file ../pin --new-pin-file ../pin").failed(1),
-            "is the old one",
+            "is the same as the old one",
         );
         assert_output_contains(
             log_in("--pin-file ../pin --new-pin-file ../new-pin").ok(),
@@ -267,9 +267,9 @@ fn six_commands_after_a_theft(
     login.dies_writing("../recovery-key", "login-2.recovery-key");
     login.dies_writing("../pin", "of-another-command");
     for step in [
-        "names the new keys",
-        "people can log in",
-        "keys are deleted",
+        "now lists the new keys",
+        "users can sign in",
+        "keys were deleted",
     ] {
         login.interrupt(&format!("{change} --since {since}"), step);
         login.lets_lee_in_after_a_restart();
@@ -300,7 +300,7 @@ fn six_commands_after_a_theft(
     login.sh(&format!("{check} ../login-2.recovery-key")).ok();
     assert_output_contains(
         login.sh(&format!("{check} ../recovery-key")).failed(4),
-        "does not open",
+        "does not decrypt",
     );
     [east, west, login]
 }
@@ -326,7 +326,10 @@ fn six_commands_lead_from_an_alarm_to_a_quiet_doctor_and_people_log_in_throughou
     east.answer();
     west.answer();
     let routine = as_typed_here("dta login change east.answer west.answer");
-    assert_output_contains(login.sh(&routine).failed(WAITING), "1 device has not moved");
+    assert_output_contains(
+        login.sh(&routine).failed(WAITING),
+        "1 device has not migrated",
+    );
     login
         .sh(&format!("dta user revoke lee --all {VERIFIER}"))
         .ok();
@@ -365,7 +368,10 @@ fn revoked_keys_lock_nobody_out_and_a_request_from_before_the_theft_is_not_used(
         .ok();
     login.is_robbed();
     let change = "dta login change ../east.answer ../west.answer --root . --yes";
-    assert_output_contains(login.sh(change).failed(WAITING), "may have that key too");
+    assert_output_contains(
+        login.sh(change).failed(WAITING),
+        "may have the new signing key too",
+    );
 
     for dta in [&east, &west] {
         let keyid = "$(dta customer show localhost --json | jq -r '.signing_keys[0].keyid')";
@@ -523,7 +529,7 @@ fn a_restore_finishes_during_an_alarm_and_says_what_a_backup_from_before_new_key
     let check = "dta restore ../login-kept/folder --check --root . --recovery-key ../recovery-key";
     assert_output_contains(
         login.sh(check).ok(),
-        "so does every device that was revoked under the new keys",
+        "Devices that were revoked under the new keys are restored too",
     );
 
     // The database alone comes back without the stolen keys.
@@ -531,7 +537,7 @@ fn a_restore_finishes_during_an_alarm_and_says_what_a_backup_from_before_new_key
     login.sh("rm var/lib/*/login/login.db*").ok();
     let restore = "dta restore ../before.db --root .";
     let refusal = login.sh(restore).failed(1);
-    assert_output_contains(&refusal, "never a key that was stolen");
+    assert_output_contains(&refusal, "Never restore a key that was stolen");
     assert_output_contains(&refusal, "--unverified");
     login.sh(&format!("{restore} --unverified")).ok();
 

@@ -33,7 +33,7 @@ fn restored(world: &TestDeployment, directory: &str, name: &str) -> DeployedMach
     let (mut machine, restore) = replacement(world, directory, name);
     machine.sh(&restore).failed(WAITING);
     machine.start();
-    assert_output_contains(machine.sh(&restore).ok(), "is back, and unlocked");
+    assert_output_contains(machine.sh(&restore).ok(), "is restored and unlocked");
     machine
 }
 
@@ -46,7 +46,7 @@ pub(super) fn restored_login(world: &TestDeployment, directory: &str) -> Deploye
     login.start();
     assert_output_contains(
         login.sh(restore).ok(),
-        "The login is back at https://localhost",
+        "The login service is restored at https://localhost",
     );
     login
 }
@@ -151,7 +151,7 @@ fn each_machine_comes_back_from_its_folder_alone_and_a_second_time() {
         assert_output_contains(login.sh(&format!("dta app list {VERIFIER}")).ok(), "wiki");
         for machine in [&east, &login] {
             machine.sh("dta doctor --root .").ok();
-            assert_output_contains(machine.findings("backup"), "ok: the last one is 0 h old");
+            assert_output_contains(machine.findings("backup"), "ok: the last backup is 0 h old");
         }
     }
     // Auditors keep both lost logs.
@@ -186,7 +186,7 @@ fn a_restore_that_is_run_again_brings_back_no_checkpoint_of_a_log_that_was_left_
     login.servers = start(&login.root, "login", ["verifier", "portal", "console"]).into();
     let refusal = login.sh(restore).failed(WAITING);
     assert_output_contains(&refusal, "has not accepted the new audit log of east try:");
-    assert_output_contains(&refusal, "`dta login accept-log --site login --root");
+    assert_output_contains(&refusal, "`dta login accept-log --instance login --root");
     login
         .sh("dta login accept-log --root . --dta east --yes")
         .ok();
@@ -219,7 +219,7 @@ fn a_customer_accepts_only_a_new_log_for_which_there_is_a_reason_and_keeps_the_o
     let east = restored(&world, "east2", "east");
     assert_output_contains(
         fetch_shares(&east).failed(4),
-        "run `dta request accept-log`",
+        "Run `dta request accept-log`",
     );
 
     let place = PtyOptions {
@@ -232,7 +232,7 @@ fn a_customer_accepts_only_a_new_log_for_which_there_is_a_reason_and_keeps_the_o
     let mut declined = Pty::start_into(place, "request accept-log", output);
     declined
         .expect("says that it was restored")
-        .expect(&format!("{seen} entries"));
+        .expect(&format!("{seen} previously verified entries"));
     declined.answer("confirmed it? [y/N] ", "n");
     assert_eq!(declined.end().code, 4);
     fetch_shares(&east).failed(4);
@@ -282,7 +282,7 @@ fn a_log_goes_on_if_it_has_survived_or_the_anchor_shows_that_its_copy_is_whole()
     probe.sh("cp -a ../east-kept/folder ../whole; cp ../whole/log/checkpoint ../anchor/$(ls ../anchor)").ok();
     assert_output_contains(
         unasked("--anchor-dir ../anchor"),
-        "The log in ../east-kept/folder/log goes on",
+        "The log in ../east-kept/folder/log is continued",
     );
     assert_output_contains(
         unasked("--anchor-dir ../anchor --log-is-lost"),
@@ -321,7 +321,13 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
     let key = "--recovery-key ../second-key";
     let newest = |ending: &str| format!("$(ls copy/*.{ending} | tail -n 1)");
     for (name, damage, flags, code, printed) in [
-        ("east", "true".to_owned(), "", 0, "This folder would do"),
+        (
+            "east",
+            "true".to_owned(),
+            "",
+            0,
+            "This folder can be restored",
+        ),
         ("login", "true".to_owned(), key, 0, "with 1 user."),
         ("login", "true".to_owned(), "", 2, "pass --recovery-key"),
         (
@@ -329,21 +335,21 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
             "true".to_owned(),
             "--recovery-key ../recovery-key",
             4,
-            "does not open",
+            "does not decrypt",
         ),
         (
             "login",
             "true".to_owned(),
             "--recovery-key ../recovery-key --backup $(ls copy/*.db | head -n 1)",
             0,
-            "would do",
+            "can be restored",
         ),
         (
             "login",
             "true".to_owned(),
             "--recovery-key ../pass",
             4,
-            "holds no recovery key",
+            "contains no recovery key",
         ),
         (
             "east",
@@ -364,14 +370,14 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
             "true".to_owned(),
             "--new-hsm",
             4,
-            "has no domain set",
+            "has no recovery quorum (domain set)",
         ),
         (
             "east",
             "true".to_owned(),
-            "--site west",
+            "--instance west",
             2,
-            "keeps its name",
+            "cannot be renamed",
         ),
         (
             "east",
@@ -399,7 +405,7 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
             "sed -i s,east/softhsm2.conf,east/hsm.env/x, copy/*.config".to_owned(),
             "",
             4,
-            "cannot be laid out",
+            "cannot be installed",
         ),
         (
             "east",
@@ -413,7 +419,7 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
             "true".to_owned(),
             "--audit copy/log",
             4,
-            "ends at the backup",
+            "ends at the time of the backup",
         ),
         ("east", "true".to_owned(), key, 2, "needs no --recovery-key"),
         (
@@ -421,7 +427,7 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
             format!("truncate -s -1 {}", newest("db")),
             key,
             4,
-            "is cut off or changed",
+            "is truncated or modified",
         ),
         (
             "login",
@@ -442,7 +448,7 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
             format!("rm {}", newest("backup")),
             "",
             4,
-            "take an earlier backup with --backup",
+            "use an earlier backup with --backup",
         ),
         (
             "east",
@@ -459,7 +465,7 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
             ),
             "",
             4,
-            "not this site's",
+            "does not belong to this instance",
         ),
         (
             "east",
@@ -521,7 +527,7 @@ fn a_move_through_a_link_keeps_the_log_sets_safe_modes_and_the_old_machine_is_to
             &restore,
         ] {
             let refusal = east.sh(command).failed(6);
-            assert_output_contains(&refusal, "this machine may have been replaced");
+            assert_output_contains(&refusal, "the D-TA now runs on another machine");
             assert_output_contains(&refusal, "do not restore it here");
         }
     }
@@ -549,10 +555,10 @@ fn a_damaged_state_is_replaced_from_any_kind_of_backup_and_the_log_goes_on() {
     let empty = world.machine("empty", "east");
     for (path, printed) in [
         ("../single", "run `dta setup east"),
-        ("../pass", "is no backup of a D-TA or a login"),
+        ("../pass", "is not a backup of a D-TA or a login service"),
         (
             "../east/var/lib/dta/east/state.db",
-            "is no backup of a D-TA or a login",
+            "is not a backup of a D-TA or a login service",
         ),
         ("../nothing", "cannot read"),
         ("..", "name ../early or ../of-0.4 or ../single"),
@@ -591,7 +597,10 @@ fn a_damaged_state_is_replaced_from_any_kind_of_backup_and_the_log_goes_on() {
         east.start();
         assert_eq!(json(east.sh(&restore))["new_log"], false);
         assert_output_contains(east.sh("dta customer list").ok(), "acme");
-        assert_output_contains(east.sh(&restore).failed(6), "its authority runs");
+        assert_output_contains(
+            east.sh(&restore).failed(6),
+            "the D-TA's authority is running",
+        );
     }
     assert_eq!(
         east.sh("ls var/lib/dta/east/replaced-*/audit/journal")
@@ -631,7 +640,9 @@ fn a_login_takes_its_database_alone_a_key_that_is_never_shown_and_a_new_postgres
     pasted
         .answer("(not shown): ", &key[..70])
         .expect("mistyped");
-    pasted.answer("(not shown): ", key).expect("would do");
+    pasted
+        .answer("(not shown): ", key)
+        .expect("can be restored");
     assert!(!pasted.end().ok().contains(&key[20..40]));
 
     assert_output_contains(
@@ -640,7 +651,7 @@ fn a_login_takes_its_database_alone_a_key_that_is_never_shown_and_a_new_postgres
     );
     login.servers.clear();
     for (command, is_verified) in [
-        ("dta restore ../alone --root . --site login", true),
+        ("dta restore ../alone --root . --instance login", true),
         (
             &format!("dta restore ../alone {VERIFIER} --unverified"),
             false,
@@ -683,7 +694,7 @@ fn a_login_takes_its_database_alone_a_key_that_is_never_shown_and_a_new_postgres
         login.start();
         assert_output_contains(
             login.sh(&restore("none", "--yes")).failed(6),
-            "--database cannot take effect",
+            "--database can no longer be applied",
         );
         login.sh(&restore(&database, "--yes")).ok();
         login.log_in("kim").ok();
@@ -725,7 +736,7 @@ fn a_restore_that_lacks_something_or_is_killed_is_finished_by_the_same_command()
     east.start();
     assert_output_contains(
         east.sh(&format!("{restore} --anchor-dir other")).failed(6),
-        "--anchor-dir cannot take effect",
+        "--anchor-dir can no longer be applied",
     );
 
     let place = PtyOptions {
@@ -736,7 +747,10 @@ fn a_restore_that_lacks_something_or_is_killed_is_finished_by_the_same_command()
     east.sh("cp ../east-shares/*.share .").ok();
     let mut attended = Pty::start(place, "restore ../east-kept/folder --root .");
     attended
-        .answer("Is every other one off for good? [y/N] ", "y")
+        .answer(
+            "Are this D-TA's other machines permanently shut down? [y/N] ",
+            "y",
+        )
         .answer("next holder: ", "../east.holder")
         .answer("Forget the old log? [y/N] ", "y");
     attended
@@ -744,8 +758,8 @@ fn a_restore_that_lacks_something_or_is_killed_is_finished_by_the_same_command()
         .answer("Share file, or paper", "");
     attended
         .answer("Give your share? [y/N] ", "y")
-        .expect("is back, and unlocked");
-    assert_eq!(attended.end().ok().matches("takes the HSM").count(), 1);
+        .expect("is restored and unlocked");
+    assert_eq!(attended.end().ok().matches("will claim the HSM").count(), 1);
 }
 
 #[test]
@@ -762,9 +776,9 @@ fn a_second_attempt_from_a_later_copy_takes_that_copy_over_with_its_settings() {
     assert_eq!(east.findings("ceremony"), "");
     east.sh("cp -aT away var/lib/dta-hsm").ok();
     let elsewhere = format!("{restore} --backup $(ls ../older/*.backup)");
-    assert_output_contains(east.sh(&elsewhere).failed(2), "is no backup in");
+    assert_output_contains(east.sh(&elsewhere).failed(2), "is not a backup in");
     let second = east.sh(&restore);
-    assert_output_contains(&second.stdout, "and are moved away");
+    assert_output_contains(&second.stdout, "and are moved aside");
     second.failed(WAITING);
     east.start();
     east.sh(&restore).ok();
@@ -806,23 +820,29 @@ fn the_doctor_and_the_metrics_know_what_the_backups_lack_and_one_command_mends_a
     };
     let age = |what| metric(&format!("{what}_age_seconds"));
     let outdated = || ["folder", "copy"].map(|what| metric(&format!("outdated{{what={what:?}")));
-    assert_output_contains(login.findings("monitoring"), "next: nothing reads");
+    assert_output_contains(login.findings("monitoring"), "next: nothing scrapes");
     assert_eq!([age("folder"), age("copy")], [f64::INFINITY; 2]);
     assert_output_contains(login.findings("monitoring"), "ok: /metrics was read");
-    assert_output_contains(login.findings("mail"), "next: none is sent");
+    assert_output_contains(login.findings("mail"), "next: no email is sent");
     assert_output_contains(
         login.sh("dta backup --root .").ok(),
         "holds only the database",
     );
     let finding = login.findings("backup");
-    assert_output_contains(&finding, "warn: no backup has the login's secrets");
+    assert_output_contains(
+        &finding,
+        "warn: the backups do not include the login service's secrets",
+    );
     assert_output_contains(
         login.sh(finding.rsplit("; ").next().unwrap()).ok(),
-        "keep elsewhere",
+        "keep these off-site",
     );
     assert_output_contains(login.findings("backup"), "ok: ");
     assert_output_contains(login.findings("recovery key"), "still on this machine");
-    assert_output_contains(login.findings("copy"), "next: nothing copies");
+    assert_output_contains(
+        login.findings("copy"),
+        "next: no off-site backup is configured",
+    );
     login
         .sh("dta backup copied --root .; mv login.recovery-key ../recovery-key")
         .ok();
@@ -830,16 +850,19 @@ fn the_doctor_and_the_metrics_know_what_the_backups_lack_and_one_command_mends_a
     assert_eq!(login.findings("recovery key"), "");
     assert_output_contains(
         login.sh(finding.rsplit("; ").next().unwrap()).ok(),
-        "keeps the recovery key",
+        "continues to use the recovery key",
     );
 
     login
         .sh("touch -d '3 days ago' var/backups/*/*/last-*")
         .ok();
-    assert_output_contains(login.findings("backup"), "warn: the last one is 72 h old");
+    assert_output_contains(
+        login.findings("backup"),
+        "warn: the last backup is 72 h old",
+    );
     assert_output_contains(
         login.findings("copy"),
-        "warn: the backups last left the machine 72 h ago",
+        "warn: the last off-site backup was 72 h ago",
     );
     assert!(age("folder") > 250_000.0 && age("copy") > 250_000.0);
 
@@ -849,7 +872,7 @@ fn the_doctor_and_the_metrics_know_what_the_backups_lack_and_one_command_mends_a
                 cd etc/mnt/login; dta app new-key --out .next.pem; sed -i "s,id-token-rs256.pem,$PWD/.next.pem," verifier.toml"#).ok();
     assert_output_contains(
         login.findings("backup"),
-        "fail: the last one lacks the latest change of the login's keys",
+        "fail: the last backup does not include the latest change of the login service's keys",
     );
     assert_eq!(outdated(), [1.0, 1.0]);
     login.sh("dta backup --root .").ok();
@@ -859,7 +882,7 @@ fn the_doctor_and_the_metrics_know_what_the_backups_lack_and_one_command_mends_a
     login
         .sh("dta backup copied --root .; truncate -s 0 $(ls var/backups/*/*/*.db | tail -n 1)")
         .ok();
-    assert_output_contains(login.findings("backup"), "damaged or gone");
+    assert_output_contains(login.findings("backup"), "damaged or missing");
     login
         .sh("dta backup --root . --recovery-key next-key; mv next-key ../recovery-key")
         .ok();
@@ -868,7 +891,10 @@ fn the_doctor_and_the_metrics_know_what_the_backups_lack_and_one_command_mends_a
     login.lose();
     let login = restored_login(&world, "login2");
     login.log_in("kim").ok();
-    assert_output_contains(login.findings("copy"), "next: nothing copies");
+    assert_output_contains(
+        login.findings("copy"),
+        "next: no off-site backup is configured",
+    );
 }
 
 #[test]
@@ -931,7 +957,7 @@ fn a_stale_copy_a_stale_anchor_and_a_restore_for_practice_cost_nothing() {
     let again = east.sh(&format!("{restore} var/backups/dta/east --log-is-lost"));
     assert_output_contains(&again.stdout, "the state on this machine is damaged");
     east.start();
-    assert_output_contains(east.findings("restore"), "next: it is not finished");
+    assert_output_contains(east.findings("restore"), "next: a restore is unfinished");
 
     // The holder comes later, and nobody runs the restore again.
     east.sh(&format!(

@@ -167,17 +167,23 @@ impl PackageGroupFixture {
         for (edit, reason) in [
             (
                 "sed 's/^threshold = 2/threshold = 1/'",
-                "the threshold must be from 2",
+                "the threshold is 1, but must be between 2",
             ),
             ("sed 's/^threshold = 2/threshold = 2.0/'", "threshold"),
             ("sed 's/^threshold/treshold/'", "unknown key"),
             (
                 "sed '/^.group/,+2d'",
-                "is missing, but a D-TA has a `number`",
+                "is missing, but a D-TA has a party `number`",
             ),
-            ("sed '/^number = 2/d'", "every member of a group needs one"),
-            (swapped, "do not interpolate to the group's"),
-            (&second_key, "has exactly one, its part"),
+            (
+                "sed '/^number = 2/d'",
+                "every member of a group needs a party number",
+            ),
+            (swapped, "does not produce the group's commitment"),
+            (
+                &second_key,
+                "must have exactly one key, which is its threshold share",
+            ),
             ("sed '0,/\"RO\"/s//\"NU\"/'", "have the same suite"),
             (together, "cannot be used with [group]"),
         ] {

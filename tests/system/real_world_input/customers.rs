@@ -160,7 +160,7 @@ fn the_check_up_reports_each_d_ta_its_clock_and_a_wrong_name() {
         "east: FAILS: D-TA east: cannot be reached",
         "west: acme (active)",
         "clock        yours is ",
-        "knows you as acme, not acne",
+        "has registered you as acme, not acne",
     ] {
         assert_contains(&output.stdout, part);
     }

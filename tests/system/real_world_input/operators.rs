@@ -23,7 +23,7 @@ fn each_sample_and_the_doctor_say_where_relative_paths_lead() {
     ] {
         let text = std::fs::read_to_string(samples.join(format!("{role}.toml"))).unwrap();
         assert!(
-            text.contains(&format!("Relative paths count from {start}")),
+            text.contains(&format!("Relative paths are resolved against {start}")),
             "{role}"
         );
         // Set every path, and make it relative.
@@ -51,7 +51,7 @@ fn each_sample_and_the_doctor_say_where_relative_paths_lead() {
     let printed = sh("dta doctor --config-dir etc").stdout;
     for (role, start, text) in files {
         let from_file = format!(
-            "relative paths in {role}.toml count from {}: ",
+            "relative paths in {role}.toml are resolved against {}: ",
             etc.display()
         );
         let from_file = printed
@@ -65,7 +65,7 @@ fn each_sample_and_the_doctor_say_where_relative_paths_lead() {
             let key = line.split(' ').next().unwrap();
             let is_named = match start == "the working directory" || key.ends_with("_command") {
                 true => printed.contains(&format!(
-                    "`{key}` in {role}.toml counts from the working directory"
+                    "`{key}` in {role}.toml is relative to the working directory"
                 )),
                 false => from_file.contains(&format!("`{key}`")),
             };

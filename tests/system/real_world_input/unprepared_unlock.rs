@@ -38,7 +38,7 @@ fn unlock_without_flags_says_who_asks_and_offers_the_files_at_home() {
     terminal
         .expect("keys/night-unlock-night-holder-2-")
         .answer("[1]:", "'out/*.share'")
-        .expect("is not sealed to the key of");
+        .expect("is not encrypted to the key of");
     terminal
         .answer("[1]:", "")
         .answer("Give your share?", "Yes");

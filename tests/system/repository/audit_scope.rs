@@ -1,11 +1,12 @@
-//! Keeps `docs/design/audit-scope.md` true. The page is the only list: these tests read its tables and compare them with the
-//! source files.
+//! Keeps `docs/design/audit-scope.md` and the file lists in `audit_scope.md` accurate. These tests read their tables and
+//! compare them with the source files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const PAGE: &str = include_str!("../../../docs/design/audit-scope.md");
+const FILE_LISTS: &str = include_str!("audit_scope.md");
 
 #[test]
 fn exactly_the_files_in_a_secrets_row_name_its_types() {
@@ -16,7 +17,7 @@ fn exactly_the_files_in_a_secrets_row_name_its_types() {
         .map(|(path, text)| (path, without_test_modules(&tokens(text))))
         .collect();
     let mut faults = Vec::new();
-    for row in table("Files that name a secret's type") {
+    for row in table(FILE_LISTS, "Files that name a secret's type") {
         let secret = row[0];
         let listed = files_in(row[2]);
         let mut found = BTreeSet::new();
@@ -39,22 +40,26 @@ fn exactly_the_files_in_a_secrets_row_name_its_types() {
             faults.push(format!("{secret}: remove {path}, which names no type"));
         }
     }
-    assert!(faults.is_empty(), "docs/design/audit-scope.md: {faults:#?}");
+    assert!(
+        faults.is_empty(),
+        "tests/system/repository/audit_scope.md: {faults:#?}"
+    );
 }
 
 #[test]
 fn every_file_that_the_page_names_exists() {
     let mut missing = files_in(PAGE);
+    missing.extend(files_in(FILE_LISTS));
     missing.retain(|path| !Path::new(ROOT).join(path).is_file());
     assert!(
         missing.is_empty(),
-        "docs/design/audit-scope.md names {missing:?}"
+        "docs/design/audit-scope.md or tests/system/repository/audit_scope.md names {missing:?}"
     );
 }
 
 #[test]
 fn exactly_the_files_that_the_page_lists_have_unsafe_code() {
-    let rows = table("Unsafe code");
+    let rows = table(PAGE, "Unsafe code");
     let listed: BTreeSet<String> = rows.iter().flat_map(|row| files_in(row[0])).collect();
     let mut sources = sources();
     sources.retain(|_, text| tokens(text).contains(&"unsafe"));
@@ -65,7 +70,7 @@ fn exactly_the_files_that_the_page_lists_have_unsafe_code() {
 #[test]
 fn every_test_that_the_page_names_exists() {
     let sources = sources();
-    for row in table("Rules and their tests") {
+    for row in table(PAGE, "Rules and their tests") {
         let mut names = code_spans(row[1]);
         names.retain(|name| !name.starts_with("make "));
         assert!(!names.is_empty(), "no test holds the rule: {}", row[0]);
@@ -104,10 +109,10 @@ fn only_code_that_uses_the_very_type_counts_as_naming_it() {
     }
 }
 
-/// The cells of each row of the table under a heading of the page.
-fn table(heading: &str) -> Vec<Vec<&'static str>> {
+/// The cells of each row of the table under a heading of `page`.
+fn table(page: &'static str, heading: &str) -> Vec<Vec<&'static str>> {
     let heading = format!("## {heading}");
-    let rows: Vec<Vec<&'static str>> = PAGE
+    let rows: Vec<Vec<&'static str>> = page
         .lines()
         .skip_while(|line| *line != heading)
         .skip(1)

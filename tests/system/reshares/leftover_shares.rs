@@ -83,7 +83,7 @@ fn a_drill_doubts_a_share_beside_its_transcript() {
     }
 
     let machines = dta.sh("dta ceremony drill --share $SHARE1 $KEY1");
-    assert_contains(&machines.stderr, "may be the machine's copy");
+    assert_contains(&machines.stderr, "may be the ceremony's copy");
     assert_contains(machines.ok(), "1 of 2");
 
     let own = dta.sh("dta ceremony drill --share stick/*.share $KEY2");

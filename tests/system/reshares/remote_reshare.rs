@@ -148,8 +148,8 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
         "1 afar-holder-1 <- you",
         "unlock set: 2 of 3 as before; joining: afar-new-2, afar-new-3; leaving: afar-holder-2, afar-holder-3",
         "You present your old share and sign the new manifest.",
-        "You take new share 1 and confirm it.",
-        "is your new share. It was read back and opens; keep it",
+        "You receive new share 1 and confirm it.",
+        "is your new share. It was read back and decrypted; keep it",
     ] {
         assert!(unwrapped(&printed).contains(wanted), "{wanted}: {printed}");
     }
@@ -623,7 +623,7 @@ fn locking_ends_an_open_reshare_and_answers_to_it_are_worth_nothing_in_the_next(
     plan.open().ok();
     let printed = plan.submit("old-1").failed(4);
     assert!(
-        printed.contains("this answer is not for the reshare that is open"),
+        printed.contains("this holder's answer is not for the reshare that is open"),
         "{printed}"
     );
     plan.at_the_desk(&["--abort"]).ok();
@@ -644,7 +644,10 @@ fn a_reshare_gives_the_escrow_new_holders_and_every_secret_is_escrowed_to_them()
             let printed = plan
                 .answer(&request, &plan.domain_key(name), name, &[])
                 .stderr;
-            assert!(printed.contains("You take new domain share"), "{printed}");
+            assert!(
+                printed.contains("You receive new domain share"),
+                "{printed}"
+            );
             plan.submit(name).ok();
         }
         // A domain share cannot be waived, and the other holders are at the terminal.

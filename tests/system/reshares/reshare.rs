@@ -56,7 +56,10 @@ mod smoke {
         dta.operator("lock").ok();
         assert_eq!(dta.status()["set"]["epoch"], 2);
         let stale = dta.enter_share(2, &dta.share(2)).failed(4);
-        assert!(stale.contains("not in the roster of epoch 2"), "{stale}");
+        assert!(
+            stale.contains("not in the list of holders for epoch 2"),
+            "{stale}"
+        );
         let stale = dta.enter_share(1, &dta.share(1)).failed(4);
         assert!(stale.contains("stale-epoch"), "{stale}");
         plan.unlock(&[1, 2, 4]);
@@ -117,7 +120,7 @@ fn what_is_missing_is_said_before_anything_is_opened() {
     // The same plan again is refused: it follows a different manifest.
     let printed = dta.dta(&plan.arguments()).failed(6);
     assert!(
-        printed.contains("the plan does not succeed the current manifest"),
+        printed.contains("`succeeds` in the plan is not the hash of the current manifest"),
         "{printed}"
     );
 }
@@ -227,7 +230,9 @@ fn old_shares_with_an_old_backup_and_todays_hsm_open_nothing() {
     let mut authority = dta.spawn_authority(&[]);
     assert_eq!(authority.wait_for_end(), 6, "{}", authority.log());
     assert!(
-        authority.log().contains("an older copy was put back"),
+        authority
+            .log()
+            .contains("The directory was rolled back to an older copy"),
         "{}",
         authority.log()
     );
@@ -266,7 +271,7 @@ fn killed_at_any_step_a_reshare_is_not_done_or_done_and_leaves_one_seal_key() {
             for wanted in [
                 "the change may or may not have been made",
                 "keep both the old and the new shares",
-                "if `dta status` shows epoch 2, the reshare is done",
+                "If `dta status` shows epoch 2, the reshare is done",
             ] {
                 assert!(printed.contains(wanted), "{step}: {printed}");
             }

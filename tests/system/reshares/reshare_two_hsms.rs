@@ -305,13 +305,19 @@ fn a_disk_that_another_hsm_knows_to_be_older_is_refused_though_the_one_in_use_do
     let mut refused = pair.dta.spawn_authority(&[]);
     assert_eq!(refused.wait_for_end(), 6, "{}", refused.log());
     let printed = flat(&refused.log());
-    assert!(printed.contains("an older copy was put back"), "{printed}");
+    assert!(
+        printed.contains("The directory was rolled back to an older copy"),
+        "{printed}"
+    );
     // The HSM is unreachable at start-up, and back in time for the unlock.
     pair.second.kill();
     pair.dta.start_authority();
     pair.second.start_with(process::dta()).unwrap();
     let printed = flat(&pair.dta.enter_share(1, &pair.dta.share(1)).failed(6));
-    assert!(printed.contains("an older copy was put back"), "{printed}");
+    assert!(
+        printed.contains("The directory was rolled back to an older copy"),
+        "{printed}"
+    );
     assert_eq!(client.get_data(&label).unwrap(), later.as_bytes());
 }
 
@@ -326,7 +332,7 @@ fn a_stranger_with_the_label_and_serial_number_of_the_second_hsm_is_refused_and_
     client.create_node_key(&node).unwrap();
     let printed = flat(&ReshareDriver::new(&pair.dta, 2, 3).run().failed(5));
     let wanted = format!(
-        "the token on {} claims to be HSM {}, serial {serial}, but lacks its node key",
+        "the token on {} claims to be HSM {}, serial {serial}, but does not have its node key",
         pair.second.socket().display(),
         pair.second.label()
     );

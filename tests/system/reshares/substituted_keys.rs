@@ -31,8 +31,8 @@ answer() { dta answer request.txt --purpose reshare --plan reshare.toml --dir ta
 consent() { answer --share $SHARE1 $KEY1 --out consent.txt "$@"; }
 "#;
 
-const CONFIRMED_FINGERPRINT_ARGS: &str = r#"--heard "Dave =$(member dave words)" --heard "xena=$(member xena approver_words)" \
-    --heard "yves=$(member yves approver_words)""#;
+const CONFIRMED_FINGERPRINT_ARGS: &str = r#"--fingerprint "Dave =$(member dave words)" --fingerprint "xena=$(member xena approver_words)" \
+    --fingerprint "yves=$(member yves approver_words)""#;
 
 fn unlocked_dta(m: u8) -> Dta {
     let mut dta = Dta::initialise("east", m, m);
@@ -85,7 +85,7 @@ fn both_tools_refuse_a_false_recipient_and_false_approvers_and_then_take_the_tru
             &format!("{plan}; open --approval .; dta ceremony reshare --abort"),
         )
         .ok();
-        let misfit = format!("do not fit the key that the plan has for {whose}");
+        let misfit = format!("does not match the key that the plan lists for {whose}");
         assert_contains(
             sh(
                 &dta,
@@ -98,7 +98,7 @@ fn both_tools_refuse_a_false_recipient_and_false_approvers_and_then_take_the_tru
     }
 
     // Dave needs no words to notice it.
-    let not_his = "seals the new share of dave to somebody else's key";
+    let not_his = "encrypts the new share of dave to somebody else's key";
     assert_contains(sh(&dta, "answer $(key dave)").failed(4), not_his);
     let of_dave = AnswerTask {
         key: dta.path("dave.holder"),
@@ -109,8 +109,8 @@ fn both_tools_refuse_a_false_recipient_and_false_approvers_and_then_take_the_tru
 
     sh(&dta, "plan $(approvers .); approve .; open --approval .").ok();
     assert_contains(
-        sh(&dta, r#"consent --heard "dave=$(member dave words)""#).failed(4),
-        "the words of xena as an approver, yves as an approver are missing",
+        sh(&dta, r#"consent --fingerprint "dave=$(member dave words)""#).failed(4),
+        "the fingerprint of xena as an approver, yves as an approver is missing",
     );
     for file in ["consent.txt", "taken", "dave.holder.seen"] {
         assert!(!dta.path(file).exists(), "{file}");
@@ -119,7 +119,7 @@ fn both_tools_refuse_a_false_recipient_and_false_approvers_and_then_take_the_tru
     let unchecked = sh(&dta, "consent 2>&1; rm consent.txt").ok();
     assert_contains(
         unchecked,
-        "warning: you consent without the words of dave as a holder, xena",
+        "warning: you are consenting without checking the fingerprint of dave as a holder, xena",
     );
     let checked = sh(
         &dta,
@@ -142,15 +142,15 @@ fn another_key_under_a_persons_name_is_noticed_by_that_person_and_by_words_that_
     sh(&dta, "plan; open").ok();
     assert_contains(
         sh(&dta, "answer $(key own/dave)").failed(4),
-        "the plan has another key under the name dave",
+        "the plan lists a different key under the name dave",
     );
 
     let contradicting = format!(
-        r#"consent {CONFIRMED_FINGERPRINT_ARGS} --heard "east-holder-1=$(member xena words)""#
+        r#"consent {CONFIRMED_FINGERPRINT_ARGS} --fingerprint "east-holder-1=$(member xena words)""#
     );
     assert_contains(
         sh(&dta, &contradicting).failed(4),
-        "do not fit the key that the plan has for east-holder-1",
+        "does not match the key that the plan lists for east-holder-1",
     );
 }
 
@@ -179,8 +179,11 @@ fn at_a_terminal_mistyped_words_are_asked_for_again_and_the_right_ones_are_never
     let mut terminal = begin();
     for (typed, error) in [
         ("", "but you gave 0"),
-        ("one two three for five six", "word 4 is not on the list"),
-        (as_an_approver.as_str(), "do not fit"),
+        (
+            "one two three for five six",
+            "word 4 is not on the word list",
+        ),
+        (as_an_approver.as_str(), "does not match"),
     ] {
         terminal.answer(FINGERPRINT_PROMPT, typed).expect(error);
     }
@@ -211,7 +214,7 @@ fn what_gives_power_stands_at_the_top_and_an_umlaut_gets_no_note() {
         "FEWER people are needed to unlock the D-TA: 1 instead of 2.",
         "dave JOINS",
         "east-holder-2 LEAVES",
-        "A NEW DOMAIN SET is made: any 1 of Jörg can read ALL",
+        "A NEW DOMAIN SET is created: any 1 of Jörg can read ALL",
         "Jörg JOINS",
         "dave gets a share without taking part.",
         "The approvers: any 2 of xena, yves",
@@ -226,7 +229,7 @@ fn what_gives_power_stands_at_the_top_and_an_umlaut_gets_no_note() {
         plan; open; answer $(key dave) 2>&1";
     assert_contains(
         flat(&sh(&dta, next).ok()),
-        "note: The domain set stays: any 1 of Jörg can read ALL",
+        "note: The domain set is unchanged: any 1 of Jörg can read ALL",
     );
 }
 
@@ -273,7 +276,7 @@ fn the_advisory_finds_a_theft_that_a_later_reshare_has_hidden() {
     let drill = reshare_again_and_drill(&dta);
     assert_contains(
         &drill,
-        "note: Your unlock share of epoch 2 was sealed to a key that is NOT YOURS",
+        "note: Your unlock share of epoch 2 was encrypted to a key that is NOT YOURS",
     );
     assert_eq!(follow_the_advisory(&dta, &drill), ["dave", "xena", "yves"]);
 
@@ -306,7 +309,7 @@ fn the_advisory_finds_nothing_at_an_honest_site() {
     assert_eq!(follow_the_advisory(&dta, &drill), [""; 0]);
 }
 
-/// A script without --heard checks as little as release 0.6.0 did.
+/// A script without --fingerprint checks as little as release 0.6.0 did.
 fn reshare_without_dave(dta: &Dta, plan: &str) {
     let reshare =
         "dta ceremony reshare reshare.toml --approval . --out 2 --share $SHARE1 $KEY1 --waive dave";
@@ -399,7 +402,7 @@ fn an_operator_without_root_leads_an_unlock_and_a_reshare_by_mail() {
           --succeeds $(olga ceremony reshare --hash) >reshare.toml
         cp reshare.toml desk; olga ceremony reshare reshare.toml --open
         olga ceremony reshare --request --out request.txt; cp desk/request.txt .
-        consent --heard "dave=$(member dave words)"; olga ceremony reshare --submit - <consent.txt
+        consent --fingerprint "dave=$(member dave words)"; olga ceremony reshare --submit - <consent.txt
         answer $(key dave) | olga ceremony reshare --submit -
         olga ceremony reshare --commit --out reshare
         olga backup --out east.backup"#;

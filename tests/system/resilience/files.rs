@@ -25,7 +25,7 @@ fn a_journal_that_is_removed_moved_or_cut_blocks_issuing_until_it_is_back() {
     assert!(
         instance
             .wait_until_blocked("journal-displaced")
-            .contains("Put the file back")
+            .contains("Restore the file")
     );
     // Empty and refill it while nothing is being written, so that the copy is complete.
     let copy = fs::read(&aside).unwrap();
@@ -150,7 +150,10 @@ fn when_anchor_dir_hangs_all_advice_names_it_and_not_the_hsm() {
     fs::write(dta.path("hang"), "").unwrap();
     wait_for("a refusal", || instance.request_share() == 503);
     let status = instance.wait_until_blocked("unsigned");
-    assert_contains(&status, "try: check the disk that holds `anchor_dir`");
+    assert_contains(
+        &status,
+        "try: each checkpoint needs both the HSM and the disk that holds `anchor_dir`",
+    );
     let logged = format!("the HSM has signed, but {anchor}/");
     wait_for("the line", || dta.authority_log().contains(&logged));
     let change = dta

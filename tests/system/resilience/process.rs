@@ -118,7 +118,7 @@ fn a_sighup_loads_harmless_settings_logs_the_file_and_names_what_waits() {
         instance.entries("config-reloaded")[1]["waiting"],
         serde_json::json!(["monitor_users"])
     );
-    assert!(instance.dta.authority_log().contains("wait for a restart") && !has_failed());
+    assert!(instance.dta.authority_log().contains("need a restart") && !has_failed());
 
     reload("audit_shard_mib = 0\n", "keeping the old configuration");
     assert!(has_failed() && instance.entries("config-reloaded").len() == 2);
@@ -306,10 +306,10 @@ fn roots_private_environment_does_not_reach_the_hsms_user() {
         umask 077; echo nine otters mend the long pier >pass
 
         export TMPDIR=$PWD/private CREDENTIALS_DIRECTORY=$PWD/private
-        cd private; site="--site east --root .."
+        cd private; site="--instance east --root .."
         ../dta holder new alice --passphrase-file ../pass
         ../dta ceremony plan --authority east --m 1 --holder-pub alice.holder.pub $site >plan.toml
         ../dta ceremony run plan.toml --out out --holder-key alice.holder --passphrase-file ../pass $site"#;
     let output = CommandOutput::from(shell(directory.path(), script).output().unwrap());
-    assert_contains(output.ok(), "The D-TA exists");
+    assert_contains(output.ok(), "The D-TA is initialised");
 }

@@ -181,9 +181,9 @@ fn changes_after_the_backup_are_named_and_given_up_only_when_told() {
     assert_eq!(acme.client_share(&dta, &new_identity()).status, 200);
     let answer = later.client_share(&dta, &new_identity());
     assert_eq!(answer.json()["type"], "/problems/unknown-key");
-    let printed = &events(&dta, "restored")[0];
+    let restored = &events(&dta, "restored")[0];
     assert_eq!(
-        (&printed["generation"], &printed["lost"]),
+        (&restored["generation"], &restored["lost"]),
         (&1.into(), &2.into())
     );
 }

@@ -112,7 +112,7 @@ fn a_made_up_shard_opened_brings_neither_an_older_registry_nor_other_approvers()
         fs::write(dta.path("state/audit/journal"), &journal).unwrap();
         fs::copy(dta.path("older/state/state.db"), dta.path("state/state.db")).unwrap();
     }
-    assert_refuses(&dta, "an older copy was put back");
+    assert_refuses(&dta, "it was rolled back to an older copy");
 }
 
 #[test]
@@ -121,9 +121,9 @@ fn an_entry_after_a_stop_is_refused_and_the_remedy_works() {
     stop(&mut dta);
     let journal = fs::read(dta.path("state/audit/journal")).unwrap();
     forge(&dta, json!({ "event": "log-key-exported", "operator": 0 }));
-    assert_refuses(&dta, "it comes after `stop`");
+    assert_refuses(&dta, "it follows a `stop` entry");
     assert_output_contains(&dta.authority_log(), &format!("byte {}", journal.len()));
-    assert_output_contains(&dta.audit_verify().failed(4), "it comes after `stop`");
+    assert_output_contains(&dta.audit_verify().failed(4), "it follows a `stop` entry");
     fs::write(dta.path("state/audit/journal"), &journal).unwrap();
     restart(&mut dta);
     stop(&mut dta);
@@ -188,7 +188,7 @@ fn the_registry_of_a_lost_disk_is_refused_although_its_number_fits() {
     fs::copy(dta.path("lost/state.db"), dta.path("state/state.db")).unwrap();
     assert_refuses(
         &dta,
-        "its registry has diverged from the one that the audit log records",
+        "its registry differs from the registry that the audit log records",
     );
 
     // That disk's backup does not pass for the latest either.
@@ -266,7 +266,7 @@ fn a_manifest_cut_from_the_chain_is_noticed_without_the_hsm() {
         .unwrap()
         .execute_batch(&sql)
         .unwrap();
-    assert_refuses(&dta, "state.db lacks manifest");
+    assert_refuses(&dta, "state.db does not contain manifest");
 }
 
 #[test]

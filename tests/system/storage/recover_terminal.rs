@@ -180,7 +180,7 @@ fn a_recovery_that_stops_says_what_is_left_and_where_and_a_second_try_by_the_com
     for key in ["left: key dta-seal-", "left: key dta-node-"] {
         assert!(printed.contains(key), "{stdout}");
     }
-    let wanted = "it opens nothing and blocks nothing, so remove it with the vendor's tool";
+    let wanted = "it is unused and harmless, so remove it with the vendor's tool";
     assert!(
         printed.contains(wanted) && printed.contains(&token),
         "{stdout}"
@@ -199,7 +199,7 @@ fn a_recovery_that_stops_says_what_is_left_and_where_and_a_second_try_by_the_com
     assert_eq!(code, 6, "{stdout}");
     let printed = flat(&stdout);
     for wanted in [
-        "Files left by a killed ceremony open nothing, and you can remove them by hand",
+        "Files left by a killed ceremony cannot unlock anything, and you can remove them by hand",
         "-2-1-1.share already exists",
     ] {
         assert!(printed.contains(wanted), "{wanted}: {stdout}");
@@ -235,7 +235,7 @@ fn finish(fixture: &RecoverableDta, words: &[String]) {
     let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert!(
-        stdout.contains("The D-TA is recovered, and 2 of 2 holders can open it."),
+        stdout.contains("The D-TA is recovered, and 2 of 2 holders can unlock it."),
         "{stdout}"
     );
     assert!(fixture.dta.path("state/state.db").exists());

@@ -38,8 +38,8 @@ fn no_share_proof_or_hash_of_one_is_in_any_log_or_file() {
             let mut fields = customer.sign(&draft);
             fields.push(("accept".to_owned(), accept.to_owned()));
             let answer = send_with(&dta, &draft, &fields);
-            let printed = String::from_utf8_lossy(&answer.body);
-            assert_eq!(answer.status, 200, "{printed}");
+            let reply_text = String::from_utf8_lossy(&answer.body);
+            assert_eq!(answer.status, 200, "{reply_text}");
             answer
         };
         let days = json!({

@@ -141,10 +141,7 @@ fn a_manifest_whose_seal_key_the_log_calls_destroyed_is_refused_at_start() {
         "its manifest uses seal key {key} on HSM {hsm}, which the audit log records as destroyed"
     );
     assert!(printed.contains(&wanted), "{printed}");
-    assert!(
-        printed.contains("put the newest state.db back"),
-        "{printed}"
-    );
+    assert!(printed.contains("restore the newest state.db"), "{printed}");
     let entries = dta.audit_entries();
     assert_eq!(entries.last().unwrap()["event"], "start-refused");
 }

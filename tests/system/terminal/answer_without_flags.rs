@@ -155,7 +155,7 @@ fn a_reshare_needs_no_flag_from_an_old_holder_or_a_new_one() {
         // Only the holder can check the plan.
         let first = up_to_the_question(&mut terminal);
         assert_contains(&first, "joining: home-new-2");
-        assert_contains(&first, &format!("You take new share {number}"));
+        assert_contains(&first, &format!("You receive new share {number}"));
         assert_eq!(
             first.contains("You present your old share"),
             old_share.is_some()
@@ -187,10 +187,10 @@ fn a_holder_who_has_taken_a_new_share_is_warned_of_a_request_for_the_old_one() {
     dta.unlock(&[1]);
     ReshareDriver::new(&dta, 1, 2).write_plan();
 
-    let warning = "This request is of epoch 1, but a reshare has dealt you a share of epoch 2";
+    let warning = "This request is for epoch 1, but a reshare has given you a share of epoch 2";
     let taken = dta.sh("dta ceremony reshare reshare.toml --open; dta ceremony reshare --request --out reshare.txt
         dta answer reshare.txt --purpose reshare --plan reshare.toml $KEY1 --dir later --out answer.txt 2>&1");
-    assert!(!taken.ok().contains("has dealt you"));
+    assert!(!taken.ok().contains("has given you"));
 
     dta.sh("dta ceremony reshare --abort; dta lock; dta session open; dta session request --out unlock.txt").ok();
     for command in [

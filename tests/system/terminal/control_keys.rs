@@ -38,7 +38,7 @@ fn ctrl_d_and_bytes_that_are_no_text_cost_nobody_a_ceremony() {
     terminal.expect("not UTF-8").answer("Type it again:", PIN);
     let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
-    assert!(stdout.contains("1 of 1 holders can open it"), "{stdout}");
+    assert!(stdout.contains("1 of 1 holders can unlock it"), "{stdout}");
     assert_no_secret(&stdout);
 }
 
@@ -62,7 +62,7 @@ fn a_signal_at_a_question_takes_back_what_was_begun_and_the_terminal_is_as_befor
     // A signal between two prompts takes effect at the next one.
     let mut terminal = dta.ceremony("vt100");
     terminal
-        .expect("dry pass: created two keys")
+        .expect("dry run: created two keys")
         .signal(Signal::TERM);
     terminal.expect("error: stopped by a signal");
     assert_eq!(terminal.end().code, 1);

@@ -35,7 +35,7 @@ fn two_fail(terminal: &mut Pty, share: &str, key: &str) {
     );
     for _ in 0..5 {
         come(terminal, "nowhere.share", "nowhere.holder", &[]);
-        terminal.expect("error: cannot open the key of nowhere.holder");
+        terminal.expect("error: cannot decrypt the key of nowhere.holder");
     }
 }
 

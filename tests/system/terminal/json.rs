@@ -120,7 +120,7 @@ fn with_json_the_holders_who_sign_for_an_hsm_are_called_and_one_object_is_printe
     for number in [1, 2] {
         terminal.answer("Key file:", &dta.key_name(number));
         terminal.answer("Passphrase for", PASSPHRASE);
-        terminal.expect("comes: HSM").answer("Continue? [y/N]", "y");
+        terminal.expect("add: HSM").answer("Continue? [y/N]", "y");
         if number == 1 {
             terminal.answer("Press Enter", "");
         }

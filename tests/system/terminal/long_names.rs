@@ -222,8 +222,14 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     let own = [("own copy? [y/N]", "y"), yes[0], yes[1]];
     long.shows(&[&drill[..], &people, &at_the_machine].concat(), &own);
     desk(&long, &["ceremony", "drill", "--close"]);
-    let fixture = share(&long, "domain", 1);
-    let people = ["--domain", "--share", &fixture, "--holder-key", &domain];
+    let domain_share = share(&long, "domain", 1);
+    let people = [
+        "--domain",
+        "--share",
+        &domain_share,
+        "--holder-key",
+        &domain,
+    ];
     long.shows(&[&drill[..], &people].concat(), &own);
 
     // A reshare to another unlock holder and another domain set, reviewed remotely and carried out at the terminal.
@@ -266,7 +272,7 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     let here = ["--out", "reshare"];
     let here = [&reshare[..], &here, &approvals, &at_the_machine].concat();
     let new = key(&long, "unlocknew");
-    let fixture = key(&long, "newdomain");
+    let new_domain_key = key(&long, "newdomain");
     let turn = |key| [("Key file", key), ("Passphrase for", PASSPHRASE)];
     let mut answers = Vec::new();
     answers.extend(turn(one.as_str()));
@@ -279,7 +285,7 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     answers.extend([YES, ("Press Enter", "")]);
     answers.extend(turn(&new));
     answers.extend([YES, ("PIN:", ""), ("Press Enter", "")]);
-    answers.extend(turn(&fixture));
+    answers.extend(turn(&new_domain_key));
     answers.extend([YES, ("PIN:", "")]);
     long.shows(&here, &answers);
 

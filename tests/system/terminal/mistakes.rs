@@ -41,7 +41,7 @@ fn every_holder_errs_five_times_at_every_question_and_nobody_starts_again() {
     assert_plain(&screen);
     assert_eq!(
         screen.lines().nth_back(10),
-        Some("Read both out and write them down:"),
+        Some("Read out both fingerprints and write them down:"),
         "{screen}"
     );
     dta.sh("dta ceremony verify --plan plan.toml --transcript out/transcript.json --manifest out/manifest.json").ok();

@@ -111,7 +111,7 @@ fn a_ceremony_at_a_serial_console_asks_again_and_shows_no_secret() {
     terminal.expect("It is serial-holder-1's turn.");
     // A wrong path, someone else's key, a wrong passphrase, and input typed ahead while the passphrase is checked.
     terminal.answer("Key file [serial-holder-1.holder]:", "nowhere.holder");
-    terminal.expect("error: cannot open the key of nowhere.holder");
+    terminal.expect("error: cannot decrypt the key of nowhere.holder");
     terminal.answer("Key file [", &dta.key_name(2));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.expect("error: this key belongs to serial-holder-2; it is not the key that the plan");
@@ -134,7 +134,7 @@ fn a_ceremony_at_a_serial_console_asks_again_and_shows_no_secret() {
     take_turn(&mut terminal, &dta, 2);
     let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
-    assert!(stdout.contains("2 of 2 holders can open it"), "{stdout}");
+    assert!(stdout.contains("2 of 2 holders can unlock it"), "{stdout}");
     assert_no_secret(&stdout);
     // No cursor tricks or colours: the screen is scrolled clear between holders.
     assert_plain(&stdout);

@@ -36,7 +36,7 @@ fn holders_practise_at_the_terminal_with_throw_away_keys_and_the_drill_asks_for_
     terminal.expect("It is practised-holder-1's turn.");
     terminal.answer("Key file [practised-holder-1.holder]:", &dta.key_name(1));
     terminal.answer("Passphrase for", PASSPHRASE);
-    terminal.expect("error: this passphrase does not open the throw-away key");
+    terminal.expect("error: this passphrase does not decrypt the throw-away key");
     terminal.answer("Passphrase for", THROW_AWAY).agree();
     terminal.answer("a file, or on paper? [file]:", "paper");
     terminal.answer("PIN:", PIN).answer("Type it again:", PIN);

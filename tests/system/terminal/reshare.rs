@@ -65,7 +65,7 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     assert!(
         given_up
             .stdout
-            .contains("was aborted; the old set is still current"),
+            .contains("was aborted; the old shares are still valid"),
         "{}",
         given_up.stdout
     );
@@ -86,11 +86,12 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     terminal.answer("Key file:", &dta.key_name(1));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal
-        .expect("error: the key of golden-holder-1 was opened, but that holder is not expected");
+        .expect("error: the key of golden-holder-1 was decrypted, but that holder is not")
+        .expect("expected now");
     terminal.answer("Key file:", &dta.key_name(2));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("Share file, or paper:", &name(dta.share(3)));
-    terminal.expect("is not sealed to the key of golden-holder-2");
+    terminal.expect("is not encrypted to the key of golden-holder-2");
     terminal.answer("Share file, or paper:", &name(dta.share(2)));
     terminal.confirm_fingerprints(&dta);
     // Each holder sees the changes on a cleared screen.

@@ -41,7 +41,7 @@ fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_domain_set_too() {
     assert_no_secret(&stdout);
     assert_plain(&stdout);
     assert!(
-        stdout.contains("domain share 2 of 2 written, read back and opened; gina confirmed it"),
+        stdout.contains("domain share 2 of 2 written, read back and decrypted; gina confirmed it"),
         "{stdout}"
     );
     assert!(
@@ -76,7 +76,7 @@ fn a_reshare_that_somebody_is_missing_from_is_never_left_open_behind_a_success()
         "{printed}"
     );
     assert!(
-        printed.contains("The reshare was aborted; the old set is still current."),
+        printed.contains("The reshare was aborted; the old shares are still valid."),
         "{printed}"
     );
     let printed = dta.operator("ceremony reshare --show").failed(4);

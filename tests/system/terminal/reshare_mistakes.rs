@@ -88,7 +88,7 @@ fn a_share_of_an_earlier_set_is_named_at_entry_and_the_others_stay() {
     let before = opened(&dta);
     let printed = dta.dta(&again.arguments()).failed(4);
     let stale = format!(
-        "share refused, stale-epoch: {}, opened by stale-holder-1: this share is from epoch 1",
+        "share refused, stale-epoch: {}, decrypted by stale-holder-1: this share is from epoch 1",
         dta.share(1).display()
     );
     assert!(printed.contains(&stale), "{printed}");
@@ -126,7 +126,9 @@ fn a_share_of_an_earlier_set_is_named_at_entry_and_the_others_stay() {
     sits_down(&mut terminal, 1);
     terminal.answer("Share file, or paper:", &earlier);
     terminal.expect("stale-holder-1: this");
-    terminal.expect("is from epoch 1, which epoch 2 has");
+    terminal
+        .expect("is from epoch 1, which epoch 2")
+        .expect("has replaced");
     terminal.expect("try: use the share from the latest ceremony");
     // That was the only share available. Someone else may step in: here, the same holder with another share.
     terminal.answer("Share file, or paper:", "");
@@ -135,7 +137,9 @@ fn a_share_of_an_earlier_set_is_named_at_entry_and_the_others_stay() {
     sits_down(&mut terminal, 1);
     for _ in 0..3 {
         terminal.answer("Share file, or paper:", &earlier);
-        terminal.expect("is from epoch 1, which epoch 2 has");
+        terminal
+            .expect("is from epoch 1, which epoch 2")
+            .expect("has replaced");
     }
     terminal.answer("Share file, or paper:", "");
     terminal.answer("Press Enter", "");
@@ -211,14 +215,17 @@ fn a_reshare_at_the_terminal_whose_time_is_over_says_so_and_leaves_no_share_behi
     clock.set(121);
     refused(
         terminal,
-        &["the reshare expired at ", "; the old set is still current"],
+        &[
+            "the reshare expired at ",
+            "; the old shares are still valid",
+        ],
     );
     clock.set(0);
     let terminal = begin("1440");
     dta.operator("ceremony reshare --abort").ok();
     refused(
         terminal,
-        &["somebody else aborted the reshare; the old set"],
+        &["somebody else aborted the reshare; the old shares"],
     );
     assert_eq!(dta.status()["set"]["epoch"], 1);
 }
@@ -244,7 +251,7 @@ fn holders_are_called_to_a_reshare_that_was_opened_for_holders_elsewhere() {
     terminal.expect("Old share 2 of the 2 needed.");
     terminal.answer("Key file (Enter: not here):", &dta.key_name(1));
     terminal.answer("Passphrase for", PASSPHRASE);
-    terminal.expect("that holder is not expected");
+    terminal.expect("that holder is not").expect("expected now");
     take_old_holder_turn(&mut terminal, &dta, 2);
     terminal.answer("Press Enter", "");
     terminal.expect("It is joined-new-2's turn.");
@@ -263,7 +270,7 @@ fn holders_are_called_to_a_reshare_that_was_opened_for_holders_elsewhere() {
     let mut terminal = dta.on_terminal("vt100", &arguments(&dta));
     terminal.expect("Key file (").press(CTRL_C);
     let printed = Vec::from_iter(terminal.end().stdout.split_whitespace()).join(" ");
-    let note = "What joined-holder-1, joined-holder-2, joined-new-2 signed still counts. To withdraw the reshare, run \
+    let note = "Already signed by joined-holder-1, joined-holder-2, joined-new-2. To withdraw the reshare, run \
                 `dta ceremony reshare --abort`.";
     assert!(printed.contains(note), "{printed}");
     let mut terminal = dta.on_terminal("vt100", &arguments(&dta));

@@ -17,7 +17,7 @@ use crate::reshares::reshare_two_hsms::started_hsm;
 /// The commands that take a holder's key for no ceremony of their own.
 const NO_CEREMONIES: [&str; 6] = [
     // It runs `dta ceremony run` and `dta unlock`.
-    "found",
+    "init",
     // It runs `dta ceremony restore` and `dta unlock`.
     "restore",
     // A holder's own files. They sign nothing for anybody else.
@@ -154,7 +154,7 @@ impl TurnsFixture {
             people: &["xena"],
             sees: &[
                 "east: 2 of 2 holders unlock",
-                "are sealed to",
+                "are encrypted to",
                 "age1",
                 "sha256",
             ],
@@ -177,9 +177,9 @@ impl TurnsFixture {
                 signables: &["ManifestOffer"],
                 people: &["alice", "bob", "ann", "bea", "fred"],
                 sees: &[
-                    "east is founded with this manifest",
+                    "east is initialised with this manifest",
                     "2 of xena, yves",
-                    "You take",
+                    "You receive",
                 ],
             });
         }
@@ -273,7 +273,7 @@ impl TurnsFixture {
         let assert_open = |terminal: Pty, code, error: &str| {
             let note = [
                 "note: The split stays open until 2",
-                "What bob signed still counts. To withdraw the split, run `dta customer join acme --abort`.",
+                "Already signed by bob. To withdraw the split, run `dta customer join acme --abort`.",
                 error,
             ];
             assert_ends(terminal, code, &note);
@@ -317,7 +317,7 @@ impl TurnsFixture {
             line: &format!("hsm add add.toml --hsm-socket {socket} --out added"),
             signables: &["VerifiedHsmChange"],
             people: &["alice", "bob"],
-            sees: &["east asks for: hsm-add", "comes: HSM"],
+            sees: &["east asks for: hsm-add", "add: HSM"],
         });
         let serial = self.dta.hsms()[1]["serial"].clone();
         self.dta.sh(&format!(
@@ -345,7 +345,7 @@ impl TurnsFixture {
                 line,
                 signables: &["VerifiedHsmChange"],
                 people,
-                sees: &["goes: HSM", "are then destroyed"],
+                sees: &["remove: HSM", "are then destroyed"],
             });
         }
         assert_eq!(self.dta.hsms().len(), 1);
@@ -396,7 +396,7 @@ impl TurnsFixture {
             people: &["ann", "bea", "bob"],
             sees: &[
                 "east uses its SO PIN for: a new admin set",
-                "bea leaves the set",
+                "bea is removed from the admin set",
             ],
         });
         let [ann, bob] = ["ann", "bob"].map(|name| self.share("admin-2", &format!("admin-{name}")));

@@ -128,7 +128,10 @@ fn a_removed_hsm_gets_no_share_of_a_later_reshare_even_with_the_dismissed_holder
     for (chain, reason) in [
         (&earlier, &*manifest.unlock.set_id().to_string()),
         (&today.chain, "not signed by a node of this authority"),
-        (&forked, "the manifest that begins epoch 2 is not the one"),
+        (
+            &forked,
+            "was created for a different manifest from the first manifest of epoch 2",
+        ),
     ] {
         assert_contains(
             attacker

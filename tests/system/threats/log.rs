@@ -133,7 +133,10 @@ fn the_log_alone_and_the_hsm_alone_each_refuse_the_disk_from_before_a_reshare() 
     };
 
     put_back(&dta, "old-state/audit");
-    assert_contains(refusal(&dta), "an older copy was put back");
+    assert_contains(
+        refusal(&dta),
+        "The directory was rolled back to an older copy",
+    );
 
     dta.hsm.kill();
     put_back(&dta, "new-audit");

@@ -210,6 +210,6 @@ impl Controller {
 fn pending_destruction_warning(retired: &KeyRetirementOutcome) -> Option<String> {
     let left = retired.failures_on_removed.iter().map(Problem::detail);
     let left = left.collect::<Vec<_>>();
-    let why = "that HSM, M shares and the disk can still open this epoch";
+    let why = "that HSM, M shares and the disk can still decrypt this epoch's secrets";
     (!left.is_empty()).then(|| format!("{}; {why}", left.join("; ")))
 }

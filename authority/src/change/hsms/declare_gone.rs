@@ -158,7 +158,7 @@ impl Controller {
         spare: &ManifestHsm,
         socket: Option<&Path>,
     ) -> Result<Vec<String>, Problem> {
-        let remedy = "if that HSM works, keep it, because it may have the last seal key. If it is dead, stop its `dta hsm`";
+        let remedy = "if that HSM works, keep it, because it may have the last seal key. If the HSM has failed permanently, stop its `dta hsm`";
         let tried = self
             .shared
             .other_hsms

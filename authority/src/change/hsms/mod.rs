@@ -243,7 +243,7 @@ impl Controller {
         chain: &ManifestChain,
     ) -> Result<VerifiedToken<'_>, Problem> {
         let wrong_hsm = || {
-            let detail = "the HSM on that socket is not the one that the holders signed for";
+            let detail = "the HSM on that socket is not the HSM that the holders approved";
             conflict(
                 detail,
                 Some("run `dta hsm add --abort`, then start again with the right socket"),

@@ -100,8 +100,8 @@ impl Controller {
             let detail = format!(
                 "another token with the serial number {serial} already belongs to this D-TA"
             );
-            let remedy = "if the new token's serial number is all zeros, assign one with `token_serial` in its hsm.toml. \
-                If it is the same device, wiped, run `dta hsm remove` first";
+            let remedy = "if the new token's serial number is all zeros, assign a serial number with `token_serial` in its \
+                hsm.toml. If you are adding the same device again after wiping it, run `dta hsm remove` first";
             return Err(conflict(detail, Some(remedy)));
         }
 
@@ -187,7 +187,8 @@ impl Controller {
             let why = why.collect::<Vec<_>>().join("; ");
             let detail =
                 format!("seal key {label} on HSM {serial} has not been destroyed yet: {why}");
-            let remedy = "fix that, destroy the key with `dta hsm remove --finish --hsm-socket SOCKET`, then add the HSM. If its token was wiped, run `dta hsm gone SERIAL` instead";
+            let remedy = "fix the cause, destroy the key with `dta hsm remove --finish --hsm-socket SOCKET`, then add the HSM. \
+                If its token was wiped, run `dta hsm gone SERIAL` instead";
             return Err(conflict(detail, Some(remedy)));
         }
         Ok(())
@@ -294,7 +295,7 @@ fn untrusted_user_problem(endpoint: &HsmEndpoint) -> Problem {
         endpoint.socket.display(),
         endpoint.user
     );
-    let remedy = "have root start that HSM as a `dta-hsm@` unit, or open this change";
+    let remedy = "have root start that HSM as a `dta-hsm@` unit, or have root open this change";
     with_remedy(
         Problem::new(ProblemType::NotPermitted, detail),
         Some(remedy),
@@ -316,8 +317,8 @@ fn token_in_use_problem(error: HsmTokenError, token: &TranscriptHsmToken) -> Pro
     conflict(
         detail,
         Some(
-            "name another token, and find out which machine of this D-TA has used that one. If it was this one, \
- before a restore, initialise the token anew with its vendor's tool",
+            "specify another token, and find out which machine of this D-TA has used the refused token. If this \
+             machine used it before a restore, initialise the token again with its vendor's tool",
         ),
     )
 }

@@ -117,7 +117,7 @@ fn a_change_of_hsms_needs_each_holders_own_signature_over_its_manifest() {
     }
     assert_refused(
         sign(&"7".repeat(32), alice()),
-        "for a different change of HSMs",
+        "does not belong to the open change of HSMs",
     );
 
     sign(id, alice()).unwrap();
@@ -131,7 +131,7 @@ fn a_change_of_hsms_needs_each_holders_own_signature_over_its_manifest() {
 
 #[test]
 fn an_addition_commits_only_with_the_hsm_that_the_holders_signed_for() {
-    const ANOTHER: &str = "is not the one that the holders signed for";
+    const ANOTHER: &str = "is not the HSM that the holders approved";
     let rig = AuthorityRig::unlocked();
     rig.sign_hsm_change(Add);
 
@@ -273,7 +273,7 @@ fn an_hsm_that_may_still_have_an_owed_key_is_neither_given_up_nor_added_again() 
     for flaw in [Busy, NoNodeKey] {
         assert_refused(
             rig.with_flaw(&rig.spare, flaw, give_up),
-            "may still be behind",
+            "may still be connected to",
         );
     }
 

@@ -372,7 +372,7 @@ impl ChangeKind for OpenReshare {
 
     const NAME: &str = "reshare";
     const CEREMONIES: &[CeremonyKind] = &[CeremonyKind::Reshare];
-    const UNCHANGED_MESSAGE: &str = "the old set is still in force";
+    const UNCHANGED_MESSAGE: &str = "the old shares are still valid";
     const NO_RECORDS_MESSAGE: &str = "this D-TA has never been reshared";
     const ROLE_CONFLICT_PROBLEM: ProblemType = ProblemType::Conflict;
 

@@ -320,7 +320,7 @@ async fn an_order_for_which_the_controller_is_not_free_in_time_comes_to_nothing_
     drop((busy, held));
     assert_eq!(problem.kind(), ProblemType::Overloaded);
     assert_eq!(problem.retry_after(), Some(2));
-    assert!(problem.detail().contains("nothing was changed"));
+    assert!(problem.detail().contains("Nothing was changed"));
     assert!(authority.logged_events().is_empty());
     let nothing = |keyring: &UnlockedKeyring| keyring.revocations.is_empty();
     assert!(authority.vault.with(nothing).unwrap());
@@ -342,9 +342,7 @@ async fn an_order_whose_time_is_over_when_the_controller_is_free_is_refused() {
         .unwrap_err();
     assert_eq!(problem.kind(), ProblemType::Expired);
     assert!(
-        problem
-            .detail()
-            .contains("the request's turn did not come until"),
+        problem.detail().contains("the request was queued until"),
         "{problem}"
     );
     order.signed.expires = unix_seconds();

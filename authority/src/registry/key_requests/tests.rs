@@ -60,11 +60,11 @@ fn a_key_order_holds_only_here_and_now_and_as_it_was_signed() {
     let edits: [(KeyRequestEdit, &str); 5] = [
         (
             |key_request| key_request.authority = AuthorityIdHex::from_bytes([7; 32]),
-            "the order is for D-TA",
+            "the key request is for D-TA",
         ),
         (
             |key_request| key_request.customer = "beta".to_owned(),
-            "the order is for customer beta",
+            "the key request is for customer beta",
         ),
         (
             |key_request| key_request.expires = key_request.created + 1,
@@ -84,7 +84,10 @@ fn a_key_order_holds_only_here_and_now_and_as_it_was_signed() {
         edit(&mut key_request);
         assert_refused(add(&rig, signed(key_request, &signer), None), refusal);
     }
-    assert_refused(add(&rig, good.to_text(), None), "the order is not signed");
+    assert_refused(
+        add(&rig, good.to_text(), None),
+        "the key request is not signed",
+    );
 
     let text = signed(good, &signer);
     assert_refused(
@@ -185,7 +188,7 @@ fn a_key_order_is_approved_only_by_the_approvers_of_the_last_ceremony() {
     for (approval, refusal) in [
         (
             init_approval.clone(),
-            "but the latest one in the audit log is",
+            "but the latest transcript hash in the audit log is",
         ),
         (
             KeyRequestApproval {
@@ -199,7 +202,7 @@ fn a_key_order_is_approved_only_by_the_approvers_of_the_last_ceremony() {
                 plan: format!("{}\n", good.plan),
                 ..good.clone()
             },
-            "but the transcript names",
+            "but the transcript records",
         ),
         (
             KeyRequestApproval {
@@ -226,7 +229,7 @@ fn a_key_order_is_approved_only_by_the_approvers_of_the_last_ceremony() {
         .hash();
     for (transcript, refusal) in [
         (Some(first), "from before the last reshare"),
-        (None, "names no transcript"),
+        (None, "records no ceremony transcript"),
     ] {
         rig.controller()
             .shared

@@ -80,7 +80,7 @@ fn consent_to_a_split_needs_m_holders_and_is_for_one_customer() {
     );
     assert_refused(
         sign("beta", 1, ASKED),
-        "no split of this customer is waiting",
+        "no key split of this customer is waiting",
     );
     assert_eq!(consent("acme"), None);
 
@@ -101,7 +101,7 @@ fn the_holders_stay_the_same_until_the_session_of_a_split_expires() {
     ask(&rig, rig.untracked_session(SessionPurpose::Split));
     assert_refused(
         rig.perform(rig.open_reshare_op(&rig.hsm.token_choice())),
-        "being asked for a split",
+        "being asked to approve a key split",
     );
 
     let mut session = rig.untracked_session(SessionPurpose::Split);

@@ -39,8 +39,8 @@ fn a_disk_that_is_behind_any_hsm_does_not_start() {
 #[test]
 fn a_state_that_is_behind_its_log_neither_starts_nor_reclaims() {
     for (generations_behind, refusal) in [
-        (0, "state.db lacks manifest"),
-        (1, "an older copy was put back"),
+        (0, "state.db does not contain manifest"),
+        (1, "was rolled back to an older copy"),
     ] {
         let rig = stopped_after(|rig| {
             let state = &rig.controller().acquire().state;
@@ -128,7 +128,7 @@ fn a_stopped_authority_reclaims_only_a_token_that_opens_its_state() {
     rig.assert_refuses(&rig.hsm, &[OtherSerial, OtherNodeKey], reclaim);
     assert_refused(
         rig.assert_no_write(&rig.hsm, OtherSealKey, reclaim),
-        "state does not open on the HSM",
+        "the HSM cannot decrypt this machine's state",
     );
     rig.with_flaw(&rig.hsm, NewerAnchor, reclaim).unwrap();
 }

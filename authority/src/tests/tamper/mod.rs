@@ -71,10 +71,10 @@ mod slow {
     #[test]
     fn no_file_gives_anything_when_put_back_cut_doubled_swapped_or_made_up() {
         let trial = TamperTrial::new(false);
-        for (seed, reservation) in (0..).zip(TARGET_PATHS) {
+        for (seed, target_path) in (0..).zip(TARGET_PATHS) {
             for tampering in TAMPERINGS {
                 trial.after(seed, |forger| {
-                    forger.tamper_with_file(reservation, tampering)
+                    forger.tamper_with_file(target_path, tampering)
                 });
             }
         }
@@ -126,12 +126,12 @@ mod slow {
             let forge = |forger: &mut DiskForger<'_>| {
                 for _ in 0..=forger.random_below(4) {
                     let tampering = forger.pick(&TAMPERINGS);
-                    let reservation = forger.pick(&TARGET_PATHS);
+                    let target_path = forger.pick(&TARGET_PATHS);
                     let table = forger.pick(&tables);
                     let event = forger.pick(&events);
                     match forger.random_below(5) {
-                        0 => forger.tamper_with_file(reservation, tampering),
-                        1 => forger.tamper_with_file(reservation, Tampering::PutBack),
+                        0 => forger.tamper_with_file(target_path, tampering),
+                        1 => forger.tamper_with_file(target_path, Tampering::PutBack),
                         2 => drop(forger.tamper_with_table(&table, tampering)),
                         3 => forger.append(&event),
                         _ => {

@@ -55,7 +55,7 @@ fn a_drill_opens_only_for_a_backup_of_the_current_manifest() {
         "the limit is",
     );
     upload(&rig, 0, b"x").unwrap();
-    assert_refused(upload(&rig, 2, b"x"), "does not follow the previous one");
+    assert_refused(upload(&rig, 2, b"x"), "does not follow the previous chunk");
 
     rig.change_hsms(HsmChangeKind::Add);
     let second = backup(&rig);

@@ -150,7 +150,7 @@ fn a_pin_or_a_page_is_refused_for_a_copy_that_cannot_have_it() {
         let outcome = ensure_copies_planned(&with_pin(&stray), &plan);
         assert_refused(outcome, "a PIN was given*has no such copy");
         let outcome = ensure_copies_planned(&on_paper(&stray), &plan);
-        assert_refused(outcome, "*on paper, but the new set has no such copy");
+        assert_refused(outcome, "*on paper, but the new admin set has no such copy");
     }
 
     // A hardware key cannot open a page.

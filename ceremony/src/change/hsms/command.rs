@@ -37,7 +37,7 @@ pub enum HsmCommand {
     Add(HsmAddArgs),
     /// Remove an HSM from the D-TA, and destroy its keys if it is reachable.
     Remove(HsmRemoveArgs),
-    /// Declare that a removed HSM is gone for good, and stop waiting to destroy its keys.
+    /// Declare that a removed HSM is permanently lost, and stop waiting to destroy its keys.
     Gone(super::declare_gone::DeclareHsmGoneArgs),
     /// Abort a change that is waiting for its holders.
     #[command(hide = true)]
@@ -63,7 +63,7 @@ pub struct HsmAbortArgs {
 /// Add another HSM that can unlock the D-TA.
 ///
 /// The D-TA must be unlocked. The authority creates keys on the new token, M holders sign the manifest, and the HSM's
-/// half of the lock is wrapped for the new token. No shares are needed.
+/// half of the state encryption key is wrapped for the new token. No shares are needed.
 ///
 /// If everybody is at one terminal, one command does it all. For remote holders, open the change, send them its
 /// request, and submit their answers as they arrive. You can mix both ways.
@@ -102,7 +102,8 @@ pub struct HsmAddArgs {
 pub struct HsmRemoveArgs {
     #[command(flatten)]
     change: HsmChangeArgs,
-    /// Destroy the keys left on HSMs that were unreachable when they were removed, on each one that is reachable now.
+    /// Destroy the keys that remain on removed HSMs. Use this when an HSM that was unreachable at its removal is back
+    /// online.
     #[arg(long, conflicts_with_all = ["ModeArgs", "plan"])]
     finish: bool,
 }
@@ -116,10 +117,10 @@ pub(crate) struct HsmChangeArgs {
     /// The socket of a `dta hsm` that serves the HSM; the authority must be allowed to use it.
     #[arg(long, value_name = "SOCKET")]
     pub(crate) hsm_socket: Option<PathBuf>,
-    /// With --open: how long it stays open, 1 to 1440 minutes [default: session_minutes of authority.toml].
+    /// With --open: how long the change stays open, 1 to 1440 minutes [default: session_minutes of authority.toml].
     #[arg(long, requires = "open", value_parser = clap::value_parser!(u16).range(1..=1440))]
     minutes: Option<u16>,
-    /// The directory for the papers; created if missing. With --request: the new file for the request.
+    /// The directory for the ceremony documents; created if missing. With --request: the new file for the request.
     #[arg(long, value_name = "PATH")]
     out: Option<PathBuf>,
     /// With --remote: write the answer to this new file instead of standard output.
@@ -129,7 +130,8 @@ pub(crate) struct HsmChangeArgs {
     /// directory.
     #[arg(long = "approval", value_name = "FILE|DIR")]
     pub(crate) approvals: Vec<PathBuf>,
-    /// A holder's key file; repeat for M current holders. By default the tool calls the holders to the terminal.
+    /// A holder's key file; repeat for M current holders. By default the tool prompts each holder in turn at this
+    /// terminal.
     #[arg(long = "holder-key", value_name = "FILE")]
     pub(crate) holder_keys: Vec<PathBuf>,
     /// The passphrase file for each --holder-key, in the same order. By default the tool prompts for each passphrase.
@@ -271,7 +273,7 @@ impl ChangeCeremony for HsmChangeCeremony<'_> {
     fn out(&self) -> Result<&Path> {
         self.args.out.as_deref().ok_or_else(|| {
             Error::new(ExitKind::Usage, "--out is needed")
-                .remedy_is("name the directory for the papers")
+                .remedy_is("name the directory for the ceremony documents")
         })
     }
 
@@ -319,8 +321,8 @@ impl ChangeCeremony for HsmChangeCeremony<'_> {
 
     fn lost_reply_remedy(&self, _: &ManifestChangeRequest, plan: &HsmChangePlan) -> String {
         format!(
-            "start the authority and run `dta hsm list`: if it shows the HSMs that the plan asks for, the change is \
-             done, and `dta hsm {} --papers --out DIR` writes its papers; if not, nothing was changed",
+            "start the authority and run `dta hsm list`. If the list matches the plan, the change is done, and \
+             `dta hsm {} --papers --out DIR` writes its ceremony documents. Otherwise nothing was changed",
             plan.change
         )
     }

@@ -10,14 +10,15 @@ use operator_protocol::operator::{HsmGoneReply, OperatorOp};
 
 use super::outputs::{print_destroyed, warn_reshare_needed};
 
-/// Declare that a removed HSM is gone for good.
+/// Declare that a removed HSM is permanently lost.
 ///
 /// Use this for an HSM that was burnt, crushed or lost before anybody could confirm that its seal keys were destroyed.
 /// The authority looks for it once more. If the HSM answers, the keys are destroyed instead. If the authority cannot
 /// tell whether it is there, the command is refused.
 ///
-/// Otherwise the log records who declared it gone, and `dta status` no longer lists its keys as awaiting destruction.
-/// This destroys nothing: anyone who finds the HSM can still open an old copy of the disk with M shares from that time.
+/// Otherwise the log records who declared it gone, and `dta status` no longer lists its keys as pending destruction.
+/// This destroys nothing: anyone who finds the HSM can still decrypt an old copy of the disk with M shares from that
+/// time.
 ///
 /// It asks you to retype the serial number. Without a terminal, pass the number to --yes.
 #[derive(Debug, clap::Args)]
@@ -28,7 +29,7 @@ pub struct DeclareHsmGoneArgs {
     /// Repeat the serial number here to skip the prompt.
     #[arg(long, value_name = "SERIAL")]
     yes: Option<String>,
-    /// The socket of a `dta hsm` where the HSM might still answer, in addition to `other_hsm_sockets`.
+    /// The socket of another `dta hsm` process on which to look for the HSM, in addition to `other_hsm_sockets`.
     #[arg(long, value_name = "SOCKET")]
     hsm_socket: Option<PathBuf>,
     #[command(flatten)]
@@ -63,8 +64,8 @@ pub(super) fn run(args: &DeclareHsmGoneArgs) -> Result {
     // Only a spare that is not removed yet has no key pending destruction.
     if reply.given_up.is_empty() && reply.destroyed.is_empty() {
         let next = format!(
-            "remove HSM {} with `dta hsm remove`, and reshare at once. Until then, do not restart or lock, and keep \
-             every earlier backup.",
+            "remove HSM {} with `dta hsm remove`, and reshare at once. Until then, do not restart or lock the \
+             authority, and keep every earlier backup.",
             reply.hsm
         );
         print_wrapped("Next: ", &next);
@@ -72,8 +73,8 @@ pub(super) fn run(args: &DeclareHsmGoneArgs) -> Result {
 
     for key in &reply.given_up {
         let line = format!(
-            "HSM {} is declared gone. Nobody could confirm that its seal key {key} was destroyed. Destroy every copy \
-             of the disk from before its removal. If the HSM turns up, initialise it with the vendor's tool.",
+            "HSM {} is declared gone. Nobody could confirm that its seal key {key} was destroyed. Destroy every \
+             copy of the disk from before its removal. If the HSM is found, initialise it with the vendor's tool.",
             reply.hsm
         );
         print_wrapped("", &line);
@@ -81,8 +82,10 @@ pub(super) fn run(args: &DeclareHsmGoneArgs) -> Result {
 
     if !reply.given_up.is_empty() {
         match reply.tried.is_empty() {
-            true => println!("The authority did not look for it: no socket was named."),
-            false => println!("The authority looked for it here:"),
+            true => {
+                println!("The authority did not look for the HSM, because no socket was specified.")
+            }
+            false => println!("The authority looked for the HSM here:"),
         }
         for found in &reply.tried {
             print_wrapped("  ", found);
@@ -100,8 +103,8 @@ fn confirm_serial(serial: &str) -> Result<Option<String>> {
     terminal_io::print_diagnostic(
         "",
         &format!(
-            "The D-TA will stop waiting for HSM {serial}. This destroys nothing: anyone who finds the HSM can open \
-             an old copy of the disk with M shares from that time."
+            "The D-TA will stop waiting for HSM {serial}. This destroys nothing: anyone who finds the HSM can \
+             decrypt an old copy of the disk with M shares from that time."
         ),
     );
 

@@ -51,7 +51,7 @@ pub(super) fn commit(
         println!("  {}", path.display());
     }
     if let Some(why) = &done.unfinished {
-        print_wrapped("note: ", &format!("not everything is done: {why}."));
+        print_wrapped("note: ", &format!("some steps are incomplete: {why}."));
     }
 
     print_backup_reminder("restoring an earlier backup would undo this change.");
@@ -66,9 +66,8 @@ pub(super) fn commit(
 pub(super) fn warn_reshare_needed() {
     print_diagnostic(
         "warning: ",
-        "A removed HSM may still have its keys. Whoever has that HSM can ask the holders for their shares, under a \
-         manifest from before the removal. Reshare now with `dta ceremony reshare`, unless you have done so since the \
-         removal.",
+        "A removed HSM may still have its keys. Whoever has that HSM can use an earlier manifest to request the \
+         holders' shares. Reshare now with `dta ceremony reshare`, unless you have done so since the removal.",
     );
 }
 
@@ -102,5 +101,5 @@ pub(super) fn finish(args: &HsmChangeArgs) -> Result {
 
     warn_reshare_needed();
     Err(Error::new(ExitKind::Hsm, finished.left.join("; "))
-        .remedy_is("bring the HSM up and pass --hsm-socket, or find it and destroy it. If it is destroyed or wiped, run `dta hsm gone SERIAL`"))
+        .remedy_is("bring the HSM online and pass --hsm-socket, or find it and destroy it. If it is destroyed or wiped, run `dta hsm gone SERIAL`"))
 }

@@ -13,7 +13,7 @@ use crate::cli::plan_file::read_public_files;
 
 /// Print a plan for adding or removing an HSM.
 ///
-/// The plan names the running authority's current manifest, so it is valid only until that manifest changes.
+/// The plan refers to the running authority's current manifest, so it is valid only until that manifest changes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta hsm plan --add --hsm-socket /run/dta/hsm2.sock > hsm2.toml\n  \

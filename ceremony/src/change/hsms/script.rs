@@ -93,7 +93,7 @@ fn materials(plan: &HsmChangePlan, in_force: &Manifest) -> ScriptSection {
     }));
 
     own.extend([
-        task("each holder: your own key file, your passphrase"),
+        task("each holder brings their own key file and passphrase"),
         task("the plan file, whose hash is on the first page; pens, and a copy of this script for each witness"),
     ]);
     common_sections::materials(own, plan.approval.as_ref())
@@ -144,7 +144,7 @@ fn steps(plan: &HsmChangePlan, in_force: &Manifest) -> ScriptSection {
     let sequence = steps::sequence(plan, m).into_iter().enumerate();
     entries.extend(numbered(sequence.map(|(at, step)| (turn(at), step.line))));
     ScriptSection {
-        title: "The change: each line as the screen shows it",
+        title: "Run the change, and check each line of output",
         entries,
     }
 }
@@ -159,11 +159,11 @@ fn after(plan: &HsmChangePlan) -> ScriptSection {
 
     entries.extend(match plan.change {
         HsmChangeKind::Add => [
-            task("before the new HSM is used, every customer has the more_node_keys line from dta customer show"),
-            task("if there is an admin set, it takes over the new HSM: dta ceremony admin finish --so-pin-file FILE"),
+            task("before the new HSM is used, every customer has received the more_node_keys line that dta customer show prints"),
+            task("if the D-TA has admin holders, they take over the new HSM's SO PIN: dta ceremony admin finish --so-pin-file FILE"),
         ],
         HsmChangeKind::Remove => [
-            task("command: dta status - it shows no owed line, so the keys on the removed HSM are destroyed"),
+            task("command: dta status - it shows no keys pending destruction, so the keys on the removed HSM are destroyed"),
             task("the removed HSM's socket is no longer in any authority.toml"),
         ],
     });
@@ -180,13 +180,14 @@ fn after(plan: &HsmChangePlan) -> ScriptSection {
 fn exceptions(plan: &HsmChangePlan) -> ScriptSection {
     let own = match plan.change {
         HsmChangeKind::Add => (
-            "The token is refused: it has an anchor from another D-TA or from a later manifest",
+            "The token is refused: it has a rollback marker (anchor) from another D-TA or from a later manifest",
             "Stop. Nothing on the token was changed. Either it is not a fresh token, or this disk is an old copy: find out which.".to_owned(),
         ),
         HsmChangeKind::Remove => (
             "The HSM cannot be reached",
-            "Omit --hsm-socket to remove it anyway. Its keys are then not destroyed, and dta status shows owed. Find \
-             the HSM and destroy it. If it was stolen, treat it like a stolen backup of the HSM."
+            "Omit --hsm-socket to remove it anyway. Its keys are then not destroyed, and dta status lists them as \
+             pending destruction. Find the HSM and destroy it. If it was stolen, treat it like a stolen backup of \
+             the HSM."
                 .to_owned(),
         ),
     };
@@ -206,7 +207,7 @@ fn exceptions(plan: &HsmChangePlan) -> ScriptSection {
             "The power fails, or the process is killed",
             format!(
                 "dta hsm list shows the current HSMs. If the change is complete, dta hsm {} --papers --out DIR \
-                 writes the papers. Otherwise unlock, and start section 4 again.",
+                 writes the ceremony documents. Otherwise unlock, and start section 4 again.",
                 plan.change
             ),
         ),

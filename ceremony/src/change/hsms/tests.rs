@@ -385,7 +385,10 @@ fn a_request_and_an_answer_survive_the_mail_and_nothing_else_is_taken_for_them()
     assert!(error.remedy().is_some());
     let other = operator_protocol::armour::ArmourKind::HsmAnswer.write(b"{}");
     let error = HsmChangeAnswer::from_armour(other.as_bytes()).unwrap_err();
-    assert_eq!(error.to_string(), "not an answer to an HSM change");
+    assert_eq!(
+        error.to_string(),
+        "the file is not a holder's answer to an HSM change request"
+    );
 }
 
 #[test]
@@ -409,7 +412,7 @@ fn the_papers_of_a_change_are_verified_and_whatever_was_changed_in_them_is_named
         "was added with seal key",
         "node dta-node-8a4b",
         "the plan names no approvers",
-        "every step of such a change, 8 in all, run by dta 0",
+        "every step of an HSM change, 8 in all, run by dta 0",
     ] {
         assert!(proven.contains(expected), "{expected}: {proven}");
     }
@@ -451,7 +454,10 @@ fn the_papers_of_a_change_are_verified_and_whatever_was_changed_in_them_is_named
     );
     let kind =
         changed(|told| told.ceremony = operator_protocol::transcript::CeremonyKind::HsmRemove);
-    assert!(kind.contains("a ceremony after the founding"), "{kind}");
+    assert!(
+        kind.contains("a later ceremony than the initial key ceremony"),
+        "{kind}"
+    );
     let other = parse_hsm_plan(&format!("{}# another\n", fixture.text)).unwrap();
     let error = verify(&transcript, &other).unwrap_err().to_string();
     assert!(error.starts_with("plan: the transcript says"), "{error}");

@@ -181,7 +181,7 @@ fn proven_facts(
             change.node().node
         ),
         format!(
-            "it matches this plan, which succeeds manifest {}",
+            "the transcript matches this plan, which succeeds manifest {}",
             transcript.predecessor
         ),
         approvals,
@@ -202,7 +202,7 @@ fn proven_facts(
     }
 
     proven.push(format!(
-        "it records every step of such a change, {} in all, run by {}",
+        "the transcript records every step of an HSM change, {} in all, run by {}",
         transcript.steps.len(),
         transcript.tool
     ));

@@ -36,7 +36,8 @@ pub(crate) fn run(args: &HolderAnswerOptions<'_>, request: &ManifestChangeReques
         [] => None,
         [(_, share)] => Some(share),
         _ => {
-            let message = "one holder has one share: at most one --share or --paper is needed";
+            let message =
+                "a holder can present only one share, so pass at most one --share or --paper";
             return Err(Error::new(ExitKind::Usage, message));
         }
     };
@@ -144,7 +145,7 @@ fn no_role_error(holder: &HolderSecrets) -> Error {
         holder.name()
     );
     Error::new(ExitKind::Refused, message).remedy_is(
-        "pass --share with your share of the current set, or use the key that the plan names",
+        "pass --share with your current share, or use the key that is listed in the plan",
     )
 }
 
@@ -165,7 +166,7 @@ fn deliver(
         let mut lines: Vec<_> = files.iter().map(|file| keep_share_message(file)).collect();
         lines.push(format!("Wrote {answer}; send it to the operator over any channel."));
         if again {
-            lines.push("You have no new share yet. The operator sends you the request again; answer that too.".to_owned());
+            lines.push("You have no new share yet. The operator will send you the request again; answer that too.".to_owned());
         }
         if holds_current_share {
             lines.push("Keep your old share until a drill of the new shares has passed.".to_owned());

@@ -113,7 +113,7 @@ pub(super) fn describe_refusal(
     key: &HolderSecrets,
     share_check: &ShareCheckOutcome,
 ) -> String {
-    format!("{share}, opened by {}: {share_check}", key.name())
+    format!("{share}, decrypted by {}: {share_check}", key.name())
 }
 
 /// Whether a new holder of a set has confirmed the share.
@@ -141,7 +141,8 @@ fn missing_key_error(kind: SetKind, holder: &PlannedHolder) -> Error {
             "pass --holder-key for each new holder, or --waive for one who cannot come"
         }
         SetKind::Admin | SetKind::Domain => {
-            "pass --holder-key for each holder, because this set allows no waivers; for remote holders, use --open first"
+            "pass --holder-key for each holder, because every holder in this holder set must confirm their share; \
+             for remote holders, use --open first"
         }
     };
 

@@ -19,9 +19,9 @@ pub(super) fn confirm_if_backup_failing(socket: &OperatorSocketArgs, is_given: b
 
     confirm_or_warn(
         is_given,
-        &format!("{failure} After a reshare, no earlier backup opens with this HSM."),
-        "Reshare all the same?",
-        "nothing was changed; fix what `dta doctor` says about the copy, and run the same command again",
+        &format!("{failure} After a reshare, no earlier backup can be decrypted with this HSM."),
+        "Reshare anyway?",
+        "nothing was changed; fix the off-site backup problem that `dta doctor` reports, and run the same command again",
     )
 }
 
@@ -34,12 +34,12 @@ fn backup_failure(socket: &OperatorSocketArgs) -> Option<&'static str> {
     // A D-TA that has lost its seal key must reshare, whatever becomes of its backups.
     let status = socket.status().ok().filter(|it| !it.must_keep_running)?;
     if instance.has_systemd() && has_failed(&instance.unit("copy")) {
-        return Some("The last attempt to copy the backups has failed.");
+        return Some("The last off-site backup failed.");
     }
 
     let Some(age) = BackupStampFile::LastOffsiteCopy.age(&folder) else {
         let is_set_up = instance.etc(OFFSITE_BACKUP_COMMAND).exists();
-        return is_set_up.then_some("No backup has left this machine yet.");
+        return is_set_up.then_some("No backup has been copied off-site yet.");
     };
 
     let copied = BackupStampFile::LastOffsiteCopy
@@ -49,9 +49,9 @@ fn backup_failure(socket: &OperatorSocketArgs) -> Option<&'static str> {
         .zip(status.fingerprint)
         .is_some_and(|(copied, present)| copied != present)
     {
-        Some("The off-site backup lacks the latest change.")
+        Some("The off-site backup does not include the latest change.")
     } else {
-        (age >= OVERDUE_AGE).then_some("No backup has left this machine for two days.")
+        (age >= OVERDUE_AGE).then_some("No backup has been copied off-site for two days.")
     }
 }
 

@@ -119,6 +119,6 @@ fn ask_share(
                 share_check.remedy(),
             );
         }
-        terminal_io::print_line("Press Enter to let another holder take over.");
+        terminal_io::print_line("Press Enter to let another holder go instead.");
     }
 }

@@ -114,18 +114,19 @@ impl FailedReshare<'_> {
         let (exit, message, remedy) = match active_set {
             ActiveSet::Old if screens::wall_clock() >= expires => (
                 ExitKind::Refused,
-                format!("the reshare expired at {expires}; the old set is still current"),
+                format!("the reshare expired at {expires}; the old shares are still valid"),
                 "run it again; --minutes sets how long it stays open",
             ),
             ActiveSet::Old => (
                 ExitKind::Refused,
-                "somebody else aborted the reshare; the old set is still current".to_owned(),
+                "somebody else aborted the reshare; the old shares are still valid".to_owned(),
                 "ask the operator, then run it again",
             ),
             ActiveSet::New => (
                 ExitKind::Conflict,
-                "another command completed the reshare; the new set is now current".to_owned(),
-                "`dta ceremony reshare --papers --out DIR` writes its papers",
+                "another command completed the reshare; the new shares are now in effect"
+                    .to_owned(),
+                "`dta ceremony reshare --papers --out DIR` writes its ceremony documents",
             ),
             ActiveSet::Unknown => (
                 ExitKind::Failed,

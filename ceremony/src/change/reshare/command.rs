@@ -24,15 +24,15 @@ use crate::cli::plan_file::{PlanFile, read_approvals};
 use crate::cli::share_copy_args::{ShareCopyArg, ShareMediumArg};
 use crate::unlock::holder_answer::{AnswerOutput, HolderAnswerOptions};
 
-/// Change the holders, M or N of a running, unlocked authority.
+/// Rekey a running, unlocked authority: change its holders or its M-of-N threshold.
 ///
 /// The customers' secrets stay the same, but everything that protects them is replaced. M current holders sign the
-/// change, and every new holder must open their new share before it counts. The old set is valid until the last step;
-/// after that, only the new set is.
+/// change, and every new holder must decrypt their new share before the change takes effect. The old shares are valid
+/// until the last step. After that, only the new shares are valid.
 ///
 /// If everybody is at one terminal, one command does it all. For remote holders, open the reshare, send them its
-/// request, and submit their answers as they arrive. You can mix both ways. A remote holder whose key needs an age plugin
-/// answers twice: send them the request again after you have submitted their first answer.
+/// request, and submit their answers as they arrive. You can mix both ways. A remote holder whose key needs an age
+/// plugin answers twice: send them the request again after you have submitted their first answer.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples, everybody at one terminal:\n  dta ceremony reshare plan.toml --out reshare/ \
@@ -52,15 +52,16 @@ pub struct ReshareArgs {
     plan: Option<PathBuf>,
     #[command(flatten)]
     mode: ModeArgs,
-    /// How long it stays open, 1 to 1440 minutes [default: 1440; with --open session_minutes of authority.toml].
+    /// How long the reshare stays open, 1 to 1440 minutes [default: 1440; with --open session_minutes of
+    /// authority.toml].
     #[arg(
         long,
         value_parser = clap::value_parser!(u16).range(1..=1440),
         conflicts_with_all = ["request", "remote", "submit", "show", "commit", "papers", "abort", "hash"]
     )]
     pub(crate) minutes: Option<u16>,
-    /// The directory for the new shares and the papers; created if missing. With --request: the new file for the
-    /// request.
+    /// The directory for the new shares and the ceremony documents; created if missing. With --request: the new file
+    /// for the request.
     #[arg(long, value_name = "PATH")]
     out: Option<PathBuf>,
     /// With --remote: write the answer to this new file instead of standard output.
@@ -79,10 +80,10 @@ pub struct ReshareArgs {
 /// The holders who are present, and their files.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ReshareHolderArgs {
-    /// A share of the current set; repeat for each old holder who consents.
+    /// A current share file; repeat for each current holder who consents.
     #[arg(long = "share", value_name = "FILE")]
     pub(crate) shares: Vec<PathBuf>,
-    /// A paper share of the current set: a file with its words or its scanned QR code, or `-` to type the words.
+    /// A current share on paper: a file with its words or its scanned QR code, or `-` to type the words.
     #[arg(long = "paper", value_name = "FILE")]
     pub(crate) pages: Vec<PathBuf>,
     /// The PIN file for each --share, then for each --paper, in the same order. By default the tool prompts if a share
@@ -90,7 +91,7 @@ pub(crate) struct ReshareHolderArgs {
     #[arg(long = "pin-file", value_name = "FILE")]
     pub(crate) pin_files: Vec<PathBuf>,
     /// A holder's key file; repeat for every old and new holder who is present. If you pass no keys or shares, the tool
-    /// calls the holders to the terminal in turn.
+    /// prompts each holder in turn at this terminal.
     #[arg(long = "holder-key", value_name = "FILE")]
     pub(crate) holder_keys: Vec<PathBuf>,
     /// The passphrase file for each --holder-key, in the same order. By default the tool prompts for each passphrase.
@@ -102,20 +103,23 @@ pub(crate) struct ReshareHolderArgs {
     /// Make one copy of one new share on paper instead of as a file, such as dave:2=paper; repeat for each.
     #[arg(long = "onto", value_name = "HOLDER:[SET:]COPY=MEDIUM")]
     pub(crate) onto: Vec<ShareCopyArg<ShareMediumArg>>,
-    /// The file that will hold the scan of an --onto page, such as dave:2=scan.txt; repeat for each page. After writing
-    /// the page, the tool waits up to 10 minutes for it. By default the holder types the words, if there is a terminal.
+    /// The file that will hold the scan of a paper share requested with --onto, such as dave:2=scan.txt; repeat for
+    /// each page. After writing the page, the tool waits up to 10 minutes for the scan. By default the holder types the
+    /// words, if there is a terminal.
     #[arg(
         long = "paper-readback",
         value_name = "HOLDER:[SET:]COPY=FILE",
         requires = "onto"
     )]
     pub(crate) paper_readbacks: Vec<ShareCopyArg<PathBuf>>,
-    /// A new holder who need not confirm. The old holders who are present sign the waiver.
+    /// Excuse this new holder from confirming their new share. The current holders who are present sign a waiver for
+    /// that holder.
     #[arg(long = "waive", value_name = "NAME")]
     pub(crate) waived: Vec<String>,
-    /// For a script that consents: the six words that a new holder or an approver has read out; repeat for each. Without
-    /// this flag, a script does not check their keys. At a terminal, the tool prompts for the words.
-    #[arg(long, value_name = "NAME=WORDS", value_parser = parse_name_and_fingerprint, requires = "passphrase_files")]
+    /// For non-interactive consent: the six-word fingerprint that a new holder or an approver has read out; repeat for
+    /// each. Without this flag, a non-interactive run does not verify these people's keys. At a terminal, the tool
+    /// prompts for the fingerprints.
+    #[arg(long = "fingerprint", alias = "heard", value_name = "NAME=WORDS", value_parser = parse_name_and_fingerprint, requires = "passphrase_files")]
     pub(crate) heard: Vec<(String, String)>,
 }
 
@@ -152,7 +156,7 @@ impl ChangeCeremony for ReshareArgs {
     type Transcript = ReshareTranscript;
 
     const NAME: &str = "reshare";
-    const ABORTED: &str = "The reshare was aborted; the old set is still current.";
+    const ABORTED: &str = "The reshare was aborted; the old shares are still valid.";
     const DONE: &str = "The new set is current";
     const REQUEST: ArmourKind = ArmourKind::ReshareRequest;
     const DOCUMENTS: ChangeDocumentSet = ChangeDocumentSet::Reshare;
@@ -174,7 +178,7 @@ impl ChangeCeremony for ReshareArgs {
     fn out(&self) -> Result<&Path> {
         self.out.as_deref().ok_or_else(|| {
             Error::new(ExitKind::Usage, "--out is needed")
-                .remedy_is("name the directory for the new shares and the papers")
+                .remedy_is("name the directory for the new shares and the ceremony documents")
         })
     }
 
@@ -213,7 +217,7 @@ impl ChangeCeremony for ReshareArgs {
         let answer = ReshareAnswer::from_armour(answer)?;
         let open = driver::require_open(self)?;
         if answer.session != open.request.session.session.session {
-            let message = "this answer is not for the reshare that is open";
+            let message = "this holder's answer is not for the reshare that is open";
             return Err(Error::new(ExitKind::Refused, message)
                 .remedy_is("send the holder the request for the open reshare"));
         }
@@ -241,9 +245,9 @@ impl ChangeCeremony for ReshareArgs {
     fn lost_reply_remedy(&self, request: &ManifestChangeRequest, _: &CeremonyPlan) -> String {
         let epoch = request.proposal.proposal.manifest.unlock.epoch();
         format!(
-            "keep both the old and the new shares, and start the authority: if `dta status` shows epoch {epoch}, the \
-             reshare is done, the new shares unlock it, and `dta ceremony reshare --papers --out DIR` writes the \
-             papers; if not, nothing was changed"
+            "keep both the old and the new shares, and start the authority. If `dta status` shows epoch {epoch}, \
+             the reshare is done, and the new shares unlock the D-TA. In that case, `dta ceremony reshare --papers \
+             --out DIR` writes the ceremony documents. Otherwise nothing was changed"
         )
     }
 

@@ -1,5 +1,5 @@
 //! A consenting holder confirms the fingerprint of each person whose key is not yet in force: at the terminal, or with
-//! `--heard`.
+//! `--fingerprint`.
 
 use base::Result;
 use cli_support::terminal_io::{self, RequiredInput};
@@ -11,11 +11,11 @@ use crate::terminal::{HolderTurn, PrompterError, screens};
 use crate::unlock::fetch_request::{eprint_lines, eprint_wrapped};
 
 const FINGERPRINT: RequiredInput = RequiredInput {
-    what: "a person's words",
-    remedy: "pass --heard NAME=WORDS for each, as read out by that person; if you do not know somebody, do not answer",
+    what: "a person's fingerprint",
+    remedy: "pass --fingerprint NAME=WORDS for each person, with the words that they read out. If you do not know somebody, do not answer",
 };
 
-/// Gets and checks the fingerprints that this holder's consent needs. `flags` are the values of `--heard`.
+/// Gets and checks the fingerprints that this holder's consent needs. `flags` are the values of `--fingerprint`.
 pub(super) fn confirm_fingerprints<'a>(
     part: UnconfirmedReshareRole<'a>,
     turn: HolderTurn,
@@ -54,10 +54,10 @@ pub(super) fn confirm_fingerprints<'a>(
 
 /// Prompts until the fingerprint matches, or the holder gives up.
 fn ask_fingerprint(person: &ClaimedKeyOwner) -> Result<ConfirmedKeyOwner> {
-    eprint_wrapped(&format!("The words of {person}, please."))?;
+    eprint_wrapped(&format!("The fingerprint of {person}, please."))?;
     if terminal_io::is_rehearsal() {
         eprint_wrapped(
-            "REHEARSAL: on the day that person reads them out. The throw-away key has these:",
+            "REHEARSAL: in the real ceremony, that person reads it out. The throw-away key's fingerprint is:",
         )?;
         eprint_wrapped(&person.fingerprint())?;
     }
@@ -98,7 +98,8 @@ fn warn_unconfirmed(people: &[ClaimedKeyOwner]) {
 
     let people = Vec::from_iter(people.iter().map(ClaimedKeyOwner::to_string));
     let text = format!(
-        "you consent without the words of {}, so these keys may be the operator's; pass --heard NAME=WORDS for each",
+        "you are consenting without checking the fingerprint of {}, whose keys the operator could replace; \
+         pass --fingerprint NAME=WORDS for each",
         people.join(", ")
     );
     terminal_io::print_diagnostic("warning: ", &text);

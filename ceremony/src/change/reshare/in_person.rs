@@ -266,7 +266,7 @@ impl InPersonReshare<'_> {
                 Err(Error::new(ExitKind::Conflict, missing.as_str()).remedy_is(remedy))
             }
             Some(_) if self.key_files.is_empty() => {
-                let message = "nobody present has anything to add to this reshare";
+                let message = "none of the holders present has a share to present or to confirm in this reshare";
                 let remedy = "pass --holder-key for a new holder, or --share and --holder-key for an old one";
                 Err(Error::new(ExitKind::Usage, message).remedy_is(remedy))
             }
@@ -286,7 +286,7 @@ impl InPersonReshare<'_> {
         if self.opener == ReshareOpener::EarlierCommand && self.args.calls_holders(self.opener) {
             print_wrapped(
                 "",
-                "This reshare is already open: the holders here add their answers to the remote ones.",
+                "This reshare is already open. Answers given at this terminal are added to the remote holders' answers.",
             );
         }
     }

@@ -87,7 +87,7 @@ pub(super) fn take_shares(
 /// Tells a holder about one file of the new share.
 pub(super) fn keep_share_message(file: &Path) -> String {
     format!(
-        "{} is your new share. It was read back and opens; keep it",
+        "{} is your new share. It was read back and decrypted; keep it",
         file.display()
     )
 }

@@ -21,8 +21,8 @@ pub(super) fn print_progress(request: &ManifestChangeRequest, progress: &Reshare
             holder.name.as_str() == name && !has_confirmed(progress, kind, name)
         }) {
             let text = format!(
-                "{name} has brought a one-time key. Write the request again with --request, and send it to {name}: it \
-                 now contains the share."
+                "{name} has submitted a one-time key. Write the request again with --request, and send it to \
+                 {name}, because the request now contains their new share."
             );
             print_wrapped("", &text);
         }

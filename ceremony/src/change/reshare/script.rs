@@ -41,8 +41,9 @@ fn roles(plan: &CeremonyPlan, in_force: &Manifest) -> ScriptSection {
     let old = in_force.unlock.threshold();
     let new = plan.unlock.threshold;
     let attendance = format!(
-        "Any {} of the {} current holders must attend, with share and key. All new holders must attend, with their \
-         keys. Afterwards, any {} of the {} new holders can open this D-TA together, with the HSM.",
+        "Any {} of the {} current holders must attend, and bring their shares and key files. All new holders must \
+         attend, with their keys. Afterwards, any {} of the {} new holders can unlock this D-TA together, with the \
+         HSM.",
         old.m(),
         old.n(),
         new.m(),
@@ -72,10 +73,10 @@ fn materials(plan: &CeremonyPlan, in_force: &Manifest) -> ScriptSection {
             in_force.hsm_keys.len()
         )),
         task(
-            "each current holder: share file, key file, your passphrase, your card with the approvers' words",
+            "each current holder brings their share file, key file and passphrase, and their card with the approvers' fingerprints",
         ),
         task(
-            "each new holder: your own key file, your passphrase, your card, a medium for the share",
+            "each new holder brings their own key file, passphrase and card, and a storage medium for the share",
         ),
         task(
             "the plan file, whose hash is on the first page; pens, envelopes, and a copy of this script for each witness",
@@ -111,9 +112,9 @@ fn steps(plan: &CeremonyPlan, in_force: &Manifest) -> ScriptSection {
     let need = in_force.unlock.threshold().m();
     let old = (1..=need).map(|number| {
         task(format!(
-            "current holder {number} of {need} comes to the keyboard alone and enters their key file, passphrase and \
-             share file; types the six words of each newcomer and approver, as heard from that person; {AGREES}; \
-             chooses a PIN for their own new share, or none; name ...................."
+            "current holder {number} of {need} comes to the keyboard alone and enters their key file, passphrase \
+             and share file; types the fingerprint of each new holder and approver, as read out by that person; \
+             {AGREES}; chooses a PIN for their own new share, or none; name ...................."
         ))
     });
     let new = plan.sets().flat_map(|(_, set)| &set.holders);
@@ -127,7 +128,7 @@ fn steps(plan: &CeremonyPlan, in_force: &Manifest) -> ScriptSection {
     )));
 
     ScriptSection {
-        title: "The reshare: each line as the screen shows it",
+        title: "Run the reshare, and check each line of output",
         entries,
     }
 }
@@ -156,8 +157,8 @@ fn after(plan: &CeremonyPlan) -> ScriptSection {
     ));
 
     entries.extend([
-        task("command: dta backup - earlier backups now open only with the domain set"),
-        task("the HSM is backed up again, with its new seal key, and both new backups have left the machine"),
+        task("command: dta backup - earlier backups can now be decrypted only by the recovery quorum (domain set)"),
+        task("the HSM is backed up again, with its new seal key, and both new backups are stored off-site"),
     ]);
     entries.extend(hand_over_checks("new ", plan.sets()));
     entries.push(task(
@@ -182,18 +183,19 @@ fn exceptions() -> ScriptSection {
         ),
         ("A holder does not agree", DOES_NOT_AGREE.to_owned()),
         (
-            "The command fails before everything is sealed under the new set",
-            "The old set is still valid. Write down the error, destroy the new shares and start section 4 again.".to_owned(),
+            "The command fails before everything is encrypted under the new set",
+            "The old shares are still valid. Write down the error, destroy the new shares and start section 4 again.".to_owned(),
         ),
         (
             "The power fails, or the process is killed",
-            "dta status shows the epoch. If it is the new one, the reshare is complete: unlock with the new shares, \
-             then run dta ceremony reshare --papers --out DIR to write the papers. Otherwise start section 4 again.".to_owned(),
+            "dta status shows the epoch. If it shows the new epoch, the reshare is complete: unlock with the new \
+             shares, then run dta ceremony reshare --papers --out DIR to write the ceremony documents. Otherwise \
+             start section 4 again.".to_owned(),
         ),
         (
             "The old seal key is not destroyed yet",
-            "The reshare is complete, but M old shares and this HSM could still open an old backup. Reconnect the \
-             HSM; the log then records seal-key-destroyed.".to_owned(),
+            "The reshare is complete, but M old shares and this HSM could still decrypt an old backup. Reconnect \
+             the HSM; the log then records seal-key-destroyed.".to_owned(),
         ),
     ])
 }

@@ -61,7 +61,7 @@ pub(super) fn share(
     let of = set_prefix(set);
     let n = plan.set(set).map_or(0, |set| set.threshold.n());
     let line =
-        format!("{of}share {index} of {n} written, read back and opened; {name} confirmed it");
+        format!("{of}share {index} of {n} written, read back and decrypted; {name} confirmed it");
     CeremonyStep::new(SHARE, line)
 }
 
@@ -74,7 +74,7 @@ pub(super) fn waiver(index: ShareIndex, name: &Name, signers: usize) -> Ceremony
 }
 
 pub(super) fn commit() -> CeremonyStep {
-    CeremonyStep::new("commit", "everything is sealed under the new set")
+    CeremonyStep::new("commit", "everything is encrypted under the new set")
 }
 
 /// An old seal key was destroyed. Its HSM is named only if the D-TA has several.

@@ -150,17 +150,18 @@ pub(super) fn print_result(
     if let Some(why) = &reply.unfinished {
         let text = format!(
             "the old seal key has not been destroyed yet ({why}). The authority retries automatically, and logs \
-                 `seal-key-destroyed` when it succeeds. Until then, old shares can open old backups."
+             `seal-key-destroyed` when it succeeds. Until then, old shares can decrypt old backups."
         );
         print_wrapped("note: ", &text);
     }
 
     print_backup_reminder(
-        "earlier backups open only with an earlier backup of the HSM, and the old shares.",
+        "earlier backups can be decrypted only with the old shares together with an earlier backup of the HSM.",
     );
     print_wrapped(
         "Next: ",
-        "the HSM has a new seal key, which its earlier backups lack. Back up the HSM again before you destroy those.",
+        "the HSM has a new seal key, which is not in its earlier backups. Back up the HSM again before you destroy \
+         the earlier HSM backups.",
     );
     if files.iter().any(|file| paper::parse_path(file).is_some()) {
         print_deletion_advice();
@@ -179,9 +180,9 @@ pub(super) fn print_result(
 /// The reshare has destroyed the old seal key, so no backup off this machine opens with today's HSM.
 fn warn_no_backup_yet(before: &ManifestChain, after: &ManifestChain) {
     let loss = if before.current().domain.is_some() {
-        "leaves only a recovery by the domain set, from an earlier backup"
+        "means that the recovery quorum (domain set) must recover the D-TA from an earlier backup"
     } else {
-        "can cost every master secret"
+        "can destroy every master secret"
     };
 
     let epoch = after.current().unlock.epoch();

@@ -83,7 +83,7 @@ fn proven_facts(
             node.node
         ),
         format!(
-            "it matches this plan, {} of {}, which succeeds manifest {}",
+            "the transcript matches this plan, {} of {}, which succeeds manifest {}",
             transcript.m, transcript.n, transcript.predecessor
         ),
         approvals,
@@ -128,8 +128,8 @@ fn one_time_key_facts(plan: &CeremonyPlan) -> impl Iterator<Item = String> {
         let name = &holder.name;
         let plugin = holder.recipient.plugin()?;
         Some(format!(
-            "{name} has confirmed a share for age-plugin-{plugin}; the audit log records the one-time key that it was \
-             sent under as `reshare-key`"
+            "{name} has confirmed a share for age-plugin-{plugin}; the audit log's `reshare-key` entry records the \
+             one-time key that encrypted the share"
         ))
     })
 }
@@ -153,7 +153,7 @@ fn run_facts(documents: &ReshareDocuments<'_>) -> Vec<String> {
     }
 
     proven.push(format!(
-        "it records every step of a reshare for this plan, {} in all, run by {}",
+        "the transcript records every step of a reshare for this plan, {} in all, run by {}",
         transcript.steps.len(),
         transcript.tool
     ));

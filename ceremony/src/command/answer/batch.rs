@@ -45,7 +45,7 @@ pub(super) fn check_counts(args: &AnswerArgs) -> Result {
 /// `requests` has what each of the files on the command line contains.
 pub(super) fn run(args: &AnswerArgs, requests: Vec<Result<RequestToHolder>>) -> Result {
     let directory = args.out.as_deref().ok_or_else(|| {
-        usage("several requests need a directory for their answers")
+        usage("to answer several requests, you must specify a directory for the answer files")
             .remedy_is("pass --out with a directory")
     })?;
     files::create_directories(directory)?;
@@ -217,8 +217,9 @@ impl<'a> AnswerBatch<'a> {
                 .is_ok_and(|file| file.matching_request(&request.plan).text == request.plan)
         };
         self.plans.iter().copied().find(fits).ok_or_else(|| {
-            refused("its plan is none of those that you passed")
-                .remedy_is("answer it alone with its --plan, which shows where the plans differ")
+            refused("the request's plan is not among the plans that you passed").remedy_is(
+                "answer this request separately with its --plan, to see where the plans differ",
+            )
         })
     }
 
@@ -280,7 +281,7 @@ impl<'a> AnswerBatch<'a> {
         };
         let no_share = || {
             refused(format!(
-                "none of the shares that could be opened is for {}",
+                "none of the shares that could be decrypted is for {}",
                 chain.current().authority
             ))
             .remedy_is("pass --share or --paper with your share of that D-TA")
@@ -329,7 +330,7 @@ impl<'a> AnswerBatch<'a> {
 
     fn skip_request(&mut self, file: &'a Path, error: Error) -> Result {
         let error = propagate_interrupt(error)?;
-        print_skipped(file, "is not answered", &error);
+        print_skipped(file, "was not answered", &error);
         self.unanswered.push((file, error));
         Ok(())
     }
@@ -366,7 +367,7 @@ impl<'a> AnswerBatch<'a> {
         let done = self.answered.len();
         let all = self.args.requests.len();
         let send = format!(
-            "send the answers in {}, and see above for the rest",
+            "send the answer files in {}; the errors above explain why the other requests were not answered",
             self.directory.display()
         );
         let message = format!(

@@ -26,20 +26,20 @@ use crate::unlock::holder_answer::{AnswerOutput, HolderAnswerOptions};
 use crate::unlock::share_lookup;
 
 const PURPOSE: RequiredInput = RequiredInput {
-    what: "the purpose that you were told",
+    what: "the expected purpose of the request",
     remedy: "pass --purpose with unlock, drill, reshare, hsm-add, hsm-remove or split",
 };
 
 /// Answer a request that an operator sent you.
 ///
 /// It works on any machine, without a socket or network. The request states its purpose: unlock, drill, reshare,
-/// hsm-add, hsm-remove or split. You type that word before any key is opened. Answer only requests that you were told
-/// to expect.
+/// hsm-add, hsm-remove or split. You type that word before any key is decrypted. Answer only requests that you were
+/// told to expect.
 ///
 /// At a terminal, the tool offers the key file, share and plan that it finds, and you need no flag.
 ///
-/// Several requests need your passphrase only once. The tool finds each one's share and plan among those that you pass.
-/// It names a request that it cannot answer, and answers the others.
+/// Several requests need your passphrase only once. The tool finds each request's share and plan among the files that
+/// you pass. It reports any request that it cannot answer, and answers the others.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta answer request.txt\n  \
@@ -47,10 +47,11 @@ const PURPOSE: RequiredInput = RequiredInput {
     dta answer request.txt --plan plan.toml --out answer.txt --holder-key erin.holder\n  \
     dta answer east.txt west.txt --share east.share --share west.share --out answers --holder-key alice.holder")]
 pub struct AnswerArgs {
-    /// The request (`-`: standard input), or several.
+    /// One or more request files (`-`: standard input).
     #[arg(value_name = "FILE", required = true)]
     requests: Vec<PathBuf>,
-    /// The purpose that you were told: once for all requests, or once for each, in their order. By default the tool prompts for it on a terminal.
+    /// The purpose that the operator told you to expect: once for all requests, or once for each, in their order. By
+    /// default the tool prompts for it on a terminal.
     #[arg(long, value_name = "WORD")]
     purpose: Vec<SessionPurpose>,
     /// The plan that you reviewed, for a reshare or a change of HSMs; repeat for each.
@@ -62,7 +63,8 @@ pub struct AnswerArgs {
     /// Take the key's passphrase from the first line of this file.
     #[arg(long, value_name = "FILE", requires = "holder_key")]
     passphrase_file: Option<PathBuf>,
-    /// Your share of the current set; repeat for each D-TA. A change of HSMs and a split only check the request against it.
+    /// Your current share; repeat for each D-TA. For an HSM change or a key split, the share is used only to verify the
+    /// request.
     #[arg(long, value_name = "FILE")]
     share: Vec<PathBuf>,
     /// Use a paper share instead: a file with its words or its scanned QR code, or `-` to type the words.
@@ -72,11 +74,11 @@ pub struct AnswerArgs {
     /// for each --paper.
     #[arg(long, value_name = "FILE")]
     pin_file: Vec<PathBuf>,
-    /// Keep the record of what you have seen of the authority in this file, instead of next to the key.
+    /// Use this checkpoint file, which records the authority's last known state, instead of the one next to the key.
     #[arg(long, value_name = "FILE")]
     seen: Option<PathBuf>,
     /// Write the answer to this new file instead of standard output. For several requests, name a directory. If the
-    /// tool has asked for your key file, it names the answer itself.
+    /// tool has asked for your key file, it also chooses a name for the answer file.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// The directory for your new share; created if missing.
@@ -88,16 +90,17 @@ pub struct AnswerArgs {
     /// Make one copy on paper, such as dave:2=paper; repeat for each.
     #[arg(long, value_name = "HOLDER:[SET:]COPY=MEDIUM", help_heading = RESHARE)]
     onto: Vec<ShareCopyArg<ShareMediumArg>>,
-    /// The file that will hold the scan of such a page. The tool waits up to 10 minutes for it. By default you type the
-    /// words.
+    /// The file that will hold the scan of a paper share. The tool waits up to 10 minutes for it. By default you type
+    /// the words.
     #[arg(long, value_name = "HOLDER:[SET:]COPY=FILE", requires = "onto", help_heading = RESHARE)]
     paper_readback: Vec<ShareCopyArg<PathBuf>>,
-    /// Sign a waiver, so that this new holder need not confirm.
+    /// Sign a waiver, so that this new holder need not confirm their new share.
     #[arg(long, value_name = "NAME", help_heading = RESHARE)]
     waive: Vec<String>,
-    /// For a script that consents: the six words that a new holder or an approver has read out; repeat for each. Without
-    /// this flag, a script does not check their keys. At a terminal, the tool prompts for the words.
-    #[arg(long, value_name = "NAME=WORDS", value_parser = parse_name_and_fingerprint, requires = "passphrase_file", help_heading = RESHARE)]
+    /// For non-interactive consent: the six-word fingerprint that a new holder or an approver has read out; repeat for
+    /// each. Without this flag, a non-interactive run does not verify these people's keys. At a terminal, the tool
+    /// prompts for the fingerprints.
+    #[arg(long = "fingerprint", alias = "heard", value_name = "NAME=WORDS", value_parser = parse_name_and_fingerprint, requires = "passphrase_file", help_heading = RESHARE)]
     heard: Vec<(String, String)>,
 }
 
@@ -177,7 +180,7 @@ impl AnswerArgs {
             ("--onto", !self.onto.is_empty()),
             ("--paper-readback", !self.paper_readback.is_empty()),
             ("--waive", !self.waive.is_empty()),
-            ("--heard", !self.heard.is_empty()),
+            ("--fingerprint", !self.heard.is_empty()),
         ];
         cli_support::ignored_args::warn_if_given(&arguments, &mode);
     }
@@ -325,8 +328,9 @@ fn plan_needed() -> Error {
 }
 
 fn unexpected_request(message: String) -> Error {
-    Error::new(ExitKind::Refused, message)
-        .remedy_is("nothing was opened; ask the operator what the request is for before you answer")
+    Error::new(ExitKind::Refused, message).remedy_is(
+        "nothing was decrypted; ask the operator what the request is for before you answer",
+    )
 }
 
 /// Asks the holder to name the purpose. The node key's signature on it is checked with the rest of the request.
@@ -336,7 +340,7 @@ fn confirm_purpose(request: &RequestToHolder, expected: Option<SessionPurpose>) 
         Some(expected) if expected == purpose => return Ok(()),
         Some(expected) => {
             return Err(unexpected_request(format!(
-                "the request is for {purpose}, but you were told {expected}"
+                "the request is for {purpose}, but you expected {expected}"
             )));
         }
         None => {}

@@ -52,7 +52,7 @@ fn a_share_is_described_only_by_a_manifest_of_its_own_authority_and_set() {
     );
     assert_refused(
         inspect(|share| share.set_id = other_set()),
-        "*does not describe set 0707",
+        "*does not describe holder set 0707",
     );
 }
 
@@ -105,7 +105,7 @@ fn a_key_order_is_approved_only_in_its_time_and_under_a_plan_for_holders() {
     assert_refused(approve(now + 86_400, &plan), "*dated in the future");
     assert_refused(
         approve(now, &hsm_plan(&fixture)),
-        "*names no approvers for keys",
+        "*does not list the approvers for key requests",
     );
     approve(now, &plan).unwrap();
 }
@@ -160,7 +160,10 @@ fn holders_at_the_terminal_join_only_a_change_with_their_plan_and_its_manifest()
         join(&format!("{plan}# reviewed\n"), &claims.chain[..1]),
         OTHER_PLAN,
     );
-    assert_refused(join(plan, &claims.chain), "the plan does not succeed");
+    assert_refused(
+        join(plan, &claims.chain),
+        "`succeeds` in the plan is not the hash of the current manifest",
+    );
 }
 
 #[test]
@@ -175,7 +178,10 @@ fn a_change_of_hsms_goes_on_only_if_the_authority_opened_it_with_the_plan() {
     };
 
     let another = json!({ "chain": DtaWithHolders::new(2, 2).chain });
-    assert_refused(add(vec![another]), "the plan does not succeed");
+    assert_refused(
+        add(vec![another]),
+        "`succeeds` in the plan is not the hash of the current manifest",
+    );
 
     let chain = json!({ "chain": fixture.old.chain });
     let opened = json!({
@@ -299,7 +305,9 @@ fn a_change_is_verified_only_with_a_signed_chain_from_the_genesis() {
     };
 
     let rows: &[RefusalCase<AuthorityClaims>] = &[
-        ("*is not the genesis", |it| it.chain.reverse()),
+        ("*is not the D-TA's first (genesis) manifest", |it| {
+            it.chain.reverse()
+        }),
         ("the manifest does not verify", |it| {
             it.chain[1].signatures.truncate(1)
         }),

@@ -96,10 +96,10 @@ fn a_script_with_three_sets_names_every_holder_and_what_the_sets_are_for() {
         "emil comes to the keyboard alone",
         "dealt a new domain key 2 of 3",
         "hans has taken domain share 3",
-        "command: dta ceremony admin status --site NAME - it says: follows it",
+        "command: dta ceremony admin status --instance NAME - it says: in sync",
         "every note and file containing the HSM's old SO PIN is destroyed",
-        "If it exists, the SO PIN has not been handed over, so keep the current one. Run dta ceremony admin finish --so-pin-file FILE",
-        "the SO PIN may be unchanged, so keep it. Run dta ceremony admin finish --so-pin-file FILE",
+        "If it exists, the SO PIN has not been handed over, so keep the current SO PIN. Run dta ceremony admin finish --so-pin-file FILE",
+        "the SO PIN may be unchanged, so keep that PIN. Run dta ceremony admin finish --so-pin-file FILE",
     ] {
         assert!(flat.contains(part), "{part}: {text}");
     }
@@ -172,7 +172,7 @@ fn no_script_is_printed_for_what_the_plan_cannot_do() {
     let error = CeremonyScript::for_init(&fixture.plan).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the plan has `succeeds`, so it is for an existing D-TA"
+        "the plan sets `succeeds`, so it is for an existing D-TA"
     );
     assert_eq!(error.exit(), ExitKind::Conflict);
     let remedy = error.remedy().unwrap();
@@ -184,11 +184,11 @@ fn no_script_is_printed_for_what_the_plan_cannot_do() {
     for (plan, message) in [
         (
             &init_plan,
-            "the plan has no `succeeds`, so it is for a founding, not a recovery",
+            "the plan has no `succeeds`, so it is for an initial key ceremony, not a recovery",
         ),
         (
             &fixture.plan,
-            "the D-TA in the backup has no domain set: nobody can recover it without its HSM",
+            "the D-TA in the backup has no recovery quorum (domain set), so nobody can recover it without its HSM",
         ),
     ] {
         let error = CeremonyScript::for_recovery(plan, in_force).unwrap_err();

@@ -38,17 +38,17 @@ pub enum PaperShareError {
     #[error("the text of the QR code is damaged")]
     QrText,
     /// A page with a newer version or an unknown form.
-    #[error("this version of dta does not support the page's form: {0}")]
+    #[error("this version of dta does not support the paper share's format: {0}")]
     UnknownForm(u8),
-    #[error("the page is not sealed to the key of {0}: it is another holder's share")]
+    #[error("the paper share is not encrypted to the key of {0}: it is another holder's share")]
     NotForThisHolder(String),
     /// A holder with a hardware key can protect a share on paper only with a passphrase.
-    #[error("a share on paper cannot be sealed to an age plugin's key")]
+    #[error("a share on paper cannot be encrypted to an age plugin's key")]
     PluginRecipient,
     /// Digits do not protect a page that anybody can photograph.
-    #[error("digits alone do not protect a page")]
+    #[error("a numeric PIN alone is too weak to protect a paper share")]
     DigitsAlone,
-    #[error("cannot create the page: {0}")]
+    #[error("cannot create the paper share: {0}")]
     CannotCreate(&'static str),
     #[error(transparent)]
     Pin(#[from] SharePinError),
@@ -98,8 +98,8 @@ impl PaperShareError {
                 Some("use your own share; a holder cannot enter somebody else's")
             }
             Self::PluginRecipient => Some(
-                "keep the share as a file, and make a page under a passphrase with `dta holder duplicate --share FILE \
-                 --holder-key KEY --copy 2 --onto paper --without-key`",
+                "keep the share as a file, and create a passphrase-protected paper copy with `dta holder duplicate \
+                 --share FILE --holder-key KEY --copy 2 --onto paper --without-key`",
             ),
             Self::DigitsAlone => Some("choose a passphrase of five or six unrelated words"),
             Self::CannotCreate(_) => None,

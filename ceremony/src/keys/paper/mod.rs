@@ -85,9 +85,9 @@ impl PaperProtectionKind {
     #[must_use]
     pub fn describe(self) -> &'static str {
         match self {
-            Self::Key => "sealed to the holder's key",
-            Self::KeyAndPin => "sealed to the holder's key, with a PIN",
-            Self::Passphrase => "under a passphrase alone",
+            Self::Key => "encrypted to the holder's key",
+            Self::KeyAndPin => "encrypted to the holder's key, with a PIN",
+            Self::Passphrase => "encrypted with a passphrase only",
         }
     }
 }

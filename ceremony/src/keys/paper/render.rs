@@ -12,10 +12,10 @@ use super::{PaperShare, PaperShareError};
 const INTO_A_STRING: &str = "writing into a string does not fail";
 
 /// At most two thirds of the words in each line may be on the word list, or `PaperShare::read` takes the line for data.
-const INSTRUCTIONS: &str = "\
-This page is one share of a secret of this D-TA. It is sealed: to read it, you
-need what `form` lists. Keep it as you would keep a key: dry, dark and locked
-away, never with the holder's key file or passphrase. Do not
+const INSTRUCTIONS: &str =
+    "This page is one share of a secret of this D-TA. It is encrypted: to read it,
+you need the items on the `form` line. Store it like a key: dry, dark and
+locked away, never with the holder's key file or passphrase. Do not
 photograph it. Two copies of one share are still one share.
 
 To unlock:    dta unlock --paper - --holder-key NAME.holder

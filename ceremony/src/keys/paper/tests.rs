@@ -70,7 +70,7 @@ fn a_colleague_cannot_open_a_page() {
     let error = page.decrypt(&dealt.holders[0]).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the page is not sealed to the key of holder-1: it is another holder's share"
+        "the paper share is not encrypted to the key of holder-1: it is another holder's share"
     );
     assert_eq!(error.verdict(), Some("wrong-holder"));
 }
@@ -102,7 +102,10 @@ fn a_page_may_carry_a_pin_and_a_page_without_a_key_needs_more_than_digits() {
     }
     let error =
         PaperShare::encrypt_weakly(share, 1, PaperProtection::Passphrase(&digits)).unwrap_err();
-    assert_eq!(error.to_string(), "digits alone do not protect a page");
+    assert_eq!(
+        error.to_string(),
+        "a numeric PIN alone is too weak to protect a paper share"
+    );
 }
 
 #[test]
@@ -266,5 +269,5 @@ fn no_page_is_sealed_to_a_hardware_key() {
         1,
         PaperProtection::Key(&hardware_recipient()),
     );
-    assert_refused(sealed, "*cannot be sealed to an age plugin's key");
+    assert_refused(sealed, "*cannot be encrypted to an age plugin's key");
 }

@@ -446,7 +446,7 @@ fn another_holders_key_with_this_share_is_refused() {
     };
     assert_eq!(
         with(other.holder(1)),
-        "the key of holder-1 is not in the roster of epoch 1"
+        "the key of holder-1 is not in the list of holders for epoch 1"
     );
     assert_eq!(
         with(fixture.holder(2)),

@@ -1,4 +1,4 @@
-"""Fetches M-Pin shares and permits from D-TAs, verifies them and adds them, and checks logins.
+"""Fetches M-Pin shares and permits from D-TAs, verifies them and adds them, and checks sign-ins.
 
 Every share is a secret: never log one.
 """

@@ -103,7 +103,7 @@ class Client:
                     yield Permit(identity, day, self._combined("g1", encoding, of_each))
 
     def revoke(self, identity: str, *, on_lacking: Callable[[str, str], object] | None = None) -> date:
-        """Returns the first day without a login. Asks every D-TA even if one fails. After an error, call it again.
+        """Returns the first day without a sign-in. Asks every D-TA even if one fails. After an error, retry.
 
         In a group it succeeds once no t parties would give a permit. `on_lacking` is called for each member that has
         not confirmed it, with the member's name and the reason.
@@ -127,11 +127,11 @@ class Client:
         wait: bool = True,
         fetch_share: bool = True,
     ) -> LoginServer:
-        """Fetches the server share, and returns the server's side of a login with `dta-client/browser`.
+        """Fetches the server share, and returns the server's side of a sign-in with `dta-client/browser`.
 
-        New devices get `key`. During a rotation, the devices under `other_keys` can log in too.
-        With `wait=False` the call returns even if a D-TA is down, and logins raise `Unavailable` until it is back.
-        With `fetch_share=False` only a login fetches the share. That suits a job that renews permits or revokes.
+        New devices get `key`. During a rotation, the devices under `other_keys` can sign in too.
+        With `wait=False` the call returns even if a D-TA is down, and sign-ins raise `Unavailable` until it is back.
+        With `fetch_share=False` only a sign-in fetches the share. That suits a job that renews permits or revokes.
         """
         if isinstance(other_keys, str):
             raise TypeError('other_keys: expected a list, such as ["k1"]')
@@ -151,7 +151,7 @@ class Client:
     def _login_key(self, key: str | None) -> LoginKey:
         pinned = self._config.master_keys(key)
         if pinned[0].suite != "RO":
-            raise ConfigError(f"a login needs master keys of the suite RO, not {pinned[0].suite}")
+            raise ConfigError(f"a login server needs master keys of the suite RO, not {pinned[0].suite}")
 
         def permits(identities: list[str], days: range, at_once: int) -> dict[str, Issued]:
             first_day = _EPOCH + timedelta(days.start)

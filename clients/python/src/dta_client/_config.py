@@ -216,16 +216,18 @@ def _group(top: dict[str, Any], dtas: list[Pins]) -> Group | None:
     numbers = {dta["name"]: dta["number"] for dta in top["dta"] if "number" in dta}
     if "group" not in top:
         if numbers:
-            raise ValueError("group: is missing, but a D-TA has a `number`")
+            raise ValueError("group: is missing, but a D-TA has a party `number`")
         return None
     if top.get("together"):
         raise ValueError("together: cannot be used with [group]")
     members, suites = [], set()
     for dta in dtas:
         if dta.name not in numbers:
-            raise ValueError(f"dta {dta.name}: number: every member of a group needs one")
+            raise ValueError(f"dta {dta.name}: number: every member of a group needs a party number")
         if len(dta.keys) != 1:
-            raise ValueError(f"dta {dta.name}: keys: a member of a group has exactly one, its part")
+            raise ValueError(
+                f"dta {dta.name}: keys: a member of a group must have exactly one key, which is its threshold share"
+            )
         [part] = dta.keys.values()
         suites.add(part.suite)
         if len(suites) > 1:

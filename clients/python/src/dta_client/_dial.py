@@ -87,7 +87,7 @@ def exchange(
 
 
 class _Reader(io.RawIOBase):
-    """A socket's own time-out begins anew with each read. This gives each read only the time that is left."""
+    """A socket's own time-out restarts with each read. This gives each read only the time that is left."""
 
     def __init__(self, stream: socket.socket, end: float) -> None:
         self._stream, self._end = stream, end

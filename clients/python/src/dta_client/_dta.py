@@ -29,7 +29,7 @@ class Dta:
         self._response_key: Ed25519PublicKey | None = None
 
     def issue(self, path: str, key: MasterKey, body: dict[str, Any]) -> Any:
-        """Fetches a share or one chunk of permits. The reply is sealed to a one-time key."""
+        """Fetches a share or one chunk of permits. The reply is encrypted to a one-time key."""
         seed = secrets.token_bytes(32)
         sealed = self.sealed(path, key, {**body, "recipient": mpin("recipient", seed).hex()})
         issued = json.loads(mpin("open", seed, sealed["info"], sealed["enc"], sealed["ciphertext"]))
@@ -41,11 +41,11 @@ class Dta:
         return issued
 
     def sealed(self, path: str, key: MasterKey, body: dict[str, Any]) -> dict[str, str]:
-        """Fetches a reply that is sealed to the body's `recipient`. Returns what opens it besides the key, in hex."""
+        """Fetches a reply encrypted to the body's `recipient`. Returns the HPKE inputs except the key, in hex."""
         request, reply = self.post(path, {**body, "key": key.version})
         [sealed] = reply.get("chunks", [reply])
         if not re.fullmatch("[0-9a-f]{64}", sealed["enc"]) or not re.fullmatch("([0-9a-f]{2})+", sealed["ciphertext"]):
-            raise ValueError("its reply is not sealed")
+            raise ValueError("its reply is not encrypted")
 
         info = b"dta reply v1" + bytes.fromhex(self._pins.authority) + sha256(request.signature_base.encode()).digest()
         return {"info": info.hex(), "enc": sealed["enc"], "ciphertext": sealed["ciphertext"]}

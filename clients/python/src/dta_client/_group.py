@@ -1,6 +1,6 @@
-"""Asks the members of a group at once, and goes on as soon as enough have answered.
+"""Asks the members of a group at once, and continues as soon as enough have answered.
 
-A call that nobody waits for any more is late. It goes on in the background, so a member that hangs or lies is found
+A call that nobody waits for any more is late. It continues in the background, so a member that hangs or lies is found
 out. To keep late calls from piling up, a member that is behind with them is asked only when it is needed.
 """
 
@@ -22,7 +22,7 @@ _T = TypeVar("_T")
 
 # How long a healthy member may lag behind the others, in seconds.
 _GRACE = 0.3
-# How long the other members get once a revocation is in force. Each must write it to disk and have its HSM sign.
+# How long the other members get once a revocation is in effect. Each must write it to disk and have its HSM sign.
 _FOR_THE_REST = 2
 # With this many late calls, a member is asked only if the others take long.
 _MANY_LATE = 8

@@ -12,12 +12,12 @@ from ._errors import DtaError, Unavailable
 
 _T = TypeVar("_T")
 
-# How long a worker's start, or a login, waits for the server share, in seconds.
+# How long a worker's start, or a sign-in, waits for the server share, in seconds.
 _PATIENCE = 5
 
 
 class BackgroundCall(Generic[_T]):
-    """A call to the D-TAs that goes on when its caller stops waiting, `patience` seconds after its start."""
+    """A call to the D-TAs that continues when its caller stops waiting, `patience` seconds after its start."""
 
     def __init__(self, work: Callable[[], _T], patience: float) -> None:
         self.outcome = begin(work)

@@ -1,8 +1,8 @@
-"""The server's side of a login with `dta-client/browser` of the JavaScript package.
+"""The server's side of a sign-in with `dta-client/browser` of the JavaScript package.
 
 The order in `verify` matters. The challenge is taken out of the store first, so it works once. The device's signature
-is next, so only the device's holder can spend a try. Then comes the proof of `x`, so the try tests this device's PIN
-and nobody else's. Then the try is recorded as wrong. Only then is the pairing computed, so neither a crash nor a race
+is next, so only the device's holder can use an attempt. Then comes the proof of `x`, so that it tests this device's PIN
+and nobody else's. Then a failed attempt is recorded. Only then is the pairing computed, so neither a crash nor a race
 gives a free guess.
 
 The JavaScript package keeps the same keys and values in its store.
@@ -92,7 +92,7 @@ class LoginServer:
         return {"user": user, "identity": identity, "shares": shares}
 
     def permit(self, message: Any) -> dict[str, Any]:
-        """The first step of a login. Returns the reply for the browser. The D-TAs are asked once a day per device."""
+        """The first step of a sign-in. Returns the reply for the browser. The D-TAs are asked once a day per device."""
         [identity] = _read(message, identity=32)
         device = self._device(identity)
 
@@ -101,7 +101,7 @@ class LoginServer:
             return {"day": day, "permit": self._permit(identity, device, day)}
 
     def challenge(self, message: Any) -> dict[str, Any]:
-        """The second step of a login. Returns the reply for the browser."""
+        """The second step of a sign-in. Returns the reply for the browser."""
         identity, u = _read(message, identity=32, u=48)
         day = message.get("day")
         if type(day) is not int:
@@ -110,7 +110,7 @@ class LoginServer:
         device = self._device(identity)
         with _naming(identity, device["user"]):
             if day != today():
-                raise LoginRefused("expired", "the permit is not for today; log in again")
+                raise LoginRefused("expired", "the permit is not for today; sign in again")
             # A revoked device may have its permit from elsewhere, and skip the first step.
             self._permit(identity, device, day)
 
@@ -122,11 +122,11 @@ class LoginServer:
         return {"login": login, "y": y}
 
     def verify(self, message: Any) -> Device:
-        """The last step of a login. It returns only if the PIN is right, and says who has logged in."""
+        """The last step of a sign-in. It returns only if the PIN is right, and says who has signed in."""
         login, v, proof, signature = _read(message, login=16, v=48, proof=64, signature=64)
 
         pending = json.loads(self._store.take(f"challenge:{login}") or "null")
-        expired = LoginRefused("expired", "the challenge is used or too old; log in again")
+        expired = LoginRefused("expired", "the challenge is used or too old; sign in again")
         if not pending:
             raise expired
         identity, day, u, y = (pending[name] for name in ("identity", "day", "u", "y"))
@@ -168,7 +168,7 @@ class LoginServer:
         ]
 
     def revoke(self, identity: str, *, on_lacking: Callable[[str, str], object] | None = None) -> None:
-        """Ends the device's logins at once, and then revokes it as `Client.revoke` does. After an error, call again."""
+        """Ends the device's sign-ins at once, and then revokes it as `Client.revoke` does. After an error, retry."""
         for kind in ("device", "permits", "key"):
             self._store.take(f"{kind}:{checked(identity)}")
         self._issuer.revoke(identity, on_lacking=on_lacking)

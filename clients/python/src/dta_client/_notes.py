@@ -1,4 +1,4 @@
-"""Notes each request before it is sent, so that `dta request log` knows it again in the D-TA's log."""
+"""Records each request before it is sent, so that `dta request log` recognises it in the D-TA's log."""
 
 import logging
 import os
@@ -33,7 +33,7 @@ class Note:
                 _sync(seen_dir, os.O_RDONLY)
         except OSError as error:
             logging.getLogger("dta_client").warning(
-                "a request is not noted, so `dta request log` will take it for somebody else's: %s", error
+                "a request is not recorded, so `dta request log` will report it as unknown: %s", error
             )
 
 

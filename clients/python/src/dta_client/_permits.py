@@ -1,6 +1,6 @@
-"""Keeps each device's permits ahead, so that it can log in while a D-TA is down.
+"""Caches each device's future permits, so that it can sign in while a D-TA is down.
 
-A D-TA dates a revocation after the last permit that it has issued. So a kept permit says nothing about a revocation,
+A D-TA dates a revocation after the last permit that it has issued. So a cached permit says nothing about a revocation,
 and neither does a request for today's permit. But each day adds a day to the permit window, and a request for that day
 is refused. We therefore ask once a day for the window's last day, however many permits the device has left.
 
@@ -18,7 +18,7 @@ from ._issuer import BackgroundCall, Issuer, LoginKey
 from ._store import StrictStore
 
 _DAY = 86_400
-# How long a login that has a kept permit waits for the D-TAs, in seconds.
+# How long a sign-in that has a cached permit waits for the D-TAs, in seconds.
 _PATIENCE = 3
 # How many devices are renewed before their permits are stored.
 _BATCH = 256
@@ -50,11 +50,11 @@ class Permits:
     def __init__(self, store: StrictStore, issuer: Issuer) -> None:
         self._store = store
         self._limits = lru_cache(1)(lambda _minute: issuer.limits())
-        # Renewals that their logins have stopped waiting for, each with its day.
+        # Renewals that their sign-ins have stopped waiting for, each with its day.
         self._late: dict[BackgroundCall[dict[str, _Kept]], int] = {}
 
     def of_day(self, key: LoginKey, identity: str, day: int, spare: str | None) -> str | None:
-        """Returns the permit, or None for a revoked device. In an outage, `spare` stands in for a kept permit."""
+        """Returns the permit, or None for a revoked device. In an outage, `spare` stands in for a cached permit."""
         self._keep_late_answers(day)
         kept = self._read(key, identity)
         held = kept.since(day) if kept else []
@@ -70,7 +70,7 @@ class Permits:
         call = BackgroundCall(partial(self._fetch, key, {identity: held}, day), _PATIENCE)
         if fallback and not call.ends_in_time():
             self._late[call] = day
-            _log.warning("logins use kept permits: the D-TAs have not answered in time")
+            _log.warning("sign-ins use cached permits: the D-TAs have not answered in time")
             return fallback
 
         try:
@@ -79,7 +79,7 @@ class Permits:
             if is_revoked:
                 return None
             if fallback and not _says(error, _DECISIONS):
-                _log.warning("logins use kept permits: %s", error)
+                _log.warning("sign-ins use cached permits: %s", error)
                 return fallback
             if not _says(error, _TOO_MUCH):
                 raise
@@ -89,7 +89,7 @@ class Permits:
         return next(iter(renewed[identity].permits), None)
 
     def begin(self, key: LoginKey, identity: str) -> None:
-        """Fetches a new device's permits. If that fails, its first login asks again."""
+        """Fetches a new device's permits. If that fails, its first sign-in asks again."""
         try:
             self._keep(self._fetch(key, {identity: []}, today()))
         except DtaError as error:
@@ -105,7 +105,7 @@ class Permits:
             held = {}
             for identity in identities[start : start + _BATCH]:
                 kept = self._read(key, identity)
-                # A job that runs again goes on where it has stopped.
+                # A job that runs again resumes where it stopped.
                 if not kept or kept.day != day or len(kept.permits) < window:
                     held[identity] = kept.since(day) if kept else []
 

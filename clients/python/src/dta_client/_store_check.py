@@ -1,4 +1,4 @@
-"""Finds stores that would give a thief more than three tries: in a site's tests, and while the site runs."""
+"""Finds stores that would give an attacker more than three attempts: in a site's tests, and while the site runs."""
 
 import gc
 import inspect
@@ -25,9 +25,9 @@ class StoreError(Exception):
 
 
 class RollbackGuard:
-    """Stops a device's logins in this process if the store has lost the device's last wrong PIN.
+    """Stops a device's sign-ins in this process if the store has lost the device's last wrong PIN.
 
-    The count of tries cannot show that, because a right PIN in another process resets it too. So a wrong PIN also
+    The attempt count cannot show that, because a right PIN in another process resets it too. So a wrong PIN also
     raises a count that is never reset.
 
     A restored database loses wrong PINs too. But it keeps what the failed check has added, so the next check passes.
@@ -50,7 +50,7 @@ class RollbackGuard:
 
 
 class _Refusal(Exception):
-    """Ends a transaction as a refused login would."""
+    """Ends a transaction as a refused sign-in would."""
 
 
 def check_store(

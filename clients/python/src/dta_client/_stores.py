@@ -1,6 +1,6 @@
 """Stores for a login server, in PostgreSQL and SQLite.
 
-Each call is one transaction on the store's own connection, so no rollback of the site's can give a try back. The
+Each call is one transaction on the store's own connection, so no rollback by the site can refund an attempt. The
 JavaScript package uses the same table.
 """
 

@@ -52,7 +52,7 @@ class TestDevice:
         return send("verify", self.answer(pin, send))
 
     def answer(self, pin: str, send: Send | None = None) -> dict[str, Any]:
-        """Runs a login up to its last step, and returns the message for `verify` without sending it."""
+        """Runs a sign-in up to its last step, and returns the message for `verify` without sending it."""
         _check_pin(pin)
         send = send or self._send
 

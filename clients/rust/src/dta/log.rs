@@ -103,7 +103,7 @@ impl DtaClient {
         match expected.contains(&page.next) {
             true => Ok(page),
             false => {
-                Err(FieldError::new("next", "does not go on from where the page began").into())
+                Err(FieldError::new("next", "does not continue from where the page began").into())
             }
         }
     }

@@ -95,13 +95,13 @@ impl LogConsistencyError {
                 "ask the operators for all their node keys, and pin them under `more_node_keys` in customer.toml".into()
             }
             LogConsistencyError::Forked { path } if !path.exists() => format!(
-                "stop, and tell the operators and their auditors; the proof is not saved yet, so make room for {} and \
-                 run this again",
+                "stop, and tell the operators and their auditors; the proof is not saved yet, so free disk space \
+                 for {} and run this again",
                 path.display()
             ),
             LogConsistencyError::Shorter { path, .. } | LogConsistencyError::Differs { path, .. } | LogConsistencyError::Forked { path } => format!(
-                "stop, tell the operators and their auditors, and keep the files beside {}; only if the operators \
-                 confirm that they have restored it, run `dta request accept-log`",
+                "stop, tell the operators and their auditors, and keep the files beside {}. Run `dta request \
+                 accept-log` only if the operators confirm that they have restored the D-TA",
                 path.display()
             ),
             LogConsistencyError::Damaged { path, .. } => format!(
@@ -113,7 +113,7 @@ impl LogConsistencyError {
                 "free some space on that disk, and run this again".into()
             }
             LogConsistencyError::Keep { path, .. } if self.why_unsaved() == Some(ErrorKind::PermissionDenied) => format!(
-                "make this user the owner of all in {}, or set `seen_dir` in customer.toml to another directory",
+                "make this user the owner of all files in {}, or set `seen_dir` in customer.toml to another directory",
                 low_level::parent_directory(path).display()
             ),
             LogConsistencyError::Keep { .. } => {

@@ -78,7 +78,7 @@ where
                 }
                 None => {
                     missing = Some(format!(
-                        "it gives no valid proof from {}",
+                        "it returned no valid consistency proof from {}",
                         pluralise(head.size, "entry")
                     ))
                 }

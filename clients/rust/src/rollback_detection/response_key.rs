@@ -65,7 +65,7 @@ impl ResponseKeyError {
                 )
             }
             ResponseKeyError::Keep { path, .. } => format!(
-                "make this user the owner of all in {}, or set `seen_dir` in customer.toml to another directory",
+                "make this user the owner of all files in {}, or set `seen_dir` in customer.toml to another directory",
                 low_level::parent_directory(path).display()
             ),
         }

@@ -128,7 +128,7 @@ async fn a_false_proof_neither_clears_a_checkpoint_nor_shows_a_fork() {
         reply
     };
 
-    let invalid = "no valid proof from 1 entry";
+    let invalid = "no valid consistency proof from 1 entry";
     for (reply, said) in [
         (with(|proofs| proofs.truncate(1)), invalid),
         (with(|proofs| proofs[1].hashes[0].0[0] ^= 1), invalid),
@@ -293,9 +293,9 @@ fn only_pinned_node_keys_certify_and_a_late_reply_brings_no_older_response_key_b
         keys: Default::default(),
     };
     let seen = ResponseKeyTracker::new(fixture.folder.path(), &pins);
-    let certificate = |auth: &CheckpointFixture, created| {
+    let certificate = |signer: &CheckpointFixture, created| {
         let statement = ResponseKeyStatement::new(AUTHORITY, "node", &pins.node_key, created);
-        let signature = auth.node.sign(&statement.message()).unwrap();
+        let signature = signer.node.sign(&statement.message()).unwrap();
         statement.certify(&signature)
     };
 

@@ -107,7 +107,10 @@ async fn a_chunk_that_is_called_the_last_or_stands_elsewhere_is_refused() {
     for misbehaviour in [DtaMisbehaviour::EarlyLast, DtaMisbehaviour::Swapped] {
         let (chunks, error) = under(misbehaviour).await;
         assert_eq!(chunks, 0, "{misbehaviour:?}");
-        assert_eq!(error.to_string(), "its permits do not match the request");
+        assert_eq!(
+            error.to_string(),
+            "its time permits do not match the request"
+        );
     }
 }
 

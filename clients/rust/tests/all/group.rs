@@ -279,7 +279,7 @@ async fn a_file_that_is_no_group_is_refused_with_the_reason() {
         (
             "threshold = 2",
             "threshold = 4",
-            "the threshold must be from 2 to the number of parties, which is 3",
+            "the threshold is 4, but must be between 2 and the number of parties (3)",
         ),
         (
             "threshold = 2",
@@ -294,23 +294,27 @@ async fn a_file_that_is_no_group_is_refused_with_the_reason() {
         (
             "number = 2\n",
             "",
-            "`dta beta: number`: every member of a group needs one",
+            "`dta beta: number`: every member of a group needs a party number",
         ),
-        ("number = 2", "number = 4", "no member has number 2"),
+        ("number = 2", "number = 4", "no member has party number 2"),
         (
             "number = 3",
             "number = 2",
-            "the members with number 2 have different commitments",
+            "the members with party number 2 have different commitments",
         ),
-        (&part, &other, "the commitments of number 3 and"),
-        (&whole, &other, "do not interpolate to the group's"),
+        (&part, &other, "the commitments of party 3 and"),
+        (&whole, &other, "does not produce the group's"),
         (&whole, "00", "`group.commitment`"),
         (
             &format!("RO\"\ncommitment = \"{part}"),
             &format!("NU\"\ncommitment = \"{part}"),
             "have the same suite",
         ),
-        (table, "", "`group`: is missing, but a D-TA has a `number`"),
+        (
+            table,
+            "",
+            "`group`: is missing, but a D-TA has a party `number`",
+        ),
         (
             "[group]",
             "[together.x]\nalpha = \"k1\"\n[group]",
@@ -319,7 +323,7 @@ async fn a_file_that_is_no_group_is_refused_with_the_reason() {
         (
             "[group]",
             &format!("[dta.keys.k2]\nsuite = \"RO\"\ncommitment = \"{other}\"\n[group]"),
-            "has exactly one",
+            "must have exactly one key",
         ),
     ] {
         let error = Config::parse(

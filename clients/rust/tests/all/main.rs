@@ -477,7 +477,10 @@ async fn permits_that_were_not_asked_for_are_refused() {
         let client = customer.client(&[&alpha]);
         let permits = client.time_permits(&[ALICE], two_days(), None, DtaSelection::All);
         let error = dta_error(permits.await);
-        assert_eq!(error.to_string(), "its permits do not match the request");
+        assert_eq!(
+            error.to_string(),
+            "its time permits do not match the request"
+        );
     }
 }
 
@@ -542,7 +545,7 @@ async fn a_reply_that_is_open_or_sealed_to_somebody_else_is_not_used() {
     ] {
         let error = client_share_under(misbehaviour).await;
         assert!(matches!(error, DtaError::Sealed(_)), "{error}");
-        assert_eq!(error.to_string(), "its reply cannot be opened");
+        assert_eq!(error.to_string(), "its reply cannot be decrypted");
     }
 }
 

@@ -240,10 +240,13 @@ fn the_tiles_of_an_archived_log_are_to_be_kept_and_can_be_made_again_from_the_ar
         assert!(error.is_verdict());
         let remedy = error.remedy().unwrap();
         assert!(
-            remedy.starts_with("keep `tile`: it is the log's only record"),
+            remedy.starts_with("keep the `tile` folder, because it is the log's only record"),
             "{remedy}"
         );
-        assert!(remedy.contains("restore that file from a copy"), "{remedy}");
+        assert!(
+            remedy.contains("Restore the reported file from a copy"),
+            "{remedy}"
+        );
     }
 
     let restore =

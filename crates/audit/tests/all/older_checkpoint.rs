@@ -47,7 +47,7 @@ fn an_entry_that_no_checkpoint_covers_and_its_tile_are_both_kept() {
     let error = check(&fixture, Vec::new()).unwrap_err();
     let expected = format!(
         "entry 120 at byte {offset} of {} does not match {}, and no available checkpoint covers \
-         it: the latest covers 100 entries",
+         it: the latest checkpoint covers 100 entries",
         fixture.path("journal").display(),
         fixture.path("tile/entries/000.p/150").display()
     );

@@ -24,8 +24,8 @@ fn is_named(fixture: &LogFixture, index: u64, journal: &Path, tile: &str) {
         .offset;
     let error = check(fixture, &[]).unwrap_err();
     let message = format!(
-        "entry {index} at byte {offset} of {} is not the one signed in {}: its hash differs from \
-         the one in {}",
+        "entry {index} at byte {offset} of {} is not the entry signed in {}: its hash differs from \
+         the hash in {}",
         journal.display(),
         fixture.path("checkpoint").display(),
         fixture.path(tile).display()

@@ -112,8 +112,9 @@ fn every_checkpoint_is_found_again_with_the_old_shards_and_without_them() {
     fs::remove_dir_all(fixture.path("tile")).unwrap();
     let message = with_seen(Vec::new()).unwrap_err().to_string();
     assert!(
-        message
-            .ends_with("neither they nor their tiles are available: the log begins with entry 300"),
+        message.ends_with(
+            "neither those entries nor their tiles are available: the log begins with entry 300"
+        ),
         "{message}"
     );
     let message = verify(

@@ -153,7 +153,7 @@ fn the_splits_of_an_honest_dealer_and_of_a_new_member_are_possible() {
 
 #[test]
 fn a_part_is_impossible_unless_an_operator_joined_its_split_since_the_last_unlock() {
-    let why = format!("a part was stored from split {SPLIT}, which no operator joined");
+    let why = format!("a threshold share was stored from split {SPLIT}, which no operator joined");
     for before in [
         vec![],
         vec![joined(ANOTHER, None)],
@@ -178,17 +178,18 @@ fn a_dealing_is_impossible_without_m_unused_signatures_in_an_open_session() {
         (after_consent(unlocked_again()), 0),
     ] {
         let why = format!(
-            "a key was dealt for split {SPLIT} with {unused} unused signatures of the 2 required"
+            "a key was distributed for split {SPLIT} with only {unused} of the 2 required holder signatures (not counting signatures already used)"
         );
         assert_only_last_impossible(&[before, vec![dealt()]].concat(), &why);
     }
-    let why = format!("split {SPLIT} was signed for share 9, which the set does not have");
+    let why =
+        format!("split {SPLIT} was signed for share 9, which does not exist in the holder set");
     assert_only_last_impossible(&[asked(SPLIT), signed(SPLIT, 9)], &why);
 }
 
 #[test]
 fn a_finish_is_impossible_without_its_part_unless_the_log_may_lack_the_entry() {
-    let why = format!("split {SPLIT} was finished, but gave this D-TA no part");
+    let why = format!("split {SPLIT} was finished, but gave this D-TA no threshold share");
     assert_only_last_impossible(&[joined(SPLIT, None), finished()], &why);
     assert_only_last_impossible(&[joined(ANOTHER, None), stored(ANOTHER), finished()], &why);
     let recovered = AuditEvent::ChangeRecovered {

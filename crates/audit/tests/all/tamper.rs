@@ -158,7 +158,10 @@ fn entries_moved_with_good_checksums_are_noticed_and_named() {
     renumber(&mut dropped, 0);
     let message = said(&dropped);
     assert!(message.starts_with("entry 4 at byte "), "{message}");
-    assert!(message.contains(" is not the one signed in "), "{message}");
+    assert!(
+        message.contains(" is not the entry signed in "),
+        "{message}"
+    );
 
     let mut duplicated = good.clone();
     duplicated.insert(5, good[5].clone());
@@ -168,7 +171,7 @@ fn entries_moved_with_good_checksums_are_noticed_and_named() {
     );
     renumber(&mut duplicated, 0);
     assert!(said(&duplicated).starts_with("entry 6 at byte "));
-    assert!(said(&duplicated).contains(" is not the one signed in "));
+    assert!(said(&duplicated).contains(" is not the entry signed in "));
 
     let mut changed = good.clone();
     changed[2] = String::from_utf8(good[2].clone())
@@ -177,7 +180,7 @@ fn entries_moved_with_good_checksums_are_noticed_and_named() {
         .into_bytes();
     assert!(said(&changed).starts_with("entry 2 at byte "), "changed");
     assert!(
-        said(&changed).contains(" is not the one signed in "),
+        said(&changed).contains(" is not the entry signed in "),
         "changed"
     );
 

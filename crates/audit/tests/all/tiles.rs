@@ -355,11 +355,11 @@ fn a_proof_of_another_place_or_another_log_is_refused_and_the_reason_said() {
     };
     assert_eq!(
         message(&text.replace("index 4", "index 5")),
-        "it does not prove that the entry is number 5 of the 10 signed entries"
+        "the proof does not show that the entry is number 5 of the 10 signed entries"
     );
     assert_eq!(
         message(&text.replace("index 4", "index 10")),
-        "it does not prove that the entry is number 10 of the 10 signed entries"
+        "the proof does not show that the entry is number 10 of the 10 signed entries"
     );
     let error = InclusionProof::parse(&text)
         .unwrap()
@@ -395,7 +395,7 @@ fn a_proof_of_another_place_or_another_log_is_refused_and_the_reason_said() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "it does not prove that the log of 12 entries begins with the 9 entries of the earlier \
+        "the proof does not show that the log of 12 entries begins with the 9 entries of the earlier \
          checkpoint"
     );
     let error = proof
@@ -403,7 +403,7 @@ fn a_proof_of_another_place_or_another_log_is_refused_and_the_reason_said() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "it starts from 9 entries, but the earlier checkpoint covers 10"
+        "the proof starts from 9 entries, but the earlier checkpoint covers 10"
     );
     assert_eq!(checkpoint(&fixture), checkpoints[1]);
 }

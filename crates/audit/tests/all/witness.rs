@@ -96,12 +96,12 @@ fn a_cut_a_forked_and_an_unproven_log_are_not_cosigned() {
     let message = refused(&third, None, noon(6)).to_string();
     assert_eq!(
         message,
-        "there is no proof that the log of 300 entries begins with the 5 already cosigned"
+        "there is no proof that the log of 300 entries begins with the entries that were already cosigned (5)"
     );
     let from_first = ConsistencyProof::make(&fixture.dir(), &first, &third).unwrap();
     let message = error_chain(&refused(&third, Some(&from_first), noon(6)));
     assert!(
-        message.contains("it starts from 3 entries, but the earlier checkpoint covers 5"),
+        message.contains("the proof starts from 3 entries, but the earlier checkpoint covers 5"),
         "{message}"
     );
     let good = ConsistencyProof::make(&fixture.dir(), &second, &third).unwrap();
@@ -133,7 +133,7 @@ fn a_cut_a_forked_and_an_unproven_log_are_not_cosigned() {
     let own = ConsistencyProof::make(&fork.dir(), &forked[0], &forked[1]).unwrap();
     let message = error_chain(&refused(&forked[1], Some(&own), noon(6)));
     assert!(
-        message.contains("it does not prove that the log of 300 entries begins with the 5"),
+        message.contains("the proof does not show that the log of 300 entries begins with the 5"),
         "{message}"
     );
     let message = refused(&forked[1], Some(&good), noon(6));

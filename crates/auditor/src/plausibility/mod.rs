@@ -238,7 +238,8 @@ impl PlausibilityChecker {
         match event {
             AuditEvent::CeremonyInit { .. } | AuditEvent::CeremonyRecover { .. } if index > 0 => {
                 return Some(
-                    "a founding or recovery entry appears in the middle of the log".to_owned(),
+                    "an initialisation or recovery entry appears in the middle of the log"
+                        .to_owned(),
                 );
             }
             AuditEvent::CeremonyInit { set, holders, .. } => {

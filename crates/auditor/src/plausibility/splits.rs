@@ -40,7 +40,7 @@ impl SplitChecker {
             AuditEvent::SplitSigned { split, slot, .. } => {
                 if set.is_some_and(|set| !(1..=set.n).contains(slot)) {
                     return Some(format!(
-                        "split {split} was signed for share {slot}, which the set does not have"
+                        "split {split} was signed for share {slot}, which does not exist in the holder set"
                     ));
                 }
                 self.signed.get_mut(split)?.insert(*slot);
@@ -52,7 +52,8 @@ impl SplitChecker {
                 let signed = self.signed.remove(split).map_or(0, |slots| slots.len());
                 let m = set.filter(|_| self.joined.is_some())?.m;
                 return (signed < m.into()).then(|| {
-                    format!("a key was dealt for split {split} with {signed} unused signatures of the {m} required")
+                    format!("a key was distributed for split {split} with only {signed} of the {m} required holder \
+                        signatures (not counting signatures already used)")
                 });
             }
             AuditEvent::MasterKeyCreated {
@@ -63,13 +64,16 @@ impl SplitChecker {
                 }
                 let has_joined = self.joined.as_mut()?.remove(split);
                 return (!has_joined).then(|| {
-                    format!("a part was stored from split {split}, which no operator joined")
+                    format!(
+                        "a threshold share was stored from split {split}, which no operator joined"
+                    )
                 });
             }
             AuditEvent::SplitFinished { split, .. } => {
                 let has_share = self.threshold_shares.as_ref()?.contains(split);
-                return (!has_share)
-                    .then(|| format!("split {split} was finished, but gave this D-TA no part"));
+                return (!has_share).then(|| {
+                    format!("split {split} was finished, but gave this D-TA no threshold share")
+                });
             }
             _ => {}
         }

@@ -87,7 +87,7 @@ impl FileError {
                 Some(remedy_for_mounted_secret(path).unwrap_or("run chmod 600 on the file"))
             }
             Self::Shared { path, .. } => Some(remedy_for_mounted_secret(path).unwrap_or(
-                "give the file to the user who needs it and run chmod 600, or give it to root and run chmod 640",
+                "make the user who needs the file its owner and run chmod 600, or make root its owner and run chmod 640",
             )),
             Self::Io { verb, source, .. } => match source.kind() {
                 io::ErrorKind::NotFound => {
@@ -348,7 +348,7 @@ pub fn check_secret_permissions(path: &Path) -> Result<(), FileError> {
 /// of a volume behind the link `..data`.
 pub fn remedy_for_mounted_secret(path: &Path) -> Option<&'static str> {
     path.with_file_name("..data").is_symlink().then_some(
-        "give the secret's volume `defaultMode: 0440`, and the pod an `fsGroup` that this process is in",
+        "set `defaultMode: 0440` on the secret's volume, and set the pod's `fsGroup` to one of this process's groups",
     )
 }
 

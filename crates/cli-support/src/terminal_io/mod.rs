@@ -152,9 +152,7 @@ pub fn confirm_abort() -> Result<bool, PromptError> {
 
     // No echo: a person who mistyped a passphrase may still be typing it.
     let _modes = TerminalModeGuard::set(EchoMode::Off);
-    print_stderr(
-        "\nThat would stop this command. Those who have finished may have to come again.\n",
-    );
+    print_stderr("\nThat would stop this command, and holders may have to repeat their steps.\n");
     print_stderr("Press Enter to continue. To stop, the operator types end: ");
     let answer = read_line().map(Zeroizing::new);
     print_stderr("\n");
@@ -182,7 +180,7 @@ pub fn ask_secret(prompt: &str, required: RequiredInput) -> Result<String, Promp
         }
 
         print_error(
-            &"the input has a control character, such as that of an arrow key",
+            &"the input has a control character, for example from an arrow key",
             Some("type it again, and correct mistakes only with Backspace"),
         );
     }

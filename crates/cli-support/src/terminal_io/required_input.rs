@@ -28,7 +28,7 @@ impl RequiredInput {
     };
     /// The PIN for a copy of a share.
     pub const PIN: Self = Self {
-        what: "the PIN of this copy",
+        what: "the PIN of this share file",
         remedy: "pass --pin-file, or run this command in a terminal",
     };
     /// A token's SO PIN, before the admin set takes it over.
@@ -44,7 +44,7 @@ impl RequiredInput {
     /// A new PIN, or the choice to have none.
     pub const NEW_PIN: Self = Self {
         what: "the choice of a PIN",
-        remedy: "pass --new-pin-file, or --passphrase-file for a copy without a PIN",
+        remedy: "pass --new-pin-file. To create a copy without a PIN, pass only --passphrase-file",
     };
     /// A holder's consent.
     pub const CONSENT: Self = Self {
@@ -63,7 +63,7 @@ impl RequiredInput {
     };
     /// A page of words.
     pub const PAPER_SHARE: Self = Self {
-        what: "the words of a page",
+        what: "the words of a paper share",
         remedy: "pass --paper FILE or --paper-readback FILE with the scanner's output",
     };
 }

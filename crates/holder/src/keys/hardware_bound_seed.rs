@@ -36,7 +36,7 @@ pub(super) fn decrypt(
 ) -> Result<Zeroizing<[u8; 32]>, ShareFileError> {
     let damaged = || ShareFileError::Damaged {
         path: path.to_owned(),
-        reason: "its sealed seed is not a seed",
+        reason: "its encrypted seed is invalid",
     };
     let encrypted = STANDARD.decode(encrypted).map_err(|_| damaged())?;
     let plaintext = sharefile::decrypt_as(path, &encrypted, identity, holder)?;

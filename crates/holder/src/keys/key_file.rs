@@ -66,7 +66,7 @@ pub enum HolderSecretsError {
     #[error("{} is not a holder key file", .0.display())]
     NotAKeyFile(PathBuf),
     /// An age file encrypted to a recipient, such as a share.
-    #[error("{} is not a holder key file: it is sealed to a key, not to a passphrase (it may be a share)", .0.display())]
+    #[error("{} is not a holder key file: it is encrypted to a key, not with a passphrase (it may be a share)", .0.display())]
     EncryptedToAKey(PathBuf),
     #[error("wrong passphrase for {}", .0.display())]
     WrongPassphrase(PathBuf),
@@ -79,7 +79,7 @@ pub enum HolderSecretsError {
         /// log2 of the requested iterations.
         required: u8,
     },
-    #[error("{} was made with another hardware key", .0.display())]
+    #[error("{} was created with another hardware key", .0.display())]
     OtherHardware(PathBuf),
     /// The signing key is encrypted to a hardware key, which is not available.
     #[error("{} needs its hardware key", path.display())]
@@ -493,7 +493,7 @@ fn seed_error(path: &Path, error: ShareFileError) -> HolderSecretsError {
         },
         _ => HolderSecretsError::Damaged {
             path,
-            reason: "its sealed seed does not open",
+            reason: "its encrypted seed cannot be decrypted",
         },
     }
 }

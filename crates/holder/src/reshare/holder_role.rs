@@ -29,15 +29,15 @@ use crate::session::{
 use crate::{HolderAgreement, ReviewLine, Signable, review_lines};
 
 /// Whoever has a holder's key file can sign a one-time key, without the hardware. Only the holder can notice that.
-pub const EARLIER_ONE_TIME_KEY_WARNING: &str = "The share was sent under a one-time key that your key file signed. If you have \
-    not answered this reshare before, somebody else has your key file: have the reshare aborted.";
+pub const EARLIER_ONE_TIME_KEY_WARNING: &str = "The share was encrypted to a one-time key that your key file signed. If you have not answered this reshare \
+    before, somebody else has your key file: have the reshare aborted.";
 
-const UNMARKED_SET_ID_WARNING: &str = "This D-TA runs an earlier release, so your new share cannot tell the next manifest from a false \
-    one. Write down its words, and keep them with your share.";
+const UNMARKED_SET_ID_WARNING: &str = "This D-TA runs an earlier release, so your new share cannot be used to verify the next manifest. Write down the \
+    manifest's fingerprint, and keep it with your share.";
 
-const FINGERPRINT_INSTRUCTIONS: &str = "A name in the plan does not prove whose key stands under it. Get each person's six words \
-    from their own voice, or from your card if you wrote them there. Never take them from the operator, a message or \
-    the plan. If you do not know somebody, cancel.";
+const FINGERPRINT_INSTRUCTIONS: &str = "A name in the plan does not prove who owns the key listed with it. Get each person's six-word fingerprint by \
+    hearing them read it out, or from your card if you wrote it there. Never accept it from the operator, a message \
+    or the plan. If you do not know somebody, cancel.";
 
 /// The open reshare, whose proposal matches the plan.
 #[derive(Clone, Copy)]
@@ -160,10 +160,10 @@ impl<'a> ProposedReshare<'a> {
 
         if role.is_empty() && self.has_namesake_of(holder.public()) {
             return Err(refused(format!(
-                "the plan has another key under the name {}",
+                "the plan lists a different key under the name {}",
                 holder.name()
             ))
-            .remedy_is("if you have made that key, use it; otherwise call the other holders"));
+            .remedy_is("if you generated that key, use it; otherwise call the other holders"));
         }
 
         Ok(UnconfirmedReshareRole { role, to_confirm })
@@ -180,7 +180,7 @@ impl<'a> ProposedReshare<'a> {
     fn check_own_entries(self, holder: &HolderSecrets) -> Result<Vec<ClaimedKeyOwner>> {
         let own = holder.public();
         let not_hers = || {
-            refused(format!("the plan seals the new share of {} to somebody else's key", own.name))
+            refused(format!("the plan encrypts the new share of {} to somebody else's key", own.name))
                 .remedy_is("do not answer, because whoever has that key can read your share; call the other holders")
         };
 
@@ -193,7 +193,7 @@ impl<'a> ProposedReshare<'a> {
                 return Err(not_hers());
             }
 
-            let display_name = Path::new("the trial of your key");
+            let display_name = Path::new("the test file for your key");
             match sharefile::encrypt_and_verify(
                 b"dta trial\n",
                 &entry.recipient,
@@ -269,7 +269,7 @@ impl<'a> UnconfirmedReshareRole<'a> {
 
         if !missing.is_empty() {
             return Err(refused(format!(
-                "the words of {} are missing",
+                "the fingerprint of {} is missing",
                 missing.join(", ")
             )));
         }
@@ -311,8 +311,8 @@ impl ReshareRole<'_> {
     fn tagged_fingerprint_notes(&self) -> impl Iterator<Item = ReviewLine> {
         self.tagged.iter().map(|entry| {
             ReviewLine::note(format!(
-                "The plan has another form of your hardware key. Read out these words as a holder, instead of those on \
-                 your card: {}",
+                "The plan lists your hardware key in a different format. When asked for your holder fingerprint, \
+                 read out these words instead of the words on your card: {}",
                 entry.fingerprint()
             ))
         })
@@ -328,7 +328,7 @@ impl ReshareRole<'_> {
             ));
         } else if in_force.holder_by_key(&holder.sign_key).is_some() {
             lines.push(ReviewLine::note(
-                "You also hold a share of the current set. You have not presented it, so you do not consent here.",
+                "You also hold a current share. You have not presented it, so this answer does not give your consent to the reshare.",
             ));
         }
 
@@ -338,7 +338,7 @@ impl ReshareRole<'_> {
                 SetKind::Admin | SetKind::Domain => format!("new {kind} share"),
             };
             lines.push(ReviewLine::text(format!(
-                "You take {what} {} and confirm it.",
+                "You receive {what} {} and confirm it.",
                 slot.index
             )));
         }
@@ -348,7 +348,7 @@ impl ReshareRole<'_> {
                 "You sign a one-time key. Your new share comes with the next request.",
             )),
             (true, false) => lines.push(ReviewLine::text(
-                "You sign a one-time key, under which the authority sends your new share.",
+                "You sign a one-time key. The authority encrypts your new share to that key.",
             )),
             (false, false) if holder.recipient.plugin().is_some() => {
                 lines.push(ReviewLine::note(EARLIER_ONE_TIME_KEY_WARNING));
@@ -358,7 +358,7 @@ impl ReshareRole<'_> {
 
         for absent in &self.waives {
             lines.push(ReviewLine::text(format!(
-                "You sign that {} need not confirm.",
+                "You sign a waiver, so that {} need not confirm their new share.",
                 absent.name
             )));
         }
@@ -378,7 +378,7 @@ impl Signable for ReshareRole<'_> {
         let mut notes = privilege_changes::notes(self.proposed, &self.waives);
         notes.extend(self.tagged_fingerprint_notes());
         if self.proposed.has_namesake_of(holder) {
-            notes.push(ReviewLine::note("The plan has ANOTHER KEY under your name. Unless you have made it, call the other holders."));
+            notes.push(ReviewLine::note("The plan has ANOTHER KEY under your name. Unless you generated it, call the other holders."));
         }
         let mut lines = self.verified.describe_with(notes, holder);
 

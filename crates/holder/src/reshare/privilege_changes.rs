@@ -20,7 +20,7 @@ pub(super) fn notes(proposed: ProposedReshare<'_>, waived: &[&Holder]) -> Vec<Re
     for (change, (kind, set)) in reviewed.changes().iter().zip(reviewed.newly_dealt_sets()) {
         notes.extend(threshold_note(change));
         if kind == SetKind::Domain {
-            notes.push(domain_note("A NEW DOMAIN SET is made", set));
+            notes.push(domain_note("A NEW DOMAIN SET is created", set));
         }
         notes.extend(roster_notes(change));
         if let Some(before) = current.set(kind) {
@@ -29,12 +29,12 @@ pub(super) fn notes(proposed: ProposedReshare<'_>, waived: &[&Holder]) -> Vec<Re
     }
 
     if let (None, Some(kept)) = (&plan.domain, current.set(SetKind::Domain)) {
-        notes.push(domain_note("The domain set stays", kept));
+        notes.push(domain_note("The domain set is unchanged", kept));
     }
 
     for absent in waived {
         notes.push(ReviewLine::note(format!(
-            "{} gets a share without taking part. Nobody shows that it arrives, or that it opens.",
+            "{} gets a share without taking part. Nobody confirms that the share arrives, or that it can be decrypted.",
             absent.name
         )));
     }
@@ -104,7 +104,7 @@ fn approvers_note(approval: &ApprovalPlan) -> ReviewLine {
 fn privilege(set: SetKind) -> &'static str {
     match set {
         SetKind::Unlock => "unlock the D-TA",
-        SetKind::Admin => "take over the HSM",
+        SetKind::Admin => "take control of the HSM",
         SetKind::Domain => "read later backups",
     }
 }

@@ -9,15 +9,13 @@ use super::verify::ChainEvidence;
 use super::{AnswerableSession, VerifiedSession};
 use crate::{ReviewLine, Signable, review_lines};
 
-const NO_CHECKPOINT_WARNING: &str = "There is no record that this key has answered this authority before. So this tool cannot \
-    notice a shortened log, a changed program or an earlier manifest.";
+const NO_CHECKPOINT_WARNING: &str = "There is no record that this key has answered this authority before. So this tool cannot detect a truncated log, \
+    a changed program or an earlier manifest.";
 const NO_SHARE_WARNING: &str =
-    "No share of yours was checked, so this tool cannot tell the true manifest from a false one.";
-const OLDER_SET_WARNING: &str = "Your share was dealt by an earlier release, and cannot tell the true manifest from a false \
-    one.";
+    "No share of yours was checked, so this tool cannot verify that the manifest is genuine.";
+const OLDER_SET_WARNING: &str = "Your share was created by an earlier release, so it cannot be used to verify that the manifest is genuine.";
 /// Two holders who are both warned would read the same false fingerprint out to each other.
-const COMPARE_ADVICE: &str =
-    "Compare its words with your notes, or with a holder who does not get this warning.";
+const COMPARE_ADVICE: &str = "Compare the manifest's fingerprint with your notes, or ask a holder who does not get this warning to confirm it.";
 
 impl VerifiedSession<'_> {
     /// Describes the request, its sender, and the current roster with this holder's place in it.
@@ -126,8 +124,8 @@ impl VerifiedSession<'_> {
             .dealt_epoch_of(session.authority_id);
         if let Some(dealt) = dealt.filter(|dealt| *dealt > session.epoch) {
             notes.push(format!(
-                "This request is of epoch {}, but a reshare has dealt you a share of epoch {dealt}. Answer only if that \
-                 reshare was aborted or is not finished. Otherwise call the other holders.",
+                "This request is for epoch {}, but a reshare has given you a share of epoch {dealt}. Answer only \
+                 if that reshare was aborted or is not finished. Otherwise call the other holders.",
                 session.epoch
             ));
         }

@@ -49,11 +49,11 @@ pub enum SessionRefusal {
     SeenManifestMissing(ManifestHash),
     /// The chain has the holder's new set, but not the manifest that came with the holder's share.
     #[error(
-        "the authority's manifest chain does not include {0}, under which this holder took the new share"
+        "the authority's manifest chain does not include {0}, the manifest that came with this holder's new share"
     )]
     DealtManifestMissing(ManifestHash),
     /// No node of the manifest before it has signed this manifest.
-    #[error("the request rests on manifest {0}, a change that the D-TA has never committed")]
+    #[error("the request is based on manifest {0}, which the D-TA has never committed")]
     NotCommitted(ManifestHash),
     /// The unlock set's id pins another manifest than the one in the chain.
     #[error(transparent)]
@@ -61,12 +61,12 @@ pub enum SessionRefusal {
     /// The audit log is not the one that this holder was shown.
     #[error(transparent)]
     Log(#[from] LogRollbackError),
-    #[error("the key of {name} is not in the roster of epoch {epoch}")]
+    #[error("the key of {name} is not in the list of holders for epoch {epoch}")]
     NotOnRoster { name: String, epoch: Epoch },
     #[error("{0}")]
     Share(ShareVerdict),
     /// The random number generator failed, or the session's key is invalid.
-    #[error("cannot seal the share to the session's key")]
+    #[error("cannot encrypt the share to the session's key")]
     CannotEncrypt,
 }
 
@@ -78,7 +78,7 @@ impl SessionRefusal {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::OtherAuthority { .. } => Some(
-                "use your share for this authority; if you did, do not answer, and call the other holders",
+                "use your share for this authority. If you have already done so, do not answer, and call the other holders",
             ),
             Self::NotOfThisManifest(_)
             | Self::NotSigned
@@ -104,8 +104,8 @@ impl SessionRefusal {
             Self::Share(ShareVerdict::OtherSet {
                 kind: None, set_id, ..
             }) if set_id.is_marked() => Some(
-                "if this share is from a reshare that was aborted, use your current one; otherwise do not answer, and \
-                 call the other holders",
+                "if this share is from a reshare that was aborted, use your current share; otherwise do not \
+                 answer, and call the other holders",
             ),
             Self::Share(verdict) => verdict.remedy(),
             Self::CannotEncrypt => Some("ask the operator to open another session"),

@@ -44,7 +44,7 @@ pub fn describe(
         for (member, name) in members {
             let deals = order
                 .dealer(member.authority)
-                .map(|dealer| format!(", deals its key {}", dealer.key));
+                .map(|dealer| format!(", splits its key {}", dealer.key));
             let text = format!(
                 "{name}, customer {}{}",
                 member.customer,
@@ -55,16 +55,16 @@ pub fn describe(
 
             let mark = match old_number {
                 Some(_) if old.number_of(member.authority) == old_number => continue,
-                _ if !old.is_complete => "does not deal, and MAY BE NEW",
-                Some(_) => "A FURTHER MACHINE of this party",
-                None => "A FURTHER PARTY",
+                _ if !old.is_complete => "contributes no key, and MAY BE NEW",
+                Some(_) => "AN ADDITIONAL MACHINE of this party",
+                None => "AN ADDITIONAL PARTY",
             };
             lines.push(ReviewLine::entry("     ", mark));
         }
     }
 
     let warning = format!(
-        "Any {threshold} of them can then impersonate this customer's users, and the others will not notice."
+        "Any {threshold} of these parties can then impersonate this customer's users, and the other parties will not notice."
     );
     lines.push(ReviewLine::text(warning));
     lines

@@ -16,9 +16,9 @@ use crate::{HolderAgreement, ReviewLine, Signable};
 pub use describe_groups::describe;
 
 /// The holder's own operator could put any keys behind the names, so the fingerprint must come from everybody else.
-const COMPARE_ADVICE: &str = "Compare all 24 words with the customer and with every other party. Each party must tell you \
-    that it has joined, and under which number. Your signature lets this D-TA's key go to these parties, even if the \
-    split never ends.";
+const COMPARE_ADVICE: &str = "Compare all 24 words of the fingerprint with the customer and with every other party. Each party must tell you \
+    that it has joined, and what its party number is. Your signature lets this D-TA distribute shares of its key to \
+    these parties, even if the split is never completed.";
 
 /// A request that has passed the checks of the holder with this slot.
 #[derive(Debug)]

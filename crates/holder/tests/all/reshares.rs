@@ -108,7 +108,7 @@ fn a_holder_takes_no_part_if_her_own_entry_has_a_false_key() {
         with_part(&instance.draft(it.clone()), &erin, None, &[], |_| Ok(()))
     });
 
-    valid.but("another key under the name erin", |it| {
+    valid.but("a different key under the name erin", |it| {
         it.unlock.holders[2].sign_key = key("mallory").public()
     });
     for other in [recipient("mallory"), recipient("yuki"), tagged_recipient(2)] {
@@ -140,23 +140,25 @@ fn a_holder_consents_only_after_hearing_every_key_that_is_not_in_force() {
 
     let false_key = key("mallory").public();
     for (at, who) in ["alice", "bob", "erin"].into_iter().enumerate() {
-        let reason = format!("the words of {who} as a holder are missing");
+        let reason = format!("the fingerprint of {who} as a holder is missing");
         valid.but(&reason, |it| it.unlock.holders[at].sign_key = false_key);
-        valid.but("words of zoe", |it| {
+        valid.but("fingerprint of zoe", |it| {
             it.unlock.holders[at].name = "zoe".parse().unwrap()
         });
     }
-    valid.but("words of bob", |it| {
+    valid.but("fingerprint of bob", |it| {
         it.unlock.holders[1].recipient = recipient("mallory")
     });
-    valid.but("words of erin", |it| {
+    valid.but("fingerprint of erin", |it| {
         it.unlock.holders[2].recipient = recipient("mallory")
     });
-    valid.but("words of xena", |it| {
+    valid.but("fingerprint of xena", |it| {
         it.approval = approved_by(["xena", "yara"])
     });
     // The manifest names ann, but her admin set may have been replaced since.
-    valid.but("words of ann", |it| it.unlock = two_of(&["alice", "ann"]));
+    valid.but("fingerprint of ann", |it| {
+        it.unlock = two_of(&["alice", "ann"])
+    });
 }
 
 #[test]

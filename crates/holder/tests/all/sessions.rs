@@ -70,7 +70,7 @@ fn a_request_must_continue_the_holders_history() {
                 .record_manifest(id, Epoch::new(epoch), sibling.hash())
         });
     }
-    valid.but("took the new share", |it| {
+    valid.but("came with this holder's new share", |it| {
         it.seen.record_dealt_share(id, &sibling)
     });
     valid.but("was truncated", |it| it.seen.record_log(id, log(6), None));
@@ -123,7 +123,7 @@ fn every_manifest_must_be_committed_and_the_first_of_the_epoch_pinned() {
             &instance.unlock.set,
         );
     });
-    valid.but("was dealt for", |it| {
+    valid.but("was created for a different manifest", |it| {
         it.manifest.suites = None;
         *it = signed(it.manifest.clone(), &instance.unlock.set);
     });
@@ -153,7 +153,7 @@ fn only_a_current_holder_with_her_own_unlock_share_answers() {
     header.set_id = domain;
     assert_refused(
         verify_for_signer(visit.asked(), &dora, None),
-        "not in the roster",
+        "not in the list of holders",
     );
     assert_refused(
         verify_for_signer(visit.asked(), &dora, Some(&header)),

@@ -37,7 +37,7 @@ pub enum ProofError {
     },
     /// Too long for version 1 of a share proof, and not version 2.
     #[error(
-        "a share proof has 64 bytes, or the byte 2 and 64 more; found {found} bytes that are neither"
+        "a share proof must be 64 bytes, optionally preceded by the version byte 2; found {found} bytes in another format"
     )]
     Version {
         /// Bytes found.

@@ -109,13 +109,16 @@ fn a_one_pass_login_needs_its_own_proof<C: Curve>() {
     borrowed.u = plus(&borrowed.u, &C::g1_from_compressed(&a).unwrap());
     assert_eq!(
         refusal(borrowed),
-        "the proof of x is not valid for this login"
+        "the proof of knowledge of the device's scalar x is not valid for this sign-in"
     );
     let mut bare = honest();
     bare.proof = None;
     let unproven = verifier.one_pass_unproven(bob.claim(), &bare, NOW, &mut cache());
     assert_eq!(unproven.unwrap(), LoginVerdict::Accepted);
-    assert_eq!(refusal(bare), "the login has no proof of x");
+    assert_eq!(
+        refusal(bare),
+        "the sign-in has no proof of knowledge of the device's scalar x"
+    );
 }
 
 fn the_proof_is_pinned<C: Curve>() {

@@ -145,11 +145,11 @@ fn a_login_without_a_day_is_refused_where_permits_are_required<C: Curve>() {
     assert!(matches!(error, LoginError::PermitRequired));
     assert_eq!(
         error.to_string(),
-        "a time permit is required, but the login names no day"
+        "a time permit is required, but the sign-in does not specify a day"
     );
     assert_eq!(
         error.remedy(),
-        Some("fetch today's time permit and log in with it")
+        Some("fetch today's time permit and sign in with it")
     );
 }
 
@@ -165,7 +165,7 @@ fn a_login_that_names_another_day_is_refused<C: Curve>() {
     assert_eq!(
         error.to_string(),
         format!(
-            "the login is for day {}, but today is day {}",
+            "the sign-in is for day {}, but today is day {}",
             today().number(),
             tomorrow.number()
         )

@@ -115,12 +115,12 @@ fn a_one_pass_login_outside_its_time_is_refused<C: Curve>() {
     assert_eq!(at(NOW - 5).unwrap(), LoginVerdict::Accepted);
     let error = at(NOW + 61).unwrap_err();
     assert!(matches!(error, LoginError::TooOld { by: 1 }));
-    assert_eq!(error.to_string(), "the login is 1 second too old");
+    assert_eq!(error.to_string(), "the sign-in is 1 second too old");
     let error = at(NOW - 7).unwrap_err();
     assert!(matches!(error, LoginError::TooEarly { by: 2 }));
     assert_eq!(
         error.remedy(),
-        Some("correct the device's clock and log in again")
+        Some("correct the device's clock and sign in again")
     );
 }
 
@@ -135,7 +135,7 @@ fn a_one_pass_login_is_accepted_once<C: Curve>() {
     assert_eq!(decide(&login, NOW).unwrap(), LoginVerdict::Accepted);
     let error = decide(&login, NOW + 59).unwrap_err();
     assert!(matches!(error, LoginError::Replayed));
-    assert_eq!(error.to_string(), "the login has already been used");
+    assert_eq!(error.to_string(), "the sign-in has already been used");
     let next = device.one_pass(NOW as u32, b"pay").unwrap();
     assert_eq!(decide(&next, NOW).unwrap(), LoginVerdict::Accepted);
 }
@@ -172,7 +172,7 @@ fn a_full_replay_cache_refuses_and_empties_with_time<C: Curve>() {
     assert!(matches!(error, LoginError::CacheFull));
     assert_eq!(
         error.to_string(),
-        "too many logins at once: the replay cache is full"
+        "too many sign-ins at once: the replay cache is full"
     );
     assert_eq!(decide(NOW + 61).unwrap(), LoginVerdict::Accepted);
     assert_eq!(cache.len(), 1);

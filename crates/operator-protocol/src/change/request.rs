@@ -88,7 +88,7 @@ impl PlanTextMismatch {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some(
-            "use the reviewed plan, byte for byte; if you did, do not answer, and tell the other holders",
+            "use the reviewed plan, byte for byte. If you have already done so, do not answer, and tell the other holders",
         )
     }
 }

@@ -100,13 +100,13 @@ pub enum ProposalError {
     NotApproved(#[from] TooFewApprovals),
     #[error("the proposal does not match the plan: {0} differs")]
     PlanMismatch(&'static str),
-    #[error("the plan deals an admin set, which has its own chain and is not part of a reshare")]
+    #[error("the plan has an [admin] table, but a reshare cannot change the admin holders")]
     AdminSet,
     #[error("{0} is both an approver of this plan and a current holder")]
     HolderApproves(String),
     #[error(transparent)]
     HolderInTwoSets(#[from] HolderInTwoSets),
-    #[error("the plan does not succeed the current manifest, {0}")]
+    #[error("`succeeds` in the plan is not the hash of the current manifest, {0}")]
     OtherPredecessor(quorum::ManifestHash),
     #[error("the proposed manifest cannot follow the current one: {0} differs")]
     InvalidSuccessor(&'static str),
@@ -132,10 +132,10 @@ impl ProposalError {
             Self::HolderApproves(_) => Some(HOLDER_APPROVES_REMEDY),
             Self::HolderInTwoSets(error) => Some(error.remedy()),
             Self::AdminSet => Some(
-                "remove [admin] from the plan; use `dta ceremony admin` to renew the admin set",
+                "remove [admin] from the plan; use `dta ceremony admin` to renew the admin shares",
             ),
             Self::NotApproved(_) => Some("do not sign; this plan is not approved yet"),
-            Self::NotAHolder(_) => Some("use the key of a holder in the current set"),
+            Self::NotAHolder(_) => Some("use the key of a current holder"),
             Self::NotWaivable(error) => error.remedy(),
             _ => Some("do not sign; tell the operator and the other holders"),
         }

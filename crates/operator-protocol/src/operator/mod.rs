@@ -46,9 +46,9 @@ pub use reshare::{
 };
 pub use splits::{JoinedSplit, SplitConsentReport, SplitReport};
 pub use status::{
-    AcceptedShare, AuditLogReport, AuditLogState, AuthorityState, ClockReply, HsmCheckpointStatus,
-    HsmHealth, HsmState, HsmStatus, KeyPendingDestruction, OpenDrillReport, QuorumSessionReport,
-    SessionReply, ShareSubmitReply, StatusReport, UnlockSetReport,
+    AcceptedShare, AuditLogReport, AuditLogState, AuthorityState, ClockConfirmReply,
+    HsmCheckpointStatus, HsmHealth, HsmState, HsmStatus, KeyPendingDestruction, OpenDrillReport,
+    QuorumSessionReport, SessionReply, ShareSubmitReply, StatusReport, UnlockSetReport,
 };
 
 /// The version of this protocol.
@@ -149,7 +149,7 @@ macro_rules! answers {
 answers!(
     BackupReply,
     ChangeAbortReply,
-    ClockReply,
+    ClockConfirmReply,
     CustomerListReply,
     CustomerReport,
     DrillLoadReply,

@@ -62,13 +62,14 @@ impl NotIssuingReason {
                 "fix the audit log's disk, run `dta audit verify`, then `dta audit unblock`, and restart the authority"
             }
             Self::JournalDisplaced => {
-                "do not stop the authority. Put the file back, or a complete copy; if it was removed, a copy was \
-                 saved as `journal.rescued`. Issuing then resumes automatically. Keep logrotate out of the state \
-                 directory"
+                "do not stop the authority. Restore the file, or a complete copy of it. If the file was removed, a \
+                 copy was saved as `journal.rescued`. Issuing then resumes automatically. Keep logrotate out of \
+                 the state directory"
             }
             Self::StateDisplaced => {
-                "if the file was moved, move it back, and issuing resumes automatically. Otherwise run `dta backup` \
-                 now. Then put a complete copy back and restart, or restore that backup with `dta restore`"
+                "if the file was moved, move it back, and issuing resumes automatically. Otherwise run `dta \
+                 backup` now. Then either restore a complete copy of the file and restart, or restore that backup \
+                 with `dta restore`"
             }
             Self::DiskFull => "free some space on that disk; issuing then resumes automatically",
             Self::ClockFault => {
@@ -77,9 +78,9 @@ impl NotIssuingReason {
             }
             Self::Stalled => "check that disk; issuing resumes automatically once it responds",
             Self::Unsigned => {
-                "check the disk that holds `anchor_dir`, or the HSM if `dta status` shows it as unavailable: each \
-                 checkpoint needs both. The authority's log shows the cause, and what to do if checkpoints do not \
-                 resume automatically"
+                "each checkpoint needs both the HSM and the disk that holds `anchor_dir`. Check that disk, or \
+                 check the HSM if `dta status` shows it as unavailable. The authority's log shows the cause, and \
+                 what to do if checkpoints do not resume automatically"
             }
             Self::Sealed => "have the holders run `dta unlock`",
         }

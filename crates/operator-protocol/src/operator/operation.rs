@@ -44,7 +44,7 @@ pub enum OperatorOp {
     },
     /// Wipes the unlocked secrets: [`StatusReport`](super::StatusReport).
     Lock {},
-    /// Confirms that the wall clock is right: [`ClockReply`](super::ClockReply).
+    /// Confirms that the wall clock is right: [`ClockConfirmReply`](super::ClockConfirmReply).
     ClockConfirm {},
     /// The manifest chain: [`ManifestChainReply`](super::ManifestChainReply).
     ManifestChain {},

@@ -74,7 +74,7 @@ impl StatusReport {
     /// The caveat that ends any advice to unlock. It is empty unless this machine was just restored.
     pub fn practice_restore_caveat(&self) -> &'static str {
         self.restored_from
-            .map_or("", |_| ", unless this restore is a practice")
+            .map_or("", |_| ", unless this is a practice restore")
     }
 
     /// The HSMs other than the active one. While the active one does not answer, it counts among them.
@@ -104,7 +104,7 @@ impl StatusReport {
 
 /// The reply to `clock-confirm`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClockReply {
+pub struct ClockConfirmReply {
     pub now: Timestamp,
     /// The time that the authority expected. Absent if it had detected no clock fault.
     pub expected: Option<Timestamp>,
@@ -233,16 +233,16 @@ impl HsmStatus {
         match self.state {
             HsmHealth::Ready => "",
             HsmHealth::NoSocket => {
-                "add the socket of its `dta hsm` to `other_hsm_sockets` in authority.toml, and restart the authority \
-                 when M holders can unlock it (docs/reference/ceremonies/hsms.md)"
+                "add the socket of that HSM's `dta hsm` process to `other_hsm_sockets` in authority.toml, and \
+                 restart the authority when M holders can unlock it (docs/reference/ceremonies/hsms.md)"
             }
             HsmHealth::Unreachable => {
-                "check its token and its PIN file, and start its `dta hsm`. If it is lost, remove it with \
+                "check that HSM's token and PIN file, and start its `dta hsm`. If the HSM is lost, remove it with \
                  `dta hsm remove` (docs/reference/ceremonies/hsms.md)"
             }
             HsmHealth::Unusable => {
-                "if another machine has taken it, run `dta hsm reclaim`. If it has lost its keys, remove it with \
-                 `dta hsm remove`, run `dta hsm gone SERIAL`, and add an HSM in its place \
+                "if another machine has claimed the HSM, run `dta hsm reclaim`. If the HSM has lost its keys, \
+                 remove it with `dta hsm remove`, run `dta hsm gone SERIAL`, and add an HSM in its place \
                  (docs/reference/ceremonies/hsms.md)"
             }
         }

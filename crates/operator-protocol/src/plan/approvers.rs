@@ -172,8 +172,8 @@ fn check_rosters(
         None => {
             for (table, key, holder, name) in both {
                 let message = format!(
-                    "is the same as for {holder} ({name}), so one person is in two rosters; name somebody else, or \
-                     add holders_approve = {HOLDERS_APPROVE_PHRASE:?} to [approval]"
+                    "is the same as for {holder} ({name}), so one person is both a holder and an approver; name \
+                     somebody else, or add holders_approve = {HOLDERS_APPROVE_PHRASE:?} to [approval]"
                 );
                 reader.record_mistake(table.line(), table.field_path(key), message);
             }
@@ -273,7 +273,7 @@ mod tests {
         let found = mistakes(&text);
         assert_eq!(found.len(), 2, "{found:#?}");
         assert!(found[0].contains(
-            "`approval.approvers[1].sign_key` is the same as for holder 1 (alice), so one person is in two rosters"
+            "`approval.approvers[1].sign_key` is the same as for holder 1 (alice), so one person is both a holder and an approver"
         ));
         assert!(
             found[1].contains("`approval.approvers[2].name` is the same as for holder 2 (bob)")

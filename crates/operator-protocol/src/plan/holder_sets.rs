@@ -33,7 +33,9 @@ impl ParsedSets {
 
 /// Somebody would hold shares of two sets, and the plan does not allow it.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{holder} would be in two sets: the planned {planned} set and the current {in_force} set")]
+#[error(
+    "{holder} would be in two holder sets: the planned {planned} set and the current {in_force} set"
+)]
 pub struct HolderInTwoSets {
     pub(super) holder: HolderName,
     pub(super) planned: SetKind,
@@ -68,7 +70,7 @@ pub(super) fn read(
     if stage == PlanStage::Succession
         && let Some(line) = reader.line_of_key(root, "admin")
     {
-        let message = "is allowed only in a plan that founds a D-TA; use `dta ceremony admin` to deal a later admin set";
+        let message = "is allowed only in a plan that initialises a D-TA; use `dta ceremony admin` to change the admin holders later";
         reader.record_mistake(line, "admin", message);
     }
 
@@ -89,7 +91,7 @@ pub(super) fn threshold_notice(kind: SetKind, set: &HolderSetPlan) -> Option<Str
     let m = set.threshold.m();
     let n = set.threshold.n();
     let (secret, privilege, prefix) = match kind {
-        SetKind::Unlock => ("unlock secret", "can open this authority", String::new()),
+        SetKind::Unlock => ("unlock secret", "can unlock this authority", String::new()),
         SetKind::Admin => (
             "SO PIN",
             "can act as the HSM's security officer",
@@ -185,7 +187,7 @@ fn check_shared_holders(
         // After the initial key ceremony, the other set may be a current one. Only the D-TA's manifest and its chain of
         // admin sets list those.
         Some(phrase) if twice.is_empty() && stage == PlanStage::Init => {
-            let message = "is allowed only if a person is in two sets; remove it";
+            let message = "is allowed only if a person is in two holder sets; remove it";
             reader.record_mistake(phrase.line, "some_hold_two", message);
         }
         Some(_) => {}
@@ -219,8 +221,8 @@ fn report_shared_quorum(
         let m_admin = admin.threshold.m();
         let line = reader.line_of_key(root, "admin").unwrap_or(1);
         let message = format!(
-            "has {} of the unlock set: with unlock M = {m_unlock} and admin M = {m_admin} they could \
-             open both sets alone, which is never allowed",
+            "has {} of the unlock set. With unlock M = {m_unlock} and admin M = {m_admin} these people could reach \
+             the quorum of both sets alone, which is never allowed",
             pluralise(overlap, "holder")
         );
         reader.record_mistake(line, "admin.holders", message);

@@ -228,8 +228,8 @@ impl PlannedHsmToken {
         };
 
         Some(format!(
-            "The HSM opens its half of the lock using RSA-OAEP with {hash}. An older dta refuses such a manifest, so \
-             every holder and auditor needs this release or a later one."
+            "The HSM decrypts its part of the sealing key using RSA-OAEP with {hash}. An older dta refuses such a \
+             manifest, so every holder and auditor needs this release or a later one."
         ))
     }
 }
@@ -333,7 +333,7 @@ impl CeremonyPlan {
 
         if self.domain.is_none() && self.succeeds.is_none() && self.follows.is_none() {
             notices.push(
-                "No domain set: if the HSM is lost, this authority cannot be recovered.".to_owned(),
+                "The plan has no recovery quorum (domain set): if the HSM is lost, this authority cannot be recovered.".to_owned(),
             );
         }
 
@@ -341,7 +341,8 @@ impl CeremonyPlan {
         notices.extend(self.software_notices());
         if self.suites.contains(&Suite::Milagro) {
             notices.push(
-                "Suite MILAGRO: revocation cannot be enforced against a customer who may enrol under it.".to_owned(),
+                "With the MILAGRO suite, revocation cannot be enforced against a customer who is allowed to enrol \
+                 devices with that suite.".to_owned(),
             );
         }
 
@@ -364,11 +365,12 @@ impl CeremonyPlan {
         let name = &holder.name;
         let plugin = holder.recipient.plugin()?;
         let mut notice = format!(
-            "The key of {name} needs age-plugin-{plugin} on the machine where {name} takes the share."
+            "The key of {name} needs age-plugin-{plugin} on the machine where {name} receives the share."
         );
         if self.succeeds.is_some() {
-            notice +=
-                &format!(" In a reshare, {name} cannot be waived, and answers twice if remote.");
+            notice += &format!(
+                " In a reshare, {name} must confirm the new share, and must answer two requests if taking part remotely."
+            );
         }
         Some(notice)
     }
@@ -398,15 +400,15 @@ fn approvers_notice(
 ) -> Option<String> {
     match approval {
         None if succeeds.is_some() => Some(
-            "No approvers are named: the operator is trusted to run the plan that was reviewed. Any approvers in the \
-             previous plan lose their say, both over this plan and over customers' additional keys."
+            "No approvers are named: the operator is trusted to run the plan that was reviewed. Any approvers in \
+             the previous plan can no longer approve this plan or customers' additional keys."
                 .to_owned(),
         ),
         None => Some(
             "No approvers are named: the operator is trusted to run the plan that was reviewed.".to_owned(),
         ),
         Some(approval) if usize::from(approval.m) == approval.approvers.len() => Some(format!(
-            "All {} approvers must approve: if one is away, the ceremony has to wait.",
+            "All {} approvers must approve: if one is unavailable, the ceremony has to wait.",
             approval.m
         )),
         Some(_) => None,

@@ -108,7 +108,7 @@ fn read(reader: &mut PlanReader<'_>, root: &PlanSection<'_>, text: &str) -> Opti
     if let Some(set_id) = &follows
         && reader.line_of_key(root, "admin").is_none()
     {
-        let message = "names the admin set that [admin] follows, but the plan has no [admin]";
+        let message = "identifies the admin set to replace, but the plan has no [admin] table";
         reader.record_mistake(set_id.line, "follows", message);
     }
     let follows = follows.map(|set| parse_value::<SetId>(reader, root.field_path("follows"), set));

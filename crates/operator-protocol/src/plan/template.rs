@@ -118,7 +118,7 @@ pub fn recovery_template(
         None => DEFAULT_SUITES.to_vec(),
     };
     let mut text = write_plan(input, &holders, &suites)?.replacen(
-        "dta found NAME",
+        "dta init NAME",
         "dta restore PATH --new-hsm",
         1,
     );
@@ -166,14 +166,14 @@ fn write_plan(
 # then run
 #   dta ceremony check plan.toml
 #   dta ceremony run plan.toml ...
-# The SHA-256 of this file goes into the transcript.
+# The SHA-256 of this file is recorded in the transcript.
 plan = 1
 
-# The name of this D-TA, on screens and in its manifest. It is fixed for ever.
+# The name of this D-TA, shown on screens and in its manifest. It cannot change.
 authority = {authority}
 
-# The hash-to-curve suites its customer keys may have: \"RO\", \"NU\" and, for
-# clients on Milagro's curve BLS381 only, \"MILAGRO\" (read docs/specification/api.md first).
+# The hash-to-curve suites allowed for customers' keys: \"RO\", \"NU\" or \"MILAGRO\".
+# MILAGRO is only for clients on Milagro's curve BLS381 (read docs/specification/api.md first).
 suites = {suites:?}",
         authority = quoted(input.authority.as_str()),
     )
@@ -206,7 +206,7 @@ fn write_seal(text: &mut String, token: &PlannedHsmToken) {
     if token.seal != SealMechanism::AesGcm {
         writeln!(
             text,
-            "# The token has no usable AES-GCM. An older dta cannot read this line.\nseal = \"{}\"",
+            "# The token has no usable AES-GCM. Older versions of dta reject this setting.\nseal = \"{}\"",
             token.seal
         )
         .expect(STRING_WRITE_SUCCEEDS);
@@ -225,14 +225,14 @@ fn write_set(
 
     let purpose = match kind {
         SetKind::Unlock => {
-            "Who unlocks the D-TA: any m of these n holders together; m - 1 learn nothing."
+            "Any m of these n holders can unlock the D-TA. Fewer shares reveal nothing."
         }
         SetKind::Admin => {
-            "Who holds the PIN of the HSM's security officer, which nobody knows: any m\n# of these n holders together."
+            "Any m of these n holders can together reconstruct the PIN of the HSM's\n# security officer. Nobody knows that PIN."
         }
         SetKind::Domain => {
-            "Who recovers the D-TA from a backup if the HSM is lost: any m of these n\n\
-             # holders together, without any HSM. Choose them with care."
+            "The recovery quorum: if the HSM is lost, any m of these n holders can recover\n\
+             # the D-TA from a backup. They need no HSM to decrypt it, so choose them well."
         }
     };
 
@@ -287,8 +287,7 @@ fn write_approvers(text: &mut String, approvers: &[HolderPublicKeys]) {
 pub fn write_approval(text: &mut String, approval: &ApprovalPlan) {
     writeln!(
         text,
-        "\n\
-         # Who approves this plan: m of them sign the hash of this file with\n\
+        "\n# At least m of these approvers must sign the hash of this file with\n\
          # `dta ceremony approve`. Nobody may approve alone, and no holder may approve.\n\
          [approval]\n\
          m = {}",
@@ -345,18 +344,15 @@ pub fn hsm_template(input: HsmTemplateInput<'_>) -> Result<String, PlanTemplateE
          # read it, then run\n\
          #   dta ceremony check hsm.toml\n\
          #   dta hsm {change} hsm.toml ...\n\
-         # The SHA-256 of this file goes into the transcript.\n\
-         plan = 1\n\
-         \n\
+         # The SHA-256 of this file is recorded in the transcript.\n\
+         plan = 1\n\n\
          # The D-TA and its current manifest. The plan is valid only for this manifest.\n\
          authority = {authority}\n\
-         succeeds = {succeeds}\n\
-         \n\
+         succeeds = {succeeds}\n\n\
          # What to do with the HSM: \"add\" or \"remove\".\n\
-         change = {word}\n\
-         \n\
+         change = {word}\n\n\
          # The token's label and serial number. Compare them with what the vendor's tool\n\
-         # shows. Slot, module and PIN stay in hsm.toml.\n\
+         # shows. Set the slot, module and PIN in hsm.toml.\n\
          [hsm]\n\
          token_label = {label}\n\
          token_serial = {serial}",

@@ -59,7 +59,7 @@ fn a_template_is_a_plan_without_mistakes() {
     };
     assert_eq!(
         no_domain,
-        "No domain set: if the HSM is lost, this authority cannot be recovered."
+        "The plan has no recovery quorum (domain set): if the HSM is lost, this authority cannot be recovered."
     );
     assert!(no_approvers.starts_with("No approvers are named"));
     use sha2::Digest;
@@ -129,7 +129,7 @@ fn one_of_several_needs_an_explicit_word() {
     let plan = parse_plan(&text).unwrap();
     assert_eq!(
         plan.notices()[0],
-        "M = 1: any one of the 3 holders can open this authority alone."
+        "M = 1: any one of the 3 holders can unlock this authority alone."
     );
     let without: String = text
         .lines()
@@ -155,7 +155,7 @@ fn one_of_one_is_a_plan_and_is_said_plainly() {
     let plan = parse_plan(&written(1, 1)).unwrap();
     assert!(
         plan.notices()[0]
-            .starts_with("M = N = 1: the unlock secret is not split. holder-1 alone can open")
+            .starts_with("M = N = 1: the unlock secret is not split. holder-1 alone can unlock")
     );
 }
 
@@ -268,6 +268,6 @@ fn a_plan_for_a_later_admin_set_names_the_one_in_force() {
     let message = mistakes(&with("follows = \"5eed\"", &founding));
     assert!(message[0].contains("`follows` "), "{message:?}");
     let message = mistakes(&with(&follows, &written(2, 2)));
-    let wanted = "`follows` names the admin set that [admin] follows, but the plan has no [admin]";
+    let wanted = "`follows` identifies the admin set to replace, but the plan has no [admin] table";
     assert!(message[0].ends_with(wanted), "{message:?}");
 }

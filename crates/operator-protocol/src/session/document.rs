@@ -75,12 +75,12 @@ impl SessionPurpose {
     #[must_use]
     pub fn effect(self) -> &'static str {
         match self {
-            Self::Unlock => "The D-TA opens its keys and starts issuing.",
+            Self::Unlock => "The D-TA decrypts its keys and starts issuing.",
             Self::Reshare => "The D-TA gets new shares, and perhaps new holders.",
-            Self::Drill => "A backup is opened as a test, and nothing goes live.",
+            Self::Drill => "A backup is decrypted as a test, and nothing goes live.",
             Self::HsmAdd => "The D-TA gets one more HSM.",
             Self::HsmRemove => "An HSM is removed from the D-TA.",
-            Self::Split => "A customer's key leaves the D-TA, spread over a group of D-TAs.",
+            Self::Split => "A customer's key leaves the D-TA, split across a group of D-TAs.",
         }
     }
 

@@ -59,13 +59,13 @@ pub struct SplitConsent {
 pub enum SplitConsentError {
     #[error(transparent)]
     Armour(#[from] ArmourError),
-    #[error("not a request or an answer for a split")]
+    #[error("the file is neither a key split request nor a holder's answer to such a request")]
     NotJson(#[from] serde_json::Error),
     #[error("the request's manifest chain does not verify")]
     Chain(#[from] ManifestChainError),
-    #[error("the request's order is not valid")]
+    #[error("the request's split proposal is not valid")]
     Order(#[from] SplitRefusal),
-    #[error("the request's order asks no key of this D-TA")]
+    #[error("the request's split proposal does not ask this D-TA to distribute a key")]
     NoDealer,
 }
 

@@ -41,7 +41,9 @@ fn a_proposal_is_bound_to_its_node_session_plan_and_approvals() {
         verify_proposal(request.unverified_proposal(it)).map(drop)
     });
     valid.but("plan differs", |it| it.hash.0 = Hex([9; 32]));
-    valid.but("does not succeed", |it| it.succeeds = None);
+    valid.but("is not the hash of the current manifest", |it| {
+        it.succeeds = None
+    });
     valid.but("suites differs", |it| it.suites.clear());
 }
 
@@ -71,8 +73,10 @@ fn the_plan_of_a_reshare_must_fit_the_current_manifest() {
     valid.but("sealing method", |it| {
         it.token.seal = SealMechanism::RsaOaepSha256
     });
-    valid.but("deals an admin set", |it| it.admin = it.domain.take());
-    valid.but("does not succeed", |it| {
+    valid.but("a reshare cannot change the admin holders", |it| {
+        it.admin = it.domain.take()
+    });
+    valid.but("is not the hash of the current manifest", |it| {
         it.succeeds = Some(other_manifest())
     });
     for holder in ["carol", "ann", "dan"] {
@@ -80,7 +84,7 @@ fn the_plan_of_a_reshare_must_fit_the_current_manifest() {
             it.approval = approved_by(["xena", holder])
         });
     }
-    valid.but("dan would be in two sets", |it| {
+    valid.but("dan would be in two holder sets", |it| {
         it.unlock = two_of(&["alice", "dan"]);
         it.domain = None;
     });
@@ -112,7 +116,7 @@ fn the_manifest_of_a_reshare_renews_every_secret_and_keeps_the_machines() {
     });
     valid.but("node keys", |it| it.node_keys.push(node("mallory")));
     valid.but("check value", |it| it.check_value = old.check_value);
-    valid.but("was dealt for", |it| {
+    valid.but("was created for a different manifest", |it| {
         set_field(it, "/domain/public_key", Hex([9; 32]))
     });
 }
@@ -214,7 +218,9 @@ fn the_plan_of_an_hsm_change_must_fit_both_manifests() {
     });
 
     valid.but("authority differs", |it| it.authority = name("west"));
-    valid.but("does not succeed", |it| it.succeeds = other_manifest());
+    valid.but("is not the hash of the current manifest", |it| {
+        it.succeeds = other_manifest()
+    });
     valid.but("change differs", |it| it.change = HsmChangeKind::Remove);
     valid.but("token serial", |it| it.token.serial.push('x'));
     valid.but("token label", |it| it.token.label.push('x'));

@@ -119,12 +119,12 @@ fn consent_is_asked_only_for_a_sound_order_in_which_this_d_ta_deals() {
         SplitConsentRequest::from_armour(it.to_armour().as_bytes())
     });
 
-    valid.but("order is not valid", |it| it.order.threshold = 1);
-    valid.but("order is not valid", |it| {
+    valid.but("split proposal is not valid", |it| it.order.threshold = 1);
+    valid.but("split proposal is not valid", |it| {
         set_field(&mut it.previous_order, "/threshold", 1)
     });
-    valid.but("order is not valid", |it| it.members.truncate(1));
-    valid.but("asks no key", |it| {
+    valid.but("split proposal is not valid", |it| it.members.truncate(1));
+    valid.but("does not ask this D-TA to distribute a key", |it| {
         it.order.dealers[0].authority = it.order.members[1].authority
     });
 }

@@ -73,7 +73,7 @@ fn a_confirmation_is_bound_to_its_manifest_set_and_holder() {
     let new = &draft.manifest;
 
     let valid = ValidInput::new(confirmation(new, "alice"), |it| draft.begin().confirm(it));
-    valid.but("not for the open proposal", |it| {
+    valid.but("belongs to a different reshare", |it| {
         *it = confirmation(old, "alice")
     });
     valid.but("no holder bob", |it| it.holder = name("bob"));
@@ -96,7 +96,7 @@ fn a_confirmation_is_bound_to_its_manifest_set_and_holder() {
     let needless = domain_confirmation(&kept.manifest, "dora");
     assert_refused(
         kept.begin().confirm_domain(&needless),
-        "deals no domain set",
+        "does not create a recovery quorum",
     );
 }
 
@@ -107,7 +107,7 @@ fn a_waiver_is_bound_to_its_manifest_its_signer_and_the_absent_holder() {
     let new = &draft.manifest;
     let valid = ValidInput::new(waiver(new, 2, 1), |it| draft.begin().waive(it));
 
-    valid.but("not for the open proposal", |it| {
+    valid.but("belongs to a different reshare", |it| {
         *it = waiver(instance.chain.current(), 2, 1)
     });
     valid.but("no holder erin", |it| it.holder = name("erin"));
@@ -139,18 +139,18 @@ fn a_share_for_hardware_waits_for_one_well_formed_key_of_its_holder() {
     let valid = ValidInput::new(good.clone(), |it| {
         draft.begin().accept_one_time_key(&sign(it, "yuki"))
     });
-    valid.but("not for the open proposal", |it| {
+    valid.but("belongs to a different reshare", |it| {
         it.manifest = other_manifest()
     });
-    valid.but("no new holder who needs", |it| {
+    valid.but("does not belong to a new holder who needs", |it| {
         it.sign_key = key("alice").public()
     });
-    valid.but("public half", |it| {
+    valid.but("its public key", |it| {
         it.recipient = recipient("yuki").to_recipient()
     });
-    valid.but("secret half", |it| it.sealed.insert(0, 'x'));
-    valid.but("secret half", |it| it.sealed.push('\u{1b}'));
-    valid.but("secret half", |it| {
+    valid.but("its private key", |it| it.sealed.insert(0, 'x'));
+    valid.but("its private key", |it| it.sealed.push('\u{1b}'));
+    valid.but("its private key", |it| {
         it.sealed.push_str(&"x".repeat(MAX_ENCRYPTED_KEY_LEN))
     });
 
@@ -161,8 +161,14 @@ fn a_share_for_hardware_waits_for_one_well_formed_key_of_its_holder() {
         reshare.accept_one_time_key(&sign(&good, "alice")),
         "not signed by yuki",
     );
-    assert_refused(reshare.confirm(&of_unlock), "no one-time key");
-    assert_refused(reshare.confirm_domain(&of_domain), "no one-time key");
+    assert_refused(
+        reshare.confirm(&of_unlock),
+        "have not submitted a one-time key",
+    );
+    assert_refused(
+        reshare.confirm_domain(&of_domain),
+        "have not submitted a one-time key",
+    );
     assert_refused(reshare.waive(&waiver(new, 2, 1)), "cannot be waived");
 
     reshare.accept_one_time_key(&sign(&good, "yuki")).unwrap();
@@ -175,7 +181,7 @@ fn a_share_for_hardware_waits_for_one_well_formed_key_of_its_holder() {
     };
     assert_refused(
         reshare.accept_one_time_key(&sign(&second, "yuki")),
-        "already brought",
+        "already submitted",
     );
 }
 
@@ -206,10 +212,10 @@ fn a_reshare_finishes_only_in_time_with_all_answers_and_with_shares_that_open() 
 
     // All answers are there, but the dealer has gone wrong.
     valid.but("does not verify", |it| it.draft.manifest.admin = None);
-    valid.but("new share 3 does not open", |it| {
+    valid.but("new share 3 is not valid", |it| {
         it.draft.unlock.shares[2] = instance.share(3).encode()
     });
-    valid.but("new share 1 does not open", |it| {
+    valid.but("new share 1 is not valid", |it| {
         it.draft.domain.as_mut().unwrap().shares.reverse()
     });
     valid.but("do not match the domain key", |it| {

@@ -19,7 +19,7 @@ fn a_holder_of_a_kept_set_is_recognised_by_name_key_or_recipient() {
         it.ensure_no_shared_holder(SetKind::Unlock, (SetKind::Domain, &kept))
     });
 
-    let twice = "would be in two sets";
+    let twice = "would be in two holder sets";
     valid.but(twice, |it| {
         it.unlock.holders[1].sign_key = key("dora").public()
     });
@@ -40,10 +40,10 @@ fn no_plan_gives_an_admin_holder_a_second_role() {
     let mut plan = instance.plan();
 
     let valid = ValidInput::new(plan.clone(), |it| check_reshare_plan(it, &state));
-    valid.but("could open both sets", |it| {
+    valid.but("could reach the quorum of both sets", |it| {
         it.unlock = two_of(&["ann", "abe"])
     });
-    valid.but("ann would be in two sets", |it| {
+    valid.but("ann would be in two holder sets", |it| {
         it.unlock = two_of(&["ann", "bob"])
     });
     valid.but("ann is both an approver", |it| {
@@ -55,7 +55,7 @@ fn no_plan_gives_an_admin_holder_a_second_role() {
         check_planned_admin_set(it.admin.as_ref().unwrap(), Some(it), &state)
     });
     for (people, reason) in [
-        (["alice", "bob"], "could open both sets"),
+        (["alice", "bob"], "could reach the quorum of both sets"),
         (["ann", "bob"], "the current unlock set"),
         (["ann", "dan"], "the current domain set"),
     ] {

@@ -126,7 +126,7 @@ fn a_record_that_does_not_follow_is_refused_with_the_reason() {
     later.append(record.clone()).unwrap();
     assert_eq!(
         refused(signed(next(&later, rng).1, chain.current())),
-        "admin record 2 is invalid: its set is number 3, expected 2"
+        "admin record 2 is invalid: its admin set is number 3, expected 2"
     );
     let mut elsewhere = good(rng);
     elsewhere.predecessor = AdminHash::from_bytes([1; 32]);
@@ -166,7 +166,7 @@ fn a_record_needs_m_good_signatures_and_every_holder_confirmed_or_waived() {
     };
     assert_eq!(
         refused(&|s| drop(s.signatures.pop())),
-        "it has 1 of the 2 signatures it needs from the previous set"
+        "it has 1 of the 2 signatures it needs from the previous admin holders"
     );
     assert_eq!(
         refused(&|s| s.signatures[1] = s.signatures[0].clone()),
@@ -174,7 +174,7 @@ fn a_record_needs_m_good_signatures_and_every_holder_confirmed_or_waived() {
     );
     assert_eq!(
         refused(&|s| s.signatures[1].name = "Mallory".parse().unwrap()),
-        "Mallory signed but is not a holder of that set"
+        "Mallory signed but is not a holder of that admin set"
     );
     // A confirmation does not count as a signature, and vice versa.
     assert_eq!(

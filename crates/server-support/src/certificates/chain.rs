@@ -10,7 +10,7 @@ use rustls::{CertificateError, RootCertStore};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate, X509Name, X509Version};
 
-const BAD_SIGNATURE: &str = "has a chain whose CA has not signed the certificate below it";
+const BAD_SIGNATURE: &str = "has a chain in which a certificate is not signed by its stated issuer";
 
 /// The subject or the issuer of a certificate.
 #[derive(Clone, Debug)]
@@ -268,7 +268,7 @@ impl CertificateChain {
             .find(|link| link.is_ca == Some(false))
         {
             return Some(format!(
-                "has an issuer that is no CA: {}",
+                "has an issuer that is not a CA: {}",
                 issuer.subject.name
             ));
         }
@@ -302,9 +302,9 @@ impl CertificateChain {
                 Some(BAD_SIGNATURE.to_owned())
             }
             rustls::Error::InvalidCertificate(CertificateError::Other(why)) => {
-                Some(format!("has a chain that callers refuse ({why})"))
+                Some(format!("has a chain that clients reject ({why})"))
             }
-            other => Some(format!("has a chain that callers refuse ({other})")),
+            other => Some(format!("has a chain that clients reject ({other})")),
         }
     }
 }

@@ -80,7 +80,7 @@ impl CertificateFileError {
             }
             Self::OtherBlock(_) => "remove that block from the file".to_owned(),
             Self::Damaged(_) => {
-                "get the file again, and join several files only if all are PEM in one encoding"
+                "get the file again. Concatenate files only if they are all PEM files with the same text encoding"
                     .to_owned()
             }
         }

@@ -125,7 +125,7 @@ impl<T: Clone + Send + 'static> ReloadingTlsConfig<T> {
             );
             scrape.labelled_gauge(
                 "dta_certificate_warning_seconds",
-                "The renewal is late once less time than this is left.",
+                "The remaining certificate lifetime below which renewal is overdue.",
                 &file,
                 one.warning_seconds() as f64,
             );
@@ -222,7 +222,7 @@ impl<T> LoadedTlsConfig<T> {
 pub fn measure_reload(scrape: &mut MetricsScrape, file: &str, has_failed: bool) {
     scrape.labelled_gauge(
         "dta_reload_failed",
-        "Whether a changed file was refused.",
+        "Whether the process rejected a changed file when it reloaded.",
         &[("file", file)],
         has_failed,
     );

@@ -188,7 +188,10 @@ fn a_part_that_cannot_be_read_is_never_passed_over() {
             "has a block \"LUNCH\"",
         ),
         (leaf.key_pem.clone().into_bytes(), "contains no certificate"),
-        (two.clone().into_bytes(), "belongs to no certificate in"),
+        (
+            two.clone().into_bytes(),
+            "does not match any certificate in",
+        ),
     ] {
         let refusal = read_with(&chain, leaf.key_pem.as_bytes(), 0o600).unwrap_err();
         assert!(refusal.to_string().contains(said), "{said}: {refusal}");
@@ -248,14 +251,17 @@ fn a_renewal_that_callers_would_refuse_is_worse() {
         (&[&new, &issuing], ""),
         (&[&new, &issuing, &root], ""),
         (&[&leaf(90, &next), &next], ""),
-        (&[&new], "lacks the certificate of its issuer CN=issuing"),
+        (
+            &[&new],
+            "does not include the certificate of its issuer CN=issuing",
+        ),
         (
             &[&leaf(90, &next), &issuing],
-            "lacks the certificate of its issuer CN=next",
+            "does not include the certificate of its issuer CN=next",
         ),
         (
             &[&new, &other_issuing],
-            "lacks the certificate of its issuer",
+            "does not include the certificate of its issuer",
         ),
         (
             &[&other, &other_issuing],
@@ -296,13 +302,13 @@ fn a_renewal_that_callers_would_refuse_is_worse() {
             .regression_from(&expired)
             .unwrap()
             .to_string(),
-        "lacks the certificate of its issuer CN=issuing"
+        "does not include the certificate of its issuer CN=issuing"
     );
 
     let surplus = served(&[&new, &issuing, &next])
         .unused_certificates_warning()
         .unwrap();
-    assert!(surplus.ends_with("is not served: CN=next"), "{surplus}");
+    assert!(surplus.ends_with("are not served: CN=next"), "{surplus}");
 }
 
 #[test]
@@ -358,14 +364,14 @@ fn a_chain_is_trusted_only_if_a_named_ca_has_signed_it_through_cas() {
             &no_ca,
             &root,
             ChainTrust::Unknown,
-            "that is no CA",
+            "that is not a CA",
         ),
         (
             &unsigned,
             &issuing,
             &root,
             ChainTrust::Unknown,
-            "has not signed",
+            "is not signed by its stated issuer",
         ),
     ] {
         let chain = CertificateChain::from_peer(&[first.clone().into(), second.der.clone().into()])

@@ -92,12 +92,12 @@ pub struct ConfiguredCertificate {
 pub enum RenewalRegression {
     #[error("{0}")]
     Faulty(String),
-    #[error("lacks the certificate of its issuer {0}")]
+    #[error("does not include the certificate of its issuer {0}")]
     Incomplete(String),
     /// This one and the next may be what the operator wants.
     #[error("is from {new}, but callers trust another CA: {old}")]
     OtherCa { new: String, old: String },
-    #[error("{0}, which is before the old one does")]
+    #[error("{0}, which is before the old certificate expires")]
     ExpiresSooner(String),
 }
 
@@ -228,7 +228,7 @@ impl ConfiguredCertificate {
             count => format!(" and {count} more"),
         };
         Some(format!(
-            "holds what is no part of its chain, and is not served: {first}{more}"
+            "contains items that are not part of its chain and are not served: {first}{more}"
         ))
     }
 

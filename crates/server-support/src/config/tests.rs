@@ -33,7 +33,7 @@ fn a_public_authority_has_the_one_spelling_that_customers_sign() {
     ] {
         assert_eq!(read(good).unwrap().as_str(), good);
     }
-    let expected = "expected HOST or HOST:PORT as customers sign it: dta.example";
+    let expected = "expected HOST or HOST:PORT in the form that customers sign: dta.example";
     for other in ["DTA.example", "dta.example:443"] {
         assert_eq!(read(other).unwrap_err(), expected);
     }

@@ -216,15 +216,15 @@ fn an_order_must_fit_the_parts_that_a_member_has() {
 #[test]
 fn an_operator_joins_only_the_order_and_the_parties_that_were_agreed() {
     let cases: [(Change<Vec<Vec<AttestedMember>>>, &str); 8] = [
-        (|parties| drop(parties.pop()), "no party has it"),
+        (|parties| drop(parties.pop()), "is not assigned to a party"),
         (|parties| parties.push(parties[1].clone()), "is named twice"),
         (
             |parties| drop(parties[0].pop()),
-            "with other machines than you do",
+            "with different machines than you specified",
         ),
         (
             |parties| parties[0][1] = parties.remove(1).remove(0),
-            "with other machines than you do",
+            "with different machines than you specified",
         ),
         (
             |parties| parties[1][0].node_keys = parties[2][0].node_keys.clone(),
@@ -576,7 +576,7 @@ fn a_body_that_is_no_request_is_refused_with_what_was_expected() {
     };
     let error = SplitRoundRequest::parse(&serde_json::to_vec(&mixed).unwrap()).unwrap_err();
     assert!(
-        error.reason.starts_with("expected the order alone"),
+        error.reason.starts_with("expected `order` alone"),
         "{error}"
     );
 }
@@ -617,9 +617,12 @@ fn parties_of_equal_size_cannot_exchange_machines_and_each_machine_needs_a_name(
     let names = agreed.verify_parties(&parties).unwrap();
 
     let refusal = mixed.verify_parties(&parties).unwrap_err();
-    assert!(refusal.reason.contains("with other machines"), "{refusal}");
+    assert!(
+        refusal.reason.contains("with different machines"),
+        "{refusal}"
+    );
     let refusal = check_names(&agreed, &names[..3]).unwrap_err();
-    assert_eq!(refusal.reason, "there is not one name for each member");
+    assert_eq!(refusal.reason, "each member must have exactly one name");
 
     for name in [String::new(), "a".repeat(65)] {
         let mut names = names.clone();
@@ -640,7 +643,7 @@ fn an_offer_that_has_expired_cannot_be_joined() {
 
     dta.now = order.expires;
     let refusal = dta.join(order.hash(), &parties).unwrap_err();
-    assert_eq!(refusal.reason, "the order has expired");
+    assert_eq!(refusal.reason, "the split proposal has expired");
 
     for (now, is_offered) in [(order.expires - 1, true), (order.expires, false)] {
         dta.pending.expire(now);
@@ -784,7 +787,10 @@ fn a_part_is_recalled_by_its_own_version_and_wipes_no_part_of_another_key() {
     let [first, second] = [1, 2].map(|number| KeyVersion::new(number).unwrap());
 
     let mut recall = |key| fixture.dtas[2].with(|_, this| this.recall(key));
-    assert_eq!(recall(first).unwrap_err().reason, "it serves no part k1");
+    assert_eq!(
+        recall(first).unwrap_err().reason,
+        "the D-TA has no active threshold share k1"
+    );
     let (share, ..) = recall(second).unwrap();
 
     for (commitment, wiped) in [(share.commitment, vec![first]), (some_point(), Vec::new())] {

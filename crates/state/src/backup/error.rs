@@ -16,7 +16,7 @@ pub enum BackupError {
     NotABackup,
     #[error("its backup format version is not 1, 2, 3 or 4")]
     Newer,
-    #[error("a program has given it Windows line ends")]
+    #[error("it was converted to Windows line endings")]
     LineEnds,
     #[error("it is damaged: the hash on its last line is not the SHA-256 of its content")]
     Damaged,
@@ -44,11 +44,13 @@ pub enum BackupError {
     #[error("the rows of its table {0} are not sorted by key")]
     RowOrder(&'static str),
     /// A sealed key is too short.
-    #[error("it contains a truncated sealed key")]
+    #[error("it contains a truncated encrypted key")]
     Key,
     #[error("the sealing key belongs to a different D-TA or epoch than the backup")]
     OtherKey,
-    #[error("its D-TA has no domain set, so only the HSM and the unlock set together can open it")]
+    #[error(
+        "its D-TA has no recovery quorum (domain set), so decrypting the backup requires both the HSM and the unlock shares"
+    )]
     NoDomainSet,
     #[error("the key from the domain shares does not match its manifest")]
     OtherDomainKey,
@@ -69,7 +71,7 @@ impl BackupError {
             Self::Newer => "use the newer version of dta that wrote it",
             Self::LineEnds => "copy it again as a binary file, or convert it with dos2unix",
             Self::TooLong(_) | Self::NotABackup => "name the file that `dta backup` wrote",
-            Self::NoDomainSet => "use `dta restore`, or found a new D-TA",
+            Self::NoDomainSet => "use `dta restore`, or initialise a new D-TA",
             Self::OtherKey | Self::OtherDomainKey => {
                 "use a backup and shares from the same D-TA and epoch"
             }

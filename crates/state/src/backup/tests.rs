@@ -358,7 +358,7 @@ fn what_is_no_backup_is_refused_and_the_reason_said() {
         ),
         (
             text.replace('\n', "\r\n"),
-            "a program has given it Windows line ends",
+            "it was converted to Windows line endings",
         ),
         (
             text.replacen("v1", "v5", 1),

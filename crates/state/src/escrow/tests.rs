@@ -52,7 +52,7 @@ fn every_master_secret_is_escrowed_with_its_making_and_opens_with_the_domain_key
     let error = decrypt_escrow(&domain, authority, &retired).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "master key k1 of customer bank is not escrowed to a domain set"
+        "master key k1 of customer bank has no escrow copy for a recovery quorum (domain set)"
     );
 }
 
@@ -77,7 +77,7 @@ fn an_escrow_in_the_place_of_another_or_changed_does_not_open() {
     };
     assert_eq!(
         refused(&swapped).to_string(),
-        "the escrow of master key k1 of customer bank does not open: it was changed, or sealed to another domain set"
+        "the escrow copy of master key k1 of customer bank cannot be decrypted: it was changed, or encrypted to another recovery quorum"
     );
     assert!(refused(&swapped).remedy().is_some());
     let changes: [fn(&mut EscrowedSecret); 4] = [
@@ -167,7 +167,7 @@ fn the_escrow_of_the_log_key_cannot_be_exchanged_unnoticed() {
     assert!(
         error
             .to_string()
-            .starts_with("the audit log's key does not open: it was changed"),
+            .starts_with("the audit log's key cannot be decrypted: it was changed"),
         "{error}"
     );
 }
@@ -247,7 +247,7 @@ fn without_a_domain_set_nothing_is_escrowed_and_an_impossible_domain_key_is_refu
         EscrowedSecret::encrypt(&domain, authority, EscrowSubject::LogKey, &[1; 32]).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "nothing can be sealed to the domain set's public key"
+        "the public key of the recovery quorum (domain set) cannot be used for encryption"
     );
 }
 
@@ -276,8 +276,7 @@ fn an_escrow_that_was_exchanged_or_removed_shows_at_the_next_unlock() {
     ];
     let own: String = state.db.query_row(read, [], |row| row.get(0)).unwrap();
     let message = || state.unlock(&key).unwrap_err().to_string();
-    let expected =
-        "the backup key does not open: it was changed, or sealed under another key or epoch";
+    let expected = "the backup key cannot be decrypted: it was changed, or encrypted under another key or epoch";
     by_hand(write, &[&other]);
     assert_eq!(message(), expected);
     by_hand(remove, &[]);
@@ -359,7 +358,7 @@ fn a_domain_key_must_open_the_escrows_of_both_the_log_key_and_the_backup_key() {
         state.db.execute(swap, [name]).unwrap();
         let error = state.check_domain_key(&domain_key).unwrap_err().to_string();
         assert!(
-            error.starts_with(&format!("the escrow of {what} does not open")),
+            error.starts_with(&format!("the escrow copy of {what} cannot be decrypted")),
             "{error}"
         );
     }

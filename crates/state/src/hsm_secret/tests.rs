@@ -46,7 +46,7 @@ fn k_hsm_wrapped_in_a_token_opens_there_and_only_in_its_context() {
         assert!(
             error
                 .to_string()
-                .starts_with("the ciphertext does not open under key"),
+                .starts_with("the ciphertext cannot be decrypted with key"),
             "{error}"
         );
     }

@@ -88,7 +88,7 @@ fn an_older_copy_is_refused_by_the_highest_generation_that_any_entry_names() {
         let error = state.check_generation(&known).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "state.db is at generation 1, but the audit log records generation 2: an older copy was put back"
+            "state.db is at generation 1, but the audit log records generation 2: it was rolled back to an older copy"
         );
         assert_eq!(error.exit_code(), 4);
     }
@@ -109,8 +109,8 @@ fn changes_whose_entries_were_lost_are_taken_from_the_session_that_the_log_knows
         session: Some(SECOND),
         ..known
     };
-    let message = "state.db is at generation 3, but its registry has diverged from the one that the audit log \
-     records at generation 1: a copy from before a restore was put back, or it was changed by hand";
+    let message = "state.db is at generation 3, but its registry differs from the registry that the audit log \
+     records at generation 1. The file was rolled back to a copy from before a restore, or changed by hand";
     for other in [
         since,
         LoggedRegistryPosition {
@@ -146,7 +146,7 @@ fn another_registry_of_the_same_generation_is_refused() {
     assert!(
         error
             .to_string()
-            .starts_with("state.db is at generation 2, but its registry has diverged from the one"),
+            .starts_with("state.db is at generation 2, but its registry differs from the registry"),
         "{error}"
     );
 }

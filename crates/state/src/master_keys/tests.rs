@@ -308,7 +308,7 @@ fn a_part_and_the_key_that_it_will_replace_are_retired_only_by_force() {
         assert_eq!(
             error.to_string(),
             format!(
-                "master key {version} of customer bank is part of a group's key, or is needed until a split is finished"
+                "master key {version} of customer bank is a threshold share of a group's key, or is needed until a split is finished"
             )
         );
         assert!(error.remedy().unwrap().contains("--force"));

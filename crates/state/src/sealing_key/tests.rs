@@ -32,7 +32,7 @@ fn another_k_opens_nothing() {
     for wrong in [world.wrong_key(), TestKeyMaterial::new().key()] {
         assert_eq!(
             wrong.open_master(&made.key).unwrap_err().to_string(),
-            "master key k1 of customer bank does not open: it was changed, or sealed under another \
+            "master key k1 of customer bank cannot be decrypted: it was changed, or encrypted under another \
              key or epoch"
         );
     }
@@ -52,7 +52,7 @@ fn a_master_secret_under_any_changed_header_does_not_open() {
         let mut key = made.key.clone();
         change(&mut key);
         let message = world.key().open_master(&key).unwrap_err().to_string();
-        assert!(message.contains("does not open"), "{message}");
+        assert!(message.contains("cannot be decrypted"), "{message}");
     }
 }
 

@@ -80,7 +80,7 @@ fn whatever_is_written_otherwise_is_refused_and_its_line_named() {
     let key = pair();
     let text = order(key.verifying_key()).to_text();
     let message = |text: &str| KeyRequest::parse(text.as_bytes()).unwrap_err().to_string();
-    let line = |name: &str| format!("the key order's {name:?} line is missing or invalid");
+    let line = |name: &str| format!("the key request's {name:?} line is missing or invalid");
     let other = pair().verifying_key().keyid();
     let keyid = key.verifying_key().keyid();
     for (from, to, name) in [
@@ -98,7 +98,7 @@ fn whatever_is_written_otherwise_is_refused_and_its_line_named() {
     ] {
         assert_eq!(message(&text.replacen(from, to, 1)), line(name), "{to}");
     }
-    let form = "the key order is not in canonical form, or has extra text at the end";
+    let form = "the key request is not in canonical form, or has extra text at the end";
     for (from, to) in [
         ("enrol,permit", "permit,enrol"),
         ("enrol,permit", "enrol,enrol,permit"),
@@ -111,16 +111,16 @@ fn whatever_is_written_otherwise_is_refused_and_its_line_named() {
     }
     assert_eq!(message(&format!("{text}more\n")), form);
     assert_eq!(message(text.trim_end()), form);
-    let header = "it is not a key order: the first line is not \"dta key order v1\"";
+    let header = "it is not a key request: the first line is not \"dta key order v1\"";
     assert_eq!(message(&text.replace("v1", "v2")), header);
     assert_eq!(message(""), header);
-    let life = "the key order's lifetime is not between 1 second and 7 days";
+    let life = "the key request's lifetime is not between 1 second and 7 days";
     for expires in [NOW, NOW - 1, NOW + MAX_LIFETIME_SECONDS + 1] {
         let text = text.replace("expires 1795204080", &format!("expires {expires}"));
         assert_eq!(message(&text), life);
     }
     let long = text.replace("acme", &"a".repeat(2_048));
-    assert!(message(&long).contains("a key order has at most 2048"));
+    assert!(message(&long).contains("a key request has at most 2048"));
     // The parsers for signed and unsigned orders refuse each other's input.
     assert!(SignedKeyRequest::parse(text.as_bytes()).is_err());
     let signed = SignedKeyRequest::sign(order(key.verifying_key()), &key).unwrap();

@@ -59,7 +59,7 @@ fn a_recipient_of_small_order_is_not_sealed_to() {
     }
     assert_eq!(
         Problem::from(InvalidRecipientError).detail(),
-        "field `recipient`: cannot seal to this key because it is a point of small order"
+        "field `recipient`: cannot encrypt to this key because it is a point of small order"
     );
 }
 

@@ -266,7 +266,7 @@ impl ResponseError {
             ResponseError::OtherKey { .. } => {
                 "try again; the authority may have been unlocked again in the meantime"
             }
-            _ => "do not use the reply: something between you and the D-TA answered in its place",
+            _ => "do not use the reply, because it came from an intermediary and not from the D-TA",
         })
     }
 }

@@ -33,8 +33,8 @@ impl PageContext<'_> {
     pub(crate) fn pin_required_page(&self) -> BufferedResponse {
         let content = html! {
             p {
-                "Nothing has changed yet. This change needs your PIN. The console then shows you the change, and makes it if you agree. "
-                "You can make others for " (FRESH_PIN_WINDOW / MINUTE) " minutes."
+                "Nothing has changed yet. This change needs your PIN. You can then review and confirm it. "
+                "You can make further changes for " (FRESH_PIN_WINDOW / MINUTE) " minutes."
             }
             div.actions { a href="/confirm" { "Type my PIN" } a href="/" { "Cancel" } }
         };
@@ -75,7 +75,7 @@ impl PageContext<'_> {
         html! {
             @if let Some(time) = self.groups_imported_at {
                 p.warn {
-                    "The next import undoes a change of groups that you make here, so change its list too. "
+                    "The next import overwrites group changes made here, so update the imported list too. "
                     "The last import set the groups at " (format_time(time)) "."
                 }
             }
@@ -100,8 +100,9 @@ impl PageContext<'_> {
 
         let content = html! {
             p {
-                "The user keeps their devices and their " code { "sub" } ". Applications take the mail address as verified. "
-                "If an import keeps the users, change its list too, or it undoes this. A list without ids takes a renamed user for a leaver."
+                "The user keeps their devices and their " code { "sub" } ". Applications treat the email address as verified. "
+                "If users are imported, update the imported list too, or the next import will undo this change. If \
+                 the list has no ids, a renamed user is treated as having left."
             }
             (self.form("/describe", fields))
         };
@@ -114,13 +115,13 @@ impl PageContext<'_> {
         let fields = html! {
             (hidden("name", name))
             @if let Some(seen) = user_view.version() { (hidden("seen", seen)) }
-            button.main { "Remove for good" }
+            button.main { "Remove permanently" }
         };
 
         let content = html! {
             p {
-                (user_link(name)) " is signed out everywhere, and their devices are forgotten. To applications, whoever gets this name next is "
-                "somebody else. If the person may come back, disable them instead."
+                (user_link(name)) " is signed out everywhere, and their devices are deleted. Applications will treat a new user with this name as "
+                "a different person. If the person may return, disable them instead."
             }
             (self.form("/remove", fields))
         };
@@ -145,7 +146,7 @@ impl PageContext<'_> {
         let row = |(group, size): (&String, &u32)| vec![group_link(group), html! { (size) }];
         let content = html! {
             (table("Groups", &["Group", "Members"], sizes.iter().map(row), "Nobody is in a group."))
-            p { "A group exists while it has a member. To make a new one, add a user to it on the user's page." }
+            p { "A group exists while it has a member. To create a group, add a user to it on the user's page." }
         };
         self.page(200, "Groups", content)
     }
@@ -179,14 +180,14 @@ impl PageContext<'_> {
         };
 
         let content = html! {
-            h2 { "What it opens" }
+            h2 { "Privileges" }
             (opens)
             h2 { "Members" }
             (self.import_warning())
             div.actions { (self.form("/join", join)) }
             (table("Members", &["User", "Action"], shown.iter().map(row), "Nobody is in this group."))
             @if !more.is_empty() {
-                p { a href={ (group_url(group)) "&skip=" (skip.saturating_add(MEMBERS_PER_PAGE)) } { "Further members" } }
+                p { a href={ (group_url(group)) "&skip=" (skip.saturating_add(MEMBERS_PER_PAGE)) } { "More members" } }
             }
         };
         self.page(200, &format!("The group {group}"), content)
@@ -198,7 +199,7 @@ impl PageContext<'_> {
             (hidden_user_fields(user))
             (hidden("group", group))
             (hidden("from", from))
-            button aria-label={ "Take out: " (user.name) " from " (group) } { "Take out" }
+            button aria-label={ "Remove: " (user.name) " from " (group) } { "Remove" }
         };
         self.form("/leave", fields)
     }
@@ -220,10 +221,10 @@ impl PageContext<'_> {
             ]
         };
 
-        let titles = ["Application", "Client id", "Who may enter"];
+        let titles = ["Application", "Client id", "Allowed groups"];
         let content = html! {
             div.actions { a href="/app/add" { "Add an application" } }
-            (table("Applications", &titles, apps.iter().map(row), "There is no application."))
+            (table("Applications", &titles, apps.iter().map(row), "There are no applications."))
         };
         self.page(200, "Applications", content)
     }
@@ -245,22 +246,22 @@ impl PageContext<'_> {
             (facts([("Client id", html! { (app.id) }), ("Kind", html! { (kind) })]))
             (warning_list(&shown.warnings))
             @if is_the_console {
-                p { "This application stands for the console, so only an operator can change it." }
+                p { "This application is the console itself, so only an operator can change it." }
             } @else {
                 div.actions {
-                    @if !app.public { a href={ "/app/secret?id=" (id) } { "Make a new secret" } }
+                    @if !app.public { a href={ "/app/secret?id=" (id) } { "Generate a new secret" } }
                     a href={ "/app/remove?id=" (id) } { "Remove this application" }
                 }
             }
-            h2 { "What it may do" }
+            h2 { "Privileges" }
             (app_privileges(shown))
             @if !is_the_console {
                 h2 { "Settings" }
-                p { "Only an operator can change what this form lacks." }
+                p { "Only an operator can change settings that are not in this form." }
                 (self.render_app_form(&AppForm::from_app(app), existing, None))
             }
             h2 { "Failed calls" }
-            (self.event_table(&shown.failed_calls, "No call of this application has failed lately."))
+            (self.event_table(&shown.failed_calls, "This application has no recent failed calls."))
         };
         self.page(200, app.title(), content)
     }
@@ -276,13 +277,13 @@ impl PageContext<'_> {
         let content = html! {
             p {
                 "Enter these in the application."
-                @if secret.is_some() { " The secret is shown only now, and the login does not keep it." }
+                @if secret.is_some() { " The secret is shown only now, and the login service does not keep it." }
             }
             dl.facts { @for (what, value) in values { @if let Some(value) = value { dt { (what) } dd.link { (value) } } } }
             (warning_list(&made.warnings))
             p { a href=(app_url(id)) { "Go to its page" } }
         };
-        self.page(200, &format!("What {id} needs"), content)
+        self.page(200, &format!("Client settings for {id}"), content)
     }
 
     pub(crate) fn new_secret_page(&self, shown: &AppDetails) -> BufferedResponse {
@@ -290,7 +291,7 @@ impl PageContext<'_> {
         let fields = html! { (hidden_app_fields(shown)) button.main { "Replace the secret" } };
         let content = html! {
             p { "The old secret stops working at once. Nobody can sign in to " (app_link(app)) " until it has the new one." }
-            h2 { "What it may do" }
+            h2 { "Privileges" }
             (app_privileges(shown))
             (self.form("/app/secret", fields))
         };
@@ -299,9 +300,9 @@ impl PageContext<'_> {
 
     pub(crate) fn remove_app_page(&self, shown: &AppDetails) -> BufferedResponse {
         let app = &shown.app;
-        let fields = html! { (hidden_app_fields(shown)) button.main { "Remove for good" } };
+        let fields = html! { (hidden_app_fields(shown)) button.main { "Remove permanently" } };
         let content = html! {
-            p { "Nobody can sign in to " (app_link(app)) " any more, and its tokens end." }
+            p { "Nobody can sign in to " (app_link(app)) " any more, and its tokens are revoked." }
             (self.form("/app/remove", fields))
         };
         self.page(200, &format!("Remove {}?", app.title()), content)

@@ -106,7 +106,7 @@ impl PageContext<'_> {
                 (hidden("seen", seen))
             } @else {
                 (input("id", "Client id", form.id, FieldRequirement::Required))
-                (checkbox("public", "It runs in a browser or on a phone, and can keep no secret (public client)", form.public))
+                (checkbox("public", "It runs in a browser or on a phone, and cannot keep a secret (public client)", form.public))
             }
             @for section in SECTIONS {
                 details.part open[form.is_expanded(section, mistake)] {
@@ -140,8 +140,8 @@ fn field(
 
     // A browser suggests values only in a field of one line, so a box has them below it.
     let (title, known) = match *key {
-        "groups" => ("Groups that exist", &existing.groups[..]),
-        "may_call" => ("APIs that exist", &existing.resources[..]),
+        "groups" => ("Existing groups", &existing.groups[..]),
+        "may_call" => ("Existing APIs", &existing.resources[..]),
         _ => ("", &[][..]),
     };
 
@@ -157,7 +157,7 @@ fn field(
                 // The box has room for every line, so that nobody saves one that is scrolled out of sight.
                 label { (label) (hint) textarea name=(key) rows=((lines.len() + 1).max(2)) spellcheck="false" { (lines.join("\n")) } }
                 @if matches!(kind, FormFieldKind::Limit) && *value == json!([]) {
-                    (checkbox(&format!("{key}.none"), "None at all, while that box is empty", true))
+                    (checkbox(&format!("{key}.none"), "Allow none if the field is empty", true))
                 }
                 @if !known.is_empty() {
                     details {

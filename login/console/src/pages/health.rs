@@ -13,14 +13,14 @@ pub(super) fn list(status: &VerifierStatus) -> Markup {
 
     let is_ready = status.health.issuing && !status.is_out_of_permits();
     add(
-        "Login",
+        "Login service",
         BadgeColour::Error.unless(is_ready),
         status_text::state(status),
     );
     for (name, trouble) in &status.dtas {
         let text = trouble
             .as_deref()
-            .map_or("answers", |why| without_causes(name, why));
+            .map_or("healthy", |why| without_causes(name, why));
         add(
             &format!("D-TA {name}"),
             BadgeColour::Error.unless(trouble.is_none()),

@@ -57,9 +57,9 @@ pub(super) fn app_privileges(shown: &AppDetails) -> Markup {
         ),
         (
             *phone,
-            "A phone may sign somebody in to it on another screen.",
+            "Users may use their phone to sign in to this application on another screen.",
         ),
-        (*device_grant, "A terminal may sign in to it by a code."),
+        (*device_grant, "A terminal may sign in to it with a code."),
         (
             shown.takes_stock_clients,
             "MIRACL's client may sign people in to it.",
@@ -70,27 +70,33 @@ pub(super) fn app_privileges(shown: &AppDetails) -> Markup {
         ),
         (
             *client_credentials,
-            "It may call its APIs in its own name, without a person.",
+            "It may call its APIs on its own behalf, without a user.",
         ),
-        (*introspect, "It may ask whether a token for it is active."),
+        (
+            *introspect,
+            "It may check whether access tokens issued for it are active.",
+        ),
         (
             *plain_backchannel,
-            "It may hear of a logout in plain HTTP, on a private network.",
+            "It may receive logout notifications over plain HTTP, on a private network.",
         ),
     ];
 
     let addresses = [
         ("People return to it after signing in at", &redirect[..]),
         ("People return to it after signing out at", logout_redirect),
-        ("It hears of a logout at", backchannel_logout.as_slice()),
+        (
+            "It receives logout notifications at",
+            backchannel_logout.as_slice(),
+        ),
         (
             "Its one-time passwords go to the form at",
             password_form.as_slice(),
         ),
         ("It is the API", resource.as_slice()),
-        ("In the name of whoever signs in, it may call", may_call),
+        ("On behalf of a signed-in user, it may call", may_call),
         (
-            "A login that names no API is only for",
+            "If a sign-in requests no API, its access token is valid only for",
             default_resource.as_slice(),
         ),
         ("As an API, it has the scopes", api_scopes),
@@ -102,12 +108,12 @@ pub(super) fn app_privileges(shown: &AppDetails) -> Markup {
                 li { (badge(BadgeColour::Notice, "It may enrol a device for anybody, so whoever has its secret can sign in as any user, everywhere.")) }
             }
             li {
-                @if groups.is_empty() { "Everybody may enter." }
-                @else { "Only members of these groups may enter: " (comma_separated(groups, group_link)) "." }
+                @if groups.is_empty() { "All users may sign in." }
+                @else { "Only members of these groups may sign in: " (comma_separated(groups, group_link)) "." }
             }
             li {
                 @match scopes.as_deref() {
-                    None => "It may read each person's profile, mail address and groups.",
+                    None => "It may read each person's profile, email address and groups.",
                     Some([]) => "It may read nothing about a person but their id.",
                     Some(scopes) => { "It may read only these scopes: " (comma_separated(scopes, code)) "." },
                 }
@@ -133,8 +139,8 @@ pub(super) fn app_privileges(shown: &AppDetails) -> Markup {
                 @match algorithm { JwtAlgorithm::Rs256 => "RS256.", JwtAlgorithm::Es256 => "ES256." }
             }
         }
-        (rules("Claims: the first rule that fits a person gives the value", claims))
-        (rules("Claims that are lists: each rule that fits adds its value", list_claims))
+        (rules("Claims: the first matching rule sets the value", claims))
+        (rules("Claims that are lists: each matching rule adds its value", list_claims))
     }
 }
 
@@ -156,11 +162,11 @@ pub(crate) fn group_privileges(
     };
 
     let all = html! {
-        @if admin_group.is_some_and(|admins| is_it(&admins.to_owned())) { li { "Its members administer in this console." } }
+        @if admin_group.is_some_and(|admins| is_it(&admins.to_owned())) { li { "Its members are administrators of this console." } }
         @if is_it(&desk.group) { li { "Its members are the help desk." } }
         @if desk.protects(group) { li { "The help desk cannot change its members." } }
         @for app in apps {
-            @if app.groups.iter().any(is_it) { li { "Its members may enter " (app_link(app)) "." } }
+            @if app.groups.iter().any(is_it) { li { "Its members may sign in to " (app_link(app)) "." } }
             @if app.visible_groups.iter().flatten().any(is_it) { li { (app_link(app)) " may see this group." } }
             @for ClaimRule { name, value, .. } in rules(app) {
                 li { "A rule of " (app_link(app)) " gives its members " (code(&value)) " in the claim " (code(&name)) "." }
@@ -173,7 +179,7 @@ pub(crate) fn group_privileges(
     };
 
     html! {
-        @if !all.0.is_empty() { ul.powers { (all) } } @else { p { "No setting of the login names this group." } }
+        @if !all.0.is_empty() { ul.powers { (all) } } @else { p { "No setting of the login service refers to this group." } }
         p { "An application that reads a person's groups may give this group further rights of its own." }
     }
 }
@@ -185,7 +191,7 @@ fn rules(title: &str, rules: &[ClaimRule]) -> Markup {
     html! {
         @if !rules.is_empty() {
             h2 { (title) }
-            (table(title, &["Claim", "Members of", "Get the value"], rules.iter().map(row), ""))
+            (table(title, &["Claim", "Members of", "Value"], rules.iter().map(row), ""))
         }
     }
 }

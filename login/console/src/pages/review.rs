@@ -46,7 +46,7 @@ impl PageContext<'_> {
         let fields = html! {
             (hidden("ticket", &ticket.0))
             @if let Some(version) = &review.version { (hidden("seen", version)) }
-            button.main { "Carry it out" }
+            button.main { "Apply the change" }
         };
 
         let content = html! {
@@ -60,10 +60,14 @@ impl PageContext<'_> {
 }
 
 pub(crate) fn for_add_user(user: &UserDetails, by_mail: bool) -> ActionReview {
-    let how = if by_mail { "by mail" } else { "with a QR code" };
+    let how = if by_mail {
+        "by email"
+    } else {
+        "with a QR code"
+    };
     let details = facts([
         ("Full name", html! { (strip_invisible(&user.full_name)) }),
-        ("Mail address", html! { (strip_invisible(&user.email)) }),
+        ("Email address", html! { (strip_invisible(&user.email)) }),
     ]);
     ActionReview::new(
         format!("Add the user {}, and invite them {how}.", user.name),
@@ -75,7 +79,7 @@ pub(crate) fn for_help_desk_change(user_view: &UserView, change: &HelpDeskChange
     let name = &user_view.user.name;
     let sentence = match change {
         HelpDeskChange::Invite { by_mail: true } => {
-            format!("Mail {name} an invitation. Whoever reads that mail can sign in as {name}.")
+            format!("Email {name} an invitation. Whoever reads that email can sign in as {name}.")
         }
         HelpDeskChange::Invite { by_mail: false } => {
             format!("Show an invitation for {name}. Whoever uses it can sign in as {name}.")
@@ -106,7 +110,7 @@ pub(crate) fn for_user_change(
             let changes = [
                 ("User name", &old.name, &new.name),
                 ("Full name", &old.full_name, &new.full_name),
-                ("Mail address", &old.email, &new.email),
+                ("Email address", &old.email, &new.email),
             ];
             let changes = changes.map(|(what, old, new)| (what, json!(old), json!(new)));
             (format!("Change the user {name}."), differences(changes))
@@ -124,10 +128,10 @@ pub(crate) fn for_user_change(
         }
         AdminUserRequest::Leave(group) => {
             let details = html! { (user_summary(user_view)) (context.import_warning()) };
-            (format!("Take {name} out of the group {group}."), details)
+            (format!("Remove {name} from the group {group}."), details)
         }
         AdminUserRequest::Remove => (
-            format!("Remove the user {name} for good."),
+            format!("Remove the user {name} permanently."),
             user_summary(user_view),
         ),
     };
@@ -147,7 +151,7 @@ pub(crate) fn for_acknowledgement(mut findings: DtaLogFindings, last: u64) -> Ac
     findings.unknown.retain(|one| one.number <= last);
     let count = last.saturating_sub(findings.acknowledged);
     let sentence = format!(
-        "End the alarm about {} that the login has not made.",
+        "Acknowledge the alarm about {} that the login service has not made.",
         pluralise(count, "request")
     );
     ActionReview::new(sentence, super::unknown_requests(&findings))
@@ -182,7 +186,7 @@ pub(crate) fn for_new_secret(shown: &AppDetails) -> ActionReview {
 }
 
 pub(crate) fn for_remove_app(shown: &AppDetails) -> ActionReview {
-    let sentence = format!("Remove the application {} for good.", shown.app.id);
+    let sentence = format!("Remove the application {} permanently.", shown.app.id);
     ActionReview {
         version: shown.version.clone(),
         ..ActionReview::new(sentence, html! {})
@@ -197,9 +201,9 @@ fn user_summary(user_view: &UserView) -> Markup {
             "Full name",
             html! { (strip_invisible(&user.display_name().unwrap_or_default())) },
         ),
-        ("Mail address", address_with_source(user_view)),
+        ("Email address", address_with_source(user_view)),
         (
-            "Groups so far",
+            "Current groups",
             html! { (strip_invisible(&user.groups.join(", "))) },
         ),
     ])
@@ -210,8 +214,8 @@ fn help_desk_warnings(user_view: &UserView) -> Markup {
     let warnings = user_view.through_help_desk();
     html! {
         @if !warnings.is_empty() {
-            h2 { "What came through the help desk" }
-            ul { @for doubt in warnings { li { (badge(BadgeColour::Notice, doubt)) } } }
+            h2 { "Added by the help desk" }
+            ul { @for warning in warnings { li { (badge(BadgeColour::Notice, warning)) } } }
             p {
                 "A member of the help desk may be able to sign in as " (name) ", and would gain this group. "
                 "Unless you know that all of this belongs to " (name) ", cancel. Then revoke those devices, correct the address, "
@@ -234,7 +238,7 @@ fn changed_settings(old: &RegisteredApp, terms: &AppSettingsPatch) -> Markup {
 
     html! {
         (changes)
-        @if terms.get("groups").is_some_and(is_empty_value) { p { "Without a group, everybody may enter." } }
+        @if terms.get("groups").is_some_and(is_empty_value) { p { "If no group is set, all users may sign in." } }
     }
 }
 
@@ -264,9 +268,9 @@ fn differences(fields: impl IntoIterator<Item = (&'static str, Value, Value)>) -
     let rows = changed.map(|(what, old, new)| vec![html! { (what) }, value(&old), value(&new)]);
     super::table(
         "Changes",
-        &["Setting", "So far", "From now on"],
+        &["Setting", "Current value", "New value"],
         rows,
-        "No setting differs.",
+        "No settings have changed.",
     )
 }
 

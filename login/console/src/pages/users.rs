@@ -12,8 +12,8 @@ use server_support::http::BufferedResponse;
 use super::{BadgeColour, PageContext, badge, search, table, url_encode, user_link};
 
 pub(crate) const USERS_PER_PAGE: u32 = 50;
-pub(super) const REMINDER_EXPLANATION: &str = "A reminder mails a new invitation to each enabled user who has never set up a device, \
-    unless their invitation is still open or an operator has withdrawn it.";
+pub(super) const REMINDER_EXPLANATION: &str = "A reminder emails a new invitation to each enabled user who has never set up a device. Users are skipped if their \
+    invitation is still valid or was withdrawn by an operator.";
 /// Each filter, with its value in the query and its label.
 const FILTERS: [(Option<UserStatusFilter>, &str, &str); 4] = [
     (None, "", "everybody"),
@@ -56,11 +56,11 @@ impl PageContext<'_> {
     ) -> BufferedResponse {
         let (shown, more) = found.split_at(found.len().min(USERS_PER_PAGE as usize));
         let if_empty = if filter == UserFilter::default() {
-            "Nobody has this in their name or address."
+            "No user's name or email address matches this search."
         } else {
-            "No user fits this filter."
+            "No user matches this filter."
         };
-        let titles = ["User", "Name", "Mail address", "Devices"];
+        let titles = ["User", "Name", "Email address", "Devices"];
 
         let choice = html! {
             label {
@@ -81,12 +81,12 @@ impl PageContext<'_> {
             (table("Users", &titles, shown.iter().map(row), if_empty))
             div.actions {
                 @if filter.skip > 0 { a href=(address(filter.skip.saturating_sub(USERS_PER_PAGE))) { "Previous users" } }
-                @if !more.is_empty() { a href=(address(filter.skip.saturating_add(USERS_PER_PAGE))) { "Further users" } }
+                @if !more.is_empty() { a href=(address(filter.skip.saturating_add(USERS_PER_PAGE))) { "More users" } }
             }
             @if may_remind {
                 h2 { "Reminders" }
-                p { (REMINDER_EXPLANATION) " The search does not limit it." }
-                div.actions { (self.form("/remind", html! { button { "Remind them all by mail" } })) }
+                p { (REMINDER_EXPLANATION) " The search filter does not apply to reminders." }
+                div.actions { (self.form("/remind", html! { button { "Remind them all by email" } })) }
             }
         };
         self.page(200, "Users", content)
@@ -94,14 +94,14 @@ impl PageContext<'_> {
 
     pub(crate) fn reminders_page(&self, reminded: &ReminderOutcome) -> BufferedResponse {
         let content = html! {
-            p { "Reminders on their way: " (reminded.mailed) "." }
+            p { "Reminders queued: " (reminded.mailed) "." }
             p { (REMINDER_EXPLANATION) }
             @if reminded.unconfirmed > 0 {
-                p { "Users who got none, because somebody must first confirm their mail address: " (reminded.unconfirmed) "." }
+                p { "Users who were skipped because their email address is unconfirmed: " (reminded.unconfirmed) "." }
             }
             @if reminded.left > 0 {
                 p { "Users who are still to be reminded: " (reminded.left) "." }
-                div.actions { (self.form("/remind", html! { button.main { "Go on" } })) }
+                div.actions { (self.form("/remind", html! { button.main { "Continue" } })) }
             }
             p { a href="/users?only=no-device" { "Users without a device" } }
         };

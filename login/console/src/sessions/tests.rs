@@ -243,7 +243,7 @@ async fn a_form_counts_only_for_the_member_and_the_browser_that_it_was_shown_to(
     ] {
         assert_error_contains(
             fixture.send_form(session, token).await,
-            "or from another site",
+            "or from another website",
         );
     }
 }

@@ -83,8 +83,8 @@ impl UnsignedJwt {
     /// The login must not give out a token that it would refuse for its size.
     fn ensure_within_size_limit(&self) -> Result<()> {
         let too_long = OAuthErrorCode::InvalidScope.because(
-            "the token's claims would exceed 46 KiB; leave out the scope groups, or have the operator set the application's \
-             visible_groups or give it fewer claim rules",
+            "the token's claims would exceed 46 KiB; omit the scope groups, or have the operator set the \
+             application's visible_groups or give it fewer claim rules",
         );
         let fits = self.claims.to_string().len() <= MAX_CLAIMS_LEN;
         fits.then_some(()).ok_or(too_long)
@@ -698,7 +698,9 @@ fn store_single_use(login: &LoginContext<'_>, code: SingleUseCode) -> Result<Sin
 }
 
 fn admission_mismatch() -> Error {
-    Error::Broken("a flow has asked the gate about one thing, and the mint for another".to_owned())
+    Error::Broken(
+        "internal error: the credential to be issued does not match the access check".to_owned(),
+    )
 }
 
 impl OAuthGrant {

@@ -61,7 +61,8 @@ impl FormParams {
 
     pub(crate) fn ensure_no_duplicates(&self) -> Result<()> {
         if self.is_repeated("resource") {
-            return Err(OAuthErrorCode::InvalidTarget.because("a token is for one resource"));
+            return Err(OAuthErrorCode::InvalidTarget
+                .because("a token can be requested for only one resource"));
         }
         match self.0.values().all(Option::is_some) {
             true => Ok(()),

@@ -2,10 +2,10 @@
 
 mod backchannel;
 mod client_auth;
+mod end_session;
 mod form;
 mod id_token_hint;
 mod integration_errors;
-mod logout;
 mod response;
 
 use serde_json::{Value, json};

@@ -46,7 +46,7 @@ pub(super) fn unify_group_spellings<'p>(
     let others = BTreeMap::from_iter(others.filter(|(group, kept)| *kept != [*group]));
     let warning = |(group, kept): (&&String, &&[&String])| {
         let kept = Vec::from_iter(kept.iter().map(|one| format!("{one:?}"))).join(" and ");
-        format!("the list's group {group:?} is taken for {kept}, as a directory does")
+        format!("the list's group {group:?} is treated as {kept}, following LDAP's matching rules")
     };
 
     let mut people = Cow::Borrowed(people);

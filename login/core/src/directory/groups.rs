@@ -7,7 +7,7 @@ use crate::name_normalisation::{
     MAX_TEXT_LEN, contains_group, fold_name, normalise_group, shorten, strip_invisible,
 };
 use crate::records::{User, UserUpdate};
-use crate::settings::GroupReference;
+use crate::settings::UserGroupReference;
 use crate::{Error, LoginContext, Result};
 
 /// How many groups one warning suggests.
@@ -131,7 +131,7 @@ impl LoginContext<'_> {
                     .any(|own| fold_name(own) == fold_name(named.group))
         });
 
-        for GroupReference {
+        for UserGroupReference {
             app, key, group, ..
         } in named
         {
@@ -162,7 +162,7 @@ fn empty_group_warning(group: &str, advice: Option<String>) -> String {
     let advice = String::from_iter(advice.map(|advice| format!("; {advice}")));
     // A typo may be anywhere in a distinguished name, so the warning has all of it.
     let group = String::from_iter(strip_invisible(group).chars().take(MAX_TEXT_LEN));
-    format!("no user has the group {group:?} so far{advice}")
+    format!("no user is in the group {group:?} yet{advice}")
 }
 
 fn did_you_mean(typed: &str, known: &[String]) -> Option<String> {

@@ -128,7 +128,7 @@ impl LoginContext<'_> {
             );
             if !listed.contains(&user.id) {
                 changes.warnings.push(format!(
-                    "{} is now somebody with another id; the earlier user is {aside}",
+                    "{} now belongs to a person with a different id; the previous user is now {aside}",
                     user.name
                 ));
             }
@@ -277,14 +277,14 @@ impl LoginContext<'_> {
             kept.extend(&administrators);
         }
         let danger = format!(
-            "this list would shut every administrator out of the console, such as {}",
+            "this list would lock every administrator out of the console, such as {}",
             kept[0].name
         );
 
         if list.force {
             return Ok((matches, Some(danger)));
         }
-        let mistake = format!("{danger}; appoint another one first, or pass --force");
+        let mistake = format!("{danger}; appoint another administrator first, or pass --force");
         if list.spared.is_none() {
             return Err(Error::Mistake(mistake));
         }
@@ -346,7 +346,8 @@ fn match_people<'a>(
 
     if skipped.len() > known.len().max(1) {
         return Err(format!(
-            "most people in the list cannot be told from others, so it may be misread. The first: {}",
+            "most people in the list cannot be identified unambiguously, so the list may have been parsed \
+             incorrectly. The first case: {}",
             skipped[0]
         ));
     }
@@ -404,7 +405,9 @@ fn match_people<'a>(
             let is_kept = |user: &User| kept.iter().any(|one| one.name == user.name);
             let why = match user.is_some_and(is_kept) {
                 true => "is left unchanged, so that the console keeps an administrator",
-                false => "has the name or the id of a skipped entry or its user",
+                false => {
+                    "has the same name or id as a skipped entry, or as the user that a skipped entry refers to"
+                }
             };
             skipped.push(format!("{} {why}", person.name));
             staying.extend(user);
@@ -518,13 +521,14 @@ fn identify_users<'u>(
 
         match found.filter(|user| id.is_none() || user.stable_id.is_none()) {
             Some(user) if user.folded != key && !force => Err(format!(
-                "the list's {} has the address by which the user {} is named. If such users have only got new names, pass \
-                 --force. If not, `dta user remove` that user",
+                "the email address of {} in the imported list is the name of the existing user {}. If the users \
+                 were only renamed, pass --force. Otherwise remove the existing user with `dta user remove`",
                 person.name, user.name
             )),
             Some(user) if may_be_another(user, person) => Err(format!(
-                "the list's {0} may be another person than the user {0}: it changes {1}. If so, `dta user remove` that user. \
-                 If not, make these changes with `dta user set`",
+                "the imported entry {0} may be a different person from the existing user with that name, because \
+                 the entry changes {1}. If it is a different person, remove the existing user with `dta user \
+                 remove`. Otherwise make these changes with `dta user set`",
                 user.name,
                 user.changes_to(&person.applied_to(user.clone())).join(", ")
             )),
@@ -582,6 +586,6 @@ impl EmailOwners {
 
 pub fn shared_address_warning(name: &str, other: &str) -> String {
     format!(
-        "{name} has the same mail address as {other}; applications that go by the address take them for one person"
+        "{name} has the same email address as {other}; applications that identify users by address treat them as one person"
     )
 }

@@ -103,7 +103,7 @@ impl LoginContext<'_> {
     pub fn begin_import(&self, verifier: &str) -> Result<JobLease> {
         self.acquire_lease(IMPORT_LEASE, verifier)?.ok_or_else(|| {
             Error::Mistake(
-                "another import is running; wait for it, or for two minutes if its verifier was killed".to_owned(),
+                "another import is running; wait for it to finish. If the verifier that ran it was killed, wait two minutes".to_owned(),
             )
         })
     }

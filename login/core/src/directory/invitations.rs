@@ -195,7 +195,7 @@ impl LoginContext<'_> {
             })?
         {
             return Err(Error::Mistake(
-                "this user has had 10 text messages in a day".to_owned(),
+                "this user has already been sent 10 text messages in a day".to_owned(),
             ));
         }
 
@@ -442,13 +442,13 @@ impl LoginContext<'_> {
             Some(user) if user.name.eq_ignore_ascii_case(name) => Ok(user),
             // The site may have verified somebody else, whose name only looks the same to us.
             Some(_) => Err(Error::Mistake(
-                "userId resembles an existing name without being it; send that exact name, or sub"
+                "userId is similar but not identical to an existing user name; send that exact name, or sub"
                     .to_owned(),
             )),
             // Applications that go by the address would take a second user for the first.
             None if is_email_address(name) && !self.store.users_with_equivalent_email(name)?.is_empty() => {
                 Err(Error::Mistake(
-                    "userId is the mail address of an existing user; send that user's name as userId, or their sub"
+                    "userId is the email address of an existing user; send that user's name as userId, or their sub"
                         .to_owned(),
                 ))
             }

@@ -64,7 +64,7 @@ impl LoginContext<'_> {
         match self.provenance(&user)?.version == seen {
             true => Ok(()),
             false => Err(Error::Mistake(format!(
-                "{} has changed since you looked, so nothing was done; look at this user again",
+                "{} has changed since you loaded the page, so nothing was done; review this user again",
                 user.name
             ))),
         }

@@ -42,7 +42,7 @@ impl UserUpdate {
             texts.find(|text| text.trim() != *text && first_invisible(text).is_none())
         {
             return Err(format!(
-                "{:?} begins or ends with a blank; remove the blank",
+                "{:?} begins or ends with a space; remove the space",
                 String::from_iter(bad.chars().take(MAX_TEXT_LEN))
             ));
         }
@@ -73,7 +73,7 @@ impl UserUpdate {
                 )
             });
             return Err(format!(
-                "{:?} is not a mail address such as ann@example.com{}",
+                "{:?} is not an email address such as ann@example.com{}",
                 shorten(bad),
                 hidden.unwrap_or_default()
             ));
@@ -244,7 +244,7 @@ impl LoginContext<'_> {
         self.atomically(|| match self.find_and_lock_user(&person.name)? {
             None => self.save_user(person),
             Some(user) if user.is_disabled() => Err(Error::Mistake(format!(
-                "{} already exists, and is disabled; to give the name to somebody else, `dta user remove` or `rename` that user",
+                "{} already exists, and is disabled; to give the name to somebody else, first run `dta user remove` or `dta user rename`",
                 user.name
             ))),
             Some(user) => Err(Error::Mistake(format!(
@@ -364,7 +364,7 @@ impl LoginContext<'_> {
             let name = self.store.user(user)?.name;
             if self.store.devices_of(&[user])?.iter().any(|device| device.owed) {
                 return Err(Error::Mistake(format!(
-                    "a D-TA has not confirmed the revocation of a device of {name}; disable the user until it has"
+                    "a D-TA has not confirmed the revocation of a device of {name}; disable the user until the revocation is confirmed"
                 )));
             }
 

@@ -19,7 +19,7 @@ use crate::{Error, LoginContext, LoginEvent, Result, SecretText};
 /// Only the verifier sets these keys of an application.
 const READ_ONLY_KEYS: [&str; 3] = ["id", "public", "secret_sha256"];
 const STALE_FORM_MESSAGE: &str =
-    "somebody has changed it since this form was opened; open it again";
+    "somebody has changed it since this form was opened; reload the form";
 /// The limit for one request. Each reminder is a commit, and the console waits for them all.
 const MAX_REMINDERS: u32 = 1_000;
 
@@ -187,7 +187,7 @@ impl LoginContext<'_> {
     pub fn remind_newcomers(&self, credentials: MemberCredentials<'_>) -> Result<ReminderOutcome> {
         self.ensure_admin_with_fresh_pin(credentials)?;
         if !self.settings.sends_email {
-            let why = "the login sends no mail; ask its operator to set a mail command";
+            let why = "the login service sends no email; ask its operator to set a mail command";
             return Err(Error::Mistake(why.to_owned()));
         }
 
@@ -225,7 +225,8 @@ impl LoginContext<'_> {
         match self.provenance(user)?.through_help_desk.first() {
             None => Ok(()),
             Some(warning) => Err(Error::Mistake(format!(
-                "{warning}, and you have not been shown that; give the order again, in a console of the verifier's release"
+                "{warning}, and you were not shown this warning; repeat the change in a console that runs the same \
+                 release as the verifier"
             ))),
         }
     }
@@ -282,7 +283,7 @@ impl LoginContext<'_> {
         let mistake = |what: &str| Error::Mistake(format!("application {id:?}: {what}"));
         if id == credentials.desk.application {
             return Err(mistake(
-                "it stands for this console, so only an operator can change it",
+                "it is this console's own application, so only an operator can change it",
             ));
         }
 
@@ -304,7 +305,7 @@ impl LoginContext<'_> {
                 secret_sha256: secret_sha256.filter(|_| !public),
                 ..RegisteredApp::default().with_patch(patch)?
             }),
-            (_, None) => return Err(mistake("there is none with this id")),
+            (_, None) => return Err(mistake("no application has this id")),
             (AdminAppRequest::Change { seen, .. }, Some(old)) if *seen != old.version() => {
                 return Err(mistake(STALE_FORM_MESSAGE));
             }
@@ -324,7 +325,9 @@ impl LoginContext<'_> {
         RegisteredApp::check_all(new.as_slice()).map_err(Error::Mistake)?;
         let algorithms = self.settings.id_tokens.algorithms();
         if new.iter().any(|new| !algorithms.contains(&new.algorithm)) {
-            return Err(mistake("`id_token_keys` has no key for its algorithm"));
+            return Err(mistake(
+                "`id_token_keys` has no key for the application's signing algorithm",
+            ));
         }
 
         let has_it = new.iter().any(|new| new.secret_sha256 == secret_sha256);

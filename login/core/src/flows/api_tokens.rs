@@ -97,12 +97,13 @@ impl LoginContext<'_> {
             return Ok(None);
         };
         if granted.is_some_and(|granted| granted != resource) {
-            return Err(OAuthErrorCode::InvalidTarget.because("the login was for another resource, which its request or default_resource has named"));
+            return Err(OAuthErrorCode::InvalidTarget.because("the sign-in was for a different resource, set by its request or by default_resource"));
         }
 
         let api = self.check_api_call(app, resource)?;
-        let unseen = OAuthErrorCode::InvalidTarget
-            .because("the application got this resource only after the login; sign in again");
+        let unseen = OAuthErrorCode::InvalidTarget.because(
+            "the application was granted this resource after the user signed in; sign in again",
+        );
         authorization
             .covers(resource)
             .then_some(Some(api))

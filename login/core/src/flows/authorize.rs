@@ -408,9 +408,8 @@ impl LoginContext<'_> {
     ) -> Result<AuthorizationRequest> {
         form.ensure_no_duplicates()?;
         if form.get("authorization_details").is_some() && signing.is_none() {
-            return Err(
-                OAuthErrorCode::InvalidAuthorizationDetails.because("push a text to sign to /par")
-            );
+            return Err(OAuthErrorCode::InvalidAuthorizationDetails
+                .because("send a text to be signed in a pushed authorization request, to /par"));
         }
         for (name, error) in [
             ("request", OAuthErrorCode::RequestNotSupported),

@@ -142,7 +142,7 @@ impl LoginContext<'_> {
 
         let ended = match self.now < expires {
             true => OAuthErrorCode::AccessDenied
-                .because("the code was declined, or its approval has ended"),
+                .because("the code was declined, or its approval is no longer valid"),
             false => {
                 OAuthErrorCode::ExpiredToken.because("the code has expired; ask for a new one")
             }

@@ -154,8 +154,8 @@ impl LoginContext<'_> {
                     member.ensure_may_grant()?;
                     if !member.is_admin() && !self.is_left_to_help_desk(&user)? {
                         return Err(Error::Mistake(format!(
-                            "an import, an administrator or an operator wants {} disabled, so only an administrator or an \
-                             operator can enable this user",
+                            "{} was disabled by an import, an administrator or an operator. Only an administrator \
+                             or an operator can enable this user",
                             user.name
                         )));
                     }
@@ -165,7 +165,7 @@ impl LoginContext<'_> {
                     member.ensure_may_grant()?;
                     if user.email.as_ref() != Some(address) {
                         return Err(Error::Mistake(format!(
-                            "{} has another mail address by now",
+                            "the email address of {} has changed in the meantime",
                             user.name
                         )));
                     }
@@ -209,7 +209,7 @@ impl LoginContext<'_> {
             match token.authorization.client == desk.application {
                 true => Ok(token),
                 false => Err(Error::Mistake(format!(
-                    "this login was for the application {}, and `help_desk.application` is {}",
+                    "this sign-in was for the application {}, and `help_desk.application` is {}",
                     token.authorization.client, desk.application
                 ))),
             }
@@ -227,7 +227,7 @@ impl LoginContext<'_> {
         let email = own.and_then(|own| own.email.as_ref());
         let wanted = [
             ("name", &new.name, name),
-            ("mail address", &new.email, email),
+            ("email address", &new.email, email),
         ];
         let wanted = wanted
             .into_iter()

@@ -126,11 +126,11 @@ pub(super) fn parse_authorization_detail(form: &FormParams) -> Result<Option<Aut
     let mistakes = [
         (
             blanks.windows(2).any(|two| two == [true; 2]),
-            "the text cannot have two empty lines in a row, which could hide a part",
+            "the text cannot have two empty lines in a row, which could hide part of it",
         ),
         (
             (text.split(|c: char| !c.is_whitespace())).any(|run| run.chars().count() > MAX_BLANKS),
-            "the text cannot have more than 64 blanks in a row, which could hide a part",
+            "the text cannot have more than 64 spaces in a row, which could hide part of it",
         ),
         (
             text.trim().is_empty() || text.chars().count() > MAX_TEXT_LEN,
@@ -138,7 +138,7 @@ pub(super) fn parse_authorization_detail(form: &FormParams) -> Result<Option<Aut
         ),
         (
             text.lines().any(|line| first_invisible(line).is_some()),
-            "the text can have line breaks, but no tab, no invisible character and no mark of direction",
+            "the text can have line breaks, but no tab, no invisible character and no bidirectional control character",
         ),
         (
             sha256

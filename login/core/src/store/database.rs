@@ -357,10 +357,10 @@ impl LoginStore<'_> {
         let key = unwrapping_keys(settings)
             .find_map(|wrapping_key| RowMacKey::unwrap_with(wrapping_key, &copies));
         key.ok_or_else(|| Error::Unusable {
-            what: "neither the signing key nor any key of `id_token_keys` opens the key of this database's MACs".to_owned(),
-            remedy: "if you have replaced the keys by hand, put an old one back, but never a key that was stolen or that `dta login change` has replaced. \
-                Otherwise restore a later backup, or run `dta restore FILE --unverified` on a copy that nobody can have changed \
-                (docs/reference/site/restore.md)",
+            what: "neither the signing key nor any key of `id_token_keys` decrypts this database's MAC key".to_owned(),
+            remedy: "if you have replaced the keys by hand, restore one of the old keys. Never restore a key that was \
+                stolen or that `dta login change` has replaced. Otherwise restore a later backup, or run `dta restore \
+                FILE --unverified` on a copy that nobody can have changed (docs/reference/operations/restore.md)",
         })
     }
 

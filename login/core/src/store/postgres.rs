@@ -53,7 +53,8 @@ impl LoginDatabase {
             if !state_dir.is_new(history) {
                 return Err(Error::Unusable {
                     what: "the database in `[database]` is empty".to_owned(),
-                    remedy: "check `url`; fill it with `dta restore FILE`, or begin without users with `dta login new-database`",
+                    remedy: "check `url`. Then restore a backup with `dta restore FILE`, or start without users by running \
+                        `dta login new-database`",
                 });
             }
             match Self::create_postgres(&state_dir, server, |store| store.wrap_key(settings)) {
@@ -93,7 +94,7 @@ impl LoginDatabase {
             if store.has_tables()? {
                 return Err(Error::Unusable {
                     what: "the database in `[database]` is not empty".to_owned(),
-                    remedy: "stop all verifiers, rename it (ALTER DATABASE ... RENAME TO ...), and create an empty one in its place",
+                    remedy: "stop all verifiers, rename the database (ALTER DATABASE ... RENAME TO ...), and create an empty one in its place",
                 });
             }
 
@@ -206,7 +207,7 @@ impl LoginStore<'_> {
         if needs > VERSION {
             return Err(Error::Unusable {
                 what: format!(
-                    "the database needs a program for version {needs}, but this one supports up to {VERSION}"
+                    "the database needs support for schema version {needs}, but this program supports up to {VERSION}"
                 ),
                 remedy: "upgrade this machine too",
             });
@@ -274,7 +275,7 @@ impl LoginStore<'_> {
         if !["UTF8", "SQL_ASCII"].contains(&encoding.as_str()) {
             return Err(Error::Unusable {
                 what: format!(
-                    "the database has the encoding {encoding}, which lacks letters of many names"
+                    "the database has the encoding {encoding}, which cannot represent many names"
                 ),
                 remedy: "create it with ENCODING 'UTF8' TEMPLATE template0",
             });

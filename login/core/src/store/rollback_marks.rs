@@ -94,5 +94,5 @@ impl LoginStore<'_> {
 }
 
 pub(super) fn rollback_error() -> Error {
-    Error::Broken("the database has gone back to an earlier state".to_owned())
+    Error::Broken("the database was rolled back to an earlier state".to_owned())
 }

@@ -57,7 +57,7 @@ impl LoginStore<'_> {
     pub(super) fn verify_sqlite_schema(&self) -> Result<i64> {
         if self.query_value::<i64>("PRAGMA application_id", &[])? != APPLICATION_ID {
             return Err(Error::Broken(
-                "the file is not a database of the login".to_owned(),
+                "the file is not a database of the login service".to_owned(),
             ));
         }
 

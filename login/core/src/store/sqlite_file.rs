@@ -36,7 +36,7 @@ impl LoginDatabase {
         if state_dir.is_empty() {
             return Err(unusable(
                 "is missing or empty",
-                "put a backup in its place with `dta restore FILE`, or begin without users with `dta login new-database`",
+                "restore a backup with `dta restore FILE`, or start without users by running `dta login new-database`",
             ));
         }
 
@@ -73,8 +73,8 @@ impl LoginDatabase {
             DatabaseStartupState::OlderCopy
         } else {
             return Err(unusable(
-                "is back at version 1, which has no MACs, and has users or devices that the upgrade did not see",
-                "somebody may have forged it; if it is your own backup, vouch for it with `dta restore FILE`",
+                "has reverted to schema version 1, which has no MACs, and contains users or devices that did not exist at the upgrade",
+                "somebody may have forged it; if it is your own backup, restore it with `dta restore FILE`",
             ));
         };
 
@@ -111,7 +111,7 @@ impl LoginDatabase {
         if !state_dir.is_empty() {
             return Err(Error::Unusable {
                 what: format!("{} exists", state_dir.path(DATABASE_FILE).display()),
-                remedy: "if you are sure that everybody should enrol again, move it away first, with login.db-wal",
+                remedy: "if you are sure that everybody should enrol again, first move this file and login.db-wal elsewhere",
             });
         }
 

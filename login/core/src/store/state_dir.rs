@@ -246,7 +246,7 @@ impl LoginStateDir {
 
     pub(super) fn replaced_error(&self) -> Error {
         Error::Broken(format!(
-            "{} was moved, replaced or emptied; put it back, or restart the verifier",
+            "{} was moved, replaced or emptied; return the original file to that path, or restart the verifier",
             self.path(DATABASE_FILE).display()
         ))
     }

@@ -234,7 +234,7 @@ fn a_new_name_or_address_passes_for_nobody_elses() {
     assert_error_contains(describe("\u{430}da", ""), "ada has this name");
     assert_error_contains(
         describe("kim", "ADA@example.com"),
-        "ada has this mail address",
+        "ada has this email address",
     );
     let changed = describe("Kim", "kim@other.example").unwrap();
     assert_eq!((changed.id, &*changed.name), (kim, "Kim"));
@@ -346,7 +346,7 @@ fn a_group_that_nobody_has_is_doubted_and_its_near_miss_is_named() {
         );
     }
     for other in ["team2", "sales", "%"] {
-        assert!(warnings(other).ends_with("so far"), "{other}");
+        assert!(warnings(other).ends_with(" yet"), "{other}");
     }
     let regroup = |join: &str, leave: &str| {
         login.update_user_and_groups(
@@ -429,7 +429,7 @@ fn an_import_shuts_the_last_administrator_out_only_by_force() {
     // The others have no device, so they do not count.
     let demoted = [&others[..], &[person("ada", "staff")]].concat();
     for people in [&others, &demoted] {
-        assert_error_contains(plan(people, None, false), "shut every administrator out");
+        assert_error_contains(plan(people, None, false), "lock every administrator out");
         let changes = plan(people, Some(&[]), false).unwrap();
         assert_eq!(changes.disabled, ["leaver"]);
         assert!(!changes.changed.contains(&"ada".to_owned()));
@@ -437,7 +437,7 @@ fn an_import_shuts_the_last_administrator_out_only_by_force() {
     }
     let forced = plan(&others, None, true).unwrap();
     assert_eq!(forced.disabled, ["ada", "leaver"]);
-    assert!(forced.warnings[0].contains("shut every administrator out"));
+    assert!(forced.warnings[0].contains("lock every administrator out"));
     let kept = [&others[..], &[person("ada", "root")]].concat();
     assert_eq!(plan(&kept, None, false).unwrap().disabled, ["leaver"]);
 

@@ -111,7 +111,7 @@ fn a_token_for_an_api_opens_nothing_else_and_no_other_token_passes_for_one() {
     // The chain stays with its resource, and a refusal does not spend it.
     assert_error_contains(
         login.request_refresh_for("shop", &tokens, &resource_of("shop")),
-        "for another resource",
+        "for a different resource",
     );
     let next = login.request_refresh("shop", &tokens, "").unwrap();
     assert!(login.is_active("wiki", &next) && login.is_active("wiki", &tokens));
@@ -317,7 +317,7 @@ fn a_table_with_a_mistake_about_apis_or_claims_is_refused_with_the_reason() {
             json!({ "may_call": ["https://a.example/#b"] }),
             "must be a full URI",
         ),
-        (json!({ "introspect": true }), "need a secret"),
+        (json!({ "introspect": true }), "require a client secret"),
         (json!({ "api_scopes": ["read"] }), "needs `resource`"),
         (
             json!({ "resource": "urn:a", "api_scopes": ["read write"] }),
@@ -325,7 +325,7 @@ fn a_table_with_a_mistake_about_apis_or_claims_is_refused_with_the_reason() {
         ),
         (
             json!({ "resource": "urn:a", "api_scopes": ["groups"] }),
-            "a scope of the login itself",
+            "a scope of the login service itself",
         ),
         (
             json!({ "allowed_scopes": [{ "resource": "wiki", "scope": "read" }] }),
@@ -343,7 +343,7 @@ fn a_table_with_a_mistake_about_apis_or_claims_is_refused_with_the_reason() {
         ),
         (
             json!({ "client_credentials": true, "may_call": [WIKI] }),
-            "need a secret",
+            "require a client secret",
         ),
         (json!({ "visible_groups": [" staff"] }), "not a valid name"),
         (

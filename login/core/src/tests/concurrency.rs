@@ -161,7 +161,7 @@ fn of_the_verifiers_that_see_an_older_copy_only_the_first_ends_the_sessions() {
     fixture.load_dump(&old);
     assert_error_contains(
         LoginContext::new(&other, &fixture.settings, ""),
-        "gone back",
+        "rolled back",
     );
     assert!(check(&other));
     assert!(fixture.login().account(&browser).unwrap().is_none());
@@ -187,7 +187,7 @@ fn older_files_of_the_server_are_noticed_after_another_verifier_has_worked_on_th
         )
         .unwrap();
     assert!((0..3).all(|_| !check(&unaware)));
-    assert_error_contains(fixture.try_login(), "gone back");
+    assert_error_contains(fixture.try_login(), "rolled back");
     assert!(check(fixture.database()) && !check(&unaware));
     assert!(fixture.login().account(&browser).unwrap().is_none());
 }

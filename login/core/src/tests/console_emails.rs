@@ -14,7 +14,7 @@ use crate::{DAY, DeviceEndReason, HOUR, LoginRefusal, SecretText, User};
 
 const PRIVATE: &str = "hedy.private@example.org";
 const BY_MAIL: &str = "mail to an address from console hedy";
-const UNCONFIRMED: &str = "invites nobody until somebody confirms it";
+const UNCONFIRMED: &str = "No invitations are sent to the address until it is confirmed";
 
 /// Hedy of the help desk has added Neo with an address of her own. Returns her id and her token.
 fn hedy_adds_neo(fixture: &LoginFixture) -> (UserId, SecretText) {
@@ -252,7 +252,7 @@ fn whoever_confirms_the_address_answers_for_it() {
                         &change,
                     )
                 };
-                assert_error_contains(confirm("seen@example.org"), "has another mail address");
+                assert_error_contains(confirm("seen@example.org"), "has changed in the meantime");
                 confirm(PRIVATE).unwrap();
             },
             "mail to an address from console max",
@@ -337,14 +337,14 @@ fn a_promotion_needs_the_version_that_showed_what_came_through_the_help_desk() {
         [format!("the mail address {PRIVATE} was given by hedy")]
     );
     for group in ["root", "desk", "Admins"] {
-        assert_error_contains(user_request(group, None), "you have not been shown that");
+        assert_error_contains(user_request(group, None), "you were not shown this warning");
     }
 
     // A device that comes between the look and the click was not seen. Its descendants count after it has gone.
     let phone = fixture.enrol(&ask_on_the_page(&fixture).unwrap());
     assert_error_contains(
         user_request("root", Some(&first.version)),
-        "has changed since you looked",
+        "has changed since you loaded the page",
     );
     assert!(look().through_help_desk[0].ends_with(") came by a mail address that hedy gave"));
     fixture.add_device(&phone);

@@ -244,7 +244,7 @@ fn a_terminal_gets_what_the_page_has_shown_and_nothing_that_its_application_gain
     let tokens = login.request_refresh_for("shop", &tokens, &wiki).unwrap();
     assert_error_contains(
         login.request_refresh_for("shop", &tokens, &stock),
-        "got this resource only after the login",
+        "was granted this resource after the user signed in",
     );
 }
 

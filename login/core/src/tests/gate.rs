@@ -310,7 +310,7 @@ fn an_answer_for_one_flow_buys_nothing_of_another() {
     password_by(AccessFlow::Password).unwrap();
     assert_error_contains(
         password_by(AccessFlow::Code),
-        "asked the gate about one thing",
+        "does not match the access check",
     );
 }
 

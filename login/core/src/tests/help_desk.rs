@@ -235,11 +235,11 @@ fn the_help_desk_adds_nobody_who_could_pass_for_another() {
     let hedy = SignedInMember::of(&fixture);
     hedy.add(&fixture, "ölaf", "öl@müller.example").unwrap();
     for (name, email, why) in [
-        ("new", "Öl@MÜLLER.example", "ölaf has this mail address"),
+        ("new", "Öl@MÜLLER.example", "ölaf has this email address"),
         (
             "new",
             "öl@xn--mller-kva.example",
-            "ölaf has this mail address",
+            "ölaf has this email address",
         ),
         ("O\u{308}LAF", "new@example.com", "ölaf has this name"),
         ("ｈｅｄｙ", "new@example.com", "hedy has this name"),

@@ -178,7 +178,7 @@ fn whom_one_import_disabled_the_next_enables_unless_the_name_may_have_passed_on(
     );
     assert_error_contains(
         load(&fixture, "name,email kim, jo,jack@example.com"),
-        "may be another person than the user jo",
+        "entry jo may be a different person from the existing user with that name",
     );
     assert_eq!(
         load(&fixture, "name,email kim, jo,JO@example.com")
@@ -241,8 +241,8 @@ fn stable_ids_follow_renames_and_tell_a_newcomer_from_a_leaver() {
     );
     let warnings = changes.warnings.join("\n");
     assert!(
-        warnings.contains("the earlier user is cat~")
-            && warnings.contains("cat has the same mail address as ben"),
+        warnings.contains("the previous user is now cat~")
+            && warnings.contains("cat has the same email address as ben"),
         "{warnings}"
     );
 
@@ -292,7 +292,7 @@ fn neither_an_address_nor_a_first_id_hands_an_account_to_somebody_else() {
     .unwrap();
     assert_error_contains(
         load(&fixture, "name,stable_id desk@example.com,1 jo,5 lee,4"),
-        "may be another person",
+        "may be a different person",
     );
 }
 
@@ -341,7 +341,10 @@ fn a_bad_entry_leaves_its_user_as_they_were_and_keeps_no_leaver_in() {
     let ann = "a,ann,ann@x,1,Ann,y";
     let ben = "a,ben,ben@x,,Ben,y";
     for (entries, why) in [
-        (format!("{ann} b,ben,nothing,,Ben,y"), "not a mail address"),
+        (
+            format!("{ann} b,ben,nothing,,Ben,y"),
+            "not an email address",
+        ),
         (format!("{ann} b,,ben@x,,Ben,y"), "is empty"),
         (format!("{ann} b,c,ben,ben@x,,Ben,y"), "more cells"),
         (format!("{ann} b,ben,ben@x,,Ben,maybe"), "true or false"),
@@ -349,17 +352,20 @@ fn a_bad_entry_leaves_its_user_as_they_were_and_keeps_no_leaver_in() {
             format!("{ann} b,ben,ben@x,,Ben,y c,BEN,ben@x,,Ben,y"),
             "also appears",
         ),
-        (format!("{ann} b,ben,bo@x,,Bo,y"), "may be another person"),
+        (
+            format!("{ann} b,ben,bo@x,,Bo,y"),
+            "may be a different person",
+        ),
         (format!("{ann} b,ben,ben@x,1,Ben,y"), "the id of ben"),
         // Ann has a new name and a mistake, and a newcomer wants her old name.
         (
             format!("{ben} b,anna,nothing,1,Ann,y b,ann,,7,,y"),
-            "ann has the name",
+            "ann has the same name or id",
         ),
         // A mistake does not save somebody who is marked as disabled.
         (
             format!("{ann} {ben} b,new,nothing,,,y @{{x}},leo,nothing,9,,n"),
-            "not a mail address",
+            "not an email address",
         ),
     ] {
         let changes = keep_going(&fixture, &format!("{HEAD} {entries} {OTHERS}"));
@@ -431,7 +437,7 @@ fn the_spellings_of_a_distinguished_name_are_one_group_in_the_spelling_that_the_
     );
     assert_eq!(groups, ["cn=Staff,dc=a+x", "cn=Staff,dc=a+X"]);
     assert!(
-        warnings.len() == 2 && warnings[0].contains("is taken for \"cn=Staff,dc=a\""),
+        warnings.len() == 2 && warnings[0].contains("is treated as \"cn=Staff,dc=a\""),
         "{warnings:?}"
     );
     assert_eq!(
@@ -531,6 +537,6 @@ fn a_list_in_which_most_people_cannot_be_placed_is_refused_even_with_keep_going(
     };
     assert_error_contains(
         fixture.login().preview_import(list),
-        "cannot be told from others",
+        "cannot be identified unambiguously",
     );
 }

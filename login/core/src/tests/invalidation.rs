@@ -205,7 +205,7 @@ fn a_program_names_a_user_exactly_or_by_sub_and_no_name_is_a_sub() {
     for name in ["\u{212a}ate", "kate\u{a0}", "kate\n", " kate"] {
         assert_error_contains(
             verified(&fixture, Invitee::Name(name)),
-            "resembles an existing name",
+            "is similar but not identical to an existing user name",
         );
         assert_refusal(redeem(name), LoginRefusal::UnknownCode);
     }

@@ -133,13 +133,16 @@ fn an_operators_texts_need_known_keys_and_blanks() {
         ),
         (
             json!({ "en": { "pin.title": "{user}" } }),
-            "only the blanks",
+            "only the placeholders",
         ),
-        (json!({ "en": { "pin.title": "{name" } }), "only the blanks"),
+        (
+            json!({ "en": { "pin.title": "{name" } }),
+            "only the placeholders",
+        ),
         (json!({ "en": { "back": 1 } }), "must be text"),
         (
             json!({ "en": { "mail.invitation.body": "Hello" } }),
-            "needs its {url}",
+            "must contain {url}",
         ),
         (
             json!({ "en": { "mail.device.subject": "a\nBcc: b@c" } }),

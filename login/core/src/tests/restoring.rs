@@ -336,9 +336,12 @@ fn version_1_is_upgraded_whole_and_only_once_on_trust() {
         fixture.open_sqlite_file().execute_batch(&rows).unwrap();
     };
     version_1(&mut fixture, "[]");
-    assert_error_contains(fixture.restart(), "is back at version 1");
+    assert_error_contains(fixture.restart(), "has reverted to schema version 1");
     fs::remove_file(fixture.path("login.anchor")).unwrap();
-    assert_error_contains(fixture.open(StateDirHistory::SetUp), "is back at version 1");
+    assert_error_contains(
+        fixture.open(StateDirHistory::SetUp),
+        "has reverted to schema version 1",
+    );
 
     assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::Version1);
     let browser = BrowserCookies {
@@ -375,9 +378,9 @@ fn version_1_is_upgraded_whole_and_only_once_on_trust() {
         .open_sqlite_file()
         .execute_batch("UPDATE device SET owed = 1")
         .unwrap();
-    assert_error_contains(fixture.restart(), "is back at version 1");
+    assert_error_contains(fixture.restart(), "has reverted to schema version 1");
     version_1(&mut fixture, r#"["admins"]"#);
-    assert_error_contains(fixture.restart(), "is back at version 1");
+    assert_error_contains(fixture.restart(), "has reverted to schema version 1");
     let bytes = fs::read(fixture.path("login.db")).unwrap();
     assert!(!fixture.restore(&bytes, BackupTrust::Macs).unwrap().verified);
     fixture.restart().unwrap();

@@ -107,10 +107,7 @@ fn what_stands_above_the_columns_is_passed_over_and_named() {
             let notes = read(text.as_bytes(), None).unwrap().notes;
             assert_eq!(notes.len(), lines.len(), "{text}: {notes:?}");
             for (note, line) in notes.iter().zip(lines) {
-                assert!(
-                    note.starts_with(&format!("passed over line {line},")),
-                    "{note}"
-                );
+                assert!(note.starts_with(&format!("skipped line {line},")), "{note}");
             }
         }
     }
@@ -129,7 +126,10 @@ fn no_person_is_passed_over_or_taken_for_a_heading() {
         "ann\nname\nzoe\n",
         "ann;ann@example.com;a,b,c\nname;email;groups\nzoe;zoe@example.com;a\n",
     ] {
-        is_refused_whole(sorted, "line 1: this may be a person, but only line 2");
+        is_refused_whole(
+            sorted,
+            "line 1: this line may be a user, but it comes before the header row on line 2",
+        );
     }
     is_refused_whole("Who,Role\nann,user\n", "must name the columns");
     assert_eq!(people("name,role,app\nann,user,mail\n"), "ann");
@@ -244,10 +244,7 @@ fn what_microsofts_tools_have_not_fetched_changes_no_group_and_is_said() {
         let roster = read(text.as_bytes(), None).unwrap();
         assert_eq!(roster.people[0].groups, None, "{text}");
         assert!(
-            roster
-                .notes
-                .concat()
-                .contains("does not say who is disabled"),
+            roster.notes.concat().contains("has no account status"),
             "{text}"
         );
     }
@@ -288,7 +285,7 @@ fn json_beyond_the_limits_is_refused() {
         ),
         (
             format!("[{}", "{},".repeat(200_001)),
-            "at most 100000 people",
+            "at most 100000 enabled people",
         ),
         (
             format!(r#"[{{ "name": {}"#, "[".repeat(200)),
@@ -312,7 +309,7 @@ fn what_was_assumed_or_left_out_is_said() {
     let notes = roster.notes.join("\n");
     assert!(
         notes.contains("Windows-1252; if \"£ukasz\" on line 2")
-            && notes.contains("disabled, count as not listed: 1"),
+            && notes.contains("disabled, are treated as not listed: 1"),
         "{notes}"
     );
     let roster = read(
@@ -322,7 +319,7 @@ fn what_was_assumed_or_left_out_is_said() {
     .unwrap();
     assert_eq!(
         roster.notes,
-        ["lines that end early count as having empty cells: 2, the first is line 3"]
+        ["missing cells in short lines are treated as empty (short lines: 2, starting at line 3)"]
     );
 }
 
@@ -350,10 +347,13 @@ fn a_bad_list_is_refused_by_the_editors_line() {
         ),
         (
             b"\r\nname,email\r\n\r\nann,a@b\r\n\r\nben,nothing\r\n",
-            "line 6: \"nothing\" is not a mail address",
+            "line 6: \"nothing\" is not an email address",
         ),
-        (b"name,email\nann,\"a@b\nBcc: c@d\"\n", "not a mail address"),
-        (b"name,email\nann,a..b@c\n", "not a mail address"),
+        (
+            b"name,email\nann,\"a@b\nBcc: c@d\"\n",
+            "not an email address",
+        ),
+        (b"name,email\nann,a..b@c\n", "not an email address"),
         (
             b"name,email\n,a@b\n",
             "line 2: the column \"name\" is empty",
@@ -368,7 +368,7 @@ fn a_bad_list_is_refused_by_the_editors_line() {
         ),
         (
             b"name,email,groups\nann,a@b,x\nben;b@c;x\n",
-            "line 3: this line is not divided by ','",
+            "line 3: this line is not delimited by ','",
         ),
         (
             b"name,email,groups\nann,a@b,x\nben,ben@exa",
@@ -380,7 +380,7 @@ fn a_bad_list_is_refused_by_the_editors_line() {
         ),
         (
             b"name,groups\nann,x\ngroups,name\nx,ben\n",
-            "line 3: this looks like a second heading",
+            "line 3: this looks like a second header row",
         ),
         (
             b"name,note\nann,\nben,\"open\ncat,\n",
@@ -400,7 +400,10 @@ fn a_bad_list_is_refused_by_the_editors_line() {
             b"name,status\nann,active\nben,away\n",
             "line 3: the column \"status\"",
         ),
-        (br#"[{ "name": ["ann", "ben"] }]"#, "expected one text"),
+        (
+            br#"[{ "name": ["ann", "ben"] }]"#,
+            "expected a single text value",
+        ),
         (
             br#"[{ "name": "leo", "status": { "Value": "SUSPENDED" } }]"#,
             "the column \"status\"",
@@ -437,14 +440,17 @@ fn a_bad_list_is_refused_by_the_editors_line() {
         ),
         (
             br#"[{ "name": "ann", "displayName": { "de": "Ann" } }]"#,
-            "expected one text",
+            "expected a single text value",
         ),
         (b"name\nan\x1bn\n", "invisible character U+001B"),
         (
             "name\nbe\u{200c}n\n".as_bytes(),
             "invisible character U+200C",
         ),
-        ("name\nbj\u{fffd}rn\n".as_bytes(), "a letter was lost"),
+        (
+            "name\nbj\u{fffd}rn\n".as_bytes(),
+            "a character was corrupted",
+        ),
         (
             b"name\nbj\xc3\xb6rn\nzo\xe9\n",
             "line 3: it is not UTF-8, but other lines are",
@@ -462,13 +468,13 @@ fn a_bad_list_is_refused_by_the_editors_line() {
 #[test]
 fn a_list_that_is_cut_off_or_misread_is_refused_even_when_told_to_keep_going() {
     for (rest, mistake) in [
-        ("cem,cem@", "may be cut off"),
+        ("cem,cem@", "may be truncated"),
         ("cem\n", "1 of 2 cells"),
-        ("cem;c@x\n", "not divided by"),
+        ("cem;c@x\n", "not delimited by"),
         ("cem,\"c@x\ndora,d@x\n", "not closed"),
-        ("email,name\nc@x,cem\n", "second heading"),
-        ("zo\u{fffd},\n", "which user must stay"),
-        ("c,1\nd,2\ne,3\n", "most entries have a mistake"),
+        ("email,name\nc@x,cem\n", "second header row"),
+        ("zo\u{fffd},\n", "does not identify a user"),
+        ("c,1\nd,2\ne,3\n", "most entries are invalid"),
     ] {
         is_refused_whole(&format!("name,email\nann,a@x\nben,b@x\n{rest}"), mistake);
     }
@@ -520,7 +526,7 @@ fn no_piece_of_a_groups_name_becomes_a_group() {
         ),
         (
             json(r#"[" desk"]"#),
-            "\" desk\" begins or ends with a blank",
+            "\" desk\" begins or ends with a space",
         ),
     ] {
         let message = read(text.as_bytes(), None).expect_err(&text).concat();
@@ -585,7 +591,10 @@ fn a_list_response_of_scim_is_read_if_it_is_whole() {
         )
     };
     assert_eq!(people(&response(2)), "ann|ann@x|sales, north||Ann Abel");
-    is_refused_whole(&response(3), "\"totalResults\" shows");
+    is_refused_whole(
+        &response(3),
+        "according to the JSON member \"totalResults\"",
+    );
     let joined = r#"[{ "schemas": ["urn:ietf:params:scim:schemas:core:2.0:User"], "userName": "ann", "emails": [{ "value": "ann@x" }] }]"#;
     assert_eq!(people(joined), "ann|ann@x");
 }
@@ -619,18 +628,18 @@ fn ldif_is_read_with_groups_from_either_side() {
         ),
         ("\nSize limit exceeded (4)\n", "size limit"),
         ("\n# pagedresults: cookie=AQ==\n", "more pages"),
-        ("\n# extended LDIF\n", "cut off"),
-        ("mail: ann@exa", "cut off"),
+        ("\n# extended LDIF\n", "this LDIF is truncated"),
+        ("mail: ann@exa", "this LDIF is truncated"),
         (
             "\ndn: cn=a\nmember;range=0-1499: uid=ann,dc=x\n",
-            "cut off the values of `member`",
+            "truncated the values of `member`",
         ),
         ("changetype: delete\n", "describes changes"),
         ("dn: uid=ben,dc=x\n", "line 3: expected an empty line"),
         ("\nuserPassword: HASH\n", "must begin with `dn:`"),
         ("userPassword:: HASH!\n", "expected base64"),
         ("HASH\n", "line 3: expected `attribute: value`"),
-        ("mail:< file:///address\n", "expected one text"),
+        ("mail:< file:///address\n", "expected a single text value"),
     ] {
         is_refused_whole(&format!("dn: uid=ann,dc=x\nuid: ann\n{rest}"), mistake);
     }
@@ -643,7 +652,7 @@ fn groups_that_the_directory_has_cut_off_are_the_mistake_of_one_entry() {
         dn: uid=cy\nuid: cy\n";
     let message = read(text.as_bytes(), None).unwrap_err().concat();
     assert!(
-        message.contains("line 6") && message.contains("has cut off"),
+        message.contains("line 6") && message.contains("has truncated"),
         "{message}"
     );
 
@@ -727,14 +736,14 @@ fn scim_counts_in_any_case_and_only_its_users_are_people() {
     );
     assert_eq!(
         read(list.as_bytes(), None).unwrap().notes,
-        ["resources of SCIM that are no users: 1"]
+        ["SCIM resources that are not users: 1"]
     );
     for other in [
         r#"[{"id":"User","name":"User","meta":{"resourceType":"ResourceType"}}]"#,
         r#"{"Resources":[{"id":"urn:x","name":"User","attributes":[]}]}"#,
         r#"{"Resources":[{"id":"1","displayName":"staff","email":"staff@example.com","members":[]}]}"#,
     ] {
-        is_refused_whole(other, "no users, only resources of SCIM");
+        is_refused_whole(other, "no users, only SCIM resources");
     }
     is_refused_whole(
         r#"{"Resources":[{"userName":"ann","active":true,"Active":false}]}"#,
@@ -755,7 +764,7 @@ fn a_primary_group_counts_and_one_that_the_file_lacks_is_named() {
     );
     let notes = read(list.as_bytes(), None).unwrap().notes;
     assert!(
-        notes[0].starts_with("people whose primary group is left out") && notes[0].ends_with(": 1"),
+        notes[0].starts_with("people whose primary group is omitted") && notes[0].ends_with(": 1"),
         "{notes:?}"
     );
 }
@@ -773,7 +782,7 @@ fn a_primary_group_is_left_out_if_it_is_in_doubt_or_would_replace_the_groups_giv
         let roster = read(list.as_bytes(), None).unwrap();
         assert_eq!(roster.people[0].groups, None, "{list}");
         assert!(
-            roster.notes[0].contains("primary group is left out"),
+            roster.notes[0].contains("primary group is omitted"),
             "{list}"
         );
     }
@@ -814,7 +823,7 @@ fn a_shadow_expiry_of_zero_is_a_mistake_of_its_entry() {
         .concat();
     assert!(
         message.starts_with("line 1: the column \"shadowexpire\" has \"0\"")
-            && message.contains("-1 for never"),
+            && message.contains("-1 for an account that never expires"),
         "{message}"
     );
 }

@@ -431,7 +431,7 @@ fn every_setting_that_names_a_group_or_an_api_warns_of_one_that_does_not_exist()
     let warnings = |fixture: &LoginFixture, app| fixture.login().settings_warnings(app).unwrap();
     assert_eq!(
         warnings(&fixture, None),
-        ["`help_desk.protected_groups`: no user has the group \"admins\" so far"]
+        ["`help_desk.protected_groups`: no user is in the group \"admins\" yet"]
     );
     fixture.change_app("wiki", |wiki| wiki.service_groups = names(&["stuff"]));
     assert_eq!(
@@ -452,7 +452,7 @@ fn every_setting_that_names_a_group_or_an_api_warns_of_one_that_does_not_exist()
         (
             "visible_groups",
             json!(["nobody"]),
-            "the group \"nobody\" so far",
+            "the group \"nobody\" yet",
         ),
         ("claims", rule.clone(), meant),
         ("list_claims", rule, meant),
@@ -465,7 +465,7 @@ fn every_setting_that_names_a_group_or_an_api_warns_of_one_that_does_not_exist()
         (
             "allowed_scopes",
             json!([allowed(WIKI, "reed", None)]),
-            "has no scope \"reed\" so far",
+            "has no scope \"reed\" yet",
         ),
         (
             "allowed_scopes",
@@ -568,8 +568,8 @@ fn a_scope_is_one_plain_word_of_an_api_and_none_of_the_logins_own() {
         ("read write", "must be one word"),
         ("read,write", "must be one word"),
         ("", "must be one word"),
-        ("openid", "of the login itself"),
-        ("offline_access", "of the login itself"),
+        ("openid", "of the login service itself"),
+        ("offline_access", "of the login service itself"),
     ] {
         assert!(
             mistake(Some(WIKI), &[scope], "read").contains(why),

@@ -12,8 +12,8 @@ use server_support::monitoring;
 use server_support::tls::MinTlsVersion;
 use wire::address::IpRange;
 
+use crate::plain_http_networks;
 use crate::portal_protocol::PortalAudience;
-use crate::private_networks;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -170,11 +170,11 @@ impl Config {
             ),
             (
                 self.plain_http && self.listed_peers().next().is_none(),
-                "`plain_http` needs `behind.proxies` or `internal.callers`, since it refuses everybody else",
+                "`plain_http` needs `behind.proxies` or `internal.callers`, since it refuses all other callers",
             ),
             (
                 internal.is_some_and(|one| one.names.is_empty() || one.callers.is_empty()),
-                "`internal` needs at least one of its `names` and one of its `callers`",
+                "`internal` needs at least one entry in `names` and one in `callers`",
             ),
             (
                 internal.is_some_and(|one| !one.names.iter().all(is_host)),
@@ -191,7 +191,7 @@ impl Config {
         }
 
         match (self.listed_peers())
-            .find(|range| self.plain_http && !private_networks::contains_range(range))
+            .find(|range| self.plain_http && !plain_http_networks::contains_range(range))
         {
             Some(range) => Err(format!(
                 "`plain_http` is only for private networks, and {range} is not one; list fewer addresses, or use `tls_cert`"

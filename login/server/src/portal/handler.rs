@@ -192,7 +192,7 @@ impl PortalServer {
                 self.report_wrong_host(host, caller).await;
             }
             let text = format!(
-                "this is served at {}, but the request's Host names something else\n",
+                "this service is at {}, but the request has a different Host header\n",
                 instance.origin(audience)
             );
             return Ok(reply(421, "text/plain", text.into(), None));
@@ -294,7 +294,7 @@ impl PortalServer {
             tracing::warn!(%peer, count, "refused plain HTTP; see `behind.proxies` and `internal`");
         }
         let text = format!(
-            "{peer} is not a listed proxy, and this is not a listed application's call by an internal name\n"
+            "{peer} is not a listed proxy, and is not a listed application that uses an internal host name\n"
         );
         with_header(
             reply(403, "text/plain", text.into(), None),

@@ -83,7 +83,7 @@ async fn poll_and_reload(portal: Arc<PortalServer>, mut hangups: watch::Receiver
         let is_there = portal.fetch_instance_info().await.is_some();
         match (was_there, is_there) {
             (true, false) => {
-                tracing::warn!("no verifier answers on `verifier_socket`; nobody can log in")
+                tracing::warn!("no verifier answers on `verifier_socket`; nobody can sign in")
             }
             (false, true) => tracing::info!("the verifier is answering"),
             _ => {}

@@ -55,7 +55,9 @@ impl VerifierContext {
         token: &SecretText,
     ) -> Result<(), String> {
         let mut agent = self.loaded.agent.clone();
-        let url = address.parse().map_err(|_| "the address is no URL")?;
+        let url = address
+            .parse()
+            .map_err(|_| "the address is not a valid URL")?;
         agent.allows_private_http = app.plain_backchannel;
 
         let posting = agent.post(&url, FORM, format!("logout_token={}", token.0).into());

@@ -39,8 +39,10 @@ const ROLL_OUT_WINDOW: Duration = Duration::from_secs(600);
 const SETTINGS_IN_MESSAGES: [&str; 4] = ["issuer", "page", "customer", "id_token_keys"];
 
 pub const OTHER_KEY_REASON: &str = "signing-key";
-pub const OTHER_KEY: &str = "this verifier's signing key is not the site's, so it serves nobody";
-pub const OTHER_KEY_REMEDY: &str = "correct `key_file` in its customer.toml and reload; a new key takes over once a D-TA accepts it with the role `revoke`, and every running verifier has it";
+pub const OTHER_KEY: &str =
+    "this verifier's signing key differs from the login service's, so it refuses all requests";
+pub const OTHER_KEY_REMEDY: &str = "correct `key_file` in this verifier's customer.toml, and reload. A new key takes effect once every running \
+    verifier has it and a D-TA accepts it with the role `revoke`";
 
 /// What this verifier knows of the applications and of the other verifiers. The lock around it lets one change through
 /// at a time.
@@ -153,7 +155,7 @@ impl VerifierServer {
         if (is_fresh || cluster_state.apps != known)
             && let Err(error) = login.remember_apps(&cluster_state.apps)
         {
-            tracing::error!(%error, "cannot keep the applications for the next start");
+            tracing::error!(%error, "cannot save the applications for the next start");
         }
 
         *lock(&self.polled_at) = polled_at;
@@ -180,7 +182,7 @@ impl VerifierServer {
         };
 
         if let Err(error) = follow() {
-            tracing::error!(%error, "cannot end what the new settings no longer allow");
+            tracing::error!(%error, "cannot revoke the access that the new settings no longer allow");
         }
         Ok(())
     }
@@ -223,7 +225,9 @@ impl VerifierServer {
             && cluster_state.all_agree_on(|one| one.settings.get(SIGNING_KEY))
         {
             login.adopt_keys()?;
-            tracing::warn!("the site has a new signing key: ended all sessions and invitations");
+            tracing::warn!(
+                "the login service has a new signing key: ended all sessions and invitations"
+            );
             self.record_key_status(true);
         }
 
@@ -236,7 +240,7 @@ impl VerifierServer {
                 AppChange::Agreed { takes, is_alone },
             ) {
                 Err(Error::Mistake(_)) if matches!(trigger, ClusterSyncTrigger::Poll) => {}
-                Err(Error::Mistake(why)) => tracing::error!(why, "cannot take the [[app]] tables"),
+                Err(Error::Mistake(why)) => tracing::error!(why, "cannot apply the [[app]] tables"),
                 done => warn_of_undoing(&done?),
             }
         } else if matches!(trigger, ClusterSyncTrigger::Start) {
@@ -255,7 +259,7 @@ impl VerifierServer {
         if !self.is_outlier.swap(is_outlier, Ordering::Relaxed) && is_outlier {
             tracing::warn!(
                 ?differs_in,
-                "this verifier differs from the others, and leaves mail and logouts to them"
+                "this verifier differs from the other verifiers, so it sends no emails or logout notifications"
             );
         }
 
@@ -411,21 +415,23 @@ fn warn_of_undoing(differences: &[AppDifference]) {
     for AppDifference { id, .. } in differences.iter().filter(|one| one.undoes) {
         tracing::warn!(
             id,
-            "this machine's [[app]] table has undone a change from elsewhere; see `dta user events`"
+            "this machine's [[app]] table has overwritten a change made elsewhere; see `dta user events`"
         );
     }
 }
 
 pub fn not_in_force_message(ids: &[String]) -> String {
     format!(
-        "the [[app]] tables of {} have changed here, and the change is not in force: the other verifiers have other tables, or it would undo a `dta app` command or the replacement of a secret. Correct verifier.toml, or run `dta app apply`",
+        "the [[app]] tables of {} were changed on this machine, but the change is not in effect. Either the other \
+         verifiers have different tables, or the change would undo a `dta app` command or a secret rotation. \
+         Correct verifier.toml, or run `dta app apply`",
         ids.join(", ")
     )
 }
 
 pub fn tables_differ_message(ids: &[String]) -> String {
     format!(
-        "for {}, the [[app]] tables of this machine differ from what is in force",
+        "this machine's [[app]] tables for {} differ from the settings in effect",
         ids.join(", ")
     )
 }

@@ -282,9 +282,9 @@ impl Config {
         let mut ids = customer.dtas.iter().filter_map(|dta| dta.customer.as_ref());
         match ids.find(|id| id.ends_with(mpin::pass::CUSTOMER_SUFFIX)) {
             Some(id) => Err(failed(format!(
-                "the customer {id} is for machines, whose server share is public"
+                "the customer {id} is for machine credentials, so its server share is public"
             ))
-            .remedy_is("register a customer of its own for the login")),
+            .remedy_is("register a separate customer for the login service")),
             None => Ok(()),
         }
     }
@@ -475,11 +475,11 @@ impl Config {
                         .all_protected_groups()
                         .all(|text| is_valid_name(text))
                 }),
-                "each group of `[help_desk]` must be a name of visible text, without blanks around it",
+                "each group of `[help_desk]` must be a name of visible text, without leading or trailing spaces",
             ),
             (
                 (self.help_desk.iter()).any(|desk| desk.admin_group.as_ref() == Some(&desk.group)),
-                "`help_desk.admin_group` must be another group than `help_desk.group`",
+                "`help_desk.admin_group` must differ from `help_desk.group`",
             ),
             (
                 self.stock_clients && self.miracl_files().is_none(),
@@ -822,7 +822,7 @@ fn read_logo(path: &Path) -> Result<(&'static str, Vec<u8>)> {
         _ if base::text::decode(&bytes).is_ok_and(|text| text.contains("<svg")) => "image/svg+xml",
         _ => {
             return Err(failed(format!(
-                "`logo`: {} is no PNG, JPEG, WebP or SVG",
+                "`logo`: {} is not a PNG, JPEG, WebP or SVG",
                 path.display()
             )));
         }

@@ -26,7 +26,8 @@ use super::state::{now, own_name};
 pub const SEEN_DIR: &str = "seen";
 /// Beside `verifier.toml`: names the directory that has had a database with MACs. It tells a lost `state_dir` from a new one.
 const SET_UP_MARKER: &str = "database-made";
-const OLDER_COPY: &str = "the database is a backup or an older copy: ended its invitations and sessions, and waiting for every D-TA's revocations";
+const OLDER_COPY: &str = "the database is a backup or an older copy: its invitations and sessions were ended, and the verifier is waiting \
+    for every D-TA's revocations";
 
 /// `path` is that of `verifier.toml`.
 pub(super) fn open(loaded: &LoadedVerifierConfig, path: &Path) -> Result<LoginDatabase> {
@@ -51,10 +52,11 @@ pub(super) fn open(loaded: &LoadedVerifierConfig, path: &Path) -> Result<LoginDa
     match found {
         DatabaseStartupState::Unchanged => {}
         DatabaseStartupState::Created => tracing::warn!(
-            "made a new database without users; if this login had some, see `dta restore`"
+            "created a new database without users; if this login service had users, see `dta restore`"
         ),
         DatabaseStartupState::WithoutAnchor => tracing::warn!(
-            "`state_dir` has no anchor. The database is no dump, but this verifier cannot know whether it is an older snapshot or base backup of the server"
+            "`state_dir` has no anchor file. The database was not loaded from a dump, but this verifier cannot \
+             detect a rollback to an older snapshot or base backup of the server"
         ),
         DatabaseStartupState::Version1 => tracing::warn!(
             "upgraded login.db from version 1, trusting its rows; this should happen once, at the upgrade"
@@ -263,7 +265,7 @@ fn restore_in(
                 return add_remedy(error);
             }
             Error::Database(cause) => cause.to_string(),
-            Error::Forged(part) => format!("{part} is not as the verifier left it"),
+            Error::Forged(part) => format!("{part} failed its integrity check"),
             other => other.to_string(),
         };
 
@@ -271,7 +273,7 @@ fn restore_in(
             ExitKind::Refused,
             format!("cannot restore {}: {why}", backup.display()),
         )
-        .remedy_is("name a whole, unchanged file that `dta backup` wrote")
+        .remedy_is("pass a complete, unmodified file that `dta backup` wrote")
     })
 }
 
@@ -340,12 +342,13 @@ pub(super) fn add_remedy(error: Error) -> base::Error {
         Error::Unusable { remedy, .. } => *remedy,
         Error::Database(sql::Error::Certificate { remedy, .. }) => remedy,
         Error::Database(sql::Error::Postgres(_)) => {
-            "check that the server runs, that URL, password and CA are right, that pg_hba.conf takes a password, and that the role owns the database"
+            "check that the server runs, that URL, password and CA are right, that pg_hba.conf allows password \
+             authentication, and that the role owns the database"
         }
         Error::Forged(_) => {
-            "find out who wrote it, then put a backup in its place with `dta restore FILE`"
+            "find out who modified the database, then restore a backup with `dta restore FILE`"
         }
-        _ => "check `state_dir`, or put a backup in its place with `dta restore FILE`",
+        _ => "check `state_dir`, or restore a backup with `dta restore FILE`",
     };
     failed(error.to_string()).remedy_is(remedy)
 }

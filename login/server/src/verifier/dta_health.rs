@@ -17,8 +17,8 @@ use wire::api::{CustomerStatus, IdentityHex};
 use super::state::VerifierContext;
 
 const NEW_KEYS: &str =
-    "get new ones with `dta login request --new-keys` (docs/guide/login/new-key.md)";
-const OUTDATED_PINS: &str = "restore a later backup, or ask the D-TAs' operators for the present keys (docs/reference/login/group.md)";
+    "request new keys with `dta login request --new-keys` (docs/guide/login/new-key.md)";
+const OUTDATED_PINS: &str = "restore a later backup, or ask the D-TAs' operators for the current keys (docs/guide/login/third-dta.md)";
 
 pub(super) struct DtaHealthSummary {
     /// What is wrong with each D-TA, if anything.
@@ -137,7 +137,8 @@ pub(super) fn remedy_for(dta: &str, error: &ClientError) -> Option<String> {
     };
     let new_answer = |what: &str| {
         format!(
-            "if {dta} has {what}, ask its operator for a new answer from `dta customer accept`, and pass that to `dta login change`"
+            "if {dta} has {what}, ask its operator for a new answer file from `dta customer accept`, and pass the \
+             file to `dta login change`"
         )
     };
 
@@ -146,7 +147,8 @@ pub(super) fn remedy_for(dta: &str, error: &ClientError) -> Option<String> {
             LogConsistencyError::Keep { .. } => None,
             LogConsistencyError::Checkpoint(_) => Some(new_answer("another HSM")),
             _ => Some(format!(
-                "ask its operators what has happened. If they have restored or recovered it, run `dta login accept-log --dta {dta}`"
+                "ask the D-TA's operators what has happened. If they have restored or recovered it, run `dta login \
+                 accept-log --dta {dta}`"
             )),
         },
         DtaError::Certificate(_) => Some(new_answer("another HSM")),
@@ -154,7 +156,7 @@ pub(super) fn remedy_for(dta: &str, error: &ClientError) -> Option<String> {
         _ => match error.problem()?.kind() {
             ProblemType::Suspended => Some(suspension_remedy(dta)),
             ProblemType::UnknownKey => Some(format!(
-                "check `key_file` in customer.toml. If {dta} has revoked the login's keys, {NEW_KEYS}"
+                "check `key_file` in customer.toml. If {dta} has revoked the login service's keys, {NEW_KEYS}"
             )),
             _ => None,
         },
@@ -200,7 +202,7 @@ pub(super) async fn fetch_offer(client: &Client, dta: &str, is_current: bool) ->
         }
         Ok(Some(offer)) if is_current && !offer.has_pinned_key() => {
             offered.trouble = Some(format!(
-                "D-TA {dta} no longer has the master key that customer.toml pins; that file may be from before a split"
+                "D-TA {dta} no longer has the master key that customer.toml pins; that file may be from before a key split"
             ));
             offered.remedy = Some(OUTDATED_PINS.to_owned());
         }
@@ -211,7 +213,8 @@ pub(super) async fn fetch_offer(client: &Client, dta: &str, is_current: bool) ->
 
 fn suspension_remedy(dta: &str) -> String {
     format!(
-        "if the login's keys were stolen, {NEW_KEYS}. If this is a backup from before new keys, restore a later one. Otherwise ask the operators of {dta} why"
+        "if the login service's keys were stolen, {NEW_KEYS}. If this is a backup from before a key rotation, \
+         restore a later one. Otherwise ask the operators of {dta} for the reason"
     )
 }
 

@@ -193,7 +193,7 @@ impl<'a> DtaLogReader<'a> {
                     .get(dta)
                     .cloned();
                 if earlier.is_none() {
-                    tracing::warn!(dta, why, "cannot keep the evidence of a D-TA's audit log");
+                    tracing::warn!(dta, why, "cannot save the evidence from a D-TA's audit log");
                 }
                 return Some(UncheckedDtaLog {
                     since: earlier.map_or_else(now, |earlier| earlier.since),
@@ -292,7 +292,7 @@ impl<'a> DtaLogReader<'a> {
                 tracing::error!(
                     dta,
                     count,
-                    "somebody else has used the login's signing key; see `dta status LOGIN`"
+                    "somebody else has used the login service's signing key; see `dta status LOGIN`"
                 );
             }
 

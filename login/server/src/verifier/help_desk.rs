@@ -103,7 +103,7 @@ pub(super) async fn answer(
     body: &[u8],
 ) -> std::result::Result<LoginOperatorResponse, HelpDeskRefusal> {
     let HelpDeskRequestBody { order: request, help_desk } = serde_json::from_slice(body).map_err(|_| {
-        let text = "the verifier does not recognise this order; restart it and the console after an upgrade";
+        let text = "the verifier does not recognise this command; restart the verifier and the console after an upgrade";
         (500, text.to_owned())
     })?;
 
@@ -214,7 +214,7 @@ async fn execute(
                         if !is_own && sent.invitations[0].mail_failed =>
                     {
                         Err(Error::Mistake(
-                            "the mail could not be sent; try again, or invite with a QR code"
+                            "the email could not be sent; try again, or invite with a QR code"
                                 .to_owned(),
                         ))
                     }

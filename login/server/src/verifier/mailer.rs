@@ -98,7 +98,7 @@ impl VerifierContext {
             .with_label_values(&[if sent.is_ok() { "sent" } else { "failed" }])
             .inc();
         sent.inspect_err(
-            |error| tracing::error!(%error, program, "`mail_command` did not accept a mail"),
+            |error| tracing::error!(%error, program, "`mail_command` did not accept an email"),
         )
         .is_ok()
     }

@@ -175,7 +175,7 @@ async fn accept<F: Future<Output = ()> + Send + 'static>(
 
     drop(socket);
     if timeout(DRAIN_TIMEOUT, open.join_all()).await.is_err() {
-        tracing::warn!("cut off requests that did not finish in time");
+        tracing::warn!("aborted requests that did not finish in time");
     }
 }
 

@@ -33,7 +33,8 @@ pub(crate) const MAX_REQUEST_LEN: usize = 1 << 30;
 /// What every release answers to a request that it does not know.
 pub const UNKNOWN_REQUEST: &str =
     "the verifier does not recognise this command; restart it after an upgrade";
-const NO_ADMINISTRATOR: &str = "no administrator gets into the console; that takes an enabled user with a device, who is in `help_desk.admin_group` and in a group of the console's application";
+const NO_ADMINISTRATOR: &str = "no administrator can sign in to the console. An administrator must be enabled, have a device, and belong to both \
+    `help_desk.admin_group` and a group that may use the console";
 /// After this many failures in a row, the remaining invitations are printed instead.
 const MAX_EMAIL_FAILURES: u32 = 3;
 
@@ -327,7 +328,8 @@ pub(super) async fn execute(
         LoginOperatorRequest::Note { note, directory } => {
             if !context.loaded.config.has_customer_in(&directory) {
                 return Err(Error::Mistake(
-                    "these files are a copy of the login's".to_owned(),
+                    "the command used a copy of the login service's files, not the originals"
+                        .to_owned(),
                 ));
             }
             context.run_blocking(|login| login.record_own_request(note))?;
@@ -645,7 +647,7 @@ async fn resume(context: &VerifierContext) -> Result<VerifierStatus> {
     tracing::warn!(
         ?unheard,
         by = context.address,
-        "logins go on without these D-TAs' revocations"
+        "allowing sign-ins without these D-TAs' revocation lists"
     );
     context.revocation_sync.allow_logins();
     context.status().await

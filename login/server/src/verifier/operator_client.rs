@@ -32,7 +32,8 @@ pub fn call_verifier<T: DeserializeOwned>(
     ))??
     .map_err(failed)?;
     serde_json::from_slice(&body).map_err(|error| match error.is_eof() {
-        true => failed("the verifier's answer broke off").remedy_is("its log has the cause"),
+        true => failed("the verifier's response was truncated")
+            .remedy_is("see the verifier's log for the cause"),
         false => failed(error),
     })
 }
@@ -123,9 +124,9 @@ async fn receive(
 ) -> io::Result<Result<io::Result<()>>> {
     let (head, mut body) = reply.into_parts();
     if head.status == 413 {
-        let error = failed("this order is too large for the verifier");
+        let error = failed("this request is too large for the verifier");
         return Ok(Err(error.remedy_is(
-            "restart the verifier after an upgrade, since 0.4.0 takes only 64 MiB",
+            "restart the verifier after an upgrade, since 0.4.0 accepts only 64 MiB",
         )));
     }
 

@@ -138,7 +138,7 @@ impl VerifierContext {
 
         let all_done = asked.wait_for(|()| self.loaded.masters().into_iter().all(is_done));
         if timeout(LISTS_TIMEOUT, all_done).await.is_err() && self.lacks_lists() {
-            tracing::warn!("too few members of the group have given their revocations");
+            tracing::warn!("too few D-TAs in the group have sent their revocation lists");
         }
 
         self.revocation_sync
@@ -514,7 +514,7 @@ impl DtaRevocationSyncer<'_> {
             dta,
             unnamed,
             found = refused.len(),
-            "a D-TA has revocations that it cannot name"
+            "a D-TA cannot list the identities of some of its revocations"
         );
 
         let is_whole = before.is_some() || refused.len() as u64 >= unnamed;

@@ -197,12 +197,12 @@ impl VerifierServer {
             outbox_wake: watch::Sender::new(()),
             logins: counter(
                 "dta_logins_total",
-                "Answers to a challenge, by result.",
+                "Sign-in attempts (answers to a challenge), by result.",
                 &["result"],
             ),
             mails: counter(
                 "dta_login_mails_total",
-                "Mails, by whether `mail_command` accepted them.",
+                "Emails, by whether `mail_command` accepted them.",
                 &["result"],
             ),
         });
@@ -490,7 +490,7 @@ impl VerifierContext {
             && error.is_failure()
             && !self.verifier.store_failed.swap(true, Ordering::Relaxed)
         {
-            tracing::error!(%error, "the database is failing, and so do the logins that need it");
+            tracing::error!(%error, "the database is failing, so sign-ins that need it fail too");
         }
         done
     }
@@ -564,12 +564,12 @@ impl MonitoredProcess for VerifierServer {
         );
         scrape.gauge(
             "dta_login_outbox",
-            "Mails that wait to be sent.",
+            "Emails waiting to be sent.",
             counts.mails,
         );
         scrape.gauge(
             "dta_login_logouts_waiting",
-            "Logouts that applications have not taken yet.",
+            "Logout notifications that applications have not accepted yet.",
             counts.logouts,
         );
         scrape.gauge(
@@ -586,21 +586,21 @@ impl MonitoredProcess for VerifierServer {
         );
         scrape.gauge(
             "dta_login_import_overdue",
-            "Whether an import that was announced has not come.",
+            "Whether a scheduled import is overdue.",
             last_import.is_some_and(|last| last.overdue),
         );
 
         if let Some(until) = counts.covered_until {
             scrape.gauge(
                 "dta_login_permits_left_seconds",
-                "How long every device still has permits.",
+                "Seconds until the first device has no valid time permit left for signing in.",
                 (until - now()).max(0) as f64,
             );
         }
         if let Some(spare) = spare {
             scrape.gauge(
                 "dta_login_dtas_spare",
-                "How many more parties of the group may be away.",
+                "How many more outages the group of D-TAs tolerates.",
                 spare,
             );
         }
@@ -613,7 +613,7 @@ impl MonitoredProcess for VerifierServer {
             );
             scrape.gauge(
                 "dta_login_verifiers_differ",
-                "Whether they differ in their release or settings.",
+                "Whether the verifiers differ in their release or settings.",
                 !cluster.agrees(),
             );
         }
@@ -621,7 +621,7 @@ impl MonitoredProcess for VerifierServer {
         let logs = logs.unwrap_or_default();
         scrape.gauge(
             "dta_login_unknown_requests",
-            "Requests under the login's signing key that it did not make, and that nobody has acknowledged.",
+            "Unacknowledged requests that somebody else made with the login service's signing key.",
             logs.findings.unacknowledged() as f64,
         );
 
@@ -630,25 +630,25 @@ impl MonitoredProcess for VerifierServer {
             let unchecked = logs.unchecked.get(name);
             scrape.labelled_gauge(
                 "dta_login_log_refused",
-                "Whether the D-TA's log contradicts what it has shown before.",
+                "Whether the D-TA's log contradicts its earlier checkpoints.",
                 &label,
                 unchecked.is_some_and(|one| one.is_refused),
             );
             scrape.labelled_gauge(
                 "dta_login_log_crowded_out",
-                "Whether the D-TA has had too many requests to show its log, for two minutes or more.",
+                "Whether the D-TA has been too busy to serve its log, for two minutes or more.",
                 &label,
                 unchecked.is_some_and(|one| one.is_crowded_out && one.is_overdue()),
             );
             scrape.labelled_gauge(
                 "dta_login_log_unchecked_seconds",
-                "For how long the D-TA's log could not be proved or read.",
+                "For how long the D-TA's log could not be verified or read.",
                 &label,
                 unchecked.map_or(0, |one| (now() - one.since).max(0)) as f64,
             );
             scrape.labelled_gauge(
                 "dta_login_dta_up",
-                "Whether the D-TA answered last time.",
+                "Whether the D-TA responded to the last request.",
                 &[("name", name)],
                 trouble.is_none(),
             );

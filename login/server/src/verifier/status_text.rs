@@ -10,16 +10,15 @@ use login::imports::LastImport;
 
 use super::{DtaCustomerAccount, VerifierStatus};
 
-pub const FEW_LISTS: &str =
-    "too few parties have sent their revocations since the start, so some may be unknown here";
+pub const FEW_LISTS: &str = "too few D-TAs have sent their revocation lists since start-up, so some revocations may be missing";
 pub const NO_LOSS: &str = "each commit waits for a standby";
 pub const VERIFIERS_DIFFER: &str = "the verifiers differ in their release or their settings";
 
-pub const GET_NEW_KEYS: &str = "have every D-TA's operator run `dta customer suspend` for the login now. Then run \
-    `dta login request --new-keys`, and pass the answers to `dta login change --stolen` (docs/guide/login/new-key.md)";
-pub const UNLESS_MOVED: &str = "But if the login was moved or restored, this machine may have been replaced, or the old one \
-    may be running. In that case switch the old one off first, and do not restore it (docs/guide/site/move.md). If you \
-    know who has made these requests, run `dta login acknowledge`";
+pub const GET_NEW_KEYS: &str = "have every D-TA's operator run `dta customer suspend` for the login service now. Then run `dta login request \
+    --new-keys`, and pass the D-TAs' answer files to `dta login change --stolen` (docs/guide/login/new-key.md)";
+pub const UNLESS_MOVED: &str = "However, if the login service was moved or restored, its old machine (possibly this one) may still be running. In \
+    that case switch the old machine off first, and do not restore it (docs/reference/operations/troubleshooting.md). \
+    If you know who has made these requests, run `dta login acknowledge`";
 
 /// The commands that lead from an alarm to new keys, each with the machine on which it runs.
 pub fn new_key_commands(accounts: &[DtaCustomerAccount]) -> Vec<(&str, String)> {
@@ -63,7 +62,7 @@ pub fn key_theft_alarm(findings: &DtaLogFindings) -> Option<String> {
     let count = Some(findings.unacknowledged()).filter(|count| *count > 0)?;
     let requests = if count == 1 { "request" } else { "requests" };
     Some(format!(
-        "somebody else has used the login's signing key{keys} for {count} {requests}"
+        "somebody else has used the login service's signing key{keys} for {count} {requests}"
     ))
 }
 
@@ -78,7 +77,7 @@ pub fn unknown_request(
     }: &UnknownDtaRequest,
 ) -> String {
     let doubt = if *may_be_own {
-        "; it may be the login's own, whose note is lost"
+        "; it may be the login service's own request, if its request record was lost"
     } else {
         ""
     };
@@ -132,19 +131,20 @@ pub fn state(status: &VerifierStatus) -> &str {
 }
 
 /// The remedy for an outage of [`permits`].
-pub const GET_PERMITS: &str = "have the D-TAs' operators bring them back, and check that the login may fetch permits. In an \
-    emergency, set `permits = \"off\"` in verifier.toml, but read its price first (docs/guide/site/emergencies.md)";
+pub const GET_PERMITS: &str = "have the D-TAs' operators restore service, and check that the login service may fetch time permits. In an \
+    emergency, set `permits = \"off\"` in verifier.toml, but read about the risks first \
+    (docs/reference/operations/troubleshooting.md)";
 
 /// How long the permits last. `None` if no device needs any.
 pub fn permits(status: &VerifierStatus) -> Option<String> {
     let until = format_time(status.counts.covered_until?);
     Some(match status.permit_outage.map(|outage| outage.shut_out) {
-        None => format!("for everybody until {until}"),
+        None => format!("for all users until {until}"),
         Some(0) => {
-            format!("for everybody until {until}; logins then fail, unless the D-TAs are back")
+            format!("for all users until {until}; sign-ins then fail, unless the D-TAs recover")
         }
         Some(count) => format!(
-            "have run out for {}, which cannot log in",
+            "have run out for {}, which cannot sign in",
             base::plural::pluralise(count, "device")
         ),
     })
@@ -152,7 +152,7 @@ pub fn permits(status: &VerifierStatus) -> Option<String> {
 
 /// What is wrong with this verifier, if anything.
 pub fn verifier_warning(member: &ClusterMember) -> Option<String> {
-    let idle = (member.reason.iter()).map(|reason| format!("serves nobody ({reason})"));
+    let idle = (member.reason.iter()).map(|reason| format!("refuses all requests ({reason})"));
     let differs = (!member.differs_in.is_empty()).then(|| {
         format!(
             "differs from the others in {}",
@@ -176,7 +176,7 @@ pub fn import_warning(last: &LastImport) -> Option<String> {
 pub fn durability_risk(durability: &PostgresDurability) -> Option<&'static str> {
     match durability {
         PostgresDurability { fsync: false, .. } => {
-            Some("fsync is off, so a power cut can lose anything")
+            Some("fsync is off, so a power cut can lose any data")
         }
         PostgresDurability {
             synchronous: true,
@@ -187,10 +187,10 @@ pub fn durability_risk(durability: &PostgresDurability) -> Option<&'static str> 
             synchronous: true, ..
         } => None,
         PostgresDurability { standbys: 0, .. } => {
-            Some("it has no standby, so logins stop with its machine")
+            Some("it has no standby, so sign-ins stop if its machine fails")
         }
         _ => Some(
-            "its standby is asynchronous, so a fail-over can lose tries, sign-outs and the use of invitations",
+            "its standby is asynchronous, so a fail-over can lose the record of PIN attempts, sign-outs and used invitations",
         ),
     }
 }
@@ -199,11 +199,11 @@ pub fn durability_risk(durability: &PostgresDurability) -> Option<&'static str> 
 pub fn describe_spare(spare: i32) -> String {
     match spare {
         ..0 => format!(
-            "too few parties serve: nobody can enrol without {} more",
+            "too few D-TAs are available: nobody can enrol without {} more",
             -spare
         ),
-        0 => "no more parties may be away".to_owned(),
-        1 => "1 more party may be away".to_owned(),
-        _ => format!("{spare} more parties may be away"),
+        0 => "tolerates no more outages".to_owned(),
+        1 => "tolerates 1 more outage".to_owned(),
+        _ => format!("tolerates {spare} more outages"),
     }
 }

@@ -61,7 +61,7 @@ impl FromStr for PostgresUrl {
             .parse()
             .map_err(|_| EXPECTED)?;
         if config.get_password().is_some() {
-            return Err("others could read a password there, so put it in a `password_file`");
+            return Err("others could read a password in the URL, so put it in a `password_file`");
         }
 
         let port = |at| match config.get_ports() {

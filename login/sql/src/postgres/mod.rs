@@ -219,7 +219,9 @@ impl PostgresSession<'_> {
         })?;
 
         match lock(&self.connection().warning).take() {
-            Some(warning) => Err(Error::Postgres(format!("a commit is in doubt: {warning}"))),
+            Some(warning) => Err(Error::Postgres(format!(
+                "the outcome of a commit is unknown: {warning}"
+            ))),
             None => Ok(()),
         }
     }

@@ -203,9 +203,11 @@ fn explain_untrusted_chain(
         _ if certificate.version() != X509Version::V3 => {
             "has no extensions, but must be of version 3 with a subjectAltName".to_owned()
         }
-        _ if certificate.is_ca() => "is marked as a CA's, but must have CA:FALSE".to_owned(),
+        _ if certificate.is_ca() => {
+            "is marked as a CA certificate, but must have CA:FALSE".to_owned()
+        }
         rustls::Error::InvalidCertificate(NotValidForNameContext { .. }) => {
-            format!("lacks {host} as an alternative name (subjectAltName)")
+            format!("does not list {host} as an alternative name (subjectAltName)")
         }
         other => format!("or its chain is refused: {other}"),
     };

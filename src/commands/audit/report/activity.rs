@@ -12,7 +12,7 @@ use super::html::table;
 /// How many customers have a chart of their own.
 const MAX_CHARTS: usize = 12;
 
-const UNSIGNED: &str = "refused before a signature";
+const UNSIGNED: &str = "refused before authentication";
 
 /// The chart of all customers together.
 pub(super) fn overview(days: &[String], facts: &ReportFacts) -> Markup {
@@ -40,7 +40,7 @@ pub(super) fn customers(days: &[String], facts: &ReportFacts) -> Markup {
     let chart_of = |customer: &str, active: &ActivityByDay| {
         let on = |day| active.get(&day).copied().unwrap_or_default();
         let issued: Vec<_> = (0..days.len()).map(on).collect();
-        served_chart(&format!("Each day of {customer}"), days, &issued)
+        served_chart(&format!("Daily activity of {customer}"), days, &issued)
     };
 
     html! {
@@ -59,7 +59,7 @@ pub(super) fn refusals(days: &[String], facts: &ReportFacts) -> Markup {
     let strips = [
         strip(ActivityMetric::REFUSED, &facts.by_day()),
         ChartStrip {
-            name: "requests refused before a signature",
+            name: "requests refused before authentication",
             values: facts.unsigned_refusals.clone(),
         },
     ];
@@ -80,7 +80,7 @@ pub(super) fn refusals(days: &[String], facts: &ReportFacts) -> Markup {
         h3 { "Correctly signed requests" }
         (table(&["customer", "problem", "number"], &signed, "None was refused."))
         (left_out(facts.refusals.others))
-        h3 { "Before a valid signature, or counted only" }
+        h3 { "Unauthenticated requests, and refusals that were only counted" }
         (table(&["problem", "number"], &unsigned, "None was refused."))
         (left_out(facts.unsigned_by_problem.others))
     }

@@ -19,8 +19,8 @@ pub(super) const RULES: [(&str, &str); 20] = [
     ),
     (
         "server-share",
-        "the server share of a master key was fetched again, or after a split, or the entries that were read cannot \
-         show that it was the first fetch",
+        "a master key's server share was fetched again, or was fetched after a key split. The rule also applies if \
+         the supplied entries cannot show that a fetch was the first",
     ),
     (
         "client-share",
@@ -28,8 +28,8 @@ pub(super) const RULES: [(&str, &str); 20] = [
     ),
     (
         "burst",
-        "on one day a customer had over 5 times its usual number of one kind, and at least 20 client shares, 20 \
-         revocations or 100 time permits",
+        "a customer's daily count of one operation was over 5 times its usual count, and reached at least 20 \
+         client shares, 20 revocations or 100 time permits",
     ),
     ("lift", "a revocation was lifted"),
     ("resumed", "a suspended customer was resumed"),
@@ -37,7 +37,7 @@ pub(super) const RULES: [(&str, &str); 20] = [
     (
         "powerful-act",
         "the security officer's PIN was reconstructed, a user PIN was reset, the log key was exported, or a master \
-         key was dealt in a split",
+         key was distributed in a key split",
     ),
     (
         "hsm-change",
@@ -45,7 +45,7 @@ pub(super) const RULES: [(&str, &str); 20] = [
     ),
     (
         "key-retired",
-        "a master key was retired, by an operator or at the finish of a split",
+        "a master key was retired, by an operator or when a key split was finished",
     ),
     (
         "recovery",
@@ -53,7 +53,7 @@ pub(super) const RULES: [(&str, &str); 20] = [
     ),
     (
         "unsigned",
-        "a start or a ceremony found entries that no checkpoint covered: a crash left them, or somebody forged them",
+        "unsigned entries were found at start-up or during a ceremony: a crash left them, or somebody forged them",
     ),
     (
         "other-program",
@@ -67,8 +67,8 @@ pub(super) const RULES: [(&str, &str); 20] = [
     ),
     (
         "many-refused",
-        "on one day a customer had 10 or more signed requests refused, and either more refused than served or over 5 \
-         times its usual number",
+        "10 or more of a customer's signed requests were refused in one day, and the refusals exceeded either the \
+         requests served or 5 times the usual number",
     ),
     (
         "share-refused",
@@ -177,7 +177,7 @@ impl AnomalyDetector {
                 }
                 if let Some(gap) = gap.filter(|gap| gap.kind == UptimeGapKind::Killed) {
                     let what = format!(
-                        "restarted without a clean stop; the last entry before was at {}",
+                        "restarted without a clean stop; the previous entry was at {}",
                         format_time(gap.from)
                     );
                     report("killed", what);
@@ -201,7 +201,7 @@ impl AnomalyDetector {
                 let key = field("log_key_check");
                 let before = self.log_key.replace(key.clone());
                 if before.is_some_and(|before| before != key) {
-                    let what = "the log key changed: finding identities before and after this entry needs different keys";
+                    let what = "the log key changed: searching for identities requires the old key before this entry, and the new key after it";
                     report("log-trouble", what.to_owned());
                 }
             }
@@ -211,7 +211,7 @@ impl AnomalyDetector {
                     Vec::from_iter(waiting.into_iter().flatten().filter_map(|key| key.as_str()));
                 let rest = match keys.is_empty() {
                     true => String::new(),
-                    false => format!("; these keys wait for a restart: {}", keys.join(", ")),
+                    false => format!("; these settings need a restart: {}", keys.join(", ")),
                 };
                 report(
                     "other-program",
@@ -330,7 +330,7 @@ impl AnomalyDetector {
             SplitDealt => report(
                 "powerful-act",
                 format!(
-                    "master key {} of {} was dealt to the members of split {}",
+                    "master key {} of {} was distributed to the members of split {}",
                     field("key"),
                     field("customer"),
                     field("split")

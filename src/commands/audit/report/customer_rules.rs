@@ -88,7 +88,9 @@ impl CustomerAnomalyDetector {
 
         let why = match before {
             Some(ServerShareStatus::Awaited) => return None,
-            Some(ServerShareStatus::FromSplit) => ", which is a part from a split".to_owned(),
+            Some(ServerShareStatus::FromSplit) => {
+                ", which is a threshold share from a key split".to_owned()
+            }
             Some(ServerShareStatus::Fetched { index, time }) => {
                 format!(" again, after entry {index} of {}", format_time(time))
             }
@@ -111,7 +113,7 @@ fn new_signing_key(fields: &Map<String, Value>) -> String {
     );
 
     for (name, label) in [
-        ("signed_by", "ordered by signing key"),
+        ("signed_by", "requested by signing key"),
         ("approved_by", "approved by"),
     ] {
         if fields.contains_key(name) {

@@ -47,7 +47,10 @@ pub(super) fn find_anomalies(
             for (day, issued) in active {
                 let count = (kind.value_of)(issued);
                 if count >= min && stands_out(count, usual) {
-                    let what = format!("{count} {}, and a usual day has {usual}", kind.name);
+                    let what = format!(
+                        "{count} {}, compared with {usual} on a typical day",
+                        kind.name
+                    );
                     report("burst", *day, what);
                 }
             }
@@ -60,7 +63,7 @@ pub(super) fn find_anomalies(
                 let what = format!("{refused} refused, {} issued", issued.total());
                 report("many-refused", *day, what);
             } else if let Some(usual) = usual.filter(|usual| stands_out(refused, *usual)) {
-                let what = format!("{refused} refused, and a usual day has {usual}");
+                let what = format!("{refused} refused, compared with {usual} on a typical day");
                 report("many-refused", *day, what);
             }
         }

@@ -12,7 +12,7 @@ use super::daily_rules;
 use super::findings::ReportFindings;
 use super::gaps_and_backups::{BackupTable, GapTable};
 use super::html::format_time;
-use super::sections::{ReportSection, describe_operator, details, plain_text};
+use super::sections::{ActivityCounter, ReportSection, describe_operator, details, plain_text};
 use super::uptime::UptimeTracker;
 
 const DAY_MILLIS: u64 = 86_400_000;
@@ -35,6 +35,20 @@ impl ReportPeriod {
         (1..=366)
             .contains(&days)
             .then_some(Self { from, to: end - 1 })
+    }
+
+    /// Like [`Self::new`]. By default, the period ends today and has 30 days.
+    pub(super) fn with_defaults(
+        from: Option<Timestamp>,
+        until: Option<Timestamp>,
+        now: Timestamp,
+    ) -> Option<Self> {
+        let until = until.unwrap_or(Timestamp::from_unix_millis(now.unix_millis() + DAY_MILLIS));
+        let month_before = until.unix_millis().saturating_sub(30 * DAY_MILLIS);
+        Self::new(
+            from.unwrap_or(Timestamp::from_unix_millis(month_before)),
+            until,
+        )
     }
 
     /// The period's days, `YYYY-MM-DD`.
@@ -261,7 +275,10 @@ impl ReportFacts {
         self.detector.enrolments.apply_permits(entry);
         let day = self.period.day_of(entry.wall_time());
         let section = ReportSection::from_event(entry.event);
-        let is_counted = matches!(section, ReportSection::Activity | ReportSection::Refusals);
+        let is_counted = matches!(
+            section,
+            ReportSection::Activity(_) | ReportSection::Refusals
+        );
         if day.is_none()
             && is_counted
             && !matches!(
@@ -362,8 +379,8 @@ impl ReportFacts {
 
         if !self.other_customers.is_empty() {
             sentences.push(format!(
-                "There are more than {MAX_ROWS} customers. Those after the first {MAX_ROWS} are counted together, \
-                 and the rules about a day's numbers do not check them."
+                "There are more than {MAX_ROWS} customers. Customers after the first {MAX_ROWS} are counted \
+                 together, and the rules on daily volumes do not check them."
             ));
         }
 
@@ -386,7 +403,7 @@ impl ReportFacts {
             return Some("Nothing is known about this period: there are no entries.".to_owned());
         };
         if self.period.ends_before(begin) || self.period.starts_after(end) {
-            return Some("Nothing is known about this period: the entries that were read all lie before it or all after it.".to_owned());
+            return Some("Nothing is known about this period: the entries that were read are all before it or all after it.".to_owned());
         }
 
         let from =
@@ -423,12 +440,11 @@ impl ReportFacts {
             return;
         }
 
-        if !matches!(
-            ReportSection::from_event(event),
-            ReportSection::Activity | ReportSection::Refusals
-        ) {
-            return;
-        }
+        let counter = match ReportSection::from_event(event) {
+            ReportSection::Activity(counter) => Some(counter),
+            ReportSection::Refusals => None,
+            _ => return,
+        };
 
         let customer = field_text(fields, "customer");
         let is_shown = self.customers.len() < MAX_ROWS || self.customers.contains_key(&customer);
@@ -438,12 +454,12 @@ impl ReportFacts {
         };
         let issued = days.entry(day).or_default();
 
-        match event {
-            Some(EventName::ClientShare) => issued.client_shares += 1,
-            Some(EventName::ServerShare) => issued.server_shares += 1,
-            Some(EventName::IdentityRevoked) => issued.revocations += 1,
-            Some(EventName::RevocationLifted) => issued.lifts += 1,
-            Some(EventName::TimePermits) => {
+        match counter {
+            Some(ActivityCounter::ClientShares) => issued.client_shares += 1,
+            Some(ActivityCounter::ServerShares) => issued.server_shares += 1,
+            Some(ActivityCounter::Revocations) => issued.revocations += 1,
+            Some(ActivityCounter::Lifts) => issued.lifts += 1,
+            Some(ActivityCounter::Permits) => {
                 let count = |name: &str| {
                     let identities = fields.get(name).and_then(Value::as_array);
                     identities.map_or(0, Vec::len) as u64
@@ -464,7 +480,7 @@ impl ReportFacts {
                     self.refusals.add((customer, problem), left_out);
                 }
             }
-            _ => {
+            None => {
                 issued.refused += 1;
                 let problem = field_text(fields, "problem");
                 self.refusals.add((customer, problem), 1);
@@ -484,7 +500,7 @@ impl ReportFacts {
         };
 
         match ReportSection::from_event(entry.event) {
-            ReportSection::Activity | ReportSection::Refusals | ReportSection::Backups => {}
+            ReportSection::Activity(_) | ReportSection::Refusals | ReportSection::Backups => {}
             section => {
                 let rows = self.lists.entry(section).or_default();
                 rows.push(row(details(fields)));

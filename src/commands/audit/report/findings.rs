@@ -1,4 +1,4 @@
-//! The list "What to look at". Each rule has rows of its own, so a flood of one finding cannot push out another rule's.
+//! The list "Findings". Each rule has rows of its own, so a flood of one finding cannot push out another rule's.
 
 use std::collections::BTreeMap;
 

@@ -49,29 +49,33 @@ pub(crate) struct AuditReportArgs {
     shard: Vec<PathBuf>,
     #[command(flatten)]
     log: LogLocationArgs,
-    /// A checkpoint that you saw earlier, a holder's NAME.holder.seen, or a customer's or a follower's directory. The
-    /// log must contain everything it covers (repeatable).
+    /// A checkpoint that you saw earlier, a holder's NAME.holder.seen, or the checkpoint directory of a customer or of
+    /// `dta audit follow`. The log must contain all entries that these checkpoints cover (repeatable).
     #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
-    /// The first day, such as 2026-11-01 (UTC).
+    /// The first day, such as 2026-11-01 (UTC) [default: 29 days before --to].
     #[arg(long, value_name = "DAY", value_parser = parse_first_day)]
-    from: Timestamp,
-    /// The last day, such as 2026-11-30 (UTC).
+    from: Option<Timestamp>,
+    /// The last day, such as 2026-11-30 (UTC) [default: today].
     #[arg(long, value_name = "DAY", value_parser = parse_last_day)]
-    to: Timestamp,
-    /// The file to create; it must not exist.
+    to: Option<Timestamp>,
+    /// The file to create; it must not exist [default: audit-report-FROM-TO.html].
     #[arg(long, value_name = "FILE")]
-    out: PathBuf,
+    out: Option<PathBuf>,
 }
 
 /// Verifies the log and writes the page. If verification fails, it still writes the page, and both the page and the
 /// exit code report the failure.
 pub(super) fn report(args: AuditReportArgs) -> Result {
-    files::ensure_absent(&args.out)?;
-    let period = ReportPeriod::new(args.from, args.to).ok_or_else(|| {
-        Error::new(ExitKind::Usage, "a report must cover 1 to 366 days")
-            .remedy_is("pass the first day to --from and the last day to --to")
+    let now = SystemClock.now().wall;
+    let period = ReportPeriod::with_defaults(args.from, args.to, now).ok_or_else(|| {
+        Error::new(ExitKind::Usage, "a report must cover 1 to 366 days").remedy_is(
+            "pass the first day to --from and the last day to --to, which is today by default",
+        )
     })?;
+
+    let out = args.out.unwrap_or_else(|| unused_file_name(period));
+    files::ensure_absent(&out)?;
 
     let (log, key) = args.log.open(&args.shard)?;
     let seen = seen_checkpoints::read_all(&args.seen, &key)?;
@@ -125,10 +129,10 @@ pub(super) fn report(args: AuditReportArgs) -> Result {
         accepted: &accepted,
     };
     let page = page::render(&heading, &facts);
-    files::create(&args.out, page.as_bytes(), FileVisibility::Secret)?;
+    files::create(&out, page.as_bytes(), FileVisibility::Secret)?;
 
     if is_json() {
-        fields["out"] = json!(lossy_path(&args.out));
+        fields["out"] = json!(lossy_path(&out));
         fields["verified"] = (failure.is_none() && impossible == 0).into();
         fields["entries"] = facts.entries.into();
         fields["anomalies"] = facts.findings.count().into();
@@ -138,11 +142,11 @@ pub(super) fn report(args: AuditReportArgs) -> Result {
         }
         print_json(&fields)?;
     } else {
-        println!("written:  {}", args.out.display());
+        println!("written:  {}", out.display());
         println!(
-            "period:   {}, {} to look at",
+            "period:   {}, {}",
             pluralise(facts.entries, "entry"),
-            pluralise(facts.findings.count(), "thing")
+            pluralise(facts.findings.count(), "finding")
         );
         accepted.iter().for_each(EndedLogComparison::print);
     }
@@ -151,6 +155,20 @@ pub(super) fn report(args: AuditReportArgs) -> Result {
         || ensure_plausible(impossible),
         |error| Err(read_error(error)),
     )
+}
+
+/// A name in the current directory for a report on this period. A second report gets a number.
+fn unused_file_name(period: ReportPeriod) -> PathBuf {
+    let days = period.days();
+    let stem = format!("audit-report-{}-{}", days[0], days[days.len() - 1]);
+
+    let mut path = PathBuf::from(format!("{stem}.html"));
+    let mut number = 1;
+    while path.exists() {
+        number += 1;
+        path = format!("{stem}.{number}.html").into();
+    }
+    path
 }
 
 /// Verifies the whole log, including its tiles, then reads the signed entries again. Also returns their number.

@@ -104,8 +104,8 @@ pub(super) fn render(heading: &ReportHeading<'_>, facts: &ReportFacts) -> String
                         "It cannot prove that nothing was issued without being logged."
                     }
                     p {
-                        "A login uid names the account with which an operator logged in, before any sudo. "
-                        "It is a claim: the operator's command reports it, and the authority cannot check it."
+                        "A login uid identifies the account with which an operator logged in, before any sudo. "
+                        "It is unverified: the operator's command reports it, and the authority cannot check it."
                     }
                     p.paper { "Reviewed by ______________________________ on ______________" }
                 }
@@ -216,10 +216,10 @@ fn verdict(verdict: &LogVerdict) -> Markup {
             }
             LogVerdict::Impossible => {
                 div.verdict.refused {
-                    strong { "The log records an IMPOSSIBLE history." }
+                    strong { "The log contains entries that no honest authority would write." }
                     p {
                         "Its format and signatures are valid. "
-                        a href="#anomalies" { "What to look at" } " lists the entries."
+                        a href="#anomalies" { "Findings" } " lists the entries."
                     }
                 }
             }
@@ -255,8 +255,8 @@ fn summary_numbers(facts: &ReportFacts) -> Markup {
         all(ActivityMetric::SERVER_SHARES),
         all(ActivityMetric::PERMITS),
         all(ActivityMetric::REFUSED),
-        ("refused before a signature", unsigned),
-        ("things to look at", facts.findings.count()),
+        ("refused before authentication", unsigned),
+        ("findings", facts.findings.count()),
     ];
 
     html! {
@@ -286,7 +286,7 @@ fn findings(days: &[String], facts: &ReportFacts) -> RenderedSection {
 
     RenderedSection {
         id: "anomalies",
-        title: "What to look at",
+        title: "Findings",
         count: facts.findings.count(),
         content: html! {
             (table(&head, &rows, "None of the rules below found anything."))

@@ -106,7 +106,7 @@ impl EnrolmentTracker {
         if let Some(end) = self.retries_end.get(&identity) {
             return (now >= *end).then(|| {
                 format!(
-                    "{}: signing key {} fetched the client share of an enrolled identity again, under {}",
+                    "{}: signing key {} was used to fetch an enrolled identity's client share again, from master key {}",
                     field("customer"), field("keyid"), field("key")
                 )
             });
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn a_second_share_is_a_retry_until_a_permit_or_a_day_ends_the_enrolment() {
         let again = [
-            "acme: signing key k fetched the client share of an enrolled identity again, under k1",
+            "acme: signing key k was used to fetch an enrolled identity's client share again, from master key k1",
         ];
         let kim = &share("k1", 1);
 

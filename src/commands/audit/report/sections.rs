@@ -9,7 +9,7 @@ use super::html::format_time;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ReportSection {
     /// Counted by day and customer.
-    Activity,
+    Activity(ActivityCounter),
     /// Counted by day, customer and problem.
     Refusals,
     /// Counted by user.
@@ -23,6 +23,16 @@ pub(super) enum ReportSection {
     Unknown,
 }
 
+/// The daily total to which an event adds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ActivityCounter {
+    ClientShares,
+    ServerShares,
+    Permits,
+    Revocations,
+    Lifts,
+}
+
 impl ReportSection {
     /// The section in which an event appears. Every event in the schema has one.
     pub(super) fn from_event(event: Option<EventName>) -> Self {
@@ -32,9 +42,11 @@ impl ReportSection {
             return Self::Unknown;
         };
         match event {
-            ClientShare | ServerShare | TimePermits | IdentityRevoked | RevocationLifted => {
-                Self::Activity
-            }
+            ClientShare => Self::Activity(ActivityCounter::ClientShares),
+            ServerShare => Self::Activity(ActivityCounter::ServerShares),
+            TimePermits => Self::Activity(ActivityCounter::Permits),
+            IdentityRevoked => Self::Activity(ActivityCounter::Revocations),
+            RevocationLifted => Self::Activity(ActivityCounter::Lifts),
             Refused | RefusalCounts => Self::Refusals,
             BackupMade => Self::Backups,
             SessionOpened | SessionExtended | SessionClosed | UnlockShare | Unlocked
@@ -97,7 +109,7 @@ const DISPLAYED_FIELDS: [(&str, &str, FieldFormat); 44] = [
     ("roles", "roles", FieldFormat::Plain),
     (
         "signed_by",
-        "ordered by the customer's key",
+        "requested by the customer's key",
         FieldFormat::Plain,
     ),
     ("approved_by", "approved by", FieldFormat::Plain),
@@ -105,7 +117,7 @@ const DISPLAYED_FIELDS: [(&str, &str, FieldFormat); 44] = [
     ("not_after", "valid until", FieldFormat::Time),
     ("due", "due since", FieldFormat::Time),
     ("held", "held", FieldFormat::Time),
-    ("made", "made", FieldFormat::Time),
+    ("made", "created", FieldFormat::Time),
     ("tried", "looked for at", FieldFormat::Plain),
     ("directory", "in", FieldFormat::Plain),
     ("anchors", "checkpoints kept in", FieldFormat::Plain),
@@ -113,7 +125,7 @@ const DISPLAYED_FIELDS: [(&str, &str, FieldFormat); 44] = [
     ("version", "version", FieldFormat::Plain),
     ("binary", "program", FieldFormat::Digest),
     ("config", "configuration", FieldFormat::Digest),
-    ("order", "order", FieldFormat::DigestOrProposal),
+    ("order", "proposal", FieldFormat::DigestOrProposal),
     ("split", "split", FieldFormat::Digest),
     ("plan", "plan", FieldFormat::Digest),
     ("transcript", "transcript", FieldFormat::Digest),

@@ -253,7 +253,9 @@ impl CsvRow {
                     .filter(|cell| cell.parse::<IdentityHex>().is_ok());
                 match (good.next(), good.next()) {
                     (_, Some(_)) => {
-                        return Err("more than one cell could be the identity".to_owned());
+                        return Err(
+                            "several columns of this line could contain the identity".to_owned()
+                        );
                     }
                     (found, None) => found.or_else(|| {
                         self.cells()

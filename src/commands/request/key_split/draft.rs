@@ -103,7 +103,7 @@ impl SplitDraft {
             {
                 return Err(
                     usage(format!("D-TA {} is a member already", name_of(section))).remedy_is(
-                        "if the last split added it, go on with `dta request split --finish`",
+                        "if the last key split added this D-TA, continue with `dta request split --finish`",
                     ),
                 );
             }
@@ -197,7 +197,7 @@ impl SplitDraft {
             .and_then(CapabilitySurvey::answered)
             .map_err(failure::client);
         let survey = survey.context(
-            "a split needs all its members; leave out one that is gone for good with --remove",
+            "a key split requires every member to be available; use --remove to exclude a member that is permanently gone",
         )?;
 
         let customers = survey
@@ -277,8 +277,8 @@ impl SplitDraft {
         }
         if !is_interactive() {
             let note = format!(
-                "without --threshold, the new group needs {current} of its {parties} parties, so {} may be away; for another \
-                 number, run this again with --threshold and --restart",
+                "without --threshold, the new group needs {current} of its {parties} parties, so {} may be down. \
+                 To choose a different threshold, run this again with --threshold and --restart",
                 parties.saturating_sub(current)
             );
             terminal_io::print_diagnostic("warning: ", &note);
@@ -286,8 +286,8 @@ impl SplitDraft {
         }
 
         let what = format!(
-            "The threshold is how many of the {parties} parties are needed. That many can impersonate your users, and the \
-             rest may be away. Today it is {current}."
+            "The threshold is how many of the {parties} parties are needed. That many parties together can \
+             impersonate your users, and the rest may be down. The current threshold is {current}."
         );
         terminal_io::print_diagnostic("", &what);
         loop {
@@ -350,8 +350,9 @@ impl SplitDraft {
         match customers.iter().find(|(name, customer)| !is_old(name) && days(customer) < longest) {
             None => Ok(()),
             Some((name, customer)) => Err(refused(format!(
-                "the check `permit-window` failed for D-TA {name}: it issues permits for {}, the others for up to {longest}", pluralise(days(customer), "day")))
-            .remedy_is("ask its operator to give you the same policy as the others, with `dta customer policy set`")),
+                "the check `permit-window` failed for D-TA {name}: it issues time permits for {}, but the other \
+                 D-TAs issue them for up to {longest}", pluralise(days(customer), "day")))
+            .remedy_is("ask that D-TA's operator to set the same policy as at the other D-TAs, with `dta customer policy set`")),
         }
     }
 
@@ -398,15 +399,15 @@ impl SplitDraft {
         let needed = group.map_or(dealers.len(), |group| group.threshold().into());
         if dealers.len() < needed {
             let what = format!(
-                "{}, but only {} of the new group can",
+                "{}, but the new group has only {} that can do so",
                 pluralise_with(
                     needed,
-                    "party must hand on its part",
-                    "parties must hand on their parts"
+                    "party must redistribute its threshold share",
+                    "parties must redistribute their threshold shares"
                 ),
                 dealers.len()
             );
-            return Err(refused(what).remedy_is("keep more members, or name more with --dealer; a dealer can leave in a second split"));
+            return Err(refused(what).remedy_is("keep more members in the group, or specify more dealers with --dealer; you can remove a dealer later, in a second key split"));
         }
 
         dealers.truncate(needed);
@@ -427,9 +428,9 @@ fn check_flags(args: &SplitArgs, old: &Config) -> Result {
         }
         if is_first && !names.is_empty() {
             return Err(usage(format!(
-                "{flag} does not fit a first split, in which every D-TA hands on its key and stays"
+                "{flag} cannot be used in a first split, in which every D-TA distributes its key and remains a member"
             ))
-            .remedy_is("split without it; a second split can remove a member"));
+            .remedy_is("run the first key split without this flag; a second split can then remove a member"));
         }
     }
 
@@ -438,8 +439,10 @@ fn check_flags(args: &SplitArgs, old: &Config) -> Result {
         .iter()
         .find(|name| change.remove.contains(name))
     {
-        return Err(usage(format!("{name} cannot both deal and be removed"))
-            .remedy_is("let it deal now, and remove it with a second split"));
+        return Err(
+            usage(format!("{name} cannot both be a dealer and be removed"))
+                .remedy_is("keep the member as a dealer now, and remove it in a second key split"),
+        );
     }
 
     match &args.server_share {
@@ -447,7 +450,7 @@ fn check_flags(args: &SplitArgs, old: &Config) -> Result {
             refused(format!("{} is not the server share of the key that the configuration pins", path.display()))
                 .remedy_is("use the configuration and the server share that your servers use")
         }),
-        None if is_first && !args.new => Err(usage("a first split needs --server-share or --new")
+        None if is_first && !args.new => Err(usage("the first key split requires --server-share or --new")
             .remedy_is("pass the server share that your servers use, or --new if no device is enrolled under this key")),
         None => Ok(()),
     }
@@ -462,8 +465,8 @@ fn key_in_use(config: &Config) -> Result<KeyPin> {
     }
     if config.together.names().next().is_some() {
         return Err(
-            usage("a configuration with [together] cannot be split").remedy_is(
-                "finish the rotation first, or split a second file that pins only the new keys",
+            usage("the key cannot be split while the configuration has a [together] table").remedy_is(
+                "finish the key rotation first, or run the split with a second configuration file that pins only the new keys",
             ),
         );
     }
@@ -490,7 +493,7 @@ fn only_key(dta: &DtaPins) -> Result<(KeyVersion, KeyPin)> {
     match Vec::from_iter(&dta.keys)[..] {
         [(key, pin)] => Ok((*key, *pin)),
         ref keys => Err(usage(format!(
-            "the configuration pins {} keys of D-TA {}, but a split takes one",
+            "the configuration pins {} keys of D-TA {}, but a key split requires exactly one",
             keys.len(),
             dta.name
         ))

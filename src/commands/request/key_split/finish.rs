@@ -24,8 +24,8 @@ use crate::commands::request::failure;
 /// A server that fetches only permits may ask just once a day.
 const IN_USE_SECONDS: u64 = 86_400;
 
-const MANUAL_FINISH_REMEDY: &str = "put customer.toml.split back, or renew the parts with `dta request split --restart` and finish \
-    that. Each operator can also wipe the old keys with `dta customer retire NAME KEY --force`";
+const MANUAL_FINISH_REMEDY: &str = "restore customer.toml.split, or renew the threshold shares with `dta request split --restart` and finish that \
+    split. Each operator can also wipe the old keys with `dta customer retire NAME KEY --force`";
 
 /// A split that has given every member its threshold share, and whose old keys are still to be wiped.
 pub(super) struct UnfinishedSplit {
@@ -65,7 +65,7 @@ impl UnfinishedSplit {
             None if is_group => recall_split(&members.client).await?,
             None => {
                 return Err(conflict(
-                    "no split has given all members their parts: the configuration has no [group]",
+                    "the configuration has no [group], so no key split has delivered threshold shares to all members yet",
                 )
                 .remedy_is(
                     "run `dta request split` first, or pass --config with the file that it wrote",
@@ -93,7 +93,7 @@ impl UnfinishedSplit {
                     old: *old,
                 })),
                 Err(_) => args.print_progress(&format!(
-                    "{dta} does not say when its old keys were last asked for"
+                    "{dta} does not report when its old keys were last used"
                 )),
             }
         }
@@ -115,8 +115,8 @@ impl WipedKey {
         let dta = &self.dta;
         let key = self.old.key;
         match self.old.last_asked.and_then(Timestamp::from_unix_seconds) {
-            Some(time) => format!("{dta}: the old key {key} was last asked for at {time}"),
-            None => format!("{dta}: the old key {key} was not asked for in the last 32 days"),
+            Some(time) => format!("{dta}: the old key {key} was last used at {time}"),
+            None => format!("{dta}: the old key {key} was not used in the last 32 days"),
         }
     }
 
@@ -128,8 +128,8 @@ impl WipedKey {
 }
 
 fn confirm_wipe(wiped: &[WipedKey]) -> Result {
-    let warning = "an old key is still in use, unless all your servers have got the new file since then; one with the old \
-        file stops working at the finish";
+    let warning = "an old key was used recently, so some of your servers may still have the old configuration. Such a server \
+        stops working once the key split is finished";
     terminal_io::print_diagnostic("warning: ", warning);
     if is_interactive() {
         // The lines above are on standard output, which may be a file.
@@ -139,14 +139,14 @@ fn confirm_wipe(wiped: &[WipedKey]) -> Result {
         let keys = Vec::from_iter(keys).join(", ");
         terminal_io::print_diagnostic(
             "",
-            &format!("Every member wipes its old keys for good, among them {keys}."),
+            &format!("Every member wipes its old keys permanently, including {keys}."),
         );
     }
 
     match !is_interactive() || terminal_io::ask_yes("Wipe the old keys?")? {
         true => Ok(()),
         false => Err(conflict("the split is not finished, and nothing was wiped")
-            .remedy_is("give the new file to all your servers, reload them, and run this again")),
+            .remedy_is("deploy the new configuration file to all your servers, reload them, and run this again")),
     }
 }
 
@@ -159,7 +159,9 @@ async fn recall_split(
     let mut readies = Vec::new();
     for (_, recalled) in recall(client).await {
         let recalled = recalled.map_err(|error| {
-            error.context("the split's journal is missing, and a member cannot stand in for it")
+            error.context(
+                "the split's journal is missing, and its contents cannot be fetched from a member",
+            )
         })?;
         orders.extend(recalled.order);
         readies.push(recalled.ready);
@@ -169,7 +171,7 @@ async fn recall_split(
         .into_iter()
         .find(|order| readies.iter().all(|ready| ready.split == order.hash()));
     let order = order.ok_or_else(|| {
-        conflict("the split's journal is missing, and no member has its order")
+        conflict("the split's journal is missing, and no member has the split proposal")
             .remedy_is(MANUAL_FINISH_REMEDY)
     })?;
 
@@ -204,12 +206,14 @@ async fn recall_at(client: &Client, dta: &str) -> Result<SplitRecallReply> {
         |error| match error.problem().map(|problem| problem.kind()) {
             // An earlier release knows only the rounds.
             Some(ProblemType::Malformed) => {
-                let shown = conflict(format!("D-TA {dta} is of an earlier release"));
+                let shown = conflict(format!("D-TA {dta} runs an earlier release"));
                 failure::FailureDetails::from_call(&error)
                     .attach(shown.remedy_is(MANUAL_FINISH_REMEDY))
             }
             Some(ProblemType::Conflict) => {
-                let shown = refused(format!("D-TA {dta} does not serve its pinned part"));
+                let shown = refused(format!(
+                    "D-TA {dta} does not serve its pinned threshold share"
+                ));
                 failure::FailureDetails::from_call(&error).attach(shown.remedy_is(RENEW_REMEDY))
             }
             _ => failure::client(error),
@@ -223,7 +227,7 @@ async fn recall_at(client: &Client, dta: &str) -> Result<SplitRecallReply> {
             Ok(*recalled)
         }
         _ => Err(refused(format!(
-            "the check `answer` failed for D-TA {dta}: it is not about its pinned part"
+            "the check `answer` failed for D-TA {dta}: its reply does not refer to its pinned threshold share"
         ))
         .remedy_is(RENEW_REMEDY)),
     }

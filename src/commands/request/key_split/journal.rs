@@ -77,7 +77,9 @@ impl SplitJournal {
                 .iter()
                 .map(|line| format!("       {line}")),
         );
-        lines.push("Read these words to each operator, who runs `dta customer join`.".to_owned());
+        lines.push(
+            "Read this fingerprint to each operator, who runs `dta customer join`.".to_owned(),
+        );
         lines
     }
 
@@ -131,9 +133,10 @@ impl SplitJournal {
         }
 
         Err(
-            conflict("the configuration does not pin the parts of the last split").remedy_is(
-                "put back the file that the split wrote, or begin a new split from this one",
-            ),
+            conflict("the configuration does not pin the threshold shares of the last split")
+                .remedy_is(
+                    "restore the configuration file that the key split wrote, or begin a new split from the current file",
+                ),
         )
     }
 }
@@ -157,7 +160,7 @@ impl SplitFiles {
         let lock = File::open(directory_of(config).join(".")).map_err(failed)?;
         lock.try_lock().map_err(|_| {
             conflict(format!(
-                "another `dta request split` is running beside {}",
+                "another `dta request split` is running in the directory of {}",
                 config.display()
             ))
             .remedy_is("wait for it, or stop it")
@@ -203,14 +206,15 @@ impl SplitFiles {
             .and_then(
                 |journal| match journal.names.len() == journal.order.members.len() {
                     true => Ok(journal),
-                    false => Err("it has not one name for each member".to_owned()),
+                    false => Err("it does not have exactly one name for each member".to_owned()),
                 },
             );
 
         journal.map(Some).map_err(|cause| {
             failed(format!("{} is damaged", path.display()))
                 .because(cause)
-                .remedy_is("begin a new split with --restart; its finish also wipes what this one would have")
+                .remedy_is("begin a new split with --restart; finishing the new split also wipes the keys that the damaged \
+                    split would have replaced")
         })
     }
 

@@ -25,12 +25,14 @@ use self::rounds::{ConfiguredMembers, SplitCoordinator};
 use super::json_errors::print_json;
 use super::run_blocking;
 
-/// Spread your key over a group of D-TAs, so that any t parties serve. Devices and the server share stay valid.
+/// Split your master key across a group of D-TAs, so that any threshold number of parties can serve your requests.
+/// Devices and the server share stay valid.
 ///
-/// It prints 24 words. Read them to each member's operator, who runs `dta customer join`. It then waits for them, and
-/// rewrites the configuration. Give the new file to your servers, and run it again with --finish.
+/// It prints a fingerprint of 24 words. Read it to each member's operator, who runs `dta customer join`. The command
+/// then waits for the operators, and rewrites the configuration. Deploy the new file to your servers, and run the
+/// command again with --finish.
 ///
-/// Without options it renews the parts of a group, or resumes a split that was interrupted.
+/// Without options it renews the threshold shares of a group, or resumes a split that was interrupted.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta request split --threshold 2 --new\n  \
@@ -45,17 +47,18 @@ pub(crate) struct SplitArgs {
     config: Option<PathBuf>,
     #[command(flatten)]
     wish: GroupChangeArgs,
-    /// No device is enrolled under this key yet. A first split needs this or --server-share.
+    /// Confirm that no device is enrolled under this key yet. The first key split requires this flag or --server-share.
     #[arg(long, conflicts_with = "server_share")]
     new: bool,
-    /// The server share that your servers use. It proves that the configuration pins the key of your devices.
+    /// The server share that your servers use. It proves that the configuration pins the key under which your devices
+    /// are enrolled.
     #[arg(long, value_name = "FILE")]
     server_share: Option<PathBuf>,
     /// Begin a new split, even if the last one is under way or not finished.
     #[arg(long)]
     restart: bool,
     /// Have every member wipe its keys from before the last split. The old configuration then stops working. At a
-    /// terminal, it asks first if one of them was used in the last 24 hours.
+    /// terminal, it asks first if one of those keys was used in the last 24 hours.
     #[arg(long, conflicts_with_all = ["GroupChangeArgs", "new", "server_share", "restart"])]
     finish: bool,
     /// Sync the revocations even if there are more than 25,000.
@@ -69,20 +72,22 @@ pub(crate) struct SplitArgs {
 /// How the group is to change.
 #[derive(Debug, Default, PartialEq, clap::Args)]
 struct GroupChangeArgs {
-    /// How many parties are needed, at least 2. That many can impersonate your users [default: as now; a first
-    /// split asks at a terminal].
+    /// How many parties are needed, at least 2. That many parties together can impersonate your users [default: the
+    /// current threshold; a first split asks at a terminal].
     #[arg(long, value_name = "NUMBER")]
     threshold: Option<u8>,
-    /// Add a party: its operator's answer, or its `[[dta]]` section; may be repeated.
+    /// Add a party to the group. The file contains the D-TA's answer from `dta customer accept`, or its `[[dta]]`
+    /// section; may be repeated.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     add: Vec<PathBuf>,
-    /// Add another machine to the party of D-TA NAME; may be repeated.
+    /// Add a redundant machine that holds the same threshold share as D-TA NAME; may be repeated.
     #[arg(long, value_name = "NAME=FILE", value_parser = parse_name_and_file)]
     second: Vec<(String, PathBuf)>,
-    /// Leave this member out; may be repeated.
+    /// Remove this member from the group; may be repeated.
     #[arg(long, value_name = "NAME")]
     remove: Vec<String>,
-    /// A member that hands on its part, and so needs its holders; repeat for each [default: the first t parties].
+    /// A member that redistributes its threshold share, which its holders must approve; repeat for each [default: the
+    /// first t parties].
     #[arg(long, value_name = "NAME")]
     dealer: Vec<String>,
 }
@@ -126,7 +131,7 @@ async fn split(args: &SplitArgs, files: &SplitFiles) -> Result {
     }
 
     let next = format!(
-        "Wrote {}. Give it to your servers, and reload them. Until `dta request split --finish`, {} works too.",
+        "Wrote {}. Deploy it to your servers, and reload them. Until you run `dta request split --finish`, {} also remains valid.",
         cli_support::customer_config(args.config.as_deref()).display(),
         files.old_config_path().display()
     );
@@ -154,8 +159,8 @@ async fn begin_or_resume(args: &SplitArgs, files: &SplitFiles) -> Result<SplitJo
     }
 
     Err(
-        conflict("a split with other members or another threshold is under way").remedy_is(
-            "run `dta request split` without options to resume it, or pass --restart to give it up",
+        conflict("a key split with different members or a different threshold is in progress").remedy_is(
+            "run `dta request split` without options to resume it, or pass --restart to abandon it",
         ),
     )
 }
@@ -181,7 +186,7 @@ async fn begin(
         && last.as_ref().is_some_and(|last| !last.is_finished)
     {
         return Err(conflict("the last split has written the configuration, but is not finished")
-            .remedy_is("run `dta request split --finish`; to renew the parts all the same, pass --restart"));
+            .remedy_is("run `dta request split --finish`; to renew the threshold shares anyway, pass --restart"));
     }
 
     let journal = SplitJournal {

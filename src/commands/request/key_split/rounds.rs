@@ -25,11 +25,11 @@ use crate::commands::request::{failure, revoke};
 /// How long to wait before asking a member again.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-const RESTART_REMEDY: &str = "the old group still serves. Either side may be at fault: ask both operators, then begin \
-    anew with `dta request split --restart` and the same options";
+const RESTART_REMEDY: &str = "the old group is still in service. Either side may be at fault: ask both operators, then start again with `dta \
+    request split --restart` and the same options";
 
-pub(super) const RENEW_REMEDY: &str = "run `dta request key` to see who serves its part; if a member has lost it, renew the parts \
-    with `dta request split --restart`";
+pub(super) const RENEW_REMEDY: &str = "run `dta request key` to see which members have their threshold share; if a member has lost its share, renew the \
+    shares with `dta request split --restart`";
 
 /// The outcome of asking once, or whom the split waits for, and why.
 type RoundAttempt<T> = Result<Result<T, Vec<(String, String)>>>;
@@ -235,11 +235,11 @@ impl<'a> SplitCoordinator<'a> {
             }
             if synced.unnamed > 0 {
                 let what = format!(
-                    "D-TA {dta} has {} without identities, which the others may lack",
+                    "D-TA {dta} cannot list the identities for {}, which may therefore be missing at the other D-TAs",
                     pluralise(synced.unnamed, "revocation")
                 );
                 return Err(conflict(what).remedy_is(
-                    "it was restored from a backup: revoke those devices again from your own records, then run this again",
+                    "the D-TA was restored from a backup: revoke those devices again from your own records, then run this again",
                 ));
             }
         }
@@ -319,7 +319,7 @@ impl<'a> SplitCoordinator<'a> {
         for (name, reply) in names.into_iter().zip(replies) {
             let unexpected_answer = || {
                 refused(format!(
-                    "the check `answer` failed for D-TA {name}: it is not what this round asks for"
+                    "the check `answer` failed for D-TA {name}: its reply does not belong to this round"
                 ))
             };
             match reply
@@ -403,7 +403,7 @@ fn describe_awaited(awaited: SplitWaitReason) -> &'static str {
     match awaited {
         SplitWaitReason::Operator => "its operator must run `dta customer join`",
         SplitWaitReason::Holders => "its holders must sign",
-        SplitWaitReason::Backup => "its operator must make a backup",
+        SplitWaitReason::Backup => "its operator must create a backup",
     }
 }
 

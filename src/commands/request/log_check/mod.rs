@@ -1,7 +1,7 @@
 //! `dta request log`: has each D-TA prove its log, and compares that log with the customer's notes.
 
+mod reconcile;
 mod saved_state;
-mod statement;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -17,22 +17,22 @@ use client::{
 };
 use serde_json::json;
 
+use self::reconcile::CustomerLogStatement;
 use self::saved_state::{DeclaredKeys, LogCheckProgress, LogProgressFile};
-use self::statement::CustomerLogStatement;
 use super::json_errors::print_json;
 use super::{DtaSelectionArgs, connect, failure, run_blocking};
 
 /// How far back a first run reads, unless a key was declared earlier.
 const FIRST_RUN_DAYS: u64 = 7;
 const DECLARE_REMEDY: &str =
-    "once only clients that keep notes use it, run `dta request log --declare`";
-const ALARM_REMEDY: &str = "if another machine of yours has made them, pass its directory with --seen-dir. Otherwise \
-    have every D-TA's operators revoke that key now. Then put a new key into customer.toml, and pass --declare --acknowledge";
+    "once every client that uses this key records its requests, run `dta request log --declare`";
+const ALARM_REMEDY: &str = "if another machine of yours made these requests, pass its directory with --seen-dir. Otherwise have every D-TA's \
+    operators revoke that key now. Then put a new key into customer.toml, and pass --declare --acknowledge";
 
 /// Check each D-TA's audit log: that nothing was rewritten, and that nobody else has used your signing keys.
 ///
-/// It goes on where the last run has ended, and prints what was issued and what operators have changed. It exits with 4
-/// for a rewritten log, and for a request that you have not noted, until you acknowledge that request.
+/// It continues where the last run ended, and prints what was issued and what operators have changed. It exits with 4
+/// if a log was rewritten, or contains an unacknowledged request that is not in your request records.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta request log --declare\n  dta request log --since 2027-03-01"
@@ -40,23 +40,24 @@ const ALARM_REMEDY: &str = "if another machine of yours has made them, pass its 
 pub(crate) struct LogCheckArgs {
     #[command(flatten)]
     target: DtaSelectionArgs,
-    /// From now on, only clients that keep notes use this signing key [default: the key in customer.toml]. Write
-    /// --declare=KEYID if it begins with a hyphen.
+    /// Declare that every client with this signing key records its requests, so that any other request raises an alarm
+    /// [default: the key in customer.toml]. Write --declare=KEYID if the id begins with a hyphen.
     #[arg(long, value_name = "KEYID", num_args = 0..=1, allow_hyphen_values = false)]
     declare: Option<Option<String>>,
-    /// Exit with 1 if the key in customer.toml is not declared, because a copy of it would then raise no alarm.
+    /// Exit with 1 if the key in customer.toml was not registered with --declare. Use of a stolen key raises an alarm
+    /// only if the key is declared.
     #[arg(long)]
     require_declared: bool,
     /// The seen_dir of another machine or program that uses your keys; repeat for several. It is only read.
     #[arg(long = "seen-dir", value_name = "DIR")]
     seen_dirs: Vec<PathBuf>,
-    /// Read again from this day or time in UTC. The next run still goes on where the last one has ended.
+    /// Read again from this day or time in UTC. The next run still continues where the last one ended.
     #[arg(long, value_name = "TIME", value_parser = parse_since, conflicts_with = "acknowledge")]
     since: Option<Timestamp>,
-    /// Stop after this day, or at this time in UTC, such as that at which the other directories were copied.
+    /// Stop after this day, or at this time in UTC, for example the time when the other directories were copied.
     #[arg(long, value_name = "TIME", value_parser = parse_until)]
     until: Option<Timestamp>,
-    /// End the alarm for the unknown requests that earlier runs have shown.
+    /// Clear the alarm for the unknown requests that earlier runs have shown.
     #[arg(long)]
     acknowledge: bool,
 }
@@ -70,16 +71,19 @@ pub(super) fn run(args: &LogCheckArgs) -> Result {
     let config = Config::load(path).map_err(failure::from_config_error)?;
     let own = config.seen_dir.clone();
     if let Some(missing) = args.seen_dirs.iter().find(|directory| !directory.is_dir()) {
-        let what = format!("--seen-dir: {} is no directory", missing.display());
-        return Err(usage(what)
-            .remedy_is("without its notes, that machine's requests would look like a thief's"));
+        let what = format!("--seen-dir: {} is not a directory", missing.display());
+        return Err(usage(what).remedy_is(
+            "without its request records, that machine's requests would look like an attacker's",
+        ));
     }
 
     let client = connect::connect(config, path)?;
     if let Some(keyid) = &args.declare {
         if connect::find_local_login(path).is_some() {
-            return Err(usage("the login compares the log with its notes by itself")
-                .remedy_is("see `dta status LOGIN`"));
+            return Err(usage(
+                "the login service compares the log with its request records automatically",
+            )
+            .remedy_is("see `dta status LOGIN`"));
         }
         let keyid = keyid.clone().or(client.keyid());
         let keyid = keyid.ok_or_else(|| failure::client(client::ClientError::NoKey))?;
@@ -126,7 +130,9 @@ pub(super) fn run(args: &LogCheckArgs) -> Result {
         return reported;
     };
 
-    let what = format!("the signing key {keyid} is not declared, so a copy of it raises no alarm");
+    let what = format!(
+        "the signing key {keyid} was not registered with --declare, so no alarm is raised if somebody uses a stolen copy"
+    );
     if args.require_declared && reported.is_ok() {
         return Err(failed(what).remedy_is(DECLARE_REMEDY));
     }
@@ -159,7 +165,10 @@ impl CustomerLogChecker<'_> {
             if let Some(alarm) =
                 open.and_then(|open| alarm_message(dta, &open.unknown, open.unlisted))
             {
-                let what = format!("{alarm}; about later ones it {}", error_chain(&error));
+                let what = format!(
+                    "{alarm}. There may be later requests too, but this check {}",
+                    error_chain(&error)
+                );
                 return Err(refused(what).remedy_is(ALARM_REMEDY));
             }
         }
@@ -175,8 +184,8 @@ impl CustomerLogChecker<'_> {
                 .map_err(unreadable_log_error)?
             {
                 let text = format!(
-                    "the checkpoints in {} are left out, because the new log of {dta} was not accepted there; have its \
-                     own machine run `dta request log` too",
+                    "the checkpoints in {} are ignored, because the new log of {dta} was not accepted there; also \
+                     run `dta request log` on the machine that owns that directory",
                     other.display()
                 );
                 cli_support::terminal_io::print_diagnostic("warning: ", &text);
@@ -227,7 +236,7 @@ impl CustomerLogChecker<'_> {
             None => None,
         };
         if to.is_some_and(|to| to < from) {
-            let what = format!("--until lies before entry {from}, where this run would begin");
+            let what = format!("--until is before entry {from}, where this run would begin");
             return Err(usage(what).remedy_is("pass --since too, or a later time"));
         }
 
@@ -319,7 +328,7 @@ fn unreadable_log_error(error: client::ClientError) -> Error {
         "cannot tell, because its log cannot be read: {}",
         error.why_unread()
     ));
-    let remedy = "`dta request key` checks the D-TA; the next run reads what this one has missed";
+    let remedy = "check the D-TA with `dta request key`; the next run reads the entries that this run missed";
     failure::FailureDetails::from_call(&error).attach(why.remedy_is(remedy))
 }
 
@@ -361,7 +370,7 @@ fn alarm_message(dta: &str, unknown: &[LoggedRequest], unlisted: u64) -> Option<
     let keys = Vec::from_iter(keys).join(", ");
     (count > 0).then(|| {
         format!(
-            "D-TA {dta} has served {} that you have not noted, under the signing key {keys}",
+            "D-TA {dta} has served {} that you have not recorded, with the signing key {keys}",
             pluralise(count, "request")
         )
     })

@@ -52,7 +52,7 @@ impl DeclaredKeys {
     pub(super) fn add(directory: &Path, keyid: &str) -> Result {
         if !is_keyid(keyid) {
             return Err(usage(format!("{keyid:?} is not a key id"))
-                .remedy_is("`dta request key` prints it, as the signing key"));
+                .remedy_is("`dta request key` prints the key id on its `signing key` line"));
         }
 
         let mut all = Self::read(&[directory.to_owned()])?.0;
@@ -63,7 +63,7 @@ impl DeclaredKeys {
         let text = String::from_iter(all.iter().map(line));
 
         low_level::create_directories(directory, NewFileOwner::DirectoryOwner)
-            .map_err(|error| failed(format!("cannot make {}: {error}", directory.display())))?;
+            .map_err(|error| failed(format!("cannot create {}: {error}", directory.display())))?;
         Ok(
             DraftFile::for_directory_owner(&directory.join(DECLARED_KEYS_FILE), text.as_bytes())?
                 .replace()?,
@@ -131,7 +131,7 @@ impl LogProgressFile {
         }
         serde_json::from_slice(&files::read(&self.0, MAX_FILE_LEN)?).map_err(|error| {
             failed(format!("{} is damaged: {error}", self.0.display()))
-                .remedy_is("move it away. The next run then reads the log again")
+                .remedy_is("move the file elsewhere. The next run then reads the log again")
         })
     }
 

@@ -58,7 +58,7 @@ fn each_kind_of_misuse_heads_the_report_of_its_quarter() {
         (
             Misuse::FurtherKey,
             "signing-key",
-            "with the roles enrol, permit; ordered by signing key BhJw",
+            "with the roles enrol, permit; requested by signing key BhJw",
         ),
     ] {
         let directory = tempfile::tempdir().unwrap();

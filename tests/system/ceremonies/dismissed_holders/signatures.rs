@@ -15,8 +15,8 @@ use crate::common::process::CommandOutput;
 use crate::common::shell_commands::{assert_contains, shell};
 use crate::reshares::reshare_two_hsms::started_hsm;
 
-const NOT_CHECKED: &str = "warning: no share of yours was found";
-const NOT_IN_CHAIN: &str = "the request's manifests do not have the set of your share";
+const NOT_CHECKED: &str = "warning: your share was not found";
+const NOT_IN_CHAIN: &str = "the request's manifests do not include the holder set of your share";
 const MAY_BE_FORGED: &str = "otherwise do not answer, and call the other holders";
 
 /// The machine of holder 1, who has stayed in a reshare. It has her key and no checkpoint file. Her shares are in the
@@ -92,7 +92,7 @@ impl<'a> HolderLaptop<'a> {
 
             let printed = self.answer("false", &["old", share], "").failed(4);
             assert_contains(&printed, &format!("{NOT_IN_CHAIN} ./papers/{share}.share"));
-            assert_contains(&printed, "pass your current one with --share");
+            assert_contains(&printed, "pass your current share with --share");
             assert_contains(&printed, MAY_BE_FORGED);
         }
         assert!(!self.has_a_record_of_the_d_ta());
@@ -110,7 +110,8 @@ impl<'a> HolderLaptop<'a> {
 
         let answered = self.answer("true", &["old", "pin"], "");
         assert!(
-            !answered.stderr.contains("o share of yours"),
+            !answered.stderr.contains(NOT_CHECKED)
+                && !answered.stderr.contains("No share of yours"),
             "{answered:?}"
         );
         assert!(self.has_a_record_of_the_d_ta());

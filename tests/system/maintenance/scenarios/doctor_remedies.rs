@@ -50,7 +50,9 @@ impl LossScenario {
             self.drill_unlock_set();
         } else if asks("to `other_hsm_sockets`") {
             self.attach_spare();
-        } else if what.starts_with("the spare HSM") && asks("If it has lost its keys, remove it") {
+        } else if what.starts_with("the spare HSM")
+            && asks("If the HSM has lost its keys, remove it")
+        {
             self.remove_spare();
         } else if asks("Reshare now")
             || asks("reshare to more holders")
@@ -58,7 +60,7 @@ impl LossScenario {
         {
             self.reshare(2);
         } else if asks("`dta hsm reclaim`") {
-            // The holders have answered the other machine (docs/guide/site/practice.md).
+            // The holders have answered the other machine (docs/reference/operations/troubleshooting.md).
             self.run("dta hsm reclaim --root . --yes; rm ../*.holder.seen*");
         } else if asks("make room on the token") {
             self.run("rm ../full");

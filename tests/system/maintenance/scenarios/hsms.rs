@@ -114,7 +114,10 @@ fn the_machine_is_lost_after_an_hsm_was_added_and_before_the_next_copy() {
         .east
         .sh(&format!("{restore} --root . --yes"))
         .failed(WAITING);
-    assert_output_contains(warned, "move their files NAME.holder.seen* aside");
+    assert_output_contains(
+        warned,
+        "move their checkpoint files (NAME.holder.seen*) aside",
+    );
     scenario.run("rm ../*.holder.seen*");
     scenario.restore(&restore);
     assert_eq!((scenario.customers(), scenario.hsms().len()), (before, 1));
@@ -133,7 +136,7 @@ fn the_state_goes_back_to_before_a_removal_only_with_a_new_log() {
         .east
         .sh(&format!("{restore} --root . --yes"))
         .failed(6);
-    assert_output_contains(&refusal, "was destroyed, so that log cannot go on");
+    assert_output_contains(&refusal, "was destroyed, so that log cannot be continued");
 
     scenario.run(&format!("rm etc/dta/{SECOND}/pin"));
     scenario.restore(&format!("{restore} --log-is-lost"));
@@ -163,7 +166,7 @@ fn machine_and_hsm_are_lost_after_a_reshare_and_before_the_hsms_next_backup() {
     let check = format!("dta restore ../away/east --check --backup {earlier}");
     assert_output_contains(
         scenario.east.sh(&check).failed(4),
-        "opens only with an HSM that still has the seal key of epoch 1",
+        "Decrypting it requires an HSM that still has the seal key of epoch 1",
     );
     scenario.run(&format!("{check} --accept-older; rm ../*.holder.seen*"));
     scenario.restore(&format!("{RESTORE_FROM_OFF_SITE} --backup {earlier}"));

@@ -74,7 +74,7 @@ impl LossScenario {
         if fs::remove_file(self.east.root.join("etc/dta/east/hsm.env")).is_ok() {
             let forgetful = format!("SOFTHSM2_CONF=/nowhere {restore} --root . --yes");
             let printed = self.east.sh(&forgetful).stderr;
-            assert_output_contains(&printed, "put your kept copy back");
+            assert_output_contains(&printed, "restore your own copy");
             assert_output_contains(&printed, "east/hsm.env");
             self.run("cp -a ../safe/. .");
         }
@@ -190,6 +190,6 @@ impl LossScenario {
 
         assert_output_contains(self.east.sh(&command).failed(WAITING), "not running yet");
         self.start_services();
-        assert_output_contains(self.run(&command), "is back, and unlocked");
+        assert_output_contains(self.run(&command), "is restored and unlocked");
     }
 }

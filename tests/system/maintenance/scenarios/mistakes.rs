@@ -107,7 +107,7 @@ impl LossScenario {
         let mut terminal = Pty::start(place, &line);
 
         // The last customer is in no copy yet.
-        terminal.answer("Reshare all the same?", "y");
+        terminal.answer("Reshare anyway?", "y");
         for (prompt, answer) in &dialogue[..last] {
             terminal.answer(prompt, answer);
         }

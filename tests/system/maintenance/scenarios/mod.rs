@@ -141,7 +141,7 @@ impl LossScenario {
         ));
 
         let found = format!(
-            "dta found east --root . --public-authority localhost:{} --softhsm --self-signed --yes --out dealt-1 \
+            "dta init east --root . --public-authority localhost:{} --softhsm --self-signed --yes --out dealt-1 \
              --m 2 {roster} {}",
             free_port(),
             keys(&people)

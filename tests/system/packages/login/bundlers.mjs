@@ -13,7 +13,7 @@ async function logsInAt(site) {
   const page = await browser.newPage();
   await page.goto(site.resolvedUrls.local[0] + link.hash);
   await press(page, 'Enrol', '4711', /now a device/);
-  await press(page, 'Log in', '4711', /logged in as alice/);
+  await press(page, 'Sign in', '4711', /signed in as alice/);
 }
 
 const html = readFileSync('example/index.html', 'utf8').replace(/<script type="importmap">.*/, '');

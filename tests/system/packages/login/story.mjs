@@ -53,20 +53,20 @@ async function aPersonEnrolsLogsInIsLockedAndRevokes(browser, link) {
   await press(page, 'Enrol', '4711', /open the link/);
   await page.evaluate((hash) => (location.hash = hash), link.hash);
   await press(page, 'Enrol', '4711', /now a device of alice@example.com/);
-  await press(page, 'Log in', '4712', /Tries left: 2/);
-  await press(page, 'Log in', '4711', /logged in as alice@example.com/);
+  await press(page, 'Sign in', '4712', /Attempts left: 2/);
+  await press(page, 'Sign in', '4711', /signed in as alice@example.com/);
   await noteWhatItKnows(page, sent);
 
   // Two logins at once take turns, so that neither finds the last try in use.
   const steps = ['permit', 'challenge', 'verify'];
   assert.deepEqual(await page.evaluate(logInTwiceAtOnce, '4711'), [...steps, ...steps]);
 
-  await press(page, 'Log in', '1111', /Tries left: 2/);
-  await press(page, 'Log in', '2222', /Tries left: 1/);
-  await press(page, 'Log in', '3333', /now locked/);
+  await press(page, 'Sign in', '1111', /Attempts left: 2/);
+  await press(page, 'Sign in', '2222', /Attempts left: 1/);
+  await press(page, 'Sign in', '3333', /now locked/);
 
   await press(page, 'Enrol', '87654321', /now a device/);
-  await press(page, 'Log in', '87654321', /logged in/);
+  await press(page, 'Sign in', '87654321', /signed in/);
   const { identity } = sent.findLast((request) => request.url().endsWith('/permit')).postDataJSON();
   await press(page, 'Revoke', undefined, /is revoked/);
   await assert.rejects(sender(link)('permit', { identity }), { reason: 'unknown-device' });
@@ -93,14 +93,14 @@ async function aNewKeyDeletesNoDeviceAndPersistenceStopsNoEnrolment(browser, lin
   let [refused] = await identities();
   const refusal = { status: 403, json: { reason: 'key-changed' } };
   await page.route('**/permit', (route) => (route.request().postDataJSON().identity === refused ? route.fulfill(refusal) : route.continue()));
-  await press(page, 'Log in', '4711', /has a new key/);
+  await press(page, 'Sign in', '4711', /has a new key/);
   await press(page, 'Enrol', '4711', /now a device/);
   assert.equal(await page.evaluate(() => self.answers.length), 0);
 
   // On a later visit, the page finds the device that works, even if that is not the first.
   [refused] = await identities();
   await page.reload();
-  await press(page, 'Log in', '4711', /logged in/);
+  await press(page, 'Sign in', '4711', /signed in/);
   assert.equal((await identities()).length, 2);
 }
 

@@ -381,7 +381,7 @@ fn a_server_share_is_given_sealed_only_unless_the_policy_says_otherwise() {
     let (kind, detail, _) =
         DecisionFixture::new(StateFixture::new()).refusal(ApiCall::ServerShare, "{}");
     let expected =
-        "the customer's policy requires sealed replies for server-share: set `recipient`";
+        "the customer's policy requires encrypted replies for server-share: set `recipient`";
     assert_eq!(
         (kind, detail.as_str()),
         (ProblemType::RecipientRequired, expected)
@@ -404,7 +404,7 @@ fn a_recipient_that_everybody_could_open_for_is_refused() {
     let body = format!(r#"{{"recipient":"{}"}}"#, "00".repeat(32));
     let (kind, detail, _) = open.refusal(ApiCall::ServerShare, &body);
     let expected =
-        "field `recipient`: cannot seal to this key because it is a point of small order";
+        "field `recipient`: cannot encrypt to this key because it is a point of small order";
     assert_eq!((kind, detail.as_str()), (ProblemType::Malformed, expected));
 }
 

@@ -17,7 +17,7 @@ fn permits_are_given_for_the_days_of_the_policy_and_in_bounded_numbers() {
     assert_eq!((identities.len(), days), (2, 2));
 
     let (kind, detail, event) = open.refusal(ApiCall::TimePermits, &permits(1, "2026-11-22", 1));
-    let expected = "permits are available for 2026-11-20 to 2026-11-21 (UTC)";
+    let expected = "time permits are available for 2026-11-20 to 2026-11-21 (UTC)";
     assert_eq!((kind, detail.as_str()), (ProblemType::WrongDay, expected));
     let AuditEvent::Refused { request, .. } = event else {
         panic!("{event:?}")
@@ -93,7 +93,7 @@ fn a_wider_window_and_a_smaller_batch_of_the_policy_hold() {
     let open = DecisionFixture::new(fixture);
     open.issued(ApiCall::TimePermits, &permits(1, "2026-11-20", 31));
     let (kind, detail, _) = open.refusal(ApiCall::TimePermits, &permits(32, "2026-11-20", 1));
-    let expected = "32 permits requested; the limit is 31 per request";
+    let expected = "32 time permits requested; the limit is 31 per request";
     assert_eq!((kind, detail.as_str()), (ProblemType::TooLarge, expected));
 }
 

@@ -164,13 +164,13 @@ fn a_confirmation_of_another_proposal_or_by_another_key_does_not_count() {
     let error = fixture.reshare.confirm(&first).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "this answer is not for the open proposal"
+        "this holder's answer belongs to a different reshare from the open reshare"
     );
     fixture.reshare = before;
     let mut forged = fixture.confirmation_of(2);
     forged.signature = first.signature;
     let error = fixture.reshare.confirm(&forged).unwrap_err();
-    assert_eq!(error.to_string(), "this answer is not signed by new-2");
+    assert_eq!(error.to_string(), "this answer file is not signed by new-2");
     assert_eq!(fixture.reshare.missing().unwrap().confirmations.len(), 2);
 }
 
@@ -269,7 +269,9 @@ fn a_marked_id_must_pin_the_proposal_and_an_earlier_authoritys_unmarked_id_need_
     let error = examined_with(foreign).unwrap_err();
     assert_eq!(
         error.to_string(),
-        format!("the manifest that begins epoch 2 is not the one that set {foreign} was dealt for")
+        format!(
+            "holder set {foreign} was created for a different manifest from the first manifest of epoch 2"
+        )
     );
     assert!(error.remedy().unwrap().starts_with("do not sign"));
 }
@@ -338,7 +340,7 @@ fn a_new_domain_set_needs_the_word_of_all_its_holders_and_its_shares_give_the_ke
     let mut forged = words[0].clone();
     forged.signature = words[1].signature;
     let error = fixture.reshare.confirm_domain(&forged).unwrap_err();
-    assert_eq!(error.to_string(), "this answer is not signed by dora");
+    assert_eq!(error.to_string(), "this answer file is not signed by dora");
     for word in &words {
         assert!(fixture.reshare.confirm_domain(word).unwrap().is_new);
         assert!(!fixture.reshare.confirm_domain(word).unwrap().is_new);
@@ -351,7 +353,10 @@ fn a_new_domain_set_needs_the_word_of_all_its_holders_and_its_shares_give_the_ke
     // If the next plan has no `[domain]`, the domain set stays.
     let mut next = ReshareFixture::new((1, 1), (1, 1));
     let error = next.reshare.confirm_domain(&words[0]).unwrap_err();
-    assert_eq!(error.to_string(), "this reshare deals no domain set");
+    assert_eq!(
+        error.to_string(),
+        "this reshare does not create a recovery quorum (domain set)"
+    );
 }
 
 /// One message that reaches the authority.

@@ -137,18 +137,18 @@ fn a_key_that_is_not_the_holders_own_for_this_reshare_releases_nothing() {
         key: changed(&|key| key.recipient = other.public().recipient.to_recipient()),
         ..good.clone().sign(dora.signing_key())
     };
-    let public = "its public half is not";
-    let secret = "its secret half is not";
+    let public = "its public key is not";
+    let secret = "its private key is not";
     for (key, wanted) in [
         (good.clone().sign(other.signing_key()), "not signed by dora"),
         (swapped, "not signed by dora"),
         (
             changed(&|key| key.manifest = earlier).sign(dora.signing_key()),
-            "not for the open proposal",
+            "belongs to a different reshare from the open reshare",
         ),
         (
             changed(&|key| key.sign_key = other.public().sign_key).sign(other.signing_key()),
-            "no new holder who needs a one-time key",
+            "does not belong to a new holder who needs a one-time key",
         ),
         (
             changed(&|key| key.recipient = RECIPIENT.parse().unwrap()).sign(dora.signing_key()),
@@ -197,7 +197,7 @@ fn the_first_key_stays_and_a_second_is_refused() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "dora has already brought a different one-time key"
+        "dora has already submitted a different one-time key"
     );
     assert!(error.remedy().unwrap().contains("abort the reshare"));
     decrypt_new_share(&entry_of_dora(&fixture), &hardware).unwrap();
@@ -225,7 +225,7 @@ fn a_share_that_nobody_has_is_neither_confirmed_nor_waived() {
         .unwrap_err()
         .to_string();
     assert!(
-        error.starts_with("dora cannot have the new share yet"),
+        error.starts_with("dora cannot receive the new share yet"),
         "{error}"
     );
 
@@ -234,7 +234,7 @@ fn a_share_that_nobody_has_is_neither_confirmed_nor_waived() {
         .unwrap_err()
         .to_string();
     assert!(
-        by_the_tool.starts_with("dora cannot be waived"),
+        by_the_tool.starts_with("the confirmation of dora cannot be waived"),
         "{by_the_tool}"
     );
     let waiver = waiver_for_dora(&fixture);
@@ -265,7 +265,7 @@ fn a_damaged_entry_is_refused_without_showing_what_it_contains() {
         ),
         (
             format!("{other_key}{share}"),
-            "is not sealed to the key of dora",
+            "is not encrypted to the key of dora",
         ),
         (format!("hello\n{share}"), "is not a share file"),
         (entry[..entry.len() - 90].to_owned(), "is damaged"),

@@ -203,13 +203,13 @@ fn what_is_no_request_and_no_answer_is_refused_and_named() {
     let error = ReshareAnswer::from_armour(empty.as_bytes()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the answer is empty: it contains no consent, confirmation or waiver"
+        "the holder's answer file is empty: the holder has not signed anything for this reshare"
     );
     let long = ArmourKind::ReshareAnswer.write(&vec![b' '; MAX_RESHARE_ANSWER_LEN + 1]);
     let error = ReshareAnswer::from_armour(long.as_bytes()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the answer is 65537 bytes long; the limit is 65536"
+        "the holder's answer is 65537 bytes long; the limit is 65536"
     );
 }
 

@@ -93,7 +93,7 @@ fn whatever_is_changed_in_the_account_is_named() {
 
     assert_eq!(
         refusal(&mut fixture, |t| t.waivers.truncate(1)),
-        "new-3 has not confirmed the new share, and 1 of 2 old holders have waived it"
+        "new-3 has not confirmed the new share, and 1 of 2 old holders have waived the confirmation"
     );
     assert_eq!(
         refusal(&mut fixture, |t| t.confirmations[0].signature =
@@ -112,7 +112,7 @@ fn whatever_is_changed_in_the_account_is_named() {
             t.changes[0].leaving.pop();
         }),
         "changes: the transcript says unlock set: 2 of 3 as before; joining: new-1, new-2, new-3; leaving: \
-         holder-1, holder-2, the manifest says unlock set: 2 of 3 as before; joining: new-1, new-2, new-3; \
+         holder-1, holder-2, but the manifest says unlock set: 2 of 3 as before; joining: new-1, new-2, new-3; \
          leaving: holder-1, holder-2, holder-3"
     );
     assert!(refusal(&mut fixture, |t| t.changes.clear()).starts_with("changes: "));
@@ -122,17 +122,17 @@ fn whatever_is_changed_in_the_account_is_named() {
         refusal(&mut fixture, |t| {
             t.steps.remove(0);
         }),
-        "step 1: the transcript has 2 token, a ceremony for this plan has 1 plan"
+        "step 1: the transcript has 2 token, but a ceremony for this plan has 1 plan"
     );
     assert_eq!(
         refusal(&mut fixture, |t| {
             t.steps.pop();
         }),
-        "step 13: the transcript has nothing, a ceremony for this plan has 13 open-set"
+        "step 13: the transcript has nothing, but a ceremony for this plan has 13 open-set"
     );
     assert_eq!(
         refusal(&mut fixture, |t| t.steps[7].step = "share".to_owned()),
-        "step 12: the transcript has 12 share, a ceremony for this plan has 12 waiver"
+        "step 12: the transcript has 12 share, but a ceremony for this plan has 12 waiver"
     );
 }
 
@@ -149,8 +149,8 @@ fn the_chain_must_lead_to_the_manifest_of_the_transcript() {
     .unwrap_err();
     let message = error.to_string();
     assert!(
-        message.starts_with("the transcript names ")
-            && message.ends_with(" as its result, but that is not among the 1 manifest passed"),
+        message.starts_with("the transcript's ceremony produced ")
+            && message.ends_with(", which is not among the 1 manifest passed"),
         "{error}"
     );
 }
@@ -172,7 +172,7 @@ fn a_clock_set_back_meanwhile_is_said_and_proves_nothing_wrong() {
 }
 
 const FALSE_STATEMENTS: &[RefusalCase<ReshareEvidence>] = &[
-    ("*a ceremony after the founding", |it| {
+    ("*a later ceremony than the initial key ceremony", |it| {
         it.transcript.ceremony = CeremonyKind::Init
     }),
     ("*not among the 2 manifests", |it| {

@@ -74,7 +74,7 @@ fn other_files_are_told_apart_from_key_files() {
     assert!(
         error
             .to_string()
-            .contains("is sealed to a key, not to a passphrase"),
+            .contains("is encrypted to a key, not with a passphrase"),
         "{error}"
     );
 
@@ -238,7 +238,10 @@ fn only_what_was_sealed_as_a_seed_opens_as_one() {
             .encrypt(plaintext.as_bytes())
             .unwrap();
         let error = open(&BASE64_STANDARD.encode(encrypted)).unwrap_err();
-        assert!(error.to_string().ends_with("is not a seed"), "{error}");
+        assert!(
+            error.to_string().ends_with("its encrypted seed is invalid"),
+            "{error}"
+        );
     }
 }
 

@@ -20,12 +20,12 @@ pub enum ShareFileError {
     #[error("{} is not a share file", .0.display())]
     NotAShareFile(PathBuf),
     /// An age file encrypted with a passphrase, such as a holder's key file.
-    #[error("{} is not a share file: it is sealed to a passphrase, not to a holder (it may be a holder key file)", .0.display())]
+    #[error("{} is not a share file: it is encrypted with a passphrase, not to a holder (it may be a holder key file)", .0.display())]
     EncryptedWithPassphrase(PathBuf),
-    #[error("{} is not sealed to the key of {holder}: it is another holder's share", path.display())]
+    #[error("{} is not encrypted to the key of {holder}: it is another holder's share", path.display())]
     NotForThisHolder { path: PathBuf, holder: String },
     /// The key and the recipient do not belong together, or the wrong hardware key is plugged in.
-    #[error("the key of {holder} does not open what was just sealed to its recipient")]
+    #[error("the key of {holder} cannot decrypt test data that was encrypted to its recipient")]
     OtherKey { holder: String },
     /// The age plugin that the holder's key needs is not installed.
     #[error(transparent)]
@@ -47,19 +47,19 @@ pub enum ShareFileError {
         source: SharePinError,
     },
     /// A share file with a newer version or an unknown form.
-    #[error("{} has a form that this version of dta does not support: {form}", path.display())]
+    #[error("{} has a format that this version of dta does not support: {form}", path.display())]
     UnknownForm {
         path: PathBuf,
         /// The words after `dta share file`.
         form: String,
     },
-    #[error("{} opens, but does not contain a share", path.display())]
+    #[error("{} was decrypted, but does not contain a share", path.display())]
     Share {
         path: PathBuf,
         #[source]
         source: ShareDecodeError,
     },
-    #[error("cannot seal the share for {}", path.display())]
+    #[error("cannot encrypt the share for {}", path.display())]
     Encrypt {
         path: PathBuf,
         #[source]
@@ -100,7 +100,8 @@ impl ShareFileError {
                 Some("use your own share; a holder cannot enter somebody else's")
             }
             Self::OtherKey { .. } => Some(
-                "plug in the right hardware key; if it is, run `dta holder new` again with the recipient that its plugin lists",
+                "plug in the right hardware key; if it is already plugged in, run `dta holder new` again with the \
+                 recipient that its plugin lists",
             ),
             Self::NoPlugin(_) => Some("install the plugin, or use the machine that has it"),
             Self::Plugin(_) => Some("plug in the hardware key and try again"),

@@ -29,7 +29,7 @@ fn a_colleagues_share_is_refused_and_named() {
     assert!(
         error
             .to_string()
-            .ends_with("is not sealed to the key of holder-1: it is another holder's share")
+            .ends_with("is not encrypted to the key of holder-1: it is another holder's share")
     );
     assert_eq!(
         error.remedy(),

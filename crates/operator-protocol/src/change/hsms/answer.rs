@@ -30,7 +30,7 @@ pub struct HsmChangeAnswer {
 pub enum HsmChangeAnswerError {
     #[error(transparent)]
     Armour(#[from] ArmourError),
-    #[error("not an answer to an HSM change")]
+    #[error("the file is not a holder's answer to an HSM change request")]
     NotJson(#[from] serde_json::Error),
 }
 

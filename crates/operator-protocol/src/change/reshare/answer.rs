@@ -63,11 +63,13 @@ pub enum ReshareAnswerError {
     #[error(transparent)]
     Armour(#[from] ArmourError),
     /// More than [`MAX_RESHARE_ANSWER_LEN`] bytes.
-    #[error("the answer is {0} bytes long; the limit is {MAX_RESHARE_ANSWER_LEN}")]
+    #[error("the holder's answer is {0} bytes long; the limit is {MAX_RESHARE_ANSWER_LEN}")]
     TooLong(usize),
-    #[error("not an answer to a reshare")]
+    #[error("the file is not a holder's answer to a reshare request")]
     NotJson(#[from] serde_json::Error),
-    #[error("the answer is empty: it contains no consent, confirmation or waiver")]
+    #[error(
+        "the holder's answer file is empty: the holder has not signed anything for this reshare"
+    )]
     Empty,
 }
 

@@ -21,7 +21,7 @@ pub enum ReshareError {
     /// Too few approvers signed the plan.
     #[error(transparent)]
     NotApproved(#[from] TooFewApprovals),
-    #[error("the planned set is not valid")]
+    #[error("the holder set in the plan is not valid")]
     Set(#[from] HolderSetError),
     #[error(transparent)]
     Refused(#[from] EnvelopeRefusal),
@@ -30,10 +30,10 @@ pub enum ReshareError {
     /// The holder who sent the share did not sign the successor manifest.
     #[error("the consent of {0} is not a valid signature on the proposed manifest")]
     InvalidConsent(Name),
-    #[error("this answer is not for the open proposal")]
+    #[error("this holder's answer belongs to a different reshare from the open reshare")]
     OtherProposal,
     /// The signature is not the named holder's.
-    #[error("this answer is not signed by {0}")]
+    #[error("this answer file is not signed by {0}")]
     NotSigned(Name),
     #[error("there is no holder {name} with index {index}")]
     UnknownHolder { index: ShareIndex, name: Name },
@@ -42,30 +42,30 @@ pub enum ReshareError {
     #[error("the successor manifest does not verify")]
     Chain(#[from] ManifestChainError),
     /// A new share is not accepted by its own set.
-    #[error("new share {0} does not open the new set")]
+    #[error("new share {0} is not valid for the new holder set")]
     NewShare(ShareIndex),
-    #[error("the new shares do not open the new set")]
+    #[error("the new shares do not reconstruct the new secret")]
     Combine(#[from] CombineSharesError),
     /// The plan deals no domain set, so there is no domain share to confirm.
-    #[error("this reshare deals no domain set")]
+    #[error("this reshare does not create a recovery quorum (domain set)")]
     NoDomainSet,
     /// The new domain shares combine to a different key from the manifest's.
     #[error("the new domain shares do not match the domain key in the new manifest")]
     OtherDomainKey,
-    #[error("no new holder who needs a one-time key has the signing key {0}")]
+    #[error("the signing key {0} does not belong to a new holder who needs a one-time key")]
     KeyNotNeeded(HolderKey),
     #[error("the one-time key of {holder} is not valid: {why}")]
     BadKey { holder: Name, why: &'static str },
     /// The authority has already released the share, encrypted to the first key.
-    #[error("{0} has already brought a different one-time key")]
+    #[error("{0} has already submitted a different one-time key")]
     SecondKey(Name),
     #[error(
-        "{0} cannot have the new share yet, because the authority has no one-time key to seal it to"
+        "{0} cannot receive the new share yet, because they have not submitted a one-time key for encrypting it"
     )]
     NoKeyYet(Name),
     #[error(transparent)]
     NotWaivable(#[from] HolderNotWaivable),
-    #[error("cannot seal share {index} to its holder")]
+    #[error("cannot encrypt share {index} to its holder")]
     Encrypt {
         index: ShareIndex,
         #[source]
@@ -85,13 +85,13 @@ impl ReshareError {
                 "send the holder the request again, and have them answer with the key that the plan names",
             ),
             Self::SecondKey(_) => Some(
-                "if the holder answered the same request twice, write the request again and send it to them; if not, \
-                 somebody else has their key file, so abort the reshare",
+                "if the holder answered the same request twice, write the request again and send it to them. \
+                 Otherwise somebody else has their key file, so abort the reshare",
             ),
             Self::NotWaivable(error) => error.remedy(),
             Self::OtherProposal => Some("start again with the proposal that is open now"),
             Self::Incomplete(_) => Some(
-                "call the missing holders; the old set stays valid until the reshare is complete",
+                "call the missing holders; the old shares stay valid until the reshare is complete",
             ),
             _ => None,
         }
@@ -111,7 +111,7 @@ impl ReshareError {
 /// The authority cannot write a share file for an absent holder whose key needs a plugin, so the share would be lost.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0} cannot be waived: their key needs an age plugin, so only their own tool can write the share"
+    "the confirmation of {0} cannot be waived: their key needs an age plugin, so only their own tool can write the share"
 )]
 pub struct HolderNotWaivable(pub(super) Name);
 
@@ -119,7 +119,7 @@ impl HolderNotWaivable {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some(
-            "leave out --waive; the holder can answer from elsewhere, after `dta ceremony reshare plan.toml --open`",
+            "leave out --waive; the holder can answer remotely, after `dta ceremony reshare plan.toml --open`",
         )
     }
 }

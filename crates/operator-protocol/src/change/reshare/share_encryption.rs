@@ -74,13 +74,13 @@ impl OneTimeKey {
             || !encrypted.starts_with(AGE_ARMOUR_HEADER)
             || !encrypted.bytes().all(is_text)
         {
-            return Err("its secret half is not an armoured age file of at most 16 KiB");
+            return Err("its private key is not an armoured age file of at most 16 KiB");
         }
 
         let recipient = self.recipient.as_str().parse::<ShareRecipient>().ok();
         recipient
             .filter(|recipient| !recipient.is_hardware())
-            .ok_or("its public half is not a valid X25519 recipient")
+            .ok_or("its public key is not a valid X25519 recipient")
     }
 }
 

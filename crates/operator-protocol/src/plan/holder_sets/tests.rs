@@ -154,7 +154,7 @@ fn those_who_could_open_both_the_unlock_and_the_admin_set_are_refused_whatever_i
     let found = mistakes(&with_word(&written(&unlock, &admin, &domain)));
     assert_eq!(found.len(), 1, "{found:#?}");
     assert!(found[0].contains(
-        "`admin.holders` has 2 holders of the unlock set: with unlock M = 2 and admin M = 2 they could open both sets alone"
+        "`admin.holders` has 2 holders of the unlock set. With unlock M = 2 and admin M = 2 these people could reach the quorum of both sets alone"
     ));
     let three = try_written([(2, &unlock), (3, &admin), (2, &domain)]).unwrap();
     parse_plan(&with_word(&three)).unwrap();
@@ -173,7 +173,7 @@ fn a_later_plan_deals_no_admin_set() {
     );
     let found = mistakes(&later);
     assert_eq!(found.len(), 1, "{found:#?}");
-    assert!(found[0].contains("`admin` is allowed only in a plan that founds a D-TA"));
+    assert!(found[0].contains("`admin` is allowed only in a plan that initialises a D-TA"));
 }
 
 #[test]

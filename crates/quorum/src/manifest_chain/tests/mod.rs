@@ -274,8 +274,7 @@ fn within_an_epoch_only_keys_may_change() {
         let signed = signed_by(next, &chain.current().unlock, [1, 2]);
         chain.append(signed)
     };
-    let changed =
-        "manifest 2 is invalid: it changes the unlock set or the check value but not the epoch";
+    let changed = "manifest 2 is invalid: it changes the unlock set or the check value without starting a new epoch";
     let check_value = CheckValue::from_bytes([9; 32]);
     let refused = append(&mut chain, &|m| m.check_value = check_value);
     assert_eq!(refused.unwrap_err().to_string(), changed);
@@ -415,7 +414,7 @@ fn a_manifest_can_only_be_signed_by_its_holders() {
             .sign(&set, &signing_key(9))
             .unwrap_err()
             .to_string(),
-        "this key belongs to no holder of the set that signs the manifest"
+        "this key does not belong to any of the holders who sign the manifest"
     );
 }
 

@@ -121,7 +121,7 @@ fn what_may_not_happen_to_the_further_sets_is_refused_and_named() {
     admin.admin = Some(TestSet::new(2, 2, rng).set);
     assert_eq!(
         fixture.refused(admin),
-        "manifest 2 is invalid: it changes the admin set; manifests must keep the one from genesis, because admin sets have their own chain"
+        "manifest 2 is invalid: it changes the admin set. Every manifest must list the original admin set, because later admin sets are recorded separately"
     );
 
     let mut within = fixture.chain.current().clone();
@@ -129,7 +129,7 @@ fn what_may_not_happen_to_the_further_sets_is_refused_and_named() {
     within.domain = Some(domain_set(&TestSet::new(2, 2, rng)));
     assert_eq!(
         fixture.refused(within),
-        "manifest 2 is invalid: it changes the domain set but not the epoch"
+        "manifest 2 is invalid: it changes the domain set without starting a new epoch"
     );
 
     let mut one_id = fixture.next(rng);
@@ -192,13 +192,13 @@ fn a_recovery_is_signed_by_the_domain_holders_and_by_nobody_else() {
     within.authorised_by = Some(SetKind::Domain);
     assert_eq!(
         fixture.refused(within),
-        "manifest 2 is invalid: a recovery must begin a new epoch, but this one keeps epoch 1"
+        "manifest 2 is invalid: a recovery must begin a new epoch, but this manifest keeps epoch 1"
     );
     let mut by_admin = fixture.next(rng);
     by_admin.authorised_by = Some(SetKind::Admin);
     assert_eq!(
         fixture.refused(by_admin),
-        "manifest 2 is invalid: it claims to be authorised by the admin set, but only the domain set may be named there"
+        "manifest 2 is invalid: it claims to be authorised by the admin set, but only the domain set may appear in that field"
     );
 }
 
@@ -247,7 +247,7 @@ fn a_share_of_another_kind_of_set_is_refused_and_said_of_which() {
             verdict
                 .remedy()
                 .unwrap()
-                .contains("enter a share from the set that is needed")
+                .contains("enter a share from the holder set that this operation requires")
         );
     }
     assert_eq!(unlock.accepted_count(), 1, "what was accepted stays");

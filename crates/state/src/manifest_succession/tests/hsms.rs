@@ -57,7 +57,9 @@ fn a_manifest_of_another_epoch_or_without_its_wraps_changes_no_hsm() {
     wraps.pop();
     let error = change(&mut state, manifest, wraps, &key).unwrap_err();
     assert!(
-        error.to_string().contains("there is no wrap of k_hsm"),
+        error
+            .to_string()
+            .contains("there is no wrapped copy of k_hsm"),
         "{error}"
     );
     assert_eq!(state.chain().manifests().len(), 1);

@@ -98,7 +98,7 @@ fn a_reshare_to_another_key_or_wrap_or_manifest_is_refused_and_nothing_changes()
     attempt(manifest(), next.wraps(), &from, &from);
     let error = attempt(manifest(), world.wraps(), &from, &to);
     assert!(
-        error.contains("there is no wrap of k_hsm for key dta-seal-2"),
+        error.contains("there is no wrapped copy of k_hsm for key dta-seal-2"),
         "{error}"
     );
     let mut unsigned = manifest();

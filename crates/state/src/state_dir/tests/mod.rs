@@ -176,12 +176,12 @@ fn genesis_with_foreign_parts_is_refused_and_leaves_nothing() {
     };
     assert_eq!(
         create(vec![], &key),
-        "state.db is damaged: there is no wrap of k_hsm for key dta-seal-1 of HSM 7f3a9b2c"
+        "state.db is damaged: there is no wrapped copy of k_hsm for key dta-seal-1 of HSM 7f3a9b2c"
     );
     let twice = [world.wraps(), world.wraps()].concat();
     assert_eq!(
         create(twice, &key),
-        "state.db is damaged: there are 2 wraps of k_hsm for 1 HSM keys"
+        "state.db is damaged: there are 2 wrapped copies of k_hsm for 1 HSM keys"
     );
     assert_eq!(
         create(world.wraps(), &TestKeyMaterial::new().key()),
@@ -319,7 +319,7 @@ fn a_trigger_a_view_or_a_missing_table_is_refused_by_name() {
         run_raw_sql(&path, sql);
         assert_eq!(
             refused(&path).to_string(),
-            format!("state.db is not what this program created: {message}")
+            format!("state.db does not have the expected format: {message}")
         );
     }
 }
@@ -327,14 +327,14 @@ fn a_trigger_a_view_or_a_missing_table_is_refused_by_name() {
 #[test]
 fn a_database_with_wrong_wraps_a_broken_constraint_or_no_version_is_refused() {
     for (sql, message) in [
-        ("DELETE FROM wrap", "there is no wrap of k_hsm"),
+        ("DELETE FROM wrap", "there is no wrapped copy of k_hsm"),
         (
             "UPDATE wrap SET key_label = 'other'",
-            "there is no wrap of k_hsm",
+            "there is no wrapped copy of k_hsm",
         ),
         (
             "INSERT INTO wrap SELECT 'other', token_label, key_label, iv, ciphertext FROM wrap",
-            "there are 2 wraps of k_hsm for 1 HSM keys",
+            "there are 2 wrapped copies of k_hsm for 1 HSM keys",
         ),
         (
             "PRAGMA ignore_check_constraints = ON; UPDATE log_key SET id = 2",
@@ -441,7 +441,7 @@ fn the_registry_and_the_log_key_open_with_the_right_key_only() {
 
     assert_eq!(
         state.log_key(&world.wrong_key()).unwrap_err().to_string(),
-        "the audit log's key does not open: it was changed, or sealed under another key or epoch"
+        "the audit log's key cannot be decrypted: it was changed, or encrypted under another key or epoch"
     );
     assert!(matches!(
         state.unlock(&world.wrong_key()),

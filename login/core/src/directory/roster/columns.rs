@@ -263,7 +263,8 @@ impl<'h> RosterColumns<'h> {
                 .map(|at| shorten(self.titles[at]))
                 .collect(),
             notes: Vec::from_iter(self.lacks_enabled_column().then(|| {
-                "the list does not say who is disabled, so all in it count as enabled; export `accountEnabled` or `enabled` with its values".to_owned()
+                "the list has no account status, so all listed users are treated as enabled; include the column \
+                 `accountEnabled` or `enabled` in the export".to_owned()
             })),
         }
     }
@@ -280,7 +281,8 @@ impl<'h> RosterColumns<'h> {
             && self.used.iter().filter(|(at, ..)| is_title(*at)).count() >= self.used.len().max(2)
         {
             return Err(
-                "this looks like a second heading, with other columns; import one list".to_owned(),
+                "this looks like a second header row, with different columns; import one list"
+                    .to_owned(),
             );
         }
 
@@ -366,7 +368,7 @@ impl<'h> RosterColumns<'h> {
             match role {
                 ColumnRole::Groups if cell(at) == cells::CUT_OFF => {
                     return Err(
-                        "the directory has cut off this person's groups; take them out of some"
+                        "the directory has truncated this person's groups; remove the person from some groups"
                             .to_owned(),
                     );
                 }
@@ -377,11 +379,11 @@ impl<'h> RosterColumns<'h> {
                 ColumnRole::Language | ColumnRole::Class => {}
                 ColumnRole::Email if cells::primary_address(cell(at)) != cell(at) => {}
                 _ if cell(at) == cells::NESTED || cell(at).starts_with("[\"") => {
-                    return Err(unreadable("expected one text"));
+                    return Err(unreadable("expected a single text value"));
                 }
                 _ if cell(at).contains('\u{fffd}') => {
                     return Err(unreadable(
-                        "a letter was lost before; export the list again as UTF-8",
+                        "a character was corrupted by an earlier conversion; export the list again as UTF-8",
                     ));
                 }
                 _ => {}
@@ -409,7 +411,7 @@ impl<'h> RosterColumns<'h> {
 
         match &person.name {
             name if name.is_empty() => Err(format!(
-                "the column {:?} is empty, and it names the user",
+                "the column {:?} is empty, but it must contain the user name",
                 shorten(self.titles[named_by])
             )),
             name if name.starts_with('#') || name.contains(": ") => Err(format!(
@@ -536,9 +538,9 @@ fn marks_disabled(role: ColumnRole, cell: &str, now: Seconds) -> Result<bool, &'
             expiry::has_passed(cell, now).ok_or("expected a date such as 2030-01-31")
         }
         // shadow(5). Some programs take it for 1970, and sssd for never.
-        ColumnRole::ExpiresOnDay if cell == "0" => {
-            Err("that can mean expired or never; set 1 for expired, or -1 for never")
-        }
+        ColumnRole::ExpiresOnDay if cell == "0" => Err(
+            "that value is ambiguous; use 1 for an expired account, or -1 for an account that never expires",
+        ),
         ColumnRole::ExpiresOnDay => expiry::day_has_passed(cell, now).ok_or(NUMBER),
         ColumnRole::LockedSince => Ok(cell.starts_with(PERMANENT_LOCK_TIME)),
         // Disabled, or the account of a workstation, a server or a trust.
@@ -568,8 +570,8 @@ fn put_rare_last(wanted: &mut [&str], keys: &[String], rows: &[RosterRow]) {
         let cells = rows.iter().filter_map(|(_, cells)| cells.get(at));
         Some(cells.filter(|cell| !cell.is_empty()).count())
     };
-    let limit = wanted.iter().filter_map(|key| count(key)).max();
-    wanted.sort_by_cached_key(|key| count(key).map(|own| 2 * own) <= limit);
+    let max_count = wanted.iter().filter_map(|key| count(key)).max();
+    wanted.sort_by_cached_key(|key| count(key).map(|own| 2 * own) <= max_count);
 }
 
 fn allows_several_columns(role: ColumnRole) -> bool {

@@ -44,7 +44,8 @@ pub(super) fn find(text: &str, from: usize) -> Result<(usize, Vec<String>), Stri
         .take_while(|line| line.count_filled() > 0);
     if let Some(line) = adjoining.find(|line| line.may_be_a_person_under(heading)) {
         return Err(format!(
-            "line {}: this may be a person, but only line {} names the columns; move that line to the top, or put # before a title",
+            "line {}: this line may be a user, but it comes before the header row on line {}; move the header row \
+             to the top, or put # before a title line",
             number(line),
             number(heading)
         ));
@@ -53,7 +54,7 @@ pub(super) fn find(text: &str, from: usize) -> Result<(usize, Vec<String>), Stri
     let note = |line: &HeadingCandidate<'_>| {
         let shown = shorten(line.text.trim_end().trim_end_matches(line.delimiter));
         format!(
-            "passed over line {}, above the columns: {shown:?}",
+            "skipped line {}, above the header row: {shown:?}",
             number(line)
         )
     };

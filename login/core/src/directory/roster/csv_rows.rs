@@ -157,11 +157,11 @@ pub(super) fn check_shape(
             "a quotation mark is not closed before the next lines".to_owned()
         }
         1 if first.contains([';', '\t']) || (width > 1 && first.contains(DELIMITERS)) => {
-            format!("this line is not divided by {delimiter:?}, as the first line is")
+            format!("this line is not delimited by {delimiter:?}, as the first line is")
         }
         count if count < width && (count == 1 || ends_the_file) => {
             format!(
-                "this line has {count} of {width} cells; the file may be cut off. For empty cells, add the missing {delimiter:?}"
+                "this line has {count} of {width} cells; the file may be truncated. For empty cells, add the missing {delimiter:?}"
             )
         }
         _ => return Ok(()),

@@ -68,7 +68,7 @@ pub(super) fn parse_table(text: &str) -> Result<RosterTable, String> {
 
     match find_paging_member(&all.others, entries.rows.len() + entries.others) {
         Some(member) => Err(format!(
-            "this is only one page of the directory, as its member {:?} shows; join all pages into one list",
+            "this is only one page of the directory, according to the JSON member {:?}; join all pages into one list",
             shorten(member)
         )),
         None => entries.finish(RosterFormat::Json),
@@ -167,7 +167,7 @@ impl RosterTableBuilder {
 
     pub(super) fn finish(self, source: RosterFormat) -> Result<RosterTable, String> {
         let others = (self.others > 0)
-            .then(|| format!("resources of SCIM that are no users: {}", self.others));
+            .then(|| format!("SCIM resources that are not users: {}", self.others));
         match (self.rows.is_empty(), others) {
             (true, None) => Err("the list contains no users".into()),
             (true, Some(others)) => Err(format!(

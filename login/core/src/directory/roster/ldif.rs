@@ -85,7 +85,8 @@ pub(super) fn parse_table(text: &str) -> Result<RosterTable, String> {
             others,
         ),
         (
-            "people whose primary group is left out, because the file lacks it, has several with its number, or has no members and no memberOf",
+            "people whose primary group is omitted, because that group is missing from the file, shares its id \
+             number with another group, or has no members and no memberOf",
             without_primary,
         ),
     ];
@@ -367,7 +368,7 @@ fn parse_entries(text: &str) -> Result<Vec<LdifEntry>, String> {
             ("result", None) if value.split(' ').next() == Some("0") => is_searching = false,
             ("result", None) => {
                 return Err(at_line(&format!(
-                    "the search ended with {:?}, so the list is cut off; {SEARCH_AGAIN}",
+                    "the search ended with {:?}, so the list is truncated; {SEARCH_AGAIN}",
                     shorten(&value)
                 )));
             }
@@ -386,12 +387,12 @@ fn parse_entries(text: &str) -> Result<Vec<LdifEntry>, String> {
 
     if has_more_pages {
         return Err(format!(
-            "the search has more pages, so the list is cut off; {SEARCH_AGAIN}"
+            "the search has more pages, so the list is truncated; {SEARCH_AGAIN}"
         ));
     }
     if is_searching || !text.ends_with('\n') {
         return Err(
-            "this LDIF is cut off: it lacks the search's result, or its last line break; export it again".to_owned(),
+            "this LDIF is truncated: it is missing the search's result, or its last line break; export it again".to_owned(),
         );
     }
 
@@ -423,7 +424,7 @@ fn parse_attribute(line: &str) -> Result<(String, String), String> {
         // The tool's messages, if they went into the same file.
         return Err(match line.contains("limit exceeded") {
             true => format!(
-                "the search ended on a size limit or a time limit, so the list is cut off; {SEARCH_AGAIN}"
+                "the search ended on a size limit or a time limit, so the list is truncated; {SEARCH_AGAIN}"
             ),
             false => "expected `attribute: value`, as in LDIF".to_owned(),
         });
@@ -438,7 +439,7 @@ fn parse_attribute(line: &str) -> Result<(String, String), String> {
         // Anybody may be among the members that are missing.
         Some((name, _)) if MEMBER_ATTRIBUTES.contains(&name) => {
             return Err(format!(
-                "the directory has cut off the values of `{name}`; export only the people, with `memberOf`"
+                "the directory has truncated the values of `{name}`; export only the people, with `memberOf`"
             ));
         }
         Some((name, _)) => name.to_owned(),

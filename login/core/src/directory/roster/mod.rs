@@ -101,7 +101,8 @@ impl MembershipCounter {
         match self.count <= MAX_MEMBERSHIPS && self.bytes <= MAX_MEMBERSHIPS_LEN {
             true => Ok(()),
             false => Err(format!(
-                "all people of a list can have at most {MAX_MEMBERSHIPS} groups together, with {} MiB of names; export only the groups that applications need",
+                "a list can have at most {MAX_MEMBERSHIPS} group memberships in total, with {} MiB of names; \
+                 export only the groups that applications need",
                 MAX_MEMBERSHIPS_LEN >> 20
             )),
         }
@@ -225,8 +226,8 @@ fn build_roster(
             let meant = columns.candidates_for(cells);
             let warning = match (may_be_cut_off, meant.is_empty()) {
                 _ if !options.keep_going || is_refused => "",
-                (true, _) => ". No line break follows, so the file may be cut off",
-                (_, true) => ". Nothing in it says which user must stay",
+                (true, _) => ". No line break follows, so the file may be truncated",
+                (_, true) => ". The entry cannot be skipped, because it does not identify a user",
                 _ => "",
             };
             is_refused |= !options.keep_going || !warning.is_empty();
@@ -247,7 +248,9 @@ fn build_roster(
 
     if !is_refused && mistakes.len() > (roster.people.len() + disabled).max(1) {
         is_refused = true;
-        mistakes.push("most entries have a mistake, so the whole list may be misread".to_owned());
+        mistakes.push(
+            "most entries are invalid, so the list may have been parsed incorrectly".to_owned(),
+        );
     }
     if is_refused {
         // The last one may be the reason for the refusal.
@@ -259,7 +262,7 @@ fn build_roster(
     exclude_disabled(&shut_out, &mut roster, *source);
     if disabled > 0 {
         roster.notes.push(format!(
-            "machines, and people whom the list marks as expired or disabled, count as not listed: {disabled}"
+            "machine accounts, and people whom the list marks as expired or disabled, are treated as not listed: {disabled}"
         ));
     }
 
@@ -297,7 +300,9 @@ fn exclude_disabled(shut_out: &[UserUpdate], roster: &mut UserRoster, source: Ro
 }
 
 fn too_many_people() -> String {
-    format!("a list can have at most {MAX_PEOPLE} people, and as many more who are disabled")
+    format!(
+        "a list can contain at most {MAX_PEOPLE} enabled people, plus the same number of disabled people"
+    )
 }
 
 /// A note, since a missing cell clears a field. Spreadsheets and people do leave out the empty cells at a line's end.
@@ -305,7 +310,7 @@ fn short_lines_note(rows: &[RosterRow], columns: &RosterColumns<'_>) -> Option<S
     let mut short = rows.iter().filter(|(_, cells)| !columns.are_all_in(cells));
     let (first, _) = short.next()?;
     Some(format!(
-        "lines that end early count as having empty cells: {}, the first is line {first}",
+        "missing cells in short lines are treated as empty (short lines: {}, starting at line {first})",
         1 + short.count()
     ))
 }

@@ -117,7 +117,7 @@ fn an_order_holds_only_for_the_secret_or_the_address_that_its_giver_saw() {
         )
     };
     confirm("kim@example.com").unwrap();
-    assert_error_contains(confirm("kim@other.example"), "another mail address by now");
+    assert_error_contains(confirm("kim@other.example"), "has changed in the meantime");
 }
 
 #[test]
@@ -192,5 +192,8 @@ fn a_mail_to_a_members_address_needs_the_tenure_in_which_it_was_given() {
 
     // The next address that she gives begins a new tenure.
     add("ann", "ann@example.com");
-    assert_error_contains(login.invite(kim, HOUR, true), "has since lost the right");
+    assert_error_contains(
+        login.invite(kim, HOUR, true),
+        "is no longer allowed to invite",
+    );
 }

@@ -11,7 +11,7 @@ use crate::tests::fixture::{assert_error_contains, assert_refusal, master_of};
 use crate::tests::flow_helpers::{app, text};
 use crate::{DeviceState, LoginRefusal, Result, SecretText};
 
-const MIXED_UP: &str = "asked the gate about one thing";
+const MIXED_UP: &str = "does not match the access check";
 
 type Mint<'a> = &'a dyn Fn(&AdmittedDevice<'_, '_>) -> Result<()>;
 

@@ -95,10 +95,16 @@ fn an_application_cannot_have_rights_that_are_unsafe_together() {
         ),
         (
             json!({ "public": true, "may_enrol": true }),
-            "need a secret",
+            "require a client secret",
         ),
-        (json!({ "public": true, "may_sign": true }), "need a secret"),
-        (json!({ "public": true, "radius": true }), "need a secret"),
+        (
+            json!({ "public": true, "may_sign": true }),
+            "require a client secret",
+        ),
+        (
+            json!({ "public": true, "radius": true }),
+            "require a client secret",
+        ),
         (
             json!({ "public": true, "backchannel_logout": plain }),
             "full https URL",

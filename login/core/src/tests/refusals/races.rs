@@ -265,7 +265,7 @@ fn no_mark_covers_a_postgres_that_goes_back_during_the_check() {
     assert!(!overtaken(check, || ()).unwrap());
 
     let go_back = || fixture.execute_sql("UPDATE meta SET generation = generation - 1");
-    assert_error_contains(overtaken(check, go_back), "has gone back");
+    assert_error_contains(overtaken(check, go_back), "was rolled back");
     assert!(check().unwrap(), "the next check finds the older copy");
 }
 

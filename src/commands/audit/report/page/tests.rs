@@ -77,7 +77,9 @@ fn every_event_of_the_schema_is_told_in_its_section() {
     };
     for name in &all {
         let id = match ReportSection::from_event(audit::EventName::parse(name)) {
-            ReportSection::Activity | ReportSection::Refusals | ReportSection::Backups => continue,
+            ReportSection::Activity(_) | ReportSection::Refusals | ReportSection::Backups => {
+                continue;
+            }
             place => format!("{place:?}").to_lowercase(),
         };
         assert!(told(&id, &format!(">{name}</td>")), "{name}");
