@@ -461,7 +461,7 @@ impl Controller {
         self.shared.status.record_phase(phase);
     }
 
-    /// Sends the proxies a current snapshot.
+    /// Sends the proxies a current snapshot. [`UnlockedKeyring::affects_proxies`] must compare all that it contains.
     pub(crate) fn publish_snapshot(&self) {
         let rows = |keyring: &UnlockedKeyring| {
             keyring
@@ -476,13 +476,14 @@ impl Controller {
         };
         let keys = self.shared.vault.with(rows).ok();
 
-        let before = RegistrySnapshot::clone(&self.shared.snapshots.borrow());
+        let before = Arc::clone(&self.shared.snapshots.borrow());
         self.shared
             .snapshots
             .send_replace(Arc::new(RegistrySnapshot {
                 keys,
                 number: before.number + 1,
-                ..before
+                authority_id: before.authority_id.clone(),
+                public_authority: before.public_authority.clone(),
             }));
     }
 

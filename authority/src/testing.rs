@@ -105,7 +105,7 @@ impl StateFixture {
             key,
             customer_key,
             masters: vec![(change.output.key, change.output.secret)],
-            registry: change.registry,
+            registry: change.changed,
             _directory: directory,
         }
     }
@@ -115,7 +115,8 @@ impl StateFixture {
         &mut self,
         change: impl FnOnce(&mut StateDir, &SealingKey) -> state::RegistryChange<T>,
     ) {
-        self.registry = change(&mut self.state, &self.key).registry;
+        self.registry
+            .merge(&change(&mut self.state, &self.key).changed);
     }
 
     /// The current registry.
@@ -135,7 +136,7 @@ impl StateFixture {
             .state
             .rotate_master_key(&self.key, &acme, None, timestamp(NOW));
         let change = change.unwrap();
-        self.registry = change.registry;
+        self.registry.merge(&change.changed);
         self.masters.push((change.output.key, change.output.secret));
     }
 

@@ -101,7 +101,7 @@ impl Controller {
             if let Some(revocations) = revocations {
                 keyring.revocations = revocations;
             }
-            keyring.replace_registry(change.registry)
+            keyring.apply_change(&change.changed)
         });
         // If the authority was locked meanwhile, there is nothing to update, but the old keys must still be destroyed.
         if let Ok(replaced) = replaced {

@@ -220,7 +220,7 @@ impl Controller {
         ));
 
         self.log_change(controller, events)?;
-        self.apply_registry(change.registry, Some((master, secret)))?;
+        self.apply_change(&change.changed, Some((master, secret)))?;
         self.show_customer(controller, &author.customer)
     }
 
@@ -240,12 +240,12 @@ impl Controller {
         match status {
             CustomerStatus::Active => {
                 self.log_change(controller, vec![AuditEvent::CustomerResumed(record)])?;
-                self.apply_registry(change.registry, None)?;
+                self.apply_change(&change.changed, None)?;
             }
             CustomerStatus::Suspended => {
                 self.apply_restriction(
                     controller,
-                    change.registry,
+                    &change.changed,
                     vec![AuditEvent::CustomerSuspended(record)],
                 )?;
             }
@@ -289,7 +289,7 @@ impl Controller {
             change: record,
             keyid: keyid.to_string(),
         };
-        self.apply_restriction(controller, change.registry, vec![event])?;
+        self.apply_restriction(controller, &change.changed, vec![event])?;
         self.show_customer(controller, &author.customer)
     }
 
@@ -319,12 +319,10 @@ impl Controller {
         self.flush_unlogged(controller)?;
 
         let key = &controller.phase.ensure_unlocked()?.key;
-        let registry = controller.state.unlock(key).map_err(state_problem)?;
-        let revocations = controller.state.revocations(key).map_err(state_problem)?;
-        self.shared
-            .vault
-            .with_mut(|keyring| keyring.revocations = revocations)?;
-
+        let registry = controller
+            .state
+            .verified_registry(key)
+            .map_err(state_problem)?;
         let missing = self.shared.vault.with(|keyring| {
             registry
                 .master_keys()
@@ -341,7 +339,13 @@ impl Controller {
             None => None,
         };
 
-        self.apply_registry(registry, master)
+        self.apply_change(registry, master)?;
+
+        // Reading the disk may fail, so it comes last: no later change would bring this customer into the keyring.
+        let revocations = controller.state.revocations(key).map_err(state_problem)?;
+        self.shared
+            .vault
+            .with_mut(|keyring| keyring.revocations = revocations)
     }
 
     /// Applies a restriction and logs it. The restriction is logged even if the authority was locked meanwhile, which
@@ -349,35 +353,39 @@ impl Controller {
     pub(crate) fn apply_restriction(
         &self,
         controller: &mut ControllerState,
-        registry: CustomerRegistry,
+        changed: &CustomerRegistry,
         events: Vec<AuditEvent>,
     ) -> Result<(), Problem> {
-        let served = self.apply_registry(registry, None);
+        let served = self.apply_change(changed, None);
         self.log_change(controller, events)?;
         served
     }
 
     /// Applies a change, here and at the proxies.
-    pub(crate) fn apply_registry(
+    pub(crate) fn apply_change(
         &self,
-        registry: CustomerRegistry,
+        changed: &CustomerRegistry,
         master: Option<(MasterKeyRecord, mpin::MasterSecret)>,
     ) -> Result<(), Problem> {
         let served = self.shared.vault.with_mut(|keyring| {
-            keyring.replace_registry(registry)?;
+            let affects_proxies = keyring.affects_proxies(changed);
+            keyring.apply_change(changed)?;
             if let Some((key, secret)) = master {
                 keyring.add_master(&key, secret);
             }
-            Ok(())
+            Ok(affects_proxies)
         })?;
-        served.map_err(|error: wire::keys::KeyError| {
+        let affects_proxies = served.map_err(|error: wire::keys::KeyError| {
             Problem::new(
                 ProblemType::Internal,
                 format!("a registered key is invalid: {error}"),
             )
         })?;
 
-        self.publish_snapshot();
+        // A snapshot lists the keys of all customers, so it is costly.
+        if affects_proxies {
+            self.publish_snapshot();
+        }
         Ok(())
     }
 
@@ -452,9 +460,9 @@ impl Controller {
 
         // Until the change is logged, only what both policies allow is served.
         let narrow = before.intersection(&policy);
-        let narrowed = change.registry.with_policy(&author.customer, narrow);
-        self.apply_restriction(controller, narrowed, vec![event])?;
-        self.apply_registry(change.registry, None)?;
+        let narrowed = change.changed.with_policy(&author.customer, narrow);
+        self.apply_restriction(controller, &narrowed, vec![event])?;
+        self.apply_change(&change.changed, None)?;
         self.show_customer(controller, &author.customer)
     }
 }

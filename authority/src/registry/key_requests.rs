@@ -79,7 +79,7 @@ impl Controller {
         };
 
         self.log_change(controller, vec![event])?;
-        self.apply_registry(change.registry, None)?;
+        self.apply_change(&change.changed, None)?;
         self.show_customer(controller, &author.customer)
     }
 

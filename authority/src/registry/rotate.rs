@@ -41,7 +41,7 @@ impl Controller {
         let NewMasterKey { secret, key } = change.output;
         let event = master_created_event(controller.state.chain(), record, &key, Some("rotated"));
         self.log_change(controller, vec![event])?;
-        self.apply_registry(change.registry, Some((key, secret)))?;
+        self.apply_change(&change.changed, Some((key, secret)))?;
         self.show_customer(controller, &author.customer)
     }
 
@@ -70,7 +70,7 @@ impl Controller {
         .map_err(change_problem)?;
 
         let event = master_retired_event(author.describe_change(&change), &change.output, None);
-        self.apply_restriction(controller, change.registry, vec![event])?;
+        self.apply_restriction(controller, &change.changed, vec![event])?;
         self.show_customer(controller, &author.customer)
     }
 }

@@ -234,3 +234,65 @@ fn a_customer_reads_only_its_own_log_entries() {
         "{page}"
     );
 }
+
+#[test]
+fn the_proxies_get_a_snapshot_only_if_keys_ranges_or_origins_change() {
+    let rig = with_acme();
+    let snapshots = &rig.controller().shared.snapshots;
+    let snapshots_for = |policy: &CustomerPolicy| {
+        let before = snapshots.borrow().number;
+        rig.perform(OperatorOp::PolicySet {
+            name: acme(),
+            policy: policy.clone(),
+        })
+        .unwrap();
+        snapshots.borrow().number - before
+    };
+
+    let mut policy = CustomerPolicy {
+        max_batch: 7,
+        ..CustomerPolicy::default()
+    };
+    assert_eq!(snapshots_for(&policy), 0);
+
+    policy.ip_ranges = ["192.0.2.0/24".parse().unwrap()].into();
+    assert_eq!(snapshots_for(&policy), 1);
+    policy.origins = ["https://acme.example".parse().unwrap()].into();
+    assert_eq!(snapshots_for(&policy), 1);
+
+    let keys = snapshots.borrow().keys.clone().unwrap();
+    assert_eq!((keys[0].ranges.len(), keys[0].origins.len()), (1, 1));
+}
+
+#[test]
+fn the_keyring_follows_the_disk_and_wipes_only_the_retired_secret() {
+    let rig = with_acme();
+    rig.add_customer("beta", Suite::Ro).unwrap();
+    for op in [
+        OperatorOp::CustomerRotate {
+            name: acme(),
+            suite: None,
+        },
+        OperatorOp::CustomerRetire {
+            name: acme(),
+            key: "k1".parse().unwrap(),
+            force: false,
+        },
+        OperatorOp::CustomerSuspend { name: acme() },
+    ] {
+        rig.perform(op).unwrap();
+    }
+
+    let controller = rig.controller().acquire();
+    let key = &controller.phase.ensure_unlocked().unwrap().key;
+    let stored = controller.state.unlock(key).unwrap();
+    let has_secret = rig.controller().shared.vault.with(|keyring| {
+        assert_eq!(keyring.registry(), &stored);
+        Vec::from_iter(
+            stored
+                .master_keys()
+                .map(|key| keyring.secret_of(key).is_some()),
+        )
+    });
+    assert_eq!(has_secret.unwrap(), [false, true, true]);
+}

@@ -204,7 +204,7 @@ impl Controller {
         let NewMasterKey { secret, key } = change.output;
         let event = master_created_event(controller.state.chain(), record, &key, Some("split"));
         self.log_change(controller, vec![event])?;
-        self.apply_registry(change.registry, Some((key, secret)))
+        self.apply_change(&change.changed, Some((key, secret)))
     }
 
     fn finish_split(
@@ -244,7 +244,7 @@ impl Controller {
                 .map(|key| master_retired_event(record.clone(), key, Some(split))),
         );
 
-        self.apply_restriction(controller, change.registry, events)
+        self.apply_restriction(controller, &change.changed, events)
     }
 }
 

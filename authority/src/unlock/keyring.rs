@@ -29,13 +29,16 @@ pub(crate) struct UnlockedKeyring {
     registry: CustomerRegistry,
     /// The unrevoked signing keys by key id, parsed and ready for verifying.
     verifying: HashMap<String, VerifyingKey>,
-    masters: HashMap<CustomerId, BTreeMap<KeyVersion, UnlockedMasterKey>>,
+    masters: HashMap<CustomerId, UnlockedMasterKeys>,
     /// The identities that get no permits.
     pub(crate) revocations: RevocationSet,
     pub(crate) pending_revocations: PendingRevocations,
     pub(crate) log_key: LogKey,
     pub(crate) response: ResponseKey,
 }
+
+/// One customer's master secrets. They are boxed because a map allocates room for eleven values at once.
+type UnlockedMasterKeys = BTreeMap<KeyVersion, Box<UnlockedMasterKey>>;
 
 /// A master secret in service.
 pub(crate) struct UnlockedMasterKey {
@@ -64,7 +67,7 @@ pub(crate) struct ResponseKey {
 pub(crate) struct CallingCustomer<'a> {
     pub(crate) customer: &'a CustomerRecord,
     pub(crate) signing_key: &'a state::SigningKeyRecord,
-    masters: &'a BTreeMap<KeyVersion, UnlockedMasterKey>,
+    masters: &'a UnlockedMasterKeys,
 }
 
 impl UnlockedKeyring {
@@ -96,24 +99,41 @@ impl UnlockedKeyring {
         Ok(keyring)
     }
 
-    /// Replaces the registry after a change.
+    /// Updates the customers in `changed`, and leaves all others alone.
     ///
     /// # Errors
     /// As for [`UnlockedKeyring::new`]. The keyring is then unchanged.
-    pub(crate) fn replace_registry(&mut self, registry: CustomerRegistry) -> Result<(), KeyError> {
-        self.verifying = verifying_keys(&registry)?;
-        self.registry = registry;
+    pub(crate) fn apply_change(&mut self, changed: &CustomerRegistry) -> Result<(), KeyError> {
+        self.verifying.extend(verifying_keys(changed)?);
+        self.registry.merge(changed);
 
-        let registry = &self.registry;
+        for key in changed.signing_keys() {
+            if key.revoked_at.is_some() {
+                self.verifying.remove(key.keyid.as_str());
+            }
+        }
+
         // Wipe retired keys from memory, as on the disk.
-        for (customer, masters) in &mut self.masters {
-            let served = |version: &KeyVersion| {
-                let mut served = registry.served_keys_of(customer);
-                served.any(|key| key.version.number() == version.number())
-            };
-            masters.retain(|version, _| served(version));
+        for retired in changed.master_keys().filter(|key| !key.is_served()) {
+            if let Some(masters) = self.masters.get_mut(&retired.customer) {
+                masters.retain(|version, _| version.number() != retired.version.number());
+            }
         }
         Ok(())
+    }
+
+    /// Whether applying `changed` would alter what the proxies know: signing keys, address ranges or origins.
+    pub(crate) fn affects_proxies(&self, changed: &CustomerRegistry) -> bool {
+        let has_other_keys = changed
+            .signing_keys()
+            .any(|key| self.registry.signing_key(&key.keyid) != Some(key));
+        let has_other_sources = changed.customers().any(|after| {
+            self.registry.customer(&after.id).is_none_or(|before| {
+                before.policy.ip_ranges != after.policy.ip_ranges
+                    || before.policy.origins != after.policy.origins
+            })
+        });
+        has_other_keys || has_other_sources
     }
 
     /// Adds the verified revocations.
@@ -140,7 +160,7 @@ impl UnlockedKeyring {
         self.masters
             .entry(key.customer.clone())
             .or_default()
-            .insert(master.info.key, master);
+            .insert(master.info.key, Box::new(master));
     }
 
     /// This master key's secret, if the keyring has it.
@@ -202,7 +222,7 @@ impl UnlockedKeyring {
 
     /// The customer that owns this signing key.
     pub(crate) fn caller(&self, keyid: &str) -> Option<CallingCustomer<'_>> {
-        static NONE: BTreeMap<KeyVersion, UnlockedMasterKey> = BTreeMap::new();
+        static NONE: UnlockedMasterKeys = BTreeMap::new();
 
         let signing_key = self.registry.signing_key(&keyid.parse().ok()?)?;
         let customer = self.registry.customer(&signing_key.customer)?;
@@ -234,7 +254,7 @@ impl<'a> CallingCustomer<'a> {
             .values()
             .filter(|master| master.threshold.is_none());
         match (wanted, masters.next(), masters.next()) {
-            (Some(version), _, _) => self.masters.get(&version).ok_or_else(|| {
+            (Some(version), _, _) => self.masters.get(&version).map(Box::as_ref).ok_or_else(|| {
                 let detail = format!(
                     "there is no master key {version}; available keys: {}",
                     served()
@@ -272,13 +292,13 @@ impl<'a> CallingCustomer<'a> {
                 .collect(),
         );
 
-        let part = |(key, master): (&KeyVersion, &UnlockedMasterKey)| {
+        let parts = self.masters.iter().filter_map(|(key, master)| {
             Some(ThresholdShareInfo {
                 key: *key,
                 threshold: master.threshold?,
             })
-        };
-        introduction.parts = self.masters.iter().filter_map(part).collect();
+        });
+        introduction.parts = parts.collect();
     }
 
     /// The caller's own details, as the API reports them.

@@ -308,11 +308,13 @@ fn open_keyring(
     compare_log(token.client(), state.chain(), log)?;
 
     let registry = state.unlock(&key)?;
+    // This reads all rows again. Doing so first lets the keyring reuse their memory.
+    let revocations = state.revocations(&key)?;
     let masters = open_masters(&registry, &key)?;
     let log_key = LogKey::from_bytes(&*state.log_key(&key)?);
     let response = generate_response_key(state, token, created)?;
-    let keyring = UnlockedKeyring::new(registry, masters, log_key, response)?
-        .with_revocations(state.revocations(&key)?);
+    let keyring =
+        UnlockedKeyring::new(registry, masters, log_key, response)?.with_revocations(revocations);
     Ok((key, keyring))
 }
 

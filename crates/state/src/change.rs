@@ -1,8 +1,9 @@
 //! Changes to the registry, each in one transaction.
 //!
-//! A change reads and verifies the whole registry and edits it in memory. It then writes the rows with the next
-//! generation, computing all MACs from memory. So tampering with the file is detected and never gets a fresh MAC. A
-//! change is durable when it returns. The caller writes its generation into the audit entry.
+//! A change starts from the verified registry in memory, and writes only its own rows, with the next generation. It
+//! reads no row, so tampering with the file never gets a fresh MAC. Only the MAC of a changed table takes longer with
+//! more customers: it hashes 32 bytes for each row. A change is durable when it returns. The caller writes its
+//! generation into the audit entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,10 +23,10 @@ use crate::identifiers::{CustomerId, MasterKeyVersion, SigningKeyId};
 use crate::log_continuity::{RegistryRootChange, write_session};
 use crate::policy::CustomerPolicy;
 use crate::registry::CustomerRegistry;
-use crate::registry_mac::{RegistryMacKey, RegistryTable};
-use crate::registry_tables::read_root;
+use crate::registry_mac::{RegistryMacKey, RegistryRows, RegistryTable, StoredTableMacs};
 use crate::sealing_key::{MasterKeyHeader, SealError, SealingKey};
 use crate::state_dir::StateDir;
+use crate::verified_registry::is_committed;
 
 /// A committed, durable change.
 #[derive(Debug)]
@@ -34,8 +35,8 @@ pub struct RegistryChange<T> {
     pub generation: u64,
     /// The registry's root before and after the change, for the audit entry.
     pub roots: RegistryRootChange,
-    /// The registry after the change.
-    pub registry: CustomerRegistry,
+    /// Only the customers that the change affected, each with all its keys, for [`CustomerRegistry::merge`].
+    pub changed: CustomerRegistry,
     pub output: T,
 }
 
@@ -94,7 +95,7 @@ impl StateDir {
         })
     }
 
-    /// Registers several customers in one change. Use this to fill a large registry, since each change reads all of it.
+    /// Registers several customers in one change. Use this to fill a large registry, since each change syncs the disk.
     ///
     /// # Errors
     /// As [`StateDir::add_customer`].
@@ -220,12 +221,16 @@ impl StateDir {
             .transaction_with_behavior(TransactionBehavior::Immediate)
             .map_err(failed)?;
 
-        let (before, mut rows) = macs.load_registry(&transaction)?;
-        let root = read_root(&transaction)?.1;
-        let mut writes = RegistryWrites::default();
-        let output = edit(&CustomerRegistry::from_rows(before, &rows)?, &mut writes)?;
+        // The new root covers the stored MACs of the unchanged tables, so they must be authentic and current.
+        let verified = self.cache.get_or_load(&transaction, &macs)?;
+        let mut table_macs = StoredTableMacs::read(&transaction)?;
+        macs.check_root_mac(&table_macs)?;
+        self.cache.check_root(&table_macs.root)?;
 
-        let generation = before + 1;
+        let mut writes = RegistryWrites::default();
+        let output = edit(verified.registry(), &mut writes)?;
+
+        let mut written = RegistryRows::default();
         for ((table, row_key), body) in writes.0 {
             let row = macs.protect_row(table, &row_key, body);
             let sql = format!(
@@ -237,21 +242,37 @@ impl StateDir {
                 .execute(&sql, params![row_key, row.body, row.mac])
                 .map_err(failed)?;
             crate::db::raise_version_for(&transaction, &row.body).map_err(failed)?;
-            rows.put(table, row_key, row);
+            written.put(table, row_key, row);
         }
 
-        let after = macs.store(&transaction, generation, &rows)?;
+        for table in RegistryTable::CUSTOMERS_AND_KEYS {
+            if written.count(table) > 0 {
+                let row_macs = verified.row_macs_after(table, &written);
+                let count = i64::try_from(row_macs.len()).expect("rows fit into 63 bits");
+                let mac = macs.list_mac(table, row_macs);
+                table_macs.tables.insert(table, (count, mac));
+            }
+        }
+
+        let generation = table_macs.generation() + 1;
+        let after = macs.store_root(&transaction, &table_macs, generation)?;
         write_session(&transaction, &macs, self.session, &after)?;
-        let registry = CustomerRegistry::from_rows(generation, &rows)?;
-        transaction.commit().map_err(failed)?;
+        let changed = verified.registry().changed_by(generation, &written)?;
+
+        // Memory changes only after the commit, and nothing can fail from there on.
+        let commit = transaction.commit();
+        if !is_committed(&self.db, &after) {
+            commit.map_err(failed)?;
+        }
+        self.cache.record_change(&changed, &written, after);
 
         Ok(RegistryChange {
             generation,
             roots: RegistryRootChange {
-                before: root,
+                before: table_macs.root,
                 after,
             },
-            registry,
+            changed,
             output,
         })
     }

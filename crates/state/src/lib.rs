@@ -45,6 +45,7 @@ mod state_digest;
 mod state_dir;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod verified_registry;
 
 pub use admin_records::{AdminSetNote, admin_record_label};
 pub use anchor::{

@@ -20,13 +20,12 @@ use crate::escrow::EscrowSubject;
 use crate::files::DATABASE;
 use crate::hsm_secret::WrappedHsmSecret;
 use crate::log_continuity::{RegistryRootChange, write_session};
-use crate::registry::CustomerRegistry;
 use crate::registry_mac::{RegistryMacKey, RegistryRow, RegistryRows, RegistryTable};
-use crate::registry_tables::read_root;
 use crate::sealing_key::{SealedKey, SealingKey};
 use crate::state_dir::{
     StateDir, check_sealing_key, check_wraps, escrow, insert_manifest, insert_sealed, insert_wraps,
 };
+use crate::verified_registry::{RegistryCache, VerifiedRegistry};
 
 /// A D-TA's state under its next manifest.
 #[derive(Debug)]
@@ -84,14 +83,16 @@ impl StateDir {
             .db
             .transaction_with_behavior(TransactionBehavior::Immediate)
             .map_err(failed)?;
-        let (before, mut rows) = RegistryMacKey::new(key).load(&transaction)?;
-        let root = read_root(&transaction)?.1;
+        let stored = self
+            .cache
+            .read_checked(&transaction, &RegistryMacKey::new(key))?;
+        let mut rows = stored.rows;
 
         let macs = RegistryMacKey::new(next_key.unwrap_or(key));
         if let Some(resealer) = resealer {
             rows = resealer.write(&transaction, &macs, &rows)?;
         }
-        let generation = before + 1;
+        let generation = stored.generation + 1;
         let after = macs.store(&transaction, generation, &rows)?;
         write_session(&transaction, &macs, self.session, &after)?;
 
@@ -102,12 +103,14 @@ impl StateDir {
             .map_err(failed)?;
         insert_wraps(&transaction, &wraps)?;
         insert_transcript(&transaction, generation, transcript)?;
-        let registry = CustomerRegistry::from_rows(generation, &rows)?;
+        let verified = VerifiedRegistry::new(generation, &rows, after)?;
+        let changed = verified.registry().clone();
 
         // A failed commit may still be on disk: its data was written, but perhaps not synced.
         self.in_doubt = true;
         transaction.commit().map_err(failed)?;
 
+        self.cache = RegistryCache::new(verified);
         self.update_manifests(chain, wraps);
         if next_key.is_some() {
             // Old pages hold every master secret's escrow to the previous domain set. Returning an error here would
@@ -119,10 +122,10 @@ impl StateDir {
         Ok(RegistryChange {
             generation,
             roots: RegistryRootChange {
-                before: root,
+                before: stored.root,
                 after,
             },
-            registry,
+            changed,
             output: (),
         })
     }

@@ -72,18 +72,6 @@ impl RegistryMacKey {
         RegistryRow { body, mac }
     }
 
-    /// Reads every protected row and checks all MACs.
-    pub(crate) fn load(&self, db: &Connection) -> Result<(u64, RegistryRows), StateError> {
-        let stored = StoredRegistry::read(db)?;
-        Ok((stored.generation, self.check(&stored)?))
-    }
-
-    /// Reads the rows of customers and keys. For revocations it reads only the table's MAC, which the root covers.
-    pub(crate) fn load_registry(&self, db: &Connection) -> Result<(u64, RegistryRows), StateError> {
-        let stored = StoredRegistry::read_some(db, |table| table != RegistryTable::Revocation)?;
-        Ok((stored.generation, self.check(&stored)?))
-    }
-
     pub(crate) fn set_hash(&self, table: RegistryTable, rows: &RegistryRows) -> RowSetHash {
         let mut hash = RowSetHash::default();
         for (key, row) in rows.table(table) {
@@ -107,12 +95,8 @@ impl RegistryMacKey {
         }
     }
 
-    /// Checks that the root covers all table MACs, and that the revocation table's MAC matches this set.
-    pub(crate) fn check_table_macs(
-        &self,
-        table_macs: &StoredTableMacs,
-        revocations: &RowSetHash,
-    ) -> Result<(), StateError> {
+    /// Checks that the root covers the generation and all table MACs.
+    pub(crate) fn check_root_mac(&self, table_macs: &StoredTableMacs) -> Result<(), StateError> {
         let generation = table_macs.generation();
         if !macs_match(
             &self.root_mac_over(generation, &table_macs.macs()),
@@ -120,6 +104,16 @@ impl RegistryMacKey {
         ) {
             return Err(generation_mismatch(generation));
         }
+        Ok(())
+    }
+
+    /// Checks that the root covers all table MACs, and that the revocation table's MAC matches this set.
+    pub(crate) fn check_table_macs(
+        &self,
+        table_macs: &StoredTableMacs,
+        revocations: &RowSetHash,
+    ) -> Result<(), StateError> {
+        self.check_root_mac(table_macs)?;
 
         let (_, mac) = table_macs.tables[&RegistryTable::Revocation];
         if macs_match(&self.set_mac(RegistryTable::Revocation, revocations), &mac) {
@@ -160,14 +154,23 @@ impl RegistryMacKey {
         table_macs
             .tables
             .insert(RegistryTable::Revocation, (count, mac));
+        self.store_root(db, &table_macs, generation)
+    }
 
+    /// Writes these table MACs with a new root over them, and returns the root.
+    pub(crate) fn store_root(
+        &self,
+        db: &Connection,
+        table_macs: &StoredTableMacs,
+        generation: u64,
+    ) -> Result<[u8; 32], StateError> {
         let root = self.root_mac_over(generation, &table_macs.macs());
         write_table_macs(db, generation, &table_macs.tables, &root)?;
         Ok(root)
     }
 
     /// Checks all MACs in `stored`.
-    pub(crate) fn check(&self, stored: &StoredRegistry) -> Result<RegistryRows, StateError> {
+    pub(crate) fn check(&self, stored: &StoredRegistry) -> Result<(), StateError> {
         for table in RegistryTable::ALL {
             for (key, row) in stored.rows.table(table) {
                 let expected = self.protect_row(table, key, row.body.clone()).mac;
@@ -185,7 +188,7 @@ impl RegistryMacKey {
         if !macs_match(&self.root_mac(generation, &stored.rows), &stored.root) {
             return Err(generation_mismatch(generation));
         }
-        Ok(stored.rows.clone())
+        Ok(())
     }
 
     /// Adds the table MACs and the root to rows that already have their own MACs.
@@ -237,15 +240,21 @@ impl RegistryMacKey {
     }
 
     fn table_mac(&self, table: RegistryTable, rows: &RegistryRows) -> [u8; 32] {
-        if let Some((_, mac)) = rows.unloaded_summary(table) {
-            return mac;
-        }
         if table == RegistryTable::Revocation {
             return self.set_mac(table, &self.set_hash(table, rows));
         }
 
+        self.list_mac(table, rows.table(table).values().map(|row| &row.mac))
+    }
+
+    /// The MAC of a table of customers or keys, from its rows' MACs in key order.
+    pub(crate) fn list_mac<'a>(
+        &self,
+        table: RegistryTable,
+        row_macs: impl IntoIterator<Item = &'a [u8; 32]>,
+    ) -> [u8; 32] {
         let name = [table.name().as_bytes()].into_iter();
-        let macs = rows.table(table).values().map(|row| row.mac.as_slice());
+        let macs = row_macs.into_iter().map(<[u8; 32]>::as_slice);
         self.hmac_over("dta registry table v1", name.chain(macs))
     }
 

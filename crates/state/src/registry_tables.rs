@@ -24,6 +24,10 @@ impl RegistryTable {
         Self::Revocation,
     ];
 
+    /// The tables whose MAC covers the list of their rows' MACs.
+    pub(crate) const CUSTOMERS_AND_KEYS: [Self; 3] =
+        [Self::Customer, Self::SigningKey, Self::MasterKey];
+
     /// The table's name in the database.
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -46,8 +50,6 @@ pub(crate) struct RegistryRow {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct RegistryRows {
     tables: BTreeMap<RegistryTable, BTreeMap<String, RegistryRow>>,
-    /// The number of revocations and their table's MAC, if the rows themselves were not read.
-    revocations: Option<(i64, [u8; 32])>,
 }
 
 impl RegistryRows {
@@ -62,15 +64,7 @@ impl RegistryRows {
     }
 
     pub(crate) fn count(&self, table: RegistryTable) -> i64 {
-        match self.unloaded_summary(table) {
-            Some((count, _)) => count,
-            None => i64::try_from(self.table(table).len()).expect("rows fit into 63 bits"),
-        }
-    }
-
-    pub(crate) fn unloaded_summary(&self, table: RegistryTable) -> Option<(i64, [u8; 32])> {
-        self.revocations
-            .filter(|_| table == RegistryTable::Revocation)
+        i64::try_from(self.table(table).len()).expect("rows fit into 63 bits")
     }
 }
 
@@ -117,23 +111,11 @@ pub(crate) struct StoredRegistry {
 
 impl StoredRegistry {
     pub(crate) fn read(db: &Connection) -> Result<Self, StateError> {
-        Self::read_some(db, |_| true)
-    }
-
-    /// Reads the rows of some tables only. The revocations may be left out.
-    pub(crate) fn read_some(
-        db: &Connection,
-        wanted: impl Fn(RegistryTable) -> bool,
-    ) -> Result<Self, StateError> {
         let mut rows = RegistryRows::default();
         let mut tables = BTreeMap::new();
         for table in RegistryTable::ALL {
-            if wanted(table) {
-                for (key, row) in read_rows(db, table)? {
-                    rows.put(table, key, row);
-                }
-            } else {
-                rows.revocations = read_table(db, table)?;
+            for (key, row) in read_rows(db, table)? {
+                rows.put(table, key, row);
             }
             if let Some(found) = read_table(db, table)? {
                 tables.insert(table, found);

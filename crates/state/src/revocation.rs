@@ -15,10 +15,10 @@ use serde::{Deserialize, Serialize};
 use crate::error::{RegistryChangeError, StateError};
 use crate::identifiers::CustomerId;
 use crate::log_continuity::{RegistryRootChange, write_session};
-use crate::registry::CustomerRegistry;
 use crate::registry_mac::{self, RegistryMacKey, RegistryRows, RegistryTable, RowSetHash};
 use crate::sealing_key::SealingKey;
 use crate::state_dir::StateDir;
+use crate::verified_registry::is_committed;
 
 /// Identifies a point `A` by the first 16 bytes of its compressed form. If two of a customer's identities collide,
 /// revoking one revokes both.
@@ -212,11 +212,7 @@ impl RevocationSet {
     }
 
     /// Builds the revocations from rows whose MACs have been checked.
-    fn from_rows(
-        rows: &RegistryRows,
-        hash: RowSetHash,
-        registry: &CustomerRegistry,
-    ) -> Result<Self, StateError> {
+    fn from_rows(rows: &RegistryRows, hash: RowSetHash) -> Result<Self, StateError> {
         let mut found = Self {
             hash,
             ..Self::default()
@@ -231,7 +227,10 @@ impl RevocationSet {
                 .ok_or_else(|| corrupt("names no identity"))?;
             let customer: CustomerId =
                 customer.parse().map_err(|_| corrupt("names no customer"))?;
-            if registry.customer(&customer).is_none() {
+            if !rows
+                .table(RegistryTable::Customer)
+                .contains_key(customer.as_str())
+            {
                 return Err(corrupt("belongs to a customer who does not exist"));
             }
 
@@ -272,10 +271,9 @@ impl StateDir {
     pub fn revocations(&self, key: &SealingKey) -> Result<RevocationSet, StateError> {
         self.check_sealing_key(key)?;
         let macs = RegistryMacKey::new(key);
-        let (generation, rows) = macs.load(&self.db)?;
-        let registry = CustomerRegistry::from_rows(generation, &rows)?;
+        let rows = self.cache.read_checked(&self.db, &macs)?.rows;
         let hash = macs.set_hash(RegistryTable::Revocation, &rows);
-        RevocationSet::from_rows(&rows, hash, &registry)
+        RevocationSet::from_rows(&rows, hash)
     }
 
     /// Writes a change to one revocation as the next generation, without reading other rows. The step's set hash covers
@@ -309,6 +307,7 @@ impl StateDir {
             .map_err(failed)?;
         let table_macs = registry_mac::StoredTableMacs::read(&transaction)?;
         macs.check_table_macs(&table_macs, &step.hash)?;
+        self.cache.check_root(&table_macs.root)?;
 
         if let Some(after) = &step.after {
             let body = body(after);
@@ -338,7 +337,12 @@ impl StateDir {
         let before = table_macs.root;
         let after = macs.store_table_macs(&transaction, table_macs, generation, &hash)?;
         write_session(&transaction, &macs, self.session, &after)?;
-        transaction.commit().map_err(failed)?;
+
+        let commit = transaction.commit();
+        if commit.is_ok() || is_committed(&self.db, &after) {
+            self.cache.record_revocation(generation, after);
+        }
+        commit.map_err(failed)?;
 
         Ok(RevocationChange {
             generation,

@@ -26,6 +26,7 @@ use crate::log_continuity::{UnlockSessionId, check_session};
 use crate::registry::CustomerRegistry;
 use crate::registry_mac::{self, RegistryMacKey, RegistryRows};
 use crate::sealing_key::{SealContext, SealError, SealedKey, SealedSecret, SealingKey};
+use crate::verified_registry::RegistryCache;
 
 /// The initial state of a D-TA.
 #[derive(Debug)]
@@ -43,6 +44,7 @@ pub struct GenesisState<'a> {
 pub struct StateDir {
     path: PathBuf,
     pub(crate) db: Connection,
+    pub(crate) cache: RegistryCache,
     chain: ManifestChain,
     wraps: Vec<WrappedHsmSecret>,
     /// Whether the commit of a reshare or an HSM change failed, so the next start may find either manifest.
@@ -169,13 +171,22 @@ impl StateDir {
     pub fn unlock(&self, key: &SealingKey) -> Result<CustomerRegistry, StateError> {
         self.check_sealing_key(key)?;
         let macs = RegistryMacKey::new(key);
-        let (generation, rows) = macs.load(&self.db)?;
+        let verified = self.cache.verify_disk(&self.db, &macs)?;
         check_session(&self.db, &macs)?;
-        let registry = CustomerRegistry::from_rows(generation, &rows)?;
 
         self.ensure_backup_key(key)?;
         self.backup_key(key)?;
-        Ok(registry)
+        Ok(verified.registry().clone())
+    }
+
+    /// The registry with every committed change. After an unlock, this does not read the disk.
+    ///
+    /// # Errors
+    /// [`StateError::OtherSealingKey`]. Before an unlock, also when the registry was changed by hand.
+    pub fn verified_registry(&self, key: &SealingKey) -> Result<&CustomerRegistry, StateError> {
+        self.check_sealing_key(key)?;
+        let macs = RegistryMacKey::new(key);
+        Ok(self.cache.get_or_load(&self.db, &macs)?.registry())
     }
 
     /// Opens the 32-byte key with which the audit log tags identities. The key stays the same for the D-TA's lifetime.
@@ -267,6 +278,7 @@ impl StateDir {
         Ok(Self {
             path: path.to_owned(),
             db,
+            cache: RegistryCache::default(),
             chain,
             wraps,
             in_doubt: false,

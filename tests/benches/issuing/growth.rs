@@ -35,6 +35,12 @@ pub fn customers(bench: &mut IssuingBench, count: usize) -> Value {
     dta.append_to_the_log([entry]);
     let mut times = restart(bench);
     times["change"] = seconds(|| bench.customer.lift_rate_limits(&bench.dta));
+
+    // Unlike a change of rates, a change of signing keys sends all keys to the proxy.
+    let pair = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
+    std::fs::write(bench.dta.path("new.pub"), pair.verifying_key().to_pem()).unwrap();
+    let add = format!("customer add newcomer --key {:?}", bench.dta.arg("new.pub"));
+    times["add"] = seconds(|| bench.dta.operator(&add).ok());
     times
 }
 

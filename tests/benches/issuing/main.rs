@@ -75,7 +75,7 @@ fn main() {
     if args.wants(CHECK) {
         args.check(&Vec::from_iter(programs.map(CustomerBench::new)));
     }
-    args.grow("customers", &[1, 1_000, 100_000], growth::customers);
+    args.grow("customers", &[1, 1_000, 30_000, 100_000], growth::customers);
     args.grow("entries of shares", &[10_000, 1_000_000], growth::shares);
     args.grow("entries of permits", &[1_000_000], growth::permits);
 }

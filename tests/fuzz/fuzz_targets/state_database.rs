@@ -63,7 +63,7 @@ static WORLD: LazyLock<World> = LazyLock::new(|| {
     let registry = state
         .add_customer(&key, customer)
         .expect("a customer is added")
-        .registry;
+        .changed;
     drop(state);
     let database = fs::read(directory.join("state.db")).expect("the database is there");
     World {

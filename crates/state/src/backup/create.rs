@@ -5,8 +5,7 @@ use quorum::{AdminChain, Name, Timestamp};
 use super::document::{BackupContents, BackupDocument, BackupTrailer};
 use super::{BACKUP, CreateBackupError, StateBackup, hash, open_masters};
 use crate::error::StateError;
-use crate::registry::CustomerRegistry;
-use crate::registry_mac::{RegistryMacKey, StoredRegistry};
+use crate::registry_mac::RegistryMacKey;
 use crate::sealing_key::SealingKey;
 use crate::state_dir::StateDir;
 
@@ -34,11 +33,12 @@ impl StateDir {
         sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
     ) -> Result<StateBackup, CreateBackupError<E>> {
         self.check_sealing_key(key)?;
-        let stored = StoredRegistry::read(&self.db)?;
-        let rows = RegistryMacKey::new(key).check(&stored)?;
-        let registry = CustomerRegistry::from_rows(stored.generation, &rows)?;
+        let stored = self
+            .cache
+            .read_checked(&self.db, &RegistryMacKey::new(key))?;
+        let registry = self.verified_registry(key)?;
         let masters =
-            open_masters(&registry, |master| key.open_master(master)).map_err(StateError::from)?;
+            open_masters(registry, |master| key.open_master(master)).map_err(StateError::from)?;
 
         let admin = self.admin_chain()?;
         let document = BackupDocument::new(&BackupContents {

@@ -239,9 +239,9 @@ impl StateBackup {
             return Err(BackupError::OtherKey);
         }
 
-        let rows = RegistryMacKey::new(key).check(&self.stored)?;
+        RegistryMacKey::new(key).check(&self.stored)?;
         let backup_key = key.open_backup_key(&self.document.backup_key.sealed()?)?;
-        let registry = CustomerRegistry::from_rows(self.stored.generation, &rows)?;
+        let registry = self.registry()?;
 
         let masters = open_masters(&registry, |master| key.open_master(master))?;
         self.check_mac(&backup_key, &masters)?;

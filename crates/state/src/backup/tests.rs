@@ -131,7 +131,8 @@ fn only_a_backup_with_a_part_has_version_2_and_it_opens_and_restores() {
         mpin::MasterSecret::random().unwrap(),
     );
     let added = state.add_threshold_share(&key, &bank, mpin::Suite::Ro, given, None, now());
-    let registry = added.unwrap().registry;
+    added.unwrap();
+    let registry = state.unlock(&key).unwrap();
     let text = String::from_utf8(make(&world, &state).to_bytes().to_vec()).unwrap();
     assert!(text.starts_with("dta backup v2\n"));
 

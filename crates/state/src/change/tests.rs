@@ -55,13 +55,13 @@ fn each_change_is_the_next_generation_and_is_there_after_reopening() {
         permit_window_days: PermitWindow::new(31).unwrap(),
         ..CustomerPolicy::default()
     };
-    let changed = state.set_policy(&key, &bank(), policy.clone()).unwrap();
-    assert_eq!(changed.generation, 5);
+    let change = state.set_policy(&key, &bank(), policy.clone()).unwrap();
+    assert_eq!(change.generation, 5);
 
     let path = state.path().to_owned();
     drop(state);
     let registry = StateDir::open(&path).unwrap().unlock(&key).unwrap();
-    assert_eq!(registry, changed.registry);
+    assert_eq!(registry, change.changed);
     assert_eq!(registry.generation(), 5);
     let customer = registry.customer(&bank()).unwrap();
     assert_eq!(
@@ -92,7 +92,7 @@ fn every_customer_gets_a_master_secret_of_its_own() {
         one.output.key.commitment,
         one.output.secret.commitment().to_compressed()
     );
-    for key_row in two.registry.master_keys() {
+    for key_row in state.unlock(&key).unwrap().master_keys() {
         let opened = key.open_master(key_row).unwrap();
         assert_eq!(opened.commitment().to_compressed(), key_row.commitment);
     }

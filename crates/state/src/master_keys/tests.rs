@@ -34,6 +34,12 @@ fn k(number: u32) -> MasterKeyVersion {
     format!("k{number}").parse().unwrap()
 }
 
+fn merged(before: &CustomerRegistry, changed: &CustomerRegistry) -> CustomerRegistry {
+    let mut registry = before.clone();
+    registry.merge(changed);
+    registry
+}
+
 fn states(registry: &CustomerRegistry) -> Vec<String> {
     let bank = bank();
     let keys = registry.master_keys_of(&bank);
@@ -56,7 +62,7 @@ fn a_rotation_makes_an_independent_key_and_leaves_the_old_one_in_service() {
     let path = state.path().to_owned();
     drop(state);
     let registry = StateDir::open(&path).unwrap().unlock(&key).unwrap();
-    assert_eq!(registry, made.registry);
+    assert_eq!(registry, merged(&before, &made.changed));
     assert_eq!(states(&registry), ["k1 old", "k2 live"]);
     let secrets: Vec<_> = registry
         .served_keys_of(&bank())
@@ -88,7 +94,7 @@ fn a_rotation_to_another_suite_allows_it_in_the_policy() {
         .rotate_master_key(&key, &bank(), Some(Suite::Nu), now())
         .unwrap();
     assert_eq!(made.output.key.suite, Suite::Nu);
-    let policy = &made.registry.customer(&bank()).unwrap().policy;
+    let policy = &made.changed.customer(&bank()).unwrap().policy;
     assert_eq!(policy.suites, [Suite::Ro, Suite::Nu]);
     let next = state.rotate_master_key(&key, &bank(), None, now()).unwrap();
     assert_eq!(
@@ -114,7 +120,7 @@ fn what_is_retired_is_wiped_from_the_disk_and_its_version_never_given_again() {
     assert_eq!(files_with(&state, &needle).len(), 1, "it is there before");
 
     let change = state.retire_master_key(&key, &bank(), k(1), now()).unwrap();
-    assert_eq!(states(&change.registry), ["k1 retired", "k2 live"]);
+    assert_eq!(states(&change.changed), ["k1 retired", "k2 live"]);
     assert_eq!(change.output.retired_at, Some(now()));
     assert_eq!(files_with(&state, &needle), Vec::<String>::new());
     assert_eq!(
@@ -157,7 +163,7 @@ fn retiring_the_live_key_undoes_the_rotation() {
     } = open();
     state.rotate_master_key(&key, &bank(), None, now()).unwrap();
     let change = state.retire_master_key(&key, &bank(), k(2), now()).unwrap();
-    assert_eq!(states(&change.registry), ["k1 live", "k2 retired"]);
+    assert_eq!(states(&change.changed), ["k1 live", "k2 retired"]);
 }
 
 #[test]
@@ -249,9 +255,9 @@ fn a_finish_wipes_the_old_keys_in_one_change_and_leaves_a_newer_part_live() {
         .finish_split(key, &bank(), k(3), &[k(1), k(2)], now())
         .unwrap();
     assert_eq!(change.generation, before.generation() + 1);
-    assert_eq!(change.registry, state.unlock(key).unwrap());
+    assert_eq!(merged(&before, &change.changed), state.unlock(key).unwrap());
     assert_eq!(
-        states(&change.registry),
+        states(&change.changed),
         ["k1 retired", "k2 retired", "k3 old", "k4 live"]
     );
     assert_eq!(
@@ -259,10 +265,10 @@ fn a_finish_wipes_the_old_keys_in_one_change_and_leaves_a_newer_part_live() {
         [k(1), k(2)]
     );
     assert_eq!(
-        finished_at(&change.registry, k(3)),
+        finished_at(&change.changed, k(3)),
         Some(now().unix_seconds())
     );
-    assert_eq!(finished_at(&change.registry, k(4)), None);
+    assert_eq!(finished_at(&change.changed, k(4)), None);
     assert_eq!(on_disk(state), [0, 0]);
 }
 
@@ -274,16 +280,14 @@ fn a_finish_that_wipes_the_live_key_makes_its_part_live() {
     let change = state
         .finish_split(key, &bank(), k(2), &[k(3)], now())
         .unwrap();
-    assert_eq!(
-        states(&change.registry),
-        ["k1 old", "k2 live", "k3 retired"]
-    );
+    assert_eq!(states(&change.changed), ["k1 old", "k2 live", "k3 retired"]);
 }
 
 #[test]
 fn a_finish_that_names_a_key_out_of_service_changes_nothing() {
     let RotationFixture { state, key, .. } = &mut open();
-    let before = add_part(state, key, Some(1)).registry;
+    add_part(state, key, Some(1));
+    let before = state.unlock(key).unwrap();
     for (part, wipe) in [(k(2), &[k(1), k(7)][..]), (k(7), &[k(1)])] {
         let error = state
             .finish_split(key, &bank(), part, wipe, now())
@@ -300,7 +304,8 @@ fn a_finish_that_names_a_key_out_of_service_changes_nothing() {
 #[test]
 fn a_part_and_the_key_that_it_will_replace_are_retired_only_by_force() {
     let RotationFixture { state, key, .. } = &mut open();
-    let before = add_part(state, key, Some(1)).registry;
+    add_part(state, key, Some(1));
+    let before = state.unlock(key).unwrap();
     for version in [k(1), k(2)] {
         let error = state
             .retire_master_key(key, &bank(), version, now())
@@ -316,8 +321,8 @@ fn a_part_and_the_key_that_it_will_replace_are_retired_only_by_force() {
     assert_eq!(state.unlock(key).unwrap(), before);
     state.retire_by_force(key, &bank(), k(1), now()).unwrap();
     let change = state.retire_by_force(key, &bank(), k(2), now()).unwrap();
-    assert_eq!(states(&change.registry), ["k1 retired", "k2 retired"]);
-    assert_eq!(change.registry, state.unlock(key).unwrap());
+    assert_eq!(states(&change.changed), ["k1 retired", "k2 retired"]);
+    assert_eq!(merged(&before, &change.changed), state.unlock(key).unwrap());
 }
 
 #[test]
@@ -325,7 +330,7 @@ fn a_key_that_no_part_replaces_is_retired_as_usual() {
     let RotationFixture { state, key, .. } = &mut open();
     add_part(state, key, None);
     let change = state.retire_master_key(key, &bank(), k(1), now()).unwrap();
-    assert_eq!(states(&change.registry), ["k1 retired", "k2 live"]);
+    assert_eq!(states(&change.changed), ["k1 retired", "k2 live"]);
 }
 
 #[test]
@@ -333,7 +338,7 @@ fn force_gives_up_a_split_but_never_retires_the_last_ordinary_key() {
     let RotationFixture { state, key, .. } = &mut open();
     add_part(state, key, Some(1));
     let change = state.retire_by_force(key, &bank(), k(2), now()).unwrap();
-    assert_eq!(states(&change.registry), ["k1 live", "k2 retired"]);
+    assert_eq!(states(&change.changed), ["k1 live", "k2 retired"]);
     let error = state
         .retire_by_force(key, &bank(), k(1), now())
         .unwrap_err();

@@ -250,7 +250,8 @@ fn a_change_among_very_many_reads_none_of_the_others() {
     };
     let mut open = open();
     let macs = RegistryMacKey::new(&open.key);
-    let (generation, mut rows) = macs.load(&open.state.db).unwrap();
+    let before = registry_mac::StoredRegistry::read(&open.state.db).unwrap();
+    let mut rows = before.rows;
     for number in 0..many {
         let mut identity = [0; 32];
         identity[..4].copy_from_slice(&number.to_be_bytes());
@@ -262,8 +263,10 @@ fn a_change_among_very_many_reads_none_of_the_others() {
         );
         rows.put(RegistryTable::Revocation, key, row);
     }
-    let stored = macs.protect_registry(generation, rows);
+    let stored = macs.protect_registry(before.generation, rows);
     open.by_hand("BEGIN; DELETE FROM customer; DELETE FROM signing_key; DELETE FROM master_key");
+    // The test writes a root of its own.
+    open.state.cache = Default::default();
     stored.write(&open.state.db).unwrap();
     open.by_hand("COMMIT");
 
@@ -332,6 +335,8 @@ fn a_revocation_of_an_unknown_customer_is_not_loaded() {
 fn a_full_table_takes_no_new_revocation() {
     // A change reads only the table's count and MAC, so the rows need not exist.
     let mut open = open();
+    // The test writes a root of its own.
+    open.state.cache = Default::default();
     for _ in 1..RevocationSet::MAX_TOTAL {
         open.held.hash.increment();
     }

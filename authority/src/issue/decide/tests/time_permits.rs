@@ -53,7 +53,7 @@ fn what_a_new_policy_and_midnight_take_away_is_refused_from_the_next_chunk_on() 
         fixture.registry()
     });
     let mut open = DecisionFixture::new(fixture);
-    open.keyring.replace_registry(whole.clone()).unwrap();
+    open.keyring.apply_change(&whole).unwrap();
     let RequestDecision::Permits(order) =
         open.ask(ApiCall::TimePermits, &permits(300, "2026-11-20", 2))
     else {
@@ -73,10 +73,10 @@ fn what_a_new_policy_and_midnight_take_away_is_refused_from_the_next_chunk_on() 
         ProblemType::WrongDay,
     ];
     for (registry, kind) in others.into_iter().zip(expected) {
-        open.keyring.replace_registry(registry).unwrap();
+        open.keyring.apply_change(&registry).unwrap();
         assert_eq!(refused(&open, NOW), Some(kind));
     }
-    open.keyring.replace_registry(whole).unwrap();
+    open.keyring.apply_change(&whole).unwrap();
     assert_eq!(refused(&open, NOW), None);
 }
 

@@ -54,7 +54,7 @@ fn after_a_reshare_the_same_secrets_open_under_the_new_key_and_none_under_the_ol
     assert_eq!(state.wraps(), next.wraps());
     let to = world.key_of(&next);
     let after = state.unlock(&to).unwrap();
-    assert_eq!(after, change.registry);
+    assert_eq!(after, change.changed);
     assert_eq!(
         before.signing_keys().collect::<Vec<_>>(),
         after.signing_keys().collect::<Vec<_>>()

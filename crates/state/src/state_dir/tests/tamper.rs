@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use super::{populated, run_raw_sql, unlock};
-use crate::registry_mac::RegistryTable;
+use crate::registry_mac::{RegistryTable, StoredRegistry};
 use crate::state_dir::*;
 use crate::testing::customer;
 
@@ -93,7 +93,7 @@ fn rows_changed_by_hand_are_noticed_at_unlock_and_named() {
 fn an_older_row_put_back_is_noticed_although_its_mac_is_good() {
     let (world, _directory, path) = populated();
     let old = StateDir::open(&path).unwrap();
-    let (_, rows) = RegistryMacKey::new(&world.key()).load(&old.db).unwrap();
+    let rows = StoredRegistry::read(&old.db).unwrap().rows;
     let id = "key-------------000002";
     let before = rows.table(RegistryTable::SigningKey)[id].clone();
     drop(old);
