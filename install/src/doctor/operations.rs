@@ -12,12 +12,15 @@ use quorum::ManifestChain;
 use server_support::backup_stamps::{BackupStampFile, OVERDUE_AGE};
 use server_support::monitoring::LAST_SCRAPE_HEADER;
 use server_support::process::run_blocking;
+use state::backup::MAX_BACKUP_LEN;
 
 use super::{DoctorTopic, FindingLevel, InstanceChecker, with_timeout};
 use crate::backup::freshness::{BackupFreshness, LiveStateSummary};
 use crate::backup::{BackupSet, VKEY_FILE, off_site, recovery_key, unit_state};
 
 const MAX_BACKUP_AGE_HOURS: u64 = OVERDUE_AGE.as_secs() / 3_600;
+/// How much of its size limit a D-TA's backup may take before the doctor warns.
+const BACKUP_SIZE_WARNING_PERCENT: u64 = 80;
 const MAX_SCRAPE_AGE_SECS: u64 = 3_600;
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(6);
 
@@ -56,6 +59,9 @@ impl InstanceChecker<'_> {
 
         let (level, what, remedy) = folder.backup_finding(instance, kind);
         self.record(level, DoctorTopic::Backup, what, remedy);
+        if let Some((level, what, remedy)) = folder.dta_backup_len.and_then(size_finding) {
+            self.record(level, DoctorTopic::Backup, what, remedy);
+        }
         let (level, what, remedy) = folder.off_site_finding(instance, kind);
         self.record(level, DoctorTopic::Copy, what, remedy);
 
@@ -144,6 +150,7 @@ struct BackupFolderStatus {
     /// The stamp's age in hours, and whether its backup has the last change.
     last_backup: Option<(u64, BackupFreshness)>,
     last_copy: Option<(u64, BackupFreshness)>,
+    dta_backup_len: Option<u64>,
 }
 
 impl BackupFolderStatus {
@@ -161,6 +168,7 @@ impl BackupFolderStatus {
                 .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied),
             last_backup: read(BackupStampFile::LastBackup),
             last_copy: read(BackupStampFile::LastOffsiteCopy),
+            dta_backup_len: dta_backup_len(path),
             live,
         }
     }
@@ -285,6 +293,28 @@ impl BackupFolderStatus {
     }
 }
 
+/// The size in bytes of the newest backup of a D-TA in `folder`. A login service's backup has no size limit.
+fn dta_backup_len(folder: &Path) -> Option<u64> {
+    let newest_first = BackupSet::list(folder).into_iter().rev();
+    newest_first
+        .filter(|set| set.kind == InstanceKind::Dta)
+        .find_map(|set| Some(set.state_file().metadata().ok()?.len()))
+}
+
+/// The warning for a backup of `len` bytes, if that is close to the limit.
+fn size_finding(len: u64) -> Option<BackupFinding> {
+    let percent = len.saturating_mul(100) / MAX_BACKUP_LEN as u64;
+    if percent < BACKUP_SIZE_WARNING_PERCENT {
+        return None;
+    }
+
+    let limit = MAX_BACKUP_LEN >> 20;
+    let what =
+        format!("the last one takes {percent} % of the {limit} MiB above which backups fail");
+    let remedy = "add new customers to another instance, and leave room for revocations (docs/reference/limits.md)";
+    Some((FindingLevel::Warn, what, remedy.to_owned()))
+}
+
 fn last_change(kind: InstanceKind) -> &'static str {
     match kind {
         InstanceKind::Dta => "the latest change of keys, customers or holders",
@@ -335,4 +365,30 @@ pub(super) fn fetch_health(address: SocketAddr) -> Option<http::Response<impl As
     run_blocking(async { tokio::time::timeout(HEALTH_TIMEOUT, ask).await })
         .ok()?
         .ok()?
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn the_doctor_warns_once_the_newest_backup_of_a_dta_takes_80_percent_of_the_limit() {
+        let folder = tempfile::tempdir().unwrap();
+        let warning_after = |name: &str, len| {
+            let file = folder.path().join(format!("nightly-{name}"));
+            std::fs::File::create(file).unwrap().set_len(len).unwrap();
+            let finding = dta_backup_len(folder.path()).and_then(size_finding);
+            finding.map(|(_, what, _)| what)
+        };
+        let threshold = (MAX_BACKUP_LEN as u64 * 4).div_ceil(5);
+
+        assert_eq!(warning_after("1.db", threshold), None);
+        assert_eq!(warning_after("2.backup", threshold - 1), None);
+        assert_eq!(
+            warning_after("3.backup", threshold).unwrap(),
+            "the last one takes 80 % of the 62 MiB above which backups fail"
+        );
+        assert_eq!(warning_after("4.backup", 1), None);
+    }
 }
