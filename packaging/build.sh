@@ -55,7 +55,7 @@ rm -rf "$root" "$out"/dta_*.deb
 mkdir -p "$root/DEBIAN"
 install -D "$program" "$root/usr/bin/dta"
 install "$program-authority" "$root/usr/bin/dta-authority"
-install -Dt "$root/usr/lib/dta" packaging/{chore,certbot-hook}
+install -Dt "$root/usr/lib/dta" packaging/{chore,certbot-hook,offline-stick}
 install -Dt "$root/DEBIAN" packaging/{postinst,prerm}
 install -Dm644 -t "$root/lib/systemd/system" systemd/*.{service,socket,target,timer}
 install -Dm644 systemd/dta.sysusers "$root/usr/lib/sysusers.d/dta.conf"

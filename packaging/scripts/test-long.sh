@@ -24,7 +24,7 @@ done
 
 repeated=(crates ceremony login-core login-model "${subjects[@]}" others)
 outside=(timing earlier-releases other-hsms relying-parties witness django)
-built=(authority packages systemd reproducible image arm64 macos wasm)
+built=(authority packages systemd offline reproducible image arm64 macos wasm)
 bare=(debian-12 debian-12-all debian-13)
 parts=("${repeated[@]}" "${outside[@]}" "${built[@]}" "${bare[@]}")
 
@@ -48,6 +48,7 @@ part() {
     authority) tools; $scripts/authority.sh same ;;
     packages) tools; packaging/build.sh; packaging/rpm.sh; tests/package/rpm.sh; tests/package/processors.sh; tests/package/glibc.sh ;;
     systemd) tools; packaging/build.sh; tests/package/run.sh install ;;
+    offline) tools; packaging/build.sh; tests/package/offline.sh target/deb/dta_*.deb ;;
     reproducible) tools; packaging/build.sh; tests/package/run.sh again ;;
     image) tools; tests/package/image.sh ;;
     arm64) tests/package/arm64.sh ;;

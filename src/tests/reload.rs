@@ -171,6 +171,7 @@ fn a_reload_applies_or_names_each_key_of_each_configuration() {
             help_contact = 'new'
             words.en.'code.how' = 'new'
             event_days = 7
+            log_events = true
             verify_at = 'https://new.example/'
             mail_command = ['new']
             mail_from = 'new@example.com'

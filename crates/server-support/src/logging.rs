@@ -68,6 +68,12 @@ pub(super) fn start() -> io::Result<()> {
         .map_err(io::Error::other)
 }
 
+/// Logs `line` as it is, whatever the log's format and level. `line` must contain no line break.
+pub fn write_line(line: &str) {
+    // The writer never fails: it counts a lost line instead.
+    let _ = LogQueueWriter.write_all(format!("{line}\n").as_bytes());
+}
+
 /// Flushes the queue and then runs `after_flush`, but does not wait long for a slow reader.
 pub fn finish(after_flush: impl FnOnce() + Send + 'static) {
     let Some(queue) = QUEUE.get() else {

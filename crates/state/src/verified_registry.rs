@@ -154,6 +154,9 @@ impl RegistryCache {
 }
 
 /// Whether the change that led to `root` is in the database. A commit that reports a failure may still have happened.
+///
+/// Such a change is also durable: in WAL mode with `synchronous = FULL`, SQLite shows a transaction only after it has
+/// synced the log. After a failed write or sync, this connection still reads the old root.
 pub(crate) fn is_committed(db: &Connection, root: &[u8; 32]) -> bool {
     db.is_autocommit() && read_root(db).is_ok_and(|(_, stored)| stored == *root)
 }

@@ -324,7 +324,11 @@ impl<'a> LoginContext<'a> {
         let Some(sum) = sum else {
             return self.record(&event);
         };
-        self.store.add_to_aggregate(&sum, self.now)?;
+        self.store.atomically(|| {
+            self.store.add_to_aggregate(&sum, self.now)?;
+            self.store.log_after_commit(&event, self.now, self.address);
+            Ok(())
+        })?;
 
         // A clean-up must know that the times of some logins are lost.
         match is_usual

@@ -47,6 +47,8 @@ pub struct LoginSettings {
     /// A chain that is not refreshed for so long ends.
     pub refresh_idle: Seconds,
     pub event_retention: Seconds,
+    /// Receives each committed event as one line of JSON. The function must not block.
+    pub event_log: Option<fn(&str)>,
     /// What people know the site by, if not by its host.
     pub site_name: Option<String>,
     pub translations: Words,

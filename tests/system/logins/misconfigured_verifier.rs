@@ -363,7 +363,7 @@ fn whichever_setting_is_wrong_at_one_verifier_of_three_the_others_serve_and_name
     let other = TestCustomer::register(&[&instance.dtas[0], &instance.dtas[1]], "other");
     let mut cases = wrong_values(&instance, &other);
     cases.sort_by_key(|(key, _)| shuffle_key(key));
-    let own = "portal_socket portal_users operator_socket state_dir database monitor_listen monitor_callers";
+    let own = "portal_socket portal_users operator_socket state_dir database monitor_listen monitor_callers log_events";
     assert_eq!(
         BTreeSet::from_iter(cases.iter().map(|(key, _)| *key).chain(own.split(' '))),
         BTreeSet::from_iter(base::config::field_names::<Config>().iter().copied())

@@ -66,6 +66,33 @@ fn a_portal_serves_its_own_host_and_audience_within_each_callers_limit() {
 }
 
 #[test]
+fn with_log_events_the_verifier_logs_each_sign_in_as_a_line_of_json() {
+    let mut instance = LoginInstance::start();
+    let logged = |instance: &LoginInstance| -> Vec<serde_json::Value> {
+        let log = instance.verifier.as_ref().unwrap().log();
+        log.lines()
+            .filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok())
+            .filter(|line| line["message"] == "login-event")
+            .collect()
+    };
+    instance.add_enrolled_user("alice");
+    assert!(logged(&instance).is_empty());
+
+    instance.configure("verifier", "log_events = true");
+    instance.start_verifier();
+    wait_for("a sign-in", || instance.log_in("alice", "pin").code == 0);
+    instance.log_in("alice", "wrong-pin").failed(4);
+
+    let count = |what: &str| {
+        let mut lines = logged(&instance);
+        lines.retain(|line| line["what"] == what && line["user"] == "alice");
+        lines.len()
+    };
+    wait_for("the wrong PIN's line", || count("wrong-pin") == 1);
+    assert_eq!(count("login"), 1);
+}
+
+#[test]
 fn a_balancers_error_page_is_no_break_in_and_hides_none() {
     for (first, exit, printed) in [
         (502, 1, "502 Bad Gateway"),

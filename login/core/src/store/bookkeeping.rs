@@ -100,7 +100,13 @@ impl LoginStore<'_> {
             "INSERT INTO event (at, what, user, device, client, address, detail) VALUES {}",
             row_placeholders(7, events.len())
         );
-        self.write(&sql, events.iter().flat_map(row).collect())
+        self.atomically(|| {
+            self.write(&sql, events.iter().flat_map(row).collect())?;
+            for event in events {
+                self.log_after_commit(event, at, address);
+            }
+            Ok(())
+        })
     }
 
     /// The last `limit` events that pass the filter, for all users or for this one, oldest first.

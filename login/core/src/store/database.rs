@@ -161,6 +161,7 @@ impl LoginDatabase {
         // First, because a commit raises the anchor after the database.
         let anchored = state_dir.generation();
         let mut store = self.unchecked_store()?;
+        store.event_log = settings.event_log;
         let era = lock(&self.key).0;
         let head = match self.is_shared() {
             true => store.recent_head(era, anchored)?,
@@ -209,6 +210,8 @@ impl LoginDatabase {
             era: RefCell::default(),
             epoch: Cell::new(None),
             locked: RefCell::default(),
+            event_log: None,
+            pending_events: RefCell::default(),
         })
     }
 

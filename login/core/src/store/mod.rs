@@ -13,6 +13,7 @@
 //! | `database`, `state_dir`, `pin_attempt_refunds` | what a verifier keeps while it runs |
 //! | `sqlite_file`, `schema`, `upgrade` | opening `login.db` |
 //! | `postgres`, `postgres_catalogue`, `rollback_marks` | opening PostgreSQL, and noticing that it has gone back |
+//! | `event_log` | the events as lines of JSON, for a SIEM |
 //! | `backup` | backup and restore |
 
 mod app_sessions;
@@ -23,6 +24,7 @@ mod columns;
 mod console_emails;
 mod database;
 mod device_facts;
+mod event_log;
 mod grants;
 mod instance_values;
 mod mac_rows;
@@ -80,6 +82,10 @@ pub(crate) struct LoginStore<'d> {
     epoch: Cell<Option<PageEpoch>>,
     /// The users whom the open transaction has locked.
     locked: RefCell<Vec<UserId>>,
+    /// Receives each committed event, if events are logged.
+    event_log: Option<fn(&str)>,
+    /// The events to log if the open transaction commits.
+    pending_events: RefCell<Vec<event_log::PendingLogEvent>>,
 }
 
 /// The database's time, era, generation and epoch, which each decision reads first.
@@ -137,7 +143,10 @@ impl LoginStore<'_> {
         RacePoint::Transaction.pause_if_due();
 
         self.locked.take();
-        self.sql.transaction(access, end, || {
+        self.pending_events.take();
+
+        let mut lines = Vec::new();
+        let outcome: Result<()> = self.sql.transaction(access, end, || {
             // A restore or a migration may have had the exclusive lock since the decision began.
             if self.head.is_some() && self.is_shared() {
                 self.require_era()?;
@@ -145,8 +154,20 @@ impl LoginStore<'_> {
             if self.has_outdated_key() {
                 return Err(LoginRefusal::Unavailable.into());
             }
-            work()
-        })
+            work()?;
+            lines = self.take_event_lines()?;
+            Ok(())
+        });
+
+        if let Some(log) = self.event_log
+            && outcome.is_ok()
+            && end == TransactionEnd::Commit
+        {
+            for line in &lines {
+                log(line);
+            }
+        }
+        outcome
     }
 
     /// Only for a transaction that grants nothing until a later, durable one uses what it has written. A crash then loses
@@ -156,6 +177,13 @@ impl LoginStore<'_> {
     }
 
     pub(crate) fn ahead_of_commit<T>(&self, work: impl FnOnce() -> T) -> PendingCommit<T> {
+        // Events are logged when their transaction returns, so its commit cannot be deferred. The task that waits for
+        // a deferred commit cannot log them instead, because that task may be cancelled.
+        if self.event_log.is_some() {
+            let committed = work();
+            return self.sql.with_deferred_commit(|| committed);
+        }
+
         self.sql.with_deferred_commit(work)
     }
 

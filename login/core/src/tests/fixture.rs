@@ -107,6 +107,7 @@ impl LoginFixture {
             site_name: None,
             translations: Words::default(),
             event_retention: 90 * DAY,
+            event_log: None,
             sends_email: true,
             mail_recovery: false,
             mails_per_hour: 8,

@@ -16,6 +16,7 @@ mod device_grant;
 mod dta_groups;
 mod dta_log_comparison;
 mod event_floods;
+mod event_log;
 mod fixture;
 mod flow_helpers;
 mod forged_values;

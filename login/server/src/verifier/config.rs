@@ -79,6 +79,8 @@ pub struct Config {
     words: Words,
     #[serde(default = "UpTo::usual::<90>")]
     event_days: UpTo<3_650>,
+    #[serde(default)]
+    log_events: bool,
     pub(super) verify_at: Option<String>,
     #[serde(default)]
     pub mail_command: Vec<String>,
@@ -245,6 +247,7 @@ impl ReloadableConfig for Config {
         "help_contact",
         "words",
         "event_days",
+        "log_events",
         "verify_at",
         "mail_command",
         "mail_from",
@@ -693,6 +696,9 @@ impl LoadedVerifierConfig {
             site_name: config.site_name.clone(),
             translations: config.words.clone(),
             event_retention: Seconds::from(config.event_days.get()) * DAY,
+            event_log: config
+                .log_events
+                .then_some(server_support::logging::write_line as fn(&str)),
             sends_email: !config.mail_command.is_empty(),
             mail_recovery: config.mail_recovery,
             mails_per_hour: config.mails_per_hour.get(),
@@ -746,7 +752,8 @@ impl LoadedVerifierConfig {
         let desk = settings.help_desk.as_ref();
 
         let all = keys! {
-            own: portal_socket portal_users operator_socket state_dir database monitor_listen monitor_callers app;
+            own: portal_socket portal_users operator_socket state_dir database monitor_listen monitor_callers app
+                log_events;
             alike: issuer pin_digits permits session_idle_minutes session_hours refresh_days site_name help_contact words
                 event_days verify_at mail_from phone_networks third_factor mail_recovery mails_per_hour require_proof
                 stock_clients refresh_idle_days;
