@@ -11,7 +11,7 @@ done < <(find docs -name '*.md' ! -name SUMMARY.md -printf '%P\n' | sort)
 
 check() { lychee --offline --include-fragments --no-progress "$@" || status=1; }
 echo "the pages in the repository:"
-check README.md CHANGELOG.md tests/README.md 'clients/*/README.md' 'docs/**/*.md'
+check README.md CHANGELOG.md {clients,crates,login,packaging,systemd,tests,tests/benches}/README.md 'clients/*/README.md' 'docs/**/*.md'
 # mdBook makes anchors by rules of its own. Its page for a missing address assumes a web server.
 echo "the book:"
 check --exclude-path '/404\.html$' --exclude-path /examples/ 'target/book/**/*.html'

@@ -222,7 +222,9 @@ function draw(screen, isFirst) {
   if (!screen.button) form.append(button('Finish', () => start('Your key is no longer loaded.')));
   else if (!isFirst)
     form.append(
-      button(screen.question ? 'No, cancel' : 'Cancel', () => start('Your key is no longer loaded, and it signed nothing.')),
+      button(screen.question ? 'No, cancel' : 'Cancel', () =>
+        start('Your key is no longer loaded, and it signed nothing.'),
+      ),
     );
 
   form.onsubmit = (event) => {

@@ -28,7 +28,10 @@ while (!mailed()) await setTimeout(50);
 await enrol(stranger, `${ISSUER}/#code=${mailed()}`, PIN);
 assert.match(dta('user', 'show', 'neo'), /given by console hana[^]*by mail to an address from console hana/);
 dta('user', 'disable', 'hana');
-assert.match(said('user', 'invite', 'una'), /hana entered the email address of una, .* No invitations are sent to the address/s);
+assert.match(
+  said('user', 'invite', 'una'),
+  /hana entered the email address of una, .* No invitations are sent to the address/s,
+);
 
 /** Promotes Neo at a terminal, and gives this answer. Returns the screen and the exit code. */
 async function promote(answer) {

@@ -116,9 +116,10 @@ await sees(phone, 'pin,swk,mfa.');
 
 // The manual's script, with nothing but two files.
 writeFileSync('jwks.json', await (await fetch(`${ISSUER}/jwks`)).text());
-const script = readFileSync(new URL('../../../docs/reference/applications/openid-connect.md', import.meta.url), 'utf8').match(
-  /```js\n(import \{ readFileSync[^`]*)```/,
-)[1];
+const script = readFileSync(
+  new URL('../../../docs/reference/applications/openid-connect.md', import.meta.url),
+  'utf8',
+).match(/```js\n(import \{ readFileSync[^`]*)```/)[1];
 function check(receipt) {
   writeFileSync('receipt.jwt', receipt);
   const here = script.replace("'jose'", JSON.stringify(import.meta.resolve('jose')));

@@ -1,7 +1,7 @@
 //! The shared reader for texts that people supply.
 //!
 //! Such a text may have passed through email, Notepad, a word processor or a password manager. [`decode`] undoes the
-//! encoding, [`tidy`] repairs lines and punctuation, and [`pem_blocks()`] and [`unwrap_json`] undo the wrapping. None of
+//! encoding, [`tidy`] repairs lines and punctuation, and [`find_blocks`] and [`unwrap_json`] undo the wrapping. None of
 //! this makes a text trustworthy: callers check signatures and checksums on the result.
 //!
 //! Every step takes linear time. A text may be secret, so each buffer is allocated once and wiped.

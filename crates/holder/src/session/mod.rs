@@ -1,6 +1,6 @@
 //! What every request has in common: a session, which a node of the D-TA has signed. `operator_protocol::session` has the protocol.
 //!
-//! With [`verify()`], a holder's tool checks a session against the manifest chain, which must start at the genesis
+//! With [`verify_with_share`], a holder's tool checks a session against the manifest chain, which must start at the genesis
 //! that the share names. [`HolderCheckpointFile`] is the holder's record of earlier epochs and logs.
 
 mod checkpoint_file;

@@ -1,6 +1,6 @@
 //! The plan of a ceremony: one reviewed TOML file with everything except secrets.
 //!
-//! [`parse()`] reads it and reports all mistakes at once, by line and field. That is the only way to get a [`CeremonyPlan`], so
+//! [`parse_plan`] reads it and reports all mistakes at once, by line and field. That is the only way to get a [`CeremonyPlan`], so
 //! every `CeremonyPlan` is valid. [`template()`] writes a commented plan from holders' public files. A plan has no PKCS#11
 //! slot, module path or PIN: those belong to the machine, not to what people review.
 

@@ -100,7 +100,7 @@ impl PlanTemplateError {
     }
 }
 
-/// Writes a commented plan. [`super::check()`] may still find mistakes in it, such as duplicate holders.
+/// Writes a commented plan. [`super::parse_plan()`] may still find mistakes in it, such as duplicate holders.
 pub fn template(input: PlanTemplateInput<'_>) -> Result<String, PlanTemplateError> {
     write_plan(input, &planned_holders(input.holders), &DEFAULT_SUITES)
 }

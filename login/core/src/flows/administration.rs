@@ -120,7 +120,7 @@ impl LoginContext<'_> {
     }
 
     /// Returns the user as they are then, or as they were before their removal. `seen` is the
-    /// [version](crate::addresses::UserProvenance::version) of the user that the administrator was shown.
+    /// [version](crate::provenance::UserProvenance::version) of the user that the administrator was shown.
     pub fn administer_user(
         &self,
         credentials: MemberCredentials<'_>,

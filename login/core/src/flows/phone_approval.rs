@@ -194,7 +194,7 @@ impl LoginContext<'_> {
         Ok(Some(digits))
     }
 
-    /// Takes the digits at the screen, and returns the value for [`Self::onward`]. The attempt is durable before the
+    /// Takes the digits at the screen, and returns the value for [`Self::continue_to_app`]. The attempt is durable before the
     /// digits are compared.
     pub fn confirm_digits(
         &self,

@@ -69,8 +69,8 @@ impl CountedPinAnswer {
 }
 
 impl TestedPinAnswer {
-    /// Call this once [`Login::conclude_login`] has succeeded and is durable. Otherwise the attempt of a correct PIN is left
-    /// to [`Login::apply_pending_refunds`].
+    /// Call this once [`LoginContext::conclude_login`] has succeeded and is durable. Otherwise the attempt of a correct PIN is left
+    /// to [`LoginContext::apply_pending_refunds`].
     pub fn mark_settled(self) {
         self.paired.mark_settled();
     }
@@ -175,7 +175,7 @@ impl LoginContext<'_> {
     /// Refuses a wrong PIN. If the PIN was correct, refunds the attempt and carries out the login's purpose.
     ///
     /// A device that `goes_onward` follows a redirect at once. If nothing stands in the way, its sign-in gets the
-    /// application's code in place of a value for [`Self::onward`].
+    /// application's code in place of a value for [`Self::continue_to_app`].
     pub fn conclude_login(
         &self,
         tested: &TestedPinAnswer,

@@ -75,7 +75,7 @@ impl LoginContext<'_> {
         }
     }
 
-    /// Uses the request up, and returns the value for [`Self::onward`].
+    /// Uses the request up, and returns the value for [`Self::continue_to_app`].
     pub(super) fn accept_signature(
         &self,
         packed: &str,
@@ -102,7 +102,7 @@ impl LoginContext<'_> {
         ))
     }
 
-    /// Uses the request up without a signature, and returns the value for [`Self::onward`].
+    /// Uses the request up without a signature, and returns the value for [`Self::continue_to_app`].
     pub fn refuse_to_sign(&self, packed: &str, browser: &BrowserCookies) -> Result<String> {
         let (_, request) = self.unpack_request(packed, browser)?;
         self.store

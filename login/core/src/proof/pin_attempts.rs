@@ -1,7 +1,7 @@
 //! An attempt at a device's PIN. It is recorded as wrong before the pairing is computed, so neither a crash nor a race
 //! gives a free guess. A correct one is always refunded, even if it then gets its owner nothing.
 //!
-//! If a login fails between its two commits, [`Login::apply_pending_refunds`] refunds the attempt later. That holds for a
+//! If a login fails between its two commits, [`LoginContext::apply_pending_refunds`] refunds the attempt later. That holds for a
 //! correct PIN, and for one that was never tested, since nobody has learnt anything about it.
 
 use base::Hash;
@@ -79,7 +79,7 @@ impl SpentPinAttempt {
 }
 
 impl PinAttemptVerdict {
-    /// Called once the commit of [`Login::apply_verdict`] is durable, so that no refund remains due.
+    /// Called once the commit of [`LoginContext::apply_verdict`] is durable, so that no refund remains due.
     pub(crate) fn mark_settled(mut self) {
         self.spent.refund_guard.disarm();
     }
