@@ -351,11 +351,10 @@ fn both_sides_say_why_they_do_not_accept_each_other() {
     drop(input);
     let printed = String::from_utf8_lossy(&printed);
     assert!(printed.contains("certificate required"), "{printed}");
-    let log = std::fs::read_to_string(d_ta.path("authority.log")).unwrap();
-    assert!(
-        log.contains("refused a proxy connection: it presented no certificate"),
-        "{log}"
-    );
+    wait_for("the refusal in the log", || {
+        let log = std::fs::read_to_string(d_ta.path("authority.log")).unwrap();
+        log.contains("refused a proxy connection: it presented no certificate")
+    });
 
     with_certificate("authority-expired");
     refused((&good, "proxy"), &good, ours_expired, expired);
