@@ -25,14 +25,13 @@ use listener::fairness_party::FairnessParty;
 use listener::{ConnectedPeer, MAX_HEADER_BYTES, RequestHandler};
 use server_support::fair_queue::{FairQueue, FairQueueLimits, NoCapacity, Reservation};
 use server_support::http::{
-    REQUEST_ID, discard_body, is_signed, problem_reply, read_body, request_parts, request_span,
-    without_body,
+    REQUEST_ID, discard_body, is_signed, problem_reply, read_body, request_parts, without_body,
 };
+use server_support::logging::with_request_id;
 use server_support::monitoring::RequestMetrics;
 use server_support::refusal_counter::RefusalCounter;
 use server_support::routes::{ApiCall, ClaimedCredential};
 use tokio::sync::watch;
-use tracing::Instrument;
 use wire::signature::{
     BodyPresence, VerificationContext, VerifiedRequestHead, verify_head, verify_signing_time,
 };
@@ -138,7 +137,6 @@ impl RequestHandler for ProxyHandler {
         peer: &ConnectedPeer,
     ) -> Response<ProxyReplyBody> {
         let id = self.counters.access.new_id();
-        let span = request_span(&id);
         request.headers_mut().insert(REQUEST_ID, id.clone());
 
         let call = ApiCall::find(request.method(), request.uri().path()).ok();
@@ -146,18 +144,22 @@ impl RequestHandler for ProxyHandler {
         let (head, body) = request.into_parts();
         let mut unread = Some(body);
         let mut reservation = None;
-        let mut reply = self
-            .route((head, &mut unread), call, peer, &mut reservation)
-            .instrument(span.clone())
-            .await;
+        let mut reply = with_request_id(Some(id.clone()), async {
+            let reply = self
+                .route((head, &mut unread), call, peer, &mut reservation)
+                .await;
 
-        // Read the rest of the body. Otherwise the connection would end, perhaps before the caller has read why it was
-        // refused.
-        if let Some(body) = unread {
-            let _ = tokio::time::timeout(DISCARD_TIMEOUT, discard_body(body)).await;
-        }
+            // Read the rest of the body. Otherwise the connection would end, perhaps before the caller has read why it
+            // was refused.
+            if let Some(body) = unread {
+                let _ = tokio::time::timeout(DISCARD_TIMEOUT, discard_body(body)).await;
+            }
 
-        span.in_scope(|| self.counters.access.record_reply(call, reply.status()));
+            self.counters.access.record_reply(call, reply.status());
+            reply
+        })
+        .await;
+
         reply.headers_mut().insert(REQUEST_ID, id);
         if reply.status() == StatusCode::UNAUTHORIZED {
             reply.headers_mut().insert(WWW_AUTHENTICATE, CHALLENGES);
@@ -291,6 +293,11 @@ impl ProxyHandler {
             self.verify_signature(call, head, registry)
         };
         drop(turn);
+
+        // A refused request never waits for the authority, so a flood of them would keep this worker on its core.
+        if verified.is_err() {
+            peer.reservation.queue().yield_to_occasional_party();
+        }
 
         // A refusal may quote the head, and only a reservation in the quota lasts until the reply is read.
         if spare.is_some() && verified.is_err() {

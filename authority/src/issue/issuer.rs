@@ -27,15 +27,15 @@ use quorum::NodeKey;
 use server_support::fair_queue::{FairQueue, FairQueueLimits, FairQueueTurn, Reservation};
 use server_support::http::{
     BufferedResponse, REQUEST_ID, ReplyBody, is_signed, problem_reply, read_body, request_parts,
-    request_span, without_body,
+    without_body,
 };
+use server_support::logging::with_request_id;
 use server_support::monitoring::{RequestMetrics, counter};
 use server_support::process::cores;
 use server_support::proxy_link::RefusalReport;
 use server_support::refusal_counter::RefusalCounter;
 use server_support::routes::{ApiCall, ClaimedCredential};
 use state::CustomerId;
-use tracing::{Instrument, Span};
 use wire::api::{
     AuthorityInfo, AuthorityReply, CustomerInfo, NewLogInfo, NodeKeyInfo, RevocationInfo,
 };
@@ -187,10 +187,9 @@ impl ShareIssuer {
 
         let (mut head, body) = request.into_parts();
         let id = head.headers.remove(REQUEST_ID);
-        let span = id.map_or_else(Span::none, |id| request_span(&id));
         let is_head = head.method == Method::HEAD;
 
-        let reply = self.answer(call, head, body).instrument(span).await;
+        let reply = with_request_id(id, self.answer(call, head, body)).await;
         if is_head {
             without_body(reply).map(Either::Left)
         } else {
@@ -352,11 +351,8 @@ impl ShareIssuer {
         drop(turn);
         if self.requests.is_idle() {
             self.log().flush_batch();
-        } else if self.requests.had_an_occasional_turn() {
-            // Under a flood no worker sleeps, so the proxy and the disk's threads wait out the kernel's time slices.
-            // Yielding takes a third off a quiet customer's p99. Yielding after every turn would cost 6 % of the rate,
-            // and far more beside other busy programs.
-            std::thread::yield_now();
+        } else {
+            self.requests.yield_to_occasional_party();
         }
     }
 

@@ -18,6 +18,9 @@ use super::decide::IncomingRequest;
 use super::rate_limits::RateLimitStatus;
 use super::shares::IssuedReply;
 
+/// `cache-control`, `retry-after` and the two fields of the rate limit.
+const MAX_UNSIGNED_FIELDS: usize = 4;
+
 /// A reply before it is signed.
 pub(crate) struct UnsignedReply {
     status: u16,
@@ -127,6 +130,7 @@ impl UnsignedReply {
             StatusCode::from_u16(self.status).expect("every status here is one of HTTP's own");
 
         let headers = reply.headers_mut();
+        headers.reserve(fields.len() + MAX_UNSIGNED_FIELDS);
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         if let Some(seconds) = self.retry_after {
             headers.insert(RETRY_AFTER, HeaderValue::from(seconds));

@@ -102,11 +102,6 @@ pub fn request_parts(head: &Parts) -> RequestParts<'_> {
 /// Identifies a request in its reply, and in the logs of proxy and authority.
 pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
-/// Adds the id to every line logged inside the span, at any level.
-pub fn request_span(id: &HeaderValue) -> tracing::Span {
-    tracing::error_span!("request", id = id.to_str().unwrap_or_default())
-}
-
 /// The reply to `HEAD`. Over HTTP/2 the library would send the body, which breaks the stream.
 pub fn without_body<B: Body<Data = Bytes>>(reply: Response<B>) -> BufferedResponse {
     let (mut head, body) = reply.into_parts();

@@ -13,10 +13,14 @@ use std::time::{Duration, Instant};
 
 use base::clock::{Clock, SystemClock};
 use base::sync::lock;
+use http::HeaderValue;
 use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
+use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 
 /// Limit on lines waiting for the reader: about a megabyte.
@@ -29,6 +33,11 @@ const REMEMBERED_WARNINGS: usize = 1_024;
 
 static QUEUE: OnceLock<SyncSender<LogJob>> = OnceLock::new();
 static LOST: AtomicU64 = AtomicU64::new(0);
+
+tokio::task_local! {
+    /// The id of the request that this task is answering, if the request has one.
+    static CURRENT_REQUEST_ID: Option<HeaderValue>;
+}
 
 enum LogJob {
     Line(Vec<u8>),
@@ -53,9 +62,10 @@ pub(super) fn start() -> io::Result<()> {
         .with_target(false)
         .with_ansi(false);
     let lines = if json {
-        lines.json().flatten_event(true).boxed()
+        let lines = lines.json().flatten_event(true);
+        lines.map_event_format(RequestIdFormat).boxed()
     } else {
-        lines.boxed()
+        lines.map_event_format(RequestIdFormat).boxed()
     };
 
     // The default hook writes directly to standard error, and could block there.
@@ -66,6 +76,14 @@ pub(super) fn start() -> io::Result<()> {
         .with(lines)
         .try_init()
         .map_err(io::Error::other)
+}
+
+/// Adds a request's id to every line that `work` logs.
+pub fn with_request_id<F: Future>(
+    id: Option<HeaderValue>,
+    work: F,
+) -> impl Future<Output = F::Output> {
+    CURRENT_REQUEST_ID.scope(id, work)
 }
 
 /// Logs `line` as it is, whatever the log's format and level. `line` must contain no line break.
@@ -93,6 +111,33 @@ pub fn finish(after_flush: impl FnOnce() + Send + 'static) {
 /// How many lines were lost since start-up.
 pub(super) fn lost_lines() -> u64 {
     LOST.load(Ordering::Relaxed)
+}
+
+/// Formats an event inside the span of the current request.
+///
+/// The span exists only while a line is formatted, because most requests log nothing and a span is costly.
+struct RequestIdFormat<F>(F);
+
+impl<S, N, F> FormatEvent<S, N> for RequestIdFormat<F>
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+    F: FormatEvent<S, N>,
+{
+    fn format_event(
+        &self,
+        context: &FmtContext<'_, S, N>,
+        writer: Writer<'_>,
+        event: &Event<'_>,
+    ) -> fmt::Result {
+        let id = CURRENT_REQUEST_ID.try_with(Clone::clone).ok().flatten();
+        // At level `error`, the span appears whatever the log's level is.
+        let _span = id.map(|id| {
+            tracing::error_span!("request", id = id.to_str().unwrap_or_default()).entered()
+        });
+
+        self.0.format_event(context, writer, event)
+    }
 }
 
 /// Puts log lines into the queue. Each write is one whole line.

@@ -15,13 +15,13 @@ use std::str::FromStr;
 
 use base::hpke::{self, HpkePrivateKey};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 use crate::api::fields::{decode_hex, decode_secret_hex, encode_secret_hex, fixed_hex};
 use crate::api::shares::{from_json, to_json};
 use crate::api::{AuthorityIdHex, FieldError, RecipientHex};
 use crate::problem::{Problem, ProblemType};
+use crate::signature::sha256;
 use crate::ticket::TicketDigest;
 
 const INFO_PREFIX: &[u8] = b"dta reply v1";
@@ -69,7 +69,7 @@ impl ReplyContext {
     pub fn of_signed(authority: AuthorityIdHex, signature_base: &str) -> ReplyContext {
         ReplyContext {
             authority,
-            request: Sha256::digest(signature_base).into(),
+            request: sha256(signature_base.as_bytes()),
         }
     }
 
@@ -85,7 +85,7 @@ impl ReplyContext {
     pub fn of_log_key(authority: AuthorityIdHex) -> ReplyContext {
         ReplyContext {
             authority,
-            request: Sha256::digest(b"dta log key v1").into(),
+            request: sha256(b"dta log key v1"),
         }
     }
 

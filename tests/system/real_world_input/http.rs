@@ -1,7 +1,7 @@
 //! HTTP as other people's libraries speak it.
 
 use base64::prelude::*;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::common::Dta;
 use crate::common::customer::{RequestDraft, TestCustomer, new_identity, send_with};
@@ -71,6 +71,32 @@ fn a_missing_or_double_host_is_refused_and_the_log_has_the_id_of_the_reply() {
         assert_eq!((answer.status, id.len()), (status, 16), "{rest}");
         wait_for("the log line", || dta.proxy_log().contains(id));
     }
+}
+
+#[test]
+fn both_log_formats_add_the_request_id_to_the_lines_of_that_request_only() {
+    let mut dta = Dta::initialise("request-id", 2, 3);
+    dta.start();
+    dta.authority = None;
+    let mut authority = dta.spawn_authority(&[("DTA_LOG_FORMAT", "json")]);
+    authority.wait_until("sealed", || dta.operator("status").code == 3);
+    dta.authority = Some(authority);
+    dta.unlock(&[1, 2]);
+
+    // The proxy forwards this request, and the authority refuses it.
+    let answer = dta.ask_unsigned("/v1/log", "from=never");
+    let id = answer.header("x-request-id").unwrap();
+    let text = format!(r#"request{{id="{id}"}}: answered"#);
+    wait_for("the proxy's line", || dta.proxy_log().contains(&text));
+    wait_for("the authority's line", || dta.authority_log().contains(id));
+
+    dta.operator("lock").ok();
+    let log = dta.authority_log();
+    let lines = Vec::from_iter(log.lines().filter(|line| line.contains(id)));
+    assert_eq!(lines.len(), 1, "{log}");
+    let line: Value = serde_json::from_str(lines[0]).unwrap();
+    assert_eq!(line["message"], "refused");
+    assert_eq!(line["span"], json!({ "name": "request", "id": id }));
 }
 
 #[test]

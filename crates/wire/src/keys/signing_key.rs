@@ -17,6 +17,7 @@ use super::{
 pub struct SigningKey {
     pair: SigningKeyPair,
     public: VerifyingKey,
+    keyid: String,
 }
 
 enum SigningKeyPair {
@@ -79,6 +80,11 @@ impl SigningKey {
         &self.public
     }
 
+    /// The public half's [`keyid`](VerifyingKey::keyid), which every signature names.
+    pub(crate) fn keyid(&self) -> &str {
+        &self.keyid
+    }
+
     /// Signs `message`: 64 bytes.
     ///
     /// # Errors
@@ -124,7 +130,12 @@ impl SigningKey {
             SigningKeyPair::Ed25519(pair) => VerifyingKey::from_raw(pair.public_key().as_ref()),
             SigningKeyPair::EcdsaP256(pair) => VerifyingKey::from_raw(pair.public_key().as_ref()),
         }?;
-        Ok(SigningKey { pair, public })
+        let keyid = public.keyid();
+        Ok(SigningKey {
+            pair,
+            public,
+            keyid,
+        })
     }
 }
 

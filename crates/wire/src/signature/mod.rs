@@ -41,9 +41,9 @@ pub use response_certificate::{CertificateError, ResponseCertificate, ResponseKe
 use std::fmt;
 use std::str::FromStr;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use sha2::{Digest as _, Sha256};
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 /// The `tag` of a signed request.
 pub const REQUEST_TAG: &str = "dta-v1";
@@ -109,7 +109,13 @@ impl fmt::Display for Nonce {
 
 /// The value of `Content-Digest` (RFC 9530) for a body: `sha-256=:...:`.
 pub fn content_digest(body: &[u8]) -> String {
-    format!("sha-256=:{}:", STANDARD.encode(Sha256::digest(body)))
+    structured_fields::serialize_bytes_member("sha-256", &sha256(body))
+}
+
+/// Hashes a body or a signature base. Without SHA instructions, AWS-LC is nearly twice as fast as the crate `sha2`.
+pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {
+    let hash = digest(&SHA256, bytes);
+    hash.as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
 // Former names, which customers' programs may still use.

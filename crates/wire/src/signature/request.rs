@@ -2,8 +2,6 @@
 
 use std::borrow::Cow;
 
-use sha2::{Digest as _, Sha256};
-
 use super::base::{query_component, signature_base, single_field};
 use super::request_profile::{
     BodyPresence, CONTENT_DIGEST, CONTENT_TYPE, LABEL, RequestSignature, SIGNATURE,
@@ -12,7 +10,9 @@ use super::request_profile::{
 use super::structured_fields::{
     BareItem, CoveredComponent, SignatureInput, serialize_bytes_member,
 };
-use super::{DTA_AUTHORITY, Nonce, REQUEST_TAG, RequestParts, WINDOW_SECONDS, content_digest};
+use super::{
+    DTA_AUTHORITY, Nonce, REQUEST_TAG, RequestParts, WINDOW_SECONDS, content_digest, sha256,
+};
 use crate::keys::{KeyError, SignatureAlgorithm, SigningKey, VerifyingKey};
 use crate::problem::{Problem, ProblemType};
 
@@ -163,7 +163,7 @@ impl UnverifiedRequest {
 
     fn check_digest(&self, body: &[u8]) -> Result<(), Problem> {
         let digest_matches = match self.signature.body_digest {
-            Some(digest) => digest[..] == Sha256::digest(body)[..],
+            Some(digest) => digest == sha256(body),
             None => body.is_empty(),
         };
         if digest_matches {
@@ -286,7 +286,6 @@ pub fn sign_request(
     }
 
     let number = |seconds: u64| BareItem::Integer(i64::try_from(seconds).unwrap_or(i64::MAX));
-    let keyid = key.verifying_key().keyid();
     let text = |value| BareItem::Text(Cow::Borrowed(value));
     let input = SignatureInput {
         label: LABEL,
@@ -297,7 +296,7 @@ pub fn sign_request(
             ("created", number(stamp.created)),
             ("expires", number(stamp.expires)),
             ("nonce", text(stamp.nonce.as_str())),
-            ("keyid", text(&keyid)),
+            ("keyid", text(key.keyid())),
             ("alg", text(key.verifying_key().algorithm().as_str())),
             ("tag", text(REQUEST_TAG)),
         ],

@@ -13,15 +13,13 @@
 
 use std::borrow::Cow;
 
-use sha2::{Digest as _, Sha256};
-
 use super::base::{signature_base, single_field};
 use super::request_profile::{CONTENT_DIGEST, CONTENT_TYPE, SIGNATURE, SIGNATURE_INPUT};
 use super::structured_fields::{
     BareItem, CoveredComponent, SignatureInput, parse_bytes, parse_bytes_member, serialize_bytes,
     serialize_bytes_member,
 };
-use super::{RESPONSE_TAG, SKEW_SECONDS, WINDOW_SECONDS, content_digest};
+use super::{RESPONSE_TAG, SKEW_SECONDS, WINDOW_SECONDS, content_digest, sha256};
 use crate::keys::{KeyError, SigningKey, VerifyingKey};
 use crate::ticket::{TICKET_DIGEST, TicketDigest};
 
@@ -108,7 +106,6 @@ pub fn sign_response(
     key: &SigningKey,
 ) -> Result<Vec<(&'static str, String)>, KeyError> {
     let digest = content_digest(response.body);
-    let keyid = key.verifying_key().keyid();
     let text = |value| BareItem::Text(Cow::Borrowed(value));
     let created = i64::try_from(response.created).unwrap_or(i64::MAX);
     let input = SignatureInput {
@@ -116,7 +113,7 @@ pub fn sign_response(
         components: required_components(request),
         parameters: vec![
             ("created", BareItem::Integer(created)),
-            ("keyid", text(&keyid)),
+            ("keyid", text(key.keyid())),
             ("alg", text(key.verifying_key().algorithm().as_str())),
             ("tag", text(RESPONSE_TAG)),
         ],
@@ -183,7 +180,7 @@ pub fn verify_response(
     let checkpoint = field(CHECKPOINT_HEADER)?.ok_or_else(|| missing(CHECKPOINT_HEADER))?;
 
     let (algorithm, claimed) = parse_bytes_member(digest).map_err(unreadable)?;
-    if algorithm != "sha-256" || claimed[..] != Sha256::digest(body)[..] {
+    if algorithm != "sha-256" || claimed != sha256(body) {
         return Err(ResponseError::Digest);
     }
 
