@@ -47,20 +47,21 @@ const BESIDE_KEYCLOAK = [
   ['pg-tls-against', "the other build's code flow", OTHER_BUILD, () => login('against', 'flow'), 1],
   ['pg-tls', '**our code flow**', OURS, () => login('tls', 'flow'), 1],
   ['keycloak', 'Keycloak, stripped', THEIRS, () => keycloak('stripped', 'flow'), 4],
-  ['keycloak-site', 'Keycloak, as at a site', THEIRS, () => keycloak('site', 'flow'), 1],
+  ['keycloak-site', 'Keycloak, production settings', THEIRS, () => keycloak('site', 'flow'), 1],
   ['sso-against', "the other build's single sign-on", OTHER_BUILD, () => login('against', 'sso'), 1],
   ['sso', '**our single sign-on**', OURS, () => login('tls', 'sso'), 1],
   ['keycloak-sso', 'Keycloak, stripped', THEIRS, () => keycloak('stripped', 'sso'), 1],
-  ['keycloak-site-sso', 'Keycloak, as at a site', THEIRS, () => keycloak('site', 'sso'), 1.5],
+  ['keycloak-site-sso', 'Keycloak, production settings', THEIRS, () => keycloak('site', 'sso'), 1.5],
   ['refresh-against', "the other build's refresh", OTHER_BUILD, () => login('against', 'refresh'), 1],
   ['refresh', '**our refresh**', OURS, () => login('tls', 'refresh'), 1],
   ['keycloak-refresh', 'Keycloak, stripped', THEIRS, () => keycloak('stripped', 'refresh'), 1],
-  ['keycloak-site-refresh', 'Keycloak, as at a site', THEIRS, () => keycloak('site', 'refresh'), 1],
+  ['keycloak-site-refresh', 'Keycloak, production settings', THEIRS, () => keycloak('site', 'refresh'), 1],
 ];
 
 /** @type {Plan[]} */
 const ROWS = [
-  ['share', '**our share**, with proof and seal', [DTA], share, 1],
+  ['share', '**our share**, with proof and encryption', [DTA], () => share('proven'), 1],
+  ['share-plain', '**our plain share**', [DTA], () => share('plain'), 1],
   ['vault', "Vault, transit `sign`, with a policy's token", [VAULT], () => vault('policy'), 2],
   ['vault-root', 'Vault, with the root token', [VAULT], () => vault('root'), 1],
   ['sqlite', '**our code flow**, on SQLite', [DTA], () => login('sqlite', 'flow'), 2],

@@ -73,9 +73,12 @@ async function startDta(name) {
   return { customer: `${dir}/customer.toml`, address, servers, version: withDta(dir, 'dta --version') };
 }
 
-/** @returns {Promise<Contender>} */
-export async function share() {
-  const { customer, address, servers, version } = await startDta('issuing');
+/**
+ * A `plain` share has no proof and no encryption, like a signature from Vault.
+ * @param {'proven' | 'plain'} kind @returns {Promise<Contender>}
+ */
+export async function share(kind) {
+  const { customer, address, servers, version } = await startDta(kind);
   const config = readConfig(customer);
   const [[pins], seed] = [config.dtas, crypto.randomBytes(32)];
   const { response_key } = await new Link(address).json(200, '/v1/authority');
@@ -83,7 +86,7 @@ export async function share() {
   const [dta, recipient] = [new Dta(config, pins), mpin('recipient', seed).toString('hex')];
   function newRequest() {
     const identity = crypto.randomBytes(32).toString('hex');
-    const body = JSON.stringify({ identity, proof: true, recipient });
+    const body = JSON.stringify(kind === 'plain' ? { identity } : { identity, proof: true, recipient });
     return { identity, ...signedPost(pins, config.key, '/v1/client-shares', body) };
   }
   /** @type {ReturnType<typeof newRequest>[]} */
@@ -101,7 +104,9 @@ export async function share() {
       const reply = await link.send(200, request.path, request.body, request.fields);
       return () => {
         verify(reply, request, responseKey);
-        const { enc, ciphertext } = JSON.parse(String(reply.body));
+        const { share, enc, ciphertext } = JSON.parse(String(reply.body));
+        if (kind === 'plain') return assert.match(share, /^[0-9a-f]{96}$/);
+
         assert(enc && ciphertext);
         // In WebAssembly, the check of a proof takes many times as long as the D-TA takes for a share.
         if (replies++ % 200) return;

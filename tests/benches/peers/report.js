@@ -2,11 +2,23 @@
 
 /** @import { Round, Row } from './main.js' */
 
-/** Each line of the table of ratios: its title, our row, the rows of Keycloak's two realms, and the other build's. */
+/** The tables of ratios. Each line has its title, our row, and the row of each of the table's peers. */
 const COMPARISONS = [
-  ['code flow', 'pg-tls', 'keycloak', 'keycloak-site', 'pg-tls-against'],
-  ['single sign-on', 'sso', 'keycloak-sso', 'keycloak-site-sso', 'sso-against'],
-  ['refresh', 'refresh', 'keycloak-refresh', 'keycloak-site-refresh', 'refresh-against'],
+  {
+    peers: ["Vault with a policy's token", 'Vault with the root token'],
+    lines: [
+      ['share with proof and encryption', 'share', 'vault', 'vault-root'],
+      ['plain share', 'share-plain', 'vault', 'vault-root'],
+    ],
+  },
+  {
+    peers: ['stripped Keycloak', 'Keycloak with production settings', 'the other build'],
+    lines: [
+      ['code flow', 'pg-tls', 'keycloak', 'keycloak-site', 'pg-tls-against'],
+      ['single sign-on', 'sso', 'keycloak-sso', 'keycloak-site-sso', 'sso-against'],
+      ['refresh', 'refresh', 'keycloak-refresh', 'keycloak-site-refresh', 'refresh-against'],
+    ],
+  },
 ];
 
 /** A whole number with at most three significant digits. @param {number} number */
@@ -18,12 +30,13 @@ export function report(rows) {
   const versions = new Set(
     rows.flatMap(({ contender }) => [contender.version, contender.database?.version ?? []].flat()),
   );
-  return [...costs(rows), ...ratios(rows), ...rows.map(conditions), `The programs were ${[...versions].join(', ')}.`];
+  const compared = COMPARISONS.flatMap((comparison) => ratios(rows, comparison));
+  return [...costs(rows), ...compared, ...rows.map(conditions), `The programs were ${[...versions].join(', ')}.`];
 }
 
 /** @param {Row[]} rows */
 function costs(rows) {
-  const heads = ['', 'a second', 'range', 'CPU, us', 'of it in the database', 'memory, MiB', 'database, MiB'];
+  const heads = ['', 'per second', 'range', 'CPU, us', 'of it in the database', 'memory, MiB', 'database, MiB'];
   const columns = /** @type {const} */ (['cpu', 'databaseCpu', 'memory', 'databaseMemory']);
   const lines = rows.map((row) => {
     const rates = row.rounds.map(({ rate }) => rate);
@@ -33,15 +46,15 @@ function costs(rows) {
   return table(heads, lines);
 }
 
-/** @param {Row[]} rows */
-function ratios(rows) {
-  const lines = COMPARISONS.map(([title, ...names]) => {
+/** @param {Row[]} rows @param {(typeof COMPARISONS)[number]} comparison */
+function ratios(rows, comparison) {
+  const lines = comparison.lines.map(([title, ...names]) => {
     const [ours, ...peers] = names.map((name) => rows.find((row) => row.name === name));
     return [title, ...peers.map((peer) => (ours && peer ? ratio(ours, peer) : ''))];
   });
   const filled = lines.filter(([, ...cells]) => cells.some(Boolean));
-  const heads = ['the stripped Keycloak', "a site's Keycloak", 'the other build'].map((peer) => `times ${peer}`);
-  return table(['for the same CPU, we do', ...heads], filled);
+  const heads = comparison.peers.map((peer) => `relative to ${peer}`);
+  return table(['our throughput for the same CPU', ...heads], filled);
 }
 
 /** The machine's speed drifts, so each round has a ratio of its own. @param {Row} ours @param {Row} peer */
