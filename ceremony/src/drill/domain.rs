@@ -21,10 +21,15 @@ use crate::keys::HolderSecrets;
 use crate::terminal::keyboard::SharedKeyboard;
 use crate::terminal::{EchoTarget, HolderTurn, ShareCheckOutcome, TerminalPrompter, screens};
 
+/// Enough room for the report on a D-TA with a few customers, in bytes.
+const EXPECTED_REPORT_LEN: usize = 4_096;
+
 /// The drill of the domain set, offline.
 pub(super) fn run(args: &DrillArgs) -> Result {
     if let Some(out) = &args.out {
         files::ensure_absent(out)?;
+        // Without its report, every holder would have to repeat the drill.
+        files::ensure_writable(out, EXPECTED_REPORT_LEN)?;
     }
     let path = args
         .backup

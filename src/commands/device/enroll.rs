@@ -40,6 +40,9 @@ pub(crate) struct DeviceEnrollArgs {
 /// Enrols a device. Checks the file name and the PIN before it contacts any D-TA.
 pub(super) fn run(args: DeviceEnrollArgs) -> Result {
     files::ensure_absent(&args.device)?;
+    // An invitation works only once.
+    files::ensure_writable(&args.device, 0)?;
+
     if let Some(invitation) = &args.invitation {
         return super::portal_client::enrol(
             invitation,

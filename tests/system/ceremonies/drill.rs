@@ -428,6 +428,10 @@ fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_reco
     backup(&world.dta, "one.backup");
     let printed = world.drill(&[1], "").failed(4);
     assert!(printed.contains("1 of the 2 shares needed"), "{printed}");
+    let nowhere = world.dta.arg("no-stick/report.json");
+    let output = world.drill(&[3, 1], &format!("--out {nowhere:?}"));
+    assert!(!format!("{output:?}").contains("is accepted"), "{output:?}");
+    assert!(output.failed(1).contains("cannot write"));
     let out = world.dta.arg("report.json");
     // A share from another set is refused with its file name, and the other shares count.
     let unlock = world.share(&world.chain.current().unlock, 1);

@@ -261,6 +261,11 @@ fn a_device_says_whose_account_and_which_application_a_pin_is_for_before_it_asks
     terminal.expect(&format!("This device enrols as alice at {origin}"));
     terminal.expect("New PIN").kill();
 
+    at_a_terminal(&format!(
+        "device enroll --invitation invitation --device absent/alice.device --ca-file {ETC}/ca.pem"
+    ))
+    .expect("cannot write absent/alice.device");
+
     instance.enrol("alice", &invitation).ok();
     let mut terminal = at_a_terminal(&format!(
         "device login --device alice.device --at {origin}/authorize?client_id=wiki&response_type=code&scope=openid\
