@@ -113,10 +113,7 @@ impl LoginContext<'_> {
         detail: &str,
     ) -> Result<()> {
         let client = app.map(|app| app.id.as_str());
-        // The query of an address may have a token.
-        let detail = detail
-            .split_once('?')
-            .map_or_else(|| detail.to_owned(), |(before, _)| format!("{before}?..."));
+        let detail = redact_url(detail);
         let detail = String::from_iter(strip_invisible(&detail).chars().take(MAX_DETAIL_LEN));
 
         let kind = format!("{} {}", event_kind.name(), client.unwrap_or_default());
@@ -137,4 +134,19 @@ impl LoginContext<'_> {
             }
         })
     }
+}
+
+/// Cuts the parts of a URL in `text` that may hold a secret: the user information, the query and the fragment.
+fn redact_url(text: &str) -> String {
+    let mut text = match text.find(['?', '#']) {
+        Some(at) => format!("{}...", &text[..=at]),
+        None => text.to_owned(),
+    };
+
+    if let Some((scheme, rest)) = text.split_once("://")
+        && let Some(at) = rest.split('/').next().and_then(|host| host.rfind('@'))
+    {
+        text = format!("{scheme}://...{}", &rest[at..]);
+    }
+    text
 }

@@ -43,6 +43,24 @@ fn a_line_has_only_the_stored_event_and_the_sub() {
 }
 
 #[test]
+fn a_refused_url_is_logged_without_its_secrets() {
+    let fixture = logging_instance();
+    LINES.take();
+
+    for (sent, logged) in [
+        ("https://a.example/cb?token=x", "https://a.example/cb?..."),
+        ("https://a.example/cb#token=x", "https://a.example/cb#..."),
+        ("https://kim:p@ss@a.example/", "https://...@a.example/"),
+        ("https://a.example/@kim", "https://a.example/@kim"),
+    ] {
+        let kind = LoginEventKind::UnknownRedirect;
+        let login = fixture.login();
+        login.record_integration_error(kind, None, sent).unwrap();
+        assert_eq!(LINES.take()[0]["detail"], logged);
+    }
+}
+
+#[test]
 fn only_a_committed_event_is_logged() {
     let fixture = logging_instance();
     let user = fixture.enrol_user("kim", &[]).name.user();
