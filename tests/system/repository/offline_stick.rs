@@ -3,6 +3,7 @@
 use super::shell::shell;
 
 const DOWNLOADS: &str = "take packaging/offline-stick
+    rm -f *.deb age-plugin-*
     echo package >dta_1_amd64.deb
     echo plugin >age-plugin-test
     sha256sum dta_* age-plugin-* >hashes.txt";
@@ -18,6 +19,11 @@ fn the_stick_is_written_only_from_verified_files_into_an_empty_directory() {
         ("echo >>dta_1_amd64.deb", "does not match its hash"),
         ("rm age-plugin-test", "age-plugin-test is missing"),
         ("sed -i /plugin/d hashes.txt", "is not listed"),
+        ("touch pcscd.deb", "pcscd.deb is not listed"),
+        (
+            "gzip -S .tgz age-plugin-test; sha256sum dta_* *.tgz >hashes.txt",
+            "age-plugin-test.tgz is an archive",
+        ),
         (": >hashes.txt", "exactly one dta_*.deb"),
         ("echo abc file >>hashes.txt", "invalid line: abc file"),
     ] {
@@ -26,7 +32,12 @@ fn the_stick_is_written_only_from_verified_files_into_an_empty_directory() {
         assert!(!directory.path().join("tools").exists(), "{mistake}");
     }
 
-    assert!(prepare_after("").ok().contains("age-plugin-test: OK"));
+    let on_windows = r"sed -i '1s/^/\xef\xbb\xbf/; s/$/\r/' hashes.txt";
+    assert!(
+        prepare_after(on_windows)
+            .ok()
+            .contains("age-plugin-test: OK")
+    );
     let printed = prepare_after("").failed(1);
     assert!(printed.contains("not an empty directory"), "{printed}");
 }
