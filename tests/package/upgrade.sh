@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
 # Sets a site up by an earlier release's tutorial, and upgrades it by the commands of today's manual.
-#   upgrade.sh ROOT OLD   machines.sh says what ROOT is. OLD is the package of 0.6.0, 0.5.0 or 0.4.0
+#   upgrade.sh ROOT OLD   machines.sh says what ROOT is. OLD is the package of a release from 0.4.0 to 0.7.0
 # shellcheck source=tests/package/machines.sh
 . "$(dirname "$0")/machines.sh"
 earlier=$2
 release=$(dpkg-deb --field "$earlier" Version | cut -d+ -f1)
-GUIDE=guide/operations/upgrade.md TO_0_6=releases/0.6.0.md TO_0_7=releases/0.7.0.md
+GUIDE=guide/operations/upgrade.md TO_0_6=releases/0.6.0.md TO_0_7=releases/0.7.0.md TO_0_8=releases/0.8.0.md
 dpkg-deb --extract "$earlier" "$work/earlier"
 manual=$work/earlier/usr/share/doc/dta
 for name in east west login; do boot "$name"; done
+is_before() { dpkg --compare-versions "$release" lt "$1"; }
 says() { name=$1; on "$name" "${@:3}" >"$work/said.log" 2>&1 || true; tr -s ' \n' ' ' <"$work/said.log" | grep -qF -- "$2"; }
 step() { name=$1; on "$@" >"$work/step.log" 2>&1; }
 enrol() { step login "echo '$2' >$1; dta device enroll --invitation $1 --device $1.device --pin-file pin --ca-file /etc/dta/login/ca.pem"; }
@@ -61,8 +62,19 @@ copy_by() {
 }
 case $release in
   0.5.0) copy_by operations/backups.md; follow east $TO_0_6 "Replace the copy program" ;;
-  0.6.0) copy_by guide/site/backup.md ;;
+  *) copy_by guide/site/backup.md ;;
 esac
+
+# West gets a spare HSM. Up to 0.7.0, nothing noticed that authority.toml does not name it.
+spare=''
+if [ "$release" = 0.7.0 ]; then
+  spare=west
+  step west "dta setup west-2 --public-authority localhost:8444 --softhsm --self-signed
+    rm /etc/dta/west-2/{authority,proxy}.toml
+    systemctl enable --now dta-hsm@west-2
+    dta hsm plan --add --hsm-socket /run/dta/west-2/hsm.sock >add.toml"
+  typed west "dta hsm add add.toml --hsm-socket /run/dta/west-2/hsm.sock --out added --holder-key *.holder" >>"$work/west.log"
+fi
 
 for dta in east west; do
   step "$dta" cp /usr/bin/dta old-dta
@@ -73,15 +85,27 @@ for dta in east west; do
 
   # The tutorial's only holder has left the share where the ceremony wrote it.
   step "$dta" "cp $dta-ceremony/*.share ."
-  follow "$dta" $TO_0_7 "Hold a drill"
+  if is_before 0.7.0; then
+    follow "$dta" $TO_0_7 "Hold a drill"
+    step "$dta" rm upgrade.backup
+  fi
+  [ "$dta" != "$spare" ] || follow "$dta" $TO_0_8 "List a spare HSM" works
+  follow "$dta" $TO_0_8 "Check the D-TA before"
+  grep -qE '^ +ok +hsm ' "$work/$dta.log"
   grep -q "The drill succeeded" "$work/$dta.log"
   follow "$dta" $GUIDE "Restart the authority"
 
-  [ "$release" = 0.6.0 ] || follow "$dta" $TO_0_6 "After the upgrade of a D-TA"
-  if [ -e "$work/$dta/etc/dta/$dta/copy-backup" ]; then
+  if is_before 0.6.0; then follow "$dta" $TO_0_6 "After the upgrade of a D-TA"; fi
+  if is_before 0.7.0 && [ -e "$work/$dta/etc/dta/$dta/copy-backup" ]; then
     await says "$dta" "without checking it" dta doctor
     follow "$dta" $TO_0_7 "Check the copy's destination"
     step "$dta" systemctl start "dta-copy@$dta"
+  fi
+  follow "$dta" $TO_0_8 "Write a new backup"
+  if [ "$dta" = "$spare" ]; then
+    says "$dta" "is ready" dta doctor
+    says "$dta" "--kept pin@" dta doctor
+    step "$dta" "grep -rq /run/dta/$dta-2/hsm.sock /var/backups/dta/$dta --include hsm.toml"
   fi
   await is_content "$dta" "$OF_A_TRIAL"
   follow "$dta" $GUIDE "Check the D-TA" works
@@ -91,10 +115,12 @@ ok "each D-TA is upgraded one process at a time, under a login of $release"
 
 follow login $GUIDE "Back up the login service|restart the verifier|Restart the console" works
 [ "$release" != 0.4.0 ] || step login dta backup login --recovery-key login.recovery-key
-[ "$release" = 0.6.0 ] || follow login $TO_0_6 "After the upgrade of the login"
+if is_before 0.6.0; then follow login $TO_0_6 "After the upgrade of the login"; fi
 
-exits 1 has_a_week_of_permits
-follow login $TO_0_7 "seven days of permits"
+if is_before 0.7.0; then
+  exits 1 has_a_week_of_permits
+  follow login $TO_0_7 "seven days of permits"
+fi
 # The verifier may need a minute to notice, which is as long as one wait lasts.
 await has_a_week_of_permits || await has_a_week_of_permits
 
