@@ -105,7 +105,8 @@ for dta in east west; do
   if [ "$dta" = "$spare" ]; then
     says "$dta" "is ready" dta doctor
     says "$dta" "--kept pin@" dta doctor
-    step "$dta" "grep -rq /run/dta/$dta-2/hsm.sock /var/backups/dta/$dta --include hsm.toml"
+    configs=("$work/$dta/var/backups/dta/$dta"/nightly-*.config)
+    jq -e --arg path "$dta-2/hsm.toml" 'any(.files[]; .path | endswith($path))' "${configs[-1]}" >"$work/step.log"
   fi
   await is_content "$dta" "$OF_A_TRIAL"
   follow "$dta" $GUIDE "Check the D-TA" works
