@@ -57,12 +57,14 @@ ok "the tutorial of $release has led to a person at an application"
 
 # East copies its backups as its own manual says. Release 0.4.0 had no copy program.
 copy_by() {
+  local commands
+  commands=$(sed -n '/^# printf/,/^# dta backup/ s/^# //p' "$manual/$1" | grep .)
   step east "$mount_backups
-    $(sed -n '/^# printf/,/^# dta backup/ s/^# //p' "$manual/$1")"
+    $commands"
 }
 case $release in
   0.5.0) copy_by operations/backups.md; follow east $TO_0_6 "Replace the copy program" ;;
-  *) copy_by guide/site/backup.md ;;
+  0.6.0 | 0.7.0) copy_by guide/site/backup.md ;;
 esac
 
 # West gets a spare HSM. Up to 0.7.0, nothing noticed that authority.toml does not name it.
