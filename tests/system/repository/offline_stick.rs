@@ -21,8 +21,8 @@ fn the_stick_is_written_only_from_verified_files_into_an_empty_directory() {
         ("sed -i /plugin/d hashes.txt", "is not listed"),
         ("touch pcscd.deb", "pcscd.deb is not listed"),
         (
-            "gzip -S .tgz age-plugin-test; sha256sum dta_* *.tgz >hashes.txt",
-            "age-plugin-test.tgz is an archive",
+            "gzip age-plugin-test; sha256sum dta_* *.gz >hashes.txt",
+            "age-plugin-test.gz is an archive",
         ),
         (": >hashes.txt", "exactly one dta_*.deb"),
         ("echo abc file >>hashes.txt", "invalid line: abc file"),
