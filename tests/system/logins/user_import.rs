@@ -232,7 +232,7 @@ fn a_list_at_each_stated_limit_is_imported_and_one_beyond_is_refused_in_words() 
     printed(
         import(&posix_directory(100_001, 1), "--dry-run"),
         4,
-        "at most 100000 people",
+        "at most 100000 enabled people",
     );
 
     printed(
