@@ -21,15 +21,10 @@ use crate::keys::HolderSecrets;
 use crate::terminal::keyboard::SharedKeyboard;
 use crate::terminal::{EchoTarget, HolderTurn, ShareCheckOutcome, TerminalPrompter, screens};
 
-/// Enough room for the report on a D-TA with a few customers, in bytes.
-const EXPECTED_REPORT_LEN: usize = 4_096;
-
 /// The drill of the domain set, offline.
 pub(super) fn run(args: &DrillArgs) -> Result {
     if let Some(out) = &args.out {
         files::ensure_absent(out)?;
-        // Without its report, every holder would have to repeat the drill.
-        files::ensure_writable(out, EXPECTED_REPORT_LEN)?;
     }
     let path = args
         .backup
@@ -77,10 +72,15 @@ fn perform(args: &DrillArgs, backup: &StateBackup) -> Result<SignedDrillReport> 
         RequiredInput::SHARE.ensure_can_ask()?;
     }
 
+    let mut drill = DomainDrill::begin(backup, screens::wall_clock())?;
+    if let Some(out) = &args.out {
+        // Without its report, every holder would have to repeat the drill.
+        files::ensure_writable(out, drill.max_report_len())?;
+    }
+
     let turn = args.holder_files().turn(EchoTarget::Nowhere);
     let _quiet = (turn == HolderTurn::AtTerminal).then(EchoOffGuard::begin);
     let mut queue = HolderQueue::new(&args.holder_files())?;
-    let mut drill = DomainDrill::begin(backup, screens::wall_clock())?;
 
     let mut keyboard = SharedKeyboard::default();
     while let Some(PresentHolder { key, share, .. }) = queue.next_holder(&mut keyboard)? {

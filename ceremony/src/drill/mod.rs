@@ -46,6 +46,9 @@ pub const WIPED: &str = "All decrypted secrets have been wiped.";
 /// Shown when the authority has accepted a report.
 pub const RECORDED: &str = "recorded: the log shows who held the drill and when";
 
+/// The most bytes that one signature adds to a report, even if every character of the holder's name is escaped.
+const MAX_SIGNATURE_LEN: usize = 320;
+
 /// The screen line for a share: its index, holder and verdict, then the number of shares accepted and needed.
 #[must_use]
 pub fn verdict_line(
@@ -101,6 +104,16 @@ impl<'a> DomainDrill<'a> {
             draft,
             signatures: Vec::new(),
         })
+    }
+
+    /// An upper bound on the size of the signed report, in bytes.
+    #[must_use]
+    pub fn max_report_len(&self) -> usize {
+        let unsigned = SignedDrillReport {
+            report: self.draft.report.clone(),
+            signatures: Vec::new(),
+        };
+        unsigned.to_bytes().len() + self.draft.set.roster().len() * MAX_SIGNATURE_LEN
     }
 
     /// Calls holders to `prompter` until there are enough shares or no more holders come.

@@ -163,6 +163,20 @@ fn a_report_counts_with_the_signatures_of_m_domain_holders_over_what_they_proved
 }
 
 #[test]
+fn the_size_of_the_report_is_bounded_before_the_first_share() {
+    let fixture = founded();
+    let (empty, _) = fixture.held(&[], fixture.domain());
+
+    let mut largest = fixture.drill(&["fred", "dora"], fixture.domain()).unwrap();
+    let mut signature = largest.signatures[0].clone();
+    signature.name = "\"".repeat(quorum::Name::MAX_BYTES).parse().unwrap();
+    largest.signatures = vec![signature; fixture.domain().roster().len()];
+
+    let (bound, len) = (empty.max_report_len(), largest.to_bytes().len());
+    assert!((len..len + 100).contains(&bound), "{bound} for {len}");
+}
+
+#[test]
 fn too_few_shares_of_another_set_or_twice_the_same_prove_nothing() {
     let fixture = founded();
     assert_eq!(
