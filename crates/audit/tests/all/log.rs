@@ -1,12 +1,12 @@
 //! The open log: appending, group commit, the clock, reopening, the anchor.
 
 use std::fs;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use audit::{
-    AppendError, AppendReceipt, AuditEvent, AuditLog, Hex, LogOptions, LogState, OpenLogError,
-    ShardRotationError,
+    AppendError, AppendReceipt, AuditEvent, AuditLog, Clock, ClockReading, Hex, LogOptions,
+    LogState, OpenLogError, ShardRotationError, SystemClock,
 };
 use test_support::copy_directory;
 
@@ -35,23 +35,39 @@ fn what_was_appended_is_there_after_opening_again() {
     assert_eq!(shown[5].event, locked());
 }
 
+/// The writer reads the clock for each batch, so a test that holds this lock makes a batch as slow as it likes.
+#[derive(Default)]
+struct BlockingClock(Mutex<()>);
+
+impl Clock for BlockingClock {
+    fn now(&self) -> ClockReading {
+        drop(self.0.lock().unwrap());
+        SystemClock.now()
+    }
+}
+
 #[tokio::test]
-async fn futures_in_flight_share_their_syncs() {
-    let fixture = LogFixture::new();
+async fn entries_that_arrive_during_a_batch_share_the_next_sync() {
+    let mut fixture = LogFixture::new();
+    let clock = Arc::new(BlockingClock::default());
+    fixture.options.clock = clock.clone();
     let log = fixture.create();
-    let waiting: Vec<_> = (0..500)
-        .map(|number| log.append(client_share(number)))
-        .collect();
-    for (number, future) in waiting.into_iter().enumerate() {
+    let before = log.statistics().syncs;
+
+    let (futures, blocking) = {
+        let _slow_batch = clock.0.lock().unwrap();
+        let futures = Vec::from_iter((0..499).map(|number| log.append(client_share(number))));
+        (futures, log.enqueue(&client_share(499)).unwrap())
+    };
+
+    for (number, future) in futures.into_iter().enumerate() {
         assert_eq!(future.await.unwrap().index, number as u64);
     }
+    assert_eq!(blocking.wait().unwrap().index, 499);
+
     let statistics = log.statistics();
     assert_eq!(statistics.entries, 500);
-    assert!(
-        statistics.syncs <= 100,
-        "500 entries took {} syncs",
-        statistics.syncs
-    );
+    assert!(statistics.syncs - before <= 2, "{statistics:?}");
 }
 
 #[tokio::test]
@@ -128,7 +144,7 @@ fn a_log_of_many_blocks_opens_in_order_and_its_damage_is_found() {
 }
 
 #[test]
-fn sixty_four_writers_share_their_syncs() {
+fn sixty_four_writers_lose_no_entry() {
     let fixture = LogFixture::new();
     let log = fixture.create();
     std::thread::scope(|scope| {
@@ -142,9 +158,7 @@ fn sixty_four_writers_share_their_syncs() {
             });
         }
     });
-    let statistics = log.statistics();
-    assert_eq!(statistics.entries, 64 * 20);
-    assert!(statistics.syncs * 3 <= statistics.entries, "{statistics:?}");
+    assert_eq!(log.statistics().entries, 64 * 20);
     drop(log);
     assert_eq!(entries(&fixture.dir()).len(), 64 * 20);
 }
