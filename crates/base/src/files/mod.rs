@@ -6,6 +6,7 @@
 
 pub mod low_level;
 
+use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -99,6 +100,9 @@ impl FileError {
                 io::ErrorKind::StorageFull => {
                     Some("free some disk space, then run this command again")
                 }
+                io::ErrorKind::InvalidInput | io::ErrorKind::InvalidFilename if *verb == "write" => {
+                    Some("choose a short name with only letters, digits, dots and hyphens")
+                }
                 _ if *verb == "write" => Some("check the directory and its free space"),
                 _ => None,
             },
@@ -136,7 +140,25 @@ pub fn ensure_absent(path: &Path) -> Result<(), FileError> {
 
 /// Checks that [`create`] could write a file of this length. Call it before a step that cannot be undone.
 pub fn ensure_writable(path: &Path, length: usize) -> Result<(), FileError> {
+    ensure_valid_name(path)?;
     DraftFile::with_contents(path, &vec![0; length], FileVisibility::Secret)?.sync()
+}
+
+/// Asks the file system whether it accepts the name: FAT forbids a colon, for example. The empty trial file has the
+/// name only as a part of its own, so a crash never leaves a file at `path`.
+fn ensure_valid_name(path: &Path) -> Result<(), FileError> {
+    let mut prefix = OsString::from(DraftFile::PREFIX);
+    prefix.push(path.file_name().unwrap_or_default());
+    // `file_name` drops a final slash, but no file can be created under such a path.
+    if path.as_os_str().as_encoded_bytes().ends_with(b"/") {
+        prefix.push("/");
+    }
+
+    tempfile::Builder::new()
+        .prefix(&prefix)
+        .make_in(parent_directory(path), |trial| File::create_new(trial))
+        .map(drop)
+        .map_err(FileError::io("write", path))
 }
 
 /// Creates the directory `path` and any missing parents, for the owner only. Its name is durable on return, even if it
@@ -413,6 +435,24 @@ mod tests {
             1,
             "no temporary file is left"
         );
+    }
+
+    #[test]
+    fn the_early_check_refuses_a_name_that_cannot_be_created() {
+        let dir = tempfile::tempdir().unwrap();
+        for (name, remedy) in [
+            ("reports/".to_owned(), "check the path"),
+            ("x".repeat(300), "choose a short name"),
+            ("forbidden\0".to_owned(), "choose a short name"),
+        ] {
+            let path = dir.path().join(name);
+            assert!(create(&path, b"x", FileVisibility::Public).is_err());
+            let error = ensure_writable(&path, 1).unwrap_err();
+            assert!(error.remedy().unwrap().starts_with(remedy), "{error}");
+        }
+
+        ensure_writable(&dir.path().join("report 10:30.json"), 1).unwrap();
+        assert_eq!(dir.path().read_dir().unwrap().count(), 0);
     }
 
     #[test]
