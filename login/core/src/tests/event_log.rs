@@ -52,6 +52,12 @@ fn a_refused_url_is_logged_without_its_secrets() {
         ("https://a.example/cb#token=x", "https://a.example/cb#..."),
         ("https://kim:p@ss@a.example/", "https://...@a.example/"),
         ("https://a.example/@kim", "https://a.example/@kim"),
+        ("https://É.example?to=kim@b", "https://É.example?..."),
+        (
+            "https%3A%2F%2Fkim%3Ax%40a.example%2Fcb%3Ftoken%3Dx",
+            "https%3A%2F%2F...%40a.example%2Fcb%3F...",
+        ),
+        ("app%3a%2fcb%23token%3dx", "app%3a%2fcb%23..."),
     ] {
         let kind = LoginEventKind::UnknownRedirect;
         let login = fixture.login();
