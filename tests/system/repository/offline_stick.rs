@@ -3,10 +3,12 @@
 use super::shell::shell;
 
 const DOWNLOADS: &str = "take packaging/offline-stick
-    rm -f *.deb age-plugin-*
+    rm -rf *.deb age-plugin-*
     echo package >dta_1_amd64.deb
     echo plugin >age-plugin-test
     sha256sum dta_* age-plugin-* >hashes.txt";
+const FULL_STICK: &str = "seq 9999 >pcscd.deb; sha256sum pcscd.deb >>hashes.txt
+    trap '' XFSZ; ulimit -f 8";
 const PREPARE: &str = "packaging/offline-stick hashes.txt tools";
 
 #[test]
@@ -22,8 +24,13 @@ fn the_stick_is_written_only_from_verified_files_into_an_empty_directory() {
         ("touch pcscd.deb", "pcscd.deb is not listed"),
         (
             "gzip age-plugin-test; sha256sum dta_* *.gz >hashes.txt",
-            "age-plugin-test.gz is an archive",
+            "age-plugin-test.gz is neither a .deb package nor a plugin",
         ),
+        (
+            "mv age-plugin-test age-plugin-test-v0.5.0; sha256sum dta_* age-* >hashes.txt",
+            "age-plugin-test-v0.5.0 is neither",
+        ),
+        ("mkdir age-plugin-other", "age-plugin-other is a directory"),
         (": >hashes.txt", "exactly one dta_*.deb"),
         ("echo abc file >>hashes.txt", "invalid line: abc file"),
     ] {
@@ -32,12 +39,19 @@ fn the_stick_is_written_only_from_verified_files_into_an_empty_directory() {
         assert!(!directory.path().join("tools").exists(), "{mistake}");
     }
 
-    let on_windows = r"sed -i '1s/^/\xef\xbb\xbf/; s/$/\r/' hashes.txt";
-    assert!(
-        prepare_after(on_windows)
-            .ok()
-            .contains("age-plugin-test: OK")
-    );
+    // A limit on the size of files stands for a full stick.
+    let printed = prepare_after(FULL_STICK).failed(1);
+    assert!(printed.contains("cannot write to tools"), "{printed}");
+    let left = directory.path().join("tools").read_dir().unwrap();
+    assert_eq!(left.count(), 0);
+
+    for on_windows in [
+        r"sed -i '1s/^/\xef\xbb\xbf/; s/$/\r/' hashes.txt",
+        "iconv -t UTF-16 hashes.txt >wide; mv wide hashes.txt",
+    ] {
+        let printed = prepare_after(&format!("rm -r tools; {on_windows}")).ok();
+        assert!(printed.contains("age-plugin-test: OK"), "{printed}");
+    }
     let printed = prepare_after("").failed(1);
     assert!(printed.contains("not an empty directory"), "{printed}");
 }
