@@ -72,15 +72,15 @@ fn perform(args: &DrillArgs, backup: &StateBackup) -> Result<SignedDrillReport> 
         RequiredInput::SHARE.ensure_can_ask()?;
     }
 
+    let turn = args.holder_files().turn(EchoTarget::Nowhere);
+    let _quiet = (turn == HolderTurn::AtTerminal).then(EchoOffGuard::begin);
+    let mut queue = HolderQueue::new(&args.holder_files())?;
+
     let mut drill = DomainDrill::begin(backup, screens::wall_clock())?;
     if let Some(out) = &args.out {
         // Without its report, every holder would have to repeat the drill.
         files::ensure_writable(out, drill.max_report_len())?;
     }
-
-    let turn = args.holder_files().turn(EchoTarget::Nowhere);
-    let _quiet = (turn == HolderTurn::AtTerminal).then(EchoOffGuard::begin);
-    let mut queue = HolderQueue::new(&args.holder_files())?;
 
     let mut keyboard = SharedKeyboard::default();
     while let Some(PresentHolder { key, share, .. }) = queue.next_holder(&mut keyboard)? {
