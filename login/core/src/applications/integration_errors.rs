@@ -4,6 +4,7 @@ use base::plural::pluralise;
 
 use super::FormParams;
 use super::client_auth::presented_credentials;
+use super::url_redaction::redact_url;
 use crate::events::LoginEventKind;
 use crate::name_normalisation::{shorten, strip_invisible};
 use crate::settings::RegisteredApp;
@@ -134,31 +135,4 @@ impl LoginContext<'_> {
             }
         })
     }
-}
-
-/// Cuts the parts of a URL in `text` that may hold a secret: the user information, the query and the fragment.
-fn redact_url(text: &str) -> String {
-    let text = redact_with(text, ["://", "@", "/", "?", "#"]);
-    // A common reason for a refusal is that the application has percent-encoded the URL twice.
-    redact_with(&text, ["%3a%2f%2f", "%40", "%2f", "%3f", "%23"])
-}
-
-/// Redacts a URL whose delimiters are written like this, in lower case.
-fn redact_with(text: &str, [scheme_end, at, slash, query, fragment]: [&str; 5]) -> String {
-    let mut lower = text.to_ascii_lowercase();
-    let mut text = text.to_owned();
-
-    let ends = [query, fragment].map(|mark| Some(lower.find(mark)? + mark.len()));
-    if let Some(end) = ends.into_iter().flatten().min() {
-        lower.truncate(end);
-        text.replace_range(end.., "...");
-    }
-
-    if let Some((scheme, rest)) = lower.split_once(scheme_end)
-        && let Some(user_len) = rest.split(slash).next().and_then(|host| host.rfind(at))
-    {
-        let start = scheme.len() + scheme_end.len();
-        text.replace_range(start..start + user_len, "...");
-    }
-    text
 }

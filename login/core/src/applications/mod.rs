@@ -7,6 +7,7 @@ mod form;
 mod id_token_hint;
 mod integration_errors;
 mod response;
+mod url_redaction;
 
 use serde_json::{Value, json};
 

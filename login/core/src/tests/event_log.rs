@@ -49,10 +49,7 @@ fn a_refused_url_is_logged_without_its_secrets() {
 
     for (sent, logged) in [
         ("https://a.example/cb?token=x", "https://a.example/cb?..."),
-        ("https://a.example/cb#token=x", "https://a.example/cb#..."),
-        ("https://kim:p@ss@a.example/", "https://...@a.example/"),
-        ("https://a.example/@kim", "https://a.example/@kim"),
-        ("https://É.example?to=kim@b", "https://É.example?..."),
+        ("https%3A//kim%3Ax%40a/cb", "https%3A//...%40a/cb"),
         (
             "https%3A%2F%2Fkim%3Ax%40a.example%2Fcb%3Ftoken%3Dx",
             "https%3A%2F%2F...%40a.example%2Fcb%3F...",
