@@ -147,10 +147,12 @@ pub fn ensure_writable(path: &Path, length: usize) -> Result<(), FileError> {
 /// Asks the file system whether it accepts the name: FAT forbids a colon, for example. The empty trial file has the
 /// name only as a part of its own, so a crash never leaves a file at `path`.
 fn ensure_valid_name(path: &Path) -> Result<(), FileError> {
+    let name = path.file_name().unwrap_or_default();
     let mut prefix = OsString::from(DraftFile::PREFIX);
-    prefix.push(path.file_name().unwrap_or_default());
-    // `file_name` drops a final slash, but no file can be created under such a path.
-    if path.as_os_str().as_encoded_bytes().ends_with(b"/") {
+    prefix.push(name);
+    // `file_name` drops a final `/` or `/.`, but no file can be created under such a path.
+    let written = path.as_os_str().as_encoded_bytes();
+    if !written.ends_with(name.as_encoded_bytes()) {
         prefix.push("/");
     }
 
@@ -442,6 +444,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         for (name, remedy) in [
             ("reports/".to_owned(), "check the path"),
+            ("reports/.".to_owned(), "check the path"),
             ("x".repeat(300), "choose a short name"),
             ("forbidden\0".to_owned(), "choose a short name"),
         ] {
