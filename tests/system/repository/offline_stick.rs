@@ -39,7 +39,7 @@ fn the_stick_is_written_only_from_verified_files_into_an_empty_directory() {
         assert!(!directory.path().join("tools").exists(), "{mistake}");
     }
 
-    // Not even root can make a directory there, as on a read-only stick.
+    // `/proc` stands for a read-only stick: even root cannot create a directory in it.
     let printed = prepare_after("ln -s /proc/tools tools").failed(1);
     assert!(printed.contains("cannot write to tools"), "{printed}");
     std::fs::remove_file(directory.path().join("tools")).unwrap();

@@ -144,15 +144,15 @@ pub fn ensure_writable(path: &Path, length: usize) -> Result<(), FileError> {
     DraftFile::with_contents(path, &vec![0; length], FileVisibility::Secret)?.sync()
 }
 
-/// Asks the file system whether it accepts the name: FAT forbids a colon, for example. The empty trial file has the
-/// name only as a part of its own, so a crash never leaves a file at `path`.
+/// Checks that the file system accepts the name: FAT forbids a colon, for example. It creates a temporary file whose
+/// name contains that name, so a crash never leaves a file at `path` itself.
 fn ensure_valid_name(path: &Path) -> Result<(), FileError> {
     let name = path.file_name().unwrap_or_default();
     let mut prefix = OsString::from(DraftFile::PREFIX);
     prefix.push(name);
-    // `file_name` drops a final `/` or `/.`, but no file can be created under such a path.
-    let written = path.as_os_str().as_encoded_bytes();
-    if !written.ends_with(name.as_encoded_bytes()) {
+    // A path that ends in `/` or `/.` cannot name a new file. `file_name` drops that ending, so restore the slash.
+    let path_bytes = path.as_os_str().as_encoded_bytes();
+    if !path_bytes.ends_with(name.as_encoded_bytes()) {
         prefix.push("/");
     }
 

@@ -1,22 +1,30 @@
-//! Removes secrets from a URL that an event shows. A URL is often refused because the application has percent-encoded
-//! it too often, so a delimiter counts however many times it was encoded.
+//! Removes secrets from a URL that an event shows.
+//!
+//! Applications sometimes percent-encode a URL more than once, so delimiters are recognised at any encoding depth.
 
 use std::ops::Range;
+
+use hex::FromHex;
 
 /// One byte of a text after percent-decoding.
 struct DecodedByte {
     value: u8,
-    /// How often it was encoded: 0 for `@`, 1 for `%40`, 2 for `%2540`.
-    depth: usize,
     /// Where it is in the text.
     span: Range<usize>,
 }
 
+impl DecodedByte {
+    /// How many times it was encoded: 0 for `@`, 1 for `%40`, 2 for `%2540`.
+    fn encoding_depth(&self) -> usize {
+        self.span.len() / 2
+    }
+}
+
 /// Replaces the user information, the path parameters, the query and the fragment of a URL in `text` with dots.
 pub(super) fn redact_url(text: &str) -> String {
-    let decoded = decode(text);
+    let decoded = percent_decode(text);
 
-    match (user_information(&decoded), parameters_start(&decoded)) {
+    match (userinfo_span(&decoded), parameters_start(&decoded)) {
         (None, None) => text.to_owned(),
         (None, Some(end)) => format!("{}...", &text[..end]),
         (Some(user), None) => format!("{}...{}", &text[..user.start], &text[user.end..]),
@@ -27,11 +35,12 @@ pub(super) fn redact_url(text: &str) -> String {
     }
 }
 
-fn decode(text: &str) -> Vec<DecodedByte> {
+/// Percent-decodes each byte repeatedly, until it is no longer an escape sequence.
+fn percent_decode(text: &str) -> Vec<DecodedByte> {
     let bytes = text.as_bytes();
     let hex_at = |at: usize| {
-        let digit = |at| char::from(*bytes.get(at)?).to_digit(16);
-        u8::try_from(digit(at)? * 16 + digit(at + 1)?).ok()
+        let [byte] = <[u8; 1]>::from_hex(bytes.get(at..at + 2)?).ok()?;
+        Some(byte)
     };
 
     let mut decoded = Vec::new();
@@ -44,7 +53,6 @@ fn decode(text: &str) -> Vec<DecodedByte> {
         }
         decoded.push(DecodedByte {
             value,
-            depth: (end - start) / 2,
             span: start..end,
         });
         start = end;
@@ -52,18 +60,18 @@ fn decode(text: &str) -> Vec<DecodedByte> {
     decoded
 }
 
-/// What stands between `://` and the last `@` before the path.
-fn user_information(decoded: &[DecodedByte]) -> Option<Range<usize>> {
+/// The userinfo of RFC 3986: the text between `://` and the last `@` before the path.
+fn userinfo_span(decoded: &[DecodedByte]) -> Option<Range<usize>> {
     let is_scheme_end = |bytes: &[DecodedByte]| bytes.iter().map(|byte| &byte.value).eq(b"://");
     let rest = &decoded[decoded.windows(3).position(is_scheme_end)? + 3..];
 
-    // A delimiter that is encoded more often than the `@` after it belongs to the password.
+    // In `kim:a%2Fb@host`, the slash is part of the password, because it is encoded more deeply than the `@`.
     let mut delimiter_depth = usize::MAX;
     let mut end = None;
     for byte in rest {
         match byte.value {
-            b'/' | b'?' | b'#' => delimiter_depth = delimiter_depth.min(byte.depth),
-            b'@' if byte.depth < delimiter_depth => end = Some(byte.span.start),
+            b'/' | b'?' | b'#' => delimiter_depth = delimiter_depth.min(byte.encoding_depth()),
+            b'@' if byte.encoding_depth() < delimiter_depth => end = Some(byte.span.start),
             _ => {}
         }
     }
