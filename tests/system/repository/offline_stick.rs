@@ -60,3 +60,18 @@ fn the_stick_is_written_only_from_verified_files_into_an_empty_directory() {
     let printed = prepare_after("").failed(1);
     assert!(printed.contains("not an empty directory"), "{printed}");
 }
+
+#[test]
+fn an_unreadable_file_for_the_stick_is_named() {
+    let directory = tempfile::tempdir().unwrap();
+    let obey_modes = "setpriv --bounding-set=-dac_override,-dac_read_search";
+
+    for file in ["age-plugin-test", "hashes.txt"] {
+        let script = format!("{DOWNLOADS}\nchmod 0 {file}\n{obey_modes} {PREPARE}");
+        let printed = shell(directory.path(), &script).failed(1);
+        assert!(
+            printed.contains(&format!("{file} is not readable")),
+            "{printed}"
+        );
+    }
+}
