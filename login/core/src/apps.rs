@@ -385,8 +385,12 @@ impl RegisteredApp {
     }
 
     pub(crate) fn has_secret(&self, secret: &str) -> bool {
+        self.has_secret_hash(&base::sha256(secret.as_bytes()))
+    }
+
+    pub(crate) fn has_secret_hash(&self, hash: &Hash) -> bool {
         self.secret_sha256
-            .is_some_and(|hash| hash.0.ct_eq(&base::sha256(secret.as_bytes()).0).into())
+            .is_some_and(|own| own.0.ct_eq(&hash.0).into())
     }
 }
 

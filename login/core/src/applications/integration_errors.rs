@@ -12,7 +12,7 @@ use crate::store::NewLoginEvent;
 use crate::{Error, LoginContext, OAuthErrorCode, Result, quotas};
 
 const MAX_DETAIL_LEN: usize = 400;
-/// No id that people choose is as long as a secret.
+/// No id that people choose is as long as a secret that we generate.
 const MAX_SHOWN_ID_LEN: usize = 40;
 
 impl LoginContext<'_> {
@@ -100,10 +100,19 @@ impl LoginContext<'_> {
         let detail = match id {
             None => "no client_id".to_owned(),
             // Somebody may have swapped the id and the secret.
-            Some(id) if id.len() > MAX_SHOWN_ID_LEN => format!("a client_id of {} bytes", id.len()),
+            Some(id) if id.len() > MAX_SHOWN_ID_LEN || self.is_client_secret(id) => {
+                format!("a client_id of {} bytes", id.len())
+            }
             Some(id) => format!("client_id: {}", shorten(id)),
         };
         self.record_integration_error(LoginEventKind::UnknownApplication, None, &detail)
+    }
+
+    /// An operator can register the hash of a secret of any length.
+    fn is_client_secret(&self, text: &str) -> bool {
+        let hash = base::sha256(text.trim().as_bytes());
+        let mut apps = self.settings.apps.iter();
+        apps.any(|app| app.has_secret_hash(&hash))
     }
 
     /// Records the event if its quota allows. Beyond the quota this only reads, so a flood costs no commit.

@@ -64,6 +64,22 @@ fn a_refused_url_is_logged_without_its_secrets() {
 }
 
 #[test]
+fn a_short_secret_sent_as_the_client_id_is_not_logged() {
+    let mut fixture = logging_instance();
+    fixture.settings.apps[1].secret_sha256 = Some(base::sha256(b"short-secret"));
+    LINES.take();
+
+    for (sent, logged) in [
+        ("short-secret", "a client_id of 12 bytes"),
+        ("short-secret\n", "a client_id of 13 bytes"),
+        ("shopp", "client_id: shopp"),
+    ] {
+        fixture.login().record_unknown_client(Some(sent)).unwrap();
+        assert_eq!(LINES.take()[0]["detail"], logged);
+    }
+}
+
+#[test]
 fn only_a_committed_event_is_logged() {
     let fixture = logging_instance();
     let user = fixture.enrol_user("kim", &[]).name.user();
