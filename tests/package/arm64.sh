@@ -50,7 +50,7 @@ inside() {
 # --- The steps -----------------------------------------------------------------------------------
 
 step_debian() {
-  local packages=systemd,softhsm2,openssl,ca-certificates,curl,jq,rpm
+  local packages=systemd,softhsm2,openssl,ca-certificates,curl,jq,python3,rpm
   if ! grep -qsxF $packages "$clean/complete"; then
     rm -rf --one-file-system "$clean"
     quietly debootstrap --foreign --arch=arm64 --variant=minbase --include=$packages bookworm "$clean"
