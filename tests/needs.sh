@@ -55,6 +55,9 @@ needs "the right to trace a child process" 'strace true' \
 needs "the right to mount a file system (CAP_SYS_ADMIN)" 'unshare --mount mount -t tmpfs none /tmp' \
   '(package(audit) & test(/^disk::/))'
 
+needs "the right to create a PID namespace (CAP_SYS_ADMIN)" 'unshare --pid --fork true' \
+  _own_pid_namespaces
+
 needs "user namespaces" 'unshare --map-root-user --mount mount -t tmpfs none /tmp' \
   'test(/^log_verification::customers::.*(a_full_disk|a_read_only_directory)/)' \
   without_softhsm2_dev_ trusts_the_systems_cas_ _package_works_from_an_empty_folder

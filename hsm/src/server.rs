@@ -9,7 +9,6 @@
 //! It never takes over the socket of a live process, and never logs a PIN, a plaintext or a signature.
 
 mod connection;
-mod peer_credentials;
 mod systemd;
 
 use std::fs;

@@ -48,7 +48,7 @@ FOUNDING = "init_ceremony dry_pass three_sets share_media guided_setup ceremony/
 UNLOCKING = """unlock remote_unlock answer dismissed_holders rollback_detection log_verification::customers share_media
     secret_leaks unlock_crash_points real_world_input::unprepared_unlock threats"""
 CHANGES = """reshare reshare_screens reshare_two_hsms remote_reshare document_names hsm_screens hsm_gone several_hsms
-    answer dismissed_holders holder_page threats"""
+    answer dismissed_holders holder_page threats containers"""
 JOINING = "splits availability answer holder_page"
 ADMIN = "admin admin_terminal three_sets ceremony/admin ceremony/sets"
 RECOVERY = "recover recover_terminal dismissed_holders ceremony/recover ceremony/recover_log"

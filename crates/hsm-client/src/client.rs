@@ -5,6 +5,7 @@
 //! never retries a request that creates a key. In an async program, call it from a blocking thread.
 
 use std::io;
+use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -67,10 +68,11 @@ impl PinnedHsmConnection {
     /// As [`HsmClient::connect`].
     pub fn connect(socket: &Path, timeouts: HsmTimeouts) -> Result<Self, HsmError> {
         let stream = HsmClient::new(socket, timeouts).open_connection()?;
-        let peer = sockopt::socket_peercred(&stream).map_err(|error| HsmError::Io {
-            path: socket.into(),
-            problem: error.to_string(),
-        })?;
+        let peer_uid =
+            peer_credentials::peer_uid(stream.as_fd()).map_err(|error| HsmError::Io {
+                path: socket.into(),
+                problem: error.to_string(),
+            })?;
 
         let shared = Arc::new(HsmClientState {
             socket: socket.to_owned(),
@@ -80,7 +82,7 @@ impl PinnedHsmConnection {
         });
         Ok(Self {
             client: HsmClient { shared },
-            peer_uid: peer.uid.as_raw(),
+            peer_uid,
         })
     }
 

@@ -1,6 +1,7 @@
 //! Unix sockets: binding them, and checking who may connect.
 
 use std::io;
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ impl AllowedUsers {
 
     /// The peer's user id, if that user may connect.
     pub fn admit(&self, stream: &UnixStream) -> Result<u32, UnixPeerRefusal> {
-        let uid = stream.peer_cred().map_err(UnixPeerRefusal::Unknown)?.uid();
+        let uid = peer_credentials::peer_uid(stream.as_fd()).map_err(UnixPeerRefusal::Unknown)?;
         if self.contains(uid) {
             Ok(uid)
         } else {

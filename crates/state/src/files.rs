@@ -47,7 +47,7 @@ pub(crate) fn lock(path: &Path) -> Result<StateDirLock, StateError> {
             let pid = file
                 .read_to_string(&mut text)
                 .ok()
-                .and_then(|_| text.trim().parse().ok());
+                .and_then(|_| lock_holder(&text));
             return Err(StateError::InUse {
                 path: path.to_owned(),
                 pid,
@@ -57,9 +57,21 @@ pub(crate) fn lock(path: &Path) -> Result<StateDirLock, StateError> {
     }
 
     file.set_len(0)
-        .and_then(|()| writeln!(file, "{}", std::process::id()))
+        .and_then(|()| writeln!(file, "{} {}", std::process::id(), pid_namespace()))
         .map_err(io_error("write", &file_path))?;
     Ok(StateDirLock(file))
+}
+
+/// The process id in a lock file, unless it is of another PID namespace, where the same number is another process.
+fn lock_holder(text: &str) -> Option<u32> {
+    let (pid, namespace) = text.trim().split_once(' ')?;
+    pid.parse().ok().filter(|_| namespace == pid_namespace())
+}
+
+/// The kernel's name for our PID namespace. Empty without `/proc`.
+fn pid_namespace() -> String {
+    let link = std::fs::read_link("/proc/self/ns/pid").unwrap_or_default();
+    link.display().to_string()
 }
 
 /// Removes what an interrupted genesis left behind. Call it only while holding the lock.

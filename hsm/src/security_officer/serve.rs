@@ -125,7 +125,7 @@ fn standard_input() -> Result<UnixStream, HsmError> {
 
     let input = std::io::stdin();
     let not_a_socket = |e| refuse(format!("is not a socket from a ceremony: {e}"));
-    rustix::net::sockopt::socket_peercred(&input).map_err(not_a_socket)?;
+    peer_credentials::peer_uid(input.as_fd()).map_err(not_a_socket)?;
 
     let fd = input
         .as_fd()

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::net::Shutdown as Direction;
+use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -14,7 +15,7 @@ use hsm_client::HsmError;
 use hsm_client::protocol::{self, HsmFrame, HsmFrameBody, HsmReply, HsmRequest, HsmTransportError};
 use hsm_client::types::HsmCiphertext;
 
-use super::{MAX_CONNECTIONS, peer_credentials};
+use super::MAX_CONNECTIONS;
 
 /// The time limit for receiving a frame after its first byte, and for sending a reply.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(5);
@@ -107,7 +108,7 @@ impl HsmConnectionSet {
     }
 
     fn admit(&self, stream: &UnixStream) -> Result<u64, HsmError> {
-        let uid = peer_credentials::user_of(stream).map_err(|e| HsmError::Protocol {
+        let uid = peer_credentials::peer_uid(stream.as_fd()).map_err(|e| HsmError::Protocol {
             problem: format!("cannot identify the caller: {e}"),
         })?;
         if !self.allowed.contains(&uid) {

@@ -17,6 +17,7 @@ pub mod long_log;
 pub mod monitored_dta;
 pub mod page_driver;
 pub mod phone;
+mod pid_namespace;
 pub mod pki;
 pub mod portal_client;
 pub mod process;
@@ -61,6 +62,8 @@ pub struct Dta {
     pub log_level: &'static str,
     /// The `dta` binary that runs it.
     pub program: PathBuf,
+    /// Whether each server that starts from now on gets a PID namespace of its own. List such a test in `tests/needs.sh`.
+    pub has_own_pid_namespaces: bool,
     directory: tempfile::TempDir,
     authority_id: OnceLock<String>,
 }
@@ -115,6 +118,7 @@ impl Dta {
             clock: None,
             log_level: "debug",
             program: dta().to_owned(),
+            has_own_pid_namespaces: false,
             directory,
             authority_id: OnceLock::new(),
         };
@@ -278,10 +282,20 @@ impl Dta {
     #[track_caller]
     pub fn start(&mut self) {
         self.hsm
-            .start_with(&self.program)
+            .start_with(&self.hsm_program())
             .expect("the HSM process starts");
         self.start_authority();
         self.start_proxy();
+    }
+
+    /// The program for [`SoftHsm::start_with`], for its own HSM or a spare.
+    pub fn hsm_program(&self) -> PathBuf {
+        if !self.has_own_pid_namespaces {
+            return self.program.clone();
+        }
+        let wrapper = self.path("dta-in-pid-namespace");
+        pid_namespace::write_wrapper(&wrapper, &self.program);
+        wrapper
     }
 
     /// Starts the authority and waits for its operator socket.
@@ -302,7 +316,7 @@ impl Dta {
             .env("DTA_LOG", self.log_level)
             .envs(self.clock_environment())
             .envs(environment.iter().copied());
-        ServerProcess::start(command, &self.path("authority.log"))
+        self.start_server(command, "authority.log")
     }
 
     /// Starts the proxy and waits for its port.
@@ -313,7 +327,7 @@ impl Dta {
             .args(["proxy", "--config", &self.arg("proxy.toml")])
             .envs(self.clock_environment())
             .env("DTA_LOG", self.log_level);
-        let mut proxy = ServerProcess::start(command, &self.path("proxy.log"));
+        let mut proxy = self.start_server(command, "proxy.log");
         let port = self.port;
         proxy.wait_until("listening", || {
             std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
@@ -378,6 +392,13 @@ impl Dta {
     /// `host:port` as clients write it.
     pub fn public_authority(&self) -> String {
         format!("localhost:{}", self.port)
+    }
+
+    fn start_server(&self, command: Command, log: &str) -> ServerProcess {
+        match self.has_own_pid_namespaces {
+            true => pid_namespace::start(command, &self.path(log)),
+            false => ServerProcess::start(command, &self.path(log)),
+        }
     }
 
     fn clock_environment(&self) -> Vec<(String, String)> {

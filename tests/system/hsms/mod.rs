@@ -1,5 +1,6 @@
 //! A D-TA gains an HSM, loses one, or shares a token.
 
+mod containers;
 mod hsm_change_faults;
 mod hsm_faults;
 mod hsm_gone;
