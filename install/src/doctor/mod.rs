@@ -479,6 +479,7 @@ impl InstanceChecker<'_> {
                         self.check_installed_vkey(&instance, &chain);
                     }
                     self.check_unlock_set(&chain);
+                    self.check_removed_hsms(&chain);
                 }
                 self.check_monitoring(config.monitor_listen.map(|address| address.get()));
             }

@@ -262,22 +262,24 @@ fn a_change_of_hsms_that_nobody_signs_leaves_nothing_on_the_new_one() {
     assert_eq!(of_changes, wanted);
 }
 
-/// Whether a command has warned that a removed HSM keeps a key.
+/// Whether a command has warned that a removal must end with a reshare.
 pub(crate) fn urges_a_reshare(output: &CommandOutput) -> bool {
-    output
-        .stderr
+    Vec::from_iter(output.stderr.split_whitespace())
+        .join(" ")
         .contains("Reshare now with `dta ceremony reshare`")
 }
 
 #[test]
-fn a_removal_urges_a_reshare_if_only_the_node_key_survives_and_not_if_no_key_does() {
+fn a_removal_urges_a_reshare_whether_or_not_a_key_survives() {
     let dta = Dta::unlocked("stub");
     let second = started_hsm();
     let serial = second.client().token_info().unwrap().serial;
 
-    dta.add_hsm(&second.socket(), "both", &[1, 3]).ok();
+    let added = dta.add_hsm(&second.socket(), "both", &[1, 3]);
+    assert!(!urges_a_reshare(&added), "{added:?}");
+    added.ok();
     let removed = dta.remove_hsm((&serial, Some(&second.socket())), "clean", &[1, 2]);
-    assert!(!urges_a_reshare(&removed), "{removed:?}");
+    assert!(urges_a_reshare(&removed), "{removed:?}");
     removed.ok();
 
     dta.add_hsm(&second.socket(), "both-again", &[1, 3]).ok();
@@ -619,7 +621,9 @@ fn keys_of_an_hsm_that_was_removed_while_it_was_away_are_owed_until_they_are_des
         } else {
             let path = socket.display().to_string();
             let named = format!("hsm remove --finish --hsm-socket {path:?}");
-            let printed = dta.operator(&named).ok();
+            let finished = dta.operator(&named);
+            assert!(urges_a_reshare(&finished), "{finished:?}");
+            let printed = finished.ok();
             let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
             assert!(printed.contains("destroyed seal key "), "{printed}");
             let wanted = format!("on HSM {serial}; the key is gone");

@@ -53,13 +53,18 @@ pub(super) fn run(args: &DeclareHsmGoneArgs) -> Result {
         socket: socket.map(|socket| socket.display().to_string()),
     })?;
 
-    if !reply.given_up.is_empty() {
+    if is_json() {
+        print_json(&reply)?;
+    } else {
+        print_outcome(&reply);
+    }
+    if !reply.given_up.is_empty() || !reply.destroyed.is_empty() {
         warn_reshare_needed();
     }
-    if is_json() {
-        return print_json(&reply);
-    }
+    Ok(())
+}
 
+fn print_outcome(reply: &HsmGoneReply) {
     print_destroyed(&reply.destroyed);
     // Only a spare that is not removed yet has no key pending destruction.
     if reply.given_up.is_empty() && reply.destroyed.is_empty() {
@@ -91,7 +96,6 @@ pub(super) fn run(args: &DeclareHsmGoneArgs) -> Result {
             print_wrapped("  ", found);
         }
     }
-    Ok(())
 }
 
 /// Explains the consequences and asks for the serial number again. `None` if prompting is impossible.

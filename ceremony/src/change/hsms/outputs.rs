@@ -30,44 +30,46 @@ pub(super) fn commit(
 
     let hash = done.chain.current().hash();
     let done = done.reply;
-    if change.change == HsmChangeKind::Remove && done.unfinished.is_some() {
-        warn_reshare_needed();
-    }
-
     let transcript = &done.papers.transcript;
     if is_json() {
-        return print_json(&json!({
+        print_json(&json!({
             "manifest_hash": hash,
             "transcript_hash": transcript.hash(),
             "destroyed": done.destroyed,
             "unfinished": done.unfinished,
             "files": files,
-        }));
+        }))?;
+    } else {
+        print_destroyed(&done.destroyed);
+        println!("Files:");
+        for path in files {
+            println!("  {}", path.display());
+        }
+        if let Some(why) = &done.unfinished {
+            print_wrapped("note: ", &format!("some steps are incomplete: {why}."));
+        }
+
+        print_backup_reminder("restoring an earlier backup would undo this change.");
+        screens::print_fingerprints([
+            ("manifest  ", hash.as_bytes()),
+            ("transcript", transcript.hash().as_bytes()),
+        ]);
     }
 
-    print_destroyed(&done.destroyed);
-    println!("Files:");
-    for path in files {
-        println!("  {}", path.display());
+    if change.change == HsmChangeKind::Remove {
+        warn_reshare_needed();
     }
-    if let Some(why) = &done.unfinished {
-        print_wrapped("note: ", &format!("some steps are incomplete: {why}."));
-    }
-
-    print_backup_reminder("restoring an earlier backup would undo this change.");
-    screens::print_fingerprints([
-        ("manifest  ", hash.as_bytes()),
-        ("transcript", transcript.hash().as_bytes()),
-    ]);
     Ok(())
 }
 
-/// Warns that a removed HSM has kept a key. The warning goes to standard error, so it also appears with `--json`.
+/// Warns that a removal must end with a reshare, even if the HSM's keys are destroyed: nothing can detect a copy of an
+/// HSM. The warning goes to standard error, so it also appears with `--json`.
 pub(super) fn warn_reshare_needed() {
     print_diagnostic(
         "warning: ",
-        "A removed HSM may still have its keys. Whoever has that HSM can use an earlier manifest to request the \
-         holders' shares. Reshare now with `dta ceremony reshare`, unless you have done so since the removal.",
+        "Whoever has a removed HSM's keys, or a copy of that HSM, can request the holders' shares and decrypt an \
+         earlier backup with them. Reshare now with `dta ceremony reshare`, unless you have done so since the \
+         removal. Then destroy the old shares.",
     );
 }
 
@@ -95,11 +97,13 @@ pub(super) fn finish(args: &HsmChangeArgs) -> Result {
             println!("no keys are left to destroy on removed HSMs");
         }
     }
+    if !finished.destroyed.is_empty() || !finished.left.is_empty() {
+        warn_reshare_needed();
+    }
     if finished.left.is_empty() {
         return Ok(());
     }
 
-    warn_reshare_needed();
     Err(Error::new(ExitKind::Hsm, finished.left.join("; "))
         .remedy_is("bring the HSM online and pass --hsm-socket, or find it and destroy it. If it is destroyed or wiped, run `dta hsm gone SERIAL`"))
 }

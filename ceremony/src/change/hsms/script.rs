@@ -158,13 +158,14 @@ fn after(plan: &HsmChangePlan) -> ScriptSection {
     ));
 
     entries.extend(match plan.change {
-        HsmChangeKind::Add => [
+        HsmChangeKind::Add => vec![
             task("before the new HSM is used, every customer has received the more_node_keys line that dta customer show prints"),
             task("if the D-TA has admin holders, they take over the new HSM's SO PIN: dta ceremony admin finish --so-pin-file FILE"),
         ],
-        HsmChangeKind::Remove => [
+        HsmChangeKind::Remove => vec![
             task("command: dta status - it shows no keys pending destruction, so the keys on the removed HSM are destroyed"),
             task("the removed HSM's socket is no longer in any authority.toml"),
+            task("a reshare is scheduled: until the old shares are destroyed, they and a copy of the removed HSM can decrypt an earlier backup"),
         ],
     });
     entries.push(task(

@@ -27,6 +27,34 @@ fn the_machine_is_lost_after_its_hsm_was_replaced() {
 }
 
 #[test]
+fn the_doctor_asks_for_a_reshare_after_a_replacement_even_after_a_restore() {
+    let asks = |scenario: &LossScenario| {
+        let findings = scenario.east.findings("hsm");
+        findings.contains("was removed and no reshare has followed")
+    };
+    let mut scenario = LossScenario::with_two_hsms();
+    scenario.use_hsms(SECOND, "east");
+    assert!(!asks(&scenario));
+
+    // The removal destroys the HSM's keys, but not the copy that the doctor has had the operator keep.
+    scenario.remove_spare();
+    wait_for("the destruction of its keys", || {
+        json(scenario.east.sh("dta status --json"))["removed_with_keys"].is_null()
+    });
+    assert!(asks(&scenario));
+    scenario.restart();
+    assert!(asks(&scenario));
+
+    scenario.east.copy();
+    scenario.run(&format!("rm -r ../safe/{TOKENS} ../safe/etc/dta/east/pin"));
+    scenario.replace_machine("east");
+    assert!(asks(&scenario));
+
+    scenario.reshare(2);
+    assert!(!asks(&scenario));
+}
+
+#[test]
 fn the_machine_is_lost_with_the_active_hsm_after_the_spare_has_got_a_new_pin() {
     let mut scenario = LossScenario::with_two_hsms();
     scenario.run(&format!(
