@@ -11,8 +11,7 @@ use operator_protocol::session::{MAX_LIFETIME, QuorumSession, SessionPurpose};
 use operator_protocol::split_consent::{SPLIT_CONSENT_PURPOSE, consent_hash};
 use quorum::ManifestSignature;
 use split::{AttestedMember, SplitOrder};
-use state::{CustomerId, MasterKeyRecord};
-use wire::api::AuthorityIdHex;
+use state::CustomerId;
 use wire::{Problem, ProblemType};
 
 use super::authority_id_hex;
@@ -140,20 +139,13 @@ impl Controller {
         }
 
         let mut report = controller.report_split(customer);
-        let own = authority_id_hex(controller.state.chain());
-        self.shared.vault.with(|keyring| {
-            let before = |order: &SplitOrder| {
-                let part = previous_threshold_share(
-                    keyring.registry().served_keys_of(customer),
-                    order,
-                    own,
-                )?;
-                self.shared.split_orders.order_for(part).map(Box::new)
-            };
+        self.decide_as_member(controller, customer, |_, this| {
+            let before = |order: &SplitOrder| this.previous_order(order).cloned().map(Box::new);
             report.before = report.offered.as_ref().and_then(before);
             if let Some(joined) = &mut report.joined {
                 joined.before = before(&joined.order);
             }
+            Ok(())
         })?;
         Ok(report.into())
     }
@@ -294,28 +286,6 @@ impl Controller {
         }
         Ok(())
     }
-}
-
-/// The threshold share whose group this order replaces: the one that the order has this D-TA deal, or else the newest
-/// finished one. A new key has no threshold share yet, so its group is compared with that of the key before it.
-fn previous_threshold_share<'a>(
-    served: impl Iterator<Item = &'a MasterKeyRecord>,
-    order: &SplitOrder,
-    own: AuthorityIdHex,
-) -> Option<&'a MasterKeyRecord> {
-    let dealt = order.dealer(own).map(|dealer| dealer.key.number());
-    let is_dealt = |key: &MasterKeyRecord| Some(key.version.number()) == dealt;
-
-    let parts = served.filter_map(|key| Some((key, key.part?)));
-    let in_use = parts.filter(|(key, part)| is_dealt(key) || part.finished_at.is_some());
-    let likeliest = in_use.max_by_key(|(key, part)| {
-        (
-            is_dealt(key),
-            part.commitment == order.commitment,
-            part.created,
-        )
-    });
-    likeliest.map(|(key, _)| key)
 }
 
 fn nothing_open(customer: &CustomerId, detail: &str) -> Problem {

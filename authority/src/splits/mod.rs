@@ -74,6 +74,7 @@ impl Controller {
                     suite: info.suite,
                     commitment: info.commitment,
                     threshold_share: key.part,
+                    order: self.shared.split_orders.order_for(key),
                     secret,
                 }
             });

@@ -25,8 +25,8 @@ impl SplitOrderTracker {
     }
 
     /// The order of the split that made this key.
-    pub(super) fn order_for(&self, key: &MasterKeyRecord) -> Option<SplitOrder> {
+    pub(super) fn order_for<'a>(&'a self, key: &'a MasterKeyRecord) -> Option<&'a SplitOrder> {
         let logged = self.0.get(&key.part?.split);
-        key.order.as_deref().or(logged).cloned()
+        key.order.as_deref().or(logged)
     }
 }

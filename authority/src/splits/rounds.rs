@@ -146,6 +146,7 @@ impl Controller {
             self.shared
                 .split_orders
                 .order_for(served.find(|one| one.version.number() == key.number())?)
+                .cloned()
         })?;
 
         let old = |key: KeyVersion| SupersededKey {

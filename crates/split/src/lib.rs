@@ -4,7 +4,7 @@
 //!
 //! | the request holds the [`SplitOrder`] and | a member answers | once |
 //! |---|---|---|
-//! | nothing | an [`OpeningMessage`] | its operator has joined |
+//! | nothing | an [`OpeningMessage`] | its operator has joined, and M holders have signed if it deals for a party with several machines |
 //! | all openings | a [`DealingMessage`], if it is a dealer | M of its holders have signed |
 //! | all openings and dealings | [`ShareReadyMessage`] | it has stored its threshold share |
 //! | all readies | [`ShareBackedUpMessage`] | a backup has the threshold share |
@@ -20,6 +20,7 @@
 mod member;
 mod messages;
 mod order;
+mod party_consent;
 mod refusal;
 mod round_checks;
 #[cfg(test)]

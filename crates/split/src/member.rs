@@ -44,6 +44,8 @@ pub struct ServedMasterKey<'a> {
     pub suite: Suite,
     pub commitment: CommitmentHex,
     pub threshold_share: Option<ThresholdShareRecord>,
+    /// The order that made the threshold share. Earlier releases did not store it.
+    pub order: Option<&'a SplitOrder>,
     pub secret: &'a MasterSecret,
 }
 
@@ -192,9 +194,7 @@ impl PendingSplit {
         match round {
             SplitRound::Deal => joined.deal(local, request),
             SplitRound::Store => joined.receive(local, request),
-            _ => Ok(SplitAction::Reply(UnsignedMemberAnswer::Opening(
-                joined.opening(),
-            ))),
+            _ => Ok(SplitAction::Reply(joined.open(local))),
         }
     }
 }
@@ -204,6 +204,18 @@ impl JoinedSplitState {
         OpeningMessage {
             key: Hex(self.key.public()),
         }
+    }
+
+    fn open(&self, local: &LocalMemberState<'_>) -> UnsignedMemberAnswer {
+        // No dealer deals without every opening. Otherwise the other dealers' values would reach a new machine of this
+        // party before the party's holders have signed, and those values are worth as much as a threshold share.
+        let needs_consent = self.order.dealer(local.authority).is_some()
+            && self.order.is_one_of_several(local.authority)
+            && self.dealing.is_none();
+        if needs_consent && local.consent != Some(self.order.hash()) {
+            return UnsignedMemberAnswer::Waiting(SplitWaitReason::Holders);
+        }
+        UnsignedMemberAnswer::Opening(self.opening())
     }
 
     /// Checks that the request's openings include this member's current one, and returns their hash.
@@ -385,6 +397,24 @@ impl LocalMemberState<'_> {
         ))
     }
 
+    /// The order that made the group which `order` replaces. That is the group of the threshold share that this D-TA
+    /// is to deal, or else of the newest finished one. A new key has no threshold share yet, so its group is compared
+    /// with that of the key before it.
+    pub fn previous_order(&self, order: &SplitOrder) -> Option<&SplitOrder> {
+        let dealt = order.dealer(self.authority).map(|dealer| dealer.key);
+        let (served, _) = self
+            .threshold_shares()
+            .filter(|(served, share)| Some(served.version) == dealt || share.finished_at.is_some())
+            .max_by_key(|(served, share)| {
+                (
+                    Some(served.version) == dealt,
+                    share.commitment == order.commitment,
+                    share.created,
+                )
+            })?;
+        served.order
+    }
+
     fn ready_message(
         &self,
         served: &ServedMasterKey<'_>,
@@ -495,8 +525,14 @@ impl LocalMemberState<'_> {
         }
 
         match order.dealer(self.authority) {
-            Some(dealer) => self.key_to_deal(order, dealer).map(drop),
-            None => Ok(()),
+            Some(dealer) => {
+                self.key_to_deal(order, dealer)?;
+                order.check_parties_consent(self.previous_order(order))
+            }
+            None => {
+                let earlier = self.keys.iter().filter_map(|served| served.order);
+                order.check_own_party_consents(own, earlier)
+            }
         }
     }
 

@@ -264,10 +264,7 @@ impl SplitOrder {
                     ));
                 }
 
-                let machines = self
-                    .members
-                    .iter()
-                    .filter(|other| other.number == member.number);
+                let machines = self.machines(member.number);
                 if *number.get_or_insert(member.number) != member.number
                     || machines.count() != party.len()
                 {

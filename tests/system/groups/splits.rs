@@ -358,6 +358,67 @@ fn group_of_three() -> ([Dta; 3], TestCustomer) {
     (dtas, customer)
 }
 
+#[test]
+fn a_second_machine_gets_no_threshold_share_without_the_holders_of_its_party() {
+    let ([east, north, west], customer) = group_of_three();
+    let private = solo("private");
+    let section = customer.section(&private);
+    let second = format!("--second west={section}");
+    let all = [&east, &north, &west, &private];
+
+    let without_west = format!("{second} --dealer east --dealer north");
+    assert_contains(
+        flat(customer.try_split(&without_west).failed(4)),
+        "the check `party-consent` failed for D-TA west",
+    );
+
+    // If west's operator claims that its machine is lost, the other parties' holders see that west's are not asked.
+    let replaced = [&east, &north, &private];
+    let words = customer.propose_split(&format!("--remove west --add {section:?}"));
+    let order = customer.journal()["order"].clone();
+    customer.join(&east, &replaced, &words, &[]).ok();
+    let shown = east.sh("dta customer join acme --request --out request.txt
+        dta answer request.txt --purpose split $KEY1 --out answer.txt 2>&1");
+    assert_contains(
+        flat(shown.ok()),
+        "Party 3 of the old group leaves, and NO HOLDER OF THAT PARTY IS ASKED",
+    );
+
+    // The D-TAs refuse another tool that asks only east and north, as that of an earlier release does.
+    let words = customer.propose_split(&format!("{second} --restart"));
+    let mut unasked = customer.journal()["order"].clone();
+    unasked["dealers"] = order["dealers"].clone();
+    for dta in [&east, &north, &west] {
+        let request = customer.draft(dta, "/v1/splits", &json!({ "order": unasked }));
+        let refusal = customer.send(dta, &request).json();
+        assert_eq!(refusal["check"], "party-consent", "{refusal}");
+    }
+
+    for dta in [&east, &north, &private] {
+        customer.join(dta, &all, &words, &[1]).ok();
+    }
+    customer.join(&west, &all, &words, &[]).ok();
+    assert_contains(
+        flat(customer.try_split("").failed(6)),
+        "waiting for west: its holders must sign",
+    );
+    assert_eq!(events(&east, "split-dealt").len(), 1, "the first split's");
+    assert_eq!(served(&private), ["k1"]);
+
+    let identity = new_identity();
+    let expected = issued(&customer, "customer.toml", &identity);
+    customer.join(&west, &all, &words, &[1]).ok();
+    customer.try_split("").ok();
+    assert_eq!(served(&private), ["k1", "k2"]);
+    customer.finish_split(&all);
+
+    // A party that keeps its machines need not deal again.
+    customer.split(&all, "");
+    assert_eq!(events(&west, "split-dealt").len(), 2);
+    assert_eq!(issued(&customer, "customer.toml", &identity), expected);
+    west.audit_verify().ok();
+}
+
 mod smoke {
     use super::*;
 

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use operator_protocol::plan::HsmChangeKind;
-use wire::api::Suite;
+use wire::api::{AuthorityIdHex, Suite};
 use wire::keys::{SignatureAlgorithm, SigningKey};
 
 use super::*;

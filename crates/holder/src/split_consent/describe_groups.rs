@@ -1,5 +1,7 @@
 //! The old group and the new one, as they are shown to whoever must agree to a split.
 
+use std::collections::BTreeSet;
+
 use split::SplitOrder;
 use wire::api::AuthorityIdHex;
 
@@ -30,6 +32,7 @@ pub fn describe(
     }
 
     let mut continued = Vec::new();
+    let mut notes = Vec::new();
     for number in 1..=parties {
         let members = order.members.iter().zip(names);
         let members = Vec::from_iter(members.filter(|(member, _)| member.number == number));
@@ -53,15 +56,37 @@ pub fn describe(
             lines.push(ReviewLine::entry(format!("  {number}  "), text));
             lines.push(ReviewLine::detail("     ", member.authority));
 
+            let has_new_key = before.is_some_and(|before| {
+                before.member(member.authority).is_some()
+                    && before.number_with_same_keys(member).is_none()
+            });
             let mark = match old_number {
-                Some(_) if old.number_of(member.authority) == old_number => continue,
+                Some(_) if old.number_of(member.authority) == old_number => match has_new_key {
+                    true => "A NEW NODE KEY",
+                    false => continue,
+                },
                 _ if !old.is_complete => "contributes no key, and MAY BE NEW",
                 Some(_) => "AN ADDITIONAL MACHINE of this party",
                 None => "AN ADDITIONAL PARTY",
             };
             lines.push(ReviewLine::entry("     ", mark));
+
+            // This machine may stand in for a party of the old group on its operator's word alone.
+            if has_new_key {
+                notes.push(ReviewLine::note(format!(
+                    "{name} has a new node key, so it MAY BE ANOTHER MACHINE. Have one of that party's holders, and \
+                     not its operator, confirm that its HSMs have changed."
+                )));
+            } else if !order.party_deals(number) && (old_number.is_some() || !old.is_complete) {
+                notes.push(ReviewLine::note(format!(
+                    "{name} gets a threshold share, but NO HOLDER OF ITS PARTY IS ASKED. Have one of that party's \
+                     holders, and not its operator, confirm that it is their machine."
+                )));
+            }
         }
     }
+    lines.extend(notes);
+    lines.extend(old.describe_leaving_parties(order));
 
     let warning = format!(
         "Any {threshold} of these parties can then impersonate this customer's users, and the other parties will not notice."
@@ -82,10 +107,19 @@ struct OldGroup {
 impl OldGroup {
     fn from_orders(order: &SplitOrder, before: Option<&SplitOrder>) -> Self {
         // Ordinary keys are dealt by all their D-TAs, and threshold shares by t parties. So the order itself shows the
-        // old t.
+        // old t. More parties deal only if each of them has several machines, and may have to consent.
         let dealers = order.dealers.len();
         let has_shares = order.dealers[0].number.is_some();
-        match before.filter(|before| !has_shares || usize::from(before.threshold) == dealers) {
+        let may_exceed = order
+            .dealers
+            .iter()
+            .all(|dealer| order.is_one_of_several(dealer.authority));
+        let fits = |before: &&SplitOrder| {
+            let threshold = usize::from(before.threshold);
+            !has_shares || threshold == dealers || (may_exceed && threshold < dealers)
+        };
+
+        match before.filter(fits) {
             Some(before) => Self {
                 threshold: before.threshold.into(),
                 members: before
@@ -108,6 +142,27 @@ impl OldGroup {
     fn number_of(&self, authority: AuthorityIdHex) -> Option<u8> {
         let found = self.members.iter().find(|(id, _)| *id == authority);
         found.map(|(_, number)| *number)
+    }
+
+    /// A note for each party that has no machine in the new group. Its operator may only claim that the machine is
+    /// lost, and offer a private D-TA in its place, in this split or in a later one.
+    fn describe_leaving_parties(&self, order: &SplitOrder) -> Vec<ReviewLine> {
+        let mut leaving = BTreeSet::from_iter(self.members.iter().map(|(_, number)| *number));
+        for (authority, number) in &self.members {
+            if order.member(*authority).is_some() {
+                leaving.remove(number);
+            }
+        }
+
+        leaving
+            .into_iter()
+            .map(|number| {
+                ReviewLine::note(format!(
+                    "Party {number} of the old group leaves, and NO HOLDER OF THAT PARTY IS ASKED. Have one of its \
+                     holders, and not its operator, confirm that it leaves, and which D-TA takes its place, if any."
+                ))
+            })
+            .collect()
     }
 
     fn describe(&self, order: &SplitOrder, names: &[String]) -> Vec<ReviewLine> {
@@ -145,5 +200,105 @@ impl OldGroup {
         }
 
         lines
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use split::{MemberNodeKey, SplitDealer, SplitMember};
+    use wire::api::{CommitmentHex, KeyVersion, Suite};
+    use wire::keys::{SignatureAlgorithm, SigningKey};
+
+    use super::*;
+
+    const THREE: &[(u8, u8)] = &[(1, 1), (2, 2), (3, 3)];
+
+    /// A group that needs two parties. Each member is an id with its number. A dealer's id is also its old number.
+    fn order(members: &[(u8, u8)], dealers: &[u8]) -> SplitOrder {
+        let commitment = CommitmentHex::from_bytes([1; 48]);
+        let member = |(id, number): &(u8, u8)| SplitMember {
+            authority: AuthorityIdHex::from_bytes([*id; 32]),
+            customer: "acme".to_owned(),
+            node_keys: Vec::new(),
+            number: *number,
+        };
+        let dealer = |id: &u8| SplitDealer {
+            authority: AuthorityIdHex::from_bytes([*id; 32]),
+            key: KeyVersion::FIRST,
+            commitment,
+            number: Some(*id),
+        };
+        SplitOrder {
+            id: base::Hex([1; 16]),
+            created: 0,
+            expires: 1,
+            suite: Suite::Ro,
+            threshold: 2,
+            commitment,
+            members: members.iter().map(member).collect(),
+            dealers: dealers.iter().map(dealer).collect(),
+        }
+    }
+
+    /// What a holder sees without opening the details. The members are named m1, m2 and so on.
+    fn screen(order: &SplitOrder, before: Option<&SplitOrder>) -> String {
+        let names = Vec::from_iter((1..=order.members.len()).map(|at| format!("m{at}")));
+        let mut lines = describe(order, &names, before);
+        lines.retain(|line| !line.is_detail());
+        serde_json::to_string(&lines).unwrap()
+    }
+
+    #[test]
+    fn holders_see_each_change_of_a_party_whose_own_holders_are_not_asked() {
+        let before = order(THREE, &[1, 2]);
+        let mut rekeyed = before.clone();
+        let key = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
+        rekeyed.members[2].node_keys = vec![MemberNodeKey(key.verifying_key().clone())];
+        let replaced = order(&[(1, 1), (2, 2), (9, 3)], &[1, 2]);
+        let second = order(&[(1, 1), (2, 2), (3, 3), (9, 3)], &[1, 2]);
+
+        let leaves = "Party 3 of the old group leaves, and NO HOLDER OF THAT PARTY IS ASKED";
+        let gets = |name| format!("{name} gets a threshold share, but NO HOLDER OF ITS PARTY");
+        for (order, before, expected) in [
+            (&replaced, Some(&before), leaves),
+            (&order(&THREE[..2], &[1, 2]), Some(&before), leaves),
+            (&replaced, None, &gets("m3")),
+            (
+                &rekeyed,
+                Some(&before),
+                "m3 has a new node key, so it MAY BE ANOTHER MACHINE",
+            ),
+            (&rekeyed, Some(&before), "A NEW NODE KEY"),
+            (&second, Some(&before), &gets("m4")),
+        ] {
+            let shown = screen(order, before);
+            assert!(shown.contains(expected), "{expected}: {shown}");
+        }
+    }
+
+    #[test]
+    fn a_renewal_a_further_party_and_a_party_that_deals_get_no_note() {
+        let before = order(THREE, &[1, 2]);
+        for order in [
+            before.clone(),
+            order(&[THREE, &[(9, 4)]].concat(), &[1, 2]),
+            order(&[THREE, &[(9, 3)]].concat(), &[1, 3]),
+        ] {
+            let shown = screen(&order, Some(&before));
+            assert!(!shown.contains("NO HOLDER"), "{shown}");
+        }
+    }
+
+    #[test]
+    fn only_parties_with_several_machines_explain_more_dealers_than_the_old_threshold() {
+        let before = order(THREE, &[1, 2]);
+        let doubled = order(&[THREE, &[(7, 1), (8, 2), (9, 3)]].concat(), &[1, 2, 3]);
+        assert!(!screen(&doubled, Some(&before)).contains("LOWER"));
+        let shown = screen(&order(THREE, &[1, 2, 3]), Some(&before));
+        assert!(
+            shown.contains("A LOWER THRESHOLD: 2 instead of 3"),
+            "{shown}"
+        );
     }
 }

@@ -24,6 +24,7 @@ pub(super) struct MemberMasterKey {
     pub(super) version: KeyVersion,
     pub(super) secret: MasterSecret,
     pub(super) part: Option<ThresholdShareRecord>,
+    pub(super) order: Option<SplitOrder>,
 }
 
 pub(super) struct InMemoryMember {
@@ -55,6 +56,7 @@ impl InMemoryMember {
                 version: KeyVersion::FIRST,
                 secret,
                 part: None,
+                order: None,
             }],
             suite: Suite::Ro,
             pending: PendingSplit::default(),
@@ -74,6 +76,7 @@ impl InMemoryMember {
             suite: self.suite,
             commitment: hex(key.secret.commitment()),
             threshold_share: key.part,
+            order: key.order.as_ref(),
             secret: &key.secret,
         });
         let mut node_keys = vec![self.node.verifying_key().clone()];
@@ -110,6 +113,7 @@ impl InMemoryMember {
                         version,
                         secret,
                         part: Some(share),
+                        order: Some(request.order.clone()),
                     });
                 }
                 SplitAction::Finish { share, wipe } => {

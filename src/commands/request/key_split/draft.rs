@@ -236,7 +236,7 @@ impl SplitDraft {
             threshold,
             commitment: commitment_hex(self.group_key.commitment),
             members: members.collect(),
-            dealers: self.select_dealers(&args.wish.dealer, &customers)?,
+            dealers: self.select_dealers(&args.wish, &customers)?,
         };
 
         let names: Vec<_> = self.numbers.into_iter().map(|(name, _)| name).collect();
@@ -356,14 +356,17 @@ impl SplitDraft {
         }
     }
 
-    /// All of today's D-TAs, or t parties of a group that serve their pinned threshold shares.
+    /// All of today's D-TAs, or t parties of a group that serve their pinned threshold shares. A party that gains a
+    /// machine is always among them, because only a dealer asks its holders.
     fn select_dealers(
         &self,
-        chosen: &[String],
+        change: &GroupChangeArgs,
         customers: &BTreeMap<String, CustomerInfo>,
     ) -> Result<Vec<SplitDealer>> {
         let group = self.old.together.group();
-        let mut dealers: Vec<SplitDealer> = Vec::new();
+        let chosen = &change.dealer;
+        // Each dealer with its party's new number.
+        let mut dealers: Vec<(SplitDealer, Option<u8>)> = Vec::new();
         for dta in self
             .old
             .dtas
@@ -391,8 +394,8 @@ impl SplitDraft {
                     .remedy_is("`dta request key` shows what each D-TA serves"));
             }
 
-            if number.is_none() || dealers.iter().all(|other| other.number != number) {
-                dealers.push(dealer);
+            if number.is_none() || dealers.iter().all(|(other, _)| other.number != number) {
+                dealers.push((dealer, self.number_of(&dta.name)));
             }
         }
 
@@ -410,8 +413,42 @@ impl SplitDraft {
             return Err(refused(what).remedy_is("keep more members in the group, or specify more dealers with --dealer; you can remove a dealer later, in a second key split"));
         }
 
-        dealers.truncate(needed);
-        Ok(dealers)
+        let mut required = BTreeSet::new();
+        for (name, _) in &change.second {
+            let party = self.number_of(name);
+            if dealers.iter().all(|(_, number)| *number != party) {
+                return Err(refused(format!(
+                    "the check `party-consent` failed for D-TA {name}: its party gains a machine, which its holders \
+                     must approve, but none of its machines is a dealer"
+                ))
+                .remedy_is(
+                    "if you use --dealer, name that D-TA too. If it has no threshold share, run a split without \
+                     --second first",
+                ));
+            }
+            required.insert(party);
+        }
+        // The members also require a party with several machines to deal if it has a new node key. The configuration
+        // does not show that, so the customer names the dealer.
+        for party in chosen.iter().map(|name| self.number_of(name)) {
+            let machines = self
+                .numbers
+                .iter()
+                .filter(|(_, number)| Some(*number) == party);
+            if machines.count() > 1 {
+                required.insert(party);
+            }
+        }
+
+        dealers.sort_by_key(|(_, party)| !required.contains(party));
+        dealers.truncate(needed.max(required.len()));
+        Ok(dealers.into_iter().map(|(dealer, _)| dealer).collect())
+    }
+
+    /// The number of a member's party in the new group.
+    fn number_of(&self, name: &str) -> Option<u8> {
+        let (_, number) = self.numbers.iter().find(|(own, _)| own == name)?;
+        Some(*number)
     }
 }
 

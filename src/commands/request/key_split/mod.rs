@@ -80,14 +80,14 @@ struct GroupChangeArgs {
     /// section; may be repeated.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     add: Vec<PathBuf>,
-    /// Add a redundant machine that holds the same threshold share as D-TA NAME; may be repeated.
+    /// Add a redundant machine that holds the same threshold share as D-TA NAME, whose holders must approve; may be repeated.
     #[arg(long, value_name = "NAME=FILE", value_parser = parse_name_and_file)]
     second: Vec<(String, PathBuf)>,
     /// Remove this member from the group; may be repeated.
     #[arg(long, value_name = "NAME")]
     remove: Vec<String>,
-    /// A member that redistributes its threshold share, which its holders must approve; repeat for each [default: the
-    /// first t parties].
+    /// A member that redistributes its threshold share, which its holders must approve; repeat for each [default: each
+    /// party that gains a machine, and then the first others, up to the threshold].
     #[arg(long, value_name = "NAME")]
     dealer: Vec<String>,
 }

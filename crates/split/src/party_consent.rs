@@ -1,0 +1,105 @@
+//! A party gains a machine only with the consent of its own holders.
+//!
+//! Every machine of a party gets the party's threshold share, and anybody can set up a D-TA whose only holder they are.
+//! Holders sign only at a dealer. So a party that changes must deal, with a machine that it already has.
+
+use wire::api::AuthorityIdHex;
+
+use crate::{SplitMember, SplitOrder, SplitRefusal};
+
+impl SplitOrder {
+    /// The machines of the party with this number.
+    pub fn machines(&self, number: u8) -> impl Iterator<Item = &SplitMember> {
+        self.members
+            .iter()
+            .filter(move |member| member.number == number)
+    }
+
+    /// Whether a machine of this party is a dealer, so that holders of the party must sign.
+    pub fn party_deals(&self, number: u8) -> bool {
+        self.machines(number)
+            .any(|machine| self.dealer(machine.authority).is_some())
+    }
+
+    /// Whether this D-TA is a member whose party has other machines too.
+    pub fn is_one_of_several(&self, authority: AuthorityIdHex) -> bool {
+        self.member(authority)
+            .is_some_and(|member| self.machines(member.number).count() > 1)
+    }
+
+    /// The number that this order gives to a member of a later order, unless that member has gained a node key. An
+    /// authority id is public, so a new node key may be another machine that uses the old id.
+    pub fn number_with_same_keys(&self, later: &SplitMember) -> Option<u8> {
+        let earlier = self.member(later.authority)?;
+        later
+            .node_keys
+            .iter()
+            .all(|key| earlier.node_keys.contains(key))
+            .then_some(earlier.number)
+    }
+
+    /// A dealer's check of every party. `before` is the order that made the current group, if the dealer has it.
+    pub(crate) fn check_parties_consent(
+        &self,
+        before: Option<&SplitOrder>,
+    ) -> Result<(), SplitRefusal> {
+        let old_number = |member: &SplitMember| Some(before?.member(member.authority)?.number);
+        let has_same_keys = |member: &SplitMember| {
+            before.is_some_and(|before| before.number_with_same_keys(member).is_some())
+        };
+
+        for member in &self.members {
+            // A party of one new machine has no other machine to ask. The dealers' holders see that on their screens.
+            if !self.is_one_of_several(member.authority)
+                || before.is_some_and(|before| self.was_one_party(member.number, before))
+            {
+                continue;
+            }
+
+            // The holders of a new machine, or of one with a new node key, cannot speak for a machine that is known.
+            let has_consent = self.machines(member.number).any(|machine| {
+                self.dealer(machine.authority).is_some()
+                    && old_number(member).is_none_or(|old| old_number(machine) == Some(old))
+                    && (has_same_keys(machine) || !has_same_keys(member))
+            });
+            if !has_consent {
+                return Err(no_consent(member));
+            }
+        }
+        Ok(())
+    }
+
+    /// The check that a member which does not deal makes of its own party. It protects the party from dealers of an
+    /// earlier release. The member may have been restored from a backup, so its `earlier` orders may lack a machine
+    /// that the party has gained since. Any dealer of the party therefore counts.
+    pub(crate) fn check_own_party_consents<'a>(
+        &self,
+        own: &SplitMember,
+        mut earlier: impl Iterator<Item = &'a SplitOrder>,
+    ) -> Result<(), SplitRefusal> {
+        if !self.is_one_of_several(own.authority)
+            || self.party_deals(own.number)
+            || earlier.any(|before| self.was_one_party(own.number, before))
+        {
+            return Ok(());
+        }
+        Err(no_consent(own))
+    }
+
+    /// Whether all machines of this party were in one party of `before`, with their present node keys.
+    fn was_one_party(&self, number: u8, before: &SplitOrder) -> bool {
+        (1..=before.parties()).any(|old| {
+            self.machines(number)
+                .all(|machine| before.number_with_same_keys(machine) == Some(old))
+        })
+    }
+}
+
+fn no_consent(member: &SplitMember) -> SplitRefusal {
+    SplitRefusal::for_member(
+        "party-consent",
+        member.authority,
+        "its party has a machine or a node key that may be new, but the party's own holders are not asked. Use --dealer \
+         to choose dealers that include an unchanged machine of this party. A new party joins with one machine",
+    )
+}
