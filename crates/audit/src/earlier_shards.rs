@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::entry_trust::JournalPrescan;
 use crate::files::JOURNAL;
 use crate::parallel_read;
+use crate::read_back::ReadBackEntries;
 use crate::shards::{self, LogReader, LogShard};
 use crate::tile_reader::TileReader;
 use crate::tree::MerkleTree;
@@ -20,31 +21,39 @@ impl AuditLog {
         &self,
         mut visit: impl FnMut(&LogEntry<'_>, EntryTrust),
     ) -> Result<(), OpenLogError> {
-        visit_earlier_shards(&self.directory, None, &mut visit)?;
+        let head = self.tree_head();
+        let path = self.directory.join(JOURNAL);
+        let continued = visit_earlier_shards(&self.directory, None, &mut visit)?;
 
-        let outline = LogShard::open(&self.directory).and_then(LogShard::outline);
-        let trust_map = outline
-            .map_err(OpenLogError::from_path_error)?
-            .trust_map(self.signed_at_start);
+        let outline = LogShard::open(&self.directory)
+            .and_then(LogShard::outline)
+            .map_err(OpenLogError::from_path_error)?;
+        let trust_map = outline.trust_map(self.signed_at_start);
 
         let mut reader =
             LogReader::from_journal(&self.directory).map_err(OpenLogError::from_path_error)?;
-        let read = parallel_read::for_each_entry(&mut reader, |leaf| {
-            visit(&leaf.entry, trust_map.get(leaf.entry.index));
+        let mut read_back = ReadBackEntries::new(&continued);
+        parallel_read::for_each_entry::<OpenLogError>(&mut reader, |leaf| {
+            if leaf.entry.index < head.size {
+                read_back.push(&leaf.entry);
+                visit(&leaf.entry, trust_map.get(leaf.entry.index));
+            }
             Ok(())
-        });
-        read.map(drop)
+        })?;
+
+        read_back.ensure_head(head, &path)?;
+        read_back.ensure_prescan(&outline, self.signed_at_start, &path)
     }
 }
 
 /// Visits the entries of the closed shards that end after `since`, oldest first, to find recently used values. Without
 /// `since`, visits all local closed shards. Only after the last entry does it check them against the tree that the
-/// journal continues.
+/// journal continues. Returns that tree, which the caller must authenticate.
 pub(crate) fn visit_earlier_shards(
     directory: &Path,
     since: Option<Timestamp>,
     mut visit: impl FnMut(&LogEntry<'_>, EntryTrust),
-) -> Result<(), OpenLogError> {
+) -> Result<MerkleTree, OpenLogError> {
     let mut shards = shards::find(directory, &[]).map_err(OpenLogError::from_path_error)?;
     let open = shards.len() - 1;
     let path = shards[open].path();
@@ -70,7 +79,7 @@ pub(crate) fn visit_earlier_shards(
     }
 
     if from == open {
-        return Ok(());
+        return Ok(before);
     }
 
     shards.truncate(open);
@@ -88,13 +97,19 @@ pub(crate) fn visit_earlier_shards(
     let trust_map = outline.trust_map(before.size());
 
     let mut reader = LogReader::from_shards(shards).map_err(OpenLogError::from_path_error)?;
+    let mut second_pass = JournalPrescan::default();
     parallel_read::for_each_entry::<OpenLogError>(&mut reader, |leaf| {
         tree.push_leaf(leaf.hash);
+        second_pass.apply(leaf.entry.index, leaf.entry.bytes);
         visit(&leaf.entry, trust_map.get(leaf.entry.index));
         Ok(())
     })?;
 
-    ensure_continued(&tree, &before, path)
+    ensure_continued(&tree, &before, path.clone())?;
+    if !outline.is_confirmed_by(&second_pass, before.size()) {
+        return Err(OpenLogError::Rewritten { path });
+    }
+    Ok(before)
 }
 
 /// Checks that the tree over the closed shards is `before`, which the journal at `path` continues.

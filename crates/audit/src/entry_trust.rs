@@ -96,6 +96,12 @@ impl JournalPrescan {
         }
     }
 
+    /// Whether a second pass has found the same. Only the second pass is checked against the tree, so somebody who
+    /// rewrites the file in between could otherwise hide a `start` from the first.
+    pub(crate) fn is_confirmed_by(&self, second: &Self, signed: u64) -> bool {
+        self.lost == second.lost && self.trust_map(signed) == second.trust_map(signed)
+    }
+
     /// How far each entry can be trusted, given that checkpoints cover the first `signed`.
     pub fn trust_map(&self, signed: u64) -> EntryTrustMap {
         let mut end = signed;
@@ -152,6 +158,16 @@ mod tests {
         assert_eq!(unsigned(&[], 18), [18, 19]);
         assert_eq!(unsigned(&[(5, 3)], 20), [3, 4]);
         assert_eq!(unsigned(&[(5, 3), (12, 9)], 19), [3, 4, 9, 10, 11, 19]);
+    }
+
+    #[test]
+    fn a_first_pass_that_missed_a_signed_start_is_not_confirmed() {
+        let second = JournalPrescan {
+            starts: vec![(5, 3)],
+            ..JournalPrescan::default()
+        };
+        assert!(!JournalPrescan::default().is_confirmed_by(&second, 6));
+        assert!(JournalPrescan::default().is_confirmed_by(&second, 5));
     }
 
     #[test]

@@ -218,6 +218,9 @@ pub enum OpenLogError {
         /// The signed root.
         signed: Hash,
     },
+    /// A journal no longer holds the entries that this process has checked or written.
+    #[error("{} was rewritten while the authority was running", path.display())]
+    Rewritten { path: PathBuf },
     /// A shard with recently used values is missing.
     #[error("the shard before {}, which begins with entry {first}, is missing", path.display())]
     ShardMissing {
@@ -301,6 +304,7 @@ impl OpenLogError {
             Self::BadEntry(_)
             | Self::Shorter { .. }
             | Self::Differs { .. }
+            | Self::Rewritten { .. }
             | Self::NotContinued { .. } => Some(
                 "keep the files as they are, run `dta audit verify`, and restore the newest copy of \
                  the log",

@@ -44,6 +44,7 @@ mod open;
 mod origin;
 pub mod parallel_read;
 mod pending_restore;
+mod read_back;
 mod registry_generation;
 pub mod shards;
 mod summary;

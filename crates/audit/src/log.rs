@@ -36,6 +36,7 @@ use crate::files::{self, CHECKPOINT, CheckpointFiles, JOURNAL};
 use crate::journal::JournalFile;
 use crate::journal_reader::{JournalItem, JournalReadError, JournalReader};
 use crate::lock::take_lock;
+use crate::read_back::ReadBackEntries;
 use crate::shards::shard_directory;
 use crate::summary::LogSummary;
 use crate::tile_thread::TileThread;
@@ -724,7 +725,7 @@ impl AuditLog {
         // The writer may have timed out and resumed without this rotation.
         self.set_latest(&checkpoint, stopped);
 
-        closing.read_rest()?;
+        closing.read_rest(tree.head())?;
         let shard = closing.store(&self.directory, &checkpoint)?;
         let next = create_next_journal(&self.directory, closing, &tree, time, &checkpoint)?;
 
@@ -763,7 +764,9 @@ const DRAFT_JOURNAL: &str = "journal.new";
 struct ClosingShard {
     path: PathBuf,
     reader: JournalReader,
+    outline: JournalPrescan,
     trust_map: EntryTrustMap,
+    read_back: ReadBackEntries,
     summary: LogSummary,
 }
 
@@ -780,40 +783,56 @@ impl ClosingShard {
         let mut outline = open()?;
         let outline = JournalPrescan::read(|block| outline.fill(block))
             .map_err(ShardRotationError::io(&path))?;
+        let reader = open()?;
         let mut closing = Self {
-            reader: open()?,
+            read_back: ReadBackEntries::new(reader.tree_before()),
+            reader,
             path,
             // The checkpoint that closes the shard covers the rest.
             trust_map: outline.trust_map(u64::MAX),
+            outline,
             summary: LogSummary::default(),
         };
 
         // Entries being written right now are read once the writer has paused.
         closing
-            .read_available()
+            .read_available(u64::MAX)
             .map_err(|error| ShardRotationError::Read(error.to_string()))?;
         Ok(closing)
     }
 
-    /// Reads the rest.
-    fn read_rest(&mut self) -> Result<(), ShardRotationError> {
+    /// Reads the rest, and checks that the shard ends in `head`.
+    fn read_rest(&mut self, head: TreeHead) -> Result<(), ShardRotationError> {
         self.reader
             .refresh_length()
             .map_err(ShardRotationError::io(&self.path))?;
-        self.read_available()
+        self.read_available(head.size)
             .map_err(|error| ShardRotationError::Read(error.to_string()))?;
 
-        match self.reader.is_at_end() {
-            true => Ok(()),
-            false => Err(ShardRotationError::Read(
+        if !self.reader.is_at_end() {
+            return Err(ShardRotationError::Read(
                 "it does not end with a complete entry".to_owned(),
-            )),
+            ));
         }
+
+        // The summary gets signed, and tells every later start which registry is current.
+        self.read_back
+            .ensure_head(head, &self.path)
+            .and_then(|()| {
+                self.read_back
+                    .ensure_prescan(&self.outline, head.size, &self.path)
+            })
+            .map_err(|error| ShardRotationError::Read(error.to_string()))
     }
 
-    fn read_available(&mut self) -> Result<(), JournalReadError> {
+    /// Entries from `end` on are skipped. The writer adds them if it has stopped waiting for this rotation.
+    fn read_available(&mut self, end: u64) -> Result<(), JournalReadError> {
         while let JournalItem::Entry(entry) = self.reader.read_next()? {
+            if entry.index >= end {
+                continue;
+            }
             let trust = self.trust_map.get(entry.index);
+            self.read_back.push(&entry);
             self.summary.apply(&entry, trust);
         }
         Ok(())

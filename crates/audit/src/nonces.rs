@@ -1,6 +1,7 @@
 //! Collects the recently used nonces from a log. Memory use does not grow with the log.
 
 use crate::journal_reader::JournalItem;
+use crate::read_back::ReadBackEntries;
 use crate::{AuditLog, Hash, LogEntry, OpenLogError, Timestamp, shards};
 
 /// A nonce is kept if it expires no earlier than this many seconds before the last entry.
@@ -76,23 +77,38 @@ impl AuditLog {
         since: u64,
         mut burn: impl FnMut(&BurntNonce),
     ) -> Result<(), OpenLogError> {
+        let mut expected = self.tree_head();
         for shard in shards::find(&self.directory, &[])
             .map_err(OpenLogError::from_path_error)?
             .into_iter()
             .rev()
         {
+            // A shard that has begun since then holds only nonces that the caller already knows.
+            if shard.first > expected.size {
+                continue;
+            }
+
             let path = shard.path();
-            let began = shard.first_time().map_err(OpenLogError::from_path_error)?;
+            let tree_before = shard.tree_before.clone();
+            let mut read_back = ReadBackEntries::new(&tree_before);
+            let mut began = None;
             let mut reader = shard.into_reader().map_err(OpenLogError::from_path_error)?;
             while let JournalItem::Entry(entry) =
                 reader.read_next().map_err(OpenLogError::read(&path))?
+                && entry.index < expected.size
             {
+                began.get_or_insert(entry.time);
+                read_back.push(&entry);
                 if let Some(nonce) = entry.nonce_since(since) {
                     burn(&nonce);
                 }
             }
 
-            if began.unix_seconds() + MARGIN_SECONDS < since {
+            // A nonce that was removed from the file would let its request be replayed.
+            read_back.ensure_head(expected, &path)?;
+            expected = tree_before.head();
+
+            if began.is_some_and(|began| began.unix_seconds() + MARGIN_SECONDS < since) {
                 break;
             }
         }

@@ -181,6 +181,9 @@ impl AuditLog {
         stored.forget_lost(&outline);
         let scan = JournalScan::read(directory, key, &stored, &outline, &options, visit)?;
         stored.check_journal(&scan)?;
+        if !outline.is_confirmed_by(&scan.second_pass, scan.signed) {
+            return Err(OpenLogError::Rewritten { path });
+        }
         check_shard_opening(directory, key, stored.signed())?;
 
         if is_latched {
@@ -236,6 +239,8 @@ struct JournalScan {
     /// How many entries a checkpoint covers, or are otherwise verified.
     signed: u64,
     nonces: Vec<BurntNonce>,
+    /// What the quick first pass should have found.
+    second_pass: JournalPrescan,
 }
 
 impl JournalScan {
@@ -263,10 +268,15 @@ impl JournalScan {
         }
 
         if reader.tree_before().size() > 0 {
-            visit_earlier_shards(directory, Some(since), |entry, trust| {
+            let continued = visit_earlier_shards(directory, Some(since), |entry, trust| {
                 nonces.apply(entry);
                 visit(entry, trust);
             })?;
+            // The checkpoints authenticate only the header that this reader has seen.
+            if continued != *reader.tree_before() {
+                let path = directory.join(JOURNAL);
+                return Err(OpenLogError::Rewritten { path });
+            }
         }
 
         let sizes: Vec<u64> = stored
@@ -277,6 +287,7 @@ impl JournalScan {
         let mut heads = earlier_heads(directory, &tree, &sizes)?;
         let mut summary = LogSummary::default();
         let mut restored = None;
+        let mut second_pass = JournalPrescan::default();
 
         // The first entry of a later shard counts as signed, because [`check_shard_opening`] checks it against the previous
         // shard.
@@ -316,6 +327,7 @@ impl JournalScan {
 
             tree.push_leaf(leaf.hash);
             record_head(&tree);
+            second_pass.apply(entry.index, entry.bytes);
 
             let trust = trust_map.get(entry.index);
             if trust.is_signed() && !begins {
@@ -352,6 +364,7 @@ impl JournalScan {
             restored,
             signed,
             nonces: nonces.finish(last),
+            second_pass,
         })
     }
 

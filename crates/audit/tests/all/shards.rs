@@ -662,6 +662,36 @@ fn the_nonces_of_every_shard_can_be_burnt_again() {
 }
 
 #[test]
+fn an_open_log_takes_nothing_from_a_journal_that_was_rewritten() {
+    let fixture = LogFixture::new();
+    let log = fixture.create();
+    append_up_to(&log, 7);
+    fixture.checkpoint(&log);
+    let journal = fixture.path("journal");
+    let good = fs::read(&journal).unwrap();
+    rewrite(&journal, 3);
+
+    let rotated = log.rotate(|text| fixture.node.sign(text));
+    for message in [
+        error_chain(&log.replay(|_, _| ()).unwrap_err()),
+        error_chain(&log.visit_nonces(0, |_| ()).unwrap_err()),
+        error_chain(&rotated.unwrap_err()),
+    ] {
+        assert!(
+            message.ends_with("journal was rewritten while the authority was running"),
+            "{message}"
+        );
+    }
+
+    fs::write(&journal, good).unwrap();
+    fixture.rotate(&log);
+    log.visit_nonces(0, |_| ()).unwrap();
+    rewrite(&shard(&fixture, 0).join("journal"), 3);
+    let error = log.visit_nonces(0, |_| ()).unwrap_err();
+    assert!(matches!(error, OpenLogError::Rewritten { .. }), "{error}");
+}
+
+#[test]
 fn no_shard_is_closed_after_somebody_wrote_to_its_anchor_or_its_journal() {
     let fixture = LogFixture::with_anchor();
     let log = fixture.create();
