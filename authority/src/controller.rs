@@ -295,12 +295,12 @@ impl Controller {
         answer
     }
 
-    /// Refuses to work on a database that the next start would not find.
+    /// Publishes the health of the database, and refuses to work on one that the next start would not find.
     pub(crate) fn check_files(&self, controller: &mut ControllerState) -> Result<(), Problem> {
+        let status = &self.shared.status;
+        status.record_state_damage(controller.state.damage());
         let displaced = controller.state.displaced_file();
-        self.shared
-            .status
-            .record_state_displaced(displaced.is_some());
+        status.record_state_displaced(displaced.is_some());
         let Some(file) = displaced else { return Ok(()) };
         tracing::error!(file = %file.display(), "file was removed, moved or truncated");
         Err(not_issuing_problem(NotIssuingReason::StateDisplaced))

@@ -72,8 +72,8 @@ pub fn reclaim_stopped(
     config: &Config,
     operator: OperatorIdentity,
 ) -> base::Result<HsmOwnershipReclaimReply> {
-    let state = StateDir::open(&config.state_dir).map_err(AuthorityStartError::from)?;
-    let chain = state.chain();
+    let mut state = StateDir::open(&config.state_dir).map_err(AuthorityStartError::from)?;
+    let chain = &state.chain().clone();
     let node = ThisNode::from_chain(chain);
     let signer = NodeHsm::new(&config.hsm_socket, &node);
     node.identify(signer.client())?;
@@ -86,7 +86,7 @@ pub fn reclaim_stopped(
     );
     let (log, recovered) = opened.map_err(AuthorityStartError::from)?;
 
-    compare_registry(&state, &recovered)?;
+    compare_registry(&mut state, &recovered)?;
     ensure_manifest_not_rolled_back(chain, &recovered)?;
     if log.pending_restore(&recovered)?.is_some() {
         let what = "this machine was restored, and cannot claim an HSM before its first unlock";

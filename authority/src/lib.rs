@@ -14,6 +14,7 @@
 //! | `hsm_reclaim` | takes the tokens back from another machine |
 //! | `reload` | the settings that a SIGHUP reads again |
 //! | `status` | whether the authority issues, and why not |
+//! | `degraded` | the protections that can fail while it goes on running |
 //! | `config` | the file `authority.toml` |
 //! | `log_start` | why this log replaced an earlier one |
 //! | `problems` | turns errors into problems for operators and customers |
@@ -26,6 +27,7 @@
 mod change;
 mod config;
 mod controller;
+mod degraded;
 mod hsm;
 mod hsm_reclaim;
 mod issue;

@@ -50,7 +50,8 @@ pub(crate) fn change_problem(error: RegistryChangeError) -> Problem {
         | RegistryChangeError::NeededByGroup { .. }
         | RegistryChangeError::TooManyRevocations
         | RegistryChangeError::TooManyOfCustomer { .. }
-        | RegistryChangeError::NoMoreVersions { .. } => ProblemType::Conflict,
+        | RegistryChangeError::NoMoreVersions { .. }
+        | RegistryChangeError::State(StateError::Damaged { .. }) => ProblemType::Conflict,
         RegistryChangeError::NoRole { .. }
         | RegistryChangeError::NeverValid { .. }
         | RegistryChangeError::PublicKey(_)

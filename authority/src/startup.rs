@@ -92,8 +92,6 @@ pub(crate) fn open(
     let node = ThisNode::from_chain(state.chain());
     let token = NodeHsm::with_short_timeouts(&config.hsm_socket, &node);
     let compared = check_hsm_comparison(token.compare(state.chain()).map(drop))?;
-    let others = OtherHsms::new(&config.other_hsm_sockets);
-    others.ensure_not_rolled_back(state.chain(), &token)?;
 
     // One pass over the log rebuilds all the trackers.
     let key = verifier_for_all_nodes(state.chain(), &node);
@@ -149,6 +147,11 @@ pub(crate) fn open(
 
     let compared =
         compared && check_hsm_comparison(compare_log(token.client(), state.chain(), &log))?;
+    OtherHsms::new(&config.other_hsm_sockets).ensure_not_rolled_back(
+        state.chain(),
+        &token,
+        &log,
+    )?;
     if compared {
         tracing::info!("the token agrees with the state directory");
     }
@@ -175,7 +178,7 @@ pub(crate) fn open(
         Default::default()
     };
 
-    let agreed = compare_registry(&state, &recovered).and_then(|unlogged| {
+    let agreed = compare_registry(&mut state, &recovered).and_then(|unlogged| {
         ensure_seal_keys_not_destroyed(&keys, state.chain(), unlogged)?;
         ensure_manifest_not_rolled_back(state.chain(), &recovered)?;
         Ok(unlogged)
@@ -296,7 +299,7 @@ fn check_hsm_comparison(outcome: Result<(), HsmTokenError>) -> Result<bool, Auth
 /// Finds the changes that no signed entry records, but does not log them yet. The numbers on the disk could be forged,
 /// and logging wrong ones would make the authority refuse the real state directory for good.
 pub(crate) fn compare_registry(
-    state: &StateDir,
+    state: &mut StateDir,
     recovered: &OpenLogReport,
 ) -> Result<Option<UnloggedGenerations>, AuthorityStartError> {
     let known = &recovered.registry;

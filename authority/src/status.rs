@@ -22,6 +22,7 @@ use state::StateDir;
 use wire::signature::SKEW_SECONDS;
 
 use crate::change::pending_destruction::SealKeyTracker;
+use crate::degraded::DegradedCondition;
 use crate::hsm::other_hsms::ManifestHsm;
 use crate::hsm::ownership::HsmOwner;
 use crate::hsm::probe::{self, ExpectedHsmState, HsmProbe, ProbeOutcome};
@@ -56,6 +57,8 @@ pub(crate) struct StatusTracker {
     keys: Mutex<SealKeyTracker>,
     hsm_checkpoint: Mutex<HsmCheckpointStatus>,
     state_displaced: AtomicBool,
+    /// What a failed check of `state.db` has found.
+    state_damage: Mutex<Option<String>>,
     /// When the last backup was created, in Unix seconds.
     last_backup: Mutex<Option<u64>>,
     state_digest: Mutex<Option<base::Hash>>,
@@ -123,6 +126,7 @@ impl StatusTracker {
             restore: Mutex::default(),
             owner: Arc::clone(owner),
             state_displaced: AtomicBool::new(false),
+            state_damage: Mutex::default(),
             hsm_checkpoint: Mutex::default(),
             last_backup: Mutex::default(),
             state_digest: Mutex::default(),
@@ -226,6 +230,15 @@ impl StatusTracker {
 
     pub(crate) fn record_state_displaced(&self, is_displaced: bool) {
         self.state_displaced.store(is_displaced, Ordering::Relaxed);
+    }
+
+    pub(crate) fn record_state_damage(&self, found: Option<String>) {
+        *lock(&self.state_damage) = found;
+    }
+
+    fn degraded(&self) -> Vec<DegradedCondition> {
+        let damage = lock(&self.state_damage).clone();
+        Vec::from_iter(damage.map(|found| DegradedCondition::StateDamaged { found }))
     }
 
     pub(crate) fn record_backup(&self, time: Option<u64>) {
@@ -347,6 +360,7 @@ impl StatusTracker {
             drilling: drilling.map(|(accepted, session)| OpenDrillReport { session, accepted }),
             owed: lock(&self.keys).report(&chain),
             removed_with_keys,
+            degraded: Vec::from_iter(self.degraded().iter().map(DegradedCondition::report)),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             binary: self.binary,
         }

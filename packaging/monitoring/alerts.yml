@@ -78,6 +78,14 @@ groups:
           summary: "The HSM in use does not answer, has lost a key, or was claimed by another machine."
           remedy: "Run dta status, and read the journal of dta-hsm. Leave the authority running."
 
+      - alert: DtaDegraded
+        expr: dta_degraded
+        for: 5m
+        labels: {severity: '{{ if eq $labels.level "fail" }}page{{ else }}ticket{{ end }}'}
+        annotations:
+          summary: "A protection has failed: {{ $labels.condition }}."
+          remedy: "Run dta doctor, and follow its advice."
+
       - alert: DtaCertificateInvalid
         expr: dta_certificate_valid == 0
         labels: {severity: page}

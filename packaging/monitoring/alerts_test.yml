@@ -13,6 +13,7 @@ tests:
       - {series: 'dta_not_issuing{role="authority", reason="failed"}', values: '_x40 1x80'}
       - {series: 'dta_audit_unsigned_seconds', values: '1x39 30x80'}
       - {series: 'dta_hsm_up{duty="active"}', values: '1x39 0x80'}
+      - {series: 'dta_degraded{condition="state-damaged", level="fail"}', values: '_x40 1x80'}
       - {series: 'dta_certificate_valid', values: '1x39 0x80'}
       - {series: 'dta_certificate_left_seconds', values: '1296000x39 1123200x80'}
       - {series: 'dta_reload_failed', values: '0x39 1x80'}
@@ -72,6 +73,7 @@ tests:
           - {labels: '{alertname="DtaBackupFolderOld"}', value: 1}
           - {labels: '{alertname="DtaBackupNotCopied"}', value: 1}
           - {labels: '{alertname="DtaBackupOutdated"}', value: 2}
+          - {labels: '{alertname="DtaDegraded"}', value: 1}
           - {labels: '{alertname="DtaDrillOverdue"}', value: 1}
           - {labels: '{alertname="DtaSealKeyOwed"}', value: 1}
           - {labels: '{alertname="DtaLoginDown"}', value: 1}
@@ -86,6 +88,20 @@ tests:
           - {labels: '{alertname="DtaLoginVerifiersDiffer"}', value: 1}
           - {labels: '{alertname="DtaLoginTooFewAuthorities"}', value: 1}
           - {labels: '{alertname="DtaLoginNoSpareAuthority"}', value: 1}
+
+  # A degraded condition pages or opens a ticket by its level. One that clears within minutes does neither.
+  - interval: 1m
+    input_series:
+      - {series: 'dta_degraded{condition="lasting", level="fail"}', values: '1x10 stale'}
+      - {series: 'dta_degraded{condition="lasting", level="warn"}', values: '1x10 stale'}
+      - {series: 'dta_degraded{condition="brief", level="fail"}', values: '_x4 1x3 stale'}
+    promql_expr_test:
+      - expr: count by (condition, level, severity) (ALERTS{alertname="DtaDegraded", alertstate="firing"})
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{condition="lasting", level="fail", severity="page"}', value: 1}
+          - {labels: '{condition="lasting", level="warn", severity="ticket"}', value: 1}
+      - {expr: ALERTS, eval_time: 13m, exp_samples: []}
 
   # A group of 2 of 4 loses a member every 30 minutes. Only the third pages.
   - interval: 1m

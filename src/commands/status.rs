@@ -1,5 +1,6 @@
 //! `dta status` and `dta lock`.
 
+use base::degraded::DegradedLevel;
 use base::plural::pluralise;
 use base::{Error, ExitKind, Result};
 use cli_support::confirmation::{confirm, is_interactive};
@@ -18,8 +19,9 @@ use super::login;
 
 /// Show whether a D-TA or a login service is available, and the health of its components.
 ///
-/// For a D-TA, it exits with 0 if the authority is issuing, 3 if it is sealed, 5 if the HSM is unavailable, and 7 if
-/// the audit log is blocked. For a login service, it exits with 0 if people who have a time permit can sign in.
+/// For a D-TA, it exits with 0 if the authority is issuing, 3 if it is sealed, 4 if a protection has failed, 5 if
+/// the HSM is unavailable, and 7 if the audit log is blocked. For a login service, it exits with 0 if people who have a
+/// time permit can sign in.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  dta status\n  dta status login --json")]
 pub(crate) struct StatusArgs {
@@ -161,6 +163,9 @@ fn describe(report: &StatusReport) -> String {
     if let Some(seconds) = report.clock_difference {
         lines.push(("clock", clock_warning(seconds)));
     }
+    for degraded in &report.degraded {
+        lines.push(("degraded", degraded.message.clone()));
+    }
     lines.push(("version", report.version.clone()));
 
     lines
@@ -263,6 +268,16 @@ fn ensure_healthy(report: &StatusReport, instance: &str) -> Result {
         );
     }
 
+    // A sealed authority keeps its own exit code, but an unlock is not the remedy.
+    let mut degraded = report.degraded.iter();
+    if let Some(failure) = degraded.find(|one| one.level == DegradedLevel::Fail) {
+        let exit = match report.state {
+            AuthorityState::Unlocked => ExitKind::Refused,
+            AuthorityState::Sealed | AuthorityState::Unlocking => ExitKind::Sealed,
+        };
+        return failed(exit, &failure.message, &failure.remedy);
+    }
+
     match report.state {
         // A spare that is only down will work again, and leaves the exit code alone.
         AuthorityState::Unlocked => {
@@ -329,6 +344,7 @@ mod tests {
             drills: Vec::new(),
             drilling: None,
             owed: Vec::new(),
+            degraded: Vec::new(),
             clock_difference: None,
             last_backup: None,
             fingerprint: None,

@@ -15,6 +15,7 @@ use wire::{Problem, ProblemType};
 use super::ChangeKind;
 use crate::controller::{Controller, ControllerState, now};
 use crate::hsm::token::{HsmTokenError, with_remedy};
+use crate::problems::state_problem;
 use crate::unlock::share_collection::opening_problem;
 
 /// A valid and approved plan, and the steps taken for it so far.
@@ -85,6 +86,8 @@ impl Controller {
     ) -> Result<ApprovedChange<K::Plan>, Problem> {
         let lifetime = self.session_lifetime(minutes)?;
         controller.ensure_no_open_change()?;
+        // The change would generate keys and call the holders, and then fail at its commit.
+        controller.state.ensure_undamaged().map_err(state_problem)?;
         let plan = controller.check_plan::<K>(&text)?;
 
         let refuse = |error: TooFewApprovals| {

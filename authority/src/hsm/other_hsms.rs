@@ -6,14 +6,14 @@
 
 use std::path::{Path, PathBuf};
 
+use audit::AuditLog;
 use base::{Error, ExitKind, Result};
 use hsm_client::{HsmClient, HsmError, HsmTimeouts, PinnedHsmConnection};
 use quorum::{HsmKey, ManifestChain, NodeKey};
-use state::AnchorError;
+use state::{AnchorError, compare_anchor};
 use wire::{Problem, ProblemType};
 
-use super::node::ThisNode;
-use super::token::{HsmTokenError, NodeHsm, SHORT_TIMEOUTS, with_remedy};
+use super::token::{HsmTokenError, NodeHsm, SHORT_TIMEOUTS, compare_log, with_remedy};
 use super::verified_token::IdentifiedToken;
 
 /// An HSM as a manifest describes it.
@@ -99,15 +99,19 @@ impl OtherHsms {
 }
 
 impl OtherHsms {
-    /// Refuses a disk that is older than the anchor on any HSM of the manifest other than `in_use`. Skips unreachable
-    /// and faulty HSMs.
+    /// Refuses a disk that is older than the anchor or the checkpoint on any HSM of the manifest other than `in_use`.
+    /// The snapshot of a machine has its configuration too, so it may name an HSM that has not been in use since.
+    ///
+    /// Skips unreachable and faulty HSMs, because a spare must not become a second point of failure.
     ///
     /// # Errors
-    /// [`HsmTokenError::Anchor`] if an anchor names a manifest that the disk lacks.
+    /// [`HsmTokenError::Anchor`] if an anchor names a manifest that the disk lacks, [`HsmTokenError::BehindSpare`] if a
+    /// checkpoint covers entries that the log lacks, and [`HsmTokenError::Log`] if the log cannot be read.
     pub(crate) fn ensure_not_rolled_back(
         &self,
         chain: &ManifestChain,
         in_use: &NodeHsm,
+        log: &AuditLog,
     ) -> Result<(), HsmTokenError> {
         if self.sockets.is_empty() {
             return Ok(());
@@ -115,16 +119,18 @@ impl OtherHsms {
 
         let members = ManifestHsm::all(chain).into_iter();
         for member in members.filter(|member| member.node != *in_use.node()) {
-            let Ok(found) = self.find(&member) else {
-                continue;
-            };
+            let hsm = &member.key.hsm;
+            let compared = self
+                .find(&member)
+                .map(|found| compare_spare(found.client(), &member.key, chain, log));
 
-            let token = NodeHsm::from_client(found.client().clone(), &ThisNode::known(member.node));
-            if let Err(error @ HsmTokenError::Anchor(AnchorError::RolledBack { .. })) =
-                token.ensure_not_rolled_back(chain, &member.key)
-            {
-                return Err(error);
-            }
+            let reason = match compared {
+                Ok(Ok(())) => continue,
+                Ok(Err(HsmTokenError::Hsm(error))) => error.to_string(),
+                Ok(Err(error)) => return Err(error),
+                Err(error) => error.to_string(),
+            };
+            tracing::warn!(%hsm, reason, "a spare HSM could not be compared with the disk");
         }
         Ok(())
     }
@@ -150,6 +156,29 @@ impl OtherHsms {
         };
         self.sockets.iter().map(found).collect()
     }
+}
+
+/// Compares the disk with what a spare HSM holds now. `key` is its seal key according to the disk.
+fn compare_spare(
+    client: &HsmClient,
+    key: &HsmKey,
+    chain: &ManifestChain,
+    log: &AuditLog,
+) -> Result<(), HsmTokenError> {
+    client.refresh()?;
+
+    // A damaged anchor proves nothing, and the checkpoint is signed.
+    if let Ok(Err(error @ AnchorError::RolledBack { .. })) = compare_anchor(client, chain, key) {
+        return Err(error.into());
+    }
+
+    compare_log(client, chain, log).map_err(|error| match error {
+        HsmTokenError::Log(found) if found.contradicts_checkpoint() => HsmTokenError::BehindSpare {
+            hsm: key.hsm.clone(),
+            found,
+        },
+        error => error,
+    })
 }
 
 /// Describes what is behind `client`. Fails if it is, or may be, `member`.

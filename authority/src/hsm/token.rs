@@ -11,7 +11,7 @@ use base::error::error_chain;
 use hsm_client::{HsmClient, HsmError, HsmTimeouts, HsmTokenId};
 use operator_protocol::log_names::check_hsm_checkpoint;
 use quorum::{HsmKey, ManifestChain, Name, NodeKey};
-use state::{AnchorCheck, AnchorError, HsmUnwrapError, checkpoint_label, compare_anchor, seal_key};
+use state::{AnchorError, HsmUnwrapError, checkpoint_label, compare_anchor, seal_key};
 use thiserror::Error;
 use wire::{Problem, ProblemType};
 
@@ -95,15 +95,6 @@ impl NodeHsm {
             .ok_or(HsmTokenError::NotListed(token))
     }
 
-    /// Refuses a disk that is older than this token's anchor. `key` is the token's key according to the disk.
-    pub(crate) fn ensure_not_rolled_back(
-        &self,
-        chain: &ManifestChain,
-        key: &HsmKey,
-    ) -> Result<AnchorCheck, HsmTokenError> {
-        Ok(compare_anchor(&self.client, chain, key)??)
-    }
-
     /// Checks that the disk is not older than the token's anchor, that the manifest lists the token, and that the token
     /// holds the manifest's seal key and node key.
     pub(crate) fn compare<'a>(
@@ -114,7 +105,7 @@ impl NodeHsm {
         self.client.refresh()?;
 
         // The anchor comes first, because the likeliest reason for a missing key is a disk from before a reshare.
-        self.ensure_not_rolled_back(chain, key)?;
+        compare_anchor(&self.client, chain, key)??;
         seal_key(&self.client, key).check()?;
 
         self.node.identify(&self.client)?;
@@ -157,6 +148,9 @@ pub(crate) enum HsmTokenError {
     Anchor(#[from] AnchorError),
     #[error(transparent)]
     Log(#[from] Box<OpenLogError>),
+    /// The HSM in use agrees with the log, but another HSM of the manifest has a later checkpoint.
+    #[error("the audit log is older than the checkpoint on the spare HSM {hsm}: {found}")]
+    BehindSpare { hsm: Name, found: Box<OpenLogError> },
     /// A running authority has found an anchor or a checkpoint that contradicts it.
     #[error("another machine has claimed the HSM, or this machine is an older snapshot ({0})")]
     Taken(Box<HsmTokenError>),
@@ -231,7 +225,9 @@ impl HsmTokenError {
     pub(crate) fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Hsm(error) => error.remedy(),
-            Self::Anchor(AnchorError::RolledBack { .. }) => Some(MAYBE_REPLACED_REMEDY),
+            Self::Anchor(AnchorError::RolledBack { .. }) | Self::BehindSpare { .. } => {
+                Some(MAYBE_REPLACED_REMEDY)
+            }
             Self::Log(error) if error.contradicts_checkpoint() => Some(MAYBE_REPLACED_REMEDY),
             Self::Log(error) => error.remedy(),
             Self::Anchor(error) => error.remedy(),
@@ -263,9 +259,11 @@ impl HsmTokenError {
     pub(crate) fn problem(&self) -> Problem {
         let kind = match self {
             Self::Sealed => ProblemType::Sealed,
-            Self::Anchor(_) | Self::Log(_) | Self::Taken(_) | Self::IsMember(_) => {
-                ProblemType::Conflict
-            }
+            Self::Anchor(_)
+            | Self::Log(_)
+            | Self::BehindSpare { .. }
+            | Self::Taken(_)
+            | Self::IsMember(_) => ProblemType::Conflict,
             Self::Hsm(_)
             | Self::SealKeyLost(_)
             | Self::NotListed(_)

@@ -151,6 +151,7 @@ impl MonitoredProcess for AuthorityMetrics {
 
         let report = status.report_with_probes(&[]);
         measure_sessions_and_tasks(scrape, &report);
+        scrape.degraded(&report.degraded);
 
         // A sealed authority has not checked its registry.
         if let Ok(oldest) = self.issuer.vault().with(oldest_unfinished_split) {

@@ -19,6 +19,7 @@ use crate::change::signatures::{HolderSigningSession, SigningSubject};
 use crate::change::{OpenChange, conflict};
 use crate::controller::{Controller, ControllerState};
 use crate::hsm::token::with_remedy;
+use crate::problems::state_problem;
 use crate::registry::customers::parse_customer_id;
 use crate::unlock::share_collection::opening_problem;
 
@@ -212,6 +213,8 @@ impl Controller {
         minutes: Option<u16>,
     ) -> Result<SplitConsentSession, Problem> {
         controller.ensure_no_open_change()?;
+        // The threshold share could not be stored.
+        controller.state.ensure_undamaged().map_err(state_problem)?;
 
         // Nothing is dealt until every other member has joined, which may take hours.
         let lifetime = minutes.map_or(Ok(MAX_LIFETIME), |_| self.session_lifetime(minutes))?;

@@ -9,12 +9,12 @@ pub(crate) mod phase;
 pub(crate) mod share_collection;
 pub(crate) mod vault;
 
-use audit::{AuditEvent, AuditLog, LogKey, RegistryRoots};
+use audit::{AuditEvent, LogKey, RegistryRoots};
 use base::Hex;
 use base::error::error_chain;
 use operator_protocol::operator::{AcceptedShare, SessionReply, ShareSubmitReply, StatusReport};
 use operator_protocol::session::{QuorumSession, SessionPurpose, ShareEnvelope, SignedSession};
-use quorum::CombineSharesError;
+use quorum::{CombineSharesError, ManifestChain};
 use state::{
     CustomerRegistry, HsmUnwrapError, LockMemoryError, SealContext, SealError, SealingKey,
     StateDir, StateError, unwrap_k_hsm,
@@ -31,7 +31,7 @@ use self::share_collection::{
     ShareCollectionSession, audit_set_of, opening_problem, verdict_problem,
 };
 use crate::change::event_from_transcript;
-use crate::controller::{Controller, ControllerState};
+use crate::controller::{Controller, ControllerComponents, ControllerState};
 use crate::hsm::token::{HsmTokenError, NodeHsm, compare_log, with_remedy};
 use crate::problems::state_problem;
 use crate::startup::UnloggedGenerations;
@@ -72,12 +72,7 @@ impl Controller {
         token
             .compare(controller.state.chain())
             .map_err(|error| error.problem())?;
-        // The disk and this HSM may both be stale. Another HSM would reveal that.
-        let others = &self.shared.other_hsms;
-        others
-            .ensure_not_rolled_back(controller.state.chain(), token)
-            .map_err(|error| error.problem())?;
-        compare_log(token.client(), controller.state.chain(), &self.shared.log)?;
+        compare_log_with_all_hsms(&self.shared, controller.state.chain())?;
 
         let unlocking = self.begin_collecting(controller, purpose, lifetime)?;
         let reply = unlocking.describe();
@@ -154,13 +149,7 @@ impl Controller {
 
         // Clients refuse a response key that is older than one they have seen, so it is dated by the log and not by the clock.
         let created = self.shared.log.time().unix_seconds();
-        let opened = open_keyring(
-            &unlocking.session,
-            &controller.state,
-            &self.shared.token,
-            &self.shared.log,
-            created,
-        );
+        let opened = open_keyring(&unlocking.session, &controller.state, &self.shared, created);
         let (key, mut keyring) = match opened {
             Ok(opened) => opened,
             Err(error) => {
@@ -299,13 +288,13 @@ fn still_sealed(problem: Problem, reason: &str) -> Problem {
 fn open_keyring(
     session: &QuorumSession,
     state: &StateDir,
-    token: &NodeHsm,
-    log: &AuditLog,
+    shared: &ControllerComponents,
     created: u64,
 ) -> Result<(SealingKey, UnlockedKeyring), UnlockError> {
+    let token = &shared.token;
     let key = open_both_locks(session, state, token)?;
-    // Another machine may have taken the token while the session was open.
-    compare_log(token.client(), state.chain(), log)?;
+    // While the session was open, another machine may have taken a token, or a spare may have come back.
+    compare_log_with_all_hsms(shared, state.chain())?;
 
     let registry = state.unlock(&key)?;
     // This reads all rows again. Doing so first lets the keyring reuse their memory.
@@ -316,6 +305,17 @@ fn open_keyring(
     let keyring =
         UnlockedKeyring::new(registry, masters, log_key, response)?.with_revocations(revocations);
     Ok((key, keyring))
+}
+
+/// Refuses a disk that any HSM shows to be an older copy. The disk and the HSM in use may both be stale.
+fn compare_log_with_all_hsms(
+    shared: &ControllerComponents,
+    chain: &ManifestChain,
+) -> Result<(), HsmTokenError> {
+    shared
+        .other_hsms
+        .ensure_not_rolled_back(chain, &shared.token, &shared.log)?;
+    compare_log(shared.token.client(), chain, &shared.log)
 }
 
 /// Opens the secrets of all master keys in service, and checks each against its commitment.

@@ -9,6 +9,8 @@ pub mod clock;
 #[cfg(unix)]
 pub mod config;
 #[cfg(unix)]
+pub mod degraded;
+#[cfg(unix)]
 pub mod env_file;
 pub mod error;
 #[cfg(unix)]

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
+use base::degraded::DegradedReport;
 use base::sync::lock;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -302,6 +303,20 @@ impl MetricsScrape {
         self.registry
             .register(Box::new(collector.clone()))
             .expect(WELL_FORMED);
+    }
+
+    pub fn degraded(&mut self, conditions: &[DegradedReport]) {
+        for report in conditions {
+            self.labelled_gauge(
+                "dta_degraded",
+                "A protection that has failed. `dta status` has the remedy.",
+                &[
+                    ("condition", &report.condition),
+                    ("level", report.level.name()),
+                ],
+                1,
+            );
+        }
     }
 
     pub fn limit(&mut self, resource: &str, is_too_low: bool) {

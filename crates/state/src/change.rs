@@ -88,6 +88,7 @@ impl StateDir {
         key: &SealingKey,
         new: NewCustomer,
     ) -> Result<RegistryChange<NewMasterKey>, RegistryChangeError> {
+        self.ensure_undamaged()?;
         let domain = self.domain().cloned();
         let highest_used = self.highest_key_versions.get(&new.id).copied();
         self.change_registry(key, |registry, writes| {
@@ -104,6 +105,7 @@ impl StateDir {
         key: &SealingKey,
         new: impl IntoIterator<Item = NewCustomer>,
     ) -> Result<RegistryChange<()>, RegistryChangeError> {
+        self.ensure_undamaged()?;
         let domain = self.domain().cloned();
         let highest_used = self.highest_key_versions.clone();
         self.change_registry(key, |registry, writes| {
@@ -208,6 +210,18 @@ impl StateDir {
     }
 
     pub(crate) fn change_registry<T>(
+        &mut self,
+        key: &SealingKey,
+        edit: impl FnOnce(&CustomerRegistry, &mut RegistryWrites) -> Result<T, RegistryChangeError>,
+    ) -> Result<RegistryChange<T>, RegistryChangeError> {
+        let change = self.commit_change(key, edit);
+        if let Err(RegistryChangeError::State(error)) = &change {
+            self.record_error(error);
+        }
+        change
+    }
+
+    fn commit_change<T>(
         &mut self,
         key: &SealingKey,
         edit: impl FnOnce(&CustomerRegistry, &mut RegistryWrites) -> Result<T, RegistryChangeError>,

@@ -1,8 +1,8 @@
 //! The SQLite file: its schema, and how it is created and opened.
 //!
-//! The file is opened in WAL mode with `synchronous=FULL` and an exclusive lock. So a commit is on disk when it
-//! returns, and no other process reads or writes meanwhile. Every object in the schema is compared with what this
-//! program would create, because a trigger added by hand could change rows unnoticed.
+//! The file is opened in WAL mode with `synchronous=FULL`, so a commit is on disk when it returns. From the first write
+//! on, an exclusive lock keeps other SQLite programs out, but no check relies on it. Every object in the schema is
+//! compared with what this program would create, because a trigger added by hand could change rows unnoticed.
 
 use std::path::Path;
 use std::time::Duration;
@@ -175,7 +175,7 @@ fn migrate(db: &mut Connection) -> Result<(), StateError> {
     transaction.commit().map_err(failed)
 }
 
-fn check_schema(db: &Connection) -> Result<(), StateError> {
+pub(crate) fn check_schema(db: &Connection) -> Result<(), StateError> {
     let found = schema_objects(db)?;
     let foreign = |(_, sql): &&(String, String)| !schema().any(|known| known == sql);
     if let Some((name, _)) = found.iter().find(foreign) {

@@ -13,6 +13,11 @@ use crate::customer::{CustomerStatus, PublicKeyError};
 use crate::identifiers::{CustomerId, MasterKeyVersion, SigningKeyId};
 use crate::sealing_key::SealError;
 
+/// What to do about a `state.db` that has failed a check under a running authority.
+pub const DAMAGE_REMEDY: &str = "find out who or what has changed state.db. When M holders can unlock again, stop the \
+    authority and run `dta restore PATH --replace` with the latest backup. If you have undone the change instead, run \
+    `dta backup`, which checks the file again";
+
 /// Why a state directory cannot be created, opened, read or written. Carries no secret.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -57,6 +62,9 @@ pub enum StateError {
     },
     #[error("state.db is damaged: {detail}")]
     Corrupt { detail: String },
+    /// An earlier check has failed.
+    #[error("no key is generated, because no backup could hold it: {found}")]
+    Damaged { found: String },
     #[error("the manifest chain in state.db does not verify")]
     Chain(#[from] ManifestChainError),
     /// The successor of a backup's manifest is not signed by the backup's domain set, or changes that set.
@@ -143,6 +151,7 @@ impl StateError {
                 "do not serve from this directory: restore state.db from the latest backup with `dta restore PATH \
                  --replace`, and investigate who could have written to it"
             }
+            Self::Damaged { .. } => DAMAGE_REMEDY,
             Self::OtherThanLog { .. } => {
                 "restore the state.db that this log belongs to; if it is lost, `dta restore PATH --replace` \
                  recreates it from the latest backup"
@@ -171,6 +180,7 @@ impl StateError {
             Self::NotPrivate { .. }
             | Self::NotState { .. }
             | Self::Corrupt { .. }
+            | Self::Damaged { .. }
             | Self::Chain(_)
             | Self::NotARecovery
             | Self::AdminChain(_)

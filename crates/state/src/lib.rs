@@ -20,6 +20,7 @@ mod anchor;
 pub mod backup;
 mod change;
 mod customer;
+mod damage;
 mod db;
 mod displaced_files;
 mod error;
@@ -57,7 +58,7 @@ pub use customer::{
     CustomerRecord, CustomerStatus, MasterKeyLifecycle, MasterKeyRecord, PublicKeyError,
     SigningKeyAlgorithm, SigningKeyRecord, SigningKeyRole, SigningKeyStatus,
 };
-pub use error::{RegistryChangeError, StateError};
+pub use error::{DAMAGE_REMEDY, RegistryChangeError, StateError};
 pub use escrow::{EscrowedSecret, decrypt_escrow};
 pub use hsm_secret::{
     HsmSecret, HsmUnwrapError, WrappedHsmSecret, seal_key, unwrap_k_hsm, wrap_k_hsm,

@@ -10,7 +10,7 @@
 use rusqlite::{Connection, OptionalExtension, params};
 
 use crate::error::StateError;
-use crate::registry_mac::RegistryMacKey;
+use crate::registry_mac::{RegistryMacKey, StoredRegistry};
 use crate::registry_tables::read_root;
 use crate::state_dir::StateDir;
 
@@ -49,28 +49,56 @@ pub enum GenerationCheck {
     },
 }
 
+/// The registry that the audit log vouches for, as the disk described it at start-up. No MAC has been checked yet.
+#[derive(Debug)]
+pub(crate) struct RegistryPosition {
+    generation: u64,
+    root: [u8; 32],
+    /// The unlock session that made this root, and the MAC that says so.
+    session: Option<(UnlockSessionId, [u8; 32])>,
+}
+
 impl StateDir {
     /// Attributes all later changes to this unlock session.
     pub fn set_unlock_session(&mut self, session: UnlockSessionId) {
         self.session = Some(session);
     }
 
-    /// The registry's root on disk. It is unauthenticated until unlock, which detects a forgery.
+    /// The registry's root. Until the first unlock it comes from the disk, and is unauthenticated.
     pub fn root(&self) -> Result<[u8; 32], StateError> {
-        Ok(read_root(&self.db)?.1)
+        Ok(self.cache.generation_and_root(&self.db)?.1)
     }
 
-    /// Compares the registry on disk with the audit log's record of it.
+    /// Compares the registry on disk with the audit log's record of it. From now on an unlock accepts only this
+    /// registry, because the file may be replaced while the authority waits for its holders.
     ///
     /// # Errors
     /// [`StateError::OlderThanLog`] when an older copy of the database was put back. [`StateError::OtherThanLog`] when
     /// it is not older but has diverged from the log. [`StateError::LogIsBehind`] when a log without roots lacks more
     /// than one change.
     pub fn check_generation(
+        &mut self,
+        logged: &LoggedRegistryPosition,
+    ) -> Result<GenerationCheck, StateError> {
+        let (generation, root) = read_root(&self.db)?;
+        let position = RegistryPosition {
+            generation,
+            root,
+            session: read_session(&self.db)?,
+        };
+
+        let check = position.compare_with_log(logged)?;
+        self.cache.require(position);
+        Ok(check)
+    }
+}
+
+impl RegistryPosition {
+    fn compare_with_log(
         &self,
         logged: &LoggedRegistryPosition,
     ) -> Result<GenerationCheck, StateError> {
-        let (disk, root) = read_root(&self.db)?;
+        let disk = self.generation;
         let latest = logged.latest.unwrap_or(0);
         if disk < latest {
             return Err(StateError::OlderThanLog { disk, log: latest });
@@ -85,16 +113,35 @@ impl StateDir {
             };
         };
 
-        if root == known {
+        if self.root == known {
             return Ok(GenerationCheck::Same);
         }
 
         // The roots differ. Only a later generation from the last logged unlock session continues the log.
-        let made_in = read_session(&self.db)?.map(|(session, _)| session);
+        let made_in = self.session.map(|(session, _)| session);
         match disk > log && made_in.is_some() && made_in == logged.session {
             true => Ok(GenerationCheck::Unlogged { generation: disk }),
             false => Err(StateError::OtherThanLog { disk, log }),
         }
+    }
+
+    /// Checks that `stored`, whose MACs are valid, is the registry that was compared with the log.
+    pub(crate) fn ensure_matches(
+        &self,
+        stored: &StoredRegistry,
+        macs: &RegistryMacKey,
+    ) -> Result<(), StateError> {
+        let disk = stored.generation;
+        let log = self.generation;
+        if disk < log {
+            return Err(StateError::OlderThanLog { disk, log });
+        }
+        if disk != log || stored.root != self.root {
+            return Err(StateError::OtherThanLog { disk, log });
+        }
+
+        // A forged session may have passed the comparison, and been replaced with a genuine one since.
+        check_session_mac(self.session, &stored.root, macs)
     }
 }
 
@@ -120,11 +167,19 @@ pub(crate) fn write_session(
 
 /// Checks that the registry got its root in the session recorded on disk.
 pub(crate) fn check_session(db: &Connection, macs: &RegistryMacKey) -> Result<(), StateError> {
-    let Some((session, mac)) = read_session(db)? else {
+    check_session_mac(read_session(db)?, &read_root(db)?.1, macs)
+}
+
+fn check_session_mac(
+    session: Option<(UnlockSessionId, [u8; 32])>,
+    root: &[u8; 32],
+    macs: &RegistryMacKey,
+) -> Result<(), StateError> {
+    let Some((session, mac)) = session else {
         return Ok(());
     };
 
-    match macs.is_valid_session_mac(&session, &read_root(db)?.1, &mac) {
+    match macs.is_valid_session_mac(&session, root, &mac) {
         true => Ok(()),
         false => Err(StateError::TamperedTable {
             table: "registry_session",

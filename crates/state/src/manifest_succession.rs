@@ -63,6 +63,14 @@ impl StateDir {
         &mut self,
         succession: ManifestSuccession<'_>,
     ) -> Result<RegistryChange<()>, StateError> {
+        let change = self.commit_succession(succession);
+        self.record_damage(change)
+    }
+
+    fn commit_succession(
+        &mut self,
+        succession: ManifestSuccession<'_>,
+    ) -> Result<RegistryChange<()>, StateError> {
         let ManifestSuccession {
             manifest,
             wraps,

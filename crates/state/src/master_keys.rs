@@ -68,6 +68,7 @@ impl StateDir {
         order: Option<&SplitOrder>,
         now: Timestamp,
     ) -> Result<RegistryChange<NewMasterKey>, RegistryChangeError> {
+        self.ensure_undamaged()?;
         let domain = self.domain().cloned();
         let highest_used = self.highest_key_versions.get(id).copied();
         self.change_registry(key, |registry, writes| {

@@ -26,7 +26,7 @@ use zeroize::Zeroizing;
 
 use crate::error::StateError;
 pub(crate) use crate::registry_tables::{
-    RegistryRow, RegistryRows, RegistryTable, StoredRegistry, StoredTableMacs, read_generation,
+    RegistryRow, RegistryRows, RegistryTable, StoredRegistry, StoredTableMacs,
 };
 use crate::registry_tables::{table_entry, write_macs, write_table_macs};
 use crate::sealing_key::SealingKey;

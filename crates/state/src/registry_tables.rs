@@ -198,11 +198,6 @@ pub(crate) fn table_entry(
     })
 }
 
-/// The generation on the disk, unchecked: for comparison with the audit log before unlock.
-pub(crate) fn read_generation(db: &Connection) -> Result<u64, StateError> {
-    Ok(read_root(db)?.0)
-}
-
 fn read_rows(
     db: &Connection,
     table: RegistryTable,

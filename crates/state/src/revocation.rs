@@ -271,7 +271,8 @@ impl StateDir {
     pub fn revocations(&self, key: &SealingKey) -> Result<RevocationSet, StateError> {
         self.check_sealing_key(key)?;
         let macs = RegistryMacKey::new(key);
-        let rows = self.cache.read_checked(&self.db, &macs)?.rows;
+        let stored = self.record_damage(self.cache.read_checked(&self.db, &macs))?;
+        let rows = stored.rows;
         let hash = macs.set_hash(RegistryTable::Revocation, &rows);
         RevocationSet::from_rows(&rows, hash)
     }
@@ -282,6 +283,18 @@ impl StateDir {
     /// # Errors
     /// [`StateError::TamperedTable`] when it does not; [`RegistryChangeError::TooManyRevocations`]; when writing fails.
     pub fn change_revocation(
+        &mut self,
+        key: &SealingKey,
+        step: &RevocationStep,
+    ) -> Result<RevocationChange, RegistryChangeError> {
+        let change = self.commit_revocation(key, step);
+        if let Err(RegistryChangeError::State(error)) = &change {
+            self.record_error(error);
+        }
+        change
+    }
+
+    fn commit_revocation(
         &mut self,
         key: &SealingKey,
         step: &RevocationStep,

@@ -18,8 +18,9 @@ use crate::state_dir::StateDir;
 impl StateDir {
     /// The digest of the keys, customers and holders on disk.
     pub fn state_digest(&self) -> Result<Hash, StateError> {
-        let admin_records = self.admin_chain()?.map_or(0, |it| it.records().len());
-        let tables = StoredTableMacs::read(&self.db)?.tables;
+        let admin = self.record_damage(self.admin_chain())?;
+        let admin_records = admin.map_or(0, |it| it.records().len());
+        let tables = self.record_damage(StoredTableMacs::read(&self.db))?.tables;
         Ok(state_digest(self.chain(), admin_records, &tables))
     }
 }

@@ -3,6 +3,7 @@
 //! A [`StateDir`] holds an `flock` on `state.lock`, beside `state.db`, for its whole lifetime. Genesis is built as
 //! `state.db.new`, then synced and renamed, so there is either a complete D-TA or none.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
@@ -24,7 +25,7 @@ use crate::hsm_secret::WrappedHsmSecret;
 use crate::identifiers::{CustomerId, MasterKeyVersion};
 use crate::log_continuity::{UnlockSessionId, check_session};
 use crate::registry::CustomerRegistry;
-use crate::registry_mac::{self, RegistryMacKey, RegistryRows};
+use crate::registry_mac::{RegistryMacKey, RegistryRows};
 use crate::sealing_key::{SealContext, SealError, SealedKey, SealedSecret, SealingKey};
 use crate::verified_registry::RegistryCache;
 
@@ -51,6 +52,8 @@ pub struct StateDir {
     pub(crate) in_doubt: bool,
     /// Whether the write-ahead log may hold pages from before a reshare.
     pub(crate) has_old_pages: bool,
+    /// What the last failed check of the database has found.
+    pub(crate) damage: RefCell<Option<String>>,
     /// The unlock session in which changes are made.
     pub(crate) session: Option<UnlockSessionId>,
     /// Each customer's highest version that the audit log has named. After a restore, the registry may lack it.
@@ -147,9 +150,9 @@ impl StateDir {
             .find(|wrap| wrap.key.hsm.as_str() == serial)
     }
 
-    /// The generation on disk. It is unauthenticated until unlock, which detects a forgery.
+    /// The registry's generation. Until the first unlock it comes from the disk, and is unauthenticated.
     pub fn generation(&self) -> Result<u64, StateError> {
-        registry_mac::read_generation(&self.db)
+        Ok(self.cache.generation_and_root(&self.db)?.0)
     }
 
     /// How many master keys there are, retired ones included. The count is unauthenticated before an unlock.
@@ -169,13 +172,22 @@ impl StateDir {
     /// [`StateError::TamperedRow`] and [`StateError::TamperedTable`] say what was changed by hand; [`StateError::Seal`]
     /// for the backup key; [`StateError::OtherSealingKey`].
     pub fn unlock(&self, key: &SealingKey) -> Result<CustomerRegistry, StateError> {
+        let registry = self.record_damage(self.verify_for_unlock(key))?;
+        self.clear_damage();
+        Ok(registry)
+    }
+
+    fn verify_for_unlock(&self, key: &SealingKey) -> Result<CustomerRegistry, StateError> {
         self.check_sealing_key(key)?;
+        // A trigger may have been added since the database was opened.
+        db::check_schema(&self.db)?;
         let macs = RegistryMacKey::new(key);
         let verified = self.cache.verify_disk(&self.db, &macs)?;
         check_session(&self.db, &macs)?;
 
         self.ensure_backup_key(key)?;
         self.backup_key(key)?;
+        self.log_key(key)?;
         Ok(verified.registry().clone())
     }
 
@@ -283,6 +295,7 @@ impl StateDir {
             wraps,
             in_doubt: false,
             has_old_pages: false,
+            damage: RefCell::default(),
             database_file: WatchedDatabaseFile::new(path.join(DATABASE)),
             wal_file: WatchedDatabaseFile::new(path.join(format!("{DATABASE}-wal"))),
             session: None,

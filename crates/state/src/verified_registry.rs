@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use rusqlite::Connection;
 
 use crate::error::StateError;
+use crate::log_continuity::RegistryPosition;
 use crate::registry::CustomerRegistry;
 use crate::registry_mac::{RegistryMacKey, RegistryRows, RegistryTable, StoredRegistry};
 use crate::registry_tables::read_root;
@@ -70,11 +71,34 @@ impl VerifiedRegistry {
 
 /// Holds the [`VerifiedRegistry`] from the first unlock or change until the state directory is closed.
 #[derive(Debug, Default)]
-pub(crate) struct RegistryCache(OnceCell<VerifiedRegistry>);
+pub(crate) struct RegistryCache {
+    verified: OnceCell<VerifiedRegistry>,
+    /// What the first unlock must find.
+    required: Option<RegistryPosition>,
+}
 
 impl RegistryCache {
     pub(crate) fn new(verified: VerifiedRegistry) -> Self {
-        Self(verified.into())
+        Self {
+            verified: verified.into(),
+            required: None,
+        }
+    }
+
+    /// Has the first unlock refuse every other registry.
+    pub(crate) fn require(&mut self, position: RegistryPosition) {
+        self.required = Some(position);
+    }
+
+    /// The verified generation and root. Only before the first unlock do they come from the disk.
+    pub(crate) fn generation_and_root(
+        &self,
+        db: &Connection,
+    ) -> Result<(u64, [u8; 32]), StateError> {
+        match self.verified.get() {
+            Some(verified) => Ok((verified.registry.generation(), verified.root)),
+            None => read_root(db),
+        }
     }
 
     /// The verified registry. Only the first call reads the disk.
@@ -83,7 +107,7 @@ impl RegistryCache {
         db: &Connection,
         macs: &RegistryMacKey,
     ) -> Result<&VerifiedRegistry, StateError> {
-        match self.0.get() {
+        match self.verified.get() {
             Some(verified) => Ok(verified),
             None => self.verify_disk(db, macs),
         }
@@ -96,12 +120,12 @@ impl RegistryCache {
         macs: &RegistryMacKey,
     ) -> Result<&VerifiedRegistry, StateError> {
         let stored = self.read_checked(db, macs)?;
-        if let Some(verified) = self.0.get() {
+        if let Some(verified) = self.verified.get() {
             return Ok(verified);
         }
 
         let verified = VerifiedRegistry::new(stored.generation, &stored.rows, stored.root)?;
-        Ok(self.0.get_or_init(|| verified))
+        Ok(self.verified.get_or_init(|| verified))
     }
 
     /// Reads every protected row, and checks all MACs and that the root is the current one.
@@ -112,13 +136,22 @@ impl RegistryCache {
     ) -> Result<StoredRegistry, StateError> {
         let stored = StoredRegistry::read(db)?;
         macs.check(&stored)?;
-        self.check_root(&stored.root)?;
+
+        // An older copy of the whole file has valid MACs too.
+        match (self.verified.get(), &self.required) {
+            (None, Some(required)) => required.ensure_matches(&stored, macs)?,
+            _ => self.check_root(&stored.root)?,
+        }
         Ok(stored)
     }
 
     /// Refuses another copy of the whole registry, such as an older one, whose MACs are all valid.
     pub(crate) fn check_root(&self, root: &[u8; 32]) -> Result<(), StateError> {
-        if self.0.get().is_none_or(|verified| verified.root == *root) {
+        if self
+            .verified
+            .get()
+            .is_none_or(|verified| verified.root == *root)
+        {
             return Ok(());
         }
 
@@ -135,7 +168,7 @@ impl RegistryCache {
         written: &RegistryRows,
         root: [u8; 32],
     ) {
-        if let Some(verified) = self.0.get_mut() {
+        if let Some(verified) = self.verified.get_mut() {
             verified.registry.merge(changed);
             for (table, macs) in &mut verified.row_macs {
                 macs.extend(row_macs(written, *table));
@@ -146,7 +179,7 @@ impl RegistryCache {
 
     /// Records a committed change of a revocation.
     pub(crate) fn record_revocation(&mut self, generation: u64, root: [u8; 32]) {
-        if let Some(verified) = self.0.get_mut() {
+        if let Some(verified) = self.verified.get_mut() {
             verified.registry.set_generation(generation);
             verified.root = root;
         }

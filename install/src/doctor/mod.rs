@@ -20,6 +20,7 @@ use std::process::Command;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use base::degraded::{DegradedLevel, DegradedReport};
 use base::error::{ErrorContext, error_chain, failed};
 use base::time::unix_seconds;
 use base::{ExitKind, Result};
@@ -155,6 +156,7 @@ pub(crate) enum DoctorTopic {
     Console,
     Copy,
     Database,
+    Degraded,
     Disk,
     #[strum(serialize = "D-TA")]
     Dta,
@@ -545,6 +547,7 @@ impl InstanceChecker<'_> {
         }
 
         self.check_authority_hsms(status);
+        self.record_degraded(&status.degraded);
         if let Some(ahead) = status.clock_difference {
             self.record(
                 FindingLevel::Fail,
@@ -819,6 +822,21 @@ impl InstanceChecker<'_> {
                 )
             })
             .ok()
+    }
+
+    fn record_degraded(&mut self, conditions: &[DegradedReport]) {
+        for report in conditions {
+            let level = match report.level {
+                DegradedLevel::Warn => FindingLevel::Warn,
+                DegradedLevel::Fail => FindingLevel::Fail,
+            };
+            self.record(
+                level,
+                DoctorTopic::Degraded,
+                &report.message,
+                &report.remedy,
+            );
+        }
     }
 
     fn record_ok(&mut self, topic: DoctorTopic, what: impl ToString) {

@@ -6,6 +6,7 @@ pub mod forged_state;
 pub mod recover;
 mod recover_terminal;
 mod restore_faults;
+mod rollbacks;
 pub mod secret_leaks;
 mod startup_reads;
 mod state_faults;

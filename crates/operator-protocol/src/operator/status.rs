@@ -63,6 +63,9 @@ pub struct StatusReport {
     /// 0.5.0 omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<base::Hash>,
+    /// The protections that have failed. Releases up to 0.8.0 do not say.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub degraded: Vec<base::degraded::DegradedReport>,
     /// The version of the running authority.
     pub version: String,
     /// The SHA-256 of the authority's program. Releases up to 0.4.0 omit it.
@@ -241,8 +244,10 @@ impl HsmStatus {
                  `dta hsm remove` (docs/reference/ceremonies/hsms.md)"
             }
             HsmHealth::Unusable => {
-                "if another machine has claimed the HSM, run `dta hsm reclaim`. If the HSM has lost its keys, \
-                 remove it with `dta hsm remove`, run `dta hsm gone SERIAL`, and add an HSM in its place \
+                "if the HSM is ahead of this machine, first rule out that this machine is an older snapshot, which \
+                 serves revoked keys again and must be restored. A reclaim would erase the evidence \
+                 (docs/reference/operations/troubleshooting.md). If the HSM has lost its keys, remove it with \
+                 `dta hsm remove`, run `dta hsm gone SERIAL`, and add an HSM in its place \
                  (docs/reference/ceremonies/hsms.md)"
             }
         }

@@ -3,7 +3,7 @@
 use quorum::{AdminChain, Name, Timestamp};
 
 use super::document::{BackupContents, BackupDocument, BackupTrailer};
-use super::{BACKUP, CreateBackupError, StateBackup, hash, open_masters};
+use super::{BACKUP, BackupError, CreateBackupError, StateBackup, hash, open_masters};
 use crate::error::StateError;
 use crate::registry_mac::RegistryMacKey;
 use crate::sealing_key::SealingKey;
@@ -27,6 +27,25 @@ impl StateDir {
     /// # Errors
     /// When the registry was changed by hand, signing fails, or the backup fails the test.
     pub fn backup<E: std::error::Error + 'static>(
+        &self,
+        key: &SealingKey,
+        metadata: BackupMetadata<'_>,
+        sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
+    ) -> Result<StateBackup, CreateBackupError<E>> {
+        let backup = self.create_backup(key, metadata, sign);
+        match &backup {
+            Ok(_) => self.clear_damage(),
+            Err(CreateBackupError::State(error)) => self.record_error(error),
+            // The self-check is the first to decrypt the audit log's key.
+            Err(CreateBackupError::Refused(BackupError::Seal(error))) => {
+                self.damage.replace(Some(error.to_string()));
+            }
+            Err(CreateBackupError::Refused(_) | CreateBackupError::Sign(_)) => {}
+        }
+        backup
+    }
+
+    fn create_backup<E: std::error::Error + 'static>(
         &self,
         key: &SealingKey,
         metadata: BackupMetadata<'_>,

@@ -168,7 +168,7 @@ fn conflicting_changes_are_refused_and_change_nothing() {
             (message, code)
         );
     }
-    assert_eq!(state.generation().unwrap(), 1);
+    assert_eq!(crate::registry_tables::read_root(&state.db).unwrap().0, 1);
     state.revoke_signing_key(&key, &keyid, now()).unwrap();
     assert_eq!(
         state
@@ -249,7 +249,7 @@ fn without_the_right_sealing_key_nothing_changes() {
         "the sealing key does not belong to this directory's current epoch"
     );
     assert!(state.unlock(&key).is_ok());
-    assert_eq!(state.generation().unwrap(), 0);
+    assert_eq!(crate::registry_tables::read_root(&state.db).unwrap().0, 0);
 }
 
 #[test]

@@ -78,7 +78,7 @@ fn an_older_copy_is_refused_by_the_highest_generation_that_any_entry_names() {
     );
     drop(state);
 
-    let state = put_back(directory.path(), &older);
+    let mut state = put_back(directory.path(), &older);
     // The older copy is refused even if no checkpoint covers the last change's entry.
     let unsigned = LoggedRegistryPosition {
         latest: after.latest,
@@ -141,7 +141,7 @@ fn another_registry_of_the_same_generation_is_refused() {
     let known = logged(&state, SECOND);
     drop(state);
 
-    let state = put_back(directory.path(), &lost);
+    let mut state = put_back(directory.path(), &lost);
     let error = state.check_generation(&known).unwrap_err();
     assert!(
         error
@@ -252,4 +252,88 @@ fn the_session_of_another_change_is_noticed_although_its_mac_is_good() {
             ..
         })
     ));
+}
+
+/// Gives the open database the tables of a copy, as `.restore` in `sqlite3` does.
+fn load(state: &StateDir, copy: &[u8]) {
+    let file = state.path().join("copy.db");
+    fs::write(&file, copy).unwrap();
+    let mut sql = format!("ATTACH {file:?} AS copy;");
+    for table in [
+        "customer",
+        "signing_key",
+        "master_key",
+        "registry_table",
+        "registry",
+        "registry_session",
+    ] {
+        sql += &format!(
+            "DELETE FROM main.{table}; INSERT INTO main.{table} SELECT * FROM copy.{table};"
+        );
+    }
+    state.db.execute_batch(&(sql + "DETACH copy;")).unwrap();
+}
+
+#[test]
+fn an_unlock_takes_only_the_registry_that_was_compared_with_the_log() {
+    let (world, directory, mut state) = begun();
+    add(&world, &mut state, "alpha");
+    let older = copy(&state);
+    add(&world, &mut state, "beta");
+    let lost = copy(&state);
+    drop(state);
+    let mut state = put_back(directory.path(), &older);
+    state.set_unlock_session(SECOND);
+    add(&world, &mut state, "gamma");
+    let known = logged(&state, SECOND);
+    let current = copy(&state);
+    drop(state);
+
+    let mut state = put_back(directory.path(), &current);
+    state.check_generation(&known).unwrap();
+    for (other, message) in [
+        (older, "it was rolled back to an older copy"),
+        (lost, "its registry differs from the registry"),
+    ] {
+        load(&state, &other);
+        let error = state.unlock(&world.key()).unwrap_err().to_string();
+        assert!(error.contains(message), "{error}");
+        assert_eq!(state.damage(), Some(error));
+    }
+
+    load(&state, &current);
+    state.unlock(&world.key()).unwrap();
+    assert_eq!(state.damage(), None);
+}
+
+#[test]
+fn a_session_that_was_forged_only_for_the_start_is_refused_at_the_unlock() {
+    let (world, directory, mut state) = begun();
+    add(&world, &mut state, "alpha");
+    let known = logged(&state, SECOND);
+    add(&world, &mut state, "beta");
+    let abandoned = copy(&state);
+    drop(state);
+
+    let mut state = put_back(directory.path(), &abandoned);
+    let forge = "UPDATE registry_session SET session = ?1";
+    state.db.execute(forge, [SECOND]).unwrap();
+    state.check_generation(&known).unwrap();
+    load(&state, &abandoned);
+
+    let error = state.unlock(&world.key()).unwrap_err().to_string();
+    assert!(
+        error.contains("not made in the recorded session"),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_trigger_that_was_added_after_the_start_is_refused_at_the_unlock() {
+    let (world, _directory, state) = begun();
+    let sql = "CREATE TRIGGER deaf BEFORE UPDATE ON signing_key BEGIN SELECT RAISE(IGNORE); END";
+    state.db.execute_batch(sql).unwrap();
+
+    let error = state.unlock(&world.key()).unwrap_err().to_string();
+    assert!(error.contains("the trigger deaf is not part of"), "{error}");
 }

@@ -166,6 +166,39 @@ fn a_tampered_row_is_still_noticed_after_another_customers_change() {
 }
 
 #[test]
+fn after_a_failed_check_no_key_is_generated_until_a_backup_passes() {
+    let mut fixture = UnlockedFixture::new();
+    fixture.save_table("customer");
+    fixture.sql("UPDATE customer SET body = body || ' ' WHERE key = 'shop'");
+    assert_refused(fixture.backup(), "was added or changed by hand");
+
+    let reason = "no key is generated, because no backup could hold it: row shop of table customer";
+    assert_refused(fixture.add("club", 15), reason);
+    let UnlockedFixture { state, key, .. } = &mut fixture;
+    let rotated = state.rotate_master_key(key, &bank(), None, now());
+    assert_refused(outcome(rotated), reason);
+    let added = state.add_customers(key, [customer("club")]);
+    assert_refused(outcome(added), reason);
+    state
+        .revoke_signing_key(key, &signing_key(10).keyid, now())
+        .unwrap();
+
+    fixture.sql("REPLACE INTO customer SELECT * FROM old_customer");
+    assert_refused(fixture.add("club", 15), reason);
+    fixture.backup().unwrap();
+    fixture.add("club", 15).unwrap();
+}
+
+#[test]
+fn damage_that_a_change_finds_is_remembered_too() {
+    let mut fixture = UnlockedFixture::new();
+    fixture.sql("UPDATE registry SET generation = generation + 1");
+    let reason = "does not match the tables";
+    assert_refused(fixture.add("club", 15), reason);
+    assert!(fixture.state.damage().unwrap().contains(reason));
+}
+
+#[test]
 fn a_change_overwrites_an_edit_of_its_own_row() {
     let mut fixture = UnlockedFixture::new();
     fixture.change_bank();
