@@ -217,6 +217,13 @@ groups:
           summary: "Somebody else has used the login service's signing key."
           remedy: "Run dta status with the login service's name, and follow the commands for new keys that it prints."
 
+      - alert: DtaLoginRolledBack
+        expr: dta_login_rolled_back == 1
+        labels: {severity: page}
+        annotations:
+          summary: "The login service's database was rolled back, so disabled users and locked devices may be back."
+          remedy: "Run dta status with the login service's name, repeat the lost changes, and run dta login acknowledge."
+
       - alert: DtaLoginLogRefused
         expr: dta_login_log_refused == 1
         labels: {severity: page}

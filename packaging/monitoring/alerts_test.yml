@@ -35,6 +35,7 @@ tests:
       - {series: 'dta_login_permits_left_seconds', values: '90000x39 60000x80'}
       - {series: 'dta_login_dta_up', values: '1x39 0x80'}
       - {series: 'dta_login_unknown_requests', values: '0x39 1x80'}
+      - {series: 'dta_login_rolled_back', values: '0x39 1x80'}
       - {series: 'dta_login_log_refused{name="one"}', values: '0x39 1x80'}
       - {series: 'dta_login_log_crowded_out{name="one"}', values: '0x39 1x80'}
       - {series: 'dta_login_log_unchecked_seconds{name="one"}', values: '0x39 4000x80'}
@@ -78,6 +79,7 @@ tests:
           - {labels: '{alertname="DtaSealKeyOwed"}', value: 1}
           - {labels: '{alertname="DtaLoginDown"}', value: 1}
           - {labels: '{alertname="DtaLoginUnknownRequest"}', value: 1}
+          - {labels: '{alertname="DtaLoginRolledBack"}', value: 1}
           - {labels: '{alertname="DtaLoginLogRefused"}', value: 1}
           - {labels: '{alertname="DtaLoginLogCrowdedOut"}', value: 1}
           - {labels: '{alertname="DtaLoginLogUnchecked"}', value: 1}

@@ -421,7 +421,8 @@ fn dispatch(verifier_args: &VerifierArgs, command: UserSubcommand) -> Result {
                 |all: &Vec<_>| report::print_events(all),
             )
             .map(drop),
-        UserSubcommand::Status => super::login::status(verifier_args),
+        // Scripts wait for this older spelling after they have put a backup in place, so an alarm must not fail it.
+        UserSubcommand::Status => super::login::serving_status(verifier_args).map(drop),
         UserSubcommand::Backup { out } => super::login::back_up(verifier_args, &out),
         UserSubcommand::Restore { file, unverified } => {
             install::restore_database(&verifier_args.path()?, &file, unverified)

@@ -641,6 +641,15 @@ impl InstanceChecker<'_> {
         logs.iter()
             .for_each(|logs| self.check_dta_logs(logs, &outages));
 
+        if let Some(alarm) = &counts.rollback {
+            self.record(
+                FindingLevel::Fail,
+                DoctorTopic::Logs,
+                status_text::rollback_alarm(alarm),
+                status_text::CHECK_LOST_CHANGES,
+            );
+        }
+
         if !unapplied.is_empty() {
             self.record(
                 FindingLevel::Warn,

@@ -21,7 +21,7 @@ use login_server::portal::page_assets::PAGE_ASSETS;
 use login_server::portal_protocol::HTML;
 use login_server::verifier::VerifierStatus;
 use login_server::verifier::operator::{InvitationOutcome, InvitationView, UserView};
-use login_server::verifier::status_text::{key_theft_alarm, unknown_request};
+use login_server::verifier::status_text::{key_theft_alarm, rollback_alarm, unknown_request};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use qrcode::QrCode;
 use qrcode::render::svg;
@@ -132,6 +132,14 @@ impl PageContext<'_> {
                 p { "Tell the login service's operator now. Its keys must be rotated." }
                 @if self.is_admin {
                     (self.form("/acknowledge", html! { (hidden("last", &logs.findings.found.to_string())) button { "Acknowledge" } }))
+                }
+            }
+            @if let Some(alarm) = &counts.rollback {
+                h2 { "Alarm" }
+                p { strong { "Database" } (badge(BadgeColour::Error, &rollback_alarm(alarm))) }
+                p {
+                    "Disabled users, former members of groups and locked devices may be back. Repeat your changes since then, "
+                    "and tell the login service's operator, who acknowledges this alarm."
                 }
             }
             (search("", html! {}))

@@ -48,6 +48,7 @@ pub(crate) enum LoginEventKind {
     UnknownRequest,
     Acknowledged,
     DtaChanged,
+    RolledBack,
 
     Login,
     WrongPin,
@@ -114,7 +115,8 @@ impl LoginEventKind {
             Self::UnknownRequest => {
                 "The D-TA {app} served a request under the login service's signing key that the login service did not make"
             }
-            Self::Acknowledged => "The unknown requests were acknowledged",
+            Self::Acknowledged => "An alarm was acknowledged",
+            Self::RolledBack => "The database was rolled back, or may have been",
             Self::DtaChanged => "The D-TA {app} logged a change that affects the login service",
             Self::Login => "{user} typed the right PIN",
             Self::WrongPin => "A wrong PIN was typed on a device of {user}",

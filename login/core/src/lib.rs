@@ -65,7 +65,7 @@ pub use records::{DailyLoginCounts, DeviceState, LoginEvent, User, UserFilter, U
 pub use secrets::{MacKey, SecretText, random};
 pub use store::{
     BackupTrust, ConnectionLimit, DatabaseLocation, DatabaseStartupState, JobLease, LoginDatabase,
-    LoginRestoreReport, PostgresDurability, StateDirHistory,
+    LoginRestoreReport, PostgresDurability, RollbackAlarm, StateDirHistory,
 };
 
 /// Seconds since 1970, or a number of seconds.

@@ -56,8 +56,8 @@ pub(crate) enum MaintenanceCommand {
     /// a missing list records its revocation.
     #[command(after_help = "Example: dta login resume")]
     Resume,
-    /// Clear the alarm about unknown requests that were made with the login service's signing key. Shows the requests,
-    /// and asks for confirmation.
+    /// Clear the alarm about a rollback of the database, or about unknown requests that were made with the login
+    /// service's signing key. Shows the alarm, and asks for confirmation.
     #[command(after_help = "Example: dta login acknowledge")]
     Acknowledge {
         /// Do not ask for confirmation.
@@ -160,9 +160,21 @@ impl MaintenanceCommand {
 
 /// `dta status` for a login.
 pub(crate) fn status(verifier_args: &VerifierArgs) -> Result {
-    report::ensure_serving(
-        &verifier_args.call_and_print(&LoginOperatorRequest::Status, report::print_status)?,
-    )
+    match serving_status(verifier_args)?.counts.rollback {
+        Some(_) => Err(
+            failed("people can sign in, but the alarm about a rollback is open")
+                .remedy_is("check what the alarm lists, and then run `dta login acknowledge`"),
+        ),
+        None => Ok(()),
+    }
+}
+
+/// Prints the status, and fails unless people can sign in.
+pub(crate) fn serving_status(verifier_args: &VerifierArgs) -> Result<verifier::VerifierStatus> {
+    let status =
+        verifier_args.call_and_print(&LoginOperatorRequest::Status, report::print_status)?;
+    report::ensure_serving(&status)?;
+    Ok(status)
 }
 
 /// `dta backup --out` for a login.
@@ -251,9 +263,14 @@ fn acknowledge(verifier_args: &VerifierArgs, yes: bool) -> Result {
     let forgotten = install::untracked_old_customers(&verifier_args.path()?, &findings)?;
     findings.unsuspended.extend(forgotten.iter().cloned());
 
-    output::print(&findings, |findings| {
-        print!("{}", report::format_unknown_requests(findings))
-    })?;
+    let rollback = status.counts.rollback;
+    let mut shown = json!(findings);
+    let mut text = report::format_unknown_requests(&findings);
+    if let Some(alarm) = &rollback {
+        shown["rollback"] = json!(alarm);
+        text += &report::format_rollback(alarm);
+    }
+    output::print(&shown, |_| print!("{text}"))?;
     output::check_written()?;
 
     let unsuspended = status_text::unsuspended_warning(&findings);
@@ -262,7 +279,11 @@ fn acknowledge(verifier_args: &VerifierArgs, yes: bool) -> Result {
     }
     if let Some(untold) = status_text::unattributed_warning(&findings) {
         eprintln!("the login service {untold}");
-    } else if findings.unacknowledged() == 0 && unsuspended.is_none() {
+    }
+
+    let has_requests = findings.unacknowledged() > 0 || findings.cannot_tell_at.is_some();
+    let has_findings = has_requests || unsuspended.is_some();
+    if !has_findings && rollback.is_none() {
         eprintln!("there is no unknown request to acknowledge");
         return Ok(());
     }
@@ -270,8 +291,25 @@ fn acknowledge(verifier_args: &VerifierArgs, yes: bool) -> Result {
     if !yes {
         CONSENT.ensure_can_ask()?;
         if !std::io::stdout().is_terminal() {
-            eprint!("{}", report::format_unknown_requests(&findings));
+            eprint!("{text}");
         }
+    }
+
+    // The rollback is settled first, so that it need not wait for a D-TA's operator.
+    let config = verifier_args.config()?;
+    if let Some(alarm) = rollback {
+        if !yes && !terminal_io::ask_yes("Have you repeated the changes that may be lost?")? {
+            return Err(base::error::refused("the alarm was not cleared")
+                .remedy_is(status_text::CHECK_LOST_CHANGES));
+        }
+        call_verifier::<()>(&config, &LoginOperatorRequest::AcknowledgeRollback(alarm))?;
+        eprintln!("acknowledged the rollback");
+    }
+    if !has_findings {
+        return Ok(());
+    }
+
+    if !yes {
         if unsuspended.is_some()
             && !terminal_io::ask_yes("Has each operator suspended that customer?")?
         {
@@ -279,7 +317,6 @@ fn acknowledge(verifier_args: &VerifierArgs, yes: bool) -> Result {
                 .remedy_is(status_text::HAVE_IT_SUSPENDED));
         }
 
-        let has_requests = findings.unacknowledged() > 0 || findings.cannot_tell_at.is_some();
         if has_requests
             && !terminal_io::ask_yes(
                 "Is that key revoked, or do you know who has made these requests?",
@@ -290,7 +327,6 @@ fn acknowledge(verifier_args: &VerifierArgs, yes: bool) -> Result {
         }
     }
 
-    let config = verifier_args.config()?;
     if !forgotten.is_empty() {
         call_verifier::<()>(&config, &LoginOperatorRequest::AwaitSuspension(forgotten))?;
     }

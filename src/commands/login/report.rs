@@ -367,6 +367,9 @@ pub(crate) fn print_status(
     if let Some(time) = counts.restored_at {
         println!("restored  {}", format_time(time));
     }
+    if let Some(alarm) = &counts.rollback {
+        print!("{}", format_rollback(alarm));
+    }
     if !counts.waiting_for.is_empty() {
         println!(
             "waiting   for the revocation list of {}; `dta login resume` skips this",
@@ -457,6 +460,14 @@ pub(crate) fn format_unknown_requests(findings: &DtaLogFindings) -> String {
     let alarm = key_theft_alarm(findings).map(|alarm| format!("ALARM     {alarm}\n"));
     let line = |request| format!("          {}\n", unknown_request(request));
     String::from_iter(alarm.into_iter().chain(findings.unknown.iter().map(line)))
+}
+
+pub(crate) fn format_rollback(alarm: &login::RollbackAlarm) -> String {
+    format!(
+        "ALARM     {}\n          try: {}\n",
+        status_text::rollback_alarm(alarm),
+        status_text::CHECK_LOST_CHANGES
+    )
 }
 
 /// Fails unless people can log in at this machine.

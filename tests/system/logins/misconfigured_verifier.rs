@@ -435,7 +435,7 @@ fn a_dump_is_noticed_by_a_verifier_with_an_empty_disk() {
             .as_ref()
             .unwrap()
             .log()
-            .contains("cannot detect a rollback")
+            .contains("cannot detect every rollback")
     );
     assert!(alice.is_still_in());
 

@@ -16,6 +16,7 @@ mod oidc;
 mod permit_expiry;
 mod process;
 mod refusals;
+mod rollbacks;
 mod rotation;
 mod secret_files;
 mod stolen_key;

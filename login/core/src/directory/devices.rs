@@ -41,6 +41,8 @@ pub struct LoginStoreStatistics {
     #[serde(default)]
     pub waiting_for: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback: Option<crate::RollbackAlarm>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_import: Option<super::imports::LastImport>,
 }
 
@@ -111,6 +113,7 @@ impl LoginContext<'_> {
             logouts: self.count_logouts()?,
             restored_at: self.store.restored_at()?,
             waiting_for: self.awaited_dtas()?,
+            rollback: self.store.rollback_alarm()?,
             last_import: self.last_import()?,
         })
     }

@@ -9,6 +9,7 @@ use sql::{TransactionAccess, TransactionEnd};
 use tempfile::TempPath;
 
 use super::database::{DatabaseLocation, LoginDatabase};
+use super::rollback_alarm::ROLLBACK_ALARM_ROW;
 use super::row_key::RowMacKey;
 use super::state_dir::{DATABASE_FILE, LoginStateDir, io_error_at};
 use super::{LoginStore, placeholders, schema};
@@ -75,12 +76,12 @@ impl LoginDatabase {
             store.key = Arc::new(RowMacKey::new());
         }
 
-        let alarm = Self::unacknowledged_alarm(&state_dir, settings);
+        let alarms = Self::unacknowledged_alarms(&state_dir, settings).unwrap_or_default();
         store.exclusively(|| {
             store.raise_generation_above(state_dir.generation_floor())?;
             store.mark_restored(settings, now)?;
             store.delete_transient_rows()?;
-            if let Some(alarm) = &alarm {
+            for alarm in &alarms {
                 store.put(alarm)?;
             }
             store.rekey_rows(&store.key, settings)
@@ -110,12 +111,12 @@ impl LoginDatabase {
         })
     }
 
-    /// What the `login.db` that a restore replaces has found in the D-TAs' logs, if that is an open alarm. A database that
-    /// is damaged or has other keys gives none.
-    fn unacknowledged_alarm(
+    /// The rows with the open alarms of the `login.db` that a restore replaces. A database that is damaged or has other
+    /// keys gives none.
+    fn unacknowledged_alarms(
         state_dir: &LoginStateDir,
         settings: &LoginSettings,
-    ) -> Option<InstanceValue> {
+    ) -> Option<Vec<InstanceValue>> {
         if state_dir.is_empty() {
             return None;
         }
@@ -124,9 +125,19 @@ impl LoginDatabase {
         replaced.verify_sqlite_schema().ok()?;
         replaced.load_row_key(settings).ok()?;
 
-        let findings: DtaLogFindings = replaced.instance_value(LOG_COMPARISON_ROW).ok()??;
-        let row = replaced.select_one_by("name", &LOG_COMPARISON_ROW).ok()?;
-        row.filter(|_| findings.unacknowledged() > 0 || !findings.unsuspended.is_empty())
+        let findings: DtaLogFindings = replaced
+            .instance_value(LOG_COMPARISON_ROW)
+            .ok()?
+            .unwrap_or_default();
+        let mut names = vec![ROLLBACK_ALARM_ROW];
+        if findings.unacknowledged() > 0 || !findings.unsuspended.is_empty() {
+            names.push(LOG_COMPARISON_ROW);
+        }
+
+        let rows = names
+            .iter()
+            .filter_map(|name| replaced.select_one_by("name", name).ok()?);
+        Some(rows.collect())
     }
 }
 

@@ -49,7 +49,7 @@ pub enum DatabaseStartupState {
     /// server's files.
     WithoutAnchor,
     Version1,
-    /// A backup, or another older copy. Its invitations and sessions have ended.
+    /// A backup, or another older copy. Its invitations and sessions have ended, and the alarm is raised.
     OlderCopy,
 }
 
@@ -65,6 +65,8 @@ pub struct LoginDatabase {
     is_renewing: AtomicBool,
     /// The last era of PostgreSQL in which the database was found not to have been rolled back.
     verified_era: Mutex<Option<DatabaseEra>>,
+    /// The era of PostgreSQL in which this process last left a mark.
+    pub(super) marked_era: Mutex<Option<DatabaseEra>>,
     /// A row was forged, so the next check reads them all.
     pub(super) needs_full_check: AtomicBool,
     /// The schema in PostgreSQL was not ours when it was last examined.
@@ -76,16 +78,18 @@ pub struct LoginDatabase {
 
 impl LoginDatabase {
     /// Opens the database. It is created only if neither the directory nor the caller knows of an earlier one.
+    /// `verifier` is the name in this machine's heartbeats.
     pub fn open(
         location: DatabaseLocation<'_>,
         settings: &LoginSettings,
         now: Seconds,
         history: StateDirHistory,
+        verifier: &str,
     ) -> Result<(Self, DatabaseStartupState)> {
         let state_dir = LoginStateDir::open(location.directory)?;
         let (mut database, found) = match location.server {
             None => Self::open_file(state_dir, settings, now, history),
-            Some(server) => Self::open_postgres(state_dir, server, settings, history),
+            Some(server) => Self::open_postgres(state_dir, server, settings, history, verifier),
         }?;
 
         database.refunds = Arc::new(RefundQueue::load(location.directory));
@@ -129,7 +133,7 @@ impl LoginDatabase {
     /// Once a minute, and after a failure: checks that the database is ours and takes a write. Returns whether it was an
     /// older copy, which it then treats as restored.
     pub fn check(&self, settings: &LoginSettings) -> Result<bool> {
-        let was_older = self.is_shared() && self.upgrade_and_detect_rollback(settings)?;
+        let was_older = self.is_shared() && self.upgrade_and_detect_rollback(settings, None)?;
         let store = self.store(settings)?;
         if self.needs_full_check.load(Ordering::Relaxed) {
             store.verify_all_rows()?;
@@ -140,6 +144,12 @@ impl LoginDatabase {
             false => store.run("UPDATE meta SET generation = generation", &[])?,
         }
         Ok(was_older)
+    }
+
+    /// Whether a decision has found a new era of PostgreSQL since the last [`Self::check`].
+    pub fn is_in_unmarked_era(&self) -> bool {
+        let era = lock(&self.key).0;
+        self.is_shared() && *lock(&self.marked_era) != Some(era)
     }
 
     /// Moves the write-ahead log into `login.db`, so that the file is complete without it.
@@ -194,6 +204,7 @@ impl LoginDatabase {
             key: Mutex::new((DatabaseEra(random()), Arc::new(RowMacKey::new()))),
             is_renewing: AtomicBool::default(),
             verified_era: Mutex::default(),
+            marked_era: Mutex::default(),
             needs_full_check: AtomicBool::default(),
             has_foreign_schema: AtomicBool::default(),
             refunds: Arc::default(),

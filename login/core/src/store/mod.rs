@@ -13,6 +13,7 @@
 //! | `database`, `state_dir`, `pin_attempt_refunds` | what a verifier keeps while it runs |
 //! | `sqlite_file`, `schema`, `upgrade` | opening `login.db` |
 //! | `postgres`, `postgres_catalogue`, `rollback_marks` | opening PostgreSQL, and noticing that it has gone back |
+//! | `rollback_alarm` | what follows when either database has gone back |
 //! | `event_log` | the events as lines of JSON, for a SIEM |
 //! | `backup` | backup and restore |
 
@@ -32,6 +33,7 @@ mod pending_requests;
 mod pin_attempt_refunds;
 mod postgres;
 mod postgres_catalogue;
+mod rollback_alarm;
 mod rollback_marks;
 mod row_key;
 mod schema;
@@ -60,6 +62,7 @@ pub(crate) use self::pending_requests::PendingRequestQuota;
 pub(crate) use self::pin_attempt_refunds::{PinAttemptRefund, RefundGuard};
 pub use self::postgres::PostgresDurability;
 pub use self::postgres_catalogue::ConnectionLimit;
+pub use self::rollback_alarm::RollbackAlarm;
 use self::row_key::RowMacKey;
 use crate::error::TOO_LATE;
 use crate::ids::{DatabaseEra, PageEpoch, UserId};

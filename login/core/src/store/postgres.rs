@@ -46,6 +46,7 @@ impl LoginDatabase {
         server: &PostgresConnectOptions,
         settings: &LoginSettings,
         history: StateDirHistory,
+        verifier: &str,
     ) -> Result<(Self, DatabaseStartupState)> {
         let mut database = Self::from_postgres(server);
         let mut found = DatabaseStartupState::Unchanged;
@@ -71,7 +72,7 @@ impl LoginDatabase {
 
         state_dir.create_anchor(state_dir.generation_floor())?;
         database.state_dir = Some(Arc::new(state_dir));
-        if database.upgrade_and_detect_rollback(settings)? {
+        if database.upgrade_and_detect_rollback(settings, Some(verifier))? {
             found = DatabaseStartupState::OlderCopy;
         }
 
@@ -110,20 +111,28 @@ impl LoginDatabase {
     }
 
     /// Brings the tables to today's version. If the database was rolled back, treats it as restored, and returns
-    /// `true`. Of several verifiers that notice, only the first does.
-    pub(super) fn upgrade_and_detect_rollback(&self, settings: &LoginSettings) -> Result<bool> {
+    /// `true`. Of several verifiers that notice, only the first does. `starting` is the name of a verifier that has not
+    /// been running, and so may have missed what the database has lost.
+    pub(super) fn upgrade_and_detect_rollback(
+        &self,
+        settings: &LoginSettings,
+        starting: Option<&str>,
+    ) -> Result<bool> {
         let anchored = self.state_dir().generation();
         let mut store = self.unchecked_store()?;
         let head = store.postgres_head()?;
         store.adopt_head(head, settings)?;
+        store.event_log = settings.event_log;
 
         let caught_up = store.upgrade_postgres().and_then(|()| {
-            if !store.was_rolled_back(anchored)? {
+            let is_older = store.was_rolled_back(anchored)?
+                || starting.map_or(Ok(false), |name| store.lacks_witness(name, anchored))?;
+            if !is_older {
                 return Ok(false);
             }
             store.verify_all_rows()?;
             store.exclusively(|| {
-                store.mark_restored(settings, head.now)?;
+                store.mark_rolled_back(settings, head.now, store.lost_since(anchored)?)?;
                 store.forget_marks()?;
                 store.begin_era()?;
                 store.leap_generation(anchored).map(|()| true)

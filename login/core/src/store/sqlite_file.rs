@@ -78,6 +78,7 @@ impl LoginDatabase {
             ));
         };
 
+        store.event_log = settings.event_log;
         store.exclusively(|| {
             store.upgrade(version, settings, now)?;
             if version == 1 {
@@ -86,7 +87,7 @@ impl LoginDatabase {
                 store.verify_all_rows()?;
             }
             if found == DatabaseStartupState::OlderCopy {
-                store.mark_restored(settings, now)?;
+                store.mark_rolled_back(settings, now, store.last_used_at()?)?;
             }
             store.raise_generation_above(state_dir.generation_floor())?;
             store.deregister_all_verifiers(now)

@@ -142,6 +142,7 @@ impl LoginFixture {
             &self.settings,
             self.now.get(),
             past,
+            "one",
         )
     }
 
@@ -504,7 +505,7 @@ impl LoginFixture {
             ..self.database_location()
         };
         let (database, found) =
-            LoginDatabase::open(place, &self.settings, 0, StateDirHistory::None).unwrap();
+            LoginDatabase::open(place, &self.settings, 0, StateDirHistory::None, "two").unwrap();
         assert_eq!(found, DatabaseStartupState::WithoutAnchor);
         (database, directory)
     }

@@ -72,6 +72,8 @@ fn however_an_older_database_comes_back_its_invitations_and_sessions_end() {
                 && fixture.userinfo(&token).is_err()
         );
         assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::Unchanged);
+        let alarm = fixture.login().statistics().unwrap().rollback;
+        assert_eq!(alarm.is_some(), way != "command", "{way}");
         for (listing, awaited) in [
             (RevocationListExtent::Partial, &["one"][..]),
             (RevocationListExtent::Complete(crate::Seconds::MAX), &[]),
@@ -84,6 +86,35 @@ fn however_an_older_database_comes_back_its_invitations_and_sessions_end() {
         }
         fixture.sign_in(&phone);
     }
+}
+
+#[test]
+fn the_rollback_alarm_outlasts_a_restore_and_only_the_one_shown_is_acknowledged() {
+    let mut fixture = LoginFixture::on_sqlite();
+    let alarm = |fixture: &LoginFixture| fixture.login().statistics().unwrap().rollback;
+    fixture.user("ann");
+    let used_at = fixture.now.get();
+    let first_night = fixture.backup();
+    fixture.advance_clock(DAY);
+    fixture.load_dump(&first_night);
+    fixture.restart().unwrap();
+    let first = alarm(&fixture).unwrap();
+    assert_eq!(first.lost_since, Some(used_at));
+
+    // A second rollback does not hide how far back the first one went.
+    let second_night = fixture.backup();
+    fixture.advance_clock(DAY);
+    fixture.load_dump(&second_night);
+    fixture.restart().unwrap();
+    let second = alarm(&fixture).unwrap();
+    assert_eq!(second.lost_since, Some(used_at));
+    assert_error_contains(fixture.login().acknowledge_rollback(first), "has changed");
+
+    fixture.restore(&first_night, BackupTrust::Macs).unwrap();
+    fixture.restart().unwrap();
+    assert_eq!(alarm(&fixture), Some(second));
+    fixture.login().acknowledge_rollback(second).unwrap();
+    assert_eq!(alarm(&fixture), None);
 }
 
 #[test]

@@ -26,8 +26,8 @@ use super::state::{now, own_name};
 pub const SEEN_DIR: &str = "seen";
 /// Beside `verifier.toml`: names the directory that has had a database with MACs. It tells a lost `state_dir` from a new one.
 const SET_UP_MARKER: &str = "database-made";
-const OLDER_COPY: &str = "the database is a backup or an older copy: its invitations and sessions were ended, and the verifier is waiting \
-    for every D-TA's revocations";
+const OLDER_COPY: &str = "the database is a backup or an older copy, or may be one: its invitations and sessions were ended, and the \
+    verifier is waiting for every D-TA's revocations. `dta status` shows the alarm, and what to check";
 
 /// `path` is that of `verifier.toml`.
 pub(super) fn open(loaded: &LoadedVerifierConfig, path: &Path) -> Result<LoginDatabase> {
@@ -44,6 +44,7 @@ pub(super) fn open(loaded: &LoadedVerifierConfig, path: &Path) -> Result<LoginDa
         &loaded.settings,
         now(),
         state_dir_history(directory, path),
+        &own_name(loaded),
     )
     .map_err(add_remedy)?;
     // Under the package's unit this fails, since /etc is read-only there. `dta setup` can write it.
@@ -56,7 +57,7 @@ pub(super) fn open(loaded: &LoadedVerifierConfig, path: &Path) -> Result<LoginDa
         ),
         DatabaseStartupState::WithoutAnchor => tracing::warn!(
             "`state_dir` has no anchor file. The database was not loaded from a dump, but this verifier cannot \
-             detect a rollback to an older snapshot or base backup of the server"
+             detect every rollback to an older snapshot or base backup of the server"
         ),
         DatabaseStartupState::Version1 => tracing::warn!(
             "upgraded login.db from version 1, trusting its rows; this should happen once, at the upgrade"
@@ -96,8 +97,13 @@ pub(super) fn record_own_request(path: &Path, note: base::Hash) -> Result {
     let location = prepare_location(&loaded)?;
     let _owner = ownership_guards(&loaded.config.state_dir);
     let run = || {
-        let (database, _) =
-            LoginDatabase::open(location, &loaded.settings, now(), StateDirHistory::SetUp)?;
+        let (database, _) = LoginDatabase::open(
+            location,
+            &loaded.settings,
+            now(),
+            StateDirHistory::SetUp,
+            &own_name(&loaded),
+        )?;
         LoginContext::new(&database, &loaded.settings, "")?.record_own_request(note)
     };
     run().map_err(add_remedy)
@@ -122,8 +128,14 @@ pub fn set_up(path: &Path, joins: bool) -> Result {
         } else {
             StateDirHistory::None
         };
-        let (database, found) =
-            LoginDatabase::open(location, &loaded.settings, now(), history).map_err(add_remedy)?;
+        let (database, found) = LoginDatabase::open(
+            location,
+            &loaded.settings,
+            now(),
+            history,
+            &own_name(&loaded),
+        )
+        .map_err(add_remedy)?;
         if matches!(found, DatabaseStartupState::Created) {
             let login = LoginContext::new(&database, &loaded.settings, "").map_err(add_remedy)?;
             login.require_private_files().map_err(add_remedy)?;
@@ -177,8 +189,13 @@ fn with_apps<T>(
     let origin = event_origin(Some(&operator), &own_name(loaded));
 
     let run = || {
-        let (database, found) =
-            LoginDatabase::open(location, &loaded.settings, now(), StateDirHistory::SetUp)?;
+        let (database, found) = LoginDatabase::open(
+            location,
+            &loaded.settings,
+            now(),
+            StateDirHistory::SetUp,
+            &own_name(loaded),
+        )?;
         if found == DatabaseStartupState::OlderCopy {
             warn(OLDER_COPY);
         }

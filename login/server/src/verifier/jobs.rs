@@ -23,6 +23,7 @@ pub(super) fn start(verifier: &Arc<VerifierServer>) {
     ));
     tokio::spawn(repeat(Arc::clone(verifier), "import", sweep));
     tokio::spawn(super::dta_logs::check_all(Arc::clone(verifier)));
+    tokio::spawn(mark_new_eras(Arc::clone(verifier)));
     tokio::spawn(enforce_app_groups(Arc::clone(verifier)));
     tokio::spawn(apply_pending_refunds(Arc::clone(verifier)));
 }
@@ -47,6 +48,16 @@ async fn prefetch_permits(verifier: Arc<VerifierServer>) {
             }
         }
         wait_for_next_round(&mut wake, is_known).await;
+    }
+}
+
+/// After a restart of PostgreSQL, a starting verifier waits only a few seconds for a running one to vouch for the database.
+async fn mark_new_eras(verifier: Arc<VerifierServer>) {
+    while verifier.database.is_shared() {
+        if verifier.database.is_in_unmarked_era() {
+            let _logged = verifier.context("").check_and_report();
+        }
+        sleep(MIN_INTERVAL).await;
     }
 }
 

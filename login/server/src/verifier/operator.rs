@@ -55,6 +55,8 @@ pub enum LoginOperatorRequest {
     },
     /// Ends the alarm for the unknown requests up to this number.
     Acknowledge(u64),
+    /// Ends the alarm about this rollback. Returns nothing.
+    AcknowledgeRollback(login::RollbackAlarm),
     /// Notes a request that a command is about to make with a `customer.toml` in this directory. Returns nothing.
     Note {
         note: Hash,
@@ -324,6 +326,10 @@ pub(super) async fn execute(
         LoginOperatorRequest::Acknowledge(last) => {
             context.run_blocking(|login| login.acknowledge(last))?;
             LoginOperatorResponse::Status(context.status().await?)
+        }
+        LoginOperatorRequest::AcknowledgeRollback(shown) => {
+            context.run_blocking(|login| login.acknowledge_rollback(shown))?;
+            LoginOperatorResponse::Nothing
         }
         LoginOperatorRequest::Note { note, directory } => {
             if !context.loaded.config.has_customer_in(&directory) {

@@ -578,6 +578,12 @@ impl MonitoredProcess for VerifierServer {
             counts.devices_to_move,
         );
 
+        scrape.gauge(
+            "dta_login_rolled_back",
+            "Whether the database was rolled back, and no operator has acknowledged that.",
+            counts.rollback.is_some(),
+        );
+
         let last_import = counts.last_import.as_ref();
         scrape.gauge(
             "dta_login_import_failed",

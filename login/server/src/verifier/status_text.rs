@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use login::PostgresDurability;
 use login::cluster_members::ClusterMember;
 use login::dta_logs::{DtaLogFindings, UnknownDtaRequest};
 use login::email::format_time;
 use login::imports::LastImport;
+use login::{PostgresDurability, RollbackAlarm};
 
 use super::{DtaCustomerAccount, VerifierStatus};
 
@@ -64,6 +64,19 @@ pub fn key_theft_alarm(findings: &DtaLogFindings) -> Option<String> {
     Some(format!(
         "somebody else has used the login service's signing key{keys} for {count} {requests}"
     ))
+}
+
+/// The remedy for [`rollback_alarm`].
+pub const CHECK_LOST_CHANGES: &str = "repeat what was done since then: disable or remove users who have left, take away groups \
+    (above all the administrators'), revoke devices that were replaced or locked, and check `dta app list`. Find out who has \
+    put the database back. Then run `dta login acknowledge`";
+
+pub fn rollback_alarm(alarm: &RollbackAlarm) -> String {
+    format!(
+        "the database was rolled back, or may have been (noticed at {}): {}",
+        format_time(alarm.detected_at),
+        alarm.describe_loss()
+    )
 }
 
 pub fn unknown_request(

@@ -1,0 +1,290 @@
+//! An older database is put back, in each deployment. The verifier raises the alarm, and an ordinary restart raises none.
+
+use std::fs;
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use sql::harness::TestPostgresCluster;
+
+use super::machines::phone;
+use crate::common::login_instance::{DATABASE, LoginInstance};
+use crate::common::login_machine::{LoginMachine, await_health};
+use crate::common::phone::SimulatedPhone;
+use crate::common::portal_client::TestPortalClient;
+use crate::common::process::wait_for;
+
+/// Something that happens to a deployment. "One" is its first machine, and "two" its second.
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    StartOne,
+    StopOne,
+    KillOne,
+    StartTwo,
+    StopTwo,
+    KillTwo,
+    /// Two's `state_dir` is lost, as a pod's is.
+    WipeTwo,
+    /// Copies `login.db` and its anchor, or takes a base backup.
+    Copy,
+    /// `dta backup`.
+    BackUp,
+    /// The change that a rollback loses: one adds a user, and leaves a mark.
+    Change,
+    PutBack,
+    PutBackWithAnchor,
+    PutBackBackup,
+    /// `dta restore` of the backup, or of the `login.db` that is in place.
+    RestoreBackup,
+    RestoreInPlace,
+    ShutDownServer,
+    /// Starts PostgreSQL. If it is running, it crashes first.
+    StartServer,
+    /// Makes all heartbeats ten minutes older.
+    TimePasses,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Outcome {
+    /// Everybody is signed out, and the alarm is raised.
+    Alarm,
+    /// Everybody is signed out. The operator has asked for it, so there is no alarm.
+    Restored,
+    /// Nobody is signed out, and there is no alarm.
+    Quiet,
+}
+
+use Outcome::{Alarm, Quiet, Restored};
+use Step::*;
+
+#[test]
+fn a_rollback_of_sqlite_raises_the_alarm() {
+    let instance = LoginInstance::prepare("https").with_postgres(false);
+    #[rustfmt::skip]
+    Deployment::new(instance).run_cases(&[
+        ("a restart", &[StopOne, StartOne, KillOne, StartOne], Quiet),
+        ("an older file", &[StopOne, Copy, StartOne, Change, StopOne, PutBack, StartOne], Alarm),
+        ("a backup by hand, after a kill", &[BackUp, Change, KillOne, PutBackBackup, StartOne], Alarm),
+        ("dta restore", &[BackUp, Change, StopOne, RestoreBackup, StartOne], Restored),
+        ("limit: the whole directory", &[StopOne, Copy, StartOne, Change, StopOne, PutBackWithAnchor, StartOne], Quiet),
+        ("the whole directory, and dta restore",
+            &[StopOne, Copy, StartOne, Change, StopOne, PutBackWithAnchor, RestoreInPlace, StartOne], Restored),
+    ]);
+}
+
+#[test]
+fn a_rollback_of_postgres_raises_the_alarm_on_one_machine_and_on_a_spare() {
+    let instance = LoginInstance::prepare("https").with_postgres(true);
+    let mut deployment = Deployment::new(instance);
+    #[rustfmt::skip]
+    deployment.run_cases(&[
+        ("a crash of the server", &[StartServer], Quiet),
+        ("a power cut", &[KillOne, StartServer, TimePasses, StartOne], Quiet),
+        ("under the running verifier", &[Copy, Change, PutBack], Alarm),
+        ("under the stopped verifier", &[Copy, Change, StopOne, PutBack, StartOne], Alarm),
+        ("dta restore", &[BackUp, Change, StopOne, RestoreBackup, StartOne], Restored),
+    ]);
+
+    deployment.two = Some(LoginMachine::join(&deployment.instance, "two"));
+    #[rustfmt::skip]
+    deployment.run_cases(&[
+        ("all restart, but not the server", &[StopTwo, KillOne, StartTwo, StartOne], Quiet),
+        ("all restart in order", &[StopTwo, StopOne, StartServer, TimePasses, StartTwo, StartOne], Quiet),
+        ("the server stops between the machines",
+            &[StopTwo, ShutDownServer, KillOne, StartServer, TimePasses, StartTwo, StartOne], Quiet),
+        ("a power cut of all", &[KillTwo, KillOne, StartServer, TimePasses, StartTwo, StartOne], Quiet),
+        ("a new pod in a fail-over", &[KillTwo, WipeTwo, KillOne, StartServer, StartTwo, StartOne], Quiet),
+        ("a cold spare", &[StopTwo, Copy, Change, KillOne, PutBack, StartTwo], Alarm),
+        ("a new pod", &[StopTwo, WipeTwo, Copy, Change, KillOne, PutBack, TimePasses, StartTwo], Alarm),
+        ("a cold spare, and a copy from while all were stopped",
+            &[StopTwo, TimePasses, StartOne, StopOne, Copy, StartOne, Change, KillOne, PutBack, StartTwo], Alarm),
+        ("limit: a copy from just after all had stopped",
+            &[StopTwo, StopOne, Copy, StartOne, Change, KillOne, PutBack, StartTwo], Quiet),
+        ("the machine that saw more returns", &[StartOne], Alarm),
+    ]);
+}
+
+struct Deployment {
+    instance: LoginInstance,
+    two: Option<LoginMachine>,
+    phone: SimulatedPhone,
+    base_backup: Option<TestPostgresCluster>,
+    /// Makes the names of users and files unique.
+    case_number: u32,
+    /// When the last [`Step::Change`] was made.
+    changed_at: i64,
+}
+
+impl Deployment {
+    fn new(instance: LoginInstance) -> Self {
+        let instance = instance.running();
+        await_health(&instance, instance.port, 200);
+        Self {
+            phone: phone(&instance, "alice"),
+            instance,
+            two: None,
+            base_backup: None,
+            case_number: 0,
+            changed_at: 0,
+        }
+    }
+
+    fn run_cases(&mut self, cases: &[(&str, &[Step], Outcome)]) {
+        for (case, steps, expected) in cases {
+            self.case_number += 1;
+            let mut browser = TestPortalClient::at(&self.instance, self.serving_port());
+            self.phone.sign_in(&mut browser, None).unwrap();
+            for step in *steps {
+                self.take(*step);
+            }
+
+            await_health(&self.instance, self.serving_port(), 200);
+            let alarm = self.status()["rollback"].take();
+            let outcome = match (browser.is_signed_in(), alarm.is_null()) {
+                (true, true) => Quiet,
+                (false, true) => Restored,
+                (false, false) => Alarm,
+                (true, false) => panic!("{case}: a session has outlived the rollback"),
+            };
+            assert_eq!(outcome, *expected, "{case}");
+
+            if outcome == Alarm {
+                let lost_since = alarm["lost_since"].as_i64().unwrap();
+                let plausible = self.changed_at - 3_600..=self.changed_at;
+                assert!(plausible.contains(&lost_since), "{case}: {alarm}");
+                self.check_and_acknowledge(&alarm);
+            }
+        }
+    }
+
+    /// The alarm shows everywhere, survives a restart, and ends only when it is acknowledged.
+    fn check_and_acknowledge(&mut self, alarm: &Value) {
+        self.take(StartOne);
+        await_health(&self.instance, self.instance.port, 200);
+        assert_eq!(&self.status()["rollback"], alarm);
+
+        let instance = &self.instance;
+        let gauge = |value: u8| {
+            let line = format!("\ndta_login_rolled_back{{role=\"verifier\"}} {value}\n");
+            instance.monitor_replies("/metrics")[0].contains(&line)
+        };
+        for command in ["status login --root .", "doctor --root ."] {
+            let output = instance.run(command);
+            let words = Vec::from_iter(output.stdout.split_whitespace()).join(" ");
+            assert!(
+                output.code == 1
+                    && words.contains("may be lost")
+                    && words.contains("dta login acknowledge"),
+                "{command}: {words}"
+            );
+        }
+        let events = instance.json("user events");
+        let is_its_event =
+            |event: &Value| event["what"] == "rolled-back" && event["at"] == alarm["detected_at"];
+        assert!(
+            events.as_array().unwrap().iter().any(is_its_event),
+            "{events}"
+        );
+
+        assert_ne!(instance.run("login acknowledge").code, 0);
+        assert!(gauge(1));
+        assert_eq!(&instance.json("login acknowledge --yes")["rollback"], alarm);
+        assert!(gauge(0));
+        instance.run("status login --root .").ok();
+        if let Some(two) = &self.two {
+            assert!(!two.run(instance, "user status").ok().contains("ALARM"));
+        }
+    }
+
+    fn take(&mut self, step: Step) {
+        let instance = &mut self.instance;
+        let backup = format!("backup-{}.db", self.case_number);
+        let anchor = instance.path(DATABASE).with_file_name("login.anchor");
+        let copy = |from, to| assert!(fs::copy(from, to).unwrap() > 0);
+
+        match step {
+            StartOne => instance.start_verifier(),
+            StopOne => assert_eq!(instance.verifier.take().unwrap().terminate(), 0),
+            KillOne => instance.verifier = None,
+            StartTwo => self.two.as_mut().unwrap().start(instance),
+            StopTwo => {
+                let verifier = self.two.as_mut().unwrap().servers[0].take();
+                assert_eq!(verifier.unwrap().terminate(), 0);
+            }
+            KillTwo => self.two.as_mut().unwrap().servers[0] = None,
+            WipeTwo => {
+                fs::remove_dir_all(instance.path("two").join(DATABASE).with_file_name("")).unwrap();
+            }
+            Copy if instance.postgres.is_some() => {
+                self.base_backup = Some(instance.cluster().create_standby(5432));
+            }
+            Copy => {
+                copy(instance.path(DATABASE), instance.path("copy.db"));
+                copy(anchor, instance.path("copy.anchor"));
+            }
+            BackUp => drop(
+                instance
+                    .run(&format!("backup login --root . --out {backup}"))
+                    .ok(),
+            ),
+            Change => {
+                self.changed_at = login_server::verifier::now();
+                instance
+                    .run(&format!("user add user{}", self.case_number))
+                    .ok();
+                // On PostgreSQL the status leaves a mark, as each minute does.
+                instance.run("user status");
+            }
+            PutBack if instance.postgres.is_some() => {
+                let cluster = instance.postgres.as_mut().unwrap();
+                let old = self.base_backup.take().unwrap();
+                cluster.stop();
+                fs::remove_dir_all(cluster.path("data")).unwrap();
+                fs::remove_file(old.path("data/standby.signal")).unwrap();
+                fs::rename(old.path("data"), cluster.path("data")).unwrap();
+                // The copy must listen at this cluster's socket.
+                cluster.configure("");
+                cluster.start(&[]);
+            }
+            PutBack => copy(instance.path("copy.db"), instance.path(DATABASE)),
+            PutBackWithAnchor => {
+                copy(instance.path("copy.db"), instance.path(DATABASE));
+                copy(instance.path("copy.anchor"), anchor);
+            }
+            PutBackBackup => copy(instance.path(&backup), instance.path(DATABASE)),
+            RestoreBackup => {
+                instance.empty_postgres();
+                instance.run(&format!("user restore {backup}")).ok();
+            }
+            RestoreInPlace => drop(instance.run(&format!("user restore {DATABASE}")).ok()),
+            ShutDownServer => {
+                let cluster = instance.cluster();
+                let postmaster = Pid::from_raw(cluster.postmaster().cast_signed()).unwrap();
+                kill_process(postmaster, Signal::INT).unwrap();
+                wait_for("the shutdown", || {
+                    !cluster.path("data/postmaster.pid").exists()
+                });
+            }
+            StartServer => instance.postgres.as_mut().unwrap().start(&[]),
+            TimePasses => {
+                let sql = "UPDATE verifier SET seen_at = seen_at - 600";
+                instance.cluster().sql("login", sql);
+            }
+        }
+    }
+
+    /// The second machine is asked if there is one, because the first may be lost.
+    fn serving_port(&self) -> u16 {
+        match &self.two {
+            Some(two) => two.port,
+            None => self.instance.port,
+        }
+    }
+
+    fn status(&self) -> Value {
+        let output = match &self.two {
+            Some(two) => two.run(&self.instance, "user status --json"),
+            None => self.instance.run("user status --json"),
+        };
+        output.stdout.parse().unwrap()
+    }
+}
