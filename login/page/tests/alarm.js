@@ -1,4 +1,4 @@
-// A thief has used the login service's signing key. Ada administers, and Hana is of the help desk.
+// A thief has used the login service's signing key, and the database was rolled back. Ada administers, and Hana is of the help desk.
 import assert from 'node:assert/strict';
 import { DESK, member, stopClock } from './desk.js';
 import { browser, click, dta, sees } from './stage.js';
@@ -7,6 +7,7 @@ const ALARM = "somebody else has used the login service's signing key";
 const hana = await member('hana', 'desk');
 await hana.goto(DESK);
 await sees(hana, ALARM);
+await sees(hana, 'the database was rolled back');
 assert.equal(await hana.getByRole('button', { name: 'Acknowledge' }).count(), 0);
 
 const ada = await member('ada', 'root');

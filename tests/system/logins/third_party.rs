@@ -6,6 +6,7 @@ use std::process::Command;
 use super::rotation;
 use crate::common::clock::{FakeClock, MonotonicMode};
 use crate::common::login_instance::{ETC, LoginInstance};
+use crate::common::process::wait_for;
 use crate::common::process::{CommandOutput, ServerProcess, chromium, dta, free_port};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -172,12 +173,17 @@ fn with_a_clock(name: &str, keys: impl FnOnce(&LoginInstance) -> String) {
     let mut instance = instance.running();
     instance.configure("verifier", &keys(&instance));
     instance.start_verifier();
+    if name == "alarm" {
+        super::stolen_key::use_stolen_key(&instance);
+        // An anchor that is ahead of the database raises the other alarm.
+        instance.verifier = None;
+        instance.write("var/lib/dta-login/login/login.anchor", "9000000000000\n0\n");
+        instance.start_verifier();
+        wait_for("the lists", || instance.run("user status").code == 0);
+    }
     // Nothing else goes by that clock.
     instance.clock = None;
     instance.start_portal();
-    if name == "alarm" {
-        super::stolen_key::use_stolen_key(&instance);
-    }
     in_a_browser(&instance, name);
 }
 
