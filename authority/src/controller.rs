@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 use std::time::{Duration, Instant};
 
-use audit::{AuditEvent, AuditLog, Clock, OperatorIdentity, SystemClock};
+use audit::{AuditEvent, AuditLog, Clock, LogState, OperatorIdentity, SystemClock};
+use base::error::error_chain;
 use base::sync::lock;
 use base::time::unix_seconds;
 use operator_protocol::operator::{
-    ClockConfirmReply, ManifestChainReply, NotIssuingReason, OperatorOp, OperatorReplyBody,
-    StatusReport,
+    AuthorityCondition, ClockConfirmReply, ManifestChainReply, NotIssuingReason, OperatorOp,
+    OperatorReplyBody, StatusReport,
 };
 use quorum::Timestamp;
 use server_support::proxy_link::{RegistrySnapshot, SnapshotSigningKey};
@@ -23,6 +24,7 @@ use wire::{Problem, ProblemType};
 
 use crate::change::OpenChange;
 use crate::change::plan_tracker::PlanTracker;
+use crate::conditions::ConditionSource;
 use crate::hsm::checkpointer::Checkpointer;
 use crate::hsm::node::ThisNode;
 use crate::hsm::other_hsms::OtherHsms;
@@ -60,6 +62,8 @@ pub(crate) struct ControllerComponents {
     pub(crate) public_authority: String,
     pub(crate) session_lifetime: Mutex<Duration>,
     pub(crate) digests: Mutex<ProcessDigests>,
+    /// What has happened while the log took no entries. See [`Controller::log_or_defer`].
+    pub(crate) deferred: Mutex<UnloggedEvents>,
 }
 
 /// How long an operator waits for a change to reach the proxies, so that the very next request sees it.
@@ -168,8 +172,13 @@ impl Controller {
                 OperationEffect::Grants | OperationEffect::WaivesDestruction => {
                     checkpointer.ensure_log_signed_after_success()?
                 }
-                // The backup itself is good even if this fails. After a crash, a split would then ask for a new one.
-                OperationEffect::BacksUp => drop(checkpointer.ensure_log_signed()),
+                OperationEffect::BacksUp => {
+                    #[expect(
+                        clippy::let_underscore_must_use,
+                        reason = "the backup is good without a checkpoint; after a crash, a split asks for a new one"
+                    )]
+                    let _ = checkpointer.ensure_log_signed();
+                }
                 OperationEffect::Restricts if !has_changed => checkpointer.after_restriction(),
                 OperationEffect::Restricts | OperationEffect::Other => {}
             }
@@ -183,12 +192,19 @@ impl Controller {
 
         if waits_for_proxies {
             // The controller stays free during this wait.
-            let number = self.shared.snapshots.borrow().number;
-            if !self.shared.acks.wait(number, PROXY_ACK_TIMEOUT) {
-                tracing::warn!("a proxy has not acknowledged the change yet");
-            }
+            self.wait_for_proxies(PROXY_ACK_TIMEOUT);
         }
         Ok(done)
+    }
+
+    /// Only the proxies enforce a customer's address ranges, so one that lags behind is a degraded condition.
+    fn wait_for_proxies(&self, timeout: Duration) {
+        let number = self.shared.snapshots.borrow().number;
+        let is_behind = !self.shared.acks.wait(number, timeout);
+        self.shared.status.conditions.record(
+            ConditionSource::ProxyAcks,
+            is_behind.then_some(AuthorityCondition::ProxyBehind),
+        );
     }
 
     fn dispatch(
@@ -298,7 +314,12 @@ impl Controller {
     /// Publishes the health of the database, and refuses to work on one that the next start would not find.
     pub(crate) fn check_files(&self, controller: &mut ControllerState) -> Result<(), Problem> {
         let status = &self.shared.status;
-        status.record_state_damage(controller.state.damage());
+        let damage = controller.state.damage();
+        status.conditions.record(
+            ConditionSource::StateCheck,
+            damage.map(|found| AuthorityCondition::StateDamaged { found }),
+        );
+
         let displaced = controller.state.displaced_file();
         status.record_state_displaced(displaced.is_some());
         let Some(file) = displaced else { return Ok(()) };
@@ -334,6 +355,7 @@ impl Controller {
             tracing::warn!(%problem, "the last change is not logged yet");
         }
         self.tick_drills(&mut controller);
+        self.retry_failed_steps(&mut controller);
 
         let due = |time: &Instant| *time <= Instant::now();
         // An HSM that was removed while unreachable still has keys that must be destroyed.
@@ -351,11 +373,32 @@ impl Controller {
         }
     }
 
+    /// Repeats the protective steps whose failure has refused nothing.
+    fn retry_failed_steps(&self, controller: &mut ControllerState) {
+        let conditions = &self.shared.status.conditions;
+        if conditions.is_degraded(ConditionSource::ProxyAcks) {
+            self.wait_for_proxies(Duration::ZERO);
+        }
+
+        let failure = controller.state.wipe_old_pages().err();
+        conditions.record(
+            ConditionSource::PageWipe,
+            failure.map(|error| AuthorityCondition::OldPagesKept {
+                reason: error_chain(&error),
+            }),
+        );
+
+        if self.shared.log.state() == LogState::Good {
+            self.log_deferred();
+        }
+    }
+
     /// Wipes everything and closes the controller at shutdown.
     pub(crate) fn close(&self) {
         let mut controller = self.acquire();
         self.seal(&mut controller, "stop", None);
         controller.phase = AuthorityPhase::Stopping;
+        self.log_deferred();
         if let Err(problem) = self.flush_unlogged(&mut controller) {
             tracing::error!(%problem, "the last change is not logged; the next start will report it");
         }
@@ -403,9 +446,7 @@ impl Controller {
         self.publish_snapshot();
         tracing::info!(reason, "sealed");
 
-        if let Err(error) = self.shared.log.append_blocking(event) {
-            tracing::error!(%error, "wiped the secrets, but could not write the audit entry");
-        }
+        self.log_or_defer(event);
         self.abort_change(controller, why);
     }
 
@@ -435,13 +476,12 @@ impl Controller {
         self.record_phase(&controller.phase);
 
         tracing::info!("the unlock session expired; wiped its shares");
-        if let Err(error) = self.shared.log.append_blocking(event) {
-            tracing::error!(%error, "could not write the end of the session to the audit log");
-        }
+        self.log_or_defer(event);
     }
 
     /// Logs an event, and waits until it is durable.
     pub(crate) fn log(&self, event: AuditEvent) -> Result<(), Problem> {
+        self.flush_deferred()?;
         let log = &self.shared.log;
         log.append_blocking(event.clone())
             .map_err(audit_unavailable)?;

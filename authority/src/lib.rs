@@ -14,7 +14,7 @@
 //! | `hsm_reclaim` | takes the tokens back from another machine |
 //! | `reload` | the settings that a SIGHUP reads again |
 //! | `status` | whether the authority issues, and why not |
-//! | `degraded` | the protections that can fail while it goes on running |
+//! | `conditions` | which protections have failed while it goes on running |
 //! | `config` | the file `authority.toml` |
 //! | `log_start` | why this log replaced an earlier one |
 //! | `problems` | turns errors into problems for operators and customers |
@@ -23,11 +23,20 @@
 //! secrets only to the state directory, and only encrypted. It may use only libraries in `crates/`, and none that
 //! reaches a terminal, a holder's key file or the login service.
 #![forbid(unsafe_code)]
+// A failure that is ignored needs a reason.
+#![cfg_attr(
+    not(test),
+    warn(
+        clippy::let_underscore_must_use,
+        clippy::unused_result_ok,
+        clippy::allow_attributes_without_reason
+    )
+)]
 
 mod change;
+mod conditions;
 mod config;
 mod controller;
-mod degraded;
 mod hsm;
 mod hsm_reclaim;
 mod issue;
@@ -145,6 +154,8 @@ async fn serve(
     };
 
     let components = assemble(&config, startup);
+    let status = components.issuer.status();
+    status.conditions.watch_config(&reloader.file);
     let metrics = AuthorityMetrics::new(
         &config,
         Arc::clone(&components.issuer),
@@ -294,6 +305,7 @@ fn assemble(config: &Config, startup: StartupState) -> AuthorityComponents {
             snapshots: sender,
             acks: Arc::clone(&acks),
             public_authority: config.public_authority.as_str().to_owned(),
+            deferred: Default::default(),
             session_lifetime: config.session_lifetime().into(),
             digests: digests.into(),
         },

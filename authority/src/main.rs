@@ -1,6 +1,15 @@
 //! The program `dta-authority`. It has the same server as `dta authority`, and nothing else, so its hash changes only when
 //! that server does. It must not embed the commit.
 #![forbid(unsafe_code)]
+// A failure that is ignored needs a reason.
+#![cfg_attr(
+    not(test),
+    warn(
+        clippy::let_underscore_must_use,
+        clippy::unused_result_ok,
+        clippy::allow_attributes_without_reason
+    )
+)]
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Write as _};
@@ -53,6 +62,10 @@ fn serve(config: &OsStr) -> Result {
 
 fn print_error(error: &Error) {
     for (label, text) in error.lines() {
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "the exit code reports the failure too"
+        )]
         let _ = writeln!(io::stderr(), "{label}{text}");
     }
 }

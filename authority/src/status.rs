@@ -22,7 +22,7 @@ use state::StateDir;
 use wire::signature::SKEW_SECONDS;
 
 use crate::change::pending_destruction::SealKeyTracker;
-use crate::degraded::DegradedCondition;
+use crate::conditions::{ConditionSource, ConditionTracker};
 use crate::hsm::other_hsms::ManifestHsm;
 use crate::hsm::ownership::HsmOwner;
 use crate::hsm::probe::{self, ExpectedHsmState, HsmProbe, ProbeOutcome};
@@ -57,8 +57,7 @@ pub(crate) struct StatusTracker {
     keys: Mutex<SealKeyTracker>,
     hsm_checkpoint: Mutex<HsmCheckpointStatus>,
     state_displaced: AtomicBool,
-    /// What a failed check of `state.db` has found.
-    state_damage: Mutex<Option<String>>,
+    pub(crate) conditions: ConditionTracker,
     /// When the last backup was created, in Unix seconds.
     last_backup: Mutex<Option<u64>>,
     state_digest: Mutex<Option<base::Hash>>,
@@ -126,7 +125,7 @@ impl StatusTracker {
             restore: Mutex::default(),
             owner: Arc::clone(owner),
             state_displaced: AtomicBool::new(false),
-            state_damage: Mutex::default(),
+            conditions: ConditionTracker::default(),
             hsm_checkpoint: Mutex::default(),
             last_backup: Mutex::default(),
             state_digest: Mutex::default(),
@@ -232,15 +231,6 @@ impl StatusTracker {
         self.state_displaced.store(is_displaced, Ordering::Relaxed);
     }
 
-    pub(crate) fn record_state_damage(&self, found: Option<String>) {
-        *lock(&self.state_damage) = found;
-    }
-
-    fn degraded(&self) -> Vec<DegradedCondition> {
-        let damage = lock(&self.state_damage).clone();
-        Vec::from_iter(damage.map(|found| DegradedCondition::StateDamaged { found }))
-    }
-
     pub(crate) fn record_backup(&self, time: Option<u64>) {
         *lock(&self.last_backup) = time;
     }
@@ -344,7 +334,8 @@ impl StatusTracker {
             hsm_reason: not_ready.map(|one| one.reason),
             hsm_checkpoint: Some(lock(&self.hsm_checkpoint).clone()),
             hsms: probe::statuses(&chain.current().hsm_keys, outcomes),
-            must_keep_running: rescue.is_some(),
+            must_keep_running: rescue.is_some()
+                || (is_unlocked && self.conditions.is_degraded(ConditionSource::StateCheck)),
             restored_from: lock(&self.restore).map(|restore| restore.backup_made),
             audit: AuditLogReport {
                 size: self.log.statistics().entries,
@@ -360,10 +351,11 @@ impl StatusTracker {
             drilling: drilling.map(|(accepted, session)| OpenDrillReport { session, accepted }),
             owed: lock(&self.keys).report(&chain),
             removed_with_keys,
-            degraded: Vec::from_iter(self.degraded().iter().map(DegradedCondition::report)),
+            degraded: self.conditions.reports(&self.log, &chain),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             binary: self.binary,
         }
+        .with_implied_conditions()
     }
 
     /// Records the current phase.

@@ -219,6 +219,7 @@ impl StateFixture {
             snapshots: tokio::sync::watch::channel(Arc::new(snapshot)).0,
             acks: Arc::default(),
             public_authority: self.names.public_authority.clone(),
+            deferred: Default::default(),
             session_lifetime: Duration::from_secs(600).into(),
             digests: ProcessDigests {
                 binary: [0; 32],

@@ -256,8 +256,15 @@ pub(crate) fn stop(process: &mut Child) {
         }
     }
 
-    // Best effort: the process may have exited already.
+    #[expect(
+        clippy::let_underscore_must_use,
+        reason = "the process may have exited already"
+    )]
     let _ = process.kill();
+    #[expect(
+        clippy::let_underscore_must_use,
+        reason = "the process may have been reaped already"
+    )]
     let _ = process.wait();
 }
 
@@ -271,7 +278,10 @@ pub(crate) fn forward_stderr(process: &mut Child) {
 pub(crate) fn read_stderr(process: &mut Child) -> String {
     let mut text = String::new();
     if let Some(errors) = process.stderr.take() {
-        // Ignore read errors: the message already has the exit status.
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "the message already has the exit status"
+        )]
         let _ = errors.take(4_096).read_to_string(&mut text);
     }
     text.trim_end().to_owned()

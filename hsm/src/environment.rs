@@ -56,6 +56,10 @@ pub fn adopt_environment(config: &Path) -> Result<(), HsmError> {
 
 fn warn(file: &EnvFile) {
     for warning in &file.warnings {
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "there is nowhere else to report it"
+        )]
         let _ = writeln!(io::stderr(), "warning: {warning}");
     }
 }

@@ -308,6 +308,10 @@ pub fn serve_if_asked() {
         Ok(()) => 0,
         Err(e) => {
             // This process has no other way to report to the test that started it.
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "the exit code reports the failure too"
+            )]
             let _ = writeln!(std::io::stderr(), "{e}");
             1
         }

@@ -19,6 +19,15 @@
 //! This crate never overwrites a key, uses a key that could leave the token, chooses between two objects with the same
 //! label, or retries a refused PIN. It distinguishes a damaged ciphertext from an HSM failure.
 #![deny(unsafe_code)]
+// A failure that is ignored needs a reason.
+#![cfg_attr(
+    not(test),
+    warn(
+        clippy::let_underscore_must_use,
+        clippy::unused_result_ok,
+        clippy::allow_attributes_without_reason
+    )
+)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod child_process;

@@ -33,7 +33,10 @@ pub fn create_software_token(exe: &Path, config: &Path, so_pin: &HsmPin) -> Resu
     let mut process = command.spawn().map_err(|e| cannot(e.to_string()))?;
 
     if let Some(mut input) = process.stdin.take() {
-        // If the process has exited, the code below reports why.
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "if the process has exited, the code below reports why"
+        )]
         let _ = input.write_all(so_pin.as_bytes());
     }
 

@@ -79,6 +79,10 @@ pub fn run(config: &Config, shutdown: &HsmShutdownSignal) -> Result<(), HsmError
     let token = Pkcs11Token::new(config.clone());
     let first_login = log_in_in_background(token.clone())?;
     // Returns when the thread ends, or after the timeout: a hung login must not stop the process from becoming ready.
+    #[expect(
+        clippy::let_underscore_must_use,
+        reason = "this only waits; the thread reports its own outcome"
+    )]
     let _ = first_login.recv_timeout(FIRST_LOGIN_TIMEOUT);
 
     let connections = Arc::new(HsmConnectionSet::new(token.clone(), config));
@@ -109,9 +113,17 @@ pub fn run(config: &Config, shutdown: &HsmShutdownSignal) -> Result<(), HsmError
     }
 
     // A login that is cut off may count as a wrong attempt.
+    #[expect(
+        clippy::let_underscore_must_use,
+        reason = "this only waits; the thread reports its own outcome"
+    )]
     let _ = first_login.recv_timeout(FIRST_LOGIN_TIMEOUT);
     // Somebody asked for this stop, so the next start may offer the PIN.
     if outcome.is_ok() {
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "with a marker that stays, the next process refuses the PIN and says why"
+        )]
         let _ = fs::remove_file(config.login_marker_path());
     }
     outcome

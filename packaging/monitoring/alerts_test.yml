@@ -97,12 +97,17 @@ tests:
       - {series: 'dta_degraded{condition="lasting", level="fail"}', values: '1x10 stale'}
       - {series: 'dta_degraded{condition="lasting", level="warn"}', values: '1x10 stale'}
       - {series: 'dta_degraded{condition="brief", level="fail"}', values: '_x4 1x3 stale'}
+      - {series: 'dta_hsm_up{duty="spare", instance="earlier-release"}', values: '0x10 1x9'}
+      # The socket of a removed HSM is no spare, which only this release's authority knows.
+      - {series: 'dta_hsm_up{duty="spare", instance="healthy"}', values: '0x20'}
+      - {series: 'dta_degraded{instance="healthy"}', values: '0x20'}
     promql_expr_test:
       - expr: count by (condition, level, severity) (ALERTS{alertname="DtaDegraded", alertstate="firing"})
         eval_time: 9m
         exp_samples:
           - {labels: '{condition="lasting", level="fail", severity="page"}', value: 1}
           - {labels: '{condition="lasting", level="warn", severity="ticket"}', value: 1}
+          - {labels: '{condition="spare-hsm-not-ready", severity="ticket"}', value: 1}
       - {expr: ALERTS, eval_time: 13m, exp_samples: []}
 
   # A group of 2 of 4 loses a member every 30 minutes. Only the third pages.

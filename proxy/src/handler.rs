@@ -152,6 +152,10 @@ impl RequestHandler for ProxyHandler {
             // Read the rest of the body. Otherwise the connection would end, perhaps before the caller has read why it
             // was refused.
             if let Some(body) = unread {
+                #[expect(
+                    clippy::let_underscore_must_use,
+                    reason = "the request is refused either way"
+                )]
                 let _ = tokio::time::timeout(DISCARD_TIMEOUT, discard_body(body)).await;
             }
 

@@ -7,6 +7,15 @@
 //! Of this workspace it may use only `base`, `listener`, `server-support` and `wire`, so it can reach neither the state
 //! directory nor the HSM.
 #![forbid(unsafe_code)]
+// A failure that is ignored needs a reason.
+#![cfg_attr(
+    not(test),
+    warn(
+        clippy::let_underscore_must_use,
+        clippy::unused_result_ok,
+        clippy::allow_attributes_without_reason
+    )
+)]
 
 mod access_log;
 mod clock_skew;
@@ -163,6 +172,10 @@ async fn serve(reloader: ProxyReloader, mut inherited: InheritedListeners) -> Re
             send_report(&views, REFUSALS_PATH, report).await;
         }
     };
+    #[expect(
+        clippy::let_underscore_must_use,
+        reason = "only the last minute's counts of refusals are lost"
+    )]
     let _ = tokio::time::timeout(LAST_REPORT_TIMEOUT, last).await;
     tracing::info!("stopped");
     Ok(())

@@ -4,8 +4,6 @@
 //! to do, and the problem's extension members. It is the same for everybody and contains nothing about the refused
 //! request.
 
-use std::fmt::Write as _;
-
 use base::html::escape;
 
 use wire::problem::ProblemType;
@@ -297,13 +295,13 @@ pub(crate) fn text(kind: ProblemType) -> String {
 
     page.push_str("\nWhat to do\n");
     for fix in about.fixes {
-        let _ = writeln!(page, "- {fix}");
+        page += &format!("- {fix}\n");
     }
 
     if !about.members.is_empty() {
         page.push_str("\nAdditional members\n");
         for (name, holds) in about.members {
-            let _ = writeln!(page, "- {name}: {holds}");
+            page += &format!("- {name}: {holds}\n");
         }
     }
     page
@@ -322,18 +320,14 @@ pub(crate) fn html(kind: ProblemType) -> String {
     );
 
     for fix in about.fixes {
-        let _ = writeln!(page, "<li>{}</li>", escape(fix));
+        page += &format!("<li>{}</li>\n", escape(fix));
     }
     page.push_str("</ul>\n");
 
     if !about.members.is_empty() {
         page.push_str("<h2>Additional members</h2>\n<dl>\n");
         for (name, holds) in about.members {
-            let _ = writeln!(
-                page,
-                "<dt><code>{name}</code></dt><dd>{}</dd>",
-                escape(holds)
-            );
+            page += &format!("<dt><code>{name}</code></dt><dd>{}</dd>\n", escape(holds));
         }
         page.push_str("</dl>\n");
     }
@@ -343,6 +337,8 @@ pub(crate) fn html(kind: ProblemType) -> String {
 /// The full text of `docs/reference/problems.md`.
 #[cfg(test)]
 fn markdown() -> String {
+    use std::fmt::Write as _;
+
     let mut guide = String::from(
         "# Problems\n\
          \n\

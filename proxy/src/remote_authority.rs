@@ -63,6 +63,10 @@ impl RemoteAuthority {
         let HostPort { host, port } = &self.address;
         let stream = TcpStream::connect((host.as_str(), *port)).await;
         let stream = stream.map_err(RemoteAuthorityError::Connect)?;
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "without this option, requests are only slower"
+        )]
         let _ = stream.set_nodelay(true);
 
         let peer =

@@ -8,8 +8,8 @@ use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io;
 use operator_protocol::operator::{
-    AuditLogState, AuthorityState, DrillStatus, HsmCheckpointStatus, HsmHealth, HsmState,
-    KeyPendingDestruction, NotIssuingReason, OpenDrillReport, OperatorOp, StatusReport,
+    AuditLogState, AuthorityState, DrillStatus, HsmHealth, HsmState, KeyPendingDestruction,
+    NotIssuingReason, OpenDrillReport, OperatorOp, StatusReport,
 };
 use quorum::Timestamp;
 use server_support::proxy_link::{IssuingHealth, clock_warning};
@@ -142,7 +142,11 @@ fn describe(report: &StatusReport) -> String {
     }
 
     lines.push(("hsm", describe_hsm(report)));
-    for spare in report.spares() {
+    // A spare that is not ready gets a `degraded` line.
+    for spare in report
+        .spares()
+        .filter(|spare| spare.state == HsmHealth::Ready)
+    {
         lines.push(("spare", spare.describe()));
     }
     lines.push(("audit", describe_audit(report)));
@@ -176,12 +180,7 @@ fn describe(report: &StatusReport) -> String {
 
 fn describe_hsm(report: &StatusReport) -> String {
     match (report.hsm, &report.hsm_reason) {
-        (HsmState::Ready, _) => match &report.hsm_checkpoint {
-            Some(HsmCheckpointStatus::Failed { reason }) => {
-                format!("ready, but did not store the last checkpoint: {reason}")
-            }
-            _ => "ready".to_owned(),
-        },
+        (HsmState::Ready, _) => "ready".to_owned(),
         (HsmState::Unavailable, None) => "unavailable".to_owned(),
         (HsmState::Unavailable, Some(reason)) => format!("unavailable: {reason}"),
     }
@@ -268,32 +267,27 @@ fn ensure_healthy(report: &StatusReport, instance: &str) -> Result {
         );
     }
 
-    // A sealed authority keeps its own exit code, but an unlock is not the remedy.
     let mut degraded = report.degraded.iter();
     if let Some(failure) = degraded.find(|one| one.level == DegradedLevel::Fail) {
+        let mut spares = report.spares();
         let exit = match report.state {
-            AuthorityState::Unlocked => ExitKind::Refused,
+            // A sealed authority keeps its exit code, although an unlock is not the remedy.
             AuthorityState::Sealed | AuthorityState::Unlocking => ExitKind::Sealed,
+            _ if spares.any(|spare| spare.state == HsmHealth::Unusable) => ExitKind::Hsm,
+            AuthorityState::Unlocked => ExitKind::Refused,
         };
         return failed(exit, &failure.message, &failure.remedy);
     }
 
     match report.state {
-        // A spare that is only down will work again, and leaves the exit code alone.
-        AuthorityState::Unlocked => {
-            let mut spares = report.spares();
-            match spares.find(|spare| spare.state == HsmHealth::Unusable) {
-                Some(spare) => failed(
-                    ExitKind::Hsm,
-                    &format!(
-                        "the authority is issuing, but its spare HSM {} could not unlock it",
-                        spare.serial
-                    ),
-                    spare.spare_remedy(),
-                ),
-                None => Ok(()),
-            }
-        }
+        AuthorityState::Unlocked => Ok(()),
+        AuthorityState::Unlocking if report.accepted.len() >= usize::from(report.set.m) => failed(
+            ExitKind::Sealed,
+            "the authority has enough shares, but its last unlock has failed",
+            &format!(
+                "fix the cause, which the authority's log has, and have any holder repeat `dta unlock{instance}`"
+            ),
+        ),
         AuthorityState::Sealed | AuthorityState::Unlocking => {
             let missing = usize::from(report.set.m).saturating_sub(report.accepted.len());
             failed(

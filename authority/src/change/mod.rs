@@ -95,11 +95,6 @@ impl Controller {
         controller: &mut ControllerState,
         reason: &str,
     ) -> Option<String> {
-        let log = |event| {
-            if let Err(error) = self.shared.log.append_blocking(event) {
-                tracing::error!(%error, "could not write the end of the change to the audit log");
-            }
-        };
         let reason = reason.to_owned();
 
         match controller.change.take() {
@@ -109,13 +104,15 @@ impl Controller {
                 // Wipe the new shares first, so that a hanging log cannot keep them in memory.
                 drop(open_reshare);
                 tracing::info!(reason, "ended the reshare; the old set is still in effect");
-                log(AuditEvent::ReshareClosed { session, reason });
+                self.log_or_defer(AuditEvent::ReshareClosed { session, reason });
                 self.retire_keys(controller);
             }
-            Some(OpenChange::Split(split_consent)) => log(split_consent.closed_event(reason)),
+            Some(OpenChange::Split(split_consent)) => {
+                self.log_or_defer(split_consent.closed_event(reason))
+            }
             Some(OpenChange::Hsms(hsm_change)) => {
                 let session = hsm_change.id();
-                log(AuditEvent::HsmChangeClosed { session, reason });
+                self.log_or_defer(AuditEvent::HsmChangeClosed { session, reason });
                 return self.destroy_unadded_keys(controller, &hsm_change);
             }
         }

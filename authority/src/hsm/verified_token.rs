@@ -4,7 +4,10 @@
 //! Labels prove nothing, because every HSM of an epoch has its seal key under the same label. Serial numbers are
 //! self-reported. So a token proves which one it is by signing a fresh challenge with a node key. A socket can be pointed
 //! elsewhere at any time, so a proof holds for one connection. Each step of a change proves afresh.
-#![allow(clippy::disallowed_methods)]
+#![allow(
+    clippy::disallowed_methods,
+    reason = "this module has the token prove itself first"
+)]
 
 use hsm_client::{HsmClient, HsmError, PinnedHsmConnection};
 use operator_protocol::operator::HsmCheckpointStatus;

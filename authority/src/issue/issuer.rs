@@ -4,7 +4,7 @@
 //! holds none while it waits for the disk. Concurrent requests, concurrent bulk work and the wait for the log are all
 //! limited. Customers share the capacity, so a customer that floods the service delays only itself.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use audit::{
@@ -128,6 +128,8 @@ pub(crate) struct ShareIssuer {
     /// Each turn lets one request for proofs read the tiles. Unauthenticated callers may ask for proofs, so those never
     /// count as bulk work.
     proofs: Arc<FairQueue<RequestParty>>,
+    /// The last query that a tile has failed, until it succeeds.
+    pub(super) failed_log_query: Mutex<Option<AuditLogQuery>>,
 }
 
 impl ShareIssuer {
@@ -168,6 +170,7 @@ impl ShareIssuer {
             bulk: FairQueue::new(limits(MAX_BULK, (cores() / 2).max(1))),
             changes: FairQueue::new(limits(MAX_CHANGES, 1)),
             proofs: FairQueue::new(limits(MAX_PROOFS, 1)),
+            failed_log_query: Mutex::default(),
         }
     }
 

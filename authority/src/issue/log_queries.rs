@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use audit::{AuditLog, EventName, LogEntry, SnapshotReadOutcome};
+use audit::{AuditLog, EventName, LogEntry, SnapshotReadOutcome, TileError};
+use base::sync::lock;
+use operator_protocol::operator::AuthorityCondition;
 use server_support::fair_queue::Reservation;
 use server_support::http::BufferedResponse;
 use state::CustomerId;
@@ -16,6 +18,7 @@ use wire::{Problem, ProblemType};
 use super::decide::IncomingRequest;
 use super::issuer::{RequestParty, ShareIssuer};
 use super::reply::UnsignedReply;
+use crate::conditions::ConditionSource;
 
 /// A page begins no further bundle after so many bytes, which take a core about as long as one chunk of permits.
 const MAX_BYTES_READ: usize = 4 << 20;
@@ -42,12 +45,11 @@ impl ShareIssuer {
         // This work cannot be cancelled, so it keeps its turn and its reservation until it is done.
         let work = tokio::task::spawn_blocking(move || {
             let _turn = turn;
-            match log_query {
-                AuditLogQuery::Proofs(query) => Ok(proofs(issuer.log(), &query).to_json()),
-                AuditLogQuery::Page(customer, query) => {
-                    page(issuer.log(), &customer, query).map(|page| page.to_json())
-                }
+            let (reply, failure) = run_query(issuer.log(), &log_query);
+            if let Some(error) = failure {
+                issuer.record_failed_log_query(log_query, &error);
             }
+            reply
         });
 
         let body = work.await.map_err(|panic| {
@@ -56,24 +58,72 @@ impl ShareIssuer {
         })??;
         self.sign_now(incoming, UnsignedReply::answer(body))
     }
-}
 
-fn proofs(log: &AuditLog, query: &ProofQuery) -> LogProofs {
-    let mut excerpt = log.snapshot();
-    let prove = |&size: &u64| {
-        let (root, hashes) = excerpt
-            .prove(size)
-            .inspect_err(warn_unreadable_tile)
-            .ok()??;
-        Some(LogProof { size, root, hashes })
-    };
-    LogProofs {
-        proofs: query.sizes.iter().filter_map(prove).collect(),
-        checkpoint: excerpt.checkpoint().note().to_owned(),
+    /// Clears the condition once the query that has failed last succeeds. Other queries may not need its tile.
+    pub(crate) fn repeat_failed_log_query(&self) {
+        let mut failed = lock(&self.failed_log_query);
+        if failed
+            .take_if(|query| run_query(self.log(), query).1.is_none())
+            .is_some()
+        {
+            self.status()
+                .conditions
+                .record(ConditionSource::TileRead, None);
+        }
+    }
+
+    fn record_failed_log_query(&self, query: AuditLogQuery, error: &TileError) {
+        tracing::warn!(%error, "customers cannot check the audit log; `dta audit verify` shows how to fix it");
+        let mut failed = lock(&self.failed_log_query);
+        *failed = Some(query);
+        let reason = error.to_string();
+        let condition = AuthorityCondition::TileUnreadable { reason };
+        self.status()
+            .conditions
+            .record(ConditionSource::TileRead, Some(condition));
     }
 }
 
-fn page(log: &AuditLog, customer: &CustomerId, query: LogPageQuery) -> Result<LogPage, Problem> {
+/// The reply's body, and why a tile could not be read. A reply with proofs just leaves out those that need such a tile.
+fn run_query(
+    log: &AuditLog,
+    query: &AuditLogQuery,
+) -> (Result<Vec<u8>, Problem>, Option<TileError>) {
+    match query {
+        AuditLogQuery::Proofs(query) => {
+            let (proofs, failure) = proofs(log, query);
+            (Ok(proofs.to_json()), failure)
+        }
+        AuditLogQuery::Page(customer, query) => match page(log, customer, query) {
+            Ok(page) => (Ok(page.to_json()), None),
+            Err(error) => {
+                let detail = "a tile of the audit log cannot be read at the moment";
+                (
+                    Err(Problem::new(ProblemType::AuditUnavailable, detail)),
+                    Some(error),
+                )
+            }
+        },
+    }
+}
+
+fn proofs(log: &AuditLog, query: &ProofQuery) -> (LogProofs, Option<TileError>) {
+    let mut excerpt = log.snapshot();
+    let mut proofs = Vec::new();
+    let mut failure = None;
+    for &size in &query.sizes {
+        match excerpt.prove(size) {
+            Ok(Some((root, hashes))) => proofs.push(LogProof { size, root, hashes }),
+            Ok(None) => {}
+            Err(error) => failure = Some(error),
+        }
+    }
+
+    let checkpoint = excerpt.checkpoint().note().to_owned();
+    (LogProofs { proofs, checkpoint }, failure)
+}
+
+fn page(log: &AuditLog, customer: &CustomerId, query: &LogPageQuery) -> Result<LogPage, TileError> {
     let mut excerpt = log.snapshot();
     let mut entries = Vec::new();
     let mut days = BTreeMap::new();
@@ -107,13 +157,7 @@ fn page(log: &AuditLog, customer: &CustomerId, query: LogPageQuery) -> Result<Lo
     };
 
     let range = query.from..query.to.unwrap_or(u64::MAX);
-    let read = excerpt
-        .read(range, MAX_BYTES_READ, visit)
-        .map_err(|error| {
-            warn_unreadable_tile(&error);
-            let detail = "a tile of the audit log cannot be read at the moment";
-            Problem::new(ProblemType::AuditUnavailable, detail)
-        })?;
+    let read = excerpt.read(range, MAX_BYTES_READ, visit)?;
 
     let count = |(day, (permits, refused)): (u64, (u64, u64))| {
         Some(DailyLogCounts {
@@ -131,8 +175,4 @@ fn page(log: &AuditLog, customer: &CustomerId, query: LogPageQuery) -> Result<Lo
         entries,
         days: days.into_iter().filter_map(count).collect(),
     })
-}
-
-fn warn_unreadable_tile(error: &audit::TileError) {
-    tracing::warn!(%error, "customers cannot check the audit log; `dta audit verify` shows how to fix it");
 }

@@ -36,7 +36,11 @@ impl Controller {
         let backup = controller
             .state
             .backup(key, facts, |bytes| token.sign(bytes))
-            .map_err(backup_problem)?;
+            .map_err(|error| match controller.state.damage() {
+                // Other remedies for a damaged file are meant for an authority that does not serve from memory.
+                Some(_) => with_remedy(backup_problem(error), Some(state::DAMAGE_REMEDY)),
+                None => backup_problem(error),
+            })?;
 
         self.log(AuditEvent::BackupMade {
             backup: Hex(backup.sha256()),

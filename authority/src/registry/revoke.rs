@@ -258,7 +258,10 @@ impl Controller {
         let before = controller.state.root().ok();
         let committed = controller.state.change_revocation(key, step);
 
-        // If the authority was locked meanwhile, the next unlock reads the state from the disk.
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "after a lock, the next unlock reads the state from the disk"
+        )]
         let _ = self.shared.vault.with_mut(|keyring| match &committed {
             Ok(committed) => keyring.revocations.adopt_hash(committed),
             Err(_) => keyring.revocations.undo(step),
@@ -318,6 +321,10 @@ impl Controller {
     fn serve_revocations(&self, controller: &mut ControllerState, found: RevocationSet) {
         controller.revocations_stale = false;
         let vault = &self.shared.vault;
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "after a lock, the next unlock reads the state from the disk"
+        )]
         let _ = vault.with_mut(|keyring| keyring.revocations = found);
     }
 

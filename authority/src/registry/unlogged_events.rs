@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use audit::{AppendError, AuditEvent, PendingAppend};
+use base::sync::lock;
 use wire::Problem;
 
 use crate::controller::Controller;
@@ -38,6 +39,31 @@ impl From<Vec<AuditEvent>> for UnloggedEvents {
 impl Controller {
     /// Logs all events, and keeps any that fail.
     pub(crate) fn log_all(&self, backlog: &mut UnloggedEvents) -> Result<(), Problem> {
+        if !backlog.is_empty() {
+            self.flush_deferred()?;
+        }
+        self.drain(backlog)
+    }
+
+    /// Logs something that has happened and cannot be refused, such as a lock. If the log is blocked, which the status
+    /// and an alert show, the entry is written once it resumes, and before any later step. If the process ends first,
+    /// the log lacks its `stop` too, which shows auditors that the end is missing.
+    pub(crate) fn log_or_defer(&self, event: AuditEvent) {
+        lock(&self.shared.deferred).push(event);
+        self.log_deferred();
+    }
+
+    pub(crate) fn log_deferred(&self) {
+        if let Err(problem) = self.flush_deferred() {
+            tracing::error!(%problem, "some entries wait until the audit log can be written again");
+        }
+    }
+
+    pub(crate) fn flush_deferred(&self) -> Result<(), Problem> {
+        self.drain(&mut lock(&self.shared.deferred))
+    }
+
+    fn drain(&self, backlog: &mut UnloggedEvents) -> Result<(), Problem> {
         while let Some(event) = backlog.events.front() {
             let in_flight = match backlog.in_flight.take() {
                 Some(in_flight) => in_flight,

@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 
 use crate::config::Config;
+use crate::hsm::probe::ProbeOutcome;
 use crate::issue::issuer::ShareIssuer;
 use crate::unlock::keyring::UnlockedKeyring;
 
@@ -64,31 +65,6 @@ impl AuthorityMetrics {
             backups: BackupFolderMetrics::new(&config.state_dir),
             lacks_memory: memory.is_err(),
             file,
-        }
-    }
-
-    async fn measure_hsms(&self, scrape: &mut MetricsScrape) {
-        let issuer = Arc::clone(&self.issuer);
-        let probed = tokio::task::spawn_blocking(move || issuer.status().probe_hsms());
-        let duties = std::iter::once("active").chain(std::iter::repeat("spare"));
-
-        for (duty, outcome) in duties.zip(probed.await.unwrap_or_default()) {
-            let took = outcome.result.ok();
-            let labels = [("duty", duty), ("socket", &outcome.socket)];
-            scrape.labelled_gauge(
-                "dta_hsm_up",
-                "Whether the HSM is reachable and has its seal key.",
-                &labels,
-                took.is_some(),
-            );
-            if let Some(took) = took {
-                scrape.labelled_gauge(
-                    "dta_hsm_latency_seconds",
-                    "How long the HSM took to answer.",
-                    &labels,
-                    took.as_secs_f64(),
-                );
-            }
         }
     }
 
@@ -149,9 +125,14 @@ impl MonitoredProcess for AuthorityMetrics {
             log.checkpoint_age.as_secs_f64(),
         );
 
-        let report = status.report_with_probes(&[]);
+        let issuer = Arc::clone(&self.issuer);
+        let probed = tokio::task::spawn_blocking(move || issuer.status().probe_hsms());
+        let outcomes = probed.await.unwrap_or_default();
+        measure_hsms(scrape, &outcomes);
+
+        let report = status.report_with_probes(&outcomes);
         measure_sessions_and_tasks(scrape, &report);
-        scrape.degraded(&report.degraded);
+        scrape.degraded(report.degraded.clone());
 
         // A sealed authority has not checked its registry.
         if let Ok(oldest) = self.issuer.vault().with(oldest_unfinished_split) {
@@ -170,11 +151,32 @@ impl MonitoredProcess for AuthorityMetrics {
             link.measure(scrape);
         }
 
-        self.measure_hsms(scrape).await;
         self.measure_disks(scrape).await;
         self.backups
             .measure(scrape, move || report.fingerprint)
             .await;
+    }
+}
+
+fn measure_hsms(scrape: &mut MetricsScrape, outcomes: &[ProbeOutcome]) {
+    let duties = std::iter::once("active").chain(std::iter::repeat("spare"));
+    for (duty, outcome) in duties.zip(outcomes) {
+        let took = outcome.result.as_ref().ok();
+        let labels = [("duty", duty), ("socket", &outcome.socket)];
+        scrape.labelled_gauge(
+            "dta_hsm_up",
+            "Whether the HSM is reachable and has its seal key.",
+            &labels,
+            took.is_some(),
+        );
+        if let Some(took) = took {
+            scrape.labelled_gauge(
+                "dta_hsm_latency_seconds",
+                "How long the HSM took to answer.",
+                &labels,
+                took.as_secs_f64(),
+            );
+        }
     }
 }
 

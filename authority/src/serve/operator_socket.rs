@@ -80,6 +80,10 @@ impl OperatorServer {
                 result: Err(Problem::new(ProblemType::Overloaded, detail)),
             };
             // One line fits into the buffer of a new socket.
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "the caller is refused even if it has left"
+            )]
             let _ = stream.write_all(&refusal.to_line()).await;
         }
     }

@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use audit::{AuditEvent, AuditLog, Clock, ClockReading, SystemClock};
 use base::error::error_chain;
-use operator_protocol::operator::NotIssuingReason;
+use operator_protocol::operator::{AuthorityCondition, NotIssuingReason};
 use server_support::process::ShutdownSignal;
 use tokio::time::{MissedTickBehavior, interval};
 
+use crate::conditions::{ConditionSource, ConditionTracker};
 use crate::controller::Controller;
 use crate::hsm::checkpointer::Checkpointer;
 use crate::issue::issuer::ShareIssuer;
@@ -16,11 +17,14 @@ use crate::issue::issuer::ShareIssuer;
 /// How often to ask the log whether a checkpoint is due.
 const CHECKPOINT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The pause after each attempt to close a shard of the log, because every attempt reads the whole shard.
-const ROTATION_PAUSE: Duration = Duration::from_secs(60);
+const ROTATION_PAUSE: Duration = Duration::from_secs(30);
 /// How often to check whether a session has expired.
 const CONTROLLER_TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the refusal counts of completed minutes are logged, even during a flood.
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// How often a customer's failed query of the log is repeated, to see whether its tile was repaired.
+const TILE_RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A disk stall shorter than this gets no `outage` entry.
 const LONG_STALL: Duration = Duration::from_secs(10);
@@ -45,6 +49,7 @@ impl PeriodicTasks {
             () = self.refusal_log_loop() => {}
             () = self.watch_for_outages() => {}
             () = self.watch_clock() => {}
+            () = self.watch_unreadable_tile() => {}
             () = shutdown.requested() => {}
         }
     }
@@ -59,6 +64,7 @@ impl PeriodicTasks {
             .collect();
         let reason = "signal".to_owned();
         outcomes.push(self.log.append_last(&AuditEvent::Stop { reason }));
+        // Auditors see such a loss, because the log then lacks its `stop`.
         for error in outcomes.into_iter().filter_map(Result::err) {
             tracing::error!(%error, "could not write one of the final entries to the audit log");
         }
@@ -81,6 +87,14 @@ impl PeriodicTasks {
             ticks.tick().await;
             if !failing && self.checkpointer.is_store_due() {
                 run_blocking(self.clone(), |this| this.checkpointer.store_if_due()).await;
+            }
+
+            if !self.log.rotation_due() {
+                self.conditions()
+                    .record(ConditionSource::ShardRotation, None);
+            } else if !failing && rotate_from <= Instant::now() && self.is_rotation_retry() {
+                run_blocking(self.clone(), Self::rotate).await;
+                rotate_from = Instant::now() + ROTATION_PAUSE;
             }
 
             if self.log.checkpoint_due().is_none() {
@@ -107,6 +121,16 @@ impl PeriodicTasks {
         }
     }
 
+    fn conditions(&self) -> &ConditionTracker {
+        &self.issuer.status().conditions
+    }
+
+    /// A shard is closed after a checkpoint. A failed attempt must not wait for one, because a quiet log gets none.
+    fn is_rotation_retry(&self) -> bool {
+        self.conditions()
+            .is_degraded(ConditionSource::ShardRotation)
+    }
+
     fn rotate(&self) {
         match self.checkpointer.rotate() {
             Ok(checkpoint) => {
@@ -121,6 +145,12 @@ impl PeriodicTasks {
                     remedy,
                     "could not start a new shard of the audit log; continuing in the current one"
                 );
+                let condition = AuthorityCondition::ShardNotClosed {
+                    reason: error,
+                    remedy,
+                };
+                self.conditions()
+                    .record(ConditionSource::ShardRotation, Some(condition));
             }
         }
     }
@@ -198,9 +228,7 @@ impl PeriodicTasks {
             since: since.wall,
             seconds,
         };
-        if let Err(error) = self.log.append(outage).await {
-            tracing::warn!(%error, "could not write an outage to the audit log");
-        }
+        run_blocking(self.clone(), |this| this.controller.log_or_defer(outage)).await;
     }
 
     async fn watch_clock(&self) {
@@ -213,6 +241,15 @@ impl PeriodicTasks {
                 tokio::time::sleep(NONCE_RELOAD_PAUSE).await;
             }
             tokio::time::sleep(CHECKPOINT_POLL_INTERVAL).await;
+        }
+    }
+
+    async fn watch_unreadable_tile(&self) {
+        loop {
+            tokio::time::sleep(TILE_RECHECK_INTERVAL).await;
+            if self.conditions().is_degraded(ConditionSource::TileRead) {
+                run_blocking(self.clone(), |this| this.issuer.repeat_failed_log_query()).await;
+            }
         }
     }
 

@@ -180,6 +180,10 @@ async fn handshake(
     tls: TlsAcceptor,
     stream: TcpStream,
 ) -> Result<(TlsStream<TcpStream>, ProxyCertificate), LinkHandshakeError> {
+    #[expect(
+        clippy::let_underscore_must_use,
+        reason = "without this option, replies are only slower"
+    )]
     let _ = stream.set_nodelay(true);
     match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
         Ok(Ok(stream)) => {

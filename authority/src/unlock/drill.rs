@@ -99,9 +99,7 @@ impl Controller {
         drop(drill);
 
         tracing::info!(reason, "ended the drill and wiped its shares");
-        if let Err(error) = self.shared.log.append_blocking(event) {
-            tracing::error!(%error, "could not write the end of the drill to the audit log");
-        }
+        self.log_or_defer(event);
     }
 
     /// Ends an expired drill, and reports overdue ones.

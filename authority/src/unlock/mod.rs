@@ -179,7 +179,7 @@ impl Controller {
         if let Err(problem) = logged {
             // A slow disk may still write `unlocked`, so the next entry records that the unlock failed.
             let reason = problem.detail().to_owned();
-            let _ = self.log(AuditEvent::UnlockFailed { session, reason });
+            self.log_or_defer(AuditEvent::UnlockFailed { session, reason });
             return Err(problem);
         }
 

@@ -67,18 +67,23 @@ impl FailureLatch {
             .collect()
     }
 
-    /// Writes the latch to every path that works. If none does, the journal's disk will still fail the next write.
-    pub fn set(&self, paths: &[PathBuf]) {
+    /// Writes the latch to every path that works. Returns whether any does.
+    pub fn set(&self, paths: &[PathBuf]) -> bool {
         let json = serde_json::to_string(self).expect("strings and numbers");
         let text = format!("{json}\n");
+        let mut is_set = false;
         for path in paths {
             // On a disk that cannot sync, the file lasts until the power fails. That is long enough for most restarts.
-            if let Err(error) = files::write_atomically(path, text.as_bytes())
+            match files::write_atomically(path, text.as_bytes())
                 .or_else(|_| files::replace(path, text.as_bytes()))
             {
-                tracing::error!(%error, path = %path.display(), "cannot write the audit log's failure marker");
+                Ok(_) => is_set = true,
+                Err(error) => {
+                    tracing::error!(%error, path = %path.display(), "cannot write the audit log's failure marker");
+                }
             }
         }
+        is_set
     }
 
     /// The first latch found, and its path.

@@ -116,6 +116,10 @@ impl JournalFile {
 
     fn copy_to(&self, path: &Path) -> io::Result<()> {
         let draft = path.with_extension("rescued.new");
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "if the draft stays, creating it fails below"
+        )]
         let _ = fs::remove_file(&draft);
         let mut copy = File::options()
             .write(true)

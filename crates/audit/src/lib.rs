@@ -14,6 +14,15 @@
 //! - let entry times run backwards;
 //! - store a share, a proof or a digest of an unsealed reply.
 #![forbid(unsafe_code)]
+// A failure that is ignored needs a reason.
+#![cfg_attr(
+    not(test),
+    warn(
+        clippy::let_underscore_must_use,
+        clippy::unused_result_ok,
+        clippy::allow_attributes_without_reason
+    )
+)]
 
 mod canonical_json;
 pub mod checkpoint;

@@ -28,6 +28,10 @@ impl Drop for LockedJournal {
     /// the descriptor. A failure here is harmless.
     fn drop(&mut self) {
         if let Some(journal) = &self.0 {
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "closing the file releases the lock too"
+            )]
             let _ = rustix::fs::flock(journal, FlockOperation::Unlock);
         }
     }

@@ -19,6 +19,7 @@ use std::future::Future;
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, TryLockError, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -453,6 +454,16 @@ impl AuditLog {
         self.tiler.wait(self.last_checkpoint().head().size, timeout)
     }
 
+    /// Why the tiles of the latest checkpoint are not written, if an attempt has failed.
+    pub fn tile_failure(&self) -> Option<String> {
+        self.tiler.failure()
+    }
+
+    /// Whether the log has failed, and could not record that for the next start.
+    pub fn is_failure_unmarked(&self) -> bool {
+        self.shared.is_failure_unmarked.load(Ordering::Relaxed)
+    }
+
     /// The latest checkpoint, which replies and unlock sessions refer to.
     pub fn last_checkpoint(&self) -> Checkpoint {
         lock(&self.latest).checkpoint.clone()
@@ -746,8 +757,15 @@ impl AuditLog {
             .map(|error| io::Error::from(error.kind()));
 
         // The writer waits for the outcome, good or bad.
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "a writer that has ended needs no outcome"
+        )]
         let _ = answer.send(outcome);
-        // The writer drops its end of the channel when it resumes.
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "the writer drops its end of the channel when it resumes"
+        )]
         let _ = paused.recv();
 
         match failed {

@@ -116,7 +116,10 @@ fn run_worker<T>(
         let Ok(BlockJob { block, answer }) = job else {
             return;
         };
-        // After an error, nobody waits for the answer.
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "after an error, nobody waits for the answer"
+        )]
         let _ = answer.send(CheckedBlock::new(block, &mut shapes, prepare));
     }
 }
@@ -346,7 +349,10 @@ fn send<T>(
     reader: &LogReader,
 ) -> PendingBlock<T> {
     let (answer, receiver) = mpsc::sync_channel(1);
-    // This cannot fail: the threads wait for jobs until `jobs` is dropped.
+    #[expect(
+        clippy::let_underscore_must_use,
+        reason = "the threads wait for jobs until `jobs` is dropped"
+    )]
     let _ = jobs.send(BlockJob { block, answer });
     PendingBlock {
         journal: reader.path().to_owned(),

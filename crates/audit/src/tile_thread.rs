@@ -3,14 +3,14 @@
 //! Under load it writes some full tiles ahead of the next checkpoint. Writing a second's worth at once would occupy a
 //! core long enough to delay appends. Writing each tile separately would disturb them constantly.
 //!
-//! At startup it reads the current shard, and earlier ones if their tiles are missing. It reports failures in the
-//! service log and retries later. Tiles are derived data, so a failure is no reason to stop.
+//! At startup it reads the current shard, and earlier ones if their tiles are missing. After a failure it tries again by
+//! itself, because a quiet log asks for no further tiles. Tiles are derived data, so a failure is no reason to stop.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, io};
 
 use base::sync::lock;
@@ -21,8 +21,9 @@ use crate::shards::{self, LogShard, ShardReadError};
 use crate::tile::{TILE_WIDTH, TileContent, TileId};
 use crate::tile_writer::TileWriter;
 
-/// How long the thread waits after a failure.
-const RETRY_DELAY: Duration = Duration::from_secs(60);
+/// How long the thread waits after a failure. The pause doubles, because each attempt reads the whole shard.
+const FIRST_RETRY_DELAY: Duration = Duration::from_secs(1);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// The thread's nice value, so that it yields to issuing threads. See nice(7). On Linux each thread has its own.
 const NICE: i32 = 10;
@@ -63,6 +64,10 @@ struct TileQueueState {
     full: Option<u64>,
     /// The size up to which the tiles are complete.
     done: u64,
+    /// The size of the latest checkpoint.
+    latest: u64,
+    /// Why the last attempt has failed, until a checkpoint's tiles are complete again.
+    failure: Option<String>,
     closed: bool,
 }
 
@@ -106,8 +111,14 @@ impl TileThread {
 
     /// Requests all full and partial tiles for a checkpoint of this size.
     pub(crate) fn request(&self, size: u64) {
-        lock(&self.queue.state).wanted.push_back(size);
+        let mut state = lock(&self.queue.state);
+        state.wanted.push_back(size);
+        state.latest = size;
         self.queue.changed.notify_all();
+    }
+
+    pub(crate) fn failure(&self) -> Option<String> {
+        lock(&self.queue.state).failure.clone()
     }
 
     /// Waits until the tiles for this size exist. Returns `false` on timeout.
@@ -181,27 +192,37 @@ impl TileWorker {
             tracing::debug!(%error, "cannot lower the priority of the thread that derives the audit log's tiles");
         }
 
-        let mut failed: Option<Instant> = None;
+        let mut delay = FIRST_RETRY_DELAY;
         while let Some(job) = self.next_job() {
-            if !(self.has_space)() {
-                // Retry as soon as the log resumes, without a pause.
-                failed = None;
-                continue;
-            }
-            if failed.is_some_and(|at| at.elapsed() < RETRY_DELAY) {
-                continue;
-            }
+            let outcome = match (self.has_space)() {
+                true => self.run_job(&job),
+                false => Err(TileThreadError::Interrupted),
+            };
 
-            failed = None;
-            match self.run_job(&job) {
-                Ok(()) | Err(TileThreadError::Interrupted) => {}
+            match outcome {
+                Ok(()) => delay = FIRST_RETRY_DELAY,
+                // A full disk has its own status and alert. The tiles follow as soon as the log resumes.
+                Err(TileThreadError::Interrupted) => self.pause_and_retry(FIRST_RETRY_DELAY),
                 Err(error) => {
                     tracing::warn!(%error, "cannot write the audit log's tiles; the journal is still being written");
+                    lock(&self.queue.state).failure = Some(error.to_string());
                     self.cursor = None;
-                    failed = Some(Instant::now());
+                    self.pause_and_retry(delay);
+                    delay = MAX_RETRY_DELAY.min(2 * delay);
                 }
             }
         }
+    }
+
+    /// Waits, and then asks for the tiles of the latest checkpoint in place of all that was asked for meanwhile.
+    fn pause_and_retry(&self, delay: Duration) {
+        let state = lock(&self.queue.state);
+        let waited = self
+            .queue
+            .changed
+            .wait_timeout_while(state, delay, |state| !state.closed);
+        let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        state.wanted = [state.latest].into();
     }
 
     /// The next job, checkpoints first. Returns `None` at shutdown.
@@ -229,6 +250,7 @@ impl TileWorker {
 
                 let mut state = lock(&self.queue.state);
                 state.done = state.done.max(size);
+                state.failure = None;
                 self.queue.changed.notify_all();
                 Ok(())
             }

@@ -36,6 +36,8 @@ pub(crate) struct SharedWriterState {
     committed: Mutex<DurableLogState>,
     clock: Arc<dyn Clock>,
     monitor: Mutex<ClockMonitor>,
+    /// Whether the failure latch could be written nowhere.
+    pub(crate) is_failure_unmarked: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -193,6 +195,7 @@ impl SharedWriterState {
             committed: Mutex::new(committed),
             clock,
             monitor: Mutex::new(monitor),
+            is_failure_unmarked: AtomicBool::new(false),
         }
     }
 
@@ -570,8 +573,10 @@ impl JournalWriter {
         };
 
         self.block(state, error.clone());
-        if !is_full {
-            latch.set(&self.latches);
+        if !is_full && !latch.set(&self.latches) {
+            self.shared
+                .is_failure_unmarked
+                .store(true, Ordering::Relaxed);
         }
         error
     }

@@ -138,6 +138,7 @@ impl OperatorSocketArgs {
     pub fn status(&self) -> Result<StatusReport> {
         send_with_login_uid(&self.path()?, OperatorOp::Status {}, None, STATUS_TIMEOUT)?
             .result
+            .map(StatusReport::with_implied_conditions)
             .map_err(problem_error)
     }
 

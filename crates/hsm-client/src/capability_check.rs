@@ -53,8 +53,12 @@ impl HsmCapabilityReport {
         let mut report = Self::default();
         report.check_token(info);
 
-        // Remove objects left by a killed check. A token that fails here fails again below, where it is reported.
+        // Remove objects left by a killed check.
         for left in client.list_keys(TEMPORARY_PREFIX).unwrap_or_default() {
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "a token that fails here fails again below, where it is reported"
+            )]
             let _ = client.destroy_key(left.as_str());
         }
 

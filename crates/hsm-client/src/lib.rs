@@ -1,6 +1,15 @@
 //! The client of `dta hsm`, and the protocol between the two. It loads no vendor's code, so the authority may use it. The
 //! crate `hsm` has the PKCS#11 side.
 #![forbid(unsafe_code)]
+// A failure that is ignored needs a reason.
+#![cfg_attr(
+    not(test),
+    warn(
+        clippy::let_underscore_must_use,
+        clippy::unused_result_ok,
+        clippy::allow_attributes_without_reason
+    )
+)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod capability_check;

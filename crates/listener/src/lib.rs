@@ -3,6 +3,15 @@
 //! A peer cannot hold a slot without using it. The handshake, first request, headers and body each have a timeout. Idle
 //! connections are closed, including HTTP/2 ones that only answer pings. No address can take all slots.
 #![forbid(unsafe_code)]
+// A failure that is ignored needs a reason.
+#![cfg_attr(
+    not(test),
+    warn(
+        clippy::let_underscore_must_use,
+        clippy::unused_result_ok,
+        clippy::allow_attributes_without_reason
+    )
+)]
 
 pub mod connection_activity;
 mod eager_poll;
@@ -303,6 +312,10 @@ struct AcceptedConnection {
 impl AcceptedConnection {
     async fn run(self, stream: TcpStream) {
         // Replies are small; waiting to fill a packet would only delay them.
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "without this option, replies are only slower"
+        )]
         let _ = stream.set_nodelay(true);
 
         let Some(tls) = self.settings.tls.clone() else {

@@ -3,18 +3,21 @@
 //! A key that waits for a restart keeps its old value in the reloaded configuration, so that no part of a server can act
 //! on the new value too early. A file with a mistake changes nothing.
 
-use std::collections::BTreeSet;
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use base::degraded::DegradedReport;
 use base::error::error_chain;
+use base::sync::lock;
 use base::{Error, Result};
 use serde::de::DeserializeOwned;
 use toml::Table;
 
 use crate::certificates::measure_reload;
 use crate::config::{ConfigError, ConfigSnapshot, load_table, load_with_source, parse};
+use crate::config_in_effect::{ConfigInEffect, changed_keys};
 use crate::monitoring::MetricsScrape;
 
 /// The configuration of a server that applies some keys while it runs.
@@ -39,6 +42,9 @@ pub struct ServerConfigFile<T> {
     path: PathBuf,
     /// The file as the server found it at its start.
     at_start: ConfigSnapshot,
+    in_effect: ConfigInEffect,
+    /// The settings of the reload in progress.
+    reloading: Mutex<Option<Table>>,
     has_failed: AtomicBool,
     config: PhantomData<fn() -> T>,
 }
@@ -59,6 +65,8 @@ impl<T: ReloadableConfig> ServerConfigFile<T> {
     pub fn open(path: PathBuf) -> Result<(Self, T)> {
         let (config, started) = Self::read(&path)?;
         let file = Self {
+            in_effect: ConfigInEffect::new(&path, started.table.clone(), T::RELOADABLE_KEYS),
+            reloading: Mutex::default(),
             path,
             at_start: started,
             has_failed: AtomicBool::default(),
@@ -81,17 +89,17 @@ impl<T: ReloadableConfig> ServerConfigFile<T> {
         let mut needs_restart = changed_keys(&self.at_start.table, &table);
         needs_restart.retain(|key| !T::RELOADABLE_KEYS.contains(&key.as_str()));
 
+        let table = self.with_old_values(table, &needs_restart);
         if !needs_restart.is_empty() {
-            config = self
-                .with_old_values(table, &needs_restart)
-                .map_err(|error| {
-                    let keys = needs_restart.join(", ");
-                    error
-                        .context(format!("the new settings conflict with the old {keys}"))
-                        .remedy_is("restart the server to apply the whole file")
-                })?;
+            config = self.parse(&table).map_err(|error| {
+                let keys = needs_restart.join(", ");
+                error
+                    .context(format!("the new settings conflict with the old {keys}"))
+                    .remedy_is("restart the server to apply the whole file")
+            })?;
         }
 
+        *lock(&self.reloading) = Some(table);
         Ok(ReloadedConfig {
             config,
             needs_restart,
@@ -102,10 +110,22 @@ impl<T: ReloadableConfig> ServerConfigFile<T> {
     /// Tells the log and the metrics how a reload has ended. A success has the keys that wait.
     pub fn report(&self, outcome: &Result<Vec<String>>) {
         self.has_failed.store(outcome.is_err(), Ordering::Relaxed);
+        if let Some(table) = lock(&self.reloading).take()
+            && outcome.is_ok()
+        {
+            self.in_effect.replace(table);
+        }
         log(outcome);
     }
 
+    /// Reads the file, and reports its changes that are not in effect.
+    pub fn degraded(&self) -> Vec<DegradedReport> {
+        self.in_effect.degraded()
+    }
+
+    /// Includes [`ServerConfigFile::degraded`].
     pub fn measure(&self, scrape: &mut MetricsScrape) {
+        scrape.degraded(self.degraded());
         measure_reload(scrape, "config", self.has_failed.load(Ordering::Relaxed));
     }
 
@@ -115,13 +135,17 @@ impl<T: ReloadableConfig> ServerConfigFile<T> {
         Ok((config.complete(path)?, source))
     }
 
-    fn with_old_values(&self, mut table: Table, keys: &[String]) -> Result<T> {
+    fn with_old_values(&self, mut table: Table, keys: &[String]) -> Table {
         for key in keys {
             match self.at_start.table.get(key) {
                 Some(old) => table.insert(key.clone(), old.clone()),
                 None => table.remove(key),
             };
         }
+        table
+    }
+
+    fn parse(&self, table: &Table) -> Result<T> {
         parse::<T>(&table.to_string(), &self.path)?.complete(&self.path)
     }
 }
@@ -138,12 +162,6 @@ pub fn log_changed_keys(path: &Path) -> impl Fn() + Send + use<> {
             log(&table.map(|table| changed_keys(started, &table)));
         }
     }
-}
-
-fn changed_keys(old: &Table, new: &Table) -> Vec<String> {
-    let mut keys = BTreeSet::from_iter(old.keys().chain(new.keys()));
-    keys.retain(|key| old.get(*key) != new.get(*key));
-    keys.into_iter().cloned().collect()
 }
 
 fn log(outcome: &Result<Vec<String>>) {

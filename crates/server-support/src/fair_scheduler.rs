@@ -53,7 +53,10 @@ impl FairScheduler {
         };
 
         if let Some(granted) = granted {
-            // Only `SchedulerPermit::drop` removes the sender, and it grants the turn by dropping it.
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "`SchedulerPermit::drop` grants the turn by dropping the sender"
+            )]
             let _ = granted.await;
         }
         (permit, key.0)

@@ -186,6 +186,10 @@ impl FastPathWriter {
 impl Drop for FastPathWriter {
     /// Signals end of stream to the peer, even while the reader keeps the socket open.
     fn drop(&mut self) {
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "the peer may have left already"
+        )]
         let _ = self.socket.shutdown(Shutdown::Write);
     }
 }

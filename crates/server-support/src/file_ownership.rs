@@ -67,6 +67,10 @@ impl Drop for ChownOnDrop {
 
             if !done.is_ok_and(|status| status.success()) {
                 let path = path.display();
+                #[expect(
+                    clippy::let_underscore_must_use,
+                    reason = "there is nowhere else to report it"
+                )]
                 let _ = writeln!(
                     io::stderr(),
                     "error: files in {path} still belong to root\ntry: chown -R {owner} {path}"

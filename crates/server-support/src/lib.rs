@@ -3,11 +3,21 @@
 //!
 //! Nothing here handles secrets, customers or shares.
 #![forbid(unsafe_code)]
+// A failure that is ignored needs a reason.
+#![cfg_attr(
+    not(test),
+    warn(
+        clippy::let_underscore_must_use,
+        clippy::unused_result_ok,
+        clippy::allow_attributes_without_reason
+    )
+)]
 
 mod backpressure;
 pub mod backup_stamps;
 pub mod certificates;
 pub mod config;
+pub mod config_in_effect;
 pub mod config_reload;
 pub mod fair_queue;
 mod fair_scheduler;

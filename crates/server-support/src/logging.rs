@@ -88,7 +88,10 @@ pub fn with_request_id<F: Future>(
 
 /// Logs `line` as it is, whatever the log's format and level. `line` must contain no line break.
 pub fn write_line(line: &str) {
-    // The writer never fails: it counts a lost line instead.
+    #[expect(
+        clippy::let_underscore_must_use,
+        reason = "the writer never fails: it counts a lost line instead"
+    )]
     let _ = LogQueueWriter.write_all(format!("{line}\n").as_bytes());
 }
 
@@ -104,6 +107,10 @@ pub fn finish(after_flush: impl FnOnce() + Send + 'static) {
         drop(done);
     }));
     if queue.try_send(job).is_ok() {
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "a slow reader must not hold up the exit"
+        )]
         let _ = wait.recv_timeout(FLUSH_TIMEOUT);
     }
 }
@@ -203,6 +210,10 @@ impl<S: Subscriber> Layer<S> for RepeatedWarningFilter {
 
         let mut text = String::new();
         event.record(&mut |_: &Field, value: &dyn fmt::Debug| {
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "writing to a string cannot fail"
+            )]
             let _ = write!(text, "{value:?} ");
         });
 

@@ -38,6 +38,9 @@ pub static COMMIT: OnceLock<&str> = OnceLock::new();
 /// The version of `dta`. This crate itself has the version of `dta-authority`.
 pub static VERSION: OnceLock<&str> = OnceLock::new();
 
+/// Answers with the process's degraded conditions as JSON, for the doctor. It does not count as a scrape.
+pub const DEGRADED_PATH: &str = "/degraded";
+
 /// A field of the reply to `/health`: the seconds since `/metrics` was last read, unless it never was.
 pub const LAST_SCRAPE_HEADER: &str = "dta-scraped";
 static LAST_SCRAPE: Mutex<Option<Instant>> = Mutex::new(None);
@@ -197,10 +200,18 @@ async fn answer<M: MonitoredProcess>(
             *lock(&LAST_SCRAPE) = Some(Instant::now());
             let mut scrape = MetricsScrape::new(M::ROLE, started, &process.health().await);
             process.measure(&mut scrape).await;
-            let text = TextEncoder
-                .encode_to_string(&scrape.registry.gather())
-                .expect(WELL_FORMED);
-            reply(200, prometheus::TEXT_FORMAT, text.into_bytes(), None)
+            reply(
+                200,
+                prometheus::TEXT_FORMAT,
+                scrape.into_text().into_bytes(),
+                None,
+            )
+        }
+        DEGRADED_PATH => {
+            let mut scrape = MetricsScrape::new(M::ROLE, started, &process.health().await);
+            process.measure(&mut scrape).await;
+            let body = serde_json::to_vec(&scrape.degraded).expect("strings");
+            reply(200, JSON_MEDIA_TYPE, body, None)
         }
         _ => refuse(404),
     })
@@ -221,6 +232,7 @@ pub fn health_reply(health: &IssuingHealth) -> BufferedResponse {
 pub struct MetricsScrape {
     registry: Registry,
     gauges: HashMap<&'static str, GaugeVec>,
+    degraded: Vec<DegradedReport>,
 }
 
 impl MetricsScrape {
@@ -230,6 +242,7 @@ impl MetricsScrape {
         let mut this = Self {
             registry: Registry::new_custom(None, Some(role)).expect(WELL_FORMED),
             gauges: HashMap::new(),
+            degraded: Vec::new(),
         };
 
         let build = [
@@ -305,18 +318,33 @@ impl MetricsScrape {
             .expect(WELL_FORMED);
     }
 
-    pub fn degraded(&mut self, conditions: &[DegradedReport]) {
+    /// Adds conditions to the gauge `dta_degraded`, and to the reply of [`DEGRADED_PATH`]. Each counts once.
+    pub fn degraded(&mut self, conditions: impl IntoIterator<Item = DegradedReport>) {
         for report in conditions {
-            self.labelled_gauge(
-                "dta_degraded",
-                "A protection that has failed. `dta status` has the remedy.",
-                &[
-                    ("condition", &report.condition),
-                    ("level", report.level.name()),
-                ],
-                1,
-            );
+            if !self.degraded.contains(&report) {
+                self.degraded.push(report);
+            }
         }
+    }
+
+    fn into_text(mut self) -> String {
+        const HELP: &str = "1 for each protection that has failed. `dta doctor` has the remedy.";
+        let conditions = std::mem::take(&mut self.degraded);
+
+        // The series without a condition tells a healthy process from one of an earlier release.
+        let none = [("condition", ""), ("level", "")];
+        self.labelled_gauge("dta_degraded", HELP, &none, 0);
+        for report in &conditions {
+            let labels = [
+                ("condition", report.condition.as_str()),
+                ("level", report.level.name()),
+            ];
+            self.labelled_gauge("dta_degraded", HELP, &labels, 1);
+        }
+
+        TextEncoder
+            .encode_to_string(&self.registry.gather())
+            .expect(WELL_FORMED)
     }
 
     pub fn limit(&mut self, resource: &str, is_too_low: bool) {

@@ -88,6 +88,10 @@ pub fn forbid_core_dumps() -> io::Result<()> {
 /// Ends the process without running exit handlers. Those of a vendor's library would free its memory under a thread that
 /// is still in one of its calls.
 pub fn exit_without_handlers(code: u8) -> ! {
+    #[expect(
+        clippy::let_underscore_must_use,
+        reason = "a server prints nothing there that anybody depends on"
+    )]
     let _ = io::Write::flush(&mut io::stdout());
     signal_hook::low_level::exit(code.into())
 }
@@ -95,7 +99,7 @@ pub fn exit_without_handlers(code: u8) -> ! {
 /// Whether the allocator may have huge pages. They save CPU time in a process with many busy threads, but double its
 /// memory. This replaces what the process has inherited, and its children inherit it. The kernel can still forbid them.
 pub fn allow_huge_pages(allow: bool) {
-    // Either kind of page works.
+    #[expect(clippy::let_underscore_must_use, reason = "either kind of page works")]
     let _ = rustix::thread::disable_transparent_huge_pages(!allow);
 }
 
@@ -189,7 +193,15 @@ fn watch_parent() -> oneshot::Receiver<()> {
     if std::env::var_os(LIFETIME_VARIABLE).is_some_and(|value| value == "stdin") {
         // A plain thread, because the runtime would wait for its own threads at shutdown.
         std::thread::spawn(move || {
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "an error ends the input too"
+            )]
             let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "nobody listens once the shutdown has begun"
+            )]
             let _ = gone.send(());
         });
     }
@@ -220,6 +232,10 @@ impl ShutdownSignal {
                 _ = interrupt.recv() => tracing::info!("SIGINT received, stopping"),
                 Ok(()) = gone => tracing::info!("standard input is closed, stopping"),
             }
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "nobody may be listening any more"
+            )]
             let _ = sender.send(ShutdownPhase::Stopping);
             // Held so that late receivers still see the phase.
             std::future::pending::<()>().await;
@@ -230,7 +246,10 @@ impl ShutdownSignal {
 
     /// Resolves once shutdown is requested.
     pub async fn requested(&self) {
-        // An error means that the sender is gone, so the runtime is shutting down anyway.
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "without a sender, the runtime is shutting down anyway"
+        )]
         let _ = self
             .0
             .clone()

@@ -4,6 +4,8 @@
 //! served until the next restart, and then be lost. So no key is added until a backup or an unlock has checked
 //! everything. Other changes go on, because a revocation must not wait for a repair.
 
+use base::error::error_chain;
+
 use crate::error::StateError;
 use crate::sealing_key::SealError;
 use crate::state_dir::StateDir;
@@ -28,6 +30,14 @@ impl StateDir {
     /// Passes on the outcome of work that has checked the database, and remembers if it found damage.
     pub(crate) fn record_damage<T>(&self, outcome: Result<T, StateError>) -> Result<T, StateError> {
         outcome.inspect_err(|error| self.record_error(error))
+    }
+
+    /// Call if a backup or an unlock has failed. These read everything, so whatever stops them would also lose a new
+    /// key: a row that is no longer text, a missing table, or a disk that cannot be read.
+    pub(crate) fn record_failed_check(&self, error: &StateError) {
+        if is_damage(error) || matches!(error, StateError::Database { .. }) {
+            self.damage.replace(Some(error_chain(error)));
+        }
     }
 
     pub(crate) fn record_error(&self, error: &StateError) {

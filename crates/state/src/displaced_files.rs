@@ -57,6 +57,28 @@ impl StateDir {
             .find_map(|file| (!file.is_in_place()).then_some(file.path.as_path()))
     }
 
+    /// Call after a committed change that has overwritten a secret.
+    pub(crate) fn begin_wiping_old_pages(&mut self) {
+        self.has_old_pages = true;
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "an error would imply that the change has failed; the authority retries, and reports it"
+        )]
+        let _ = self.wipe_old_pages();
+    }
+
+    /// Empties the write-ahead log if it may still hold a secret that was overwritten.
+    ///
+    /// # Errors
+    /// If the disk fails. Call it again later.
+    pub fn wipe_old_pages(&mut self) -> Result<(), StateError> {
+        if self.has_old_pages && !self.in_doubt {
+            self.truncate_wal()?;
+            self.has_old_pages = false;
+        }
+        Ok(())
+    }
+
     /// Empties the write-ahead log. This is the only legitimate way for it to shrink.
     pub(crate) fn truncate_wal(&mut self) -> Result<(), StateError> {
         self.wal_file.length = 0;

@@ -15,8 +15,8 @@ use crate::sealing_key::SealError;
 
 /// What to do about a `state.db` that has failed a check under a running authority.
 pub const DAMAGE_REMEDY: &str = "find out who or what has changed state.db. When M holders can unlock again, stop the \
-    authority and run `dta restore PATH --replace` with the latest backup. If you have undone the change instead, run \
-    `dta backup`, which checks the file again";
+    authority and run `dta restore PATH --replace` with the latest backup. If you have undone the change instead, have \
+    the file checked again: run `dta backup`, or `dta unlock` if the authority is sealed";
 
 /// Why a state directory cannot be created, opened, read or written. Carries no secret.
 #[derive(Debug, thiserror::Error)]

@@ -30,8 +30,12 @@ pub(crate) struct StateDirLock(File);
 
 impl Drop for StateDirLock {
     /// Unlocks explicitly, because a child process that is just starting holds a copy of the descriptor. Unlocking
-    /// affects all copies, and closing does not. A failure is harmless.
+    /// affects all copies, and closing does not.
     fn drop(&mut self) {
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "the lock then lasts until the last copy of the file is closed"
+        )]
         let _ = rustix::fs::flock(&self.0, FlockOperation::Unlock);
     }
 }

@@ -12,8 +12,19 @@
 //!
 //! It holds no audit log, and uses the HSM only to wrap and open `k_hsm`.
 #![forbid(unsafe_code)]
-// Some helpers serve only a restore.
-#![cfg_attr(not(feature = "restore"), allow(dead_code))]
+// A failure that is ignored needs a reason.
+#![cfg_attr(
+    not(test),
+    warn(
+        clippy::let_underscore_must_use,
+        clippy::unused_result_ok,
+        clippy::allow_attributes_without_reason
+    )
+)]
+#![cfg_attr(
+    not(feature = "restore"),
+    allow(dead_code, reason = "some helpers serve only a restore")
+)]
 
 mod admin_records;
 mod anchor;
@@ -68,7 +79,7 @@ pub use identifiers::{
     SigningKeyIdError, UnknownNameError,
 };
 pub use locked_memory::{LockMemoryError, check_memory_locking};
-pub use locked_secrets::{MemoryLockedSecret, reserve_for_secrets};
+pub use locked_secrets::{MemoryLockedSecret, memory_lock_failure, reserve_for_secrets};
 pub use log_continuity::{
     GenerationCheck, LoggedRegistryPosition, RegistryRootChange, UnlockSessionId,
 };

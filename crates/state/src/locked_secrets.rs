@@ -16,6 +16,13 @@ type LockedSecretSlot = [AtomicU64; 4];
 
 static FREE_SLOTS: Mutex<Vec<&'static LockedSecretSlot>> = Mutex::new(Vec::new());
 
+static LOCK_FAILURE: OnceLock<String> = OnceLock::new();
+
+/// Why a page for secrets could not be locked. Such a page stays in use until the process ends.
+pub fn memory_lock_failure() -> Option<LockMemoryError> {
+    LOCK_FAILURE.get().cloned().map(LockMemoryError)
+}
+
 /// Makes room for `count` further secrets.
 ///
 /// # Errors
@@ -36,7 +43,10 @@ fn grow(free: &mut Vec<&'static LockedSecretSlot>, count: usize) -> Result<(), L
     for page in new_pages(count - free.len(), region::page::size()) {
         match region::lock(page.as_ptr(), size_of_val(page)) {
             Ok(guard) => std::mem::forget(guard),
-            Err(error) => outcome = Err(LockMemoryError(error.to_string())),
+            Err(error) => {
+                LOCK_FAILURE.get_or_init(|| error.to_string());
+                outcome = Err(LockMemoryError(error.to_string()));
+            }
         }
         free.extend(page);
     }

@@ -121,10 +121,8 @@ impl StateDir {
         self.cache = RegistryCache::new(verified);
         self.update_manifests(chain, wraps);
         if next_key.is_some() {
-            // Old pages hold every master secret's escrow to the previous domain set. Returning an error here would
-            // imply that the reshare failed. The caller's next `ensure_settled` retries and reports it.
-            self.has_old_pages = true;
-            let _ = self.ensure_settled();
+            // Old pages hold every master secret's escrow to the previous domain set.
+            self.begin_wiping_old_pages();
         }
 
         Ok(RegistryChange {
@@ -180,10 +178,7 @@ impl StateDir {
     /// # Errors
     /// [`StateError::InDoubt`]: the epoch on disk is unknown until the next start.
     pub fn ensure_settled(&mut self) -> Result<(), StateError> {
-        if self.has_old_pages && !self.in_doubt {
-            self.truncate_wal()?;
-            self.has_old_pages = false;
-        }
+        self.wipe_old_pages()?;
         if !self.in_doubt {
             return Ok(());
         }

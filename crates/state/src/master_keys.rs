@@ -202,9 +202,7 @@ impl StateDir {
     ) -> Result<RegistryChange<T>, RegistryChangeError> {
         let change = self.change_registry(key, edit)?;
 
-        // The key is already retired, and returning an error would imply otherwise. If this fails, the data in the
-        // write-ahead log is still sealed, and the next open empties the log.
-        let _ = self.truncate_wal();
+        self.begin_wiping_old_pages();
         Ok(change)
     }
 }

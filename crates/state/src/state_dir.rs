@@ -50,7 +50,7 @@ pub struct StateDir {
     wraps: Vec<WrappedHsmSecret>,
     /// Whether the commit of a reshare or an HSM change failed, so the next start may find either manifest.
     pub(crate) in_doubt: bool,
-    /// Whether the write-ahead log may hold pages from before a reshare.
+    /// Whether the write-ahead log may hold pages from before a reshare, or before a key was retired.
     pub(crate) has_old_pages: bool,
     /// What the last failed check of the database has found.
     pub(crate) damage: RefCell<Option<String>>,
@@ -172,7 +172,9 @@ impl StateDir {
     /// [`StateError::TamperedRow`] and [`StateError::TamperedTable`] say what was changed by hand; [`StateError::Seal`]
     /// for the backup key; [`StateError::OtherSealingKey`].
     pub fn unlock(&self, key: &SealingKey) -> Result<CustomerRegistry, StateError> {
-        let registry = self.record_damage(self.verify_for_unlock(key))?;
+        let registry = self
+            .verify_for_unlock(key)
+            .inspect_err(|error| self.record_failed_check(error))?;
         self.clear_damage();
         Ok(registry)
     }

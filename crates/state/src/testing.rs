@@ -1,6 +1,10 @@
 //! Test helpers: a small D-TA with its holders, keys and directory.
 
-#![allow(clippy::unwrap_used, clippy::new_without_default)]
+#![allow(
+    clippy::unwrap_used,
+    clippy::new_without_default,
+    reason = "only tests use this module"
+)]
 
 use std::path::Path;
 

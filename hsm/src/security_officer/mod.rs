@@ -207,6 +207,10 @@ impl SecurityOfficer {
 impl Drop for SecurityOfficer {
     fn drop(&mut self) {
         // This closes the child's standard input. It does not matter if the socket is already closed.
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "the socket may be closed already"
+        )]
         let _ = self.stream.shutdown(std::net::Shutdown::Both);
         stop(&mut self.process);
     }
@@ -269,7 +273,10 @@ impl SecurityOfficerSession<'_> {
 
 impl Drop for SecurityOfficerSession<'_> {
     fn drop(&mut self) {
-        // The process is about to exit anyway, which ends the login.
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "the process is about to exit, which ends the login"
+        )]
         let _ = self
             .officer
             .execute(&SecurityOfficerRequest::LogOut {}, &[]);

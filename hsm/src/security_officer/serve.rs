@@ -26,7 +26,10 @@ pub(crate) fn serve(config: &Config) -> Result<(), HsmError> {
     let mut token = match SecurityOfficerToken::load(config) {
         Ok(token) => token,
         Err(error) => {
-            // Best effort: the peer may have left already.
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "the peer may have left already"
+            )]
             let _ = send_reply(&stream, &SecurityOfficerReply::Failed { error }, &[]);
             return Ok(());
         }
@@ -42,6 +45,10 @@ pub(crate) fn serve(config: &Config) -> Result<(), HsmError> {
             }
             Err(HsmTransportError::Invalid(error)) => {
                 // The frame boundaries are lost.
+                #[expect(
+                    clippy::let_underscore_must_use,
+                    reason = "the peer may have left already"
+                )]
                 let _ = send_reply(&stream, &SecurityOfficerReply::Failed { error }, &[]);
                 return Ok(());
             }

@@ -59,7 +59,10 @@ impl HsmConnectionSet {
             Ok(number) => number,
             Err(error) => {
                 tracing::warn!(%error, "refused a connection");
-                // Best effort: the peer may have left already.
+                #[expect(
+                    clippy::let_underscore_must_use,
+                    reason = "the peer may have left already"
+                )]
                 let _ = send_reply(&stream, &HsmReply::Failed { error }, &[]);
                 return;
             }
@@ -89,6 +92,10 @@ impl HsmConnectionSet {
         live.stopping = true;
         for stream in live.streams.values() {
             // Shut down reading only, so a request in progress still gets its reply.
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "the peer may have left already"
+            )]
             let _ = stream.shutdown(Direction::Read);
         }
 
@@ -147,6 +154,10 @@ impl HsmConnectionSet {
                 Err(HsmTransportError::Invalid(error)) => {
                     tracing::warn!(%error, "closed a connection");
                     // The frame boundaries are lost: report the error and close.
+                    #[expect(
+                        clippy::let_underscore_must_use,
+                        reason = "the peer may have left already"
+                    )]
                     let _ = send_reply(stream, &HsmReply::Failed { error }, &[]);
                     return;
                 }

@@ -120,6 +120,7 @@ pub(super) fn get(
     visibility: DataObjectVisibility,
     label: &KeyLabel,
 ) -> Result<Vec<u8>, TokenCallError> {
+    // Such an object is harmless: it is never read, and hides no private one.
     if visibility == DataObjectVisibility::User
         && !find(session, DataObjectVisibility::Everybody, label)?.is_empty()
     {

@@ -9,6 +9,7 @@
 //! the PIN pad.
 
 use std::fs::{self, File};
+use std::io;
 use std::path::Path;
 
 use cryptoki::context::Pkcs11;
@@ -74,9 +75,24 @@ impl PinLockoutGuard {
         ensure_attempt_allowed(before, last_attempt, &id).map_err(explained)?;
 
         let session = module.library().open_rw_session(slot)?;
+        // A PIN that the token has accepted costs no attempt, so it needs no marker.
+        if let Some(Err(error)) = marker.map(create_marker)
+            && self.accepted != Some(pin.digest())
+        {
+            return Err(error.into());
+        }
+
         self.has_offered = true;
-        let offer = || session.login(UserType::User, Some(&pin.to_auth()));
-        let failure = match with_marker_file(marker, offer) {
+        let outcome = session.login(UserType::User, Some(&pin.to_auth()));
+        if let Some(marker) = marker {
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "with a marker that stays, the next process refuses the PIN and says why"
+            )]
+            let _ = fs::remove_file(marker);
+        }
+
+        let failure = match outcome {
             Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => {
                 self.accepted = Some(pin.digest());
                 return Ok(Pkcs11UserSession::new(module, (slot, id), session));
@@ -131,12 +147,17 @@ impl PinLockoutGuard {
     }
 }
 
-/// Runs `call` while the file `marker` exists. The marker is only a precaution, so failing to write it stops nothing.
-fn with_marker_file<T>(marker: Option<&Path>, call: impl FnOnce() -> T) -> T {
-    let _ = marker.map(File::create_new);
-    let outcome = call();
-    let _ = marker.map(fs::remove_file);
-    outcome
+/// Creates the file that exists while a PIN is being offered. It may be left from a login with another PIN.
+fn create_marker(marker: &Path) -> Result<(), HsmError> {
+    match File::create_new(marker) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(HsmError::Io {
+            path: marker.to_owned(),
+            problem: format!(
+                "cannot create this file, without which a crash could use up the PIN's attempts: {error}"
+            ),
+        }),
+        _ => Ok(()),
+    }
 }
 
 /// A logged-in user session, with the facts cached during it.

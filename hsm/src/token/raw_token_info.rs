@@ -1,7 +1,7 @@
 //! Calls `C_GetTokenInfo` directly, because the binding refuses a token that claims a clock but leaves its time blank.
 //!
 //! The `unsafe` code calls the vendor's library through the library's own function table.
-#![allow(unsafe_code)]
+#![allow(unsafe_code, reason = "it calls the PKCS#11 library directly")]
 
 use std::path::Path;
 use std::ptr::null_mut;

@@ -265,6 +265,26 @@ fn a_refused_pin_is_not_offered_again_even_if_it_would_be_right_by_now() {
 
 /// SoftHSM2 never locks a PIN, so this tests the codes directly.
 #[test]
+fn no_pin_is_offered_without_the_marker_that_protects_its_attempts() {
+    with_token(
+        "no_pin_is_offered_without_the_marker_that_protects_its_attempts",
+        |_| {
+            let file = PathBuf::from(std::env::var_os(CONFIG_VARIABLE).unwrap());
+            let mut config = Config::read(&file).unwrap();
+            let directory = file.with_file_name("run");
+            config.socket = directory.join("hsm.sock");
+            let token = Pkcs11Token::new(config);
+            let label: KeyLabel = "seal-any".parse().unwrap();
+
+            let error = token.seal_key_exists(&label).unwrap_err().to_string();
+            assert!(error.contains("hsm.sock.login: cannot create"), "{error}");
+            std::fs::create_dir(directory).unwrap();
+            assert_eq!(token.seal_key_exists(&label), Ok(false));
+        },
+    );
+}
+
+#[test]
 fn a_locked_pin_is_told_by_the_code_or_by_the_flag() {
     use cryptoki::context::Function::Login;
     let token = HsmTokenId {

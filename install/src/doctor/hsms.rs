@@ -1,12 +1,10 @@
 //! Whether each of a D-TA's HSMs could unlock it.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use ceremony::cli::MISSING_GROUP_REMEDY;
 use hsm::{HsmChildProcess, HsmClient, HsmError};
 use operator_protocol::operator::{HsmCheckpointStatus, HsmHealth, StatusReport};
-use quorum::ManifestChain;
 
 use super::{DoctorTopic, FindingLevel, InstanceChecker, with_timeout};
 use crate::hsms::HsmServiceConfig;
@@ -79,72 +77,23 @@ impl InstanceChecker<'_> {
             self.check_hsm_checkpoint(status);
         }
 
+        // The other spares are degraded conditions.
         for spare in status.spares() {
-            let level = match spare.state {
-                HsmHealth::Ready => FindingLevel::Ok,
-                HsmHealth::NoSocket | HsmHealth::Unreachable => FindingLevel::Warn,
-                HsmHealth::Unusable => FindingLevel::Fail,
-            };
-            let what = format!("the spare HSM {}", spare.describe());
-            self.record(level, TOPIC, what, spare.spare_remedy());
-        }
-
-        for serial in &status.removed_with_keys {
-            self.record(
-                FindingLevel::Warn,
-                TOPIC,
-                format!("the removed HSM {serial} may still have its keys, so anyone who has that HSM can ask the holders \
-                    for their current shares"),
-                "destroy the keys with `dta hsm remove --finish`; if that HSM is lost, reshare (docs/guide/ceremonies/reshare.md)",
-            );
-        }
-    }
-
-    /// Asks for a reshare if an HSM was removed since the holders got their shares. Destroying the HSM's keys does not
-    /// reach its copies. Only the manifests decide this, so a restart or a restore does not end the warning.
-    pub(super) fn check_removed_hsms(&mut self, chain: &ManifestChain) {
-        let current_set = chain.current().unlock.set_id();
-        let mut removed = BTreeSet::new();
-        for pair in chain.manifests().windows(2) {
-            let (before, after) = (&pair[0].manifest, &pair[1].manifest);
-            if before.unlock.set_id() != current_set {
-                continue;
+            if spare.state == HsmHealth::Ready {
+                self.record_ok(TOPIC, format!("the spare HSM {}", spare.describe()));
             }
-            for key in &before.hsm_keys {
-                if !after.hsm_keys.iter().any(|kept| kept.hsm == key.hsm) {
-                    removed.insert(key.hsm.as_str());
-                }
-            }
-        }
-
-        for serial in removed {
-            self.record(
-                FindingLevel::Warn,
-                TOPIC,
-                format!("HSM {serial} was removed and no reshare has followed, so any copy of that HSM, an earlier \
-                    backup and the holders' current shares can decrypt the master keys"),
-                "Reshare now with `dta ceremony reshare`, and then destroy the old shares (docs/guide/ceremonies/reshare.md)",
-            );
         }
     }
 
     /// Whether the HSM would reveal an older snapshot of this machine.
     fn check_hsm_checkpoint(&mut self, status: &StatusReport) {
         match &status.hsm_checkpoint {
-            Some(HsmCheckpointStatus::Ready) => {}
+            // A failure is a degraded condition.
+            Some(HsmCheckpointStatus::Ready | HsmCheckpointStatus::Failed { .. }) => {}
             Some(HsmCheckpointStatus::Unsupported) => self.record_ok(
                 TOPIC,
                 "the HSM token cannot store data objects, so only the off-site backup can reveal a rollback of \
                  this machine to a snapshot",
-            ),
-            Some(HsmCheckpointStatus::Failed { reason }) => self.record(
-                FindingLevel::Warn,
-                DoctorTopic::Kept,
-                format!(
-                    "the HSM did not store the last checkpoint, so a rollback of this machine could go undetected: \
-                     {reason}"
-                ),
-                "make room on the token, or fix the error that the HSM reports; the authority tries again every minute",
             ),
             None => self.record(
                 FindingLevel::Warn,

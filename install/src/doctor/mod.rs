@@ -1,6 +1,7 @@
 //! `dta doctor`: checks an installation, running or not, and suggests a remedy for each finding. It changes nothing.
 
 mod certificates;
+mod degraded;
 mod holders;
 mod hsms;
 mod login;
@@ -20,7 +21,6 @@ use std::process::Command;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use base::degraded::{DegradedLevel, DegradedReport};
 use base::error::{ErrorContext, error_chain, failed};
 use base::time::unix_seconds;
 use base::{ExitKind, Result};
@@ -319,6 +319,7 @@ impl InstanceChecker<'_> {
         }
         if let Some(proxy) = &proxy {
             self.check_proxy_answers(proxy, authority.as_ref());
+            self.check_degraded(proxy.monitor_listen.map(|address| address.get()));
         }
     }
 
@@ -481,7 +482,6 @@ impl InstanceChecker<'_> {
                         self.check_installed_vkey(&instance, &chain);
                     }
                     self.check_unlock_set(&chain);
-                    self.check_removed_hsms(&chain);
                 }
                 self.check_monitoring(config.monitor_listen.map(|address| address.get()));
             }
@@ -822,21 +822,6 @@ impl InstanceChecker<'_> {
                 )
             })
             .ok()
-    }
-
-    fn record_degraded(&mut self, conditions: &[DegradedReport]) {
-        for report in conditions {
-            let level = match report.level {
-                DegradedLevel::Warn => FindingLevel::Warn,
-                DegradedLevel::Fail => FindingLevel::Fail,
-            };
-            self.record(
-                level,
-                DoctorTopic::Degraded,
-                &report.message,
-                &report.remedy,
-            );
-        }
     }
 
     fn record_ok(&mut self, topic: DoctorTopic, what: impl ToString) {

@@ -355,10 +355,17 @@ fn seconds_since_scrape(address: SocketAddr) -> Option<u64> {
 
 /// What `/health` answers at a server's `monitor_listen`.
 pub(super) fn fetch_health(address: SocketAddr) -> Option<http::Response<impl AsRef<[u8]>>> {
+    fetch_from_monitor(address, "/health")
+}
+
+pub(super) fn fetch_from_monitor(
+    address: SocketAddr,
+    path: &'static str,
+) -> Option<http::Response<impl AsRef<[u8]> + use<>>> {
     let ask = async {
         let stream = tokio::net::TcpStream::connect(address).await.ok()?;
-        let request = http::Request::get("/health").body(Vec::new().into()).ok()?;
-        server_support::http::exchange(stream, request, 4_096)
+        let request = http::Request::get(path).body(Vec::new().into()).ok()?;
+        server_support::http::exchange(stream, request, 64 << 10)
             .await
             .ok()
     };

@@ -182,6 +182,8 @@ fn a_full_token_refuses_no_change_and_is_reported_until_it_has_room() {
             0,
             &["did not store the last checkpoint"],
         );
+        let degraded = &rig.dta.status()["degraded"];
+        assert_eq!(degraded[0]["condition"], "checkpoint-not-stored");
 
         fs::remove_file(rig.dta.path("hsm/full")).unwrap();
         rig.run(&["customer resume shop"]).ok();

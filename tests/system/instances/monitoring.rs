@@ -125,9 +125,7 @@ fn the_metrics_count_what_happened_are_documented_and_name_nobody() {
     // Only a D-TA that `dta init` has laid out has a backup folder. `maintenance` reads those three.
     let of_the_folder =
         " dta_backup_folder_age_seconds dta_backup_copy_age_seconds dta_backup_outdated";
-    // The tests of the conditions read this one.
-    let while_degraded = " dta_degraded";
-    let served = names_with_prefix(&(texts.concat() + of_the_folder + while_degraded), "dta_");
+    let served = names_with_prefix(&(texts.concat() + of_the_folder), "dta_");
     assert_eq!(served, metrics_under("Metrics"));
     // Another test checks the login's table against what the login service serves.
     assert!(

@@ -1,6 +1,7 @@
 //! No ordinary event seals a D-TA, stops it permanently, or damages its log.
 
 mod clock;
+mod degraded;
 mod files;
 mod process;
 mod proxy;

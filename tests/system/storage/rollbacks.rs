@@ -327,6 +327,8 @@ fn after_a_switch_of_hsms_no_rollback_goes_unnoticed() {
         told.contains("older than the checkpoint on the spare HSM"),
         "{told}"
     );
+    let status = dta.operator("status").failed(3);
+    assert!(status.contains("older snapshot"), "{status}");
 }
 
 #[test]
@@ -351,6 +353,7 @@ fn after_a_failed_backup_no_master_key_is_generated_and_the_status_fails() {
     let degraded = r#"dta_degraded{condition="state-damaged",level="fail""#;
     assert_eq!(instance.metric(degraded), [1.0]);
     assert!(dta.operator("status").failed(4).contains("dta restore"));
+    assert_eq!(dta.status()["must_keep_running"], true);
     let refusal = dta.operator("customer rotate acme").failed(6);
     assert!(refusal.contains("no key is generated"), "{refusal}");
     assert_eq!(instance.request_share(), 200);
@@ -359,6 +362,6 @@ fn after_a_failed_backup_no_master_key_is_generated_and_the_status_fails() {
     drop(db);
     dta.operator(&backup).ok();
     dta.operator("status").ok();
-    assert!(!instance.metrics().concat().contains("dta_degraded"));
+    assert!(!instance.metrics().concat().contains("state-damaged"));
     dta.operator("customer rotate acme").ok();
 }

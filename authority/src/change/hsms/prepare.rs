@@ -153,6 +153,7 @@ impl Controller {
             self.propose(controller, input, (manifest, key.clone(), node_key))
         };
 
+        // A key that stays opens and signs nothing, because no manifest lists it. The next attempt destroys it.
         generate_keys().inspect_err(|_| {
             for label in [&key_label, &node] {
                 if let Err(error) = token.destroy(label, state) {

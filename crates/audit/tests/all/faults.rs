@@ -67,6 +67,12 @@ fn child() {
                 println!("> {} {}", receipt.index, log.state().as_str());
                 continue;
             }
+            "unmarked" => {
+                let is_set = || log.is_failure_unmarked();
+                test_support::wait_for("the failure of the latch", is_set);
+                println!("> unmarked");
+                continue;
+            }
             "jump" => {
                 clock.0.store(true, Ordering::SeqCst);
                 locked()
@@ -339,6 +345,19 @@ fn a_sync_that_finds_the_disk_full_blocks_the_log_until_a_person_clears_it() {
         matches!(error, audit::OpenLogError::Latched { .. }),
         "{error}"
     );
+}
+
+#[test]
+fn a_failure_that_no_disk_can_record_is_reported() {
+    let fixture = created();
+    let mut faulty = FaultyDiskProcess::start(&fixture);
+    faulty.fail("r");
+    assert!(faulty.ask("issue").starts_with("failed; "));
+    assert_eq!(faulty.ask("unmarked"), "unmarked");
+    faulty.stop();
+
+    let (log, _) = fixture.open().unwrap();
+    assert!(!log.is_failure_unmarked());
 }
 
 #[test]

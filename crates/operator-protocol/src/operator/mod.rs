@@ -7,6 +7,7 @@
 mod backup;
 mod change;
 mod customer;
+mod degraded;
 mod hsm;
 mod not_issuing;
 mod operation;
@@ -35,6 +36,7 @@ pub use customer::{
     CustomerListReply, CustomerReport, DailyIssuanceReport, MasterKeyReport, MasterKeyState,
     SigningKeyReport,
 };
+pub use degraded::AuthorityCondition;
 pub use hsm::{
     HsmChangeProgress, HsmChangeReply, HsmCommitReply, HsmDocumentsReply, HsmFinishReply,
     HsmGoneReply, HsmListReply, HsmOwnershipReclaimReply, HsmReport,

@@ -33,7 +33,8 @@ pub struct StatusReport {
     /// Every HSM of the manifest, in its order. Releases up to 0.7.0 do not say.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hsms: Vec<HsmStatus>,
-    /// Whether the unlocked authority could not be unlocked again, because its HSM is taken or has lost the seal key.
+    /// Whether the unlocked authority could not be unlocked again, because its HSM is taken or has lost the seal key,
+    /// or because `state.db` is damaged.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub must_keep_running: bool,
     /// When the backup was made from which this machine was restored, in Unix seconds. The first unlock clears it.

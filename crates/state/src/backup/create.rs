@@ -35,7 +35,7 @@ impl StateDir {
         let backup = self.create_backup(key, metadata, sign);
         match &backup {
             Ok(_) => self.clear_damage(),
-            Err(CreateBackupError::State(error)) => self.record_error(error),
+            Err(CreateBackupError::State(error)) => self.record_failed_check(error),
             // The self-check is the first to decrypt the audit log's key.
             Err(CreateBackupError::Refused(BackupError::Seal(error))) => {
                 self.damage.replace(Some(error.to_string()));

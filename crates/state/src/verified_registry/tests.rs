@@ -190,6 +190,37 @@ fn after_a_failed_check_no_key_is_generated_until_a_backup_passes() {
 }
 
 #[test]
+fn a_registry_that_cannot_be_read_counts_as_damaged() {
+    for sql in [
+        "UPDATE signing_key SET body = CAST(x'ff80' AS TEXT)",
+        "DROP TABLE revocation",
+    ] {
+        let mut fixture = UnlockedFixture::new();
+        fixture.sql(sql);
+        assert_refused(fixture.backup(), "reading the registry");
+        assert_refused(fixture.add("club", 15), "no key is generated");
+    }
+}
+
+#[test]
+fn old_pages_that_could_not_be_wiped_are_wiped_by_a_later_attempt() {
+    let mut fixture = UnlockedFixture::new();
+    let wal = fixture.state.path().join("state.db-wal");
+    // SQLite cannot empty its write-ahead log inside a transaction.
+    fixture.sql("BEGIN IMMEDIATE");
+    fixture.state.begin_wiping_old_pages();
+    assert_refused(
+        outcome(fixture.state.wipe_old_pages()),
+        "emptying the write-ahead log",
+    );
+    assert_ne!(wal.metadata().unwrap().len(), 0);
+
+    fixture.sql("COMMIT");
+    fixture.state.wipe_old_pages().unwrap();
+    assert_eq!(wal.metadata().unwrap().len(), 0);
+}
+
+#[test]
 fn damage_that_a_change_finds_is_remembered_too() {
     let mut fixture = UnlockedFixture::new();
     fixture.sql("UPDATE registry SET generation = generation + 1");

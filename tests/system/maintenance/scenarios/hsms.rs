@@ -108,7 +108,10 @@ fn the_machine_is_lost_after_the_spare_was_wiped() {
     ));
     scenario.restart();
 
-    assert_output_contains(scenario.east.sh("dta status").failed(5), "its spare HSM");
+    assert_output_contains(
+        scenario.east.sh("dta status").failed(5),
+        "error: the spare HSM",
+    );
     assert_output_contains(
         scenario.east.findings("hsm"),
         &format!("fail: the spare HSM {LABEL}"),

@@ -1,0 +1,188 @@
+//! The protections that can fail while an authority goes on running.
+//!
+//! `dta status`, `dta doctor`, the gauge `dta_degraded` and the alert `DtaDegraded` show whatever this enum reports.
+
+use base::degraded::{DegradedLevel, DegradedReport};
+
+use super::status::{HsmCheckpointStatus, HsmHealth, HsmStatus, StatusReport};
+
+/// A protection of the authority that has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AuthorityCondition {
+    /// A check of `state.db` has failed.
+    StateDamaged {
+        found: String,
+    },
+    /// The write-ahead log still has pages from before a key was retired or encrypted anew.
+    OldPagesKept {
+        reason: String,
+    },
+    SpareHsmNotReady(HsmStatus),
+    CheckpointNotStored {
+        reason: String,
+    },
+    RemovedHsmHasKeys {
+        serial: String,
+    },
+    /// An HSM was removed since the holders got their shares.
+    ReshareNeeded {
+        serial: String,
+    },
+    TilesNotWritten {
+        reason: String,
+    },
+    TileUnreadable {
+        reason: String,
+    },
+    ShardNotClosed {
+        reason: String,
+        remedy: Option<&'static str>,
+    },
+    /// The audit log has failed, and no file records that.
+    LogFailureNotMarked,
+    /// A connected proxy has not acknowledged the last change.
+    ProxyBehind,
+    MemoryNotLocked {
+        remedy: &'static str,
+    },
+}
+
+impl AuthorityCondition {
+    pub fn report(&self) -> DegradedReport {
+        use DegradedLevel::{Fail, Warn};
+
+        let (condition, level, message, remedy) = match self {
+            Self::StateDamaged { found } => (
+                "state-damaged",
+                Fail,
+                format!("state.db has failed a check, so no key is generated: {found}"),
+                state::DAMAGE_REMEDY,
+            ),
+            Self::OldPagesKept { reason } => (
+                "old-pages-kept",
+                Warn,
+                format!("state.db-wal may still hold the encrypted form of a retired or replaced key: {reason}"),
+                "check that the state directory's disk works and has free space; the authority keeps trying to \
+                 empty that file",
+            ),
+            Self::SpareHsmNotReady(spare) => (
+                "spare-hsm-not-ready",
+                // A spare that is only down will work again.
+                if spare.state == HsmHealth::Unusable { Fail } else { Warn },
+                format!("the spare HSM {}", spare.describe()),
+                spare.spare_remedy(),
+            ),
+            Self::CheckpointNotStored { reason } => (
+                "checkpoint-not-stored",
+                Warn,
+                format!(
+                    "the HSM did not store the last checkpoint, so a rollback of this machine could go undetected: \
+                     {reason}"
+                ),
+                "fix that error, or make room on the token if it is full; the authority tries again every minute",
+            ),
+            Self::RemovedHsmHasKeys { serial } => (
+                "removed-hsm-has-keys",
+                Warn,
+                format!(
+                    "the removed HSM {serial} may still have its keys, so anyone who has that HSM can ask the holders \
+                     for their current shares"
+                ),
+                "destroy the keys with `dta hsm remove --finish`; if that HSM is lost, reshare \
+                 (docs/guide/ceremonies/reshare.md)",
+            ),
+            Self::ReshareNeeded { serial } => (
+                "reshare-needed",
+                Warn,
+                format!(
+                    "HSM {serial} was removed and no reshare has followed, so any copy of that HSM, an earlier \
+                     backup and the holders' current shares can decrypt the master keys"
+                ),
+                "Reshare now with `dta ceremony reshare`, and then destroy the old shares \
+                 (docs/guide/ceremonies/reshare.md)",
+            ),
+            Self::TilesNotWritten { reason } => (
+                "tiles-not-written",
+                Warn,
+                format!("customers cannot check the newest entries of the audit log: {reason}"),
+                "check that `audit/tile` in the state directory is writable, and that its disk has free space; the \
+                 authority keeps trying",
+            ),
+            Self::TileUnreadable { reason } => (
+                "tile-unreadable",
+                Warn,
+                format!("a customer could not check the audit log: {reason}"),
+                "run `dta audit verify`, which says how to repair the tile",
+            ),
+            Self::ShardNotClosed { reason, remedy } => (
+                "shard-not-closed",
+                Warn,
+                format!("the audit log cannot begin a new shard, so the current one keeps growing: {reason}"),
+                remedy.unwrap_or("read the authority's log; it keeps trying"),
+            ),
+            Self::LogFailureNotMarked => (
+                "log-failure-not-marked",
+                Fail,
+                "the audit log's failure could not be recorded in a file, so a restart would not check the last \
+                 entries"
+                    .to_owned(),
+                "fix the disk, and create an empty file `audit/blocked` in the state directory. Then stop the \
+                 authority, and run `dta audit unblock`",
+            ),
+            Self::ProxyBehind => (
+                "proxy-behind",
+                Warn,
+                "a proxy has not acknowledged the last change, so it may refuse new signing keys and admit old \
+                 address ranges"
+                    .to_owned(),
+                "run `dta doctor` on each proxy's host, and restart the proxy that hangs",
+            ),
+            Self::MemoryNotLocked { remedy } => (
+                "memory-not-locked",
+                Warn,
+                "some master secrets are not in locked memory, so they may be written to swap".to_owned(),
+                *remedy,
+            ),
+        };
+
+        DegradedReport {
+            condition: condition.to_owned(),
+            level,
+            message,
+            remedy: remedy.to_owned(),
+        }
+    }
+}
+
+impl StatusReport {
+    /// Adds the conditions that other members of the report imply. An authority of release 0.8.0 or earlier sends only
+    /// those members, and the commands of a later release run beside it during an upgrade.
+    #[must_use]
+    pub fn with_implied_conditions(mut self) -> Self {
+        let mut implied = Vec::new();
+        for spare in self.spares() {
+            if spare.state != HsmHealth::Ready {
+                implied.push(AuthorityCondition::SpareHsmNotReady(spare.clone()));
+            }
+        }
+        // An HSM that is unavailable has its own message and alert.
+        if let Some(HsmCheckpointStatus::Failed { reason }) = self.hsm_checkpoint.clone()
+            && self.hsm_reason.is_none()
+        {
+            implied.push(AuthorityCondition::CheckpointNotStored { reason });
+        }
+        for serial in self.removed_with_keys.clone() {
+            implied.push(AuthorityCondition::RemovedHsmHasKeys { serial });
+        }
+
+        let mut implied = Vec::from_iter(implied.iter().map(AuthorityCondition::report));
+        implied.retain(|one| {
+            !self
+                .degraded
+                .iter()
+                .any(|sent| sent.condition == one.condition)
+        });
+        self.degraded.extend(implied);
+        self
+    }
+}

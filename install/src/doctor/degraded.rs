@@ -1,0 +1,41 @@
+//! Shows the degraded conditions that the running servers report.
+
+use std::net::SocketAddr;
+
+use base::degraded::{DegradedLevel, DegradedReport};
+use server_support::monitoring::DEGRADED_PATH;
+
+use super::operations::fetch_from_monitor;
+use super::{DoctorTopic, FindingLevel, InstanceChecker};
+
+impl InstanceChecker<'_> {
+    /// Asks a server that has no operator socket, at its `monitor_listen`. Other checks report a server that is down.
+    pub(super) fn check_degraded(&mut self, monitor: Option<SocketAddr>) {
+        let reply = monitor.and_then(|address| fetch_from_monitor(address, DEGRADED_PATH));
+        // An earlier release answers 404, in text.
+        if let Some(Ok(conditions)) =
+            reply.map(|reply| serde_json::from_slice::<Vec<_>>(reply.body().as_ref()))
+        {
+            self.record_degraded(&conditions);
+        }
+    }
+
+    pub(super) fn record_degraded(&mut self, conditions: &[DegradedReport]) {
+        for report in conditions {
+            let level = match report.level {
+                DegradedLevel::Warn => FindingLevel::Warn,
+                DegradedLevel::Fail => FindingLevel::Fail,
+            };
+            self.record(level, topic_of(report), &report.message, &report.remedy);
+        }
+    }
+}
+
+/// Scripts may select a finding by its topic, so those that earlier releases had keep theirs.
+fn topic_of(report: &DegradedReport) -> DoctorTopic {
+    match report.condition.as_str() {
+        "spare-hsm-not-ready" | "removed-hsm-has-keys" | "reshare-needed" => DoctorTopic::Hsm,
+        "checkpoint-not-stored" => DoctorTopic::Kept,
+        _ => DoctorTopic::Degraded,
+    }
+}
