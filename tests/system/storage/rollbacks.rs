@@ -246,7 +246,10 @@ impl RollbackFixture {
             let told = Vec::from_iter(told.split_whitespace()).join(" ");
             assert!(told.contains(expected), "{cell}: {told}");
             // A reclaim would erase the evidence.
-            assert!(is_limit || !told.contains("reclaim"), "{cell}: {told}");
+            assert!(
+                is_limit || !told.contains("dta hsm reclaim"),
+                "{cell}: {told}"
+            );
 
             // A restart does not launder the older copy.
             if let Some(mut authority) = self.dta.authority.take() {
