@@ -77,10 +77,15 @@ impl DatabaseHistoryEnd {
             return false;
         }
 
+        // The only verifier at the end wrote the last mark. A new container has another name, but the same anchor.
         let has_anchor = anchored > 0;
+        if has_anchor && anchored == self.generation && running.len() + stopped.len() == 1 {
+            return false;
+        }
+
         let has_stopped_at_the_end = stopped.iter().any(|one| one.name == own_name);
         if running.is_empty() {
-            // After an orderly stop, only a spare has doubts. A new container has another name, but the same anchor.
+            // After an orderly stop, only a spare has doubts.
             let is_spare = has_anchor && !has_stopped_at_the_end && anchored != self.generation;
             return is_spare && self.has_recovered;
         }
@@ -236,6 +241,8 @@ mod tests {
             ("orderly stop",           STOPPED, Some((STOPPED, 0)),      older, never),
             ("switch to a spare",      STOPPED, Some((STOPPED, DAY)),    older, [false, false, true, true]),
             ("new container",          STOPPED, None,                    last,  never),
+            ("new container, crash",   RUNNING, None,                    last,  never),
+            ("spare's mark is last",   RUNNING, Some((STOPPED, MINUTE)), last,  [false, false, true, true]),
             ("new pod after a stop",   STOPPED, None,                    none,  never),
             ("power cut",              RUNNING, Some((RUNNING, MINUTE)), older, never),
             ("stopped before others",  RUNNING, Some((STOPPED, MINUTE)), older, [false, false, true, true]),
