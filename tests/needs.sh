@@ -17,7 +17,7 @@ needs "PostgreSQL" everything \
   '(package(login) & test(/postgres|a_new_disk|nine_round_trips|a_plan_for_empty_tables/) - test(store::postgres::))' \
   tests::concurrency::{a_database_that_cannot,a_new_era,of_the_verifiers,older_files,a_list_from_before} \
   '(test(logins::machines::) - test(a_password_in_the_configuration))' \
-  logins::database:: logins::misconfigured_verifier:: logins::rollbacks::a_rollback_of_postgres a_verifier_on_postgres _and_a_new_postgresql \
+  logins::database:: logins::misconfigured_verifier:: logins::rollbacks::a_rollback_of_postgres a_verifier_on_postgres logins::degraded::on_postgres_ _and_a_new_postgresql \
   after_an_ordinary_life_a_thief_is_found packages::stores::
 
 needs "nginx, slapd, Prometheus or a client from PyPI" everything \

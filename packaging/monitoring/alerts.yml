@@ -79,9 +79,9 @@ groups:
           remedy: "Run dta status, and read the journal of dta-hsm. Leave the authority running."
 
       - alert: DtaDegraded
-        # The second line is for authorities of earlier releases.
+        # A rollback has its own alert. The second line is for authorities of earlier releases.
         expr: >-
-          dta_degraded == 1
+          dta_degraded{condition!="rolled-back"} == 1
           or label_replace(dta_hsm_up{duty="spare"} == 0 unless on (instance) dta_degraded, "condition", "spare-hsm-not-ready", "", "")
         for: 5m
         labels: {severity: '{{ if eq $labels.level "fail" }}page{{ else }}ticket{{ end }}'}

@@ -96,6 +96,7 @@ tests:
     input_series:
       - {series: 'dta_degraded{condition="lasting", level="fail"}', values: '1x10 stale'}
       - {series: 'dta_degraded{condition="lasting", level="warn"}', values: '1x10 stale'}
+      - {series: 'dta_degraded{condition="rolled-back", level="fail"}', values: '1x10 stale'}
       - {series: 'dta_degraded{condition="brief", level="fail"}', values: '_x4 1x3 stale'}
       - {series: 'dta_hsm_up{duty="spare", instance="earlier-release"}', values: '0x10 1x9'}
       # The socket of a removed HSM is no spare, which only this release's authority knows.

@@ -7,6 +7,15 @@
 //! The crate may use only the customer's client, the M-Pin arithmetic, the API's types and the helpers that servers
 //! share. It links no code of the authority or the login service.
 #![forbid(unsafe_code)]
+// A failure that is ignored needs a reason.
+#![cfg_attr(
+    not(test),
+    warn(
+        clippy::let_underscore_must_use,
+        clippy::unused_result_ok,
+        clippy::allow_attributes_without_reason
+    )
+)]
 
 mod config;
 mod credentials;
@@ -20,6 +29,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use base::Result;
+use base::degraded::{DegradedLevel, DegradedReport};
 use base::error::{error_chain, failed};
 use base::sync::lock;
 use server_support::config_reload::ServerConfigFile;
@@ -38,6 +48,8 @@ use self::pass_verifier::PassVerifier;
 /// How often the pass is read again, and how often while there is no good one.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// After one failed read, the next comes before the alert does.
+const STALE_INTERVAL: Duration = Duration::from_secs(60);
 const DAY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 struct Tunnel {
@@ -185,7 +197,11 @@ impl Tunnel {
         let mut refreshed = Instant::now();
         loop {
             let is_reloaded = timeout(RETRY_INTERVAL, current.changed()).await.is_ok();
-            if !is_reloaded && self.has_valid_pass() && refreshed.elapsed() < REFRESH_INTERVAL {
+            let interval = match self.is_stale.load(Ordering::Relaxed) {
+                true => STALE_INTERVAL,
+                false => REFRESH_INTERVAL,
+            };
+            if !is_reloaded && self.has_valid_pass() && refreshed.elapsed() < interval {
                 continue;
             }
 
@@ -250,6 +266,12 @@ impl MonitoredProcess for Tunnel {
             self.open_connections(),
         );
 
+        scrape.degraded(self.is_stale.load(Ordering::Relaxed).then(|| DegradedReport {
+            condition: "pass-stale".to_owned(),
+            level: DegradedLevel::Warn,
+            message: "the tunnel cannot read a new credential (pass), so it stops when its current one expires".to_owned(),
+            remedy: "the tunnel's log shows why; check the source that `pass` names".to_owned(),
+        }));
         scrape.file_limit(self.needed_files());
         self.file.measure(scrape);
         scrape.register(&self.verifier.checks);

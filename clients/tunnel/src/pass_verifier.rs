@@ -218,7 +218,7 @@ impl PassVerifier {
                 return PeerRefusal::Expired(name.clone(), *last_day);
             }
 
-            // This cannot fail, because `self` holds the sender.
+            #[expect(clippy::let_underscore_must_use, reason = "`self` holds the sender")]
             let _ = changes.changed().await;
         }
     }

@@ -259,7 +259,10 @@ struct PlaintextStream(TcpStream);
 
 impl PlaintextStream {
     fn new(stream: TcpStream) -> Self {
-        // This fails only for a connection that is closed already.
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "this fails only for a connection that is closed already"
+        )]
         let _ = sockopt::set_socket_linger(&stream, Some(Duration::ZERO));
         Self(stream)
     }
@@ -279,8 +282,12 @@ fn peer_claim(state: &CommonState) -> Result<PeerClaim, PeerRefusal> {
     )
 }
 
-/// Sets no-delay and keepalive. Errors are ignored, because they mean that the connection is closed already.
+/// Sets no-delay and keepalive.
 fn set_socket_options(stream: &TcpStream) {
+    #[expect(
+        clippy::let_underscore_must_use,
+        reason = "the connection is closed already"
+    )]
     let _ = (
         stream.set_nodelay(true),
         sockopt::set_socket_keepalive(stream, true),

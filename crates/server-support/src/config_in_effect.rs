@@ -35,6 +35,15 @@ impl ConfigInEffect {
         *lock(&self.table) = table;
     }
 
+    /// Takes the file's value of `key` as the one in effect. If the file cannot be read, [`Self::degraded`] says so.
+    pub(crate) fn mark_in_effect(&self, key: &str) {
+        if let Ok(mut on_disk) = load_table(&self.path) {
+            let mut table = lock(&self.table);
+            table.remove(key);
+            table.extend(on_disk.remove_entry(key));
+        }
+    }
+
     /// Reads the file, and reports its changes that are not in effect. A change of comments or layout is none.
     pub fn degraded(&self) -> Vec<DegradedReport> {
         if !self.is_file {

@@ -118,6 +118,11 @@ impl<T: ReloadableConfig> ServerConfigFile<T> {
         log(outcome);
     }
 
+    /// Records that the server has put the file's value of `key` in effect without a reload.
+    pub fn mark_in_effect(&self, key: &str) {
+        self.in_effect.mark_in_effect(key);
+    }
+
     /// Reads the file, and reports its changes that are not in effect.
     pub fn degraded(&self) -> Vec<DegradedReport> {
         self.in_effect.degraded()

@@ -62,7 +62,7 @@ impl TlsListenerConfig {
                 let config = portal::Config::read(&file)?;
                 let verifier = verifier::Config::read(&directory.join("verifier.toml")).ok();
                 let host = verifier.map(|verifier| {
-                    if config.serves.contains(&PortalAudience::People) {
+                    if config.serves().contains(&PortalAudience::People) {
                         verifier.page().host()
                     } else {
                         verifier.issuer.host()

@@ -22,6 +22,15 @@ impl InstanceChecker<'_> {
 
     pub(super) fn record_degraded(&mut self, conditions: &[DegradedReport]) {
         for report in conditions {
+            // The doctor finds some conditions in the files too, since it also checks a server that is stopped.
+            if self
+                .findings
+                .iter()
+                .any(|one| one.dta == self.name && one.what == report.message)
+            {
+                continue;
+            }
+
             let level = match report.level {
                 DegradedLevel::Warn => FindingLevel::Warn,
                 DegradedLevel::Fail => FindingLevel::Fail,
@@ -36,6 +45,10 @@ fn topic_of(report: &DegradedReport) -> DoctorTopic {
     match report.condition.as_str() {
         "spare-hsm-not-ready" | "removed-hsm-has-keys" | "reshare-needed" => DoctorTopic::Hsm,
         "checkpoint-not-stored" => DoctorTopic::Kept,
+        "rolled-back" | "requests-unattributed" => DoctorTopic::Logs,
+        "commits-not-durable" => DoctorTopic::Database,
+        "secret-file-shared" => DoctorTopic::Permissions,
+        "proof-not-required" => DoctorTopic::Proof,
         _ => DoctorTopic::Degraded,
     }
 }

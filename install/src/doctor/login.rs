@@ -8,6 +8,7 @@ use login::email::format_time;
 use login::settings::RegisteredApp;
 use login::{DAY, PostgresDurability};
 use login_server::portal;
+use login_server::verifier::degraded::VerifierCondition;
 use login_server::verifier::operator::{AppListResponse, LoginOperatorRequest};
 use login_server::verifier::{
     self, LoadedVerifierConfig, LoginClusterStatus, VerifierStatus, cluster_sync, database,
@@ -42,6 +43,7 @@ impl InstanceChecker<'_> {
         const OWN_USER_REMEDY: &str = "follow \"The console's own user\" in docs/releases/0.4.0.md";
 
         self.check_public_certificate("console");
+        self.check_degraded(config.monitor_listen.map(|address| address.get()));
         if let Some(path) = &config.ca_file {
             self.check_readable("console", path);
         }
@@ -161,6 +163,7 @@ impl InstanceChecker<'_> {
 
     fn check_portal(&mut self, config: &portal::Config, verifier: Option<&verifier::Config>) {
         self.check_public_certificate("portal");
+        self.check_degraded(config.monitor_listen);
         self.check_socket_unit("portal", "listen", config.listen);
         if verifier.is_none_or(|verifier| verifier.operator_socket.exists())
             && let Some(why) = probe_error("portal", config.listen, None)
@@ -301,14 +304,9 @@ impl InstanceChecker<'_> {
             );
         }
 
+        // The file decides what the next start does.
         if !config.require_proof {
-            self.record(
-                FindingLevel::Warn,
-                DoctorTopic::Proof,
-                "sign-ins are accepted without the device's identity proof (proof of x). Any account can therefore \
-                 test ten PIN guesses a month against a stolen device token",
-                "once the portals and your own programs send the proof, set `require_proof = true`",
-            );
+            self.record_degraded(&[VerifierCondition::ProofNotRequired.report()]);
         }
 
         let in_force =
@@ -411,7 +409,10 @@ impl InstanceChecker<'_> {
     }
 
     fn check_cluster(&mut self, cluster: &LoginClusterStatus) {
-        self.check_durability(&cluster.durability);
+        // A risk of lost commits is a degraded condition.
+        if status_text::risk_of_lost_commits(&cluster.durability).is_none() {
+            self.check_durability(&cluster.durability);
+        }
         match cluster.agrees() {
             true => self.record_ok(
                 DoctorTopic::Verifiers,
@@ -449,7 +450,7 @@ impl InstanceChecker<'_> {
                 FindingLevel::Warn,
                 DoctorTopic::Database,
                 risk,
-                "run PostgreSQL with fsync and `synchronous_standby_names = 'ANY 1 (a, b)'` (docs/reference/login/several-machines.md)",
+                status_text::MAKE_DURABLE,
             ),
         }
     }
@@ -508,11 +509,10 @@ impl InstanceChecker<'_> {
                 status_text::UNLESS_MOVED
             );
             self.record(FindingLevel::Fail, DoctorTopic::Logs, alarm, remedy);
-        } else if let Some(untold) = status_text::unattributed_warning(&logs.findings) {
-            let remedy = "compare your enrolments with the numbers of shares and revocations that `dta request log` reports, \
-                and then run `dta login acknowledge`";
-            self.record(FindingLevel::Warn, DoctorTopic::Logs, untold, remedy);
-        } else if logs.unchecked.is_empty() && findings.unsuspended.is_empty() {
+        } else if findings.cannot_tell_at.is_none()
+            && logs.unchecked.is_empty()
+            && findings.unsuspended.is_empty()
+        {
             self.record_ok(
                 DoctorTopic::Logs,
                 "the D-TAs have logged no use of the signing key by others",
@@ -588,6 +588,7 @@ impl InstanceChecker<'_> {
             unapplied,
             logs,
             cluster: _,
+            degraded: _,
         }: &VerifierStatus,
     ) {
         // With an outbound proxy, the fault may also be in that proxy or its settings.
@@ -641,14 +642,7 @@ impl InstanceChecker<'_> {
         logs.iter()
             .for_each(|logs| self.check_dta_logs(logs, &outages));
 
-        if let Some(alarm) = &counts.rollback {
-            self.record(
-                FindingLevel::Fail,
-                DoctorTopic::Logs,
-                status_text::rollback_alarm(alarm),
-                status_text::CHECK_LOST_CHANGES,
-            );
-        }
+        self.record_degraded(&status.conditions());
 
         if !unapplied.is_empty() {
             self.record(

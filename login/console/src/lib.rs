@@ -8,6 +8,15 @@
 //! This file is the process, `sessions` has the sessions, `actions` reads the forms, `routes` answers each address, and
 //! `pages` has the HTML.
 #![forbid(unsafe_code)]
+// A failure that is ignored needs a reason.
+#![cfg_attr(
+    not(test),
+    warn(
+        clippy::let_underscore_must_use,
+        clippy::unused_result_ok,
+        clippy::allow_attributes_without_reason
+    )
+)]
 
 mod actions;
 mod app_fields;
@@ -31,6 +40,7 @@ use login_server::verifier::help_desk::socket_beside;
 use serde::Deserialize;
 use server_support::certificates::{CertificateRequirements, ReloadingTlsConfig};
 use server_support::config::LoopbackAddr;
+use server_support::config_in_effect::ConfigInEffect;
 use server_support::monitoring::{self, MetricsScrape, MonitoredProcess};
 use server_support::process::{self, ShutdownSignal};
 use server_support::proxy_link::IssuingHealth;
@@ -54,7 +64,7 @@ pub struct Config {
     client_id: Option<String>,
     pub ca_file: Option<PathBuf>,
     verifier_socket: Option<PathBuf>,
-    monitor_listen: Option<LoopbackAddr>,
+    pub monitor_listen: Option<LoopbackAddr>,
     /// `group` and `operator_socket` come from older releases, whose console made its own decisions and used the
     /// operator socket.
     group: Option<String>,
@@ -149,7 +159,12 @@ async fn serve(file: &Path, config: Config, inherited: InheritedListeners) -> Re
     })?;
 
     if let Some(address) = config.monitor_listen {
-        let metrics = Arc::new(ConsoleMetrics(tls.clone()));
+        // A pipe can be read only once.
+        let table = file.is_file().then(|| server_support::config::load(file));
+        let metrics = Arc::new(ConsoleMetrics {
+            file: ConfigInEffect::new(file, table.transpose()?.unwrap_or_default(), &[]),
+            tls: tls.clone(),
+        });
         tokio::spawn(monitoring::serve(
             InheritedListeners::default(),
             Some(address.get()),
@@ -172,8 +187,11 @@ async fn serve(file: &Path, config: Config, inherited: InheritedListeners) -> Re
     Ok(())
 }
 
-/// Reports on the TLS certificate, which is the one thing in a console that can go wrong unnoticed.
-struct ConsoleMetrics(Option<Arc<ReloadingTlsConfig<Arc<PublicTlsConfig>>>>);
+/// Reports on the configuration file and the TLS certificate, which are what can go wrong unnoticed in a console.
+struct ConsoleMetrics {
+    file: ConfigInEffect,
+    tls: Option<Arc<ReloadingTlsConfig<Arc<PublicTlsConfig>>>>,
+}
 
 impl MonitoredProcess for ConsoleMetrics {
     const ROLE: &str = "console";
@@ -183,7 +201,8 @@ impl MonitoredProcess for ConsoleMetrics {
     }
 
     async fn measure(self: &Arc<Self>, scrape: &mut MetricsScrape) {
-        if let Some(tls) = &self.0 {
+        scrape.degraded(self.file.degraded());
+        if let Some(tls) = &self.tls {
             tls.measure(scrape);
         }
     }

@@ -69,6 +69,9 @@ pub struct KnownApps {
     taken: Option<Vec<AppTable>>,
     /// The digest of tables that other verifiers have disputed. They do not become right by starting first.
     disputed: Option<String>,
+    /// What applications were before this verifier changed them, until it has ended what they can no longer have.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    unenforced: Vec<AppTable>,
     /// This machine's tables, as it last read them.
     #[serde(skip)]
     read: Vec<AppTable>,
@@ -169,6 +172,28 @@ impl KnownApps {
     /// restrict it.
     pub fn apps(&self) -> Vec<RegisteredApp> {
         self.registry.apps.iter().filter_map(app_of).collect()
+    }
+
+    /// Notes those of the applications `before` that have changed since, for [`LoginContext::apply_app_changes`].
+    pub fn note_unenforced(&mut self, before: &[RegisteredApp]) {
+        let current = tables_of(&self.apps());
+        let before = tables_of(before).into_iter();
+        self.unenforced
+            .extend(before.filter(|old| !current.contains(old)));
+    }
+
+    pub fn unenforced(&self) -> Vec<RegisteredApp> {
+        self.unenforced.iter().filter_map(app_of).collect()
+    }
+
+    /// Forgets the first `count` of [`Self::unenforced`].
+    pub fn mark_enforced(&mut self, count: usize) {
+        self.unenforced.drain(..count);
+    }
+
+    /// Whether `tables` are those that this verifier has read, or has heard of through `dta app`.
+    pub fn has_read(&self, tables: &[RegisteredApp]) -> bool {
+        changed_ids(&self.read, &tables_of(tables)).is_empty()
     }
 
     pub fn revision(&self) -> u64 {

@@ -18,6 +18,15 @@
 //! applications, `cluster_members` finds a verifier whose settings differ, `jobs` lets one verifier do a job for all,
 //! and `quotas` limits what one user or unauthenticated caller can use up.
 #![forbid(unsafe_code)]
+// A failure that is ignored needs a reason.
+#![cfg_attr(
+    not(test),
+    warn(
+        clippy::let_underscore_must_use,
+        clippy::unused_result_ok,
+        clippy::allow_attributes_without_reason
+    )
+)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod access;
@@ -65,7 +74,7 @@ pub use records::{DailyLoginCounts, DeviceState, LoginEvent, User, UserFilter, U
 pub use secrets::{MacKey, SecretText, random};
 pub use store::{
     BackupTrust, ConnectionLimit, DatabaseLocation, DatabaseStartupState, JobLease, LoginDatabase,
-    LoginRestoreReport, PostgresDurability, RollbackAlarm, StateDirHistory,
+    LoginRestoreReport, PostgresDurability, RollbackAlarm, StateDirHistory, UndeliveredCounts,
 };
 
 /// Seconds since 1970, or a number of seconds.

@@ -41,6 +41,7 @@ impl LoginContext<'_> {
                         queued.device,
                         None,
                     )?;
+                    self.store.update_undelivered(|counts| counts.emails += 1)?;
                 } else if let Some(message) = self.compose_email(&queued)? {
                     // Longer than a mail command may take, so that two mailers do not send it at once.
                     queued.due = Some(self.now + (MINUTE << queued.tries.min(6)).min(HOUR));
@@ -55,6 +56,11 @@ impl LoginContext<'_> {
             }
             Ok(None)
         })
+    }
+
+    /// How many emails the mail command has not accepted at their first attempt.
+    pub fn count_failing_emails(&self) -> Result<u32> {
+        self.store.count_retried_emails()
     }
 
     /// Removes emails that were sent, or whose invitations were handed to the operator.

@@ -7,6 +7,15 @@
 //! This crate speaks HTTP, calls the D-TAs through `client`, and leaves the decisions to `login`. It is only a customer
 //! of the D-TAs, and may not use the crates that hold their state or reach their HSMs.
 #![forbid(unsafe_code)]
+// A failure that is ignored needs a reason.
+#![cfg_attr(
+    not(test),
+    warn(
+        clippy::let_underscore_must_use,
+        clippy::unused_result_ok,
+        clippy::allow_attributes_without_reason
+    )
+)]
 
 pub mod http_client;
 mod plain_http_networks;

@@ -1,5 +1,5 @@
 //! PostgreSQL clusters in temporary directories, for tests and benchmarks. Everything here panics when it fails.
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::unwrap_used, reason = "only tests use it")]
 
 use std::cell::Cell;
 use std::fs::{self, File};
@@ -184,12 +184,19 @@ impl TestPostgresCluster {
             std::thread::sleep(Duration::from_millis(20));
         }
 
-        // A standby has the role already, and so has a cluster that ran before.
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "a standby has the role already, and so has a cluster that ran before"
+        )]
         let _ = self.try_sql("postgres", "CREATE ROLE dta LOGIN");
     }
 
     pub fn stop(&mut self) {
         if let Some(mut supervisor) = self.supervisor.take() {
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "the supervisor may have ended"
+            )]
             let _ = writeln!(supervisor.stdin.take().unwrap(), "keep");
             supervisor.wait().unwrap();
         }

@@ -19,6 +19,15 @@
 //! | a cached row | [`SqlSession::cache_row`] |
 //! | a task that waits for the commit | [`SqlSession::with_deferred_commit`] |
 #![forbid(unsafe_code)]
+// A failure that is ignored needs a reason.
+#![cfg_attr(
+    not(test),
+    warn(
+        clippy::let_underscore_must_use,
+        clippy::unused_result_ok,
+        clippy::allow_attributes_without_reason
+    )
+)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod blocking;

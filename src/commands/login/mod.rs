@@ -6,6 +6,7 @@ pub(super) mod verifier_client;
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 
+use base::degraded::DegradedLevel;
 use base::error::failed;
 use base::time::{Timestamp, parse_since, parse_until};
 use base::{Error, ExitKind, Result};
@@ -17,6 +18,7 @@ use login::Seconds;
 use login::ids::PageEpoch;
 use login::settings::Origin;
 use login_server::portal::page_assets::{PAGE_ASSETS, PAGE_CSP, epoch_of, render_page};
+use login_server::verifier::degraded::VerifierCondition;
 use login_server::verifier::operator::LoginOperatorRequest;
 use login_server::verifier::{self, LoadedVerifierConfig, database, status_text};
 use serde_json::json;
@@ -56,8 +58,8 @@ pub(crate) enum MaintenanceCommand {
     /// a missing list records its revocation.
     #[command(after_help = "Example: dta login resume")]
     Resume,
-    /// Clear the alarm about a rollback of the database, or about unknown requests that were made with the login
-    /// service's signing key. Shows the alarm, and asks for confirmation.
+    /// Clear the alarm about a rollback of the database, about logouts and emails that were given up, or about unknown
+    /// requests that were made with the login service's signing key. Shows the alarm, and asks for confirmation.
     #[command(after_help = "Example: dta login acknowledge")]
     Acknowledge {
         /// Do not ask for confirmation.
@@ -160,11 +162,13 @@ impl MaintenanceCommand {
 
 /// `dta status` for a login.
 pub(crate) fn status(verifier_args: &VerifierArgs) -> Result {
-    match serving_status(verifier_args)?.counts.rollback {
-        Some(_) => Err(
-            failed("people can sign in, but the alarm about a rollback is open")
-                .remedy_is("check what the alarm lists, and then run `dta login acknowledge`"),
-        ),
+    let conditions = serving_status(verifier_args)?.conditions();
+    match conditions
+        .iter()
+        .find(|one| one.level == DegradedLevel::Fail)
+    {
+        Some(alarm) => Err(failed(format!("people can sign in, but {}", alarm.message))
+            .remedy_is(alarm.remedy.clone())),
         None => Ok(()),
     }
 }
@@ -259,6 +263,7 @@ fn parse_time_or_now(
 fn acknowledge(verifier_args: &VerifierArgs, yes: bool) -> Result {
     let status: login_server::verifier::VerifierStatus =
         call_verifier(&verifier_args.config()?, &LoginOperatorRequest::Status)?;
+    let undelivered = status.undelivered_conditions();
     let mut findings = status.logs.unwrap_or_default().findings;
     let forgotten = install::untracked_old_customers(&verifier_args.path()?, &findings)?;
     findings.unsuspended.extend(forgotten.iter().cloned());
@@ -268,7 +273,11 @@ fn acknowledge(verifier_args: &VerifierArgs, yes: bool) -> Result {
     let mut text = report::format_unknown_requests(&findings);
     if let Some(alarm) = &rollback {
         shown["rollback"] = json!(alarm);
-        text += &report::format_rollback(alarm);
+        text += &report::format_conditions(&[VerifierCondition::RolledBack(*alarm).report()]);
+    }
+    if !undelivered.is_empty() {
+        shown["undelivered"] = json!(status.counts.undelivered);
+        text += &report::format_conditions(&undelivered);
     }
     output::print(&shown, |_| print!("{text}"))?;
     output::check_written()?;
@@ -283,7 +292,7 @@ fn acknowledge(verifier_args: &VerifierArgs, yes: bool) -> Result {
 
     let has_requests = findings.unacknowledged() > 0 || findings.cannot_tell_at.is_some();
     let has_findings = has_requests || unsuspended.is_some();
-    if !has_findings && rollback.is_none() {
+    if !has_findings && rollback.is_none() && undelivered.is_empty() {
         eprintln!("there is no unknown request to acknowledge");
         return Ok(());
     }
@@ -304,6 +313,18 @@ fn acknowledge(verifier_args: &VerifierArgs, yes: bool) -> Result {
         }
         call_verifier::<()>(&config, &LoginOperatorRequest::AcknowledgeRollback(alarm))?;
         eprintln!("acknowledged the rollback");
+    }
+    if let Some(first) = undelivered.first() {
+        if !yes && !terminal_io::ask_yes("Have you followed up on what was given up?")? {
+            return Err(
+                base::error::refused("the warning was not cleared").remedy_is(first.remedy.clone())
+            );
+        }
+        call_verifier::<()>(
+            &config,
+            &LoginOperatorRequest::AcknowledgeUndelivered(status.counts.undelivered),
+        )?;
+        eprintln!("acknowledged what was given up");
     }
     if !has_findings {
         return Ok(());

@@ -2,6 +2,7 @@
 
 use std::io::IsTerminal;
 
+use base::degraded::{DegradedLevel, DegradedReport};
 use base::error::failed;
 use base::plural::pluralise;
 use login::api::{DeviceView, SessionView};
@@ -17,8 +18,7 @@ use login_server::verifier::operator::{InvitationOutcome, UserView};
 use login_server::verifier::status_text::{
     FEW_LISTS, GET_NEW_KEYS, HAVE_IT_SUSPENDED, NO_LOSS, UNLESS_MOVED, VERIFIERS_DIFFER,
     describe_spare, durability_risk, import_warning, key_theft_alarm, new_key_commands,
-    unattributed_warning, unchecked_log_warnings, unknown_request, unsuspended_warning,
-    verifier_warning,
+    unchecked_log_warnings, unknown_request, unsuspended_warning, verifier_warning,
 };
 use login_server::verifier::{DtaCustomerAccount, VerifierStatus, status_text};
 use qrcode::QrCode;
@@ -321,6 +321,7 @@ pub(crate) fn print_status(
         unapplied,
         logs,
         cluster,
+        degraded: _,
     }: &VerifierStatus,
 ) {
     let place = cluster.as_ref().map_or("", |_| " (this machine)");
@@ -367,9 +368,7 @@ pub(crate) fn print_status(
     if let Some(time) = counts.restored_at {
         println!("restored  {}", format_time(time));
     }
-    if let Some(alarm) = &counts.rollback {
-        print!("{}", format_rollback(alarm));
-    }
+    print!("{}", format_conditions(&status.conditions()));
     if !counts.waiting_for.is_empty() {
         println!(
             "waiting   for the revocation list of {}; `dta login resume` skips this",
@@ -398,9 +397,6 @@ pub(crate) fn print_status(
         print!("{}", format_unknown_requests(&logs.findings));
         if logs.findings.unacknowledged() > 0 {
             print_alarm_steps(&logs.accounts);
-        }
-        if let Some(untold) = unattributed_warning(&logs.findings) {
-            println!("logs      {untold}");
         }
         if let Some(what) = unsuspended_warning(&logs.findings) {
             println!("warning   {what}\n          try: {HAVE_IT_SUSPENDED}");
@@ -462,12 +458,17 @@ pub(crate) fn format_unknown_requests(findings: &DtaLogFindings) -> String {
     String::from_iter(alarm.into_iter().chain(findings.unknown.iter().map(line)))
 }
 
-pub(crate) fn format_rollback(alarm: &login::RollbackAlarm) -> String {
-    format!(
-        "ALARM     {}\n          try: {}\n",
-        status_text::rollback_alarm(alarm),
-        status_text::CHECK_LOST_CHANGES
-    )
+pub(crate) fn format_conditions(conditions: &[DegradedReport]) -> String {
+    String::from_iter(conditions.iter().map(|report| {
+        let label = match report.level {
+            DegradedLevel::Warn => "degraded",
+            DegradedLevel::Fail => "ALARM",
+        };
+        format!(
+            "{label:<10}{}\n          try: {}\n",
+            report.message, report.remedy
+        )
+    }))
 }
 
 /// Fails unless people can log in at this machine.

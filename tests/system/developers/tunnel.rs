@@ -355,7 +355,11 @@ fn mistakes_are_named_on_the_machine_that_has_them() {
 fn a_damaged_pass_or_an_absent_web_server_leaves_a_tunnel_its_last_good_pass() {
     let (_dta, fleet) = MachineFleet::with(&["broker", "a.plant"]);
     let [broker, mut sensor] = fleet.connect(None);
-    let is_stale = |end: &TunnelEndpoint| end.get("/metrics").contains("stale{role=\"tunnel\"} 1");
+    let is_stale = |end: &TunnelEndpoint| {
+        let metrics = end.get("/metrics");
+        metrics.contains("stale{role=\"tunnel\"} 1")
+            && metrics.contains("dta_degraded{condition=\"pass-stale\"")
+    };
     let good = fleet.read("passes/a.plant.pass");
     let head = &good[..good.len() - 97];
     let others = fleet.read("passes/broker.pass");
@@ -365,6 +369,14 @@ fn a_damaged_pass_or_an_absent_web_server_leaves_a_tunnel_its_last_good_pass() {
     );
     fleet.reload("a.plant", &sensor, "");
     wait_for("the complaint", || is_stale(&sensor));
+    let damaged = fleet.read("passes/a.plant.pass");
+    for (pass, is_degraded) in [(&good, false), (&damaged, true)] {
+        fleet.write("passes/a.plant.pass", pass);
+        sensor.process.signal(rustix::process::Signal::HUP);
+        wait_for("the next read", || {
+            sensor.get("/degraded").contains("pass-stale") == is_degraded
+        });
+    }
     // A restarted peer has no memory of the good pass.
     let _broker = fleet.restart("broker", broker);
     assert!(sensor.serves());

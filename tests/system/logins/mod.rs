@@ -5,6 +5,7 @@ mod app_apply;
 mod applications;
 mod containers;
 mod database;
+mod degraded;
 mod device_lifecycle;
 mod group;
 mod guarantees;

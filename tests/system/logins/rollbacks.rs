@@ -165,7 +165,8 @@ impl Deployment {
         let instance = &self.instance;
         let gauge = |value: u8| {
             let line = format!("\ndta_login_rolled_back{{role=\"verifier\"}} {value}\n");
-            instance.monitor_replies("/metrics")[0].contains(&line)
+            let [metrics, _] = instance.monitor_replies("/metrics");
+            metrics.contains(&line) && metrics.contains("condition=\"rolled-back\"") == (value == 1)
         };
         for command in ["status login --root .", "doctor --root ."] {
             let output = instance.run(command);

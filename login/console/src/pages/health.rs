@@ -1,5 +1,7 @@
 //! The overview's list of what works and what does not.
 
+use base::degraded::DegradedLevel;
+use login_server::verifier::degraded::ROLLED_BACK;
 use login_server::verifier::{VerifierStatus, status_text};
 use maud::{Markup, html};
 
@@ -55,6 +57,8 @@ pub(super) fn list(status: &VerifierStatus) -> Markup {
     if let Some(cluster) = &status.cluster {
         let difference = (!cluster.agrees()).then_some(status_text::VERIFIERS_DIFFER);
         match status_text::durability_risk(&cluster.durability).or(difference) {
+            // That is a degraded condition, which has its own row.
+            Some(_) if status_text::risk_of_lost_commits(&cluster.durability).is_some() => {}
             Some(risk) => add("Database", BadgeColour::Notice, risk),
             None => add("Database", BadgeColour::Good, "has a synchronous standby"),
         }
@@ -71,19 +75,48 @@ pub(super) fn list(status: &VerifierStatus) -> Markup {
         add("Logs", BadgeColour::Error, &what);
     }
 
+    // A rollback has its own section above this list.
+    for report in status
+        .conditions()
+        .iter()
+        .filter(|one| one.condition != ROLLED_BACK)
+    {
+        let colour = match report.level {
+            DegradedLevel::Warn => BadgeColour::Notice,
+            DegradedLevel::Fail => BadgeColour::Error,
+        };
+        add("Degraded", colour, first_link(&report.message));
+    }
+
     html! { ul { @for row in rows { (row) } } }
 }
 
 /// The first link of a chain of errors about this D-TA. `dta status` shows an operator the whole chain.
 fn without_causes<'a>(dta: &str, chain: &'a str) -> &'a str {
     let chain = chain.strip_prefix(&format!("D-TA {dta}")).unwrap_or(chain);
-    let chain = chain.trim_start_matches([':', ' ']);
+    first_link(chain.trim_start_matches([':', ' ']))
+}
+
+fn first_link(chain: &str) -> &str {
     chain.split_once(": ").map_or(chain, |(first, _)| first)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_console_shows_a_degraded_condition_without_its_cause() {
+        let status = serde_json::json!({
+            "issuing": true, "users": 1, "devices": 1, "locked": 0, "owed": 0, "dtas": {},
+            "degraded": [{ "condition": "any", "level": "warn", "message": "it has failed: /a/path", "remedy": "" }],
+        });
+        let shown = list(&serde_json::from_value(status).expect("a status")).into_string();
+        assert!(
+            shown.contains("it has failed") && !shown.contains("/a/path"),
+            "{shown}"
+        );
+    }
 
     #[test]
     fn the_console_shows_no_chain_of_errors() {

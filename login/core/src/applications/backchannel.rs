@@ -72,9 +72,24 @@ impl LoginContext<'_> {
             .sum()
     }
 
+    /// The ids of the applications that have not accepted a logout at its first attempt.
+    pub fn apps_with_failing_logouts(&self) -> Result<Vec<String>> {
+        let mut ids = Vec::new();
+        for app in &self.settings.apps {
+            if app.backchannel_logout.is_some() && self.store.count_retried_logouts(&app.id)? > 0 {
+                ids.push(app.id.clone());
+            }
+        }
+        Ok(ids)
+    }
+
     fn close_app_session(&self, app_session: &AppSession, kind: LoginEventKind) -> Result<()> {
         self.atomically(|| {
             self.store.drop_app_session(app_session)?;
+            if kind == LoginEventKind::LogoutDropped {
+                self.store
+                    .update_undelivered(|counts| counts.logouts += 1)?;
+            }
             self.record_routine_event(kind, app_session.user, None, Some(&app_session.client))
         })
     }

@@ -42,6 +42,8 @@ pub struct LoginStoreStatistics {
     pub waiting_for: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback: Option<crate::RollbackAlarm>,
+    #[serde(default, skip_serializing_if = "crate::UndeliveredCounts::is_empty")]
+    pub undelivered: crate::UndeliveredCounts,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_import: Option<super::imports::LastImport>,
 }
@@ -114,6 +116,7 @@ impl LoginContext<'_> {
             restored_at: self.store.restored_at()?,
             waiting_for: self.awaited_dtas()?,
             rollback: self.store.rollback_alarm()?,
+            undelivered: self.store.undelivered()?,
             last_import: self.last_import()?,
         })
     }

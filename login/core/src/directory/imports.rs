@@ -17,7 +17,7 @@ pub use super::import_plan::{ImportChanges, ImportList, shared_address_warning};
 use super::invitations::{Invitation, check_lifetime};
 use crate::ids::UserId;
 use crate::name_normalisation::strip_invisible;
-use crate::records::{ImportBatch, ImportStep, InvitationHandout};
+use crate::records::{ImportBatch, ImportStep, InvitationHandout, UserUpdate};
 use crate::{Error, JobLease, LoginContext, Result, Seconds};
 
 const IMPORT_LEASE: &str = "import";
@@ -123,7 +123,7 @@ impl LoginContext<'_> {
         check_lifetime(lifetime)?;
         self.finish_killed_import(lease)?;
 
-        let (changes, steps) = self.plan_import(list, false)?;
+        let (mut changes, steps) = self.plan_import(list, false)?;
         let handout = [ImportStep::HandOut(InvitationHandout {
             made_at: self.now,
             expires: self.now + lifetime,
@@ -142,7 +142,7 @@ impl LoginContext<'_> {
             },
         )?;
 
-        self.apply_batches(lease)?;
+        changes.skipped.extend(self.apply_batches(lease)?);
 
         let has_groups = list.people.iter().any(|person| person.groups.is_some());
         self.store
@@ -196,6 +196,7 @@ impl LoginContext<'_> {
         };
 
         if let Some(binding) = self.store.batch(0)? {
+            // The killed command has reported no success, and the next import meets the same conflicts.
             self.apply_batches(lease)?;
             self.apply_steps(&binding.steps)?;
             return self.confirm_handout(lease);
@@ -209,8 +210,9 @@ impl LoginContext<'_> {
         )
     }
 
-    /// Applies and deletes every batch but batch 0.
-    fn apply_batches(&self, lease: &JobLease) -> Result<()> {
+    /// Applies and deletes every batch but batch 0. Returns what was skipped, and why.
+    fn apply_batches(&self, lease: &JobLease) -> Result<Vec<String>> {
+        let mut skipped = Vec::new();
         let last = self.store.last_batch()?.map_or(0, |batch| batch.number);
         self.in_leased_batches(
             lease,
@@ -218,14 +220,17 @@ impl LoginContext<'_> {
             (1..=last).rev(),
             |number| {
                 if let Some(batch) = self.store.batch(number)? {
-                    self.apply_steps(&batch.steps)?;
+                    skipped.extend(self.apply_steps(&batch.steps)?);
                 }
                 self.store.drop_batch(number)
             },
-        )
+        )?;
+        Ok(skipped)
     }
 
-    fn apply_steps(&self, steps: &[ImportStep]) -> Result<()> {
+    /// Returns what was skipped, and why.
+    pub(crate) fn apply_steps(&self, steps: &[ImportStep]) -> Result<Vec<String>> {
+        let mut skipped = Vec::new();
         for alike in steps.chunk_by(|one, next| discriminant(one) == discriminant(next)) {
             let mut added = Vec::new();
             let mut gone = Vec::new();
@@ -234,7 +239,7 @@ impl LoginContext<'_> {
                     ImportStep::Add(person) => added.push(person),
                     ImportStep::Disable(user) => gone.push(*user),
                     ImportStep::Update(user, person) => {
-                        ignore_outdated_step(self.update_user(*user, person))?
+                        skipped.extend(self.apply_update(*user, person)?);
                     }
                     ImportStep::Enable(user) => {
                         let found = self.store.find_user(*user)?;
@@ -249,7 +254,31 @@ impl LoginContext<'_> {
             self.add_imported_users(&added)?;
             self.disable_unlisted(&gone)?;
         }
-        Ok(())
+        Ok(skipped)
+    }
+
+    /// The plan was checked, and a change since then must not jam the rest. Returns what was skipped, if anything.
+    fn apply_update(&self, user: UserId, person: &UserUpdate) -> Result<Option<String>> {
+        let Some(current) = self.store.find_user(user)? else {
+            return Ok(None);
+        };
+        let why = match self.update_user(user, person) {
+            Ok(_) => return Ok(None),
+            Err(error) if error.is_failure() => return Err(error),
+            Err(refusal) => refusal,
+        };
+
+        // Somebody has taken the new name meanwhile. The user must still lose the groups that the list takes away.
+        let under_old_name = UserUpdate {
+            name: current.name.clone(),
+            ..person.clone()
+        };
+        let outcome = match self.update_user(user, &under_old_name) {
+            Ok(_) => "was not renamed",
+            Err(error) if error.is_failure() => return Err(error),
+            Err(_) => "was not changed",
+        };
+        Ok(Some(format!("{} {outcome}: {why}", current.name)))
     }
 
     /// As [`Self::in_batches`], for as long as nobody else has taken the import over.
@@ -269,13 +298,5 @@ impl LoginContext<'_> {
             }
             work(item)
         })
-    }
-}
-
-/// The plan was checked, and a change since then must not jam the rest.
-fn ignore_outdated_step<T>(applied: Result<T>) -> Result<()> {
-    match applied {
-        Err(error) if error.is_failure() => Err(error),
-        _ => Ok(()),
     }
 }

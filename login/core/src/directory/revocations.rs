@@ -17,6 +17,9 @@ use crate::settings::LoginMasterKey;
 use crate::store::{CodeSelector, SessionSelector};
 use crate::{DAY, Error, LoginContext, Result, Seconds, quotas};
 
+const AWAITED_LISTS_LOCK: &str = "the awaited lists";
+const SKIPPED_LISTS_ROW: &str = "skipped lists";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeviceEndReason {
     Replaced,
@@ -199,15 +202,30 @@ impl LoginContext<'_> {
     /// The D-TAs that have not given a whole list since a restore. Any of them may be the only one that knows of a
     /// revocation, so nobody may log in.
     pub fn awaited_dtas(&self) -> Result<Vec<String>> {
-        let awaited = self.store.awaited_lists()?;
+        Ok(self.dtas_of(&self.store.awaited_lists()?))
+    }
+
+    /// The D-TAs for which an operator has ended the wait after a restore, and whose whole lists have not come since.
+    pub fn skipped_dtas(&self) -> Result<Vec<String>> {
+        Ok(self.dtas_of(&self.skipped_lists()?))
+    }
+
+    fn skipped_lists(&self) -> Result<Vec<String>> {
+        Ok(self
+            .store
+            .instance_value(SKIPPED_LISTS_ROW)?
+            .unwrap_or_default())
+    }
+
+    fn dtas_of(&self, wanted: &[String]) -> Vec<String> {
         let lists = self
             .settings
             .revocation_lists()
-            .filter(|(list, _)| awaited.contains(list));
+            .filter(|(list, _)| wanted.contains(list));
         let mut names: Vec<_> = lists.map(|(_, dta)| dta.clone()).collect();
         names.sort();
         names.dedup();
-        Ok(names)
+        names
     }
 
     /// Ends the wait for a group's lists. The caller has whole ones from t parties, and those hold every revocation
@@ -223,9 +241,16 @@ impl LoginContext<'_> {
 
     /// The operator overrules [`Self::awaited_dtas`], whose last answer this returns.
     pub fn stop_awaiting_all(&self) -> Result<Vec<String>> {
-        let unheard = self.awaited_dtas()?;
-        self.stop_awaiting(|_| true)?;
-        Ok(unheard)
+        self.atomically(|| {
+            self.store.lock(AWAITED_LISTS_LOCK)?;
+            let awaited = self.store.awaited_lists()?;
+            // A restore awaits every list anew, so these replace any that were skipped before.
+            if !awaited.is_empty() {
+                self.store.put_instance_value(SKIPPED_LISTS_ROW, &awaited)?;
+                self.store.set_awaited_lists(Vec::new())?;
+            }
+            Ok(self.dtas_of(&awaited))
+        })
     }
 
     /// The devices to ask a D-TA about when it has revocations that it cannot name.
@@ -303,17 +328,19 @@ impl LoginContext<'_> {
     }
 
     fn stop_awaiting(&self, has_come: impl Fn(&str) -> bool) -> Result<()> {
-        if !self
-            .store
-            .awaited_lists()?
-            .iter()
-            .any(|list| has_come(list))
-        {
+        let missing = [self.store.awaited_lists()?, self.skipped_lists()?].concat();
+        if !missing.iter().any(|list| has_come(list)) {
             return Ok(());
         }
 
         self.atomically(|| {
-            self.store.lock("the awaited lists")?;
+            self.store.lock(AWAITED_LISTS_LOCK)?;
+            let mut skipped = self.skipped_lists()?;
+            if !skipped.is_empty() {
+                skipped.retain(|list| !has_come(list));
+                self.store.put_instance_value(SKIPPED_LISTS_ROW, &skipped)?;
+            }
+
             let mut awaited = self.store.awaited_lists()?;
             awaited.retain(|list| !has_come(list));
             self.store.set_awaited_lists(awaited)

@@ -134,6 +134,12 @@ impl LoginStore<'_> {
         self.run(sql, &[&app_session.sid, &app_session.client])
     }
 
+    /// An attempt is counted before it is made, so only a second one shows that the first has failed.
+    pub(crate) fn count_retried_logouts(&self, client: &str) -> Result<u32> {
+        let sql = "SELECT count(*) FROM visit WHERE client = ?1 AND due IS NOT NULL AND tries > 1";
+        self.query_value(sql, &[&client])
+    }
+
     pub(crate) fn count_pending_logouts(&self, client: &str) -> Result<u32> {
         let sql = "SELECT count(*) FROM visit WHERE client = ?1 AND due IS NOT NULL";
         self.query_value(sql, &[&client])

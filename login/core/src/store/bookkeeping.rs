@@ -344,6 +344,11 @@ impl LoginStore<'_> {
         self.query_value("SELECT count(*) FROM outbox", &[])
     }
 
+    /// An attempt is counted before it is made, so only a second one shows that the first has failed.
+    pub(crate) fn count_retried_emails(&self) -> Result<u32> {
+        self.query_value("SELECT count(*) FROM outbox WHERE tries > 1", &[])
+    }
+
     pub(crate) fn save_email(&self, email: &OutboxEmail) -> Result<()> {
         self.put(email)
     }

@@ -13,6 +13,7 @@
 //! | `database`, `state_dir`, `pin_attempt_refunds` | what a verifier keeps while it runs |
 //! | `sqlite_file`, `schema`, `upgrade` | opening `login.db` |
 //! | `postgres`, `postgres_catalogue`, `rollback_marks` | opening PostgreSQL, and noticing that it has gone back |
+//! | `undelivered` | how many logouts and emails were given up |
 //! | `rollback_alarm` | what follows when either database has gone back |
 //! | `event_log` | the events as lines of JSON, for a SIEM |
 //! | `backup` | backup and restore |
@@ -40,6 +41,7 @@ mod schema;
 mod sqlite_file;
 mod state_dir;
 mod sweep;
+mod undelivered;
 mod upgrade;
 mod user_flags;
 mod users_and_devices;
@@ -64,6 +66,7 @@ pub use self::postgres::PostgresDurability;
 pub use self::postgres_catalogue::ConnectionLimit;
 pub use self::rollback_alarm::RollbackAlarm;
 use self::row_key::RowMacKey;
+pub use self::undelivered::UndeliveredCounts;
 use crate::error::TOO_LATE;
 use crate::ids::{DatabaseEra, PageEpoch, UserId};
 #[cfg(test)]
@@ -275,6 +278,7 @@ fn placeholders(first: usize, count: usize) -> String {
     let mut all = String::with_capacity(5 * count);
     for number in first..first + count {
         let comma = if number == first { "" } else { ", " };
+        #[expect(clippy::let_underscore_must_use, reason = "a string takes any text")]
         let _ = write!(all, "{comma}?{number}");
     }
     all

@@ -73,7 +73,10 @@ impl RefundQueue {
                 .create(true)
                 .mode(0o600)
                 .open(path);
-            // If this fails, the refund is still made unless the verifier stops first.
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "the refund is still made, unless the verifier stops first; then an attempt stays counted, which is safe"
+            )]
             let _ = file.and_then(|mut file| file.write_all(line.as_bytes()));
         }
     }
@@ -121,6 +124,10 @@ impl LoginStore<'_> {
             let mut pending = lock(pending);
             pending.retain(|other| *other != refund);
             if let Some(path) = file.as_ref().filter(|_| pending.is_empty()) {
+                #[expect(
+                    clippy::let_underscore_must_use,
+                    reason = "a refund that comes again finds no receipt, and does nothing"
+                )]
                 let _ = fs::remove_file(path);
             }
         }

@@ -54,7 +54,14 @@ impl LoginStore<'_> {
             ("invitation", "hash", "expires <= ?1", now),
             ("session", "hash", "expires <= ?1 OR idle_until <= ?1", now),
             ("code", "hash", "expires <= ?1", now),
-            ("visit", "sid", "expires <= ?1", now),
+            // A logout that is being retried stays until it is given up, which is counted. One that nobody has tried for
+            // a week is for an application that has no back channel any more.
+            (
+                "visit",
+                "sid",
+                "expires <= ?1 AND (tries = 0 OR due + 604800 <= ?1)",
+                now,
+            ),
             ("spent", "rowid", "expires <= ?1", now),
             // Used challenges stay beyond their expiry, in case the clock is set back.
             ("answered", "expires", "expires < ?1", now - HOUR),

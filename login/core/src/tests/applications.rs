@@ -290,10 +290,19 @@ fn a_logout_reaches_sessions_that_have_run_out_here_and_waits_for_an_application
         .record_logout_outcome(app, &logout, &Err("it answered 502".to_owned()))
         .unwrap();
     assert!(logouts(&fixture).is_empty() && fixture.login().statistics().unwrap().logouts == 1);
-    for _ in 0..32 {
+    // The session expires meanwhile, and the sweep leaves its logout alone.
+    fixture.execute_sql("UPDATE visit SET expires = 0");
+    for attempt in 2..34 {
         fixture.advance_clock(HOUR);
-        fixture.login().next_logout(app).unwrap();
+        let login = fixture.login();
+        login.sweep().unwrap();
+        login.next_logout(app).unwrap();
+        assert_eq!(
+            login.apps_with_failing_logouts().unwrap().is_empty(),
+            attempt > 32
+        );
     }
+    assert_eq!(fixture.login().statistics().unwrap().undelivered.logouts, 1);
     assert_eq!(
         ["logout-failed", "logout-dropped"].map(|what| fixture.count_events(what)),
         [1, 1]
@@ -405,4 +414,24 @@ fn narrowing_or_removing_an_application_ends_its_tokens_for_good() {
         assert_error_contains(refresh(&fixture, &held), "invalid_grant");
         assert_eq!(logouts(&fixture).len(), 1);
     }
+}
+
+#[test]
+fn an_email_that_is_given_up_counts_until_it_is_acknowledged() {
+    let (fixture, phone) = shop();
+    let give_up = || {
+        fixture.advance_clock(8 * DAY);
+        fixture.login().sweep().unwrap();
+        let next = fixture.login().next_email(crate::outbox::MailerScope::All);
+        assert!(next.unwrap().is_none());
+        fixture.login().statistics().unwrap().undelivered
+    };
+    let shown = give_up();
+    assert_eq!(shown.emails, 1);
+
+    // One that the operator has not seen stays.
+    fixture.add_device(&phone);
+    assert_eq!(give_up().emails, 2);
+    fixture.login().acknowledge_undelivered(shown).unwrap();
+    assert_eq!(give_up().emails, 1);
 }

@@ -540,3 +540,26 @@ fn a_list_in_which_most_people_cannot_be_placed_is_refused_even_with_keep_going(
         "cannot be identified unambiguously",
     );
 }
+
+#[test]
+fn an_update_whose_new_name_was_taken_meanwhile_still_removes_groups_and_is_reported() {
+    let fixture = LoginFixture::new();
+    let login = fixture.login();
+    let person = |name: &str, group: &str| UserUpdate {
+        groups: Some(vec![group.to_owned()]),
+        ..UserUpdate::named(name)
+    };
+    let jo = login.save_user(&person("jo", "admins")).unwrap().id;
+    fixture.user("joanna");
+
+    let steps = [ImportStep::Update(jo, person("joanna", "staff"))];
+    let skipped = login
+        .store
+        .exclusively(|| login.apply_steps(&steps))
+        .unwrap();
+    assert_eq!(
+        skipped,
+        ["jo was not renamed: joanna already exists; rename or remove that user first"]
+    );
+    assert_eq!(login.require_user("jo").unwrap().groups, ["staff"]);
+}

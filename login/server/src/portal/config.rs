@@ -19,8 +19,7 @@ use crate::portal_protocol::PortalAudience;
 #[serde(deny_unknown_fields)]
 pub struct Config {
     pub listen: SocketAddr,
-    #[serde(default = "everybody")]
-    pub serves: Vec<PortalAudience>,
+    pub(super) serves: Option<Vec<PortalAudience>>,
     pub tls_cert: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
     #[serde(default)]
@@ -77,6 +76,12 @@ impl ReloadableConfig for Config {
 }
 
 impl Config {
+    pub fn serves(&self) -> &[PortalAudience] {
+        const EVERYBODY: &[PortalAudience] =
+            &[PortalAudience::People, PortalAudience::Applications];
+        self.serves.as_deref().unwrap_or(EVERYBODY)
+    }
+
     pub fn oldest_tls(&self) -> MinTlsVersion {
         if self.allow_tls12 {
             MinTlsVersion::Tls12
@@ -155,7 +160,7 @@ impl Config {
         let is_host =
             |name: &String| name.parse::<Authority>().is_ok() && !name.contains(['@', '*']);
         let mistakes = [
-            (self.serves.is_empty(), "`serves` is empty"),
+            (self.serves().is_empty(), "`serves` is empty"),
             (
                 self.tls_cert.is_some() != self.tls_key.is_some(),
                 "`tls_cert` and `tls_key` must be set together",
@@ -181,7 +186,7 @@ impl Config {
                 "each of `internal.names` must be HOST or HOST:PORT, as applications write it in their URL",
             ),
             (
-                internal.is_some() && !self.serves.contains(&PortalAudience::Applications),
+                internal.is_some() && !self.serves().contains(&PortalAudience::Applications),
                 "`internal` needs \"applications\" in `serves`",
             ),
         ];
@@ -227,10 +232,6 @@ impl ReverseProxyConfig {
             .find(|address| !self.is_proxy(*address))
             .unwrap_or(peer)
     }
-}
-
-fn everybody() -> Vec<PortalAudience> {
-    vec![PortalAudience::People, PortalAudience::Applications]
 }
 
 #[cfg(test)]

@@ -85,6 +85,10 @@ impl RequestHandler for PortalServer {
 
         // Otherwise the connection would end, and a proxy in front would report 502 in place of the refusal.
         if let Some(body) = unread {
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "the refusal is sent either way"
+            )]
             let _ = timeout(DISCARD_TIMEOUT, discard_body(body)).await;
         }
 
@@ -165,7 +169,7 @@ impl PortalServer {
         } else {
             PortalAudience::People
         };
-        if !config.serves.contains(&audience) {
+        if !config.serves().contains(&audience) {
             return Ok(reply(
                 404,
                 "text/plain",

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use base::Result;
+use base::degraded::{DegradedLevel, DegradedReport};
 use base::error::failed;
 use base::sync::lock;
 use bytes::Bytes;
@@ -66,7 +67,7 @@ pub(super) struct PortalSettings {
 
 impl PortalSettings {
     fn new(file: &Path, config: Config, instance: Option<&LoginInstanceInfo>) -> Result<Self> {
-        let host = instance.map(|instance| instance.origin(config.serves[0]).host());
+        let host = instance.map(|instance| instance.origin(config.serves()[0]).host());
         let files = config.tls_cert.as_ref().zip(config.tls_key.as_ref());
         let tls = files
             .map(|(chain, key)| {
@@ -187,6 +188,22 @@ impl PortalServer {
         )
     }
 
+    /// Two addresses suggest two portals, and the public one must not see the applications' codes and tokens.
+    fn audience_condition(&self, config: &Config) -> Option<DegradedReport> {
+        let instance = lock(&self.instance_info).clone()?;
+        (instance.page != instance.issuer && config.serves.is_none()).then(|| DegradedReport {
+            condition: "portal-serves-everybody".to_owned(),
+            level: DegradedLevel::Warn,
+            message: format!(
+                "people and applications have separate addresses, but {} has no `serves`, so that portal answers both",
+                self.file.path().display()
+            ),
+            remedy: "set `serves` in each portal's file, and reload. List both values if one portal is meant to serve \
+                     both (docs/reference/login/security.md)"
+                .to_owned(),
+        })
+    }
+
     /// For a load balancer. Anybody may ask, so the verifier is asked at most twice a second.
     pub(super) async fn is_ready(&self) -> bool {
         let mut last = self.ready.lock().await;
@@ -249,6 +266,7 @@ impl MonitoredProcess for PortalServer {
             u64::from(settings.config.max_connections.get()) + RESERVED_FILE_DESCRIPTORS,
         );
         self.file.measure(scrape);
+        scrape.degraded(self.audience_condition(&settings.config));
         if let Some(tls) = &settings.tls {
             tls.measure(scrape);
         }

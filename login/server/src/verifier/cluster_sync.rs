@@ -25,6 +25,7 @@ use sql::block_in_place;
 use tokio::time::sleep;
 
 use super::config::{LoadedVerifierConfig, SIGNING_KEY};
+use super::enforcement::PendingEnforcement;
 use super::state::{VerifierContext, VerifierServer, release};
 
 /// Another verifier's change holds here after this time.
@@ -33,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const STALE_AFTER: Duration = Duration::from_secs(3);
 /// A rolling update starts a new verifier before it stops the old one, so the new one waits this long for the others to
 /// agree. After that, their stop is no sign that its files are right.
-const ROLL_OUT_WINDOW: Duration = Duration::from_secs(600);
+pub(super) const ROLL_OUT_WINDOW: Duration = Duration::from_secs(600);
 
 /// With another value of these, a verifier's invitations and logout tokens would be of no use.
 const SETTINGS_IN_MESSAGES: [&str; 4] = ["issuer", "page", "customer", "id_token_keys"];
@@ -57,6 +58,11 @@ pub(super) struct ClusterSyncState {
     pub(super) members: Vec<ClusterMember>,
     /// The running verifiers, and those that have stopped in the last minutes. They all must agree.
     pub(super) recent_members: Vec<ClusterMember>,
+    /// Whether the last comparison with them has succeeded. Otherwise the lists above may be from before a reload.
+    is_reconciled: bool,
+    pub(super) pending: PendingEnforcement,
+    /// Why `apps` is not saved for the next start, if it is not.
+    pub(super) save_failure: Option<String>,
 }
 
 #[derive(Clone, Copy)]
@@ -78,6 +84,20 @@ impl ClusterSyncState {
             key_accepted_at: None,
             members: Vec::new(),
             recent_members: Vec::new(),
+            is_reconciled: false,
+            pending: PendingEnforcement::default(),
+            save_failure: None,
+        }
+    }
+
+    /// Saves the applications for the next start. A failure becomes a condition, and is retried.
+    pub(super) fn save_apps(&mut self, login: &LoginContext<'_>) {
+        self.save_failure = login
+            .remember_apps(&self.apps)
+            .err()
+            .map(|error| error.to_string());
+        if let Some(error) = &self.save_failure {
+            tracing::error!(error, "cannot save the applications for the next start");
         }
     }
 
@@ -148,14 +168,21 @@ impl VerifierServer {
         let is_own = is_own || cluster_state.apps.revision() != synced;
 
         let has_changed = is_fresh || cluster_state.apps.revision() != known.revision();
+        cluster_state.is_reconciled = reconciled.is_ok();
         if has_changed {
             self.activate_settings(&loaded, &cluster_state.apps);
+            let (own, outdated) = match is_own {
+                true => (&earlier[..], &[][..]),
+                false => (&[][..], &earlier[..]),
+            };
+            cluster_state.apps.note_unenforced(own);
+            cluster_state
+                .pending
+                .note_change(outdated, before.help_desk.as_ref());
         }
         // The file has a MAC under each key, so a reload writes it too.
-        if (is_fresh || cluster_state.apps != known)
-            && let Err(error) = login.remember_apps(&cluster_state.apps)
-        {
-            tracing::error!(%error, "cannot save the applications for the next start");
+        if is_fresh || cluster_state.apps != known {
+            cluster_state.save_apps(&login);
         }
 
         *lock(&self.polled_at) = polled_at;
@@ -164,32 +191,19 @@ impl VerifierServer {
             return reconciled;
         }
 
-        let follow = || {
-            reconciled?;
-            let (_, settings) = self.current();
-            let mut login = LoginContext::new(&self.database, &settings, "")?;
-            match is_own {
-                true => login.apply_app_changes(&earlier)?,
-                // This verifier has gone by the earlier groups for a moment longer.
-                false => login.apply_app_group_changes(&earlier)?,
-            }
-
-            if self.may_enforce_settings() {
-                login.adopt_keys()?;
-                login.apply_help_desk_change(before.help_desk.as_ref())?;
-            }
-            Ok::<_, Error>(())
-        };
-
-        if let Err(error) = follow() {
-            tracing::error!(%error, "cannot revoke the access that the new settings no longer allow");
+        // The change is in force, so it is no longer the caller's failure. The next poll compares again.
+        if let Err(error) = reconciled {
+            tracing::error!(%error, "cannot compare the new settings with those of the other verifiers");
         }
+        self.enforce_changes();
         Ok(())
     }
 
     /// Whether this verifier's settings may end what others have granted.
-    pub(super) fn may_enforce_settings(&self) -> bool {
-        !self.has_wrong_key() && lock(&self.cluster_state).all_agree_on(|one| Some(&one.settings))
+    pub(super) fn may_enforce_settings(&self, state: &ClusterSyncState) -> bool {
+        !self.has_wrong_key()
+            && state.is_reconciled
+            && state.all_agree_on(|one| Some(&one.settings))
     }
 
     /// Whether it takes work from the queues that all verifiers share.
@@ -339,7 +353,11 @@ impl VerifierServer {
         let is_stale = self.database.is_shared() && lock(&self.polled_at).elapsed() > STALE_AFTER;
         // A database that fails will fail the request too, which should not wait for that twice.
         if is_stale && !self.store_failed.load(Ordering::Relaxed) {
-            let _logged = self.context("").poll_cluster();
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "the health shows a failure, and the next round tries again"
+            )]
+            let _ = self.context("").poll_cluster();
         }
     }
 }
@@ -382,7 +400,11 @@ impl VerifierContext {
                     cluster_state.key_accepted_at = Some(Instant::now());
                 }
             });
-            let _logged = self.poll_cluster();
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "the health shows a failure, and the next round tries again"
+            )]
+            let _ = self.poll_cluster();
         }
     }
 }
@@ -391,7 +413,11 @@ impl VerifierContext {
 pub(super) async fn run(verifier: Arc<VerifierServer>) {
     let looking = async {
         while verifier.database.is_shared() {
-            let _logged = verifier.context("").poll_cluster();
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "the health shows a failure, and the next round tries again"
+            )]
+            let _ = verifier.context("").poll_cluster();
             sleep(POLL_INTERVAL).await;
         }
     };

@@ -19,6 +19,7 @@ use server_support::file_ownership::ChownOnDrop;
 
 use super::cluster_sync::event_origin;
 use super::config::LoadedVerifierConfig;
+use super::degraded::VerifierCondition;
 use super::operator::AppListResponse;
 use super::state::{now, own_name};
 
@@ -30,7 +31,10 @@ const OLDER_COPY: &str = "the database is a backup or an older copy, or may be o
     verifier is waiting for every D-TA's revocations. `dta status` shows the alarm, and what to check";
 
 /// `path` is that of `verifier.toml`.
-pub(super) fn open(loaded: &LoadedVerifierConfig, path: &Path) -> Result<LoginDatabase> {
+pub(super) fn open(
+    loaded: &LoadedVerifierConfig,
+    path: &Path,
+) -> Result<(LoginDatabase, DatabaseStartupState)> {
     let directory = &loaded.config.state_dir;
     server_support::file_ownership::refuse_root_in(directory)?;
     // `dta app` has this lock while it uses the state directory in a stopped verifier's place.
@@ -48,6 +52,10 @@ pub(super) fn open(loaded: &LoadedVerifierConfig, path: &Path) -> Result<LoginDa
     )
     .map_err(add_remedy)?;
     // Under the package's unit this fails, since /etc is read-only there. `dta setup` can write it.
+    #[expect(
+        clippy::let_underscore_must_use,
+        reason = "the status reports a marker that is missing"
+    )]
     let _ = write_set_up_marker(directory, path);
 
     match found {
@@ -66,7 +74,7 @@ pub(super) fn open(loaded: &LoadedVerifierConfig, path: &Path) -> Result<LoginDa
     }
 
     check_secret_files(&database, loaded)?;
-    Ok(database)
+    Ok((database, found))
 }
 
 /// Refuses a secret file that its group can use. A login that an earlier release has set up only gets a warning, because
@@ -236,6 +244,16 @@ fn write_set_up_marker(directory: &Path, path: &Path) -> Result {
     Ok(())
 }
 
+/// The condition that holds unless the marker beside `verifier.toml`, which is at `path`, names this directory.
+pub(super) fn missing_marker(directory: &Path, path: &Path) -> Option<VerifierCondition> {
+    (state_dir_history(directory, path) != StateDirHistory::SetUp).then(|| {
+        VerifierCondition::SetUpNotMarked {
+            marker: path.with_file_name(SET_UP_MARKER),
+            state_dir: marked_path(directory),
+        }
+    })
+}
+
 pub fn create_empty(loaded: &LoadedVerifierConfig) -> Result {
     let location = prepare_location(loaded)?;
     let _owner = ownership_guards(&loaded.config.state_dir);
@@ -307,14 +325,15 @@ fn state_dir_history(directory: &Path, path: &Path) -> StateDirHistory {
 }
 
 fn marker_content(directory: &Path) -> Vec<u8> {
-    let absolute = std::path::absolute(directory).unwrap_or_default();
-    [
-        PathBuf::from_iter(absolute.components())
-            .as_os_str()
-            .as_bytes(),
-        b"\n",
-    ]
-    .concat()
+    [marked_path(directory).as_os_str().as_bytes(), b"\n"].concat()
+}
+
+fn marked_path(directory: &Path) -> PathBuf {
+    PathBuf::from_iter(
+        std::path::absolute(directory)
+            .unwrap_or_default()
+            .components(),
+    )
 }
 
 /// Creates the state directory, if it is missing.

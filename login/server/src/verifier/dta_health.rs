@@ -108,6 +108,10 @@ impl VerifierContext {
                 continue;
             }
 
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "the client records each D-TA's trouble, for the status"
+            )]
             let _ = client.authorities(DtaSelection::All).await;
             let gives_its_list = |(dta, _): &(String, String)| {
                 let records = lock(&self.revocation_sync.records);
@@ -122,6 +126,10 @@ impl VerifierContext {
             {
                 let nobody = [IdentityHex::from_bytes([0; 32])];
                 let today = DayRange { from, days: 1 };
+                #[expect(
+                    clippy::let_underscore_must_use,
+                    reason = "the client records each D-TA's trouble, for the status"
+                )]
                 let _ = client
                     .time_permits(&nobody, today, None, DtaSelection::All)
                     .await;

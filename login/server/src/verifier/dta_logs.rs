@@ -153,7 +153,10 @@ impl VerifierContext {
         {
             if before.get(dta).is_none_or(|one| !one.is_refused) {
                 tracing::error!(dta, why, "refusing a D-TA's audit log");
-                // A failure is logged, and the status still says it.
+                #[expect(
+                    clippy::let_underscore_must_use,
+                    reason = "the status and an alert report the refusal without this event"
+                )]
                 let _ = self.run_blocking(|login| login.record_refused_log(dta, why));
             }
         }

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use login::{LoginContext, Result};
+use login::Result;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use super::enforcement;
 use super::state::{VerifierContext, VerifierServer};
 
 const JOB_INTERVAL: Duration = Duration::from_secs(60);
@@ -24,7 +25,8 @@ pub(super) fn start(verifier: &Arc<VerifierServer>) {
     tokio::spawn(repeat(Arc::clone(verifier), "import", sweep));
     tokio::spawn(super::dta_logs::check_all(Arc::clone(verifier)));
     tokio::spawn(mark_new_eras(Arc::clone(verifier)));
-    tokio::spawn(enforce_app_groups(Arc::clone(verifier)));
+    tokio::spawn(enforcement::enforce_app_groups(Arc::clone(verifier)));
+    tokio::spawn(enforcement::retry(Arc::clone(verifier)));
     tokio::spawn(apply_pending_refunds(Arc::clone(verifier)));
 }
 
@@ -32,6 +34,7 @@ pub(super) fn start(verifier: &Arc<VerifierServer>) {
 pub(super) async fn wait_for_next_round(wake: &mut watch::Receiver<()>, may_be_long: bool) {
     sleep(MIN_INTERVAL).await;
     if may_be_long {
+        #[expect(clippy::let_underscore_must_use, reason = "the pause ends either way")]
         let _ = timeout(JOB_INTERVAL - MIN_INTERVAL, wake.changed()).await;
     }
 }
@@ -44,6 +47,10 @@ async fn prefetch_permits(verifier: Arc<VerifierServer>) {
         if is_known {
             context.retry_failed_members().await;
             for master in context.loaded.masters() {
+                #[expect(
+                    clippy::let_underscore_must_use,
+                    reason = "the status shows how long the permits last"
+                )]
                 let _ = context.prefetch_permits(master).await;
             }
         }
@@ -55,20 +62,13 @@ async fn prefetch_permits(verifier: Arc<VerifierServer>) {
 async fn mark_new_eras(verifier: Arc<VerifierServer>) {
     while verifier.database.is_shared() {
         if verifier.database.is_in_unmarked_era() {
-            let _logged = verifier.context("").check_and_report();
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "the health shows a failure, and the next round tries again"
+            )]
+            let _ = verifier.context("").check_and_report();
         }
         sleep(MIN_INTERVAL).await;
-    }
-}
-
-/// A verifier may have been killed after it changed an application's groups, and before it ended what they no longer allow.
-async fn enforce_app_groups(verifier: Arc<VerifierServer>) {
-    let follow = |login: &LoginContext<'_>| match verifier.may_enforce_settings() {
-        true => login.enforce_app_groups(),
-        false => Ok(()),
-    };
-    while verifier.context("").run_blocking(follow).is_err() {
-        sleep(JOB_INTERVAL).await;
     }
 }
 
@@ -76,6 +76,10 @@ async fn enforce_app_groups(verifier: Arc<VerifierServer>) {
 async fn apply_pending_refunds(verifier: Arc<VerifierServer>) {
     loop {
         if verifier.database.has_pending_refunds() {
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "the health shows a failure, and the next round tries again"
+            )]
             let _ = verifier
                 .context("")
                 .run_blocking(|login| login.apply_pending_refunds());
@@ -90,6 +94,10 @@ async fn repeat(
     job: fn(&VerifierContext) -> Result<()>,
 ) {
     loop {
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "the health shows a failure, and the next round tries again"
+        )]
         let _ = job(&verifier.context(address));
         sleep(JOB_INTERVAL).await;
     }

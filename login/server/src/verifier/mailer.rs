@@ -3,6 +3,7 @@
 use std::io;
 use std::process::Stdio;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use login::email::{EmailMessage, PhoneNumber, Sender};
@@ -36,11 +37,16 @@ pub(super) async fn run_mailer(verifier: Arc<VerifierServer>, scope: MailerScope
         let next = (verifier.may_run_shared_jobs())
             .then(|| context.run_blocking(|login| login.next_email(scope)));
         let Some(Ok(Some((email_id, mail)))) = next else {
+            #[expect(clippy::let_underscore_must_use, reason = "the pause ends either way")]
             let _ = tokio::time::timeout(POLL_INTERVAL, outbox_wake.changed()).await;
             continue;
         };
 
         if context.send_email(&mail).await {
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "the health shows a failure, and the email is sent again"
+            )]
             let _ = context.run_blocking(|login| login.mark_sent(&[email_id]));
         }
     }
@@ -70,6 +76,9 @@ impl VerifierContext {
         )
         .await;
 
+        self.verifier
+            .sms_failed
+            .store(sent.is_err(), Ordering::Relaxed);
         let failure = sent
             .err()
             .map(|error| error.to_string().replace(&number.as_str()[1..], "..."));

@@ -9,8 +9,10 @@ mod browser_api;
 pub mod cluster_sync;
 mod config;
 pub mod database;
+pub mod degraded;
 mod dta_health;
 mod dta_logs;
+mod enforcement;
 mod enrolment_outage;
 mod forwarded_request;
 pub mod help_desk;
@@ -129,7 +131,11 @@ async fn serve(
     let reloading = Arc::clone(&verifier);
     tokio::spawn(async move {
         while hangups.changed().await.is_ok() {
-            let _logged = reloading.reload(None, None).await;
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "the log and the metrics report a failed reload"
+            )]
+            let _ = reloading.reload(None, None).await;
         }
     });
 
@@ -150,7 +156,10 @@ async fn serve(
     );
 
     process::notify_stopping();
-    // The others find out by themselves if this fails, and the next start replays the log.
+    #[expect(
+        clippy::let_underscore_must_use,
+        reason = "the others find out by themselves, and the next start replays the log"
+    )]
     let _ = verifier.context("").run_blocking(|login| {
         login.deregister_verifier(&verifier.name)?;
         verifier.database.truncate_wal()

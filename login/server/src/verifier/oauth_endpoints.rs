@@ -41,8 +41,12 @@ pub(super) async fn answer(call: &ForwardedPortalRequest, route: &AppRoute) -> B
         let answer = serve(call, route.endpoint, &form)
             .await
             .unwrap_or_else(|error| {
-                // Expired access tokens are routine. The store logs its own failures.
+                // Expired access tokens are routine.
                 if route.endpoint != AppEndpoint::Userinfo && matches!(error, Error::OAuth(..)) {
+                    #[expect(
+                        clippy::let_underscore_must_use,
+                        reason = "the call is refused either way, and the health shows a failure"
+                    )]
                     let _ = call.context.decide(|login| {
                         login.record_refused_call(call.header("authorization"), &form, &error)
                     });

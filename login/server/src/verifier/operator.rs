@@ -25,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use sql::block_in_place;
 
 use super::cluster_sync::{ClusterSyncTrigger, OTHER_KEY, OTHER_KEY_REMEDY};
+use super::config::Config;
 use super::help_desk::ConsoleMembership;
 use super::state::{VerifierContext, VerifierStatus};
 
@@ -57,6 +58,8 @@ pub enum LoginOperatorRequest {
     Acknowledge(u64),
     /// Ends the alarm about this rollback. Returns nothing.
     AcknowledgeRollback(login::RollbackAlarm),
+    /// Ends the warning about this many notifications that were given up. Returns nothing.
+    AcknowledgeUndelivered(login::UndeliveredCounts),
     /// Notes a request that a command is about to make with a `customer.toml` in this directory. Returns nothing.
     Note {
         note: Hash,
@@ -307,8 +310,12 @@ pub(super) async fn execute(
 ) -> Result<LoginOperatorResponse> {
     Ok(match request {
         LoginOperatorRequest::Status => {
-            // Only a write shows that a standby confirms. A failure becomes the state.
+            // Only a write shows that a standby confirms.
             if context.verifier.database.is_shared() {
+                #[expect(
+                    clippy::let_underscore_must_use,
+                    reason = "a failure becomes the state"
+                )]
                 let _ = context.check_and_report();
             }
             LoginOperatorResponse::Status(context.status().await?)
@@ -329,6 +336,10 @@ pub(super) async fn execute(
         }
         LoginOperatorRequest::AcknowledgeRollback(shown) => {
             context.run_blocking(|login| login.acknowledge_rollback(shown))?;
+            LoginOperatorResponse::Nothing
+        }
+        LoginOperatorRequest::AcknowledgeUndelivered(shown) => {
+            context.run_blocking(|login| login.acknowledge_undelivered(shown))?;
             LoginOperatorResponse::Nothing
         }
         LoginOperatorRequest::Note { note, directory } => {
@@ -363,7 +374,9 @@ pub(super) async fn execute(
         }
         LoginOperatorRequest::Apps => change_apps(context, AppChange::None)?,
         LoginOperatorRequest::ChangeApp(command) => {
-            change_apps(context, AppChange::Command(&command))?
+            let apps = change_apps(context, AppChange::Command(&command))?;
+            block_in_place(|| mark_tables_in_effect(context));
+            apps
         }
         LoginOperatorRequest::ApplyTables => change_apps(context, AppChange::Apply)?,
         LoginOperatorRequest::ApplyAsSeen(seen) => {
@@ -582,7 +595,10 @@ pub(super) async fn execute(
             };
             let answer = importing.await;
 
-            // If this fails, the lease runs out by itself.
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "the lease runs out by itself"
+            )]
             let _ = context.run_blocking(|login| login.release_lease(&lease));
             answer?
         }
@@ -610,6 +626,16 @@ fn change_apps(context: &VerifierContext, change: AppChange<'_>) -> Result<Login
             &cluster_state.members,
         )))
     })
+}
+
+/// `dta app` edits `verifier.toml`, and its change needs no reload. Somebody else's edit of the tables still does.
+fn mark_tables_in_effect(context: &VerifierContext) {
+    let verifier = &context.verifier;
+    if Config::read(verifier.file.path())
+        .is_ok_and(|on_disk| lock(&verifier.cluster_state).apps.has_read(&on_disk.app))
+    {
+        verifier.file.mark_in_effect("app");
+    }
 }
 
 /// `how` gets the tables that the file has now, and whether this verifier is alone. Nothing of the file is put in force.

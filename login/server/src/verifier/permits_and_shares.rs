@@ -152,7 +152,11 @@ impl VerifierContext {
         let shares = shares.await.map_err(dta_unavailable)?;
 
         self.decide(claim)?;
-        // Enrolments queue at the portal, and first logins do not. If this fails, the login asks again.
+        // Enrolments queue at the portal, and first logins do not.
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "the first sign-in asks again"
+        )]
         let _ = self.permit(&request.device).await;
 
         let for_the_page = |share: client::EncryptedClientShare| EncryptedEnrolmentShare {

@@ -115,6 +115,10 @@ pub(super) async fn sync_all(verifier: Arc<VerifierServer>) {
                 && Arc::ptr_eq(&context.loaded, &latest.loaded)
                 && Arc::ptr_eq(&context.revocation_sync, &latest.revocation_sync)
             {
+                #[expect(
+                    clippy::let_underscore_must_use,
+                    reason = "the verifier holds the sender"
+                )]
                 let _ = wake.changed().await;
             }
         };
@@ -144,7 +148,10 @@ impl VerifierContext {
         self.revocation_sync
             .has_waited
             .store(true, Ordering::SeqCst);
-        // A failure is logged, and the next list tries again.
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "sign-ins stay refused, and the next list tries again"
+        )]
         let _ = self.allow_logins_if_ready();
     }
 
@@ -260,9 +267,14 @@ impl DtaRevocationSyncer<'_> {
         loop {
             // Each step logs its own failure, and is retried in the next round.
             let list = self.sync_list(self.client.group().is_some()).await;
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "the status counts the revocations that are pending"
+            )]
             let _ = self.send_pending().await;
             context.dta_health().await;
             if let Ok(Some((list, asked_at))) = list {
+                #[expect(clippy::let_underscore_must_use, reason = "the next round asks again")]
                 let _ = self.find_unnamed(&list, asked_at).await;
             }
 

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use base::degraded::DegradedReport;
 use base::error::{error_chain, failed};
 use base::sync::lock;
 use base::time::unix_seconds;
@@ -15,7 +16,9 @@ use login::cluster_members::ClusterMember;
 use login::devices::LoginStoreStatistics;
 use login::ids::{DatabaseEra, PageEpoch, UserId};
 use login::settings::LoginSettings;
-use login::{LoginContext, LoginDatabase, LoginRefusal, PostgresDurability, Seconds};
+use login::{
+    DatabaseStartupState, LoginContext, LoginDatabase, LoginRefusal, PostgresDurability, Seconds,
+};
 use prometheus::IntCounterVec;
 use serde::{Deserialize, Serialize};
 use server_support::backup_stamps::BackupFolderMetrics;
@@ -49,10 +52,15 @@ const DTA_CALL_LIMITS: FairQueueLimits = FairQueueLimits {
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(4);
 
 pub(super) struct VerifierServer {
-    file: ServerConfigFile<Config>,
+    pub(super) file: ServerConfigFile<Config>,
     /// The loaded files, and the settings that they give together with the registered applications.
     pub(super) current: Mutex<(Arc<LoadedVerifierConfig>, Arc<LoginSettings>)>,
     pub(super) cluster_state: Mutex<ClusterSyncState>,
+    /// Held while changes are enforced. It is taken before `cluster_state`.
+    pub(super) enforcing: Mutex<()>,
+    pub(super) started_without_anchor: bool,
+    /// `sms_command` has failed, and neither a success nor a reload has followed.
+    pub(super) sms_failed: AtomicBool,
     /// When the applications were last read.
     pub(super) polled_at: Mutex<Instant>,
     pub(super) has_other_key: AtomicBool,
@@ -125,6 +133,9 @@ pub struct VerifierStatus {
     /// Only with PostgreSQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<LoginClusterStatus>,
+    /// Read it through [`Self::conditions`], because a verifier of an earlier release reports none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub degraded: Vec<DegradedReport>,
 }
 
 impl VerifierStatus {
@@ -159,7 +170,7 @@ impl VerifierServer {
     pub(super) fn open(path: PathBuf) -> Result<Arc<Self>> {
         let (file, config) = ServerConfigFile::<Config>::open(path)?;
         let loaded = LoadedVerifierConfig::new(config)?;
-        let database = database::open(&loaded, file.path())?;
+        let (database, found) = database::open(&loaded, file.path())?;
         let name = own_name(&loaded);
 
         let take_up = || {
@@ -177,6 +188,9 @@ impl VerifierServer {
             backups: BackupFolderMetrics::new(&loaded.config.state_dir),
             current: Mutex::new((Arc::new(loaded), settings)),
             cluster_state: Mutex::new(ClusterSyncState::new(apps)),
+            enforcing: Mutex::default(),
+            started_without_anchor: found == DatabaseStartupState::WithoutAnchor,
+            sms_failed: AtomicBool::default(),
             polled_at: Mutex::new(Instant::now()),
             has_other_key: AtomicBool::default(),
             is_outlier: AtomicBool::default(),
@@ -257,6 +271,7 @@ impl VerifierServer {
             Ok(waiting)
         });
         if outcome.is_ok() {
+            self.sms_failed.store(false, Ordering::Relaxed);
             self.context("").probe_signing_key().await;
             self.wake_up();
         }
@@ -420,7 +435,7 @@ impl VerifierContext {
             ))
         })?;
 
-        Ok(VerifierStatus {
+        let mut status = VerifierStatus {
             health,
             counts,
             dtas,
@@ -438,7 +453,10 @@ impl VerifierContext {
                 durability,
                 verifiers,
             }),
-        })
+            degraded: Vec::new(),
+        };
+        status.degraded = block_in_place(|| self.degraded(&status))?;
+        Ok(status)
     }
 
     pub(super) fn count_login<T>(&self, outcome: &login::Result<T>) {
@@ -538,12 +556,15 @@ impl MonitoredProcess for VerifierServer {
             spare,
             cluster,
             logs,
+            degraded,
             ..
         }) = self.context("").status().await
         else {
+            // The health reports the database's failure.
             return;
         };
 
+        scrape.degraded(degraded);
         scrape.gauge(
             "dta_login_users",
             "Users who are not disabled.",

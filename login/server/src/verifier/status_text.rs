@@ -208,6 +208,15 @@ pub fn durability_risk(durability: &PostgresDurability) -> Option<&'static str> 
     }
 }
 
+/// The remedy for a [`durability_risk`].
+pub const MAKE_DURABLE: &str = "run PostgreSQL with fsync and `synchronous_standby_names = 'ANY 1 (a, b)'` (docs/reference/login/several-machines.md)";
+
+/// The [`durability_risk`], if a commit can be lost. A missing standby only stops the sign-ins.
+pub fn risk_of_lost_commits(durability: &PostgresDurability) -> Option<&'static str> {
+    let is_asynchronous = !durability.synchronous && durability.standbys > 0;
+    durability_risk(durability).filter(|_| !durability.fsync || is_asynchronous)
+}
+
 /// What a group's number of spare parties means.
 pub fn describe_spare(spare: i32) -> String {
     match spare {

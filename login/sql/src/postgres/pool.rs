@@ -84,6 +84,7 @@ impl PostgresPool {
                 }
                 let freed = self.freed.notified();
                 if is_full && self.connections.status().available == 0 {
+                    #[expect(clippy::let_underscore_must_use, reason = "the pause ends either way")]
                     let _ = timeout(RETRY_INTERVAL, freed).await;
                 }
 

@@ -118,6 +118,7 @@ pub(crate) fn translate(sql: &str) -> String {
     let is_in_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
     for piece in sql.split_inclusive(|c| !is_in_word(c)) {
         let (word, after) = piece.split_at(piece.trim_end_matches(|c| !is_in_word(c)).len());
+        #[expect(clippy::let_underscore_must_use, reason = "a string takes any text")]
         let _ = match (is_text, word, after) {
             (false, "user", _) => write!(out, "\"user\"{after}"),
             (false, _, "?") => write!(out, "{word}$"),

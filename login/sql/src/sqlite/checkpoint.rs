@@ -57,7 +57,10 @@ impl WalCheckpointer {
             .name("checkpointer".to_owned())
             .spawn(move || {
                 for () in calls {
-                    // Nothing is lost if a checkpoint fails, and `truncate_wal` reports a lasting cause.
+                    #[expect(
+                        clippy::let_underscore_must_use,
+                        reason = "nothing is lost, and `truncate_wal` reports a lasting cause"
+                    )]
                     let _ = own.checkpoint("RESTART");
                 }
             })

@@ -241,7 +241,10 @@ impl WriteConnection {
 
         if self.db.total_changes() - self.logged_from > ROWS_PER_CHECKPOINT {
             self.logged_from = self.db.total_changes();
-            // If the channel is full, the checkpointer has a request waiting already.
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "if the channel is full, a request is waiting already"
+            )]
             let _ = hooks.checkpointer.try_send(());
         }
         hooks.observer.committed(number).map_err(io_error)
@@ -254,6 +257,10 @@ impl WriteConnection {
             false => self.execute("ROLLBACK"),
         };
         if let Some(batch) = self.batch.take() {
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "a batch ends only once, since it is taken here"
+            )]
             let _ = batch.outcome.result.set(outcome.and(undone));
             batch.outcome.tasks.notify_waiters();
         }
