@@ -160,9 +160,16 @@ async fn serve(file: &Path, config: Config, inherited: InheritedListeners) -> Re
 
     if let Some(address) = config.monitor_listen {
         // A pipe can be read only once.
-        let table = file.is_file().then(|| server_support::config::load(file));
+        let table = match file.is_file() {
+            true => {
+                server_support::config::load_with_source::<Config>(file)?
+                    .1
+                    .table
+            }
+            false => Default::default(),
+        };
         let metrics = Arc::new(ConsoleMetrics {
-            file: ConfigInEffect::new(file, table.transpose()?.unwrap_or_default(), &[]),
+            file: ConfigInEffect::new(file, table, &[]),
             tls: tls.clone(),
         });
         tokio::spawn(monitoring::serve(
