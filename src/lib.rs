@@ -19,12 +19,13 @@ mod help;
 mod ignored_arguments;
 mod synonyms;
 
-use std::io::IsTerminal;
+use std::io::{ErrorKind, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use base::{Error, ExitKind, Result};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use server_support::config_reload::{ReloadableConfig, ServerConfigFile};
 
 pub use self::commands::audit::ForkProofFile;
 
@@ -73,6 +74,9 @@ enum TopLevelCommand {
         /// The configuration file.
         #[arg(long, value_name = "FILE", default_value = "/etc/dta/authority.toml")]
         config: PathBuf,
+        /// Only check the file. A reload of the systemd unit does this too.
+        #[arg(long)]
+        check: bool,
     },
     /// Run the public HTTPS proxy.
     #[command(after_help = "Example: dta proxy --config /etc/dta/proxy.toml")]
@@ -80,6 +84,9 @@ enum TopLevelCommand {
         /// The configuration file.
         #[arg(long, value_name = "FILE", default_value = "/etc/dta/proxy.toml")]
         config: PathBuf,
+        /// Only check the file. A reload of the systemd unit does this too.
+        #[arg(long)]
+        check: bool,
     },
     /// Run the private side of the login service.
     #[command(after_help = "Example: dta verifier --config /etc/dta/login/verifier.toml")]
@@ -91,6 +98,9 @@ enum TopLevelCommand {
             default_value = "/etc/dta/login/verifier.toml"
         )]
         config: PathBuf,
+        /// Only check the file. A reload of the systemd unit does this too.
+        #[arg(long)]
+        check: bool,
     },
     /// Run the public side of the login service.
     #[command(after_help = "Example: dta portal --config /etc/dta/login/portal.toml")]
@@ -102,6 +112,9 @@ enum TopLevelCommand {
             default_value = "/etc/dta/login/portal.toml"
         )]
         config: PathBuf,
+        /// Only check the file. A reload of the systemd unit does this too.
+        #[arg(long)]
+        check: bool,
     },
     /// Run the web console, in which a help desk manages users.
     #[command(after_help = "Example: dta console --config /etc/dta/login/console.toml")]
@@ -153,6 +166,9 @@ enum TopLevelCommand {
         /// The configuration file.
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
+        /// Only check the file. A reload of the systemd unit does this too.
+        #[arg(long)]
+        check: bool,
     },
     /// Verify and read the audit log.
     #[command(subcommand)]
@@ -256,7 +272,10 @@ fn read_command_line() -> Result<Cli> {
 
             // Formatting the help of every command takes longer than most commands do, so it happens only for help or
             // a usage error.
-            command_with_help().get_matches_from(&arguments)
+            match command_with_help().try_get_matches_from(&arguments) {
+                Ok(matches) => matches,
+                Err(message) => return Err(print_and_exit(&message)),
+            }
         }
     };
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -271,6 +290,16 @@ fn read_command_line() -> Result<Cli> {
         cli_support::ignored_args::warn(&argument, &mode);
     }
     Ok(cli)
+}
+
+/// Prints help, the version or a usage error. Returns only if help or the version was lost, which clap would ignore.
+fn print_and_exit(message: &clap::Error) -> Error {
+    match message.print() {
+        Err(error) if !message.use_stderr() && error.kind() != ErrorKind::BrokenPipe => {
+            cli_support::output::stdout_error(&error)
+        }
+        _ => std::process::exit(message.exit_code()),
+    }
 }
 
 /// The command with its formatted help. Help and usage errors use colour only where allowed, and never exceed 80
@@ -319,10 +348,26 @@ fn run(command: TopLevelCommand) -> Result {
             commands::manual::manual(&args, help::build(Cli::command()))
         }
         TopLevelCommand::Clock(command) => commands::clock::run_clock(command),
-        TopLevelCommand::Authority { config } => authority::run(config),
-        TopLevelCommand::Proxy { config } => proxy::run(config),
-        TopLevelCommand::Verifier { config } => login_server::verifier::run(config),
-        TopLevelCommand::Portal { config } => login_server::portal::run(config),
+        TopLevelCommand::Authority {
+            config,
+            check: true,
+        } => check_config::<authority::Config>(config),
+        TopLevelCommand::Authority { config, .. } => authority::run(config),
+        TopLevelCommand::Proxy {
+            config,
+            check: true,
+        } => proxy::check(config),
+        TopLevelCommand::Proxy { config, .. } => proxy::run(config),
+        TopLevelCommand::Verifier {
+            config,
+            check: true,
+        } => login_server::verifier::LoadedVerifierConfig::read(&config).map(drop),
+        TopLevelCommand::Verifier { config, .. } => login_server::verifier::run(config),
+        TopLevelCommand::Portal {
+            config,
+            check: true,
+        } => login_server::portal::check(config),
+        TopLevelCommand::Portal { config, .. } => login_server::portal::run(config),
         TopLevelCommand::Console { config } => login_console::run(&config),
         TopLevelCommand::User(command) => commands::user::run_user(command),
         TopLevelCommand::App(command) => commands::app::run_app(command),
@@ -338,9 +383,18 @@ fn run(command: TopLevelCommand) -> Result {
         TopLevelCommand::Request(args) => commands::request::run(args),
         TopLevelCommand::Device(command) => commands::device::run(command),
         TopLevelCommand::Machine(command) => commands::request::machine_passes::run(&command),
-        TopLevelCommand::Tunnel { config } => tunnel::run(config),
+        TopLevelCommand::Tunnel {
+            config,
+            check: true,
+        } => check_config::<tunnel::Config>(config),
+        TopLevelCommand::Tunnel { config, .. } => tunnel::run(config),
         TopLevelCommand::Audit(command) => commands::audit::run(command),
     }
+}
+
+/// `--check`, for a server whose reload reads no other file before it accepts this one.
+fn check_config<T: ReloadableConfig>(path: PathBuf) -> Result {
+    ServerConfigFile::<T>::open(path).map(drop)
 }
 
 fn run_hsm(config: &Path, last_try: hsm::LastPinAttemptPolicy) -> Result {

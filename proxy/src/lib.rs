@@ -85,6 +85,12 @@ pub fn run(file: PathBuf) -> Result {
     runtime.block_on(serve(reloader, inherited))
 }
 
+/// Reads the configuration and the files that it names, as a start or a reload does.
+pub fn check(file: PathBuf) -> Result {
+    let (file, config) = ServerConfigFile::<Config>::open(file)?;
+    ProxySettings::new(file.path(), config).map(drop)
+}
+
 #[derive(Debug, Error)]
 enum ProxyServeError {
     #[error("cannot listen on {address}")]

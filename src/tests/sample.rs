@@ -74,3 +74,18 @@ fn a_wrong_value_is_refused_with_its_line_and_is_not_called_a_key() {
         assert!(!message.contains("unknown key"), "{message}");
     }
 }
+
+#[test]
+fn an_appended_key_is_to_move_above_the_first_table() {
+    let text = include_str!("../../docs/samples/verifier.toml").to_owned() + "event_days = 7";
+    let error = parse::<login_server::verifier::Config>(&text, Path::new("v.toml")).unwrap_err();
+    assert_eq!(
+        error.to_string(),
+        "the top-level key `event_days` is inside a table in v.toml"
+    );
+    assert_eq!(error.remedy(), "move it above `[[app]]`");
+
+    let text = "[rates.client-share] # slow\nper_minute = 1\nburst = 1\nmax_batch = 7";
+    let error = parse::<state::CustomerPolicy>(text, Path::new("policy.toml")).unwrap_err();
+    assert_eq!(error.remedy(), "move it above `[rates.client-share]`");
+}

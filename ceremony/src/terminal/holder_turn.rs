@@ -6,7 +6,7 @@
 use std::io::{self, Write};
 
 use base::{Error, Result};
-use cli_support::terminal_io;
+use cli_support::{output, terminal_io};
 use holder::{HolderAgreement, ReviewLine, Signable};
 
 use super::error::PrompterError;
@@ -53,8 +53,8 @@ impl HolderTurn {
     ) -> Result<HolderAgreement<'a, M>, PrompterError> {
         HolderAgreement::ask(key, signable, |lines, question| match self {
             Self::AtTerminal => ask(lines, question),
-            Self::Scripted(EchoTarget::Stdout) => show(lines, &mut io::stdout()),
-            Self::Scripted(EchoTarget::Stderr) => show(lines, &mut io::stderr()),
+            Self::Scripted(EchoTarget::Stdout) => show_on_stdout(lines),
+            Self::Scripted(EchoTarget::Stderr) => show_on_stderr(lines),
             Self::Scripted(EchoTarget::Nowhere) => Ok(()),
         })
     }
@@ -67,7 +67,7 @@ fn ask(lines: &[ReviewLine], question: &str) -> Result<(), PrompterError> {
     if has_details {
         summary.push(ReviewLine::text(DETAILS));
     }
-    show(&summary, &mut io::stderr())?;
+    show_on_stderr(&summary)?;
 
     let details = has_details.then(|| screens::rows(lines).join("\n"));
     if terminal_io::ask_yes_with_details(question, details.as_deref())? {
@@ -77,9 +77,18 @@ fn ask(lines: &[ReviewLine], question: &str) -> Result<(), PrompterError> {
     }
 }
 
-fn show(lines: &[ReviewLine], screen: &mut dyn Write) -> Result<(), PrompterError> {
+fn show_on_stdout(lines: &[ReviewLine]) -> Result<(), PrompterError> {
+    for row in screens::rows(lines) {
+        println!("{row}");
+    }
+    output::check_written().map_err(|error| PrompterError::NotShown(io::Error::other(error)))
+}
+
+fn show_on_stderr(lines: &[ReviewLine]) -> Result<(), PrompterError> {
     let rows = screens::rows(lines);
-    let shown = rows.iter().try_for_each(|row| writeln!(screen, "{row}"));
+    let shown = rows
+        .iter()
+        .try_for_each(|row| writeln!(io::stderr(), "{row}"));
     shown.map_err(PrompterError::NotShown)
 }
 

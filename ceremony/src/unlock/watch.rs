@@ -3,7 +3,7 @@
 //! It only polls, once a second, so interrupting it does not affect the session. It prints plain lines, which also suit
 //! a serial console or a log file.
 
-use std::io::{IsTerminal, Write};
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use base::{Error, ExitKind, Result};
@@ -86,12 +86,10 @@ pub(crate) fn watch(
     }
 }
 
-/// Prints a line and flushes it, even into a pipe.
+/// Prints a line. The display ends once nobody can see it.
 fn print_line(line: &str) -> Result {
-    let mut out = std::io::stdout().lock();
-    writeln!(out, "{line}")
-        .and_then(|()| out.flush())
-        .map_err(|error| Error::new(ExitKind::Failed, error))
+    println!("{line}");
+    cli_support::output::check_written()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,5 +1,6 @@
 //! Maps a failed request to an exit code, for the program's own commands.
 
+use base::error::error_chain;
 use base::{Error, ExitKind};
 use wire::ProblemType;
 
@@ -21,18 +22,39 @@ pub fn from_client_error(error: ClientError) -> Error {
         _ => error.remedy(),
     };
 
-    match (exit_code(&error), &error) {
-        // Neither a locked D-TA nor a load balancer can sign its reply, so leave that cause out.
-        (exit, ClientError::Dta { source, .. })
-            if source.is_balancer_outage()
-                || (exit == ExitKind::Sealed
-                    && matches!(**source, DtaError::Unverified { .. })) =>
-        {
+    let exit = exit_code(&error);
+    match &error {
+        ClientError::Dta { source, .. } if cannot_be_signed(source) => {
             Error::new(exit, format!("{error} {source}"))
         }
-        (exit, _) => Error::new(exit, error),
+        _ => Error::new(exit, error),
     }
     .with_remedy(remedy)
+}
+
+/// A failed call and its causes on one line, for a status or a log.
+pub fn describe(error: &ClientError) -> String {
+    match error {
+        ClientError::Dta { source, .. } => format!("{error}: {}", describe_cause(source)),
+        _ => error_chain(error),
+    }
+}
+
+pub(crate) fn describe_cause(error: &DtaError) -> String {
+    match cannot_be_signed(error) {
+        true => error.to_string(),
+        false => error_chain(error),
+    }
+}
+
+/// Neither a sealed D-TA nor a load balancer can sign its reply. Naming the missing signature would suggest an attack.
+fn cannot_be_signed(error: &DtaError) -> bool {
+    match error {
+        DtaError::Unverified {
+            claim: Some(claim), ..
+        } => claim.kind() == ProblemType::Sealed,
+        _ => error.is_balancer_outage(),
+    }
 }
 
 /// Whether a retry would also be refused, because the cause is the request and not its timing.

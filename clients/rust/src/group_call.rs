@@ -9,7 +9,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::error::error_chain;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use wire::ProblemType;
@@ -17,6 +16,7 @@ use wire::ProblemType;
 use crate::client::{CallPlan, CallTarget, dta_failure, named_result};
 use crate::dta::DtaClient;
 use crate::error::{ClientError, DtaError};
+use crate::failure::describe_cause;
 use crate::group::DtaGroup;
 use crate::revoke::DtaAnswer;
 
@@ -122,7 +122,7 @@ pub(crate) fn record_outcome<T>(
     result: &Result<T, DtaError>,
 ) {
     let last_error = result.as_ref().err().filter(|error| !is_revoked(error));
-    let last_error = last_error.map(|error| error_chain(error));
+    let last_error = last_error.map(describe_cause);
     dta.health.send_modify(|health| {
         if call_kind == CallHealthCategory::Issue {
             health.last_issue_error.clone_from(&last_error);

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base::config::ConfigParseError;
+use base::config::{ConfigParseError, field_names};
 use base::{Error, ExitKind};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -224,6 +224,14 @@ pub enum ConfigError {
         nearest: Option<String>,
         known: String,
     },
+    /// TOML assigns a line at the end of a file to the last table.
+    #[error("the top-level key `{key}` is inside a table in {}", path.display())]
+    KeyInsideTable {
+        path: PathBuf,
+        key: String,
+        /// The header of the file's first table.
+        first_table: String,
+    },
     /// Not TOML, a key missing, or a value of the wrong type.
     #[error("{} is not a valid configuration: {message}", path.display())]
     Invalid { path: PathBuf, message: String },
@@ -242,6 +250,7 @@ impl ConfigError {
                 format!("did you mean `{nearest}`?")
             }
             Self::UnknownKey { known, .. } => format!("the known keys are: {known}"),
+            Self::KeyInsideTable { first_table, .. } => format!("move it above `{first_table}`"),
             Self::Invalid { .. } => {
                 "correct the line; the samples in docs/samples document every key".to_owned()
             }
@@ -259,6 +268,17 @@ impl From<ConfigError> for Error {
 pub fn parse<T: DeserializeOwned>(text: &str, path: &Path) -> Result<T, ConfigError> {
     base::config::parse(text).map_err(|mistake| {
         let path = path.to_owned();
+        if let ConfigParseError::UnknownKey { key, .. } = &mistake
+            && field_names::<T>().contains(&key.as_str())
+            && let Some(first_table) = first_table_header(text)
+        {
+            return ConfigError::KeyInsideTable {
+                path,
+                key: key.clone(),
+                first_table: first_table.to_owned(),
+            };
+        }
+
         match mistake {
             ConfigParseError::UnknownKey {
                 key,
@@ -273,6 +293,13 @@ pub fn parse<T: DeserializeOwned>(text: &str, path: &Path) -> Result<T, ConfigEr
             ConfigParseError::Invalid(message) => ConfigError::Invalid { path, message },
         }
     })
+}
+
+fn first_table_header(text: &str) -> Option<&str> {
+    text.lines()
+        .filter_map(|line| line.split('#').next())
+        .map(str::trim)
+        .find(|line| line.starts_with('[') && line.parse::<toml::Table>().is_ok())
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ use http::HeaderValue;
 use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::{Directive, LevelFilter};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
@@ -53,7 +54,9 @@ pub(super) fn start() -> io::Result<()> {
         .spawn(move || write_lines(jobs, json))?;
     QUEUE.get_or_init(|| queue);
 
-    let filter = EnvFilter::try_from_env("DTA_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
+    let setting = std::env::var_os("DTA_LOG").unwrap_or_default();
+    let setting = setting.to_string_lossy();
+    let (filter, ignored) = parse_filter(&setting);
     // `cryptoki` logs an error for each vendor mechanism that it does not know.
     let filter = filter.add_directive("cryptoki=off".parse().expect("a directive of this form"));
 
@@ -75,7 +78,48 @@ pub(super) fn start() -> io::Result<()> {
         .with(RepeatedWarningFilter::default())
         .with(lines)
         .try_init()
-        .map_err(io::Error::other)
+        .map_err(io::Error::other)?;
+
+    for part in ignored {
+        tracing::warn!(
+            "ignoring {part:?} in DTA_LOG: expected error, warn, info, debug, trace or off, or CRATE=LEVEL"
+        );
+    }
+    Ok(())
+}
+
+/// Parses a list of `LEVEL` and `CRATE=LEVEL`. Also returns the parts that are neither.
+///
+/// `EnvFilter`'s own parser takes an unknown level for a crate's name, and silences every crate that is not named.
+fn parse_filter(setting: &str) -> (EnvFilter, Vec<&str>) {
+    let mut filter = EnvFilter::new("info");
+    let mut ignored = Vec::new();
+    for part in setting.split(',').map(str::trim) {
+        match parse_directive(part) {
+            Some(directive) => filter = filter.add_directive(directive),
+            None if part.is_empty() => {}
+            None => ignored.push(part),
+        }
+    }
+    (filter, ignored)
+}
+
+fn parse_directive(text: &str) -> Option<Directive> {
+    match text.rsplit_once('=') {
+        None => Some(parse_level(text)?.into()),
+        Some(("", _)) => None,
+        Some((target, level)) => format!("{target}={}", parse_level(level)?).parse().ok(),
+    }
+}
+
+/// Accepts syslog's names too. It refuses 0, which is `off` for `EnvFilter`, but the most severe level for syslog.
+fn parse_level(name: &str) -> Option<LevelFilter> {
+    match name.to_ascii_lowercase().as_str() {
+        "" | "0" => None,
+        "warning" => Some(LevelFilter::WARN),
+        "err" => Some(LevelFilter::ERROR),
+        name => name.parse().ok(),
+    }
 }
 
 /// Adds a request's id to every line that `work` logs.

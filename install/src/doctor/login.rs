@@ -584,6 +584,7 @@ impl InstanceChecker<'_> {
             remedies,
             spare,
             permit_outage: _,
+            shared_address,
             lacks_lists,
             unapplied,
             logs,
@@ -591,6 +592,16 @@ impl InstanceChecker<'_> {
             degraded: _,
         }: &VerifierStatus,
     ) {
+        if let Some(address) = shared_address {
+            let what = status_text::shared_address_hint(*address);
+            self.record(
+                FindingLevel::Warn,
+                DoctorTopic::Network,
+                what,
+                status_text::LIST_THE_PROXY,
+            );
+        }
+
         // With an outbound proxy, the fault may also be in that proxy or its settings.
         let default_remedy = if self
             .directory

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use base::error::failed;
 use base::text::{MAX_FILE_LEN, ZeroizingText};
 use base::{Error, ExitKind, Result, files};
-use cli_support::settings::{parse_document, values};
+use cli_support::settings::{self, parse_document, strings_at, values};
 use cli_support::{Instance, VERIFIER_USER};
 use login_server::verifier::{Config, database};
 use toml_edit::{Item, Value};
 
 use super::key_set::LoginKeySet;
-use super::login::{PortalSetup, create_directories, machine_settings};
+use super::login::{PortalSetup, TrustedProxies, create_directories, machine_settings};
 use super::outbound_proxy;
 use crate::setup_args::SetupArgs;
 
@@ -27,7 +27,8 @@ pub(super) fn join(instance: &Instance, args: &SetupArgs, first: &Path) -> Resul
         ));
     }
 
-    let portal = PortalSetup::new(instance, &args.login, &args.listener, config.page())?;
+    let behind = trusted_proxies(instance, args, first)?;
+    let portal = PortalSetup::new(instance, &args.login, &args.listener, config.page(), behind)?;
     let proxy_of_first = outbound_proxy::from_directory(first)?;
     let mut copies = PeerConfigFiles {
         instance,
@@ -70,6 +71,35 @@ pub(super) fn join(instance: &Instance, args: &SetupArgs, first: &Path) -> Resul
 
     portal.install_certificate(instance, &args.listener)?;
     database::set_up(&instance.config_file("verifier"), true)
+}
+
+/// The first machine's `behind`, unless `--balancer` names others. Without it, every caller would have the load
+/// balancer's address here.
+fn trusted_proxies(instance: &Instance, args: &SetupArgs, first: &Path) -> Result<TrustedProxies> {
+    let named = TrustedProxies::named_by(&args.login);
+    let file = first.join("portal.toml");
+    if !named.proxies.is_empty() || !file.exists() {
+        return Ok(named);
+    }
+
+    let portal = settings::read(&file)?;
+    let proxies = strings_at(&portal, "behind.proxies");
+    let Some(header) = strings_at(&portal, "behind.header").pop() else {
+        return Ok(named);
+    };
+
+    // Running setup again must not fail over the lines that an earlier release did not copy.
+    let own = instance.setting("portal", "behind.proxies");
+    if instance.has_role("portal") && !proxies.iter().all(|proxy| own.contains(proxy)) {
+        let text = format!(
+            "{} lacks proxies that {} lists; copy `behind` from there, and reload the portal",
+            instance.config_file("portal").display(),
+            file.display()
+        );
+        cli_support::terminal_io::print_diagnostic("warning: ", &text);
+        return Ok(named);
+    }
+    Ok(TrustedProxies { proxies, header })
 }
 
 /// The new keys in `first`, which is a copy of the directory of the machine that has changed them.

@@ -47,7 +47,13 @@ pub(crate) fn set_up(
         console,
     } = *login;
 
-    let portal = PortalSetup::new(instance, args, listener, issuer)?;
+    let portal = PortalSetup::new(
+        instance,
+        args,
+        listener,
+        issuer,
+        TrustedProxies::named_by(args),
+    )?;
     let ca_file = listener.certificate.ca_file.as_deref();
     if let (Some(_), Some(given)) = (console, &portal.supplied_certificate) {
         ensure_portal_trusted(given, ca_file)?;
@@ -249,6 +255,21 @@ pub(super) fn machine_settings(instance: &Instance) -> [(&'static str, Value); 5
     ]
 }
 
+/// The portal's setting `behind`.
+pub(super) struct TrustedProxies {
+    pub(super) proxies: Vec<String>,
+    pub(super) header: String,
+}
+
+impl TrustedProxies {
+    pub(super) fn named_by(args: &LoginSetupArgs) -> Self {
+        Self {
+            proxies: Vec::from_iter(args.balancers.iter().map(ToString::to_string)),
+            header: "X-Forwarded-For".to_owned(),
+        }
+    }
+}
+
 /// This machine's portal, before anything is written.
 pub(super) struct PortalSetup {
     pub(super) texts: [(PathBuf, String); 2],
@@ -264,6 +285,7 @@ impl PortalSetup {
         args: &LoginSetupArgs,
         listener: &ListenArgs,
         issuer: &Origin,
+        mut behind: TrustedProxies,
     ) -> Result<Self> {
         let has_tls = issuer.is_https() && !args.behind_proxy;
         let given = if has_tls {
@@ -307,14 +329,15 @@ impl PortalSetup {
             ]);
         }
 
-        let mut proxies = Vec::from_iter(args.balancers.iter().map(ToString::to_string));
-        if args.behind_proxy {
-            proxies.extend(["127.0.0.1", "::1"].map(str::to_owned));
+        for loopback in ["127.0.0.1", "::1"].map(str::to_owned) {
+            if args.behind_proxy && !behind.proxies.contains(&loopback) {
+                behind.proxies.push(loopback);
+            }
         }
-        if !proxies.is_empty() {
+        if !behind.proxies.is_empty() {
             keys.extend([
-                ("behind.proxies", proxies.into()),
-                ("behind.header", "X-Forwarded-For".into()),
+                ("behind.proxies", behind.proxies.into()),
+                ("behind.header", behind.header.into()),
             ]);
         }
 

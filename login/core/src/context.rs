@@ -26,6 +26,8 @@ pub struct LoginContext<'a> {
     pub(crate) now: Seconds,
     pub(crate) began: Instant,
     pub(crate) address: &'a str,
+    /// Whether `address` may be a proxy's, which other callers share.
+    pub is_relayed: bool,
 }
 
 impl<'a> LoginContext<'a> {
@@ -43,6 +45,7 @@ impl<'a> LoginContext<'a> {
             store,
             settings,
             address,
+            is_relayed: false,
         })
     }
 

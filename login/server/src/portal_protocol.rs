@@ -21,6 +21,8 @@ pub(crate) const WRONG_HOST_PATH: &str = "/wrong-host";
 pub(crate) const SHARE_PATH: &str = "/registration/share";
 /// The caller's address, from the portal.
 pub(crate) const PEER_HEADER: HeaderName = HeaderName::from_static("dta-peer");
+/// Present if the address in [`PEER_HEADER`] may be a proxy's, which other callers share.
+pub(crate) const RELAYED_HEADER: HeaderName = HeaderName::from_static("dta-peer-relayed");
 /// The code of a [`LoginRefusal`], which the portal turns into a page.
 pub(crate) const REFUSAL_HEADER: HeaderName = HeaderName::from_static("dta-refusal");
 pub const HTML: &str = "text/html; charset=utf-8";

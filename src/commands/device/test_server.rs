@@ -1,6 +1,5 @@
 //! `dta device server`: a test M-Pin server on loopback.
 
-use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
 
@@ -64,7 +63,7 @@ pub(super) fn run(args: TestServerArgs) -> Result {
         .map_err(|error| Error::new(ExitKind::Failed, error))?;
     let mut server = TestServer::new(share, policy, args.suite);
     server.require_proof = args.require_proof;
-    print_line(format_args!("listening on {address}"));
+    println!("listening on {address}");
 
     for stream in listener.incoming() {
         let outcome = stream
@@ -72,20 +71,15 @@ pub(super) fn run(args: TestServerArgs) -> Result {
             .map_err(TestServerRefusal::from);
         match outcome.and_then(|stream| server.serve(stream)) {
             Ok((mpin_id, LoginVerdict::Accepted)) => {
-                print_line(format_args!("accepted: {mpin_id}"))
+                println!("accepted: {mpin_id}")
             }
             Ok((mpin_id, LoginVerdict::BadPin)) => {
-                print_line(format_args!("refused: wrong PIN: {mpin_id}"))
+                println!("refused: wrong PIN: {mpin_id}")
             }
-            Err(refusal) => print_line(format_args!("refused: {}", refusal.full_message())),
+            Err(refusal) => println!("refused: {}", refusal.full_message()),
         }
     }
     Ok(())
-}
-
-/// Prints one line on standard output. The server keeps running even if nobody reads its output any more.
-fn print_line(line: std::fmt::Arguments<'_>) {
-    let _ = writeln!(std::io::stdout(), "{line}");
 }
 
 /// A verifier and the details it needs about its customer key.

@@ -317,6 +317,7 @@ pub(crate) fn print_status(
         remedies,
         spare,
         permit_outage: _,
+        shared_address,
         lacks_lists,
         unapplied,
         logs,
@@ -406,6 +407,10 @@ pub(crate) fn print_status(
             .for_each(|spot| println!("warning   {spot}"));
     }
 
+    if let Some(address) = shared_address {
+        println!("hint      {}", status_text::shared_address_hint(*address));
+        println!("          try: {}", status_text::LIST_THE_PROXY);
+    }
     if !unapplied.is_empty() {
         println!("warning   {}", not_in_force_message(unapplied));
     }

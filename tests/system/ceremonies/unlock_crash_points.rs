@@ -228,14 +228,21 @@ fn a_tool_whose_reader_has_gone_ends_without_a_word() {
 
 #[test]
 fn a_tool_whose_output_fills_the_disk_says_so() {
-    let full = std::fs::File::options().write(true).open("/dev/full");
-    let words = ["ceremony", "words", &"5e".repeat(32)];
-    let mut command = Command::new(dta_binary());
-    let output = command.args(words).stdout(full.unwrap()).output().unwrap();
-    assert_eq!(output.status.code(), Some(1), "{output:?}");
-    let printed = String::from_utf8_lossy(&output.stderr);
-    let expected = "error: cannot write to standard output: No space left on device";
-    assert!(printed.starts_with(expected), "{printed}");
+    let dta = Dta::initialise("full", 1, 1);
+    let verify = format!(
+        "ceremony verify --transcript {:?} --manifest {:?} --plan plan.toml",
+        dta.ceremony_file("transcript.json"),
+        dta.ceremony_file("manifest.json")
+    );
+    let words = format!("ceremony words {}", "5e".repeat(32));
+    for line in [words.as_str(), &verify, "--version", "ceremony --help"] {
+        let full = std::fs::File::options().write(true).open("/dev/full");
+        let output = dta.command(line).stdout(full.unwrap()).output().unwrap();
+        assert_eq!(output.status.code(), Some(1), "{line}: {output:?}");
+        let printed = String::from_utf8_lossy(&output.stderr);
+        let expected = "error: cannot write to standard output: No space left on device";
+        assert!(printed.contains(expected), "{printed}");
+    }
 }
 
 #[test]

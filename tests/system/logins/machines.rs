@@ -465,6 +465,37 @@ fn after_an_asynchronous_loss_the_d_tas_bring_a_revocation_back_before_anybody_l
 }
 
 #[test]
+fn a_joined_machine_trusts_the_same_proxies_unless_it_names_others() {
+    let instance = LoginInstance::prepare("https")
+        .with_postgres(true)
+        .running();
+    let join = |root: &str, flags: &str| {
+        fs::create_dir_all(instance.path(root)).unwrap();
+        let output = instance.run(&format!(
+            "setup login --root {root} --join {ETC} --listen 127.0.0.1:1 --self-signed {flags}"
+        ));
+        assert_eq!(output.code, 0, "{output:?}");
+        instance.read(&format!("{root}/{ETC}/portal.toml")) + &output.stderr
+    };
+    assert!(!join("early", "").contains("behind"));
+
+    instance.configure(
+        "portal",
+        "behind = { proxies = ['192.0.2.10'], header = 'X-Real-IP' }",
+    );
+    let copied = "behind.proxies = [\"192.0.2.10\"]\nbehind.header = \"X-Real-IP\"";
+    for _ in 0..2 {
+        assert!(join("two", "").contains(copied));
+    }
+    let named = join("three", "--balancer 192.0.2.11");
+    assert!(
+        named.contains("192.0.2.11") && !named.contains("192.0.2.10"),
+        "{named}"
+    );
+    assert!(join("early", "").contains("copy `behind` from there"));
+}
+
+#[test]
 fn a_password_in_the_configuration_is_refused_without_being_shown() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("verifier.toml");

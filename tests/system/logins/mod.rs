@@ -22,4 +22,5 @@ mod rotation;
 mod secret_files;
 mod stolen_key;
 mod third_party;
+mod unlisted_proxy;
 mod user_import;

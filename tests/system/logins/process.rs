@@ -11,6 +11,7 @@ use crate::common::login_instance::{DATABASE, ETC, LoginInstance};
 use crate::common::pki;
 use crate::common::portal_client::TestPortalClient;
 use crate::common::process::{self, ServerProcess, dta, free_port, wait_for};
+use crate::common::shell_commands::assert_contains;
 use crate::instances::monitoring::{metrics_under, names_with_prefix};
 
 #[test]
@@ -289,4 +290,74 @@ fn each_service_of_a_login_that_is_down_fails_the_doctor() {
     fails(&instance, "no portal answers");
     instance.verifier.take().unwrap().terminate();
     fails(&instance, "the verifier is not running");
+}
+
+#[test]
+fn status_and_doctor_ask_the_dtas_at_once() {
+    let instance = LoginInstance::start();
+    let troubles = || {
+        let status = instance.json("status login --root .");
+        let dtas = status["dtas"].as_object().unwrap().values();
+        Vec::from_iter(dtas.filter_map(|trouble| Some(trouble.as_str()?.to_owned())))
+    };
+    wait_for("both D-TAs", || troubles().is_empty());
+
+    instance.dtas[0].operator("lock").ok();
+    let [line] = troubles().try_into().unwrap();
+    assert!(line.ends_with("until its holders unlock it"), "{line}");
+    assert_contains(instance.run("doctor --root .").stdout, "is locked (sealed)");
+
+    // The proxy hears of the unlock a moment later. The verifier's own round would take a minute.
+    instance.dtas[0].unlock(&[1]);
+    assert!((0..200).any(|_| troubles().is_empty()));
+
+    let proxy = instance.dtas[1].proxy.as_ref().unwrap();
+    proxy.signal(Signal::STOP);
+    let frozen = troubles();
+    proxy.signal(Signal::CONT);
+    assert_contains(frozen.concat(), "did not answer within 3 seconds");
+}
+
+#[test]
+fn the_reload_of_each_unit_fails_for_a_file_that_its_server_refuses() {
+    let instance = LoginInstance::start();
+    let sample = include_str!("../../../docs/samples/tunnel.toml");
+    instance.write("tunnel.toml", sample);
+
+    let mut checked = 0;
+    for unit in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/systemd")).unwrap() {
+        let unit = fs::read_to_string(unit.unwrap().path()).unwrap_or_default();
+        let last = |key| unit.lines().rev().find_map(|line| line.strip_prefix(key));
+        let Some(reload) = last("ExecReload=") else {
+            continue;
+        };
+        let (command, file) = reload.split_once(" --config ").unwrap();
+        assert!(last("ExecStart=").unwrap().ends_with(file), "{reload}");
+
+        let command = command.strip_prefix("/usr/bin/dta ").unwrap();
+        let path = match command.split(' ').next().unwrap() {
+            "tunnel" => instance.path("tunnel.toml"),
+            role @ ("authority" | "proxy") => instance.dtas[0].path(&format!("{role}.toml")),
+            role => instance.path(&format!("{ETC}/{role}.toml")),
+        };
+        let line = format!("{command} --config {}", path.display());
+        instance.run(&line).ok();
+
+        let good = fs::read_to_string(&path).unwrap();
+        fs::write(&path, format!("misspelt = 1\n{good}")).unwrap();
+        assert_contains(instance.run(&line).failed(2), "unknown key `misspelt`");
+        fs::write(&path, good).unwrap();
+        checked += 1;
+    }
+    assert_eq!(checked, 6);
+
+    // A reload also reads the files that the configuration names.
+    for (role, key) in [("portal", "tls_cert"), ("verifier", "server_share")] {
+        instance.configure(role, &format!("{key} = 'absent'"));
+        let output = instance.run(&format!("{role} --check --config {ETC}/{role}.toml"));
+        assert!(
+            output.code != 0 && output.stderr.contains("absent"),
+            "{output:?}"
+        );
+    }
 }

@@ -313,3 +313,53 @@ fn roots_private_environment_does_not_reach_the_hsms_user() {
     let output = CommandOutput::from(shell(directory.path(), script).output().unwrap());
     assert_contains(output.ok(), "The D-TA is initialised");
 }
+
+#[test]
+fn only_the_level_off_silences_errors() {
+    let instance = Dta::unlocked("levels");
+    let file = instance.path("second.toml");
+    let mut config: toml::Table = fs::read_to_string(instance.path("proxy.toml"))
+        .unwrap()
+        .parse()
+        .unwrap();
+    config.remove("monitor_listen");
+
+    for (number, (value, is_ignored)) in [
+        ("warning", false),
+        ("ERR", false),
+        ("", false),
+        ("authority=debug", false),
+        ("0", true),
+        ("verbose", true),
+        ("=off", true),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let port = crate::common::process::free_port();
+        config.insert("listen".to_owned(), format!("127.0.0.1:{port}").into());
+        fs::write(&file, config.to_string()).unwrap();
+        let mut command = Command::new(dta());
+        command
+            .args(["proxy", "--config"])
+            .arg(&file)
+            .env("DTA_LOG", value);
+        let mut proxy = ServerProcess::start(command, &instance.path(&format!("{number}.log")));
+        proxy.wait_until("listening", || {
+            std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
+        });
+
+        fs::write(&file, "not toml").unwrap();
+        proxy.signal(Signal::HUP);
+        wait_for(value, || {
+            proxy.log().contains("keeping the old configuration")
+        });
+        let log = proxy.log();
+        assert_eq!(log.contains("in DTA_LOG: expected"), is_ignored, "{log}");
+        assert_eq!(
+            log.contains(" INFO "),
+            !["warning", "ERR"].contains(&value),
+            "{log}"
+        );
+    }
+}

@@ -88,6 +88,9 @@ impl ConfigError {
             ConfigError::Toml(_) | ConfigError::NoDta => {
                 Some("compare it with the sample in docs/specification/api.md".into())
             }
+            ConfigError::UnknownKey { key, .. } if super::file::belongs_at_top_level(key) => {
+                Some("move it above `[[dta]]` and every other table".into())
+            }
             ConfigError::UnknownKey { nearest, .. } => Some(format!("did you mean `{nearest}`?")),
             ConfigError::Value { key, .. } if key.starts_with("group") || key.ends_with(": number") => {
                 Some("use the file as `dta request split` wrote it; only a split adds or removes a member".into())

@@ -202,6 +202,13 @@ pub(super) fn check_names(table: &toml::Table) -> Result<(), ConfigError> {
     Ok(())
 }
 
+/// Whether an unknown key, named with its tables, is a top-level key. TOML assigns a line at the end of a file to the
+/// last table.
+pub(super) fn belongs_at_top_level(path: &str) -> bool {
+    path.rsplit_once('.')
+        .is_some_and(|(_, key)| field_names::<CustomerToml>().contains(&key))
+}
+
 fn check_table<T: DeserializeOwned>(table: &toml::Table, prefix: &str) -> Result<(), ConfigError> {
     match unknown_key::<T>(table) {
         None => Ok(()),

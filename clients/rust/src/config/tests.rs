@@ -58,6 +58,13 @@ fn the_sample_is_read() {
 }
 
 #[test]
+fn an_appended_key_is_to_move_above_the_tables() {
+    let error = refusal(&format!("{}\nattempts = 2", sample()));
+    assert_eq!(error.to_string(), "unknown key `dta.keys.k1.attempts`");
+    assert!(error.remedy().unwrap().contains("move it above `[[dta]]`"));
+}
+
+#[test]
 fn an_unknown_key_is_refused_with_the_nearest_known_one() {
     for (from, to, key, nearest) in [
         ("key_file", "keyfile", "keyfile", "key_file"),

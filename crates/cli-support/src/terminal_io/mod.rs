@@ -246,9 +246,9 @@ impl EchoOffGuard {
     }
 }
 
-/// Prints a line. If the terminal is gone, the next prompt detects it.
+/// Prints a line. If it is lost, the command goes on, and fails at its next prompt or at its end.
 pub fn print_line(line: &str) {
-    write_screen(format!("{line}\n").as_bytes());
+    write_screen(&format!("{line}\n"));
 }
 
 /// Prints `text` after `head`, wrapped to 80 columns. Later lines are indented to align with the text.
@@ -258,18 +258,16 @@ pub fn print_wrapped(head: &str, text: &str) {
     }
 }
 
-fn write_screen(bytes: &[u8]) {
+fn write_screen(text: &str) {
     if is_mirroring() {
-        let _ = io::stderr().write_all(bytes);
+        print_stderr(text);
     }
 
-    let _ = if SCREENS_TO_STDERR.load(Ordering::Relaxed) {
-        let mut out = io::stderr().lock();
-        out.write_all(bytes).and_then(|()| out.flush())
+    if SCREENS_TO_STDERR.load(Ordering::Relaxed) {
+        print_stderr(text);
     } else {
-        let mut out = io::stdout().lock();
-        out.write_all(bytes).and_then(|()| out.flush())
-    };
+        crate::output::write(format_args!("{text}"));
+    }
 }
 
 /// Prints what was wrong with an answer and how to fix it, wrapped to 80 columns on a terminal.
@@ -365,7 +363,7 @@ pub fn clear() {
         let rows = if rows == 0 { DEFAULT_SCREEN_ROWS } else { rows };
         print_line(&"\n".repeat(usize::from(rows)));
     } else {
-        write_screen(b"\x1b[H\x1b[2J\x1b[3J");
+        write_screen("\x1b[H\x1b[2J\x1b[3J");
     }
 
     if is_rehearsal() {

@@ -41,7 +41,8 @@ impl LoginContext<'_> {
         };
         authorization.offer = Some(self.offer_to(app, &authorization));
 
-        let screen = PendingScreen::for_terminal(authorization, self.address);
+        let screen =
+            PendingScreen::for_terminal(authorization, self.own_address().unwrap_or_default());
         let code = self.store_pending_screen(
             &screen,
             &quotas::terminals(&self.network()),

@@ -34,6 +34,7 @@ pub(super) struct PendingScreen {
     /// The only user who may approve.
     user: Option<UserId>,
     browser: String,
+    /// Empty if the screen's own address is unknown.
     address: String,
     /// The approval, and a tag of the digits.
     approved: Option<(ApprovalRecord, String)>,
@@ -87,7 +88,7 @@ impl LoginContext<'_> {
             user: request.user,
             resource: request.authorization.resource,
             browser: shorten(described),
-            address: self.address.to_owned(),
+            address: self.own_address().unwrap_or_default().to_owned(),
             ..PendingScreen::default()
         };
 
@@ -98,6 +99,11 @@ impl LoginContext<'_> {
         )?;
         let url = self.approval_url(&code.0);
         Ok((code, url))
+    }
+
+    /// The caller's address, unless it may be a proxy's. Behind one, an attacker's terminal has the victim's address.
+    pub(super) fn own_address(&self) -> Option<&str> {
+        (!self.is_relayed && !self.address.is_empty()).then_some(self.address)
     }
 
     /// Returns the code that the screen shows.
@@ -127,7 +133,7 @@ impl LoginContext<'_> {
         Ok(ApprovalPrompt {
             application: app.title().to_owned(),
             needs: self.api_of(&screen, app)?.map(|api| api.title().to_owned()),
-            same_address: screen.address == self.address,
+            same_address: self.own_address() == Some(screen.address.as_str()),
             browser: screen.browser,
             terminal: (screen.terminal).map(|asked| self.terminal_to_approve(code, app, &asked)),
         })

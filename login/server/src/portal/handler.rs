@@ -35,7 +35,7 @@ use super::state::PortalServer;
 use super::upstream::VerifierCallError;
 use crate::portal_protocol::{
     AppEndpoint, AppRoute, HTML, MAX_BODY_LEN, PEER_HEADER, PortalAudience, PublicVerifierRoute,
-    REFUSAL_HEADER, fetches_shares, refusal_reply, with_clear_cache,
+    REFUSAL_HEADER, RELAYED_HEADER, fetches_shares, refusal_reply, with_clear_cache,
 };
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -47,6 +47,8 @@ const REPORT_UNSENT: &str = "dta-report-unsent";
 /// nginx has 4 KiB for all header fields of a reply.
 const MAX_LOCATION_LEN: usize = 2_500;
 
+/// The header fields in which proxies usually name the caller.
+const PROXY_HEADERS: [&str; 3] = ["x-forwarded-for", "x-real-ip", "forwarded"];
 /// The only header fields that the verifier sees.
 const FORWARDED_HEADERS: [&str; 7] = [
     "accept",
@@ -252,7 +254,19 @@ impl PortalServer {
 
         // From here on, a shutdown waits for this request.
         visitor.activity.mark_authenticated();
-        let request = build_forwarded_request(head, body, caller).ok_or(LoginRefusal::Malformed)?;
+        let mut request =
+            build_forwarded_request(head, body, caller).ok_or(LoginRefusal::Malformed)?;
+        // A caller can set such a header too, but only loses trust by it.
+        let is_relayed = match proxy {
+            Some(behind) => behind.is_proxy(caller),
+            None => self.is_from_unlisted_proxy(head, caller),
+        };
+        if is_relayed {
+            request
+                .headers_mut()
+                .insert(RELAYED_HEADER, HeaderValue::from_static("1"));
+        }
+
         let asking = async {
             let _turn = reservation.turn().await;
             self.upstream.send(&config.verifier_socket, request).await
@@ -291,6 +305,21 @@ impl PortalServer {
             answer
         }
         .map(Full::new))
+    }
+
+    fn is_from_unlisted_proxy(&self, head: &Parts, peer: IpAddr) -> bool {
+        let Some(header) = PROXY_HEADERS
+            .into_iter()
+            .find(|name| head.headers.contains_key(*name))
+        else {
+            return false;
+        };
+
+        // Anybody can send the header, so this is no warning.
+        if let Some(count) = self.unlisted_proxy_log.count() {
+            tracing::info!(%peer, count, "ignored {header} from a peer that is not in `behind.proxies`");
+        }
+        true
     }
 
     fn refuse_unlisted_peer(&self, peer: IpAddr) -> BufferedResponse {

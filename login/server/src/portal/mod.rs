@@ -38,6 +38,11 @@ pub fn run(file: PathBuf) -> Result {
         .block_on(serve(portal, inherited, hangups))
 }
 
+/// Reads the configuration and the files that it names, as a start or a reload does.
+pub fn check(file: PathBuf) -> Result {
+    PortalServer::new(file).map(drop)
+}
+
 async fn serve(
     portal: Arc<PortalServer>,
     mut inherited: InheritedListeners,

@@ -52,6 +52,7 @@ pub(super) struct PortalServer {
     /// One of the listeners' addresses that is not on loopback.
     network_address: OnceLock<SocketAddr>,
     pub(super) unlisted_peer_log: LogThrottle,
+    pub(super) unlisted_proxy_log: LogThrottle,
     pub(super) request_queue: Arc<FairQueue<FairnessParty>>,
     pub(super) enrolment_queue: Arc<FairQueue<FairnessParty>>,
     pub(super) upstream: VerifierConnectionPool,
@@ -99,6 +100,7 @@ impl PortalServer {
             ready: tokio::sync::Mutex::default(),
             network_address: OnceLock::new(),
             unlisted_peer_log: LogThrottle::default(),
+            unlisted_proxy_log: LogThrottle::default(),
             request_queue: FairQueue::new(REQUEST_QUEUE_LIMITS),
             enrolment_queue: FairQueue::new(ENROLMENT_QUEUE_LIMITS),
             upstream: VerifierConnectionPool::default(),

@@ -385,6 +385,11 @@ async fn finish(
     let finished = steps.await;
     call.context.count_login(&finished);
     let finished = finished?;
+    base::sync::lock(&context.verifier.sign_in_addresses).record_sign_in(
+        &finished.accepted.name,
+        &context.address,
+        context.is_relayed,
+    );
     if finished.devices_changed {
         call.context.verifier.wake_up();
     }

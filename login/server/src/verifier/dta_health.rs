@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use base::error::error_chain;
 use base::sync::lock;
 use base::time::unix_seconds;
 use client::{
@@ -182,6 +181,7 @@ pub(super) fn is_shut_out(error: &ClientError) -> bool {
 pub(super) struct DtaOfferOutcome {
     /// Set only for a member of a group, whose offer is compared with those of the others.
     pub(super) offer: Option<DtaCapabilities>,
+    pub(super) has_answered: bool,
     pub(super) trouble: Option<String>,
     pub(super) remedy: Option<String>,
 }
@@ -199,12 +199,15 @@ pub(super) async fn fetch_offer(client: &Client, dta: &str, is_current: bool) ->
         matches!(&offer, Ok(Some(offer)) if offer.customer.status == CustomerStatus::Suspended);
 
     let mut offered = DtaOfferOutcome {
+        has_answered: offer.is_ok(),
         remedy: is_suspended.then(|| suspension_remedy(dta)),
         ..DtaOfferOutcome::default()
     };
     match offer {
         Ok(offer) if client.group().is_some() => offered.offer = offer,
-        Err(error) if client.group().is_some() => offered.trouble = Some(error_chain(&error)),
+        Err(error) if client.group().is_some() => {
+            offered.trouble = Some(client::failure::describe(&error))
+        }
         _ if is_suspended => {
             offered.trouble = Some(format!("D-TA {dta} has suspended this customer"))
         }

@@ -8,7 +8,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use base::error::error_chain;
 use client::{CapabilitySurvey, Client, ClientError, DtaSelection, KeyRole, SurveyWait};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -109,7 +108,7 @@ fn obstacles_in(survey: &CapabilitySurvey<'_>) -> EnrolmentObstacles {
     for (dta, error) in &survey.absent {
         // Shares have a rate limit of their own.
         if !is_rate_limited(error) {
-            obstacles.insert(dta.clone(), error_chain(error));
+            obstacles.insert(dta.clone(), client::failure::describe(error));
         }
     }
     obstacles

@@ -26,6 +26,7 @@ mod permits_and_shares;
 mod redirect;
 mod request_records;
 mod revocations;
+mod shared_address;
 mod state;
 pub mod status_text;
 
@@ -61,7 +62,7 @@ use self::operator::LoginOperatorResponse;
 use self::state::VerifierServer;
 use crate::portal_protocol::{
     INSTANCE_INFO_PATH, INSTANCE_INFO_TIMEOUT, LoginInstanceInfo, MAX_BODY_LEN, PEER_HEADER,
-    PublicVerifierRoute, WRONG_HOST_PATH, refusal_reply,
+    PublicVerifierRoute, RELAYED_HEADER, WRONG_HOST_PATH, refusal_reply,
 };
 
 pub use self::config::{Config, LoadedVerifierConfig, PostgresConfig, PreviousKeyConfig};
@@ -290,8 +291,10 @@ async fn answer(verifier: &Arc<VerifierServer>, head: Parts, body: Bytes) -> Buf
         .filter(|text| text.parse::<std::net::IpAddr>().is_ok());
 
     verifier.refresh_if_stale();
+    let mut context = verifier.context(peer.unwrap_or_default());
+    context.is_relayed = head.headers.contains_key(RELAYED_HEADER);
     let call = ForwardedPortalRequest {
-        context: verifier.context(peer.unwrap_or_default()),
+        context,
         head,
         body,
     };

@@ -310,6 +310,7 @@ pub(super) async fn execute(
 ) -> Result<LoginOperatorResponse> {
     Ok(match request {
         LoginOperatorRequest::Status => {
+            context.refresh_dta_records().await;
             // Only a write shows that a standby confirms.
             if context.verifier.database.is_shared() {
                 #[expect(

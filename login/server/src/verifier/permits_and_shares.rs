@@ -5,7 +5,6 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use base::Hex;
-use base::error::error_chain;
 use base::sync::lock;
 use client::{
     CapabilitySurvey, Client, ClientError, DayRange, DtaError, DtaSelection, IdentityHex, KeyRole,
@@ -334,6 +333,9 @@ pub(super) fn to_device_id(identity: &IdentityHex) -> DeviceId {
 }
 
 pub(super) fn dta_unavailable(error: ClientError) -> Error {
-    tracing::warn!(error = error_chain(&error), "a request to a D-TA failed");
+    tracing::warn!(
+        error = client::failure::describe(&error),
+        "a request to a D-TA failed"
+    );
     LoginRefusal::Unavailable.into()
 }

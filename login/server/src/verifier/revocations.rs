@@ -10,7 +10,8 @@ use std::time::Duration;
 use base::error::error_chain;
 use base::sync::lock;
 use client::{
-    AcceptedLog, Client, ClientError, DtaCapabilities, DtaRevocations, DtaSelection, PermitDate,
+    AcceptedLog, Client, ClientError, DtaCapabilities, DtaError, DtaRevocations, DtaSelection,
+    PermitDate,
 };
 use futures_util::StreamExt;
 use futures_util::future::join_all;
@@ -31,6 +32,8 @@ use super::state::{VerifierContext, VerifierServer, now};
 const LISTS_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an operator waits for the other members of a group, once a revocation is in force.
 const REMAINING_MEMBERS_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long an operator's status waits for the D-TAs.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What the D-TAs have said in one era of the database.
 pub(super) struct RevocationSyncState {
@@ -153,6 +156,14 @@ impl VerifierContext {
             reason = "sign-ins stay refused, and the next list tries again"
         )]
         let _ = self.allow_logins_if_ready();
+    }
+
+    /// Asks every D-TA now, because its loop may have last asked it a minute ago.
+    pub(super) async fn refresh_dta_records(&self) {
+        let masters = self.loaded.masters().into_iter();
+        let syncers = masters.flat_map(|(master, client)| self.syncers(master, client));
+        let refreshes = Vec::from_iter(syncers.map(DtaRevocationSyncer::refresh_record));
+        join_all(refreshes).await;
     }
 
     /// Whether fewer than t parties of a group have given a list since the start. A revocation may then be in force
@@ -284,6 +295,37 @@ impl DtaRevocationSyncer<'_> {
         }
     }
 
+    /// Brings the outcome of the last round up to date, within [`STATUS_TIMEOUT`].
+    async fn refresh_record(self) {
+        // Without an outcome, the first round is still asking.
+        let Some(last) = self.with_record(|record| record.outcome.clone()) else {
+            return;
+        };
+
+        let is_current = self.master.id == self.context.loaded.settings.master.id;
+        let ask = async {
+            // A list may be long, so it is fetched only if the D-TA's state seems to have changed.
+            if last.is_ok() {
+                let offered = fetch_offer(self.client, self.dta, is_current).await;
+                if offered.has_answered && offered.trouble.is_none() {
+                    self.with_record(|record| record.offer = offered.offer);
+                    return;
+                }
+            }
+            #[expect(
+                clippy::let_underscore_must_use,
+                reason = "a failure of the database becomes the state"
+            )]
+            let _ = self.sync_list(false).await;
+        };
+
+        // An earlier failure keeps its reason, which says more than a timeout.
+        if timeout(STATUS_TIMEOUT, ask).await.is_err() && last.is_ok() {
+            let why = format!("D-TA {}: {}", self.dta, DtaError::Timeout(STATUS_TIMEOUT));
+            self.with_record(|record| record.outcome = Some(Err(why)));
+        }
+    }
+
     /// Fetches and imports the D-TA's list, and returns it with the time at which it was asked for. `None` if it gives
     /// none. With `requeues`, the revocations that were made here and that the list lacks are sent once more.
     async fn sync_list(self, requeues: bool) -> Result<Option<(DtaRevocations, Seconds)>> {
@@ -309,7 +351,7 @@ impl DtaRevocationSyncer<'_> {
             Ok(_) => offered.remedy,
         };
         let is_shut_out = list.as_ref().is_err_and(is_shut_out);
-        let list = list.map_err(|error| error_chain(&error));
+        let list = list.map_err(|error| client::failure::describe(&error));
 
         let imported = before.and_then(|(asked_at, settled)| {
             if let Ok(list) = &list {
@@ -447,7 +489,7 @@ impl DtaRevocationSyncer<'_> {
                     .await;
                 if let Err(error) = answers.and_then(|mut answers| answers.remove(0).1) {
                     tracing::warn!(
-                        error = error_chain(&error),
+                        error = client::failure::describe(&error),
                         owed = left,
                         "revocations are still unconfirmed"
                     );

@@ -1,6 +1,7 @@
 //! A running verifier's state and health, and how a request reaches the database.
 
 use std::collections::{BTreeMap, HashSet};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -39,6 +40,7 @@ use super::dta_logs::{DtaLogsStatus, UncheckedDtaLog};
 use super::enrolment_outage::EnrolmentProbes;
 use super::permits_and_shares::PermitOutage;
 use super::revocations::RevocationSyncState;
+use super::shared_address::SharedAddressDetector;
 
 /// The public requests that may wait for a D-TA, in all and for one user. A portal has more turns than this, so a D-TA
 /// that hangs leaves room for the logins that need none.
@@ -88,6 +90,7 @@ pub(super) struct VerifierServer {
     /// The invitations whose shares are being fetched.
     pub(super) enrolling: Mutex<HashSet<String>>,
     pub(super) enrolment_probes: EnrolmentProbes,
+    pub(super) sign_in_addresses: Mutex<SharedAddressDetector>,
     /// Tells the mailers to look into the outbox.
     pub(super) outbox_wake: watch::Sender<()>,
     pub(super) logins: IntCounterVec,
@@ -103,6 +106,8 @@ pub(super) struct VerifierContext {
     pub(super) settings: Arc<LoginSettings>,
     pub(super) revocation_sync: Arc<RevocationSyncState>,
     pub(super) address: String,
+    /// Whether `address` may be a proxy's, which other callers share.
+    pub(super) is_relayed: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -121,6 +126,9 @@ pub struct VerifierStatus {
     /// Kept out of `health`: sessions and refresh tokens need no permit, so a load balancer must go on sending them here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub permit_outage: Option<PermitOutage>,
+    /// The address from which all recent users have signed in, if it looks like a proxy's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_address: Option<IpAddr>,
     /// For a group: whether fewer than t parties have given their revocations since the start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lacks_lists: Option<bool>,
@@ -208,6 +216,7 @@ impl VerifierServer {
             dta_calls: FairQueue::new(DTA_CALL_LIMITS),
             enrolling: Mutex::default(),
             enrolment_probes: EnrolmentProbes::default(),
+            sign_in_addresses: Mutex::default(),
             outbox_wake: watch::Sender::new(()),
             logins: counter(
                 "dta_logins_total",
@@ -242,6 +251,7 @@ impl VerifierServer {
             settings,
             revocation_sync: Arc::clone(&lock(&self.revocation_sync)),
             address: address.to_owned(),
+            is_relayed: false,
         }
     }
 
@@ -442,6 +452,7 @@ impl VerifierContext {
             remedies,
             spare,
             permit_outage,
+            shared_address: lock(&self.verifier.sign_in_addresses).shared_address(),
             lacks_lists: spare.map(|_| self.lacks_lists()),
             unapplied: block_in_place(|| lock(&self.verifier.cluster_state).apps.pending_ids()),
             logs: Some(DtaLogsStatus {
@@ -488,7 +499,8 @@ impl VerifierContext {
     ) -> login::Result<()> {
         let verifier = &self.verifier;
         let mut decide = || {
-            let login = LoginContext::new(&verifier.database, &self.settings, &self.address)?;
+            let mut login = LoginContext::new(&verifier.database, &self.settings, &self.address)?;
+            login.is_relayed = self.is_relayed;
             if login.era() != self.revocation_sync.era {
                 verifier.enter_era(login.era());
             }

@@ -20,6 +20,14 @@ pub const UNLESS_MOVED: &str = "However, if the login service was moved or resto
     that case switch the old machine off first, and do not restore it (docs/reference/operations/troubleshooting.md). \
     If you know who has made these requests, run `dta login acknowledge`";
 
+pub const LIST_THE_PROXY: &str = "if that is a proxy or load balancer, have it set X-Forwarded-For, and list it under `behind` in portal.toml";
+
+pub fn shared_address_hint(address: std::net::IpAddr) -> String {
+    format!(
+        "all recent sign-ins came from {address}, so address checks and rate limits cannot tell callers apart"
+    )
+}
+
 /// The commands that lead from an alarm to new keys, each with the machine on which it runs.
 pub fn new_key_commands(accounts: &[DtaCustomerAccount]) -> Vec<(&str, String)> {
     // The D-TAs' operators have chosen these names.
