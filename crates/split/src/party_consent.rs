@@ -57,13 +57,22 @@ impl SplitOrder {
             }
 
             // The holders of a new machine, or of one with a new node key, cannot speak for a machine that is known.
-            let has_consent = self.machines(member.number).any(|machine| {
-                self.dealer(machine.authority).is_some()
-                    && old_number(member).is_none_or(|old| old_number(machine) == Some(old))
-                    && (has_same_keys(machine) || !has_same_keys(member))
-            });
-            if !has_consent {
-                return Err(no_consent(member));
+            let mut may_consent: Vec<_> = self
+                .machines(member.number)
+                .filter(|machine| {
+                    old_number(member).is_none_or(|old| old_number(machine) == Some(old))
+                        && (has_same_keys(machine) || !has_same_keys(member))
+                })
+                .collect();
+            if may_consent
+                .iter()
+                .all(|machine| self.dealer(machine.authority).is_none())
+            {
+                // An unchanged machine can consent for all machines of its party.
+                may_consent.sort_by_key(|machine| {
+                    (!has_same_keys(machine), old_number(machine).is_none())
+                });
+                return Err(must_deal(may_consent.first().unwrap_or(&member)));
             }
         }
         Ok(())
@@ -75,15 +84,23 @@ impl SplitOrder {
     pub(crate) fn check_own_party_consents<'a>(
         &self,
         own: &SplitMember,
-        mut earlier: impl Iterator<Item = &'a SplitOrder>,
+        earlier: impl Iterator<Item = &'a SplitOrder> + Clone,
     ) -> Result<(), SplitRefusal> {
         if !self.is_one_of_several(own.authority)
             || self.party_deals(own.number)
-            || earlier.any(|before| self.was_one_party(own.number, before))
+            || earlier
+                .clone()
+                .any(|before| self.was_one_party(own.number, before))
         {
             return Ok(());
         }
-        Err(no_consent(own))
+
+        let unchanged = self.machines(own.number).find(|machine| {
+            earlier
+                .clone()
+                .any(|before| before.number_with_same_keys(machine).is_some())
+        });
+        Err(must_deal(unchanged.unwrap_or(own)))
     }
 
     /// Whether all machines of this party were in one party of `before`, with their present node keys.
@@ -95,11 +112,12 @@ impl SplitOrder {
     }
 }
 
-fn no_consent(member: &SplitMember) -> SplitRefusal {
+/// The refusal names the machine that must deal, so that the customer's tool can suggest the dealers.
+fn must_deal(machine: &SplitMember) -> SplitRefusal {
     SplitRefusal::for_member(
         "party-consent",
-        member.authority,
-        "its party has a machine or a node key that may be new, but the party's own holders are not asked. Use --dealer \
-         to choose dealers that include an unchanged machine of this party. A new party joins with one machine",
+        machine.authority,
+        "it must be a dealer, because its party has a machine or a node key that may be new, and the party's own holders \
+         are not asked otherwise. A new party joins with one machine",
     )
 }

@@ -372,6 +372,16 @@ fn a_second_machine_gets_no_threshold_share_without_the_holders_of_its_party() {
         "the check `party-consent` failed for D-TA west",
     );
 
+    let other = solo("other");
+    let new_party = format!(
+        "--add {section:?} --second private={}",
+        customer.section(&other)
+    );
+    assert_contains(
+        flat(customer.try_split(&new_party).failed(4)),
+        "try: add private alone in this split",
+    );
+
     // If west's operator claims that its machine is lost, the other parties' holders see that west's are not asked.
     let replaced = [&east, &north, &private];
     let words = customer.propose_split(&format!("--remove west --add {section:?}"));
@@ -393,6 +403,18 @@ fn a_second_machine_gets_no_threshold_share_without_the_holders_of_its_party() {
         let refusal = customer.send(dta, &request).json();
         assert_eq!(refusal["check"], "party-consent", "{refusal}");
     }
+
+    // The tool turns that refusal into the dealers to name.
+    let file = customer.path("customer.toml.split");
+    let proposed = std::fs::read(&file).unwrap();
+    let mut journal = customer.journal();
+    journal["order"] = unasked;
+    std::fs::write(&file, journal.to_string()).unwrap();
+    assert_contains(
+        flat(customer.try_split("").failed(4)),
+        "`dta request split --restart --dealer east --dealer north --dealer west`",
+    );
+    std::fs::write(&file, proposed).unwrap();
 
     for dta in [&east, &north, &private] {
         customer.join(dta, &all, &words, &[1]).ok();

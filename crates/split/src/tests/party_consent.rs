@@ -150,3 +150,20 @@ fn without_a_record_of_the_group_each_party_with_several_machines_must_deal() {
     complete(&mut fixture, WITH_WEST2, &[EAST, NORTH, WEST2]);
     assert!(fixture.can_serve(&[EAST, WEST]));
 }
+
+#[test]
+fn a_refusal_names_the_unchanged_machine_of_the_party() {
+    let mut fixture = group_with_west2();
+    fixture.dtas[WEST].node = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
+    for (dealers, asked) in [
+        ([EAST, NORTH], EAST),
+        ([EAST, NORTH], WEST),
+        ([EAST, WEST], EAST),
+    ] {
+        let request = SplitRoundRequest::first_round(fixture.order(2, WITH_WEST2, &dealers));
+        let refusal = fixture.dtas[asked].ask(&request).unwrap_err();
+        assert_eq!(refusal.member, Some(fixture.dtas[WEST2].id), "{refusal}");
+        assert!(refusal.reason.contains("must be a dealer"), "{refusal}");
+    }
+    complete(&mut fixture, WITH_WEST2, &[EAST, WEST2]);
+}

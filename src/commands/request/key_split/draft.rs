@@ -416,6 +416,17 @@ impl SplitDraft {
         let mut required = BTreeSet::new();
         for (name, _) in &change.second {
             let party = self.number_of(name);
+            let is_new_party =
+                self.old.dtas.iter().all(|dta| {
+                    change.remove.contains(&dta.name) || self.number_of(&dta.name) != party
+                });
+            if is_new_party {
+                return Err(refused(format!(
+                    "the check `party-consent` failed for D-TA {name}: its holders must approve a second machine, \
+                     but only a member of the current group can ask its holders"
+                ))
+                .remedy_is(format!("add {name} alone in this split, and use --second in the next one")));
+            }
             if dealers.iter().all(|(_, number)| *number != party) {
                 return Err(refused(format!(
                     "the check `party-consent` failed for D-TA {name}: its party gains a machine, which its holders \

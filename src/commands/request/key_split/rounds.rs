@@ -15,6 +15,7 @@ use split::{
     DealingMessage, OpeningMessage, ShareReadyMessage, SignedSplitMessage, SplitAnswer, SplitOrder,
     SplitRefusal, SplitRoundRequest, SplitWaitReason,
 };
+use wire::Problem;
 use wire::api::AuthorityIdHex;
 
 use super::SplitArgs;
@@ -352,7 +353,10 @@ impl<'a> SplitCoordinator<'a> {
             .filter(|problem| problem.extension("check").is_some())
         {
             Some(problem) => {
-                let refusal = self.refusal(&format!("{error} refuses: {}", problem.detail()));
+                let mut refusal = self.refusal(&format!("{error} refuses: {}", problem.detail()));
+                if let Some(remedy) = other_dealers_remedy(problem, &self.order, &self.names) {
+                    refusal = refusal.remedy_is(remedy);
+                }
                 failure::FailureDetails::from_call(&error).attach(refusal)
             }
             None => failure::client(error),
@@ -405,6 +409,33 @@ fn describe_awaited(awaited: SplitWaitReason) -> &'static str {
         SplitWaitReason::Holders => "its holders must sign",
         SplitWaitReason::Backup => "its operator must create a backup",
     }
+}
+
+/// The remedy for the refusal `party-consent`, which names the machine that must deal for its party.
+fn other_dealers_remedy(problem: &Problem, order: &SplitOrder, names: &[String]) -> Option<String> {
+    if problem.extension("check")?.as_str() != Some("party-consent") {
+        return None;
+    }
+    let named = problem.extension("member")?.as_str()?;
+    let required = order
+        .members
+        .iter()
+        .find(|member| member.authority.to_string() == named)?;
+
+    let mut flags = String::new();
+    for (member, name) in order.members.iter().zip(names) {
+        let deals = match member.number == required.number {
+            true => member.authority == required.authority,
+            false => order.dealer(member.authority).is_some(),
+        };
+        if deals {
+            flags += &format!(" --dealer {name}");
+        }
+    }
+    Some(format!(
+        "the old group is still in service. Start again with `dta request split --restart{flags}` and your options \
+         other than --dealer"
+    ))
 }
 
 /// Puts the members' names in place of their authority ids.
