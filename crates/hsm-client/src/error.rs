@@ -300,8 +300,9 @@ impl HsmError {
                 "run dta ceremony admin finish: it tries each possible PIN at most once"
             }
             Self::TokenRemoved { .. } => {
-                "plug the token back in or restore its connection; dta hsm logs in again on the next \
-                 request"
+                "plug the token back in or restore its connection; dta hsm logs in again on the next request. If the token \
+                 is connected and its library writes files, add their directory to ReadWritePaths with `systemctl \
+                 edit dta-hsm@NAME` (docs/reference/hsm.md)"
             }
             Self::KeyMissing { .. } => {
                 "check that this is the token named in the manifest. If the token has lost the key, load an HSM \

@@ -230,6 +230,8 @@ fn a_token_removed_at_run_time_is_said_and_works_again_when_it_is_back() {
     assert!(removed(client.create_seal_key("seal-2").unwrap_err()));
     let remedy = client.token_info().unwrap_err().remedy().unwrap();
     assert!(remedy.contains("plug the token back in"), "{remedy}");
+    // A library that cannot write its files returns the same codes.
+    assert!(remedy.contains("ReadWritePaths"), "{remedy}");
 
     fs::rename(&away, softhsm.token_directory()).unwrap();
     client.check_seal_key("seal-1").unwrap();
