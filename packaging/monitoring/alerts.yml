@@ -134,7 +134,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "A disk is running out of space."
-          remedy: "Free space; dta audit archive --remove archives and removes old log shards."
+          remedy: "Free space. On a D-TA, dta audit archive --out DIR --remove moves old log shards to another disk."
 
       - alert: DtaLimitTooLow
         expr: dta_limit_too_low == 1

@@ -3,4 +3,5 @@
 mod command_line;
 mod reference;
 mod reload;
+mod remedies;
 mod sample;

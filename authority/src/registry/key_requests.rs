@@ -156,7 +156,7 @@ impl Controller {
 
         let document = ApprovableDocument::new(&plan, text.as_bytes());
         let approved = VerifiedApprovals::check_numbered(&document, &approval.approvals).map_err(|error| {
-            let remedy = "have approvers run `dta ceremony approve ORDER --of PLAN`, then pass each file with --approval";
+            let remedy = "have approvers run `dta ceremony approve ORDER --of PLAN --holder-key FILE`, then pass each file with --approval";
             refused(error.to_string().replacen("the plan", "the key request", 1), remedy)
         })?;
 

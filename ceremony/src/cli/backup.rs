@@ -70,7 +70,7 @@ pub(crate) const REVOCATIONS_LOST: &str = "revocations made after the backup are
     customer revoke those identities again before it asks for time permits.";
 
 /// The next step after a ceremony that made a domain set.
-pub(crate) const DRILL_NEXT: &str = "have the new recovery quorum (domain set) decrypt its first backup in a drill (`dta ceremony drill --domain`). \
+pub(crate) const DRILL_NEXT: &str = "have the new recovery quorum (domain set) decrypt its first backup in a drill (`dta ceremony drill --domain --backup FILE`). \
     Only a drill proves to its holders that their shares match the escrow key.";
 
 /// Prints a reminder after a change that outdates all earlier backups; `why` says how. A D-TA that has a backup folder

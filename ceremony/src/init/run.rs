@@ -473,7 +473,7 @@ pub(super) fn ensure_init_plan(plan: &CeremonyPlan) -> Result {
     if plan.succeeds.is_some() {
         let message = "the plan sets `succeeds`, so it is for an existing D-TA";
         return Err(conflict(message).remedy_is(
-            "run `dta ceremony reshare` or `dta restore --new-hsm`; only an initial key ceremony can be rehearsed",
+            "run `dta ceremony reshare` or `dta restore FOLDER --new-hsm`; only an initial key ceremony can be rehearsed",
         ));
     }
 
@@ -481,7 +481,7 @@ pub(super) fn ensure_init_plan(plan: &CeremonyPlan) -> Result {
         let message =
             "the plan sets `follows`, so it is for renewing the admin shares of an existing D-TA";
         return Err(conflict(message).remedy_is(
-            "run `dta ceremony admin renew --plan`, or remove `follows` to initialise another D-TA",
+            "run `dta ceremony admin renew --plan FILE --out DIR`, or remove `follows` to initialise another D-TA",
         ));
     }
     Ok(())

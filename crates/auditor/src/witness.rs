@@ -387,8 +387,8 @@ impl WitnessError {
                 Some("keep both checkpoints as evidence, and warn everyone who relies on the log")
             }
             Self::NoProof { .. } | Self::OtherProof { .. } | Self::Proof(_) => Some(
-                "ask for the output of `dta audit prove --since LAST --checkpoint NEW`, where LAST is the last \
-                 checkpoint that you cosigned",
+                "ask for the FILE of `dta audit prove --since LAST --checkpoint NEW --out FILE`, where LAST is \
+                 the last checkpoint that you cosigned",
             ),
             Self::ClockBack { .. } => Some("correct the clock"),
             Self::Last(_) => Some("find the last checkpoint file that this witness wrote"),

@@ -178,7 +178,7 @@ impl DrillError {
             Self::Combine(_) => "pass --share and --holder-key for each of M domain holders",
             Self::Backup(error) => return error.remedy(),
             Self::TooLong(_) | Self::NotJson(_) => {
-                "pass the file that `dta ceremony drill --domain --out` wrote"
+                "pass the REPORT that `dta ceremony drill --domain --backup FILE --out REPORT` wrote"
             }
             Self::OtherAuthority(_) | Self::OtherSet(_) => "repeat the drill with a fresh backup",
             Self::Signature(_) | Self::TooFewSignatures { .. } => {

@@ -220,7 +220,13 @@ impl InstanceChecker<'_> {
         config
             .secret_files()
             .for_each(|path| self.check_secret_file(path, level));
-        self.check_data_directory("verifier", &config.state_dir, 100, 0o077);
+        self.check_data_directory(
+            "verifier",
+            &config.state_dir,
+            100,
+            0o077,
+            super::FREE_SPACE_REMEDY,
+        );
 
         for (topic, key, command) in [
             (DoctorTopic::Mail, "mail_command", &config.mail_command),

@@ -38,6 +38,8 @@ use server_support::proxy_link::clock_warning;
 use crate::systemd_units;
 use cli_support::settings::is_same_socket;
 
+const FREE_SPACE_REMEDY: &str = "free space there, or enlarge the disk";
+const ARCHIVE_REMEDY: &str = "free space there; `dta audit archive --out DIR --remove` moves old log shards to DIR, on another disk";
 const DISK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Check this machine's D-TAs and login services, and suggest fixes.
@@ -455,8 +457,10 @@ impl InstanceChecker<'_> {
             self.check_socket_unit("authority", "monitor_listen", address.get());
         }
 
-        let state = self.check_data_directory("authority", &config.state_dir, 1_024, 0o077);
-        let anchor = self.check_data_directory("authority", &config.anchor_dir, 1, 0o002);
+        let state =
+            self.check_data_directory("authority", &config.state_dir, 1_024, 0o077, ARCHIVE_REMEDY);
+        let anchor =
+            self.check_data_directory("authority", &config.anchor_dir, 1, 0o002, FREE_SPACE_REMEDY);
         if state.is_some() && state == anchor {
             self.record(
                 FindingLevel::Warn,
@@ -617,6 +621,7 @@ impl InstanceChecker<'_> {
         path: &Path,
         wanted_mib: u64,
         forbidden_mode: u32,
+        full_disk_remedy: &str,
     ) -> Option<u64> {
         let shown = path.display();
         let user = self.user(role);
@@ -688,7 +693,7 @@ impl InstanceChecker<'_> {
                 },
                 DoctorTopic::Disk,
                 what,
-                "free space there; `dta audit archive --remove` archives and removes old log shards",
+                full_disk_remedy,
             ),
             false => self.record_ok(DoctorTopic::Disk, what),
         }

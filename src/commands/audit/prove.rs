@@ -186,7 +186,9 @@ fn ensure_same_head(found: &Checkpoint, expected: &Checkpoint, path: &Path) -> R
     );
     let remedy = match found.size == expected.size {
         true => "keep both files as evidence: one key signed two different logs of the same size",
-        false => "create the proof for your checkpoint: dta audit prove --checkpoint FILE",
+        false => {
+            "create the proof for your checkpoint: repeat `dta audit prove` with --checkpoint FILE"
+        }
     };
     Err(Error::new(ExitKind::Refused, what).remedy_is(remedy))
 }

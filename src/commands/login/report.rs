@@ -93,7 +93,9 @@ pub(crate) fn print_user(
     if let Some(source) = owner.address_source() {
         println!("          given by console {}", source.given_by);
         if source.needs_confirming {
-            println!("          gets no invitations until `dta user set --email` confirms it");
+            println!(
+                "          gets no invitations until `dta user set NAME --email ADDRESS` confirms it"
+            );
         }
     }
     println!("  groups  {}", user.groups.join(", "));

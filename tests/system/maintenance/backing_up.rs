@@ -452,3 +452,26 @@ fn the_package_repeats_a_copy_that_a_backup_has_overtaken() {
     east.sh("echo '; exit 23' >>etc/dta/east/copy-backup; sh chore copy east")
         .failed(23);
 }
+
+#[test]
+fn only_a_dtas_full_state_disk_calls_for_an_archive() {
+    let world = TestDeployment::new();
+    let east = world.dta("east");
+    let login = world.login(&[&east, &world.dta("west")]);
+
+    for (machine, disk, remedy) in [
+        (
+            &east,
+            "var/lib/dta/east",
+            "`dta audit archive --out DIR --remove",
+        ),
+        (&east, "var/lib/dta-anchor/east", "enlarge the disk"),
+        (&login, "var/lib/dta-login/login", "enlarge the disk"),
+    ] {
+        let printed = machine.sh(&format!(
+            r#"unshare --map-root-user --mount sh -ec 'mount -t tmpfs -o size=64k none {disk}; "$0" doctor --root . --json' "$0" |
+               jq -r '.findings[] | select(.what | endswith("{disk} has 0 MiB free")).remedy'"#
+        ));
+        assert_output_contains(printed.ok(), remedy);
+    }
+}

@@ -176,7 +176,10 @@ fn no_script_is_printed_for_what_the_plan_cannot_do() {
     );
     assert_eq!(error.exit(), ExitKind::Conflict);
     let remedy = error.remedy().unwrap();
-    assert!(remedy.contains("`dta restore --new-hsm`"), "{remedy}");
+    assert!(
+        remedy.contains("`dta restore FOLDER --new-hsm`"),
+        "{remedy}"
+    );
     assert!(matches!(
         CeremonyScript::for_reshare(&init_plan, in_force),
         Err(ProposalError::PlanMismatch("authority"))
