@@ -190,7 +190,14 @@ fn active_socket(instance: &Instance) -> Option<PathBuf> {
 
 /// `hsm_socket`, and then `other_hsm_sockets`.
 fn sockets(instance: &Instance) -> Vec<PathBuf> {
+    active_socket(instance)
+        .into_iter()
+        .chain(other_sockets(instance))
+        .collect()
+}
+
+/// The sockets of the spare HSMs.
+pub(crate) fn other_sockets(instance: &Instance) -> Vec<PathBuf> {
     let others = instance.setting("authority", "other_hsm_sockets");
-    let others = others.iter().map(|socket| instance.etc(socket));
-    active_socket(instance).into_iter().chain(others).collect()
+    others.iter().map(|socket| instance.etc(socket)).collect()
 }

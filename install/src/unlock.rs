@@ -126,13 +126,21 @@ impl GuidedUnlock<'_> {
             format!("`dta holder forget-log --holder-key FILE --authority {authority}` and ")
         });
 
+        let later = self.new_log.map(|_| {
+            format!(
+                ". Holders who have answered after a reshare or a change of HSMs that the backup lacks {}",
+                ceremony::restore::MOVE_CHECKPOINT_FILES
+            )
+        });
+
         Error::new(
             ExitKind::Sealed,
             format!("the D-TA is sealed: it has {have} of {m} shares"),
         )
         .remedy_is(format!(
-            "have holders run {}`dta unlock`, and run the same command again",
-            first.unwrap_or_default()
+            "have holders run {}`dta unlock`, and run the same command again{}",
+            first.unwrap_or_default(),
+            later.unwrap_or_default()
         ))
     }
 

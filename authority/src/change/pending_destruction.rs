@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use audit::AuditEvent;
+use audit::{AuditEvent, DestroyedSealKey, LostSealKey};
 use operator_protocol::change::hsms::node_on_hsm;
 use operator_protocol::operator::KeyPendingDestruction;
 use quorum::{HsmKey, Manifest, ManifestChain, SetKind};
@@ -55,27 +55,31 @@ impl SealKeyTracker {
                 self.declared_gone.remove(&location);
             }
             // An unlock proves that the current key works, and after a restore the backup names the current key.
-            AuditEvent::Unlocked { .. } | AuditEvent::Restored { .. } => {
-                self.destroyed_unsigned.clear()
+            AuditEvent::Unlocked { .. } => self.destroyed_unsigned.clear(),
+            AuditEvent::Restored {
+                destroyed, gone, ..
+            } => {
+                self.destroyed_unsigned.clear();
+                self.carry_over(destroyed, gone);
             }
-            // Carried over from the closed shards.
             AuditEvent::ShardOpened {
                 destroyed, gone, ..
             } => {
-                let keys = destroyed.iter();
-                let reason = |location: &audit::DestroyedSealKey| {
-                    (
-                        (location.hsm.clone(), location.key.clone()),
-                        location.reason.clone(),
-                    )
-                };
-                self.destroyed = keys.map(reason).collect();
-                let gone = gone.iter();
-                self.declared_gone = gone
-                    .map(|location| (location.hsm.clone(), location.key.clone()))
-                    .collect();
+                self.destroyed.clear();
+                self.declared_gone.clear();
+                self.carry_over(destroyed, gone);
             }
             _ => {}
+        }
+    }
+
+    /// Records what an entry carries over from the closed shards, or from a lost log.
+    fn carry_over(&mut self, destroyed: &[DestroyedSealKey], gone: &[LostSealKey]) {
+        for DestroyedSealKey { hsm, key, reason } in destroyed.iter().cloned() {
+            self.destroyed.insert((hsm, key), reason);
+        }
+        for LostSealKey { hsm, key } in gone.iter().cloned() {
+            self.declared_gone.insert((hsm, key));
         }
     }
 
@@ -367,12 +371,12 @@ mod tests {
             manifest: None,
             begun_anew: None,
             drills: BTreeMap::new(),
-            destroyed: vec![audit::DestroyedSealKey {
+            destroyed: vec![DestroyedSealKey {
                 hsm: "a".to_owned(),
                 key: "one".to_owned(),
                 reason: SUPERSEDED.to_owned(),
             }],
-            gone: vec![audit::LostSealKey {
+            gone: vec![LostSealKey {
                 hsm: "b".to_owned(),
                 key: "one".to_owned(),
             }],

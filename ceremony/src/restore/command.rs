@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use base::Result;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{print_diagnostic, print_wrapped};
+use hsm::{HsmClient, HsmTimeouts};
 use operator_protocol::steps::CompletedSteps;
 use serde_json::json;
 use server_support::file_ownership::ChownOnDrop;
@@ -50,6 +51,14 @@ pub struct RestoreStateArgs {
     /// Start a new audit log, whose first entry records that the old one is lost.
     #[arg(long, group = "log")]
     log_is_lost: bool,
+    /// With --log-is-lost: a copy of the lost log that reaches the backup. The new log takes over its record of
+    /// destroyed seal keys.
+    #[arg(long, value_name = "DIR", conflicts_with = "audit")]
+    log_copy: Option<PathBuf>,
+    /// One of the `other_hsm_sockets` of authority.toml (repeatable). If that HSM answers, the backup and the log are
+    /// compared with it too.
+    #[arg(long, value_name = "SOCKET")]
+    other_hsm_socket: Vec<PathBuf>,
     /// The `anchor_dir` of authority.toml, with the copy of the log's last checkpoint. Always pass this flag if the
     /// directory still exists.
     #[arg(long, value_name = "DIR")]
@@ -64,14 +73,21 @@ pub(crate) fn run(args: RestoreStateArgs) -> Result {
     let backup = read_backup(&args.backup)?;
     let child = spawn_hsm(&args.hsm_config)?;
     let hsm = child.client();
+    let spares: Vec<_> = args
+        .other_hsm_socket
+        .iter()
+        .map(|socket| HsmClient::new(socket, HsmTimeouts::default()))
+        .collect();
 
     let request = RestoreInputs {
         backup: &backup,
         hsm: &hsm,
+        spares: &spares,
         state_dir: &args.state_dir,
-        log: match &args.audit {
-            Some(audit) => AuditLogSurvival::Survives(audit),
-            None => AuditLogSurvival::Lost,
+        log: match (&args.audit, &args.log_copy) {
+            (Some(audit), _) => AuditLogSurvival::Survives(audit),
+            (None, Some(copy)) => AuditLogSurvival::CopySurvives(copy),
+            (None, None) => AuditLogSurvival::Lost,
         },
         anchor_dir: args.anchor_dir.as_deref(),
         later_changes: match args.accept_older {

@@ -16,9 +16,9 @@ use std::path::{Path, PathBuf};
 use audit::files::anchor_path;
 use audit::{
     AppendError, AuditEvent, AuditLog, Checkpoint, CheckpointError, EventName, LogOptions,
-    OpenLogError, TreeHead, VerifierKey,
+    OpenLogError, RetiredSealKeys, TreeHead, VerifierKey,
 };
-use auditor::{EntryFilter, LogVerifyOptions, anchored_checkpoint, copy_log};
+use auditor::{EntryFilter, LogVerifyOptions, SignedEntries, anchored_checkpoint, copy_log};
 use base::error::{ErrorContext, conflict, failed, refused};
 use base::files::low_level::{self, NewFileOwner};
 use base::{Error, Hex, Result};
@@ -54,6 +54,8 @@ pub struct RestoreInputs<'a> {
     pub backup: &'a StateBackup,
     /// A client of the private `dta hsm` process.
     pub hsm: &'a HsmClient,
+    /// Clients of the running `dta hsm` processes of the D-TA's other HSMs.
+    pub spares: &'a [HsmClient],
     /// The state directory to create. It must be missing or empty.
     pub state_dir: &'a Path,
     /// Whether the audit log survived.
@@ -71,6 +73,8 @@ pub enum AuditLogSurvival<'a> {
     Survives(&'a Path),
     /// The log was lost with the disk.
     Lost,
+    /// The log was lost with the disk, but this directory has a copy that reaches the backup.
+    CopySurvives(&'a Path),
 }
 
 /// What to do about changes made after the backup.
@@ -119,6 +123,8 @@ struct EarlierLog {
     lost: Option<u64>,
     /// The log's last checkpoint, if the log is lost.
     note: Option<String>,
+    /// What a copy of the lost log says about seal keys.
+    seal_keys: RetiredSealKeys,
 }
 
 /// The node whose token is connected.
@@ -146,6 +152,7 @@ impl RestoreRun<'_> {
 
         let (key, node) = self.check_token(chain)?;
         let undoes_hsm_change = self.check_anchor(chain, key)?;
+        self.check_spare_anchors(chain)?;
         self.check_node_key(node)?;
         done(steps::token(&key.token_label, &key.hsm));
         self.check_wrap(key)?;
@@ -204,6 +211,46 @@ impl RestoreRun<'_> {
             Err(AnchorError::RolledBack { token, disk }) => Err(outdated_backup_error(disk, token)),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Refuses a backup that is older than the anchor on a spare HSM, because no authority would start from it.
+    fn check_spare_anchors(&self, chain: &ManifestChain) -> Result {
+        let accepts_older = self.request.later_changes == LaterChangesPolicy::Discard;
+        for (key, spare) in self.reachable_spares() {
+            // A damaged anchor proves nothing. An undone change of HSMs ends with `dta hsm reclaim`.
+            if let Ok(Err(AnchorError::RolledBack { token, disk })) =
+                compare_anchor(spare, chain, key)
+                && !(token == disk && accepts_older)
+            {
+                return Err(outdated_backup_error(disk, token).context(behind_spare(key)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses a log that is older than the checkpoint on a spare HSM. The snapshot of a machine has its configuration
+    /// too, so the D-TA may have used that HSM since.
+    fn check_spare_checkpoints(&self, log: &AuditLog) -> Result {
+        let chain = self.request.backup.chain();
+        let label = checkpoint_label(&chain.authority_id());
+        for (key, spare) in self.reachable_spares() {
+            if let Ok(stored) = spare.get_data(&label) {
+                check_hsm_checkpoint(log, chain, &stored)
+                    .map_err(|error| install_error(error).context(behind_spare(key)))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The spare HSMs that answer, each with its seal key. An unreachable one must not block a restore, and the
+    /// authority compares it when it is back.
+    fn reachable_spares(&self) -> impl Iterator<Item = (&HsmKey, &HsmClient)> {
+        let keys = &self.request.backup.chain().current().hsm_keys;
+        self.request.spares.iter().filter_map(move |spare| {
+            let token = spare.refresh().and_then(|()| spare.token_info()).ok()?;
+            let key = keys.iter().find(|key| key.hsm.as_str() == token.serial)?;
+            Some((key, spare))
+        })
     }
 
     fn check_node_key(&self, node: &NodeKey) -> Result {
@@ -293,7 +340,15 @@ impl RestoreRun<'_> {
             AuditLogSurvival::Survives(from) => {
                 self.continue_log(from, &directory, signer, at_backup, anchored)
             }
-            AuditLogSurvival::Lost => self.start_new_log(&directory, signer, at_backup, anchored),
+            AuditLogSurvival::Lost => {
+                let seal_keys = RetiredSealKeys::default();
+                self.start_new_log(&directory, signer, at_backup, anchored, seal_keys)
+            }
+            AuditLogSurvival::CopySurvives(copy) => {
+                let seal_keys =
+                    read_retired_seal_keys(copy, self.request.backup, &signer.verifier)?;
+                self.start_new_log(&directory, signer, at_backup, anchored, seal_keys)
+            }
         }
     }
 
@@ -333,6 +388,7 @@ impl RestoreRun<'_> {
             stored => check_hsm_checkpoint(&log, self.request.backup.chain(), &stored?)
                 .map_err(install_error)?,
         }
+        self.check_spare_checkpoints(&log)?;
         log.report_unsigned().map_err(append_error)?;
 
         let generation = self.request.backup.generation();
@@ -378,7 +434,7 @@ impl RestoreRun<'_> {
         let before = EarlierLog {
             since: Some(since),
             lost: loses.then_some(in_log),
-            note: None,
+            ..EarlierLog::default()
         };
         self.record_restore(signer, &log, before)?;
 
@@ -398,6 +454,7 @@ impl RestoreRun<'_> {
         signer: &SigningNode<'_>,
         at_backup: Checkpoint,
         anchored: Option<Checkpoint>,
+        seal_keys: RetiredSealKeys,
     ) -> Result<(RestoreReport, CeremonyStep)> {
         let last = anchored
             .filter(|anchored| anchored.head().size >= at_backup.head().size)
@@ -410,6 +467,7 @@ impl RestoreRun<'_> {
 
         let before = EarlierLog {
             note: Some(last.note().to_owned()),
+            seal_keys,
             ..EarlierLog::default()
         };
         self.record_restore(signer, &log, before)?;
@@ -444,6 +502,8 @@ impl RestoreRun<'_> {
             since: before.since,
             lost: before.lost,
             before: before.note,
+            destroyed: before.seal_keys.destroyed(),
+            gone: before.seal_keys.gone(),
         })
         .map_err(append_error)?;
 
@@ -455,6 +515,51 @@ impl RestoreRun<'_> {
     fn sign(&self, signer: &SigningNode<'_>, bytes: &[u8]) -> Result<Vec<u8>, HsmError> {
         self.request.hsm.sign(signer.node.as_str(), bytes)
     }
+}
+
+fn behind_spare(key: &HsmKey) -> String {
+    format!(
+        "the spare HSM {} (serial {}) has seen a later state",
+        key.token_label, key.hsm
+    )
+}
+
+/// Reads from a copy of the lost log which seal keys no longer exist. Otherwise the D-TA would call for their
+/// destruction again, on HSMs that may be long gone.
+fn read_retired_seal_keys(
+    copy: &Path,
+    backup: &StateBackup,
+    key: &VerifierKey,
+) -> Result<RetiredSealKeys> {
+    let options = LogVerifyOptions {
+        known: vec![(
+            PathBuf::from("the backup's checkpoint"),
+            backup_checkpoint(backup)?,
+        )],
+        ..LogVerifyOptions::default()
+    };
+    let report = auditor::verify(copy, key, options).context(NOT_VERIFIED)?;
+
+    let mut seal_keys = RetiredSealKeys::default();
+    let mut entries = SignedEntries::open(copy, key, &[]).context(NOT_VERIFIED)?;
+    while let Some(entry) = entries.next_entry().context(NOT_VERIFIED)? {
+        // Write access to the disk must not cancel a destruction.
+        if entry.is_one_of(&RetiredSealKeys::EVENTS)
+            && !report
+                .found_unsigned
+                .iter()
+                .any(|range| range.contains(&entry.index))
+            && let Ok(event) = entry.event()
+        {
+            seal_keys.record_event(&event);
+        }
+    }
+
+    // The restore may undo the removal of an HSM.
+    for key in &backup.chain().current().hsm_keys {
+        seal_keys.forget(key.hsm.as_str(), key.key_label.as_str());
+    }
+    Ok(seal_keys)
 }
 
 /// Refuses a log with which no authority would start, because it records the destruction of one of the backup's seal keys.

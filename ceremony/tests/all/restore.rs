@@ -186,6 +186,7 @@ fn restore(lost: &LostHsmFixture, log: Option<&str>) -> Result<RestoreReport> {
     let inputs = RestoreInputs {
         backup: &lost.backup,
         hsm: &lost.machine.hsm.client(),
+        spares: &[],
         state_dir: &lost.path("b-state"),
         log: log
             .as_deref()

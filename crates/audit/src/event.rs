@@ -399,6 +399,12 @@ pub enum AuditEvent {
         /// If the previous log is lost, its last known checkpoint as a signed note.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         before: Option<String>,
+        /// If the previous log is lost, the seal keys whose destruction a copy of it records.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        destroyed: Vec<DestroyedSealKey>,
+        /// Likewise, the seal keys on HSMs that were declared gone.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        gone: Vec<LostSealKey>,
     },
     /// A registry change was found on disk without its entry. The process was killed before it could log the change.
     ChangeRecovered {

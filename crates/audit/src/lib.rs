@@ -96,6 +96,7 @@ pub use parallel_read::ReadProgress;
 pub use pending_restore::PendingRestore;
 pub use registry_generation::LoggedRegistry;
 pub use shards::{SHARD_RETENTION_DAYS, first_entry};
+pub use summary::RetiredSealKeys;
 pub use tile_reader::TileError;
 pub use tree::TreeHead;
 pub use verifier_key::{VerifierKey, VerifierKeyError};

@@ -23,16 +23,13 @@ pub(crate) struct LogSummary {
     /// The directories where checkpoints were kept.
     pub(crate) anchors: Vec<String>,
     drills: BTreeMap<String, u64>,
-    /// Why each seal key was destroyed, by HSM and label.
-    destroyed: BTreeMap<(String, String), String>,
-    /// The seal keys on HSMs that were declared gone.
-    gone: BTreeSet<(String, String)>,
+    seal_keys: RetiredSealKeys,
     log_key_check: Option<Hash>,
     transcript: Option<Hash>,
 }
 
 /// The events that affect these facts.
-const SUMMARISED_EVENTS: [EventName; 10] = [
+const SUMMARISED_EVENTS: [EventName; 11] = [
     EventName::AnchorAdded,
     EventName::CeremonyInit,
     EventName::CeremonyRecover,
@@ -40,6 +37,7 @@ const SUMMARISED_EVENTS: [EventName; 10] = [
     EventName::HsmAdded,
     EventName::HsmDeclaredGone,
     EventName::Reshared,
+    EventName::Restored,
     EventName::SealKeyDestroyed,
     EventName::ShardOpened,
     EventName::Unlocked,
@@ -61,26 +59,18 @@ impl LogSummary {
             return;
         }
 
-        match entry.event() {
+        let event = entry.event();
+        if let Ok(event) = &event {
+            self.seal_keys.record_event(event);
+        }
+
+        match event {
             Ok(AuditEvent::AnchorAdded { directory }) => self.anchors.push(directory),
             Ok(AuditEvent::Drill {
                 set, outcome, held, ..
             }) if outcome == DRILL_PASSED => {
                 let last = self.drills.entry(set.set.to_string()).or_default();
                 *last = held.unwrap_or(entry.wall_time().unix_seconds()).max(*last);
-            }
-            Ok(AuditEvent::SealKeyDestroyed { hsm, key, reason }) => {
-                self.destroyed.insert((hsm, key), reason);
-            }
-            // An HSM that is removed and added again within one epoch gets a key with the same label.
-            Ok(AuditEvent::HsmAdded(HsmEvent { hsm, key, .. })) => {
-                let on = (hsm, key);
-                self.destroyed.remove(&on);
-                self.gone.remove(&on);
-            }
-            Ok(AuditEvent::HsmDeclaredGone { hsm, keys, .. }) => {
-                self.gone
-                    .extend(keys.into_iter().map(|key| (hsm.clone(), key)));
             }
             Ok(
                 AuditEvent::CeremonyInit { transcript, .. }
@@ -98,8 +88,6 @@ impl LogSummary {
             Ok(AuditEvent::ShardOpened {
                 anchors,
                 drills,
-                destroyed,
-                gone,
                 log_key_check,
                 transcript,
                 begun_anew,
@@ -110,9 +98,6 @@ impl LogSummary {
                 self.transcript = transcript;
                 self.anchors = anchors;
                 self.drills = drills;
-                let reason = |on: DestroyedSealKey| ((on.hsm, on.key), on.reason);
-                self.destroyed = destroyed.into_iter().map(reason).collect();
-                self.gone = gone.into_iter().map(|on| (on.hsm, on.key)).collect();
             }
             _ => {}
         }
@@ -123,11 +108,6 @@ impl LogSummary {
         let mut anchors = self.anchors;
         anchors.sort();
         anchors.dedup();
-
-        let destroyed = self.destroyed.into_iter();
-        let destroyed = destroyed.map(|((hsm, key), reason)| DestroyedSealKey { hsm, key, reason });
-        let gone = self.gone.into_iter();
-        let gone = gone.map(|(hsm, key)| LostSealKey { hsm, key });
 
         let begun = self.changes.begun();
         let LoggedRegistry {
@@ -148,10 +128,89 @@ impl LogSummary {
             manifest,
             begun_anew: self.replaced_lost_log_at,
             drills: self.drills,
-            destroyed: destroyed.collect(),
-            gone: gone.collect(),
+            destroyed: self.seal_keys.destroyed(),
+            gone: self.seal_keys.gone(),
             log_key_check: self.log_key_check,
             transcript: self.transcript,
         }
+    }
+}
+
+/// The seal keys that a log records as destroyed, or as left on an HSM that was declared gone.
+#[derive(Clone, Debug, Default)]
+pub struct RetiredSealKeys {
+    /// Why each seal key was destroyed, by HSM and label.
+    destroyed: BTreeMap<(String, String), String>,
+    gone: BTreeSet<(String, String)>,
+}
+
+impl RetiredSealKeys {
+    /// The events that [`Self::record_event`] needs.
+    pub const EVENTS: [EventName; 5] = [
+        EventName::HsmAdded,
+        EventName::HsmDeclaredGone,
+        EventName::Restored,
+        EventName::SealKeyDestroyed,
+        EventName::ShardOpened,
+    ];
+
+    /// Processes the next signed entry.
+    pub fn record_event(&mut self, event: &AuditEvent) {
+        match event {
+            AuditEvent::SealKeyDestroyed { hsm, key, reason } => {
+                self.destroyed
+                    .insert((hsm.clone(), key.clone()), reason.clone());
+            }
+            // An HSM that is removed and added again within one epoch gets a key with the same label.
+            AuditEvent::HsmAdded(HsmEvent { hsm, key, .. }) => self.forget(hsm, key),
+            AuditEvent::HsmDeclaredGone { hsm, keys, .. } => {
+                self.gone
+                    .extend(keys.iter().map(|key| (hsm.clone(), key.clone())));
+            }
+            AuditEvent::ShardOpened {
+                destroyed, gone, ..
+            } => {
+                *self = Self::default();
+                self.carry_over(destroyed, gone);
+            }
+            AuditEvent::Restored {
+                destroyed, gone, ..
+            } => self.carry_over(destroyed, gone),
+            _ => {}
+        }
+    }
+
+    fn carry_over(&mut self, destroyed: &[DestroyedSealKey], gone: &[LostSealKey]) {
+        for DestroyedSealKey { hsm, key, reason } in destroyed.iter().cloned() {
+            self.destroyed.insert((hsm, key), reason);
+        }
+        for LostSealKey { hsm, key } in gone.iter().cloned() {
+            self.gone.insert((hsm, key));
+        }
+    }
+
+    /// Drops the record of a seal key that is in force again.
+    pub fn forget(&mut self, hsm: &str, key: &str) {
+        let location = (hsm.to_owned(), key.to_owned());
+        self.destroyed.remove(&location);
+        self.gone.remove(&location);
+    }
+
+    /// The destroyed keys, as an entry lists them.
+    pub fn destroyed(&self) -> Vec<DestroyedSealKey> {
+        self.destroyed
+            .clone()
+            .into_iter()
+            .map(|((hsm, key), reason)| DestroyedSealKey { hsm, key, reason })
+            .collect()
+    }
+
+    /// The keys on HSMs that were declared gone, as an entry lists them.
+    pub fn gone(&self) -> Vec<LostSealKey> {
+        self.gone
+            .iter()
+            .cloned()
+            .map(|(hsm, key)| LostSealKey { hsm, key })
+            .collect()
     }
 }

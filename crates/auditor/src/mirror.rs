@@ -24,6 +24,7 @@ pub enum MirrorOutcome {
 
 /// Makes a verified, durable copy of the log `from` in the new directory `to`. It shares the files that never change
 /// with the `earlier` copy, and does not read their entries again. It reads every entry of a journal that it copies.
+/// `earlier_key` verifies the earlier copy's checkpoint, whose signer may have been removed since.
 ///
 /// # Errors
 /// When a file cannot be copied, or the copy does not verify. The caller removes `to`.
@@ -31,10 +32,11 @@ pub fn mirror(
     from: &Path,
     key: &VerifierKey,
     earlier: &Path,
+    earlier_key: &VerifierKey,
     to: &Path,
 ) -> Result<MirrorOutcome, ArchiveError> {
     let file = earlier.join(CHECKPOINT);
-    let mut copied = Checkpoint::read(&file, key).ok();
+    let mut copied = Checkpoint::read(&file, earlier_key).ok();
     if let Some(checkpoint) = &copied {
         let options = LogVerifyOptions {
             from: Some((file, checkpoint.clone())),

@@ -30,7 +30,8 @@ use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
 use cli_support::{Instance, InstanceArgs, InstanceKind, OFFSITE_BACKUP_USER};
 use login_server::verifier;
-use operator_protocol::log_names::{AUDIT_DIR, verifier_for_all_nodes};
+use operator_protocol::log_names::{AUDIT_DIR, verifier_for_all_nodes, verifier_key};
+use quorum::ManifestChain;
 use rustix::process::geteuid;
 use server_support::backup_stamps::{BackupStamp, BackupStampFile};
 use server_support::config::load;
@@ -225,7 +226,12 @@ fn write_dta(instance: &Instance, set: &BackupSet, configuration: Result<ConfigB
 
     let folder = instance.backup_folder(InstanceKind::Dta);
     let key = verifier_for_all_nodes(backup.chain(), backup.node_key());
-    copy_log(&config.state_dir.join(AUDIT_DIR), &key, &folder)?;
+    copy_log(
+        &config.state_dir.join(AUDIT_DIR),
+        &key,
+        backup.chain(),
+        &folder,
+    )?;
     files::replace(
         &folder.join(VKEY_FILE),
         key.to_file().as_bytes(),
@@ -316,7 +322,7 @@ pub(crate) fn are_keys_off_site(instance: &Instance) -> Option<bool> {
 }
 
 /// Brings the folder's copy up to date. The copy of another log is never overwritten: it goes to `old-logs` with its archive.
-fn copy_log(log: &Path, key: &VerifierKey, folder: &Path) -> Result {
+fn copy_log(log: &Path, key: &VerifierKey, chain: &ManifestChain, folder: &Path) -> Result {
     let copy = folder.join(LOG_DIR);
     let earlier = log_copy_path(folder);
     let [draft, displaced] = ["new", "old"].map(|ending| copy.with_extension(ending));
@@ -336,7 +342,15 @@ fn copy_log(log: &Path, key: &VerifierKey, folder: &Path) -> Result {
     remove(&displaced)?;
     remove(&draft)?;
 
-    let mirrored = auditor::mirror(log, key, &copy, &draft).map_err(|error| {
+    // The HSM that signed the earlier copy may have been replaced since.
+    let former_nodes = chain
+        .manifests()
+        .iter()
+        .flat_map(|signed| &signed.manifest.node_keys)
+        .map(|node| verifier_key(chain.authority_id(), node));
+    let earlier_key = key.clone().or(former_nodes).map_err(failed)?;
+
+    let mirrored = auditor::mirror(log, key, &copy, &earlier_key, &draft).map_err(|error| {
         let _ = remove(&draft);
         let remedy = error.remedy();
         conflict("the state is backed up, but the audit log is not")

@@ -212,7 +212,11 @@ fn seal_key_and_pin(
             Some(file) => format!("{pin}, in {}", file.display()),
             None => pin,
         },
-        version: pin_version,
+        // A new HSM inherits the item's name, and without a file only its serial number shows that the PIN is another.
+        version: match pin_file {
+            Some(_) => pin_version,
+            None => format!("@{}", hsm.key.hsm),
+        },
         requirement: CopyRequirement::WithoutDomainSet,
     };
 

@@ -11,6 +11,7 @@ use base::plural::pluralise;
 use base::{Hex, Result};
 use ceremony::cli::backup::read_backup;
 use ceremony::recover::no_domain_set;
+use ceremony::restore::MOVE_CHECKPOINT_FILES;
 use ceremony::unlock::restore_warning::confirm_hsm_takeover;
 use cli_support::fingerprint::print_hash;
 use cli_support::instance_files::entries;
@@ -30,6 +31,7 @@ use super::progress::RestoreStage;
 use super::state_swap::{STATE_FILE, StagingDirs};
 use super::{InstanceRestore, RestoreArgs, config_files, print_losses};
 use crate::backup::{ConfigBackup, print_what_to_keep};
+use crate::hsms::other_sockets;
 use crate::steps::{self, DtaSubprocess, print_heading};
 use crate::unlock::{GuidedUnlock, ScriptedHolderKey, pair_with_passphrases};
 
@@ -485,6 +487,11 @@ impl DtaRestore<'_> {
 
         // The authority stops first, because the HSM signs its last entries.
         let hsm = self.hsm_instance().unit("hsm");
+        let own_hsm = site.unit("hsm");
+        let has_running_spare = own_hsm != hsm
+            && site
+                .path_setting("hsm", "socket")
+                .is_ok_and(|socket| UnixStream::connect(socket).is_ok());
         steps::stop_services(
             site,
             &[
@@ -493,6 +500,18 @@ impl DtaRestore<'_> {
             ],
         )?;
         steps::stop_services(site, &[&hsm])?;
+
+        // The instance's own HSM stops with the target. If it is a spare, the ceremony must compare the log with it.
+        if has_running_spare
+            && site.has_systemd()
+            && let Err(error) = steps::systemctl(&["start", &own_hsm])
+        {
+            let warning = format!(
+                "{}. The restore goes on without that HSM.",
+                error_chain(&error)
+            );
+            print_wrapped("warning: ", &warning);
+        }
 
         // The doctor would take the socket that a killed authority has left for a failure.
         let socket = self.socket.path()?;
@@ -531,7 +550,15 @@ impl DtaRestore<'_> {
             if self.flags.accept_older {
                 subcommand += " --accept-older";
             }
+
+            // The review has warned of a copy that does not verify.
+            let log_copy = match log {
+                None => self.verify_log_copy(None).unwrap_or_default(),
+                Some(_) => None,
+            };
             DtaSubprocess::new(&subcommand)?
+                .with("--log-copy", log_copy.map(|(copy, _)| copy))
+                .with("--other-hsm-socket", other_sockets(self.instance))
                 .with("--anchor-dir", [&self.anchor])
                 .with("--audit", log)
         };
@@ -612,12 +639,23 @@ impl DtaRestore<'_> {
         print_what_to_keep(self.instance, InstanceKind::Dta);
         steps::print_remaining_steps(self.instance);
 
+        // Without the old log, nothing here shows whether the holders have seen a later manifest.
+        if log_start == RestoredLogStart::Restore
+            || log_start == RestoredLogStart::Continued && self.flags.accept_older
+        {
+            let next = format!(
+                "if a reshare or a change of HSMs took place after this backup, holders who have answered a request \
+                 since then {MOVE_CHECKPOINT_FILES}."
+            );
+            print_wrapped("Next: ", &next);
+        }
+
         match log_start {
             RestoredLogStart::Continued => return Ok(()),
             RestoredLogStart::Restore => print_wrapped(
                 "Next: ",
                 &format!(
-                    "each holder who was not here runs `dta holder forget-log --holder-key FILE --authority {authority}`."
+                    "each other holder who was not here runs `dta holder forget-log --holder-key FILE --authority {authority}`."
                 ),
             ),
             RestoredLogStart::Recovery => self.print_steps_after_recovery(),

@@ -147,6 +147,8 @@ fn restored(rig: &AuthorityRig) -> AuditEvent {
         since: Some(0),
         lost: None,
         before: None,
+        destroyed: Vec::new(),
+        gone: Vec::new(),
     }
 }
 

@@ -54,6 +54,8 @@ fn every_event() -> Vec<AuditEvent> {
             since: None,
             lost: Some(15),
             before: Some("dta/07\n26\nroot\n\nsigned\n".to_owned()),
+            destroyed: Vec::new(),
+            gone: Vec::new(),
         },
     ]
 }

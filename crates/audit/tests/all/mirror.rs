@@ -7,7 +7,13 @@ use crate::common::*;
 
 fn run(log: &LogFixture, earlier: &LogFixture) -> Result<MirrorOutcome, ArchiveError> {
     let target = LogFixture::new();
-    mirror(&log.dir(), &log.node.key, &earlier.dir(), &target.dir())
+    mirror(
+        &log.dir(),
+        &log.node.key,
+        &earlier.dir(),
+        &log.node.key,
+        &target.dir(),
+    )
 }
 
 #[test]

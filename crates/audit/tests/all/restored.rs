@@ -26,6 +26,8 @@ pub fn restored(generation: u64, before: Option<String>) -> AuditEvent {
         since: None,
         lost: None,
         before,
+        destroyed: Vec::new(),
+        gone: Vec::new(),
     }
 }
 

@@ -45,13 +45,81 @@ fn the_doctor_asks_for_a_reshare_after_a_replacement_even_after_a_restore() {
     scenario.restart();
     assert!(asks(&scenario));
 
+    scenario.run("dta backup");
     scenario.east.copy();
     scenario.run(&format!("rm -r ../safe/{TOKENS} ../safe/etc/dta/east/pin"));
     scenario.replace_machine("east");
     assert!(asks(&scenario));
 
+    // The new log knows that the removed HSM's keys were destroyed.
+    let status = json(scenario.east.sh("dta status --json"));
+    assert!(status["removed_with_keys"].is_null(), "{status}");
+    assert!(status["owed"][0].is_null(), "{status}");
+
     scenario.reshare(2);
     assert!(!asks(&scenario));
+}
+
+#[test]
+fn a_backup_continues_a_copy_of_the_log_that_a_removed_hsm_has_signed() {
+    let mut scenario = LossScenario::begin(ScenarioSets::Unlock);
+    scenario.run("cp -a var/backups/dta/east ../folder");
+    scenario.add_second_hsm(LABEL);
+    scenario.use_hsms(SECOND, "east");
+    scenario.remove_spare();
+
+    scenario.run("rm -r var/backups/dta/east; mv ../folder var/backups/dta/east; dta backup");
+    assert!(
+        !scenario
+            .east
+            .root
+            .join("var/backups/dta/east/old-logs")
+            .exists()
+    );
+}
+
+#[test]
+fn the_doctor_asks_for_a_new_hsms_pin_that_is_a_credential() {
+    let mut scenario = LossScenario::with_two_hsms();
+    scenario.east.servers.clear();
+    scenario.run(&format!(
+        "for name in east {SECOND}; do mkdir -m 700 credentials-$name; mv etc/dta/$name/pin credentials-$name; done"
+    ));
+    scenario.use_hsms(SECOND, "east");
+    scenario.follow_the_doctor();
+
+    scenario.remove_spare();
+    assert_output_contains(scenario.east.findings("kept"), "--kept pin`");
+}
+
+#[test]
+fn a_restore_refuses_a_log_that_is_older_than_a_spare_hsms_checkpoint() {
+    const DISKS: &str = "etc var/lib/dta var/lib/dta-anchor var/backups";
+    let mut scenario = LossScenario::with_two_hsms();
+    scenario.run("dta backup");
+    scenario.east.servers.clear();
+    scenario.copy_at_rest(DISKS, "../snapshot");
+    scenario.use_hsms(SECOND, "east");
+    scenario.add_customer();
+    scenario.east.copy();
+    let before = scenario.customers();
+
+    scenario.east.servers.clear();
+    scenario.run(&format!(
+        "for disk in {DISKS}; do rm -r $disk; cp -a ../snapshot/$disk $disk; done"
+    ));
+    scenario.east.servers = vec![scenario.serve_hsm(SECOND)];
+    let refusal = scenario
+        .east
+        .sh("dta restore var/backups/dta/east --replace --root . --yes")
+        .failed(4);
+    assert_output_contains(&refusal, &format!("the spare HSM {LABEL}"));
+    assert_output_contains(&refusal, "pass `--log-is-lost`");
+    scenario.run("diff -r ../snapshot/var/lib/dta/east/audit var/lib/dta/east/audit");
+
+    scenario.east.servers.clear();
+    scenario.restore("dta restore ../away/east --replace --log-is-lost");
+    assert_eq!(scenario.customers(), before);
 }
 
 #[test]
@@ -150,7 +218,10 @@ fn the_machine_is_lost_after_an_hsm_was_added_and_before_the_next_copy() {
         "move their checkpoint files (NAME.holder.seen*) aside",
     );
     scenario.run("rm ../*.holder.seen*");
-    scenario.restore(&restore);
+    assert_output_contains(
+        scenario.restore(&restore),
+        "move their checkpoint files (NAME.holder.seen*) aside",
+    );
     assert_eq!((scenario.customers(), scenario.hsms().len()), (before, 1));
 }
 
@@ -271,7 +342,8 @@ impl LossScenario {
     pub(super) fn start_services(&mut self) {
         let can_start = |name: &&str| {
             let etc = self.east.root.join("etc/dta").join(name);
-            etc.join("hsm.toml").exists() && etc.join("pin").exists()
+            etc.join("hsm.toml").exists()
+                && (etc.join("pin").exists() || self.credentials(name).exists())
         };
         let hsms = ["east", SECOND].into_iter().filter(can_start);
 
@@ -284,7 +356,22 @@ impl LossScenario {
     }
 
     fn serve_hsm(&self, name: &str) -> ServerProcess {
-        serve_with(&self.east, "hsm", &format!("../{name}/hsm.toml"), "")
+        let credentials = self.credentials(name);
+        let variables = match credentials.exists() {
+            true => format!("CREDENTIALS_DIRECTORY={credentials:?}"),
+            false => String::new(),
+        };
+        serve_with(
+            &self.east,
+            "hsm",
+            &format!("../{name}/hsm.toml"),
+            &variables,
+        )
+    }
+
+    /// The directory in which systemd would hand this HSM its PIN.
+    fn credentials(&self, name: &str) -> PathBuf {
+        self.east.root.join(format!("credentials-{name}"))
     }
 
     fn socket_of(&self, name: &str) -> String {

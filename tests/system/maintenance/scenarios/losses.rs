@@ -176,8 +176,8 @@ impl LossScenario {
         ));
     }
 
-    /// Runs a `dta restore` to its end, with the holders and their own copies.
-    pub(super) fn restore(&mut self, command: &str) {
+    /// Runs a `dta restore` to its end, with the holders and their own copies. Returns its last screen.
+    pub(super) fn restore(&mut self, command: &str) -> String {
         let root = if command.contains("--root") {
             ""
         } else {
@@ -190,6 +190,10 @@ impl LossScenario {
 
         assert_output_contains(self.east.sh(&command).failed(WAITING), "not running yet");
         self.start_services();
-        assert_output_contains(self.run(&command), "is restored and unlocked");
+        let printed = self.run(&command);
+        let (_, last_screen) = printed
+            .split_once("is restored and unlocked")
+            .expect(&printed);
+        last_screen.to_owned()
     }
 }
