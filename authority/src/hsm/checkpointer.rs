@@ -101,17 +101,20 @@ impl Checkpointer {
     }
 
     /// Call after a restriction that leaves the state digest alone, such as a revocation, which a rolled-back disk
-    /// would undo.
+    /// would undo. The write to the token follows in the background, because its ownership check restarts the HSM's
+    /// library, which takes a smart card many seconds.
     pub(crate) fn after_restriction(&self) {
         lock(&self.schedule).soon = Some(self.log.tree_head().size);
-        self.try_sign_and_store();
+        self.try_sign();
     }
 
     /// Call after a change of the state digest, at an unlock, and as a lock ends. A failure refuses nothing, and shows
     /// in the status.
     pub(crate) fn store_now(&self) {
         self.schedule_store();
-        self.try_sign_and_store();
+        if self.try_sign() {
+            self.store_if_due();
+        }
     }
 
     /// Has [`Checkpointer::store_if_due`] write as soon as the log's present entries are signed, even after a recent failure.
@@ -177,18 +180,20 @@ impl Checkpointer {
         Ok(token.write_checkpoint(chain.authority_id())?)
     }
 
-    fn try_sign_and_store(&self) {
+    /// Returns whether a checkpoint now covers the log. If not, the status shows that, and an alert fires.
+    fn try_sign(&self) -> bool {
         if self.log.unsigned_for() >= OVERDUE_AFTER {
-            return;
+            return false;
         }
 
-        match self.sign_log_with(&self.short_timeout_token, RESTRICTION_TIMEOUT) {
-            Ok(()) => self.store_if_due(),
-            Err(error) => tracing::warn!(
-                error = error_chain(&error),
+        let signed = self.sign_log_with(&self.short_timeout_token, RESTRICTION_TIMEOUT);
+        if let Err(error) = &signed {
+            tracing::warn!(
+                error = error_chain(error),
                 "a restriction has taken effect, but no checkpoint covers it yet"
-            ),
+            );
         }
+        signed.is_ok()
     }
 
     fn sign_log_with(&self, token: &NodeHsm, timeout: Duration) -> Result<(), CheckpointError> {

@@ -5,12 +5,16 @@
 //! operator allows another attempt by changing the PIN file or by restarting the process. No PIN is offered while only
 //! one attempt is left.
 //!
+//! A network HSM answers with an error while it is busy, and one such answer must not stop the D-TA. So a PIN that the
+//! token has accepted from this process is offered a few more times after such an error, unless the token warns.
+//!
 //! A token with a PIN pad gets the PIN too, because an activated Luna accepts it. If that login fails, the error names
 //! the PIN pad.
 
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use cryptoki::context::Pkcs11;
 use cryptoki::error::{Error, RvError};
@@ -25,11 +29,29 @@ use crate::pin::{HsmPin, HsmPinDigest};
 use hsm_client::HsmError;
 use hsm_client::types::{HsmPinState, HsmTokenId, LastPinAttemptPolicy};
 
+/// The pauses before an accepted PIN is offered again to a busy token. Together they stay below the default of
+/// `max_unsigned_seconds`. The list ends, because the PIN may have been changed on a token that hides its count.
+const BUSY_PAUSES: [Duration; 3] = [
+    Duration::from_secs(1),
+    Duration::from_secs(6),
+    Duration::from_secs(36),
+];
+
+/// A PIN that is held back.
+struct RefusedPin {
+    digest: HsmPinDigest,
+    error: HsmError,
+    /// When it may be offered again. Without a time, only a person allows that.
+    until: Option<Instant>,
+}
+
 /// The results of the PINs that this process has offered to the token.
 #[derive(Default)]
 pub(super) struct PinLockoutGuard {
     accepted: Option<HsmPinDigest>,
-    refused: Option<(HsmPinDigest, HsmError)>,
+    refused: Option<RefusedPin>,
+    /// How many logins have met a busy token since the last one that succeeded.
+    busy_answers: usize,
     /// `--spend-last-try` applies only to the first PIN.
     has_offered: bool,
     /// The token has reported a wrong attempt. Until then, a clean count may only mean that it reports none.
@@ -60,7 +82,7 @@ impl PinLockoutGuard {
 
         if !self.has_offered && marker.is_some_and(Path::exists) {
             let error = HsmError::not_offered_again(id.clone(), "dta hsm ended inside C_Login");
-            self.refused = Some((pin.digest(), explained(error)));
+            self.hold_back(pin, explained(error), None);
             self.has_offered = true;
         }
         self.ensure_not_refused(pin)?;
@@ -95,6 +117,7 @@ impl PinLockoutGuard {
         let failure = match outcome {
             Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => {
                 self.accepted = Some(pin.digest());
+                self.busy_answers = 0;
                 return Ok(Pkcs11UserSession::new(module, (slot, id), session));
             }
             Err(failure) => failure,
@@ -104,6 +127,13 @@ impl PinLockoutGuard {
         let is_gone = matches!(failure, Error::Pkcs11(RvError::DeviceRemoved, _));
         let after = module.pin_state(slot).filter(|_| !is_gone);
         self.reports_attempts |= after.is_some_and(|tries| tries != HsmPinState::Normal);
+        if !has_pin_pad && let Some(pause) = self.pause_if_busy(pin, &failure, after) {
+            self.busy_answers += 1;
+            let error = to_error(&failure);
+            self.hold_back(pin, error.clone(), Some(Instant::now() + pause));
+            return Err(error.into());
+        }
+
         let error = match login_error(&failure, &id, after.unwrap_or(HsmPinState::Normal)) {
             Some(error) if error.is_pin_refusal() => explained(error),
             Some(error) => error,
@@ -119,8 +149,34 @@ impl PinLockoutGuard {
             None => return Err(failure.into()),
         };
 
-        self.refused = Some((pin.digest(), error.clone()));
+        // The token no longer vouches for this PIN, even if the PIN file is changed and changed back.
+        self.accepted.take_if(|accepted| *accepted == pin.digest());
+        self.hold_back(pin, error.clone(), None);
         Err(error.into())
+    }
+
+    /// How long to wait before `pin` is offered again, if `failure` is how a busy token answers a right PIN.
+    fn pause_if_busy(
+        &self,
+        pin: &HsmPin,
+        failure: &Error,
+        after: Option<HsmPinState>,
+    ) -> Option<Duration> {
+        let is_busy = matches!(
+            failure,
+            Error::Pkcs11(RvError::FunctionFailed | RvError::DeviceError, _)
+        );
+        let is_safe = self.accepted == Some(pin.digest()) && after == Some(HsmPinState::Normal);
+        let pause = BUSY_PAUSES.get(self.busy_answers).copied();
+        pause.filter(|_| is_busy && is_safe)
+    }
+
+    fn hold_back(&mut self, pin: &HsmPin, error: HsmError, until: Option<Instant>) {
+        self.refused = Some(RefusedPin {
+            digest: pin.digest(),
+            error,
+            until,
+        });
     }
 
     /// Whether this process refuses to offer a PIN again because that PIN has failed.
@@ -131,7 +187,12 @@ impl PinLockoutGuard {
     /// Repeats the earlier error if `pin` is the PIN that has failed.
     pub(super) fn ensure_not_refused(&self, pin: &HsmPin) -> Result<(), HsmError> {
         match &self.refused {
-            Some((refused, error)) if *refused == pin.digest() => Err(error.clone()),
+            Some(refused)
+                if refused.digest == pin.digest()
+                    && refused.until.is_none_or(|until| Instant::now() < until) =>
+            {
+                Err(refused.error.clone())
+            }
             _ => Ok(()),
         }
     }

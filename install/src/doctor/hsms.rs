@@ -6,7 +6,7 @@ use ceremony::cli::MISSING_GROUP_REMEDY;
 use hsm::{HsmChildProcess, HsmClient, HsmError};
 use operator_protocol::operator::{HsmCheckpointStatus, HsmHealth, StatusReport};
 
-use super::{DoctorTopic, FindingLevel, InstanceChecker, with_timeout};
+use super::{DoctorTopic, FindingLevel, InstanceChecker};
 use crate::hsms::HsmServiceConfig;
 
 const TOPIC: DoctorTopic = DoctorTopic::Hsm;
@@ -107,9 +107,10 @@ impl InstanceChecker<'_> {
 
 /// Has each running `dta hsm` read its token again, so that the authority's next status shows what the token holds now.
 pub(super) fn refresh_tokens(config: &authority::Config) {
-    for socket in std::iter::once(&config.hsm_socket).chain(&config.other_hsm_sockets) {
-        let socket = socket.clone();
-        // The status says what is wrong with an HSM that does not answer.
-        let _ = with_timeout(move || HsmClient::connect(&socket)?.refresh());
-    }
+    std::thread::scope(|scope| {
+        for socket in std::iter::once(&config.hsm_socket).chain(&config.other_hsm_sockets) {
+            // The client's own time limit applies, as for the authority. The status reports an HSM that misses it.
+            scope.spawn(move || HsmClient::connect(socket)?.refresh());
+        }
+    });
 }

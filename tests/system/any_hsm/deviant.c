@@ -152,6 +152,10 @@ static CK_RV login(CK_SESSION_HANDLE session, CK_USER_TYPE who, CK_BYTE *pin, CK
     remember("stumble", 0);
     if (stumble)
         return stumble;
+    if (recall("busy")) { /* a throttled CloudHSM */
+        remember("busy", recall("busy") - 1);
+        return CKR_FUNCTION_FAILED;
+    }
     if (recall("vanish")) {
         remember("vanish", 0);
         remember("locked", 1);
@@ -177,6 +181,8 @@ static CK_RV login(CK_SESSION_HANDLE session, CK_USER_TYPE who, CK_BYTE *pin, CK
         return CKR_USER_TYPE_INVALID;
     if (code == CKR_PIN_INCORRECT && has("vague"))
         return CKR_GENERAL_ERROR;
+    if (code == CKR_PIN_INCORRECT && has("seems-busy"))
+        return CKR_FUNCTION_FAILED;
     if (code == CKR_PIN_INCORRECT && has("vendor-code"))
         return CKR_VENDOR_DEFINED + 1;
     return code;

@@ -1,10 +1,14 @@
 //! A PIN that failed is offered again only by a person, or if the token shows that it spent no attempt.
 
 use hsm::HsmError;
+use serde_json::json;
 
 use super::rig::{CHECK, HOLDERS, HsmRig, INIT, NETHSM, OFFICER, assert_output};
+use crate::common::customer::{TestCustomer, new_identity};
+use crate::common::process::wait_for;
 
 pub(super) const GENERAL_ERROR: usize = 0x05;
+const DEVICE_ERROR: usize = 0x30;
 const SESSION_COUNT: usize = 0xb1;
 const PIN_WITHHELD: &str = "so the PIN is not offered again";
 
@@ -46,6 +50,7 @@ fn a_wrong_pin_is_offered_once_whatever_code_refuses_it() {
         "vague",
         "vague hides-tries",
         "vendor-code hides-tries",
+        "seems-busy hides-tries",
         NETHSM,
     ] {
         let mut rig = HsmRig::with_quirks(quirks);
@@ -173,4 +178,67 @@ fn a_token_that_goes_away_during_the_login_gets_only_a_pin_that_it_has_accepted(
     assert_eq!(rig.login_count(), logins);
     rig.write("hsm/locked", "");
     rig.client().token_info().unwrap();
+}
+
+#[test]
+fn an_accepted_pin_is_offered_again_to_a_token_that_was_busy() {
+    let mut rig = HsmRig::with_quirks("hides-tries");
+    rig.serve();
+    rig.client().token_info().unwrap();
+
+    rig.fail_next_login(DEVICE_ERROR);
+    assert!(rig.log_in_again().to_string().contains("CKR_DEVICE_ERROR"));
+    wait_for("the next login", || rig.client().token_info().is_ok());
+
+    let logins = rig.login_count();
+    rig.write("hsm/busy", "..");
+    assert!(rig.log_in_again().to_string().contains("FUNCTION_FAILED"));
+    wait_for("the next login", || rig.client().token_info().is_ok());
+    assert_eq!(rig.login_count(), logins + 3);
+}
+
+#[test]
+fn a_busy_answer_is_final_if_the_token_warns_or_never_stops_giving_it() {
+    let mut rig = HsmRig::with_quirks("");
+    rig.serve();
+    rig.client().token_info().unwrap();
+    rig.write("hsm/wrong", ".");
+    rig.write("hsm/busy", ".");
+    rig.log_in_again();
+    rig.assert_pin_withheld();
+
+    // This is also how a changed PIN looks on a token that hides its count.
+    let mut rig = HsmRig::with_quirks("hides-tries");
+    rig.serve();
+    rig.client().token_info().unwrap();
+    let logins = rig.login_count();
+    rig.write("hsm/busy", &".".repeat(9));
+    rig.log_in_again();
+    for offers in 2..=4 {
+        wait_for("the next offer", || {
+            rig.client().token_info().unwrap_err();
+            rig.login_count() == logins + offers
+        });
+    }
+    rig.assert_pin_withheld();
+}
+
+#[test]
+fn a_revocation_is_answered_before_the_library_has_restarted() {
+    let rig = HsmRig::unlocked("");
+    let dta = &rig.dta;
+    let customer = TestCustomer::register(&[dta], "shop");
+    let label = format!("dta-log-{}", &dta.authority_id()[..16]);
+    let before = rig.client().get_data(&label).unwrap();
+
+    rig.write("hsm/hang", ".");
+    let body = json!({ "identity": new_identity() });
+    let reply = customer.send(dta, &customer.draft(dta, "/v1/revocations", &body));
+    assert_eq!(reply.status, 200);
+    rig.write("hsm/hang", "");
+
+    wait_for("the stored checkpoint", || {
+        rig.client().get_data(&label).unwrap() != before
+    });
+    assert!(!dta.authority_log().contains("could not store"));
 }

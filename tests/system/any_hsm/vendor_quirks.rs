@@ -13,6 +13,17 @@ use crate::common::faulty_hsm::object_count;
 use crate::common::process::CommandOutput;
 
 #[test]
+fn the_unit_allows_the_sockets_that_network_and_usb_hsms_need() {
+    let unit = std::fs::read_to_string(project_path("systemd/dta-hsm@.service")).unwrap();
+    let mut lines = unit.lines();
+    let allowed = lines.find_map(|line| line.strip_prefix("RestrictAddressFamilies="));
+    let allowed = Vec::from_iter(allowed.unwrap().split(' '));
+    for family in ["AF_UNIX", "AF_INET", "AF_INET6", "AF_NETLINK"] {
+        assert!(allowed.contains(&family), "{family}");
+    }
+}
+
+#[test]
 fn a_refused_data_object_leaves_no_mutex_locked() {
     for (quirks, locks) in [("", 0), ("needs-locks", 1)] {
         let rig = HsmRig::with_quirks(&format!("{YUBIHSM} {quirks}"));
