@@ -529,6 +529,14 @@ impl LocalMemberState<'_> {
                 self.key_to_deal(order, dealer)?;
                 order.check_parties_consent(self.previous_order(order))
             }
+            // A newcomer has no party yet whose holders could be asked.
+            None if self
+                .keys
+                .iter()
+                .all(|served| served.threshold_share.is_none()) =>
+            {
+                Ok(())
+            }
             None => {
                 let earlier = self.keys.iter().filter_map(|served| served.order);
                 order.check_own_party_consents(own, earlier)

@@ -49,8 +49,10 @@ impl SplitOrder {
         };
 
         for member in &self.members {
-            // A party of one new machine has no other machine to ask. The dealers' holders see that on their screens.
+            // A party of one machine, or of new machines only, has none to ask. The dealers' holders see that on their
+            // screens.
             if !self.is_one_of_several(member.authority)
+                || self.is_new_party(member.number, before)
                 || before.is_some_and(|before| self.was_one_party(member.number, before))
             {
                 continue;
@@ -78,7 +80,7 @@ impl SplitOrder {
         Ok(())
     }
 
-    /// The check that a member which does not deal makes of its own party. It protects the party from dealers of an
+    /// The check that a member which has a threshold share and does not deal makes of its own party. It protects the party from dealers of an
     /// earlier release. The member may have been restored from a backup, so its `earlier` orders may lack a machine
     /// that the party has gained since. Any dealer of the party therefore counts.
     pub(crate) fn check_own_party_consents<'a>(
@@ -103,6 +105,17 @@ impl SplitOrder {
         Err(must_deal(unchanged.unwrap_or(own)))
     }
 
+    /// Whether no machine of this party has had a part of the key. Without `before`, only a first split shows that.
+    fn is_new_party(&self, number: u8, before: Option<&SplitOrder>) -> bool {
+        let has_no_old_machine = match before {
+            Some(before) => self
+                .machines(number)
+                .all(|machine| before.member(machine.authority).is_none()),
+            None => self.dealers.iter().all(|dealer| dealer.number.is_none()),
+        };
+        has_no_old_machine && !self.party_deals(number)
+    }
+
     /// Whether all machines of this party were in one party of `before`, with their present node keys.
     fn was_one_party(&self, number: u8, before: &SplitOrder) -> bool {
         (1..=before.parties()).any(|old| {
@@ -118,6 +131,6 @@ fn must_deal(machine: &SplitMember) -> SplitRefusal {
         "party-consent",
         machine.authority,
         "it must be a dealer, because its party has a machine or a node key that may be new, and the party's own holders \
-         are not asked otherwise. A new party joins with one machine",
+         are not asked otherwise",
     )
 }

@@ -372,19 +372,16 @@ fn a_second_machine_gets_no_threshold_share_without_the_holders_of_its_party() {
         "the check `party-consent` failed for D-TA west",
     );
 
+    // A new party has no holders yet whom its second machine could bypass.
     let other = solo("other");
-    let new_party = format!(
+    customer.propose_split(&format!(
         "--add {section:?} --second private={}",
         customer.section(&other)
-    );
-    assert_contains(
-        flat(customer.try_split(&new_party).failed(4)),
-        "try: add private alone in this split",
-    );
+    ));
 
     // If west's operator claims that its machine is lost, the other parties' holders see that west's are not asked.
     let replaced = [&east, &north, &private];
-    let words = customer.propose_split(&format!("--remove west --add {section:?}"));
+    let words = customer.propose_split(&format!("--remove west --add {section:?} --restart"));
     let order = customer.journal()["order"].clone();
     customer.join(&east, &replaced, &words, &[]).ok();
     let shown = east.sh("dta customer join acme --request --out request.txt

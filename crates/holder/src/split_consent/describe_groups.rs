@@ -71,13 +71,16 @@ pub fn describe(
             };
             lines.push(ReviewLine::entry("     ", mark));
 
-            // This machine may stand in for a party of the old group on its operator's word alone.
+            // This machine may stand in for a party, or beside a new party's real machine, on its operator's word alone.
+            let may_stand_in = old_number.is_some()
+                || !old.is_complete
+                || order.is_one_of_several(member.authority);
             if has_new_key {
                 notes.push(ReviewLine::note(format!(
                     "{name} has a new node key, so it MAY BE ANOTHER MACHINE. Have one of that party's holders, and \
                      not its operator, confirm that its HSMs have changed."
                 )));
-            } else if !order.party_deals(number) && (old_number.is_some() || !old.is_complete) {
+            } else if !order.party_deals(number) && may_stand_in {
                 notes.push(ReviewLine::note(format!(
                     "{name} gets a threshold share, but NO HOLDER OF ITS PARTY IS ASKED. Have one of that party's \
                      holders, and not its operator, confirm that it is their machine."
@@ -257,6 +260,7 @@ mod tests {
         rekeyed.members[2].node_keys = vec![MemberNodeKey(key.verifying_key().clone())];
         let replaced = order(&[(1, 1), (2, 2), (9, 3)], &[1, 2]);
         let second = order(&[(1, 1), (2, 2), (3, 3), (9, 3)], &[1, 2]);
+        let new_with_two = order(&[THREE, &[(8, 4), (9, 4)]].concat(), &[1, 2]);
 
         let leaves = "Party 3 of the old group leaves, and NO HOLDER OF THAT PARTY IS ASKED";
         let gets = |name| format!("{name} gets a threshold share, but NO HOLDER OF ITS PARTY");
@@ -271,6 +275,7 @@ mod tests {
             ),
             (&rekeyed, Some(&before), "A NEW NODE KEY"),
             (&second, Some(&before), &gets("m4")),
+            (&new_with_two, Some(&before), &gets("m5")),
         ] {
             let shown = screen(order, before);
             assert!(shown.contains(expected), "{expected}: {shown}");

@@ -120,10 +120,15 @@ fn a_new_node_key_counts_as_a_new_machine() {
 }
 
 #[test]
-fn a_new_party_joins_with_one_machine() {
+fn a_new_party_may_join_with_two_machines() {
     let mut fixture = SplitFixture::new();
-    let order = fixture.order(2, WITH_WEST2, &[EAST, NORTH]);
-    assert_refused_by(&mut fixture, &order, &[EAST, NORTH, WEST]);
+    complete(&mut fixture, WITH_WEST2, &[EAST, NORTH]);
+    assert!(fixture.can_serve(&[EAST, WEST2]));
+
+    let replaced = [(EAST, 1), (NORTH, 2), (WEST2, 3), (PRIVATE, 3)];
+    let mut fixture = group_of_three();
+    complete(&mut fixture, &replaced, &[EAST, NORTH]);
+    assert!(fixture.can_serve(&[EAST, PRIVATE]));
 }
 
 #[test]

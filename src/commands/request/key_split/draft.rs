@@ -420,12 +420,9 @@ impl SplitDraft {
                 self.old.dtas.iter().all(|dta| {
                     change.remove.contains(&dta.name) || self.number_of(&dta.name) != party
                 });
+            // A new party cannot deal. The dealers' holders see that nobody has confirmed its machines.
             if is_new_party {
-                return Err(refused(format!(
-                    "the check `party-consent` failed for D-TA {name}: its holders must approve a second machine, \
-                     but only a member of the current group can ask its holders"
-                ))
-                .remedy_is(format!("add {name} alone in this split, and use --second in the next one")));
+                continue;
             }
             if dealers.iter().all(|(_, number)| *number != party) {
                 return Err(refused(format!(
