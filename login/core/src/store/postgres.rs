@@ -255,10 +255,24 @@ impl LoginStore<'_> {
     }
 
     fn upgrade_postgres(&self) -> Result<()> {
+        // This comes first, because an upgrade updates `meta`.
+        self.add_replica_identities()?;
+
         if self.query_value::<i64>("SELECT version FROM meta", &[])? >= VERSION {
             return Ok(());
         }
         self.exclusively(|| Ok(self.sql.run_script(include_str!("schema_postgres_4.sql"))?))
+    }
+
+    /// Only the tables' owner may alter them. A verifier with another role must still start, so it leaves them alone.
+    fn add_replica_identities(&self) -> Result<()> {
+        let sql = "SELECT pg_catalog.count(*) FROM pg_catalog.pg_class
+                   WHERE relname IN ('meta', 'row_key') AND relkind = 'r' AND relreplident = 'd'
+                   AND pg_catalog.pg_table_is_visible(oid) AND pg_catalog.pg_has_role(relowner, 'USAGE')";
+        if self.query_value::<i64>(sql, &[])? == 0 {
+            return Ok(());
+        }
+        self.exclusively(|| Ok(self.sql.run_script(include_str!("replica_identity.sql"))?))
     }
 
     pub(crate) fn durability(&self) -> Result<PostgresDurability> {

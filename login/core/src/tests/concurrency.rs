@@ -240,6 +240,60 @@ fn postgres_of_version_3_is_upgraded_and_stays_open_to_its_verifiers() {
     assert!(fixture.login().cluster_members().unwrap()[0].is_older_release());
 }
 
+const WITHOUT_REPLICA_IDENTITY: &str = "pg_class WHERE relkind = 'r' AND relnamespace = current_schema()::regnamespace
+    AND relreplident != 'f' AND pg_class.oid NOT IN (SELECT indrelid FROM pg_index WHERE indisprimary)";
+
+const AS_BEFORE_REPLICA_IDENTITIES: &str =
+    "ALTER TABLE meta REPLICA IDENTITY DEFAULT; ALTER TABLE row_key REPLICA IDENTITY DEFAULT";
+
+#[test]
+fn every_table_in_postgres_has_a_replica_identity_so_a_publication_stops_nothing() {
+    let mut fixture = LoginFixture::on_postgres();
+    assert_eq!(fixture.count_rows(WITHOUT_REPLICA_IDENTITY), 0);
+
+    fixture.execute_sql(AS_BEFORE_REPLICA_IDENTITIES);
+    assert_eq!(fixture.count_rows(WITHOUT_REPLICA_IDENTITY), 2);
+    let name = &fixture.postgres.as_ref().unwrap().name;
+    sql::harness::TestPostgresCluster::shared().sql(name, "CREATE PUBLICATION move FOR ALL TABLES");
+    let refused = fixture.sql("UPDATE meta SET needs = needs", &[]);
+    assert!(
+        refused
+            .unwrap_err()
+            .to_string()
+            .contains("replica identity")
+    );
+
+    assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::Unchanged);
+    assert_eq!(fixture.count_rows(WITHOUT_REPLICA_IDENTITY), 0);
+    fixture.sign_in(&fixture.enrol(&fixture.invite("alice")));
+
+    // Verifiers of earlier releases keep running.
+    let unchanged = "meta WHERE version = 4 AND needs = 3";
+    assert_eq!(fixture.count_rows(unchanged), 1);
+}
+
+#[test]
+fn a_dump_of_postgres_only_postpones_the_replica_identities() {
+    let fixture = LoginFixture::on_postgres();
+    fixture.execute_sql(AS_BEFORE_REPLICA_IDENTITIES);
+    let check = || fixture.database().check(&fixture.settings).unwrap();
+
+    let name = &fixture.postgres.as_ref().unwrap().name;
+    let server = sql::harness::TestPostgresCluster::shared().server(name);
+    let database = sql::SqlDatabase::Postgres(sql::PostgresDatabase::new(server));
+    let dump = database.session().unwrap();
+    dump.run_script(
+        "BEGIN; SET LOCAL idle_in_transaction_session_timeout = 0; LOCK meta IN ACCESS SHARE MODE",
+    )
+    .unwrap();
+    check();
+    assert_eq!(fixture.count_rows(WITHOUT_REPLICA_IDENTITY), 2);
+
+    dump.run_script("COMMIT").unwrap();
+    check();
+    assert_eq!(fixture.count_rows(WITHOUT_REPLICA_IDENTITY), 0);
+}
+
 #[test]
 fn a_list_from_before_a_block_does_not_lift_it() {
     let fixture = LoginFixture::on_postgres();
