@@ -1,11 +1,13 @@
 //! Connects to an authority on another host by TCP and TLS 1.3. Both sides present a certificate from the link's own
 //! CA.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::{Error, ExitKind};
+use dial::HostAddresses;
 use rustls_pki_types::ServerName;
 use server_support::certificates::ReloadingTlsConfig;
 use server_support::config::HostPort;
@@ -61,7 +63,21 @@ impl RemoteAuthority {
 
     async fn try_connect(&self) -> Result<BufReader<TlsStream<TcpStream>>, RemoteAuthorityError> {
         let HostPort { host, port } = &self.address;
-        let stream = TcpStream::connect((host.as_str(), *port)).await;
+        let addresses = HostAddresses::resolve((host.as_str(), *port)).await;
+        addresses
+            .map_err(RemoteAuthorityError::Connect)?
+            .first_to_answer(
+                |address| self.connect_to(address),
+                |error| !matches!(error, RemoteAuthorityError::Connect(_)),
+            )
+            .await
+    }
+
+    async fn connect_to(
+        &self,
+        address: SocketAddr,
+    ) -> Result<BufReader<TlsStream<TcpStream>>, RemoteAuthorityError> {
+        let stream = TcpStream::connect(address).await;
         let stream = stream.map_err(RemoteAuthorityError::Connect)?;
         #[expect(
             clippy::let_underscore_must_use,

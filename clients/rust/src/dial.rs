@@ -3,13 +3,11 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use base::error::error_chain;
 use bytes::Bytes;
-use futures_util::StreamExt;
+use dial::HostAddresses;
 use futures_util::future::BoxFuture;
-use futures_util::stream::FuturesUnordered;
 use http::header::{HOST, PROXY_AUTHORIZATION, USER_AGENT};
 use http_body_util::Empty;
 use hyper::client::conn::http1;
@@ -17,7 +15,7 @@ use hyper_util::client::proxy::matcher::Intercept;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -28,9 +26,6 @@ use crate::tls::TlsRoots;
 
 /// The `User-Agent` of every request. Common firewall rules refuse a request without one.
 pub(crate) const USER_AGENT_VALUE: &str = "dta-client";
-
-/// How long to wait for one address before also trying the next.
-const HEAD_START: Duration = Duration::from_secs(2);
 
 /// Opens a TLS stream for the program's own HTTP/1.1 calls to a login service. `ca` is PEM. Without it, the public CAs
 /// and the system's are trusted.
@@ -85,33 +80,13 @@ pub(crate) fn dial<'a>(
                 .map_err(DtaError::Tls)
         };
 
-        let attempts = lookup_host(first_hop)
+        let addresses = HostAddresses::resolve(first_hop)
             .await
-            .map_err(unreachable)?
-            .map(connect);
-        first_to_answer(attempts.collect(), HEAD_START).await
+            .map_err(unreachable)?;
+        addresses
+            .first_to_answer(connect, |error| matches!(error, DtaError::Tls(_)))
+            .await
     })
-}
-
-/// Starts the attempts one after another. A slow attempt keeps running, because it may be the only one that works.
-async fn first_to_answer<T>(
-    attempts: Vec<impl Future<Output = Result<T, DtaError>>>,
-    head_start: Duration,
-) -> Result<T, DtaError> {
-    let mut waiting = attempts.into_iter();
-    let mut running = FuturesUnordered::new();
-    let mut failure = DtaError::Connect(io::Error::other("the host name resolves to no address"));
-
-    loop {
-        running.extend(waiting.next());
-        match tokio::time::timeout(head_start, running.next()).await {
-            Ok(Some(Ok(connected))) => return Ok(connected),
-            // A certificate error is more useful than a closed port at another address.
-            Ok(Some(Err(error))) if !matches!(failure, DtaError::Tls(_)) => failure = error,
-            Ok(None) => return Err(failure),
-            Ok(Some(Err(_))) | Err(_) => {}
-        }
-    }
 }
 
 /// The outbound proxy for this endpoint, if any. A proxy that cannot be used is an error, so that no call bypasses it
@@ -171,26 +146,4 @@ async fn tunnel(tcp: TcpStream, proxy: &Intercept, endpoint: &Endpoint) -> io::R
         .expect("the upgraded stream is the one passed to the handshake")
         .io
         .into_inner())
-}
-
-#[cfg(test)]
-mod tests {
-    use futures_util::FutureExt;
-    use futures_util::future::{err, ok, pending};
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_silent_and_a_closed_address_keep_nobody_from_the_third() {
-        let closed = || err(DtaError::Connect(io::ErrorKind::ConnectionRefused.into())).boxed();
-        let found = first_to_answer(
-            vec![pending().boxed(), closed(), ok(3).boxed()],
-            Duration::ZERO,
-        )
-        .await;
-        assert_eq!(found.ok(), Some(3));
-        let foreign = err(DtaError::Tls(io::ErrorKind::InvalidData.into())).boxed();
-        let failed = first_to_answer(vec![foreign, closed()], Duration::ZERO).await;
-        assert!(matches!(failed, Err(DtaError::Tls(_))));
-    }
 }

@@ -17,7 +17,6 @@ use rustls::server::NoServerSessionStorage;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
 use server_support::http::exchange;
-use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use url::{Position, Url};
 use wire::keys::SigningKey;
@@ -192,12 +191,7 @@ async fn download(url: &Url, ca: Option<&str>) -> Result<String, CredentialsErro
                 url.host_str().unwrap_or_default(),
                 url.port().unwrap_or(80)
             );
-            exchange(
-                TcpStream::connect(address).await?,
-                request,
-                MAX_PASS_FILE_LEN,
-            )
-            .await?
+            exchange(dial::connect(address).await?, request, MAX_PASS_FILE_LEN).await?
         }
     };
 

@@ -246,7 +246,7 @@ impl Tunnel {
 
     async fn connect(&self) -> Result<TcpStream, RelayError> {
         let to = &self.config.to;
-        let stream = with_timeout(TcpStream::connect((to.host.as_str(), to.port))).await;
+        let stream = with_timeout(dial::connect((to.host.as_str(), to.port))).await;
         stream
             .inspect(set_socket_options)
             .map_err(RelayError::Unreachable)

@@ -15,7 +15,6 @@ use login::settings::is_secure_url;
 use server_support::certificates::{certificates_to_pem, read_certificates};
 use server_support::http::exchange;
 use server_support::tls::PemFileSetting;
-use tokio::net::TcpStream;
 use url::{Position, Url};
 
 use crate::plain_http_networks;
@@ -136,7 +135,7 @@ impl HttpUserAgent {
                 }
                 _ => {
                     exchange(
-                        TcpStream::connect(&*private_addresses(url).await?).await?,
+                        dial::connect(&*private_addresses(url).await?).await?,
                         request,
                         MAX_REPLY_LEN,
                     )

@@ -6,6 +6,8 @@ use std::process::Command;
 
 use serde_json::Value;
 
+use super::audit_scope::{is_product, sources};
+
 /// Each of our crates, with what it depends on outside its tests.
 struct Workspace(BTreeMap<String, BTreeSet<String>>);
 
@@ -97,4 +99,25 @@ fn each_crate_uses_exactly_the_crates_in_its_row_of_the_architecture() {
         ours.retain(|other| workspace.0.contains_key(other));
         assert_eq!(ours, allowed, "what {name} uses");
     }
+}
+
+#[test]
+fn servers_and_clients_reach_a_host_name_only_through_the_crate_dial() {
+    // These files connect to one address, which `dial` has given them.
+    let expected = ["clients/rust/src/dial.rs", "proxy/src/remote_authority.rs"];
+
+    let mut found = Vec::new();
+    for (path, text) in sources() {
+        let is_in_scope = ["authority/", "clients/", "login/", "proxy/"]
+            .iter()
+            .any(|folder| path.starts_with(folder));
+        if is_in_scope && is_product(&path) && text.contains("TcpStream::connect(") {
+            assert!(
+                text.contains(".first_to_answer("),
+                "{path}: use `dial::connect`"
+            );
+            found.push(path);
+        }
+    }
+    assert_eq!(found, expected);
 }

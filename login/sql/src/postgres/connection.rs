@@ -6,23 +6,27 @@
 //! the session waits, and the pool must probe an idle connection with [`PostgresConnection::is_closed`].
 
 use std::cell::RefCell;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use base::sync::lock;
+use dial::HostAddresses;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::{JoinHandle, yield_now};
 use tokio::time::timeout;
+use tokio_postgres::config::Host;
 use tokio_postgres::error::Severity;
 use tokio_postgres::types::Type;
 use tokio_postgres::{AsyncMessage, Client, Config, Error};
 
 use super::address::APPLICATION_NAME;
 use super::statement::PreparedStatementCache;
+use super::tls::PostgresCertificateError;
 use super::{PostgresConnectOptions, RUNTIME};
 use crate::{SqlValue, block_in_place};
 
-/// How long connecting to one host may take. The driver's own limit covers only TCP, and a frozen server still accepts
+/// How long connecting to one address may take. The driver's own limit covers only TCP, and a frozen server still accepts
 /// TCP connections.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -79,6 +83,10 @@ pub(super) struct ConnectionDriver {
     pub(super) is_lost: bool,
 }
 
+/// A client that is ready for statements, the task that drives its socket, and its route.
+type OpenClient = (Client, JoinHandle<()>, ConnectionRoute);
+
+#[derive(Debug)]
 pub(super) enum HostConnectError {
     Refused(Error),
     TimedOut,
@@ -94,36 +102,24 @@ impl PostgresConnection {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(HostConnectError::System)?;
         let warning = Arc::default();
-        let noted = Arc::clone(&warning);
 
-        let opening = async {
-            let (client, mut stream) = host.connect(server.tls.clone()).await?;
-            let task = tokio::spawn(async move {
-                while let Some(Ok(message)) =
-                    std::future::poll_fn(|cx| stream.poll_message(cx)).await
-                {
-                    if let AsyncMessage::Notice(notice) = message
-                        && notice.parsed_severity() == Some(Severity::Warning)
-                    {
-                        *lock(&noted) = Some(notice.message().to_owned());
-                    }
+        let opened = runtime.block_on(async {
+            match (host.get_hosts(), host.get_ports()) {
+                ([Host::Tcp(name)], [port]) => {
+                    let found = timeout(
+                        CONNECT_TIMEOUT,
+                        HostAddresses::resolve((name.as_str(), *port)),
+                    );
+                    let found = found.await.map_err(|_| HostConnectError::TimedOut)?;
+                    let addresses = found.map_err(HostConnectError::System)?;
+                    connect_to_any(server, host, addresses, &warning).await
                 }
-            });
-
-            let route = ConnectionRoute::detect(&client).await?;
-            if route == ConnectionRoute::Direct {
-                let all = format!(
-                    "SET SESSION CHARACTERISTICS AS TRANSACTION {ISOLATION}; {}",
-                    settings("SET")
-                );
-                client.batch_execute(&all).await?;
+                _ => connect(server, host.clone(), &warning).await,
             }
-            Ok((client, task, route))
-        };
+        });
 
-        let opened = runtime.block_on(async { timeout(CONNECT_TIMEOUT, opening).await });
         match opened {
-            Ok(Ok((client, task, route))) => Ok(Self {
+            Ok((client, task, route)) => Ok(Self {
                 client,
                 route,
                 prepared: PreparedStatementCache::default(),
@@ -134,11 +130,10 @@ impl PostgresConnection {
                     is_lost: false,
                 },
             }),
-            Ok(Err(error)) => Err(HostConnectError::Refused(error)),
-            Err(_) => {
+            Err(error) => {
                 // The search for the host's address may still hang.
                 runtime.shutdown_background();
-                Err(HostConnectError::TimedOut)
+                Err(error)
             }
         }
     }
@@ -165,6 +160,66 @@ impl PostgresConnection {
             ConnectionRoute::Direct => "BEGIN".to_owned(),
             _ => format!("BEGIN {ISOLATION}; {}", settings("SET LOCAL")),
         }
+    }
+}
+
+/// Connects to whichever of these addresses of `host` answers as a primary.
+async fn connect_to_any(
+    server: &PostgresConnectOptions,
+    host: &Config,
+    addresses: HostAddresses,
+    warning: &Arc<Mutex<Option<String>>>,
+) -> Result<OpenClient, HostConnectError> {
+    let attempt = |address: SocketAddr| {
+        // The certificate must still match the host's name.
+        let mut host = host.clone();
+        host.hostaddr(address.ip());
+        connect(server, host, warning)
+    };
+    addresses
+        .first_to_answer(attempt, HostConnectError::is_from_server)
+        .await
+}
+
+async fn connect(
+    server: &PostgresConnectOptions,
+    host: Config,
+    warning: &Arc<Mutex<Option<String>>>,
+) -> Result<OpenClient, HostConnectError> {
+    let noted = Arc::clone(warning);
+    let opening = async {
+        let (client, mut stream) = host.connect(server.tls.clone()).await?;
+        let task = tokio::spawn(async move {
+            while let Some(Ok(message)) = std::future::poll_fn(|cx| stream.poll_message(cx)).await {
+                if let AsyncMessage::Notice(notice) = message
+                    && notice.parsed_severity() == Some(Severity::Warning)
+                {
+                    *lock(&noted) = Some(notice.message().to_owned());
+                }
+            }
+        });
+
+        let route = ConnectionRoute::detect(&client).await?;
+        if route == ConnectionRoute::Direct {
+            let all = format!(
+                "SET SESSION CHARACTERISTICS AS TRANSACTION {ISOLATION}; {}",
+                settings("SET")
+            );
+            client.batch_execute(&all).await?;
+        }
+        Ok((client, task, route))
+    };
+
+    match timeout(CONNECT_TIMEOUT, opening).await {
+        Ok(opened) => opened.map_err(HostConnectError::Refused),
+        Err(_) => Err(HostConnectError::TimedOut),
+    }
+}
+
+impl HostConnectError {
+    fn is_from_server(&self) -> bool {
+        matches!(self, Self::Refused(error)
+            if error.as_db_error().is_some() || PostgresCertificateError::find_in(error).is_some())
     }
 }
 
@@ -220,5 +275,54 @@ impl Drop for ConnectionDriver {
         RUNTIME.spawn_blocking(move || {
             drop(runtime.block_on(async { timeout(CONNECT_TIMEOUT, task).await }));
         });
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+    use crate::harness::TestPostgresCluster;
+
+    #[test]
+    fn a_silent_address_of_the_databases_name_does_not_hide_the_next() {
+        // The kernel accepts connections here, and nobody answers them.
+        let silent = TcpListener::bind("127.0.0.2:0").unwrap();
+        let dead = silent.local_addr().unwrap();
+        let port = dead.port();
+
+        let own = rcgen::generate_simple_self_signed(["db.example".to_owned()]).unwrap();
+        let certificate = own.cert.pem();
+        let mut cluster = TestPostgresCluster::create(port);
+        cluster.write_private_file("data/server.crt", &certificate);
+        cluster.write_private_file("data/server.key", &own.signing_key.serialize_pem());
+        cluster.configure("listen_addresses = '127.0.0.1'\nssl = on");
+        cluster.start(&[]);
+        cluster.sql("postgres", "ALTER ROLE dta PASSWORD 'secret'");
+
+        let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+        let open = |name: &str| {
+            let url = format!("postgres://dta@{name}:{port}/postgres")
+                .parse()
+                .unwrap();
+            let server =
+                PostgresConnectOptions::new(&url, Some("secret"), Some(&certificate), 1).unwrap();
+            runtime.block_on(async {
+                let both = [dead, SocketAddr::from(([127, 0, 0, 1], port))];
+                let addresses = HostAddresses::resolve(&both[..]).await.unwrap();
+                connect_to_any(&server, &server.hosts[0].1, addresses, &Arc::default()).await
+            })
+        };
+        assert_eq!(open("db.example").unwrap().2, ConnectionRoute::Direct);
+
+        let HostConnectError::Refused(error) = open("other.example").unwrap_err() else {
+            panic!("the silent address has hidden the refusal");
+        };
+        assert!(
+            PostgresCertificateError::find_in(&error).is_some(),
+            "{error:?}"
+        );
     }
 }
