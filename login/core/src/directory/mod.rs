@@ -11,4 +11,5 @@ pub mod provenance;
 pub(crate) mod revocations;
 pub mod roster;
 mod sessions;
+mod user_events;
 pub mod users;

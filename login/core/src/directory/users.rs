@@ -274,8 +274,7 @@ impl LoginContext<'_> {
             users.push(person.applied_to(user));
         }
 
-        let ids = Vec::from_iter(users.iter().map(|user| user.id));
-        self.record_event_for_all(LoginEventKind::UserAdded, &ids, None)?;
+        self.record_added_users(&users)?;
         self.store.save_users(&users)
     }
 
@@ -338,7 +337,7 @@ impl LoginContext<'_> {
         }
 
         match before {
-            None => self.record_event(LoginEventKind::UserAdded, user.id, None, None)?,
+            None => self.record_added_users(std::slice::from_ref(&user))?,
             Some(old) if *old == user => return Ok(user),
             Some(old) => {
                 self.apply_user_change(old, &user)?;
@@ -346,11 +345,7 @@ impl LoginContext<'_> {
                 if old.email != user.email {
                     self.store.forget_invited(user.id)?;
                 }
-                self.record_event_with_detail(
-                    LoginEventKind::UserChanged,
-                    user.id,
-                    &old.changes_to(&user).join(", "),
-                )?;
+                self.record_changed_user(old, &user)?;
             }
         }
 

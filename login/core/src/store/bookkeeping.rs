@@ -3,7 +3,7 @@
 use base::Hash;
 
 use super::columns::{SqlParams, ToColumn, column, to_columns};
-use super::{KEYS_PER_STATEMENT, LoginStore, placeholders, row_placeholders};
+use super::{GroupChanges, KEYS_PER_STATEMENT, LoginStore, placeholders, row_placeholders};
 use crate::email::format_time;
 use crate::events::{EventFilter, LoginEventKind};
 use crate::ids::{DeviceId, OutboxEmailId, PageEpoch, UserId};
@@ -18,6 +18,8 @@ pub(crate) struct NewLoginEvent<'a> {
     pub(crate) device: Option<DeviceId>,
     pub(crate) client: Option<&'a str>,
     pub(crate) detail: Option<&'a str>,
+    /// Only the log has these as lists. The database has them in `detail`.
+    pub(crate) groups: Option<&'a GroupChanges<&'a str>>,
 }
 
 impl<'a> NewLoginEvent<'a> {
@@ -28,6 +30,7 @@ impl<'a> NewLoginEvent<'a> {
             device: None,
             client: None,
             detail: None,
+            groups: None,
         }
     }
 
@@ -73,7 +76,7 @@ impl AggregatedEvent {
 }
 
 impl LoginStore<'_> {
-    /// Inserts a few events in one statement.
+    /// Inserts the events, with few statements.
     pub(crate) fn insert_events(
         &self,
         events: &[NewLoginEvent<'_>],
@@ -96,12 +99,14 @@ impl LoginStore<'_> {
             to_columns(&[&at, &kind, &user, device, client, &address, detail])
         };
 
-        let sql = format!(
-            "INSERT INTO event (at, what, user, device, client, address, detail) VALUES {}",
-            row_placeholders(7, events.len())
-        );
         self.atomically(|| {
-            self.write(&sql, events.iter().flat_map(row).collect())?;
+            for batch in events.chunks(KEYS_PER_STATEMENT) {
+                let sql = format!(
+                    "INSERT INTO event (at, what, user, device, client, address, detail) VALUES {}",
+                    row_placeholders(7, batch.len())
+                );
+                self.write(&sql, batch.iter().flat_map(row).collect())?;
+            }
             for event in events {
                 self.log_after_commit(event, at, address);
             }

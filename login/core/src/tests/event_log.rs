@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::fixture::{LoginFixture, assert_refusal};
 use super::flow_helpers::full_instance;
 use crate::events::LoginEventKind;
+use crate::users::UserUpdate;
 use crate::{LoginRefusal, MINUTE, Result};
 
 thread_local! {
@@ -15,6 +16,7 @@ thread_local! {
 
 fn collect_line(line: &str) {
     assert!(!line.contains(['\n', '\r', '\u{1b}']), "{line:?}");
+    assert!(line.len() < 4_000, "{line}");
     LINES.with_borrow_mut(|lines| lines.push(serde_json::from_str(line).unwrap()));
 }
 
@@ -144,4 +146,142 @@ fn text_from_a_user_adds_no_line_and_no_member() {
     assert_eq!(lines.len(), 1);
     assert_eq!(lines[0]["what"], "user-changed");
     assert!(lines[0]["detail"].as_str().unwrap().starts_with(text));
+}
+
+fn in_groups(name: &str, groups: &[String]) -> UserUpdate {
+    UserUpdate {
+        groups: Some(groups.to_vec()),
+        ..UserUpdate::named(name)
+    }
+}
+
+/// Names as Active Directory has them, in order, with characters that JSON escapes.
+fn directory_groups(count: usize) -> Vec<String> {
+    let name = |number| format!(r#"CN=App {number:04}\, "Readers",OU=Groups,DC=example,DC=com"#);
+    (0..count).map(name).collect()
+}
+
+/// The groups in this member of all lines. Each must also be in its line's detail, which the database keeps.
+fn logged_groups(lines: &[Value], member: &str) -> Vec<String> {
+    let mut groups = Vec::new();
+    for line in lines {
+        for group in line[member].as_array().into_iter().flatten() {
+            let group = group.as_str().unwrap();
+            assert!(line["detail"].as_str().unwrap().contains(group), "{line}");
+            groups.push(group.to_owned());
+        }
+    }
+    groups
+}
+
+#[test]
+fn a_short_change_of_groups_keeps_both_lists_and_names_the_difference() {
+    let fixture = logging_instance();
+    let login = fixture.login();
+    login
+        .save_user(&in_groups("eve", &["staff".to_owned()]))
+        .unwrap();
+    LINES.take();
+
+    login
+        .save_user(&in_groups("eve", &["admins".to_owned()]))
+        .unwrap();
+    let lines = LINES.take();
+    assert_eq!(lines.len(), 1);
+    assert_eq!(lines[0]["detail"], r#"groups "staff" to "admins""#);
+    assert_eq!(lines[0]["groups_added"], json!(["admins"]));
+    assert_eq!(lines[0]["groups_removed"], json!(["staff"]));
+}
+
+#[test]
+fn a_promotion_among_many_groups_is_one_short_line() {
+    let fixture = logging_instance();
+    let login = fixture.login();
+    let mut groups = directory_groups(70);
+    login.save_user(&in_groups("eve", &groups)).unwrap();
+    LINES.take();
+
+    groups.push("admins".to_owned());
+    login.save_user(&in_groups("eve", &groups)).unwrap();
+    let lines = LINES.take();
+    assert_eq!(lines.len(), 1);
+    assert_eq!(lines[0]["detail"], r#"groups added "admins""#);
+
+    groups.reverse();
+    login.save_user(&in_groups("eve", &groups)).unwrap();
+    assert_eq!(LINES.take()[0]["detail"], "groups reordered");
+}
+
+#[test]
+fn no_group_of_a_new_or_changed_user_is_left_out() {
+    let fixture = logging_instance();
+    let name = "\"".repeat(254);
+    let address = format!("console {name}");
+    let login = fixture.login_from(&address).unwrap();
+    let groups = directory_groups(1_000);
+    LINES.take();
+
+    login.add_user(&in_groups(&name, &groups)).unwrap();
+    let lines = LINES.take();
+    assert_eq!(logged_groups(&lines, "groups_added"), groups);
+    assert_eq!(lines[0]["what"], "user-added");
+    assert!(lines[1..].iter().all(|line| line["what"] == "user-changed"));
+
+    let promoted = UserUpdate {
+        full_name: Some("Eve".to_owned()),
+        ..in_groups(&name, &["admins".to_owned()])
+    };
+    login.save_user(&promoted).unwrap();
+    let lines = LINES.take();
+    assert_eq!(logged_groups(&lines, "groups_added"), ["admins"]);
+    assert_eq!(logged_groups(&lines, "groups_removed"), groups);
+    assert_eq!(lines.last().unwrap()["detail"], r#"full name "" to "Eve""#);
+}
+
+#[test]
+fn an_imported_user_is_recorded_with_their_groups() {
+    let fixture = logging_instance();
+    let login = fixture.login();
+    let people = [
+        &in_groups("eve", &["admins".to_owned()]),
+        &UserUpdate::named("joe"),
+    ];
+    LINES.take();
+
+    let imported = login
+        .store
+        .exclusively(|| login.add_imported_users(&people));
+    imported.unwrap();
+    let lines = LINES.take();
+    let seen = lines
+        .iter()
+        .map(|line| json!([line["what"], line["user"], line["detail"]]));
+    let expected = [
+        json!(["user-added", "eve", r#"groups added "admins""#]),
+        json!(["user-added", "joe", null]),
+    ];
+    assert_eq!(Vec::from_iter(seen), expected);
+}
+
+#[test]
+fn a_long_detail_continues_on_further_lines() {
+    let fixture = logging_instance();
+    let user = fixture.user("kim").id;
+    let login = fixture.login();
+    let detail = format!(
+        "{}{}; secret: replaced",
+        "\"é\" ".repeat(2_000),
+        "\\".repeat(5_000)
+    );
+    LINES.take();
+
+    login
+        .record_event_with_detail(LoginEventKind::AppChanged, user, &detail)
+        .unwrap();
+    let lines = LINES.take();
+    let parts = lines.iter().map(|line| line["detail"].as_str().unwrap());
+    assert_eq!(String::from_iter(parts), detail);
+    for (at, line) in lines.iter().enumerate() {
+        assert_eq!(line["part"], at + 1);
+    }
 }
