@@ -18,6 +18,7 @@ use login_server::verifier::operator::{
 };
 
 use crate::commands::login::MaintenanceCommand;
+use crate::commands::login::events::EventsArgs;
 use crate::commands::login::report;
 use crate::commands::login::verifier_client::{VerifierArgs, call_verifier};
 
@@ -160,14 +161,8 @@ enum UserSubcommand {
         replaced: bool,
     },
     /// Show the latest sign-ins, wrong PINs and changes.
-    #[command(after_help = "Example: dta user events alice")]
-    Events {
-        /// Show only this user's events.
-        name: Option<String>,
-        /// How many events to show.
-        #[arg(long, default_value_t = 100)]
-        last: u32,
-    },
+    #[command(after_help = "Example: dta user events alice --since 2026-11-20")]
+    Events(EventsArgs),
     /// Show whether users can sign in, and how long sign-ins would keep working if the D-TAs were down.
     #[command(hide = true, after_help = "Example: dta user status")]
     Status,
@@ -411,16 +406,7 @@ fn dispatch(verifier_args: &VerifierArgs, command: UserSubcommand) -> Result {
             devices,
             lost: !replaced,
         }),
-        UserSubcommand::Events { name, last } => verifier_args
-            .call_and_print(
-                &LoginOperatorRequest::Events {
-                    name,
-                    most: last,
-                    filter: None,
-                },
-                |all: &Vec<_>| report::print_events(all),
-            )
-            .map(drop),
+        UserSubcommand::Events(args) => args.run(verifier_args),
         // Scripts wait for this older spelling after they have put a backup in place, so an alarm must not fail it.
         UserSubcommand::Status => super::login::serving_status(verifier_args).map(drop),
         UserSubcommand::Backup { out } => super::login::back_up(verifier_args, &out),

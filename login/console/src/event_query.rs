@@ -52,13 +52,8 @@ pub(crate) fn older_page_url(
     query: &FormParams,
     filter: &EventFilter,
 ) -> Option<String> {
-    let until = shown.first()?.at;
-    let before = if filter.until == Some(until) {
-        filter.skip as usize
-    } else {
-        0
-    };
-    let skip = before + shown.iter().filter(|event| event.at == until).count();
+    let EventFilter { until, skip, .. } = filter.before(shown)?;
+    let until = until?;
 
     let kept = ["name", "what", "app", "day"]
         .into_iter()

@@ -18,6 +18,26 @@ pub struct EventFilter {
     pub skip: u32,
 }
 
+impl EventFilter {
+    /// The filter for the events before `page`, which this filter has given, oldest first. It goes by the time of the
+    /// oldest event, so later events do not shift the pages. `None` if `page` is empty.
+    pub fn before(&self, page: &[LoginEvent]) -> Option<Self> {
+        let until = page.first()?.at;
+        let earlier_pages = if self.until == Some(until) {
+            self.skip
+        } else {
+            0
+        };
+        let this_page = page.iter().filter(|event| event.at == until).count();
+
+        Some(Self {
+            until: Some(until),
+            skip: earlier_pages.saturating_add(this_page.try_into().ok()?),
+            ..self.clone()
+        })
+    }
+}
+
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::EnumString, strum::VariantNames,
 )]

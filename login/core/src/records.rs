@@ -481,6 +481,9 @@ pub struct LoginEvent {
     pub client: Option<String>,
     pub address: String,
     pub detail: Option<String>,
+    /// The user's permanent identifier. A verifier of an earlier release does not report it.
+    #[serde(default)]
+    pub sub: Option<String>,
 }
 
 /// What one day's events add up to.

@@ -1,5 +1,6 @@
 //! `dta login`: the guided set-up, and what an operator does after a restore, an alarm or a compromise.
 
+pub(super) mod events;
 pub(super) mod report;
 pub(super) mod verifier_client;
 

@@ -7,6 +7,7 @@ mod containers;
 mod database;
 mod degraded;
 mod device_lifecycle;
+mod events;
 mod group;
 mod guarantees;
 mod integrations;

@@ -150,8 +150,8 @@ impl LoginStore<'_> {
     /// The first of `values` is how many, and the second how many of the newest to leave out.
     fn last_events(&self, condition: &str, values: SqlParams<'_>) -> Result<Vec<LoginEvent>> {
         let sql = format!(
-            "SELECT at, what, coalesce((SELECT name FROM user WHERE id = event.user), event.user), device, client, address, detail
-             FROM event WHERE {condition} ORDER BY at DESC, rowid DESC LIMIT ?1 OFFSET ?2"
+            "SELECT at, what, coalesce((SELECT name FROM user WHERE id = event.user), event.user), device, client, address, detail,
+             event.user FROM event WHERE {condition} ORDER BY at DESC, rowid DESC LIMIT ?1 OFFSET ?2"
         );
         let mut events = self.query_rows(&sql, values, |row| {
             // Events have no MAC, and they go to an operator's terminal.
@@ -166,6 +166,7 @@ impl LoginStore<'_> {
                 client: text(4)?,
                 address: text(5)?.unwrap_or_default(),
                 detail: text(6)?,
+                sub: text(7)?.filter(|sub| !sub.is_empty()),
             })
         })?;
 

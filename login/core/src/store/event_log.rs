@@ -19,7 +19,6 @@ struct EventLogLine {
     message: &'static str,
     #[serde(flatten)]
     event: LoginEvent,
-    sub: Option<String>,
     #[serde(flatten)]
     groups: GroupChanges<String>,
     /// Counts from 1, if the detail takes several lines.
@@ -68,6 +67,7 @@ impl LoginStore<'_> {
                 client: event.client.map(strip_invisible),
                 address: strip_invisible(address),
                 detail: event.detail.map(strip_invisible),
+                sub: event.user.map(|user| user.to_string()),
             },
         });
     }
@@ -90,7 +90,6 @@ impl LoginStore<'_> {
             let line = EventLogLine {
                 message: "login-event",
                 event,
-                sub: user.map(|user| user.to_string()),
                 groups,
                 part: None,
             };

@@ -37,7 +37,7 @@ fn a_line_has_only_the_stored_event_and_the_sub() {
     let expected = events.iter().map(|event| {
         let mut line = json!(event);
         line["message"] = json!("login-event");
-        line["sub"] = json!(user.to_string());
+        assert_eq!(line["sub"], user.to_string());
         line
     });
     assert!(events.iter().any(|event| event.what == "token"));
