@@ -326,10 +326,12 @@ impl Controller {
         let now = unix_seconds();
         let held = report.time.unix_seconds();
         if held > now.saturating_add(CLOCK_TOLERANCE) {
-            return Err(conflict(format!(
+            let problem = conflict(format!(
                 "the drill is dated {}, which is in the future",
                 report.time
-            )));
+            ));
+            let remedy = "record the report after that time, or set the offline machine's clock and repeat the drill";
+            return Err(with_remedy(problem, Some(remedy)));
         }
         let set_id = report.domain_set.to_string();
         if self.shared.status.last_drill(&set_id) >= Some(held) {

@@ -76,10 +76,17 @@ fn perform(args: &DrillArgs, backup: &StateBackup) -> Result<SignedDrillReport> 
     let _quiet = (turn == HolderTurn::AtTerminal).then(EchoOffGuard::begin);
     let mut queue = HolderQueue::new(&args.holder_files())?;
 
-    let mut drill = DomainDrill::begin(backup, screens::wall_clock())?;
+    let now = screens::wall_clock();
+    let mut drill = DomainDrill::begin(backup, now)?;
     if let Some(out) = &args.out {
         // Without its report, every holder would have to repeat the drill.
         files::ensure_writable(out, drill.max_report_len())?;
+    }
+
+    // Only people can tell that the clock is ahead, and the authority refuses a report from the future.
+    if !is_json() {
+        println!("time      {now}");
+        println!("{}", drill::CHECK_THE_CLOCK);
     }
 
     let mut keyboard = SharedKeyboard::default();

@@ -18,6 +18,7 @@ use std::fmt::Display;
 use base::plural::pluralise;
 use base::{Hex, Result, json};
 use holder::key_fingerprint::ForeignRecipientWarning;
+use holder::session::CLOCK_TOLERANCE;
 use holder::{ReviewLine, review_lines};
 use operator_protocol::holder::HolderPublicKeys;
 use quorum::{FormatVersion1, HolderSet, ManifestChain, SetKind, ShareCollector, Timestamp};
@@ -45,6 +46,9 @@ pub const OPENED_WITHOUT_HSM: &str =
 pub const WIPED: &str = "All decrypted secrets have been wiped.";
 /// Shown when the authority has accepted a report.
 pub const RECORDED: &str = "recorded: the log shows who held the drill and when";
+
+/// Shown below the machine's time, before the first holder's turn.
+const CHECK_THE_CLOCK: &str = "If this is not the time in UTC, stop and set the clock.";
 
 /// The most bytes that one signature adds to a report, even if every character of the holder's name is escaped.
 const MAX_SIGNATURE_LEN: usize = 320;
@@ -75,10 +79,19 @@ struct DraftDrillReport<'a> {
 }
 
 impl<'a> DomainDrill<'a> {
-    /// Starts a drill with no shares.
+    /// Starts a drill with no shares. Its report will be dated `time`.
     pub fn begin(backup: &'a StateBackup, time: Timestamp) -> Result<Self, DrillError> {
         let collector = ShareCollector::for_kind(backup.chain(), SetKind::Domain);
         let collector = collector.ok_or(DrillError::NoDomainSet)?;
+
+        // An offline machine cannot correct its clock, and a drill that is dated too early is overdue at once.
+        let created = backup.created();
+        if time.unix_seconds() + CLOCK_TOLERANCE.as_secs() < created.unix_seconds() {
+            return Err(DrillError::ClockBeforeBackup {
+                clock: time,
+                created,
+            });
+        }
 
         let registry = backup.registry()?;
         let served = registry.master_keys().filter(|key| key.is_served());
@@ -87,7 +100,7 @@ impl<'a> DomainDrill<'a> {
             authority: backup.chain().authority_id(),
             domain_set: collector.set().set_id(),
             backup: Hex(backup.sha256()),
-            made: backup.created(),
+            made: created,
             generation: backup.generation(),
             keys: served.map(DrilledMasterKey::from).collect(),
             time,
@@ -190,6 +203,7 @@ impl Signable for DraftDrillReport<'_> {
             ReviewLine::entry("  authority ", report.authority),
             ReviewLine::entry("  backup    ", report.backup),
             ReviewLine::entry("  created   ", report.made),
+            ReviewLine::entry("  time now  ", report.time),
         ]);
 
         lines.extend(review_lines::roster(self.set.roster(), holder));

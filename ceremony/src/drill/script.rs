@@ -126,9 +126,10 @@ fn unlock_steps(set: &HolderSet, in_force: &Manifest) -> ScriptSection {
 
 fn domain_steps(set: &HolderSet) -> ScriptSection {
     let m = set.threshold().m();
-    let mut entries = vec![task(
-        "command: dta ceremony drill --domain --backup FILE --out report.json",
-    )];
+    let mut entries = vec![
+        task("command: date -u - it shows the right time in UTC"),
+        task("command: dta ceremony drill --domain --backup FILE --out report.json"),
+    ];
 
     for number in 1..=m {
         entries.push(screen(next_holder(

@@ -147,6 +147,11 @@ impl SignedDrillReport {
 pub enum DrillError {
     #[error("this D-TA has no recovery quorum (domain set)")]
     NoDomainSet,
+    #[error("this machine's clock shows {clock}, but the backup was created later, at {created}")]
+    ClockBeforeBackup {
+        clock: Timestamp,
+        created: Timestamp,
+    },
     #[error(transparent)]
     Combine(#[from] quorum::CombineSharesError),
     #[error("cannot decrypt the backup")]
@@ -175,6 +180,9 @@ impl DrillError {
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
             Self::NoDomainSet => "omit --domain to test the unlock shares",
+            Self::ClockBeforeBackup { .. } => {
+                "set the clock in UTC with `sudo date -u -s 'YYYY-MM-DD HH:MM'`; if it is right, use a fresh backup"
+            }
             Self::Combine(_) => "pass --share and --holder-key for each of M domain holders",
             Self::Backup(error) => return error.remedy(),
             Self::TooLong(_) | Self::NotJson(_) => {

@@ -13,10 +13,12 @@ use quorum::{ManifestChain, SignedManifest};
 use serde_json::Value;
 
 use crate::common::arguments::{IntoArguments, to_line};
+use crate::common::clock::{FakeClock, MonotonicMode};
 use crate::common::customer::{TestCustomer, new_identity};
 use crate::common::golden::assert_golden;
 use crate::common::process::{self, CommandOutput};
 use crate::common::pty::assert_plain;
+use crate::common::shell_commands::assert_contains;
 use crate::common::{Dta, write_private};
 use crate::reshares::reshare_driver::ReshareDriver;
 
@@ -486,6 +488,42 @@ fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_reco
     world.dta.authority.as_mut().unwrap().terminate();
     world.dta.start_authority();
     assert_eq!(world.dta.status()["drills"], status["drills"]);
+}
+
+#[test]
+fn a_domain_drill_shows_a_clock_that_is_ahead_and_refuses_one_before_its_backup() {
+    let mut world = DtaWithDomainSet::found("clock");
+    world.dta.start();
+    world.unlock();
+    backup(&world.dta, "one.backup");
+
+    let clock = FakeClock::new(&world.dta.path("offline-clock"), MonotonicMode::Stays);
+    let variables = clock.environment();
+    let environment: Vec<_> = variables
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_str()))
+        .collect();
+    let (file, out) = (world.dta.arg("one.backup"), world.dta.arg("report.json"));
+    let holders = to_line(&world.domain(&[1, 2]));
+    let line = format!("ceremony drill --domain --backup {file:?} {holders} --out {out:?}");
+
+    clock.set(-400 * 86_400);
+    let output = process::run(&line, &environment);
+    assert!(!output.stdout.contains("is accepted"), "{output:?}");
+    let unwrapped = |text: String| Vec::from_iter(text.split_whitespace()).join(" ");
+    let refusal = unwrapped(output.failed(4));
+    assert_contains(&refusal, "the backup was created later");
+    assert_contains(&refusal, "set the clock in UTC");
+    assert!(!world.dta.path("report.json").exists());
+
+    clock.set(2 * 3600);
+    let printed = process::run(&line, &environment).ok();
+    let signed = SignedDrillReport::parse(&std::fs::read(&out).unwrap()).unwrap();
+    let first_line = format!("time      {}\n", signed.report.time);
+    assert!(printed.starts_with(&first_line), "{printed}");
+    let refusal = unwrapped(world.record("report.json").failed(6));
+    assert_contains(&refusal, "which is in the future");
+    assert_contains(&refusal, "record the report after that time");
 }
 
 /// The bytes of a report that no drill has made.

@@ -215,7 +215,11 @@ impl TurnsFixture {
             line: "ceremony drill --domain --backup one.backup --out report.json",
             signables: &["DraftDrillReport"],
             people: &["bea", "fred"],
-            sees: &["A drill of the domain set of east", "sign a report"],
+            sees: &[
+                "A drill of the domain set of east",
+                "time now",
+                "sign a report",
+            ],
         });
         self.dta
             .sh("dta ceremony drill --record report.json; mv transcript.json out")
