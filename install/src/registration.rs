@@ -8,7 +8,7 @@ use std::path::Path;
 use base::error::{ErrorContext, refused};
 use base::files::{self, FileVisibility};
 use base::{Error, Hash, Result, json, sha256};
-use client::config::DtaPins;
+use client::config::{DtaPins, LOCAL_CA_COMMENT};
 use login::settings::Origin;
 use operator_protocol::armour::{ArmourError, ArmourKind, MAX_ARMOUR_LEN};
 use quorum::FormatVersion1;
@@ -91,7 +91,7 @@ impl RegistrationAnswer {
 
         let table = self.pins.parse().ok().and_then(only);
         table
-            .filter(|table| !table.contains_key("ca_file"))
+            .filter(|table| !table.contains_key("ca_file") && !self.pins.contains(LOCAL_CA_COMMENT))
             .ok_or_else(|| {
                 refused("the D-TA's answer file must contain one `[[dta]]` table and nothing else")
             })
@@ -243,6 +243,7 @@ mod tests {
             "[[dta]]\n[[dta]]",
             "key_file = 'other.key'\n[[dta]]",
             "[[dta]]\nca_file = '/etc/shadow'",
+            "[[dta]]\n# local CA: /etc/shadow",
             "[[dta]]\n[group]",
         ] {
             let answer = RegistrationAnswer {

@@ -47,6 +47,13 @@ use crate::tls::TlsRoots;
 pub use error::ConfigError;
 pub use wire::address::Endpoint;
 
+/// Begins the comment in which `dta customer add` gives the path of the D-TA's private CA on the D-TA's own machine.
+///
+/// It is not a key, because clients refuse keys that they do not know. Nor is it `ca_file`, because scripts add that
+/// key themselves, and the customer's machine lacks the file.
+#[doc(hidden)]
+pub const LOCAL_CA_COMMENT: &str = "# local CA: ";
+
 /// A customer's configuration, fully loaded and validated.
 #[derive(Debug)]
 pub struct Config {
@@ -146,7 +153,7 @@ impl Config {
         let dtas = file
             .dta
             .into_iter()
-            .map(|dta| dta.validate(directory))
+            .map(|dta| dta.with_local_ca(text).validate(directory))
             .collect::<Result<Vec<_>, _>>()?;
         check_distinct(&dtas, file.group.is_some())?;
 

@@ -89,8 +89,7 @@ pub(crate) struct CustomerAddArgs {
     /// Print a complete customer.toml that names this file as the customer's private key. The file is not read.
     #[arg(long, value_name = "FILE")]
     key_file: Option<String>,
-    /// Name this CA file in the output, for a certificate that is not from a public CA [default: the D-TA's ca.pem, if
-    /// it has one].
+    /// Name this CA file in the output, for a certificate that is not from a public CA.
     #[arg(long, value_name = "FILE")]
     ca_file: Option<String>,
     #[command(flatten)]
@@ -212,27 +211,28 @@ fn add(args: CustomerAddArgs) -> Result {
     };
     let mut report: CustomerReport = args.socket.call(op)?;
 
-    let ca_file = args.ca_file.or_else(|| own_ca_file(&args.socket));
     let line = |key, file: Option<String>| {
         file.map(|file| format!("{key} = {}\n", toml::Value::from(file)))
             .unwrap_or_default()
     };
-    let head = format!(
-        "{}[[dta]]\n{}",
-        line("key_file", args.key_file),
-        line("ca_file", ca_file)
-    );
+    let ca_line = match args.ca_file {
+        None => local_ca_comment(&args.socket).unwrap_or_default(),
+        given => line("ca_file", given),
+    };
+    let head = format!("{}[[dta]]\n{ca_line}", line("key_file", args.key_file));
     report.customer_toml = report.customer_toml.replacen("[[dta]]\n", &head, 1);
 
     print_customer_config(&report)
 }
 
-/// The private CA of this D-TA's certificate, without which the customer's first request would fail.
-fn own_ca_file(socket: &OperatorSocketArgs) -> Option<String> {
+/// The line that names the private CA of this D-TA's certificate, for a customer on this machine.
+fn local_ca_comment(socket: &OperatorSocketArgs) -> Option<String> {
     let file = install::proxy_ca(&socket.instance().ok()??)?;
     let file = std::path::absolute(file).ok()?.display().to_string();
     eprintln!("send the customer {file} too; its `ca_file` must name that copy");
-    Some(file)
+    // A comment cannot hold a control character.
+    (!file.contains(char::is_control))
+        .then(|| format!("{}{file}\n", client::config::LOCAL_CA_COMMENT))
 }
 
 const NU_NOTE: &str = "suite NU: an unmodified MIRACL Core device hashes the raw id, and cannot sign in with a time permit";

@@ -186,6 +186,33 @@ fn two_d_tas_serve_one_customer_whose_requests_need_no_flags() {
 }
 
 #[test]
+fn a_new_customers_section_works_here_elsewhere_and_with_an_added_ca_file() {
+    let script = r#"
+        ca=$DTA_DEV_DIR/etc/dta/dev/ca.pem
+        dta request new-key --out shop.key
+        { echo 'key_file = "shop.key"'; dta customer add shop --key shop.pub --json | jq -er .customer_toml; } >plain.toml
+        timeout 100 sh -c 'until dta request key --config plain.toml; do sleep 0.2; done'
+
+        # A `ca_file` replaces the local CA, even if it is missing.
+        with_ca() { sed "s|^\[\[dta\]\]$|&\nca_file = '$1'|" plain.toml >edited.toml; dta request key --config edited.toml; }
+        with_ca missing.pem 2>said || { grep -q missing.pem said && echo "missing: refused"; }
+
+        # From here on, this is the customer's machine, which lacks the operator's files.
+        mv "$ca" copy.pem
+        with_ca copy.pem
+        SSL_CERT_FILE=$PWD/copy.pem dta request key --config plain.toml
+        dta request key --config plain.toml 2>said || { grep -q UnknownIssuer said && echo "no CA: refused"; }
+        "#;
+
+    let fixture = DeveloperDirectory::new();
+    let printed = finish(&mut fixture.script(script)).ok();
+    assert!(
+        printed.contains("missing: refused") && printed.contains("no CA: refused"),
+        "{printed}"
+    );
+}
+
+#[test]
 fn a_test_moves_past_midnight_as_the_page_says() {
     let page = sh_blocks(include_str!("../../../docs/reference/building/dev.md"));
     let (_, recipe) = page.split_once("echo +0").unwrap();

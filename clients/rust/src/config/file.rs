@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use wire::api::CommitmentHex;
 use wire::keys::VerifyingKey;
 
-use super::{ConfigError, DtaPins, Endpoint, KeyPin, read};
+use super::{ConfigError, DtaPins, Endpoint, KeyPin, LOCAL_CA_COMMENT, read};
 use crate::group::DtaGroup;
 use crate::retry::RetryPolicy;
 use crate::tls::TlsRoots;
@@ -85,6 +85,20 @@ struct KeyPinTable {
 }
 
 impl DtaTable {
+    /// Without a `ca_file`, takes the file that this table's [`LOCAL_CA_COMMENT`] in `text` names, if it exists here.
+    pub(super) fn with_local_ca(mut self, text: &str) -> Self {
+        if self.ca_file.is_none() {
+            self.ca_file = text
+                .split("[[dta]]")
+                .filter(|table| table.contains(&self.authority))
+                .flat_map(str::lines)
+                .find_map(|line| line.strip_prefix(LOCAL_CA_COMMENT))
+                .map(PathBuf::from)
+                .filter(|file| file.is_absolute() && file.is_file());
+        }
+        self
+    }
+
     pub(super) fn validate(self, directory: &Path) -> Result<DtaPins, ConfigError> {
         let prefix = format!("dta {}", self.name);
         let at = |key: &str| format!("{prefix}: {key}");
