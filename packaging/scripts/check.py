@@ -173,6 +173,7 @@ class Reach:
             self.unknown.append(path)
         if path.startswith("docs/") and path.endswith(".md"):
             self.add_readers(path)
+            self.tests.add("the_long_run_finds_its_commands_in_the_manual_and_they_parse")
 
     def add_readers(self, page: str) -> None:
         """Adds each test that names the page. If a helper names it, adds all tests of the helper's file."""

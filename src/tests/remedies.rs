@@ -182,7 +182,7 @@ fn takes_value(command: &Command, flag: &str) -> bool {
 }
 
 /// Lets every argument take a placeholder as its value.
-fn with_any_values(command: Command) -> Command {
+pub(super) fn with_any_values(command: Command) -> Command {
     command
         .mut_args(|argument| match argument.get_action().takes_values() {
             true => argument.value_parser(clap::value_parser!(String)),
@@ -192,7 +192,7 @@ fn with_any_values(command: Command) -> Command {
 }
 
 /// Parses a command. One without arguments only names a command, and any other must be complete.
-fn check(program: &mut Command, line: &str) -> Result<(), String> {
+pub(super) fn check(program: &mut Command, line: &str) -> Result<(), String> {
     let mut command = &*program;
     let mut words: Vec<&str> = Vec::new();
     let mut has_arguments = false;
