@@ -1,6 +1,6 @@
 //! Collects the authority's degraded conditions. Nothing here waits for the controller, the HSM or the state's disk.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use audit::AuditLog;
@@ -61,9 +61,7 @@ impl ConditionTracker {
             let remedy = error.remedy();
             conditions.push(AuthorityCondition::MemoryNotLocked { remedy });
         }
-        for serial in removed_since_the_last_reshare(chain) {
-            conditions.push(AuthorityCondition::ReshareNeeded { serial });
-        }
+        conditions.extend(AuthorityCondition::implied_by_manifests(chain));
 
         let mut reports = Vec::from_iter(conditions.iter().map(AuthorityCondition::report));
         reports.extend(
@@ -74,23 +72,4 @@ impl ConditionTracker {
         );
         reports
     }
-}
-
-/// The serial numbers of the HSMs that were removed since the holders got their shares. Destroying an HSM's keys does
-/// not reach its copies. Only the manifests decide this, so a restart or a restore does not end the condition.
-fn removed_since_the_last_reshare(chain: &ManifestChain) -> BTreeSet<String> {
-    let current_set = chain.current().unlock.set_id();
-    let mut removed = BTreeSet::new();
-    for pair in chain.manifests().windows(2) {
-        let (before, after) = (&pair[0].manifest, &pair[1].manifest);
-        if before.unlock.set_id() != current_set {
-            continue;
-        }
-        for key in &before.hsm_keys {
-            if !after.hsm_keys.iter().any(|kept| kept.hsm == key.hsm) {
-                removed.insert(key.hsm.to_string());
-            }
-        }
-    }
-    removed
 }

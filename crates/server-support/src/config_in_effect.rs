@@ -7,9 +7,10 @@ use std::sync::Mutex;
 
 use base::degraded::{DegradedLevel, DegradedReport};
 use base::sync::lock;
+use serde::de::DeserializeOwned;
 use toml::Table;
 
-use crate::config::load_table;
+use crate::config::{load, load_table};
 
 /// The settings that a running server uses, and the file that they came from.
 #[derive(Debug)]
@@ -18,16 +19,38 @@ pub struct ConfigInEffect {
     /// A pipe can be read only once.
     is_file: bool,
     table: Mutex<Table>,
-    reloadable_keys: &'static [&'static str],
+    /// `None` if a reload applies every key.
+    reloadable_keys: Option<&'static [&'static str]>,
+    /// Whether the server would accept the file.
+    is_valid: fn(&Path) -> bool,
 }
 
 impl ConfigInEffect {
-    pub fn new(path: &Path, table: Table, reloadable_keys: &'static [&'static str]) -> Self {
+    /// For a server's own file, which is a `T`.
+    pub fn new<T: DeserializeOwned>(
+        path: &Path,
+        table: Table,
+        reloadable_keys: &'static [&'static str],
+    ) -> Self {
         Self {
             path: path.to_owned(),
             is_file: path.is_file(),
             table: Mutex::new(table),
-            reloadable_keys,
+            reloadable_keys: Some(reloadable_keys),
+            is_valid: |path| load::<T>(path).is_ok(),
+        }
+    }
+
+    /// For a file that the server's own file names, and that each reload reads again. Call it before that read.
+    pub fn of_included_file(path: &Path) -> Self {
+        let is_file = path.is_file();
+        let table = is_file.then(|| load_table(path).unwrap_or_default());
+        Self {
+            path: path.to_owned(),
+            is_file,
+            table: Mutex::new(table.unwrap_or_default()),
+            reloadable_keys: None,
+            is_valid: |_| true,
         }
     }
 
@@ -51,20 +74,25 @@ impl ConfigInEffect {
         }
 
         let path = self.path.display();
-        // The parser's message could quote a secret.
-        let Ok(on_disk) = load_table(&self.path) else {
+        let changed = load_table(&self.path)
+            .ok()
+            .map(|on_disk| changed_keys(&lock(&self.table), &on_disk));
+        // A mistyped key must not get the advice to restart. The parser's message could quote a secret.
+        let Some(changed) = changed.filter(|keys| keys.is_empty() || (self.is_valid)(&self.path))
+        else {
             return vec![report(
                 "config-unreadable",
                 format!(
-                    "the running server cannot read {path} as TOML, so its next start would fail"
+                    "the running server cannot read {path}, or would refuse it, so its next start would fail"
                 ),
-                "put the file back, or correct its syntax and permissions",
+                "do not restart that server. Correct the file or its permissions; `dta doctor` names the mistake",
             )];
         };
 
-        let (reloadable, others): (Vec<_>, Vec<_>) = changed_keys(&lock(&self.table), &on_disk)
-            .into_iter()
-            .partition(|key| self.reloadable_keys.contains(&key.as_str()));
+        let (reloadable, others): (Vec<_>, Vec<_>) = changed.into_iter().partition(|key| {
+            self.reloadable_keys
+                .is_none_or(|keys| keys.contains(&key.as_str()))
+        });
         let mut conditions = Vec::new();
         for (keys, condition, step, remedy) in [
             (

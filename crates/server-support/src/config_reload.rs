@@ -65,7 +65,7 @@ impl<T: ReloadableConfig> ServerConfigFile<T> {
     pub fn open(path: PathBuf) -> Result<(Self, T)> {
         let (config, started) = Self::read(&path)?;
         let file = Self {
-            in_effect: ConfigInEffect::new(&path, started.table.clone(), T::RELOADABLE_KEYS),
+            in_effect: ConfigInEffect::new::<T>(&path, started.table.clone(), T::RELOADABLE_KEYS),
             reloading: Mutex::default(),
             path,
             at_start: started,

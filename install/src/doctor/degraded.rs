@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 
 use base::degraded::{DegradedLevel, DegradedReport};
+use operator_protocol::operator::{AuthorityCondition, StatusReport};
+use quorum::ManifestChain;
 use server_support::monitoring::DEGRADED_PATH;
 
 use super::operations::fetch_from_monitor;
@@ -18,6 +20,19 @@ impl InstanceChecker<'_> {
         {
             self.record_degraded(&conditions);
         }
+    }
+
+    /// Adds what the manifests show, and an authority of release 0.8.0 or earlier does not report.
+    pub(super) fn check_manifests(&mut self, chain: &ManifestChain, status: &StatusReport) {
+        let missing = AuthorityCondition::implied_by_manifests(chain)
+            .map(|condition| condition.report())
+            .filter(|report| {
+                !status
+                    .degraded
+                    .iter()
+                    .any(|sent| sent.condition == report.condition)
+            });
+        self.record_degraded(&Vec::from_iter(missing));
     }
 
     pub(super) fn record_degraded(&mut self, conditions: &[DegradedReport]) {

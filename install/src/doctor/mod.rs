@@ -486,6 +486,7 @@ impl InstanceChecker<'_> {
                         self.check_installed_vkey(&instance, &chain);
                     }
                     self.check_unlock_set(&chain);
+                    self.check_manifests(&chain, &status);
                 }
                 self.check_monitoring(config.monitor_listen.map(|address| address.get()));
             }

@@ -169,7 +169,7 @@ async fn serve(file: &Path, config: Config, inherited: InheritedListeners) -> Re
             false => Default::default(),
         };
         let metrics = Arc::new(ConsoleMetrics {
-            file: ConfigInEffect::new(file, table, &[]),
+            file: ConfigInEffect::new::<Config>(file, table, &[]),
             tls: tls.clone(),
         });
         tokio::spawn(monitoring::serve(

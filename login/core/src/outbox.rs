@@ -58,7 +58,7 @@ impl LoginContext<'_> {
         })
     }
 
-    /// How many emails the mail command has not accepted at their first attempt.
+    /// How many emails about new devices the mail command has not accepted at their first attempt.
     pub fn count_failing_emails(&self) -> Result<u32> {
         self.store.count_retried_emails()
     }

@@ -202,9 +202,11 @@ fn a_busy_answer_is_final_if_the_token_warns_or_never_stops_giving_it() {
     let mut rig = HsmRig::with_quirks("");
     rig.serve();
     rig.client().token_info().unwrap();
-    rig.write("hsm/wrong", ".");
+    let right = rig.read("hsm/pin");
+    rig.write("hsm/pin", "000000");
+    assert!(rig.log_in_again().to_string().contains("COUNT_LOW"));
+    rig.write("hsm/pin", &right);
     rig.write("hsm/busy", ".");
-    rig.log_in_again();
     rig.assert_pin_withheld();
 
     // This is also how a changed PIN looks on a token that hides its count.
@@ -225,8 +227,10 @@ fn a_busy_answer_is_final_if_the_token_warns_or_never_stops_giving_it() {
 
 #[test]
 fn a_revocation_is_answered_before_the_library_has_restarted() {
-    let rig = HsmRig::unlocked("");
+    let mut rig = HsmRig::unlocked("");
+    rig.dta.start_proxy();
     let dta = &rig.dta;
+    dta.wait_for_the_proxy();
     let customer = TestCustomer::register(&[dta], "shop");
     let label = format!("dta-log-{}", &dta.authority_id()[..16]);
     let before = rig.client().get_data(&label).unwrap();

@@ -117,6 +117,16 @@ fn settings_and_files_that_weaken_a_protection_are_conditions() {
 }
 
 fn check_portal_and_console(instance: &mut LoginInstance) {
+    let customer = format!("{ETC}/customer.toml");
+    let pins = instance.read(&customer);
+    instance.write(
+        &customer,
+        &pins.replace("https://localhost", "https://127.0.0.1"),
+    );
+    instance.assert_appears("config-not-reloaded", "customer.toml are not in effect");
+    instance.write(&customer, &pins);
+    instance.assert_clears("config-not-reloaded");
+
     instance.reload_with("page = 'https://people.localhost'");
     wait_for("the portal's warning", || {
         instance.has_gauge("portal-serves-everybody")[1]

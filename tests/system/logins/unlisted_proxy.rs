@@ -37,6 +37,11 @@ fn a_proxys_address_is_never_the_same_network() {
     instance.start_portal();
     assert!(is_same_network(&instance, FORWARDED, FORWARDED));
     assert!(!is_same_network(&instance, &[], &[]));
+
+    // An unlisted balancer in front of the listed proxy.
+    let terminal = &["x-forwarded-for: 10.0.0.5, 198.51.100.7, 10.0.0.5"];
+    let phone = &["x-forwarded-for: 203.0.113.9, 10.0.0.5"];
+    assert!(!is_same_network(&instance, terminal, phone));
 }
 
 #[test]

@@ -77,16 +77,20 @@ fn a_file_that_is_edited_and_not_in_effect_is_a_condition() {
         let log = instance.dta.authority_log();
         log.contains("keeping the old configuration")
     });
+    instance.assert_appears("config-unreadable", "its next start would fail");
+    fs::write(&file, &reloadable).unwrap();
     assert!(instance.has_gauge("config-not-reloaded"));
 
-    fs::write(&file, &reloadable).unwrap();
     append(&file, "monitor_users = ['root']\n");
     instance.authority().signal(Signal::HUP);
     instance.assert_clears("config-not-reloaded");
     instance.assert_appears("config-needs-restart", "until a restart: monitor_users");
 
-    append(&file, "[");
-    assert!(instance.has_gauge("config-unreadable"));
+    for mistake in ["dril_days = 7\n", "["] {
+        append(&file, mistake);
+        assert!(instance.has_gauge("config-unreadable"), "{mistake}");
+        assert!(!instance.has_gauge("config-needs-restart"), "{mistake}");
+    }
     fs::write(&file, &reloadable).unwrap();
     assert!(instance.conditions_in_status().is_empty());
 

@@ -2,7 +2,10 @@
 //!
 //! `dta status`, `dta doctor`, the gauge `dta_degraded` and the alert `DtaDegraded` show whatever this enum reports.
 
+use std::collections::BTreeSet;
+
 use base::degraded::{DegradedLevel, DegradedReport};
+use quorum::ManifestChain;
 
 use super::status::{HsmCheckpointStatus, HsmHealth, HsmStatus, StatusReport};
 
@@ -48,6 +51,13 @@ pub enum AuthorityCondition {
 }
 
 impl AuthorityCondition {
+    /// The conditions that the manifests alone show.
+    pub fn implied_by_manifests(chain: &ManifestChain) -> impl Iterator<Item = Self> {
+        removed_since_the_last_reshare(chain)
+            .into_iter()
+            .map(|serial| Self::ReshareNeeded { serial })
+    }
+
     pub fn report(&self) -> DegradedReport {
         use DegradedLevel::{Fail, Warn};
 
@@ -185,4 +195,23 @@ impl StatusReport {
         self.degraded.extend(implied);
         self
     }
+}
+
+/// The serial numbers of the HSMs that were removed since the holders got their shares. Destroying an HSM's keys does
+/// not reach its copies. Only the manifests decide this, so a restart or a restore does not end the condition.
+fn removed_since_the_last_reshare(chain: &ManifestChain) -> BTreeSet<String> {
+    let current_set = chain.current().unlock.set_id();
+    let mut removed = BTreeSet::new();
+    for pair in chain.manifests().windows(2) {
+        let (before, after) = (&pair[0].manifest, &pair[1].manifest);
+        if before.unlock.set_id() != current_set {
+            continue;
+        }
+        for key in &before.hsm_keys {
+            if !after.hsm_keys.iter().any(|kept| kept.hsm == key.hsm) {
+                removed.insert(key.hsm.to_string());
+            }
+        }
+    }
+    removed
 }

@@ -350,9 +350,11 @@ impl LoginStore<'_> {
         self.query_value("SELECT count(*) FROM outbox", &[])
     }
 
-    /// An attempt is counted before it is made, so only a second one shows that the first has failed.
+    /// An attempt is counted before it is made, so only a second one shows that the first has failed. Invitations do
+    /// not count, because anybody can ask for one to a mailbox that no longer exists, and would raise an alert.
     pub(crate) fn count_retried_emails(&self) -> Result<u32> {
-        self.query_value("SELECT count(*) FROM outbox WHERE tries > 1", &[])
+        let sql = "SELECT count(*) FROM outbox WHERE device IS NOT NULL AND tries > 1";
+        self.query_value(sql, &[])
     }
 
     pub(crate) fn save_email(&self, email: &OutboxEmail) -> Result<()> {

@@ -211,20 +211,34 @@ impl ReverseProxyConfig {
         self.proxies.iter().any(|range| range.contains(address))
     }
 
-    /// The last address that is not a proxy's. Earlier ones come from the caller and cannot be trusted.
-    pub(super) fn caller(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
-        let named = headers
+    /// Whether the caller has passed the request on for somebody else, as an unlisted balancer in front of a listed
+    /// proxy does. The header then has more entries than the listed proxies have added.
+    pub(super) fn is_relayed_by_caller(&self, headers: &HeaderMap) -> bool {
+        let mut entries = self.entries_from_last(headers);
+        entries.find(|entry| entry.is_none_or(|address| !self.is_proxy(address)));
+        entries.next().is_some()
+    }
+
+    /// The header's entries, last first. `None` stands for one that is no address.
+    fn entries_from_last(&self, headers: &HeaderMap) -> impl Iterator<Item = Option<IpAddr>> {
+        headers
             .get_all(&self.header)
             .iter()
             .flat_map(|field| field.as_bytes().split(|byte| *byte == b','))
             .rev()
-            .map_while(|part| {
+            .map(|part| {
                 let text = str::from_utf8(part).ok()?.trim();
-                text.parse()
+                let address: IpAddr = text
+                    .parse()
                     .or_else(|_| text.parse().map(|with_port: SocketAddr| with_port.ip()))
-                    .ok()
-            });
+                    .ok()?;
+                Some(address.to_canonical())
+            })
+    }
 
+    /// The last address that is not a proxy's. Earlier ones come from the caller and cannot be trusted.
+    pub(super) fn caller(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
+        let named = self.entries_from_last(headers).map_while(|entry| entry);
         [peer]
             .into_iter()
             .chain(named)

@@ -258,7 +258,7 @@ impl PortalServer {
             build_forwarded_request(head, body, caller).ok_or(LoginRefusal::Malformed)?;
         // A caller can set such a header too, but only loses trust by it.
         let is_relayed = match proxy {
-            Some(behind) => behind.is_proxy(caller),
+            Some(behind) => behind.is_proxy(caller) || behind.is_relayed_by_caller(&head.headers),
             None => self.is_from_unlisted_proxy(head, caller),
         };
         if is_relayed {

@@ -24,6 +24,7 @@ use mpin::server::PermitPolicy;
 use serde::Deserialize;
 use server_support::certificates::{certificates_to_pem, read_certificates};
 use server_support::config::{ConfigError, UpTo, load};
+use server_support::config_in_effect::ConfigInEffect;
 use server_support::config_reload::ReloadableConfig;
 use server_support::monitoring;
 use server_support::tls::PemFileSetting;
@@ -642,6 +643,8 @@ pub struct LoadedVerifierConfig {
     pub(super) agent: HttpUserAgent,
     /// The logo's media type and content.
     pub(super) logo: Option<(&'static str, Vec<u8>)>,
+    /// The file `customer`, which pins the D-TAs.
+    pub(super) customer_file: ConfigInEffect,
 }
 
 impl LoadedVerifierConfig {
@@ -654,6 +657,7 @@ impl LoadedVerifierConfig {
             PermitSetting::Required => PermitPolicy::Required,
             PermitSetting::Off => PermitPolicy::NotRequired,
         };
+        let customer_file = ConfigInEffect::of_included_file(&config.customer);
         let pinned =
             PinnedCustomer::read((&config.customer, &config.server_share), Suite::Ro, permits)?;
         let accounts = DtaCustomerAccount::all_in(&pinned.config);
@@ -720,6 +724,7 @@ impl LoadedVerifierConfig {
             accounts,
             previous_client: previous_client.flatten(),
             miracl_client,
+            customer_file,
         };
         loaded.digests = loaded.digest_settings();
         Ok(loaded)

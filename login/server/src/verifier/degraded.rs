@@ -251,6 +251,7 @@ impl VerifierContext {
             status.undelivered_conditions(),
             found.iter().map(VerifierCondition::report).collect(),
             self.verifier.file.degraded(),
+            self.loaded.customer_file.degraded(),
         ]
         .concat())
     }
