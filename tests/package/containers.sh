@@ -34,8 +34,8 @@ guide_toml() { sed -n '/^```toml/,/^```$/ { /=/p }' "$source/docs/guide/operatio
 docker() {
   local words=("$@") waits=0 status=0
   case "$*" in
-    *" found "*"--new-holder"*) waits=6 words+=(--yes --passphrase-file passphrase) ;;
-    *" found "*) words+=(--holder-key alice.holder --passphrase-file passphrase) ;;
+    *" init "*"--new-holder"*) waits=6 words+=(--yes --passphrase-file passphrase) ;;
+    *" init "*) words+=(--holder-key alice.holder --passphrase-file passphrase) ;;
     *" customer accept "*) words+=(--yes) ;;
     *" login start "*"--console"*) waits=6 words+=(--yes --ca-file tls/fullchain.pem) ;;
     *" login start "*"--database"*) waits=6 words+=(--yes --ca-file tls/fullchain.pem) ;;
@@ -49,7 +49,7 @@ outside() { curl --silent --show-error --cacert ~/person/ca.pem --resolve login.
 device() { podman run --rm --network host --user root -v "$HOME/person:/root" -w /root dta device "$@"; }
 # enrol NAME: with the invitation in the log.
 enrol() {
-  grep -o 'https://login.example/#[[:graph:]]*' "$log" >"$HOME/person/invitation"
+  grep -o 'https://login.example/[[:graph:]]*#[[:graph:]]*' "$log" >"$HOME/person/invitation"
   device enroll --invitation invitation --device "$1.device" --pin-file pin --ca-file ca.pem >"$log"
 }
 
@@ -78,6 +78,7 @@ podman system service --time 0 "$DOCKER_HOST" 2>"$work/service.log" &
 await test -S "$work/podman.sock"
 nginx=$(sed -n 's/^ *image: \(nginx.*\)/\1/p' packaging/containers/login/compose.yaml)
 cp -r packaging/containers ~
+guide "Podman" 1
 # Compose 1, which Debian 12 has, takes a network for changed when Podman reports this option.
 [[ $(docker-compose version --short) != 1.* ]] || sed -i '/ipam:/a\      options: { driver: host-local }' ~/containers/login/compose.yaml
 mkdir ~/person ~/tls
@@ -96,7 +97,7 @@ guide "A D-TA" 1 "$as_west"
 dta doctor >"$log" 2>&1
 guide "A D-TA" 1
 dta doctor >"$log" 2>&1
-ok "two D-TAs are founded and unlocked with $(docker-compose version --short), and the doctor is content: $(dta --version 2>/dev/null)"
+ok "two D-TAs are initialised and unlocked with $(docker-compose version --short), and the doctor is content: $(dta --version 2>/dev/null)"
 
 # East answers on the port that west's proxy has inside its container.
 cd ~/containers/west
@@ -187,7 +188,66 @@ says "docker compose up" dta "${restore[@]}"
 { docker compose up --detach; dta "${restore[@]}"; } >"$log" 2>&1
 device login --device alice.device --pin-file pin >"$log" 2>&1
 ok "the login comes back from its backup folder, without its volumes"
+
+# Bob replaces Alice as east's holder.
+cd ~/containers/dta
+as_alice=(--holder-key alice.holder --passphrase-file passphrase)
+as_bob=(--holder-key bob.holder --passphrase-file passphrase)
+dta holder new bob --passphrase-file passphrase >"$log" 2>&1
+manifest_hash=$(dta ceremony reshare --hash 2>"$log")
+dta ceremony plan --authority east --m 1 --instance east --holder-pub bob.holder.pub --succeeds "$manifest_hash" >reshare.toml 2>"$log"
+dta ceremony reshare reshare.toml --out reshare --share east-ceremony/*-unlock-alice-*.share "${as_alice[@]}" "${as_bob[@]}" >"$log" 2>&1
+grep -q "the old shares no longer work" "$log"
+
+# copy_disk FROM TO: stops east, copies the authority's two directories from one root to another, and starts east again.
+# The token's files stay as they are, as a real HSM would.
+copy_disk() {
+  docker compose stop >"$log" 2>&1
+  docker compose run --rm --entrypoint sh tools -ec 'for name in dta dta-anchor; do
+    mkdir -p "$2/$name"; find "$2/$name" -mindepth 1 -delete; cp -a "$1/$name/." "$2/$name"; done' sh "$@" >"$log" 2>&1
+  docker compose start hsm authority proxy >"$log" 2>&1
+}
+unlock() {
+  await says sealed dta status
+  dta unlock --share reshare/*-unlock-bob-*.share "${as_bob[@]}" >"$log" 2>&1
+}
+copy_disk /var/lib snapshot
+unlock
+ok "a reshare replaces the holder, and the new share unlocks the restarted D-TA"
+
+dta request new-key --out acme.key >"$log" 2>&1
+dta customer add acme --key acme.pub >"$log" 2>&1
+copy_disk /var/lib latest
+copy_disk snapshot /var/lib
+await says "the checkpoint on the HSM" podman logs "$(container authority)"
+says "cannot reach\|not running" dta unlock --share reshare/*-unlock-bob-*.share "${as_bob[@]}"
+copy_disk latest /var/lib
+unlock
+says acme dta customer list
+ok "the authority refuses a snapshot that lacks a customer, and starts again from its latest disk"
+
+cd ~/containers/login
+await dta status
+dta user add carol >"$log" 2>&1
+enrol carol
+start_wiki --network dta-login-apps
+for person in alice carol; do sign_in "$person" http://portal:8080; done
+ok "after the reshare, an earlier device and a new one sign in"
+podman rm --force --time 0 wiki >/dev/null
 docker compose down >"$log" 2>&1
 
 # shellcheck source=tests/package/kubernetes.sh
 . "$source/tests/package/kubernetes.sh"
+
+# East has the host's port 8443, and west has 7443. Only the port that a third D-TA would publish must be free.
+install -D -m 600 -t ~/containers/north ~/containers/dta/{compose.yaml,passphrase}
+cd ~/containers/north
+dta() { docker compose run --rm tools "$@"; }
+init_north() {
+  printf 'DTA_NAME=north\nDTA_PORT=%s\n' "$1" >.env
+  dta init north --public-authority "east.example:$1" --listen 0.0.0.0:8443 --softhsm --self-signed --new-holder alice
+}
+says "another program listens on 127.0.0.1:7443" init_north 7443
+init_north 6443 >"$log" 2>&1
+grep -q "docker compose up" "$log"
+ok "dta init checks the port in DTA_PORT, and not the one inside the container"

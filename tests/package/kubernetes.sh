@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154
-# The last part of containers.sh, whose functions and D-TA it uses: runs the manifest with `podman kube play`.
+# A part of containers.sh, whose functions and D-TA it uses: runs the manifest with `podman kube play`.
 #
 # Podman is no cluster. It has no Service, no Ingress and no kubelet, so nginx and this script stand in for them. It also
 # ignores `defaultMode` and `fsGroup`, so this script lays the Secret out as a kubelet does. Podman's replicas share their

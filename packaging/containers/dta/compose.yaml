@@ -6,9 +6,15 @@
 #   DTA_HSM_IMAGE   the image dta with your HSM's PKCS#11 library added
 #   DTA_MEMORY      the memory limit for each server
 
+# Without a limit, Docker keeps a container's whole log.
+x-logging: &logging
+  driver: json-file
+  options: { max-size: 20m, max-file: "5" }
+
 x-server: &server
   image: dta
   restart: always
+  logging: *logging
   stop_grace_period: 30s
   read_only: true
   cap_drop: [ALL]
@@ -53,7 +59,8 @@ services:
     depends_on: [authority]
     # Podman keeps the networks of Compose apart, so a login service on this machine could not reach the port on one of those.
     network_mode: bridge
-    ports: ["${DTA_PORT:-8443}:8443"]
+    # IPv4 alone: Docker would relay all IPv6 callers from one private address.
+    ports: ["0.0.0.0:${DTA_PORT:-8443}:8443"]
     volumes:
       - etc:/etc/dta:ro
       - run:/run/dta:ro
@@ -62,12 +69,13 @@ services:
   tools:
     image: ${DTA_HSM_IMAGE:-dta-softhsm}
     profiles: [tools]
+    logging: *logging
     user: root
     working_dir: /root
     healthcheck: { disable: true }
     environment:
       DTA_START_WITH: docker compose up --detach
-      # `dta doctor` looks for the proxy on the published port.
+      # `dta init` checks that the published port is free, and `dta doctor` looks for the proxy there.
       DTA_PROXY_ADDRESS: "127.0.0.1:${DTA_PORT:-8443}"
     network_mode: host
     volumes:

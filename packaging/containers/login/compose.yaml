@@ -1,8 +1,14 @@
 # The login service on one machine, behind nginx. docs/guide/operations/containers.md has the commands.
 
+# Without a limit, Docker keeps a container's whole log. With `log_events`, the verifier's log has names and addresses.
+x-logging: &logging
+  driver: json-file
+  options: { max-size: 20m, max-file: "5" }
+
 x-server: &server
   image: dta
   restart: always
+  logging: *logging
   stop_grace_period: 30s
   read_only: true
   cap_drop: [ALL]
@@ -39,9 +45,11 @@ services:
   nginx:
     image: nginx:stable
     restart: always
+    logging: *logging
     security_opt: [no-new-privileges]
     depends_on: [portal]
-    ports: ["443:443"]
+    # IPv4 alone: Docker would relay all IPv6 callers from one private address.
+    ports: ["0.0.0.0:443:443"]
     networks:
       front: { ipv4_address: 10.89.6.2 }
     volumes:
@@ -53,7 +61,7 @@ services:
     user: dta-console
     command: [console, --config, /etc/dta/login/console.toml]
     depends_on: [verifier]
-    # Set CONSOLE_ADDRESS in the file .env to an address of this machine that only the help desk reaches.
+    # Set CONSOLE_ADDRESS in the file .env to an IPv4 address of this machine that only the help desk reaches.
     ports: ["${CONSOLE_ADDRESS:-127.0.0.1}:8444:8444"]
     # It calls the login service by its public name, and no application needs to reach it.
     network_mode: bridge
@@ -65,6 +73,7 @@ services:
   tools:
     image: dta
     profiles: [tools]
+    logging: *logging
     user: root
     working_dir: /root
     healthcheck: { disable: true }

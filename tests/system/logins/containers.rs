@@ -328,3 +328,59 @@ fn a_verifier_on_postgresql_runs_from_mounted_secrets_and_forgets_its_disk() {
         "{printed}"
     );
 }
+
+/// The supplied Compose files, without their comments.
+fn compose_files() -> Vec<String> {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/containers");
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder).unwrap() {
+        if let Ok(text) = fs::read_to_string(entry.unwrap().path().join("compose.yaml")) {
+            let lines = text.lines().filter(|line| !line.trim().starts_with('#'));
+            files.push(lines.collect::<Vec<_>>().join("\n"));
+        }
+    }
+    assert!(files.len() >= 2, "a Compose file is missing in {folder}");
+    files
+}
+
+/// Without an address, Docker publishes a port on IPv6 too, and relays those callers from one private address.
+#[test]
+fn compose_publishes_each_port_on_ipv4_alone() {
+    for file in compose_files() {
+        assert!(file.contains("ports:"), "{file}");
+        for list in file.lines().filter_map(|line| line.split_once("ports:")) {
+            for port in list.1.split(',') {
+                let port = port.trim_start_matches([' ', '[', '"']);
+                assert!(
+                    port.starts_with("0.0.0.0:") || port.starts_with("${CONSOLE_ADDRESS:-127."),
+                    "this port has no IPv4 address: {port}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn compose_limits_the_log_of_each_service() {
+    const LIMITED: &str = "logging: *logging";
+    for file in compose_files() {
+        // Empty lines separate the top-level keys, and the services.
+        let block = |start: &str| {
+            let found = file.split("\n\n").find(|block| block.contains(start));
+            found.unwrap_or_else(|| panic!("no `{start}` in {file}"))
+        };
+        for key in ["driver: json-file", "max-size: ", "max-file: "] {
+            assert!(block("&logging").contains(key), "{key}");
+        }
+        assert!(block("&server").contains(LIMITED));
+
+        let services = file.split_once("\nservices:\n").unwrap().1;
+        for service in services.split("\n\n").take_while(|it| it.starts_with(' ')) {
+            assert!(
+                service.contains(LIMITED)
+                    || (service.contains("<<: *server") && !service.contains("logging:")),
+                "this service's log has no limit:\n{service}"
+            );
+        }
+    }
+}
