@@ -520,10 +520,17 @@ impl ListenArgs {
         }
 
         if self.is_guided {
-            ensure_address_free(
-                address,
-                "stop that program, or choose another port in the public address",
-            )?;
+            // A container binds `address` in its own network, so only the port that it publishes must be free here.
+            match crate::ping::listener_address(role, address, None) {
+                Some(Ok(published)) if published != address => ensure_address_free(
+                    published,
+                    "stop that program, or publish another port and put it into the public address",
+                )?,
+                _ => ensure_address_free(
+                    address,
+                    "stop that program, or choose another port in the public address",
+                )?,
+            }
         }
         Ok(address)
     }

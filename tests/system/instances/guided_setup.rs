@@ -649,3 +649,31 @@ fn a_founding_that_is_killed_in_its_ceremony_is_finished_and_verified_by_the_sam
         assert!(run_line(root, &found).ok().contains("east is unlocked"));
     }
 }
+
+#[test]
+fn under_compose_only_the_published_port_must_be_free() {
+    let directory = directory();
+    let other_program = TcpListener::bind("127.0.0.1:0").unwrap();
+    let taken = other_program.local_addr().unwrap().port();
+    let init = |inner: u16, published: u16| {
+        let addresses =
+            format!("--public-authority localhost:{published} --listen 127.0.0.1:{inner}");
+        let line = format!("init east {addresses} {SCRIPTED} --new-holder ann");
+        let output = command(directory.path(), &line)
+            .env("DTA_START_WITH", "docker compose up --detach")
+            .env("DTA_PROXY_ADDRESS", format!("127.0.0.1:{published}"))
+            .output();
+        CommandOutput::from(output.unwrap())
+    };
+
+    let refusal = init(free_port(), taken).failed(6);
+    assert!(
+        refusal.contains(&format!("another program listens on 127.0.0.1:{taken}"))
+            && refusal.contains("publish another port"),
+        "{refusal}"
+    );
+    assert!(!directory.path().join("etc/dta/east/proxy.toml").exists());
+
+    let stopped = init(taken, free_port()).failed(WAITING);
+    assert!(stopped.contains("docker compose up"), "{stopped}");
+}
