@@ -21,14 +21,14 @@ fn a_page_heading_block_or_command_that_the_long_run_has_lost_is_found() {
     let damage = r#"
         (cd "$0"; cp -r --parents README.md docs tests/package packaging/scripts/test-long.sh "$OLDPWD")
         sed -i 's/^# dta init/# dta begin/' docs/guide/operations/containers.md
-        printf '## Kept\n```console\n# dta status --verbos\n```\n' >docs/new.md
+        printf '## Kept\n```console\n# dta status --verbos\n```\n' >docs/SUMMARY.md
         cat >tests/package/new.sh <<'END'
 typed east "$(lines gone.md Kept)"
-follow east new.md "Kept|Renamed"
-mapfile -t kept < <(lines new.md Kept)
+follow east SUMMARY.md "Kept|Renamed"
+mapfile -t kept < <(lines SUMMARY.md Kept)
 typed east "${kept[1]}"
 guide "A D-TA" 99 's/gone/new/'
-cat docs/new.md
+cat docs/SUMMARY.md
 END"#;
     let copy = tempfile::tempdir().unwrap();
     let damaged = Command::new("bash")
@@ -40,10 +40,10 @@ END"#;
     let faults = faults_in(copy.path());
     for fault in [
         "nothing for: lines gone.md Kept",
-        "nothing for: lines new.md \"Renamed\"",
-        "no command 2 for: lines new.md Kept",
+        "nothing for: lines SUMMARY.md \"Renamed\"",
+        "no command 2 for: lines SUMMARY.md Kept",
         "nothing for: guide \"A D-TA\" 99",
-        "how this line reads the manual: cat docs/new.md",
+        "how this line reads the manual: cat docs/SUMMARY.md",
         "no command of the guide matches this pattern of docker()",
         "no command of the guide is changed by: s/gone/",
         "unrecognized subcommand 'begin'",

@@ -56,11 +56,10 @@ impl SealKeyTracker {
             }
             // An unlock proves that the current key works, and after a restore the backup names the current key.
             AuditEvent::Unlocked { .. } => self.destroyed_unsigned.clear(),
-            AuditEvent::Restored {
-                destroyed, gone, ..
-            } => {
+            // Only a verified destruction outlives a lost log. An HSM that was declared gone may still have its keys.
+            AuditEvent::Restored { destroyed, .. } => {
                 self.destroyed_unsigned.clear();
-                self.carry_over(destroyed, gone);
+                self.carry_over(destroyed, &[]);
             }
             AuditEvent::ShardOpened {
                 destroyed, gone, ..

@@ -503,7 +503,6 @@ impl RestoreRun<'_> {
             lost: before.lost,
             before: before.note,
             destroyed: before.seal_keys.destroyed(),
-            gone: before.seal_keys.gone(),
         })
         .map_err(append_error)?;
 

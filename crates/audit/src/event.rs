@@ -402,9 +402,6 @@ pub enum AuditEvent {
         /// If the previous log is lost, the seal keys whose destruction a copy of it records.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         destroyed: Vec<DestroyedSealKey>,
-        /// Likewise, the seal keys on HSMs that were declared gone.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        gone: Vec<LostSealKey>,
     },
     /// A registry change was found on disk without its entry. The process was killed before it could log the change.
     ChangeRecovered {

@@ -173,9 +173,7 @@ impl RetiredSealKeys {
                 *self = Self::default();
                 self.carry_over(destroyed, gone);
             }
-            AuditEvent::Restored {
-                destroyed, gone, ..
-            } => self.carry_over(destroyed, gone),
+            AuditEvent::Restored { destroyed, .. } => self.carry_over(destroyed, &[]),
             _ => {}
         }
     }

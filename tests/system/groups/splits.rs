@@ -392,7 +392,7 @@ fn a_second_machine_gets_no_threshold_share_without_the_holders_of_its_party() {
     );
 
     // The D-TAs refuse another tool that asks only east and north, as that of an earlier release does.
-    let words = customer.propose_split(&format!("{second} --restart"));
+    customer.propose_split(&format!("{second} --restart"));
     let mut unasked = customer.journal()["order"].clone();
     unasked["dealers"] = order["dealers"].clone();
     for dta in [&east, &north, &west] {
@@ -403,7 +403,6 @@ fn a_second_machine_gets_no_threshold_share_without_the_holders_of_its_party() {
 
     // The tool turns that refusal into the dealers to name.
     let file = customer.path("customer.toml.split");
-    let proposed = std::fs::read(&file).unwrap();
     let mut journal = customer.journal();
     journal["order"] = unasked;
     std::fs::write(&file, journal.to_string()).unwrap();
@@ -411,8 +410,8 @@ fn a_second_machine_gets_no_threshold_share_without_the_holders_of_its_party() {
         flat(customer.try_split("").failed(4)),
         "`dta request split --restart --dealer east --dealer north --dealer west`",
     );
-    std::fs::write(&file, proposed).unwrap();
 
+    let words = customer.propose_split(&format!("{second} --restart"));
     for dta in [&east, &north, &private] {
         customer.join(dta, &all, &words, &[1]).ok();
     }

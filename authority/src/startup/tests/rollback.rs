@@ -148,7 +148,6 @@ fn restored(rig: &AuthorityRig) -> AuditEvent {
         lost: None,
         before: None,
         destroyed: Vec::new(),
-        gone: Vec::new(),
     }
 }
 

@@ -55,7 +55,6 @@ fn every_event() -> Vec<AuditEvent> {
             lost: Some(15),
             before: Some("dta/07\n26\nroot\n\nsigned\n".to_owned()),
             destroyed: Vec::new(),
-            gone: Vec::new(),
         },
     ]
 }

@@ -27,7 +27,6 @@ pub fn restored(generation: u64, before: Option<String>) -> AuditEvent {
         lost: None,
         before,
         destroyed: Vec::new(),
-        gone: Vec::new(),
     }
 }
 
