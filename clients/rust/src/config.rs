@@ -150,10 +150,12 @@ impl Config {
         }
 
         let numbers: Vec<_> = file.dta.iter().map(|dta| dta.number).collect();
+        let local_cas = self::file::local_ca_files(text, file.dta.len());
         let dtas = file
             .dta
             .into_iter()
-            .map(|dta| dta.with_local_ca(text).validate(directory))
+            .zip(local_cas)
+            .map(|(dta, local_ca)| dta.or_local_ca(local_ca).validate(directory))
             .collect::<Result<Vec<_>, _>>()?;
         check_distinct(&dtas, file.group.is_some())?;
 

@@ -84,18 +84,34 @@ struct KeyPinTable {
     commitment: String,
 }
 
-impl DtaTable {
-    /// Without a `ca_file`, takes the file that this table's [`LOCAL_CA_COMMENT`] in `text` names, if it exists here.
-    pub(super) fn with_local_ca(mut self, text: &str) -> Self {
-        if self.ca_file.is_none() {
-            self.ca_file = text
-                .split("[[dta]]")
-                .filter(|table| table.contains(&self.authority))
-                .flat_map(str::lines)
-                .find_map(|line| line.strip_prefix(LOCAL_CA_COMMENT))
+/// For each of the `count` tables `[[dta]]` in `text`, the file that its [`LOCAL_CA_COMMENT`] names, if it exists here.
+///
+/// Each table comes from another operator, who must not choose the CA of any other D-TA. So the comment counts only
+/// right below a table's header, and none counts if the headers cannot be matched with the tables.
+pub(super) fn local_ca_files(text: &str, count: usize) -> Vec<Option<PathBuf>> {
+    let next_lines = text.lines().skip(1).chain([""]);
+    let files: Vec<_> = text
+        .lines()
+        .zip(next_lines)
+        .filter(|(line, _)| line.trim() == "[[dta]]")
+        .map(|(_, next)| {
+            next.strip_prefix(LOCAL_CA_COMMENT)
                 .map(PathBuf::from)
-                .filter(|file| file.is_absolute() && file.is_file());
-        }
+                .filter(|file| file.is_absolute() && file.is_file())
+        })
+        .collect();
+
+    if files.len() == count {
+        files
+    } else {
+        vec![None; count]
+    }
+}
+
+impl DtaTable {
+    /// Takes `local_ca` if the table has no `ca_file`.
+    pub(super) fn or_local_ca(mut self, local_ca: Option<PathBuf>) -> Self {
+        self.ca_file = self.ca_file.or(local_ca);
         self
     }
 

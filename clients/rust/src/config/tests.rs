@@ -268,3 +268,21 @@ fn a_value_of_the_wrong_type_is_reported_with_its_line() {
     let error = Config::parse(text, std::path::Path::new("")).err().unwrap();
     assert!(error.to_string().contains("line 2"), "{error}");
 }
+
+#[test]
+fn a_local_ca_counts_only_for_the_table_whose_header_it_follows() {
+    let ca = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml");
+    let comment = format!("{}{}\n", super::LOCAL_CA_COMMENT, ca.display());
+    let east = "[[dta]]\nname = 'east'\n";
+    let files = |west: String| super::file::local_ca_files(&format!("{east}{west}"), 2);
+
+    assert_eq!(files(format!("[[dta]]\n{comment}")), [None, Some(ca)]);
+    for west in [
+        format!("{comment}[[dta]]\n"),
+        format!("[[dta]]\n# east\n{comment}"),
+        format!("[[dta]]\nname = '''\n[[dta]]\n{comment}'''"),
+        format!("[[dta]]\n{}/nowhere.pem", super::LOCAL_CA_COMMENT),
+    ] {
+        assert_eq!(files(west.clone()), [None, None], "{west}");
+    }
+}
