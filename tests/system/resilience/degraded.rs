@@ -77,7 +77,7 @@ fn a_file_that_is_edited_and_not_in_effect_is_a_condition() {
         let log = instance.dta.authority_log();
         log.contains("keeping the old configuration")
     });
-    instance.assert_appears("config-unreadable", "its next start would fail");
+    assert!(instance.has_gauge("config-unreadable"));
     fs::write(&file, &reloadable).unwrap();
     assert!(instance.has_gauge("config-not-reloaded"));
 

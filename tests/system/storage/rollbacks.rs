@@ -185,6 +185,12 @@ impl RollbackFixture {
             OlderPart::Log => copy_directory(&older.join("audit"), &state.join("audit")),
             OlderPart::Machine => self.load_tokens("current"),
         }
+
+        if part == OlderPart::Log && moment != Moment::Stopped {
+            wait_for("the authority to notice", || {
+                self.dta.status()["reason"] == "journal-displaced"
+            });
+        }
     }
 
     /// Does all that people would do to get the D-TA to issue, and returns what it told them.
