@@ -203,9 +203,11 @@ grep -q "the old shares no longer work" "$log"
 # The token's files stay as they are, as a real HSM would.
 copy_disk() {
   docker compose stop >"$log" 2>&1
+  # Compose does not stop a container that is between two restarts.
+  podman rm --force "$(container authority)" >"$log" 2>&1
   docker compose run --rm --entrypoint sh tools -ec 'for name in dta dta-anchor; do
     mkdir -p "$2/$name"; find "$2/$name" -mindepth 1 -delete; cp -a "$1/$name/." "$2/$name"; done' sh "$@" >"$log" 2>&1
-  docker compose start hsm authority proxy >"$log" 2>&1
+  docker compose up --detach >"$log" 2>&1
 }
 unlock() {
   await says sealed dta status
