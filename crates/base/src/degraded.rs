@@ -1,7 +1,7 @@
 //! A degraded condition: a protection that has failed, although the process goes on serving.
 //!
-//! Each server has one enum of its conditions, and reports them in this form. The status, the doctor and the metrics
-//! show whatever is reported, so they need no change for a new condition.
+//! Every server reports its conditions in this form. The authority and the verifier each list their own in an enum.
+//! The status, the doctor and the metrics show whatever is reported, so they need no change for a new condition.
 
 use serde::{Deserialize, Serialize};
 

@@ -80,9 +80,9 @@ impl SplitOrder {
         Ok(())
     }
 
-    /// The check that a member which has a threshold share and does not deal makes of its own party. It protects the party from dealers of an
-    /// earlier release. The member may have been restored from a backup, so its `earlier` orders may lack a machine
-    /// that the party has gained since. Any dealer of the party therefore counts.
+    /// A member that does not deal checks its own party, because dealers of an earlier release do not.
+    /// The member may have been restored from a backup, so its `earlier` orders may lack a machine that the party has
+    /// gained since. Any dealer of the party therefore counts.
     pub(crate) fn check_own_party_consents<'a>(
         &self,
         own: &SplitMember,

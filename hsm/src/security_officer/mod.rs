@@ -206,7 +206,7 @@ impl SecurityOfficer {
 
 impl Drop for SecurityOfficer {
     fn drop(&mut self) {
-        // This closes the child's standard input. It does not matter if the socket is already closed.
+        // This closes the child's standard input.
         #[expect(
             clippy::let_underscore_must_use,
             reason = "the socket may be closed already"
