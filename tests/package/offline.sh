@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Follows docs/reference/operations/offline-machine.md: prepares the stick, and runs a domain drill from it as an ordinary
+# Follows docs/reference/operations/offline-machine.md: prepares the stick, and runs a recovery drill from it as an ordinary
 # user, in a bare Debian without a network. The backup and the holders come from a compatibility fixture. Needs root.
 #   offline.sh PACKAGE [SUITE]
 # DTA_BARE names a folder that keeps the Debian for a further run.
@@ -53,7 +53,7 @@ unpack=$(block 2; block 3)
 boot "$unpack; $(block 4) $(holder gina) $(holder hans)" || fail "the drill"
 grep -qxF "$on_paper" "$log" || fail "the offline machine shows another hash"
 grep -q 'The drill succeeded' "$log" && [ -s "$work/stick/report.json" ] || fail "the drill left no report"
-echo "ok   the domain drill succeeds without a network"
+echo "ok   the recovery drill succeeds without a network"
 
 # Changing the passphrase opens the key, which needs the plugin.
 check="cp /media/bob.holder .; dta holder passphrase --holder-key bob.holder --passphrase-file /media/passphrase --new-passphrase-file /media/passphrase"

@@ -44,7 +44,7 @@ all_is_well() {
     await on "$name" "test -e /var/backups/dta*/$name/last-copy"
     await on "$name" "diff -r --exclude 'last-*' /var/backups/dta*/$name /mnt/backups/$name" >"$work/copy.log"
     # The doctor also fails for a failed unit. North is a trial, and nobody holds a drill or records an item in this story.
-    local excused="^backup: the domain set's drill is overdue|^kept: no off-site copy is recorded"
+    local excused="^backup: the recovery quorum's drill is overdue|^kept: no off-site copy is recorded"
     [ "$name" != north ] || excused=$OF_A_TRIAL
     await is_content "$name" "$excused"
   done
@@ -78,7 +78,7 @@ deliver_machine() {
 TLS=("certificate file" fullchain.pem "certificate file (*)" fullchain.pem "key file" privkey.pem)
 PIN=("PIN of the token" 86420975 "Type it again" 86420975)
 
-# Three holders, of whom two unlock; two domain holders; two approvers.
+# Three holders, of whom two unlock; two recovery holders; two approvers.
 found_for_real() {
   deliver_machine "$1"
   local answers=("unless 443" "$1.example" "library*" /usr/lib/softhsm/libsofthsm2.so "label of the token" vault "${PIN[@]}" "${TLS[@]}")
@@ -90,7 +90,7 @@ found_for_real() {
   grep -q usermod "$work/group.log"
   on "$1" usermod -aG softhsm dta-hsm
   exits 4 follow "$1" "${found[0]}" "of holder 1" ann.holder.pub "of holder 2*" ben.holder.pub "of holder 3*" cy.holder.pub \
-    "domain holder 1*" dee.holder.pub "domain holder 2*" don.holder.pub "approver 1*" xena.holder.pub "approver 2*" yves.holder.pub
+    "recovery holder 1*" dee.holder.pub "recovery holder 2*" don.holder.pub "approver 1*" xena.holder.pub "approver 2*" yves.holder.pub
   on "$1" "for who in xena yves; do dta ceremony approve $1-plan.toml --holder-key \$who.holder --passphrase-file passphrase; done" >"$work/people.log" 2>&1
   follow "$1" "${found[1]}"
 }

@@ -2,7 +2,7 @@
 //!
 //! A drill has its own session, with the purpose `drill`, and runs whether the authority is sealed or unlocked. At the
 //! M-th share it derives K in memory, opens the whole backup, compares every commitment, wipes the secrets and logs the
-//! result. The domain set drills elsewhere; this module checks and logs its signed report.
+//! result. The recovery quorum drills elsewhere; this module checks and logs its signed report.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -164,7 +164,7 @@ impl Controller {
         }
         if theirs.set_id() != ours.set_id() {
             let detail = format!(
-                "the backup is from epoch {}, but the current epoch is {}: only the recovery quorum (domain set) \
+                "the backup is from epoch {}, but the current epoch is {}: only the recovery quorum \
                  can still decrypt the backup",
                 theirs.epoch(),
                 ours.epoch()
@@ -304,7 +304,7 @@ impl Controller {
         })
     }
 
-    /// Checks and logs the domain set's drill report, which was uploaded in pieces.
+    /// Checks and logs the recovery quorum's drill report, which was uploaded in pieces.
     fn record_domain_drill(
         &self,
         controller: &mut ControllerState,
@@ -451,7 +451,7 @@ fn compare_commitments(
     Ok(compared)
 }
 
-/// The domain holders' report must agree with the running registry and cover every key served when the backup was made.
+/// The recovery holders' report must agree with the running registry and cover every key served when the backup was made.
 /// Otherwise a forged backup could suggest that the set opens keys that it does not.
 fn check_reported_keys(report: &DrillReport, running: &CustomerRegistry) -> Result<(), String> {
     let named = |key: &DrilledMasterKey| ((key.customer.clone(), key.key.clone()), key.commitment);

@@ -49,7 +49,7 @@ impl DrillTracker {
     }
 
     /// One line for each current set that opens backups. Before its first drill, an unlock set counts from its
-    /// creation. A domain set is due at once: only a drill shows its holders that the public key in the manifest is
+    /// creation. A recovery quorum is due at once: only a drill shows its holders that the public key in the manifest is
     /// theirs.
     pub(crate) fn report(&self, chain: &ManifestChain, now: u64) -> Vec<DrillStatus> {
         let manifest = chain.current();
@@ -152,7 +152,7 @@ mod tests {
         assert_eq!(
             tracker.report(chain, made).len(),
             1,
-            "there is no domain set"
+            "there is no recovery quorum"
         );
         let due = made + 180 * DAY;
         assert_eq!(

@@ -69,8 +69,8 @@ struct UnusableBackupError {
 pub(crate) const REVOCATIONS_LOST: &str = "revocations made after the backup are lost, and there is no record of which identities were revoked. Have every \
     customer revoke those identities again before it asks for time permits.";
 
-/// The next step after a ceremony that made a domain set.
-pub(crate) const DRILL_NEXT: &str = "have the new recovery quorum (domain set) decrypt its first backup in a drill (`dta ceremony drill --domain --backup FILE`). \
+/// The next step after a ceremony that made a recovery quorum.
+pub(crate) const DRILL_NEXT: &str = "have the new recovery quorum decrypt its first backup in a drill (`dta ceremony drill --domain --backup FILE`). \
     Only a drill proves to its holders that their shares match the escrow key.";
 
 /// Prints a reminder after a change that outdates all earlier backups; `why` says how. A D-TA that has a backup folder

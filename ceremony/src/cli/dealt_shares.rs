@@ -25,7 +25,7 @@ pub(crate) const OWN_COPY_REMEDY: &str =
 pub(crate) fn print_deletion_advice() {
     print_wrapped(
         "Next: ",
-        "each holder copies their share to their own medium. Delete an unlock or domain share here only after its \
+        "each holder copies their share to their own medium. Delete an unlock or recovery share here only after its \
          holder's copy has passed a drill (`dta ceremony drill`).",
     );
 }

@@ -54,7 +54,7 @@ pub struct CeremonyPlanArgs {
     /// An admin holder's public file; once for each, in the order of their shares.
     #[arg(long = "admin-pub", value_name = "FILE", requires = "admin_m")]
     admin: Vec<PathBuf>,
-    /// How many holders of the recovery quorum (domain set) are needed to recover without the HSM.
+    /// How many holders of the recovery quorum are needed to recover without the HSM.
     #[arg(long, value_name = "M", requires = "domain")]
     domain_m: Option<u8>,
     /// The public key file of a holder in the recovery quorum; repeat for each holder, in the order of their shares.

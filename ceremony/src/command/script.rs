@@ -54,7 +54,7 @@ enum ScriptKind {
     Restore,
     /// Prove that the unlock holders can decrypt a backup.
     Drill,
-    /// Prove that the recovery quorum (domain set) can decrypt a backup.
+    /// Prove that the recovery quorum can decrypt a backup.
     DomainDrill,
     /// Reset the HSM's user PIN, and issue new shares to the plan's `[admin]` holders.
     ResetPin,

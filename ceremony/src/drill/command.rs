@@ -1,7 +1,7 @@
 //! `dta ceremony drill`: proves that a set still opens a backup. Nothing goes live and nothing changes.
 //!
 //! The unlock set drills in a session of the running authority, locally or by armoured text over any channel. The
-//! domain set drills offline, and the authority records its signed report.
+//! recovery quorum drills offline, and the authority records its signed report.
 
 use std::path::{Path, PathBuf};
 
@@ -38,7 +38,7 @@ use crate::unlock::{HolderCheckpointStore, fetch_request};
 /// The authority decrypts the backup in memory with the HSM, compares every commitment, and wipes the secrets. With
 /// --backup this command opens a drill; otherwise it joins the open drill.
 ///
-/// To test the recovery quorum (domain set), pass --domain with all M holders present. Use an offline machine that the
+/// To test the recovery quorum, pass --domain with all M holders present. Use an offline machine that the
 /// holders have booted from their own live medium, because that machine sees every master secret. Without --share, the
 /// tool prompts the holders in turn. Then use --record to report the drill to the authority.
 #[derive(Debug, clap::Args)]
@@ -87,7 +87,7 @@ pub struct DrillArgs {
     /// The passphrase file for each --holder-key, in the same order. By default the tool prompts for each passphrase.
     #[arg(long = "passphrase-file", value_name = "FILE")]
     pub(crate) passphrase_files: Vec<PathBuf>,
-    /// Test the shares of the recovery quorum (domain set), offline on this machine.
+    /// Test the shares of the recovery quorum, offline on this machine.
     #[arg(long, requires = "backup")]
     domain: bool,
     /// Record the report from a --domain drill in the authority's audit log.

@@ -1,4 +1,4 @@
-//! The drill of the domain set: offline, on one machine, with a signed report that the authority records.
+//! The drill of the recovery quorum: offline, on one machine, with a signed report that the authority records.
 
 use std::path::Path;
 
@@ -21,7 +21,7 @@ use crate::keys::HolderSecrets;
 use crate::terminal::keyboard::SharedKeyboard;
 use crate::terminal::{EchoTarget, HolderTurn, ShareCheckOutcome, TerminalPrompter, screens};
 
-/// The drill of the domain set, offline.
+/// The drill of the recovery quorum, offline.
 pub(super) fn run(args: &DrillArgs) -> Result {
     if let Some(out) = &args.out {
         files::ensure_absent(out)?;
@@ -44,7 +44,7 @@ pub(super) fn run(args: &DrillArgs) -> Result {
     let report = &signed.report;
     println!("{}", drill::OPENED_WITHOUT_HSM);
     println!("backup    {}", report.backup);
-    println!("set       {}, the domain set", report.domain_set);
+    println!("set       {}, the recovery quorum", report.domain_set);
     let names: Vec<_> = signed.signatures.iter().map(|s| s.name.as_str()).collect();
     print_wrapped("signed    ", &names.join(", "));
     println!(

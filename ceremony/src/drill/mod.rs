@@ -1,4 +1,4 @@
-//! `drill` for the domain set: proves offline that M holders can open everything in a backup.
+//! `drill` for the recovery quorum: proves offline that M holders can open everything in a backup.
 //!
 //! Each share is checked as it arrives. A refused share is reported and discarded; accepted shares stay. Nothing goes
 //! live, and the domain key and all secrets are wiped when [`DomainDrill::finish`] returns. The only result is a
@@ -39,7 +39,7 @@ pub const OPENED_WITH_HSM: &str =
     "The drill succeeded: these shares and the HSM decrypt the backup.";
 /// Shown next, to confirm that the D-TA is unchanged.
 pub const NOTHING_CHANGED: &str = "All decrypted secrets have been wiped; nothing has changed.";
-/// Shown when the domain set has opened the backup.
+/// Shown when the recovery quorum has opened the backup.
 pub const OPENED_WITHOUT_HSM: &str =
     "The drill succeeded: these shares decrypt the backup without the HSM.";
 /// The message that confirms that no secret remains after a drill.
@@ -196,7 +196,7 @@ impl Signable for DraftDrillReport<'_> {
     fn lines(&self, holder: &HolderPublicKeys) -> Vec<ReviewLine> {
         let report = &self.report;
         let mut lines = vec![ReviewLine::text(format!(
-            "A drill of the domain set of {}",
+            "A drill of the recovery quorum of {}",
             self.chain.current().authority
         ))];
         lines.extend([

@@ -1,4 +1,4 @@
-//! The script for a drill of the unlock set or the domain set. Its lines are the ones that the command shows.
+//! The script for a drill of the unlock set or the recovery quorum. Its lines are the ones that the command shows.
 
 use cli_support::fingerprint::BLANK;
 use quorum::{HolderSet, Manifest, SetKind};
@@ -10,7 +10,7 @@ use crate::script::{CeremonyScript, CeremonyScriptError};
 use crate::terminal::keyboard::next_holder;
 
 impl CeremonyScript {
-    /// The script for a drill of the unlock set or the domain set.
+    /// The script for a drill of the unlock set or the recovery quorum.
     ///
     /// # Errors
     /// [`CeremonyScriptError::NoSet`] for a set that the D-TA does not have, or that has no drill.
@@ -22,7 +22,7 @@ impl CeremonyScript {
         };
 
         let title = match kind {
-            SetKind::Domain => "Script for a drill of the domain set",
+            SetKind::Domain => "Script for a drill of the recovery quorum",
             _ => "Script for a drill",
         };
         let sections = sections(kind, set, in_force);
@@ -138,7 +138,7 @@ fn domain_steps(set: &HolderSet) -> ScriptSection {
             m,
         )));
         entries.push(task(format!(
-            "domain holder {number} of {m} comes to the keyboard alone and enters their share file, key file and \
+            "recovery holder {number} of {m} comes to the keyboard alone and enters their share file, key file and \
              passphrase; {AGREES}; name ...................."
         )));
         entries.push(screen(format!("share {BLANK} of {BLANK} is accepted")));
@@ -179,7 +179,7 @@ fn after(kind: SetKind) -> ScriptSection {
 fn exceptions(kind: SetKind) -> ScriptSection {
     let missing = match kind {
         SetKind::Domain => {
-            "Without M good domain shares, this D-TA cannot be recovered if the HSM is lost. If fewer are left, \
+            "Without M good recovery shares, this D-TA cannot be recovered if the HSM is lost. If fewer are left, \
              plan a reshare with a new [domain] now."
         }
         _ => {
@@ -187,7 +187,7 @@ fn exceptions(kind: SetKind) -> ScriptSection {
         }
     };
 
-    // The holders of a domain set must meet.
+    // The holders of a recovery quorum must meet.
     let elsewhere = (kind != SetKind::Domain).then(|| {
         common_sections::remote_holder_sheet(
             "Write the drill's request with --request FILE, and enter each answer with --submit FILE",

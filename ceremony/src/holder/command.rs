@@ -328,7 +328,7 @@ fn show_share(
     print_wrapped(
         "",
         "This does not prove that the share is current: an old share, or one from an aborted ceremony, can be \
-         decrypted too. Only a drill proves that an unlock or domain share is still valid.",
+         decrypted too. Only a drill proves that an unlock or recovery share is still valid.",
     );
     Ok(())
 }

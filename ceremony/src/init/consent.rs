@@ -20,7 +20,7 @@ pub struct ManifestOffer {
     plan_lines: Vec<ReviewLine>,
 }
 
-/// The manifest of a recovery, as it is offered to the domain holders who authorise it.
+/// The manifest of a recovery, as it is offered to the recovery holders who authorise it.
 #[derive(Debug)]
 pub struct RecoveryAuthorisation<'a> {
     pub offer: &'a ManifestOffer,
@@ -131,7 +131,7 @@ impl Signable for RecoveryAuthorisation<'_> {
             ));
         }
 
-        lines.push(ReviewLine::text("You give your domain share and sign this manifest. These unlock holders and this HSM then control every \
+        lines.push(ReviewLine::text("You give your recovery share and sign this manifest. These unlock holders and this HSM then control every \
             key in the backup."));
         lines
     }

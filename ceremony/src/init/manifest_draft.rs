@@ -77,7 +77,7 @@ pub struct ManifestDraft {
     slots: Vec<ShareSlot>,
     /// In a recovery, the chain that this manifest continues.
     before: Option<ManifestChain>,
-    /// The signatures of the domain holders who authorise a recovery.
+    /// The signatures of the recovery holders who authorise a recovery.
     authorised: Vec<ManifestSignature>,
 }
 
@@ -105,13 +105,13 @@ enum ConfirmingSignature {
 #[derive(Debug)]
 pub struct InitialisedDta {
     /// The chain up to the new manifest. Its signers are the node and all N unlock holders, or in a recovery the node
-    /// and M domain holders.
+    /// and M recovery holders.
     pub chain: ManifestChain,
     /// The unlock secret, from the shares that were read back.
     pub secret: QuorumSecret,
     /// The admin set's secret, if there is such a set, from the shares that were read back.
     pub admin: Option<QuorumSecret>,
-    /// The confirmations of the admin and domain holders, and in a recovery also of the unlock holders. Ordered by set,
+    /// The confirmations of the admin and recovery holders, and in a recovery also of the unlock holders. Ordered by set,
     /// then by roster.
     pub confirmations: Vec<(SetKind, SetConfirmation)>,
 }
@@ -371,7 +371,7 @@ impl ManifestDraft {
         Ok(())
     }
 
-    /// Has a holder of the existing domain set authorise a recovery.
+    /// Has a holder of the existing recovery quorum authorise a recovery.
     pub fn authorise(&mut self, agreed: &HolderAgreement<'_, RecoveryAuthorisation<'_>>) -> Result {
         let before = self.before.as_ref().map(ManifestChain::current);
         let domain = before.and_then(|manifest| manifest.set(SetKind::Domain));
@@ -462,7 +462,7 @@ struct ReadBackShare {
     encoded: Zeroizing<Vec<u8>>,
 }
 
-/// The secret of the admin or domain set. `None` if that set was not dealt.
+/// The secret of the admin set or recovery quorum. `None` if that set was not dealt.
 fn open_set(
     chain: &ManifestChain,
     kind: SetKind,
@@ -506,7 +506,7 @@ pub(crate) fn combine(collector: &ShareCollector) -> Result<QuorumSecret> {
         .map_err(|error| failed(message).because(error))
 }
 
-/// The key that the domain set's secret yields. It must be the manifest's.
+/// The key that the recovery quorum's secret yields. It must be the manifest's.
 pub(crate) fn derive_domain_key(
     secret: &QuorumSecret,
     domain: &DomainSet,
@@ -514,7 +514,7 @@ pub(crate) fn derive_domain_key(
     let key = secret.domain_key(&domain.set.set_id());
     if key.public() != domain.public_key {
         return Err(failed(
-            "the domain shares that were read back do not reconstruct the manifest's domain key",
+            "the recovery shares that were read back do not reconstruct the manifest's domain key",
         ));
     }
     Ok(key)

@@ -61,7 +61,7 @@ fn roles(plan: &CeremonyPlan) -> ScriptSection {
     common_sections::roles(attendance, around)
 }
 
-/// Describes what M holders of the admin or domain set can do together.
+/// Describes what M holders of the admin set or recovery quorum can do together.
 fn describe_privileges(kind: SetKind, set: &HolderSetPlan) -> String {
     format!(
         "All {} holders of the {kind} set must attend too. Afterwards, any {} of them together {}.",

@@ -14,7 +14,7 @@ use quorum::{SetKind, ShareIndex, Threshold};
 
 /// The names of the step that a holder comes to the keyboard for, by set.
 pub(super) const SHARE: [&str; 3] = ["share", "admin-share", "domain-share"];
-/// The name of the step that the domain holders come to the keyboard for.
+/// The name of the step that the recovery holders come to the keyboard for.
 pub(crate) const DOMAIN_KEY: &str = "domain-key";
 const TRANSCRIPT: &str = "transcript";
 
@@ -248,7 +248,7 @@ pub(crate) fn open_set(plan: &CeremonyPlan, set: SetKind) -> CeremonyStep {
 }
 
 pub(crate) fn authorise(names: impl Display) -> CeremonyStep {
-    let line = format!("{names} signed the successor manifest for the domain set");
+    let line = format!("{names} signed the successor manifest for the recovery quorum");
     CeremonyStep::new("authorise", line)
 }
 

@@ -76,7 +76,7 @@ pub fn verify(documents: InitDocuments<'_>) -> Result<ProvenFacts, TranscriptMis
     Ok(ProvenFacts(proven))
 }
 
-/// Checks that manifest, plan and attendance list the same people and keys in every set, and that admin and domain
+/// Checks that manifest, plan and attendance list the same people and keys in every set, and that admin and recovery
 /// holders signed for their shares.
 fn check_holders(
     transcript: &Transcript,

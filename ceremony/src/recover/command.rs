@@ -27,7 +27,7 @@ use crate::keys::check_plugins;
 use crate::recover;
 use crate::terminal::{CeremonyPrompter, ShareCheckOutcome, TerminalPrompter, screens};
 
-/// Recover a D-TA onto a new HSM after losing the old one, from a backup and with M holders of its domain set (the
+/// Recover a D-TA onto a new HSM after losing the old one, from a backup and with M holders of its recovery quorum (the
 /// recovery quorum).
 ///
 /// The plan names the new token and the new unlock holders, and sets `succeeds` to the manifest hash that `dta backup
@@ -37,7 +37,7 @@ use crate::terminal::{CeremonyPrompter, ShareCheckOutcome, TerminalPrompter, scr
 #[command(
     after_help = "Example: dta ceremony recover plan.toml --backup east.backup --state-dir /var/lib/dta --hsm-config \
         /etc/dta/hsm.toml --out recovery/ --pins acme.toml\n\n\
-        The tool prompts everybody in turn: M domain holders with their share and key, then each new holder with \
+        The tool prompts everybody in turn: M recovery holders with their share and key, then each new holder with \
         their key. With --holder-key and --passphrase-file, there are no prompts.",
     override_usage = "dta ceremony recover [OPTIONS] PLAN --backup FILE --state-dir DIR\n         \
                       --hsm-config FILE --out DIR"
@@ -72,7 +72,7 @@ pub struct RecoverArgs {
     /// signature.
     #[arg(long, conflicts_with = "pins")]
     without_pins: bool,
-    /// A domain holder's share file, or a file with the words or scanned QR code of a paper share; repeat for each.
+    /// A recovery holder's share file, or a file with the words or scanned QR code of a paper share; repeat for each.
     #[arg(long = "share", value_name = "FILE", requires = "holder_keys")]
     shares: Vec<PathBuf>,
     /// The PIN of a share file that has one, as SHARE=FILE; repeat for each.
@@ -146,7 +146,7 @@ pub(crate) fn run(args: RecoverArgs) -> Result {
     print_report(&recovered)
 }
 
-/// Shows which holders join and leave, before any domain holder presents a share.
+/// Shows which holders join and leave, before any recovery holder presents a share.
 fn print_changes(plan: &CeremonyPlan, before: &Manifest) {
     // A plan for another manifest is refused shortly after this, with its own error.
     if plan.succeeds == Some(before.hash()) {

@@ -1,10 +1,10 @@
-//! `recover`: moves a D-TA that has lost its HSM to another, using only a backup and the domain set.
+//! `recover`: moves a D-TA that has lost its HSM to another, using only a backup and the recovery quorum.
 //!
 //! A recovery runs offline, in a fixed order. It reuses parts of the initial ceremony: preparing the token, the dry
 //! pass, and handing out shares. The domain key exists only from when M holders have given their shares until
 //! everything in the backup is decrypted and checked.
 //!
-//! The domain holders sign the new manifest in the turn in which they give their shares. So the manifest is drafted
+//! The recovery holders sign the new manifest in the turn in which they give their shares. So the manifest is drafted
 //! before they are called, with the keys on the token that it names. The transcript's order of steps is part of its format,
 //! and has that work after the backup's checks. If a check fails, the keys and the signatures are thrown away.
 //!
@@ -99,7 +99,7 @@ pub struct RecoveryReport {
     /// The new node, whose name is the label of its key on the token.
     pub node: Name,
     pub master_keys: usize,
-    /// The domain holders who authorised the recovery.
+    /// The recovery holders who authorised the recovery.
     pub authorised: Vec<Name>,
     /// The last known checkpoint of the lost log.
     pub lost_log_head: TreeHead,
@@ -174,7 +174,7 @@ impl RecoveryRun<'_> {
         let info = self.ceremony.find_token()?;
         ensure_token_not_in_use(self.request.hsm, backup.chain(), &info.serial)?;
 
-        // Draft the manifest now, so that the domain holders can sign it in their turns. Its steps are recorded later.
+        // Draft the manifest now, so that the recovery holders can sign it in their turns. Its steps are recorded later.
         let (mut drafted, deferred_steps) = self
             .ceremony
             .with_deferred_steps(|ceremony| draft_manifest(ceremony, backup, &info))?;
@@ -260,7 +260,7 @@ impl RecoveryRun<'_> {
         })
     }
 
-    /// The steps that name the new keys are shown only after the domain holders' turns, which may take hours.
+    /// The steps that name the new keys are shown only after the recovery holders' turns, which may take hours.
     fn print_key_labels(&mut self, token: &NewTokenKeys) {
         self.ceremony.prompter.print_note(&format!(
             "The token now has the keys {} and {}. Write these labels down: if this command is killed, the keys stay \
@@ -269,7 +269,7 @@ impl RecoveryRun<'_> {
         ));
     }
 
-    /// M domain holders give their shares and sign the draft. Returns their key, and who they are.
+    /// M recovery holders give their shares and sign the draft. Returns their key, and who they are.
     fn collect_domain_key(
         &mut self,
         draft: &mut ManifestDraft,
@@ -294,18 +294,18 @@ impl RecoveryRun<'_> {
         if !collector.is_complete() {
             let have = collector.accepted_count();
             let need = domain.set.threshold().m();
-            let message = format!("only {have} of the {need} domain shares needed were entered");
-            let remedy = "call more domain holders; each brings their own share and key";
+            let message = format!("only {have} of the {need} recovery shares needed were entered");
+            let remedy = "call more recovery holders; each brings their own share and key";
             return Err(refused(message).remedy_is(remedy));
         }
 
         let secret = collector
             .combine()
-            .map_err(|error| refused("cannot combine the domain shares").because(error))?;
+            .map_err(|error| refused("cannot combine the recovery shares").because(error))?;
         let key = secret.domain_key(&domain.set.set_id());
         if key.public() != domain.public_key {
             return Err(refused(
-                "the key reconstructed from the domain shares does not match the backup's manifest",
+                "the key reconstructed from the recovery shares does not match the backup's manifest",
             ));
         }
 
@@ -516,7 +516,7 @@ fn draft_manifest(
     })
 }
 
-/// Checks that a plan recovers the D-TA with this manifest onto a different token. Returns the domain set that recovers
+/// Checks that a plan recovers the D-TA with this manifest onto a different token. Returns the recovery quorum that recovers
 /// it.
 ///
 /// # Errors
@@ -548,7 +548,8 @@ pub fn check_plan<'a>(plan: &CeremonyPlan, current: &'a Manifest) -> Result<&'a 
     }
 
     if plan.domain.is_some() {
-        let message = "the plan has a [domain] table, but a recovery cannot change the recovery quorum (domain set)";
+        let message =
+            "the plan has a [domain] table, but a recovery cannot change the recovery quorum";
         return Err(refused(message).remedy_is(
             "remove [domain] from the plan. To change the recovery quorum afterwards, run a reshare with [domain] in its plan",
         ));
@@ -578,10 +579,12 @@ pub fn check_plan<'a>(plan: &CeremonyPlan, current: &'a Manifest) -> Result<&'a 
 }
 
 pub fn no_domain_set() -> Error {
-    refused("the D-TA in the backup has no recovery quorum (domain set), so nobody can recover it without its HSM")
-        .remedy_is(
-            "use `dta restore` without --new-hsm if you still have the HSM and the unlock shares",
-        )
+    refused(
+        "the D-TA in the backup has no recovery quorum, so nobody can recover it without its HSM",
+    )
+    .remedy_is(
+        "use `dta restore` without --new-hsm if you still have the HSM and the unlock shares",
+    )
 }
 
 /// Joins the holders' names, as in "alice, bob".

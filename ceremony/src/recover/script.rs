@@ -41,7 +41,7 @@ fn roles(plan: &CeremonyPlan, domain: &HolderSet) -> ScriptSection {
     let old = domain.threshold();
     let new = plan.unlock.threshold;
     let attendance = format!(
-        "Any {} of these {} domain holders must attend, and bring their shares and key files. All {} new unlock \
+        "Any {} of these {} recovery holders must attend, and bring their shares and key files. All {} new unlock \
          holders must attend, with their keys.",
         old.m(),
         old.n(),
@@ -72,7 +72,7 @@ fn materials(plan: &CeremonyPlan) -> ScriptSection {
         task(
             "the last checkpoint that a witness or a customer has, and a copy of the lost log if there is one",
         ),
-        task("each domain holder brings their share file, key file and passphrase"),
+        task("each recovery holder brings their share file, key file and passphrase"),
         task(
             "each new holder brings their own key file and passphrase, and a storage medium for the share",
         ),
@@ -115,7 +115,7 @@ fn steps(plan: &CeremonyPlan, domain: &HolderSet) -> ScriptSection {
     entries.extend(shown.by_ref().take(collected.unwrap_or(0)));
     for number in 1..=domain.threshold().m() {
         entries.push(task(format!(
-            "domain holder {number} of {} comes to the keyboard alone and enters their share file, key file and \
+            "recovery holder {number} of {} comes to the keyboard alone and enters their share file, key file and \
              passphrase; {AGREES}; the screen says: accepted; name ....................",
             domain.threshold().m()
         )));
@@ -153,7 +153,7 @@ fn after(plan: &CeremonyPlan) -> ScriptSection {
 fn exceptions() -> ScriptSection {
     common_sections::exceptions([
         (
-            "A domain share is refused",
+            "A recovery share is refused",
             "The screen shows why. Accepted shares are kept. Let the holder try another copy, or call another holder.".to_owned(),
         ),
         ("A holder does not agree", DOES_NOT_AGREE.to_owned()),
@@ -169,7 +169,7 @@ fn exceptions() -> ScriptSection {
         ),
         (
             "The power fails, or the process is killed",
-            "Run the same command again. If it prompts the domain holders, start section 4 again. Otherwise the \
+            "Run the same command again. If it prompts the recovery holders, start section 4 again. Otherwise the \
              D-TA is recovered: continue with section 5.".to_owned(),
         ),
     ])

@@ -85,7 +85,7 @@ pub fn verify_recovery(
         .collect();
     let mut proven = vec![
         format!(
-            "the manifest follows manifest {} of {} and is signed for its domain set, {}, by {}",
+            "the manifest follows manifest {} of {} and is signed for its recovery quorum, {}, by {}",
             record.predecessor,
             transcript.authority,
             domain.threshold(),
@@ -133,7 +133,7 @@ fn find_manifests<'c>(
     }
 }
 
-/// Checks that the authorising holders are the signers, and belong to the previous domain set.
+/// Checks that the authorising holders are the signers, and belong to the previous recovery quorum.
 fn check_authorisers<'c>(
     record: &RecoveryRecord,
     before: &'c Manifest,
@@ -155,7 +155,7 @@ fn check_authorisers<'c>(
         &domain.set_id(),
     )?;
 
-    // A recovery keeps the domain set. The chain has checked that a set with the same id is the same set.
+    // A recovery keeps the recovery quorum. The chain has checked that a set with the same id is the same set.
     if let Some(kept) = signed.manifest.set(SetKind::Domain) {
         ensure_same(
             "recovery.domain_set",

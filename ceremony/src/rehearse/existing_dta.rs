@@ -67,7 +67,7 @@ impl ExistingDtaRehearsal<'_> {
         self.drill(&dta, (&dta.token, STATE, "reshare"))
     }
 
-    /// Rehearses a recovery on another HSM, with M holders of the domain set.
+    /// Rehearses a recovery on another HSM, with M holders of the recovery quorum.
     pub(super) fn recover(&self) -> Result {
         let dta = self.initialise()?;
         let authority = self.start_unlocked(&dta)?;

@@ -237,7 +237,7 @@ pub(crate) fn print_turn(slot: HolderSlot<'_>) {
     let set = match slot.set {
         SetKind::Unlock => "Share",
         SetKind::Admin => "Admin share",
-        SetKind::Domain => "Domain share",
+        SetKind::Domain => "Recovery share",
     };
 
     terminal_io::print_line("");

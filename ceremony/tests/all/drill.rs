@@ -1,4 +1,4 @@
-//! The domain drill: what it proves, what it refuses, and what makes a report valid.
+//! The recovery drill: what it proves, what it refuses, and what makes a report valid.
 
 use ceremony::drill::{DomainDrill, SignedDrillReport};
 use ceremony::init::InitReport;
@@ -23,7 +23,7 @@ struct DrillFixture {
 const UNLOCK: [&str; 2] = ["anna", "bert"];
 const DOMAIN: [&str; 3] = ["dora", "emil", "fred"];
 
-/// A D-TA with a domain set of 2 of 3 and one customer, backed up.
+/// A D-TA with a recovery quorum of 2 of 3 and one customer, backed up.
 fn founded() -> DrillFixture {
     let admin = ["carl", "gina"];
     let machine = CeremonyMachine::with_sets((2, &UNLOCK), (2, &admin), (2, &DOMAIN));
@@ -136,7 +136,7 @@ fn a_report_counts_with_the_signatures_of_m_domain_holders_over_what_they_proved
     );
     assert_eq!(
         refused(|signed| signed.signatures.truncate(1)),
-        "the report has 1 signature from domain holders but needs 2"
+        "the report has 1 signature from recovery holders but needs 2"
     );
     assert_eq!(
         refused(|signed| signed.signatures[0].name = "emil".parse().unwrap()),
@@ -193,7 +193,7 @@ fn too_few_shares_of_another_set_or_twice_the_same_prove_nothing() {
     let (drill, message) = fixture.held(&["anna", "bert"], unlock);
     assert_eq!(
         message[0].to_string(),
-        "the key of anna does not belong to any holder of this domain set"
+        "the key of anna does not belong to any holder of this recovery quorum"
     );
     assert_eq!(drill.accepted_count(), 0);
 }

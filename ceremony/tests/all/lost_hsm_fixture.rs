@@ -1,4 +1,4 @@
-//! A D-TA whose HSM is lost: its backup, its domain holders, a second token and a plan for it.
+//! A D-TA whose HSM is lost: its backup, its recovery holders, a second token and a plan for it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ use state::{CustomerPolicy, NewCustomer, SealContext, SealingKey, StateDir, unwr
 
 use crate::machine::{CeremonyMachine, duplicate_key, holder, token_of};
 
-/// The lost D-TA of anna, bert and cleo, with the domain holders fred, anna and gina, and everything needed to recover
+/// The lost D-TA of anna, bert and cleo, with the recovery holders fred, anna and gina, and everything needed to recover
 /// it.
 pub struct LostHsmFixture {
     pub machine: CeremonyMachine,
@@ -78,12 +78,12 @@ impl LostHsmFixture {
         (self.backup, self.commitments) = back_up(machine, &self.report, (&state, &key));
     }
 
-    /// The share files of the domain set: of fred, anna and gina.
+    /// The share files of the recovery quorum: of fred, anna and gina.
     pub fn domain_shares(&self) -> Vec<PathBuf> {
         shares_of(&self.report, SetKind::Domain)
     }
 
-    /// Everybody's keys, and the domain shares of these (0 is fred).
+    /// Everybody's keys, and the recovery shares of these (0 is fred).
     pub fn prompter(&self, shares: &[usize]) -> ScriptedPrompter<fn() -> Timestamp> {
         let files = self.domain_shares();
         self.prompter_with(shares.iter().map(|at| files[*at].clone()))

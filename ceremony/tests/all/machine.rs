@@ -44,7 +44,7 @@ impl CeremonyMachine {
         }
     }
 
-    /// A machine with an unlock, an admin and a domain set, each `m` of its `names`. A name may be in several sets.
+    /// A machine with an unlock, an admin and a recovery quorum, each `m` of its `names`. A name may be in several sets.
     pub fn with_sets(
         (m, unlock): (u8, &[&str]),
         (admin_m, admin): (u8, &[&str]),

@@ -254,7 +254,7 @@ fn add_node(manifest: &mut Manifest) {
     manifest.node_keys[1].node = other_name();
 }
 
-/// Gives the domain set to the new unlock holders.
+/// Gives the recovery quorum to the new unlock holders.
 fn replace_domain_set(manifest: &mut Manifest) {
     let unlock = &manifest.unlock;
     let set = HolderSet::new(

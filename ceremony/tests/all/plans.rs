@@ -89,10 +89,7 @@ fn a_recovery_takes_only_an_approved_plan_that_keeps_the_domain_set() {
     manifest.domain = None;
     let mut plan = lost.plan.clone();
     plan.succeeds = Some(manifest.hash());
-    assert_refused(
-        check_plan(&plan, &manifest),
-        "*has no recovery quorum (domain set)",
-    );
+    assert_refused(check_plan(&plan, &manifest), "*has no recovery quorum");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Recovers a D-TA onto another HSM from its backup and domain set, using two SoftHSM2 tokens.
+//! Recovers a D-TA onto another HSM from its backup and recovery quorum, using two SoftHSM2 tokens.
 
 use std::cell::{Cell, RefCell};
 use std::fs;
@@ -106,7 +106,7 @@ fn old_unlock_shares_and_the_old_token_open_nothing_of_what_was_recovered() {
 fn a_wrong_share_is_named_and_the_others_are_kept() {
     let lost = LostHsmFixture::new();
     let [fred, anna, _] = &lost.domain_shares()[..] else {
-        unreachable!("there are three domain shares")
+        unreachable!("there are three recovery shares")
     };
     let annas_unlock_share = shares_of(&lost.report, SetKind::Unlock)[0].clone();
     let doras_admin_share = shares_of(&lost.report, SetKind::Admin)[0].clone();
@@ -139,7 +139,7 @@ fn a_wrong_share_is_named_and_the_others_are_kept() {
         );
         assert_eq!(
             message[3],
-            "the key of dora does not belong to any holder of this domain set"
+            "the key of dora does not belong to any holder of this recovery quorum"
         );
         assert_eq!(message[4], "share 2 of anna is accepted");
     });
@@ -153,7 +153,7 @@ fn too_few_domain_holders_recover_nothing_and_everything_is_taken_back() {
         .unwrap_err();
     assert_eq!(
         failure.to_string(),
-        "only 1 of the 2 domain shares needed were entered"
+        "only 1 of the 2 recovery shares needed were entered"
     );
     assert_rolled_back(&lost, &failure);
     lost.recover("b").unwrap();
@@ -259,7 +259,7 @@ fn nobody_gets_shares_of_two_sets_by_a_later_plan_unless_it_says_so() {
     };
     let in_force = lost.backup.chain().current();
     let message =
-        "gina would be in two holder sets: the planned unlock set and the current domain set";
+        "gina would be in two holder sets: the planned unlock set and the current recovery quorum";
     let gina = plan_with("gina", |text| text);
     let error = check_plan(&gina, in_force).unwrap_err();
     assert_eq!(error.to_string(), message);
@@ -287,7 +287,7 @@ fn nobody_gets_shares_of_two_sets_by_a_later_plan_unless_it_says_so() {
 #[test]
 fn a_holder_in_force_approves_a_recovery_only_if_its_plan_says_so() {
     let lost = LostHsmFixture::new();
-    // She holds a share of the domain set that recovers it.
+    // She holds a share of the recovery quorum that recovers it.
     let gina = lost.machine.key("gina").public();
     let yara = holder("yara");
     let approvers: String = [gina, yara.public()]
@@ -418,7 +418,7 @@ fn the_papers_of_a_recovery_fit_and_what_does_not_is_named() {
     };
     let proven = check(&good).unwrap().0;
     assert!(
-        proven[0].ends_with("is signed for its domain set, 2 of 3, by fred, gina"),
+        proven[0].ends_with("is signed for its recovery quorum, 2 of 3, by fred, gina"),
         "{proven:#?}"
     );
     assert!(proven[4].ends_with("was decrypted and matches its commitment, 3 in all"));

@@ -152,7 +152,7 @@ fn the_script_of_a_recovery_numbers_its_steps_as_the_screen_does_and_names_the_d
     for name in ["fred", "anna", "gina"] {
         assert!(text.contains(name), "{text}");
     }
-    assert!(text.contains("domain holder 2 of 2 comes"), "{text}");
+    assert!(text.contains("recovery holder 2 of 2 comes"), "{text}");
     assert!(
         text.lines().all(|line| line.chars().count() <= 80),
         "{text}"

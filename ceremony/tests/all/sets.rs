@@ -11,7 +11,7 @@ use quorum::{ManifestChain, SetKind, ShareCollector, SignedManifest, Threshold};
 
 use crate::machine::CeremonyMachine;
 
-/// Anna is in both the unlock set and the domain set.
+/// Anna is in both the unlock set and the recovery quorum.
 fn machine() -> CeremonyMachine {
     CeremonyMachine::with_sets(
         (2, &["anna", "bert", "cleo"]),
@@ -76,7 +76,7 @@ fn every_set_is_dealt_handed_out_and_opens_and_no_share_counts_in_another_set() 
     assert_eq!(verdict.as_str(), "other-set");
     assert!(
         verdict.to_string().contains(&format!(
-            "this authority's domain set {}",
+            "this authority's recovery quorum {}",
             domain.set.set_id()
         )),
         "{verdict}"
@@ -104,7 +104,7 @@ fn the_papers_of_a_ceremony_with_three_sets_fit_and_what_does_not_is_named() {
     let proven = check(&good).unwrap().0;
     assert_eq!(
         proven[2],
-        "the domain set is 2 of 3, and each of its holders has confirmed that they can decrypt their share: fred, anna, gina"
+        "the recovery quorum is 2 of 3, and each of its holders has confirmed that they can decrypt their share: fred, anna, gina"
     );
 
     let mismatch = |change: fn(&mut Transcript)| {
@@ -123,8 +123,7 @@ fn the_papers_of_a_ceremony_with_three_sets_fit_and_what_does_not_is_named() {
         mismatch(|t| drop(t.sets.pop())),
         "sets: the transcript says unlock, admin, but the manifest says unlock, admin, domain"
     );
-    let unconfirmed =
-        "the transcript is missing a valid confirmation from at least one holder of the domain set";
+    let unconfirmed = "the transcript is missing a valid confirmation from at least one holder of the recovery quorum";
     assert_eq!(
         mismatch(|t| drop(t.sets[1].confirmations.pop())),
         unconfirmed

@@ -55,7 +55,7 @@ pub enum AuditEvent {
         set: ShareSetInfo,
         /// The new set's whole roster.
         holders: Vec<LoggedHolder>,
-        /// The domain holders who authorised it.
+        /// The recovery holders who authorised it.
         domain: Vec<LoggedHolder>,
         /// The hash of the new current manifest.
         manifest: Hash,
@@ -256,7 +256,7 @@ pub enum AuditEvent {
         suite: String,
         /// `s * G1`, 48 bytes compressed.
         commitment: Hex<48>,
-        /// SHA-256 of the escrow's header, when there is a domain set.
+        /// SHA-256 of the escrow's header, when there is a recovery quorum.
         #[serde(skip_serializing_if = "Option::is_none")]
         escrow: Option<Hash>,
         /// Why the key was created: `rotated` or `split`. Absent for a customer's first key.
@@ -447,7 +447,7 @@ pub enum AuditEvent {
         /// The holder's slot in the new set.
         slot: u8,
         holder: String,
-        /// `domain` for a share of a new domain set.
+        /// `domain` for a share of a new recovery quorum.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kind: Option<String>,
     },

@@ -281,8 +281,8 @@ impl HsmError {
                  current (dta ceremony admin status)"
             }
             Self::SoPinLocked { .. } => {
-                "the token must be reinitialised, which destroys its keys. First use the recovery quorum (domain \
-                 set) to recover onto another HSM"
+                "the token must be reinitialised, which destroys its keys. First use the recovery quorum \
+                 to recover onto another HSM"
             }
             Self::SoFinalTry { .. } => {
                 "double-check the PIN: one more wrong attempt erases a real HSM, and a correct PIN resets the \
@@ -307,7 +307,7 @@ impl HsmError {
             Self::KeyMissing { .. } => {
                 "check that this is the token named in the manifest. If the token has lost the key, load an HSM \
                  backup made after the last reshare. Alternatively, use a second HSM, or have the recovery quorum \
-                 (domain set) recover the D-TA"
+                 recover the D-TA"
             }
             Self::AlreadyExists { .. } => {
                 "use another label; if the object is left over from an abandoned ceremony, remove it with the \

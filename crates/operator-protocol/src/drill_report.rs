@@ -1,4 +1,4 @@
-//! The report of a drill of the domain set. Its holders sign it offline; the authority checks it against its own
+//! The report of a drill of the recovery quorum. Its holders sign it offline; the authority checks it against its own
 //! manifests and logs it.
 
 use base::plural::pluralise;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use state::MasterKeyRecord;
 use state::backup::BackupError;
 
-/// The domain separator for a domain holder's signature on a report.
+/// The domain separator for a recovery holder's signature on a report.
 pub const DRILL_PURPOSE: SignaturePurpose = SignaturePurpose::new("dta domain drill v1");
 /// The maximum size of a report in bytes.
 pub const MAX_REPORT_LEN: usize = 16 * 1024 * 1024;
@@ -23,7 +23,7 @@ pub struct DrillReport {
     pub v: FormatVersion1,
     /// The D-TA: hash of its genesis manifest.
     pub authority: AuthorityId,
-    /// The domain set that decrypted the backup.
+    /// The recovery quorum that decrypted the backup.
     pub domain_set: SetId,
     /// SHA-256 of the backup.
     pub backup: Hex<32>,
@@ -60,7 +60,7 @@ impl From<&MasterKeyRecord> for DrilledMasterKey {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DrillSignature {
-    /// The holder's index in the domain set.
+    /// The holder's index in the recovery quorum.
     pub index: ShareIndex,
     pub name: Name,
     /// The holder's signature over the [`DRILL_PURPOSE`] line and the canonical JSON of the report.
@@ -93,7 +93,7 @@ impl SignedDrillReport {
         bytes
     }
 
-    /// Checks that M holders of the current domain set signed the report, and returns them.
+    /// Checks that M holders of the current recovery quorum signed the report, and returns them.
     ///
     /// # Errors
     /// The first check that fails.
@@ -145,7 +145,7 @@ impl SignedDrillReport {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DrillError {
-    #[error("this D-TA has no recovery quorum (domain set)")]
+    #[error("this D-TA has no recovery quorum")]
     NoDomainSet,
     #[error("this machine's clock shows {clock}, but the backup was created later, at {created}")]
     ClockBeforeBackup {
@@ -163,13 +163,13 @@ pub enum DrillError {
     NotJson(String),
     #[error("the report is for a different authority, {0}")]
     OtherAuthority(AuthorityId),
-    #[error("the report is for domain set {0}, which is not the current one")]
+    #[error("the report is for recovery quorum {0}, which is not the current one")]
     OtherSet(SetId),
     /// A signature that does not verify, or appears twice.
     #[error("the signature of {0} on the report is invalid or repeated")]
     Signature(Name),
     #[error(
-        "the report has {} from domain holders but needs {need}",
+        "the report has {} from recovery holders but needs {need}",
         pluralise(have, "signature")
     )]
     TooFewSignatures { have: usize, need: u8 },
@@ -183,7 +183,7 @@ impl DrillError {
             Self::ClockBeforeBackup { .. } => {
                 "set the clock in UTC with `sudo date -u -s 'YYYY-MM-DD HH:MM'`; if it is right, use a fresh backup"
             }
-            Self::Combine(_) => "pass --share and --holder-key for each of M domain holders",
+            Self::Combine(_) => "pass --share and --holder-key for each of M recovery holders",
             Self::Backup(error) => return error.remedy(),
             Self::TooLong(_) | Self::NotJson(_) => {
                 "pass the REPORT that `dta ceremony drill --domain --backup FILE --out REPORT` wrote"

@@ -9,7 +9,7 @@
 //! | [`session`] | the authority's request for shares, and the envelope that answers it |
 //! | [`change`] | a change of the manifest: a reshare, or an HSM more or less |
 //! | [`split_consent`] | what holders sign before a customer's key is dealt to a group |
-//! | [`share_confirmation`], [`drill_report`] | what admin and domain holders sign |
+//! | [`share_confirmation`], [`drill_report`] | what admin and recovery holders sign |
 //! | [`steps`], [`transcript`], [`transcript_plan`], [`log_names`] | what a ceremony records |
 //! | [`armour`], [`fingerprint`] | documents as text that survives mail, and hashes to read out |
 //!

@@ -1,6 +1,6 @@
-//! An admin or domain holder's signed confirmation that their share was read back and decrypted.
+//! An admin or recovery holder's signed confirmation that their share was read back and decrypted.
 //!
-//! Unlock holders sign the manifest itself. Admin and domain holders sign the line `dta set confirmation v1\n` and the
+//! Unlock holders sign the manifest itself. Admin and recovery holders sign the line `dta set confirmation v1\n` and the
 //! canonical JSON of `index`, `manifest`, `set` and `v` = 1. Their confirmations go into the transcript.
 
 use base::json;

@@ -78,7 +78,7 @@ pub struct AttendingHolder {
     pub share_file: String,
 }
 
-/// The admin or domain set: who took part, and what they signed.
+/// The admin set or recovery quorum: who took part, and what they signed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TranscriptSet {
@@ -110,7 +110,7 @@ pub struct RecoveryRecord {
     pub before: String,
     /// The previous manifest.
     pub predecessor: ManifestHash,
-    /// The domain set that authorised the recovery.
+    /// The recovery quorum that authorised the recovery.
     pub domain_set: SetId,
     /// The holders whose shares opened the domain key, and who signed the manifest.
     pub authorised: Vec<AuthorisingHolder>,
@@ -118,11 +118,11 @@ pub struct RecoveryRecord {
     pub confirmations: Vec<SetConfirmation>,
 }
 
-/// A domain holder who authorised a recovery.
+/// A recovery holder who authorised a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AuthorisingHolder {
-    /// The holder's index in the domain set.
+    /// The holder's index in the recovery quorum.
     pub index: ShareIndex,
     pub name: Name,
 }

@@ -234,7 +234,7 @@ impl AdminChain {
     }
 
     /// Collects the shares of the set with this number. A share of any other admin set is stale. For a share of an
-    /// unlock or domain set, the verdict names that set.
+    /// unlock set or recovery quorum, the verdict names that set.
     pub fn collector(&self, number: u32) -> Option<ShareCollector> {
         let set = self.set(number)?;
         let earlier = self.records.iter().map(|signed| &signed.record.set);

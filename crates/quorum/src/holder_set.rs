@@ -165,7 +165,7 @@ impl HolderSet {
     }
 }
 
-/// The domain set, with the public half of the key that its holders share.
+/// The recovery quorum, with the public half of the key that its holders share.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DomainSet {

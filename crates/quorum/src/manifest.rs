@@ -366,7 +366,7 @@ pub enum ManifestError {
     SetOfLaterEpoch { kind: SetKind, epoch: Epoch },
     /// `authorised_by` names the unlock set, which signs by default, or the admin set, which never may.
     #[error(
-        "it claims to be authorised by the {kind} set, but only the domain set may appear in that field"
+        "it claims to be authorised by the {kind} set, but only the recovery quorum may appear in that field"
     )]
     AuthorisedBy { kind: SetKind },
     /// The list of suites is empty, so no customer could have a key.

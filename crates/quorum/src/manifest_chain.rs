@@ -4,8 +4,8 @@
 //! foreign signature is refused, not skipped.
 //!
 //! A later manifest either keeps the epoch and all sets (an HSM was added), or starts the next epoch with an unused set
-//! id. A new epoch may also have a new domain set. A recovery always starts a new epoch, and M holders of the domain
-//! set sign it instead of the unlock set.
+//! id. A new epoch may also have a new recovery quorum. A recovery always starts a new epoch, and M holders of the recovery
+//! quorum sign it instead of the unlock set.
 //!
 //! Every manifest keeps the admin set of genesis. Later admin sets have their own chain.
 
@@ -176,14 +176,14 @@ pub enum ChainLinkError {
     /// The unlock set or `k_hsm` changed within an epoch.
     #[error("it changes the unlock set or the check value without starting a new epoch")]
     ChangedWithinEpoch,
-    /// The domain set changed or was dropped within an epoch.
-    #[error("it changes the domain set without starting a new epoch")]
+    /// The recovery quorum changed or was dropped within an epoch.
+    #[error("it changes the recovery quorum without starting a new epoch")]
     DomainSetWithinEpoch,
-    /// The manifest drops the domain set.
-    #[error("it has no domain set, but the previous manifest has one")]
+    /// The manifest drops the recovery quorum.
+    #[error("it has no recovery quorum, but the previous manifest has one")]
     DomainSetDropped,
-    /// The domain set is from an earlier epoch, but is not the current one.
-    #[error("its new domain set has epoch {have}, but the manifest has epoch {want}")]
+    /// The recovery quorum is from an earlier epoch, but is not the current one.
+    #[error("its new recovery quorum has epoch {have}, but the manifest has epoch {want}")]
     DomainSetEpoch {
         /// The epoch of the set.
         have: Epoch,
@@ -196,10 +196,12 @@ pub enum ChainLinkError {
     )]
     AdminSetChanged,
     /// Genesis claims to be a recovery.
-    #[error("a genesis manifest must be signed by its own holders, not by an earlier domain set")]
+    #[error(
+        "a genesis manifest must be signed by its own holders, not by an earlier recovery quorum"
+    )]
     GenesisRecovered,
-    /// A recovery of a D-TA that has no domain set.
-    #[error("it claims that a domain set authorised it, but the previous manifest has none")]
+    /// A recovery of a D-TA that has no recovery quorum.
+    #[error("it claims that a recovery quorum authorised it, but the previous manifest has none")]
     RecoveredWithoutDomainSet,
     /// A recovery within one epoch.
     #[error("a recovery must begin a new epoch, but this manifest keeps epoch {epoch}")]
@@ -283,7 +285,7 @@ fn check_successor(chain: &ManifestChain, signed: &SignedManifest) -> Result<(),
     check_signatures(signed, signers, usize::from(signers.threshold().m()))
 }
 
-/// Within an epoch, all sets stay the same. The next epoch has a fresh unlock set, and either the current domain set or
+/// Within an epoch, all sets stay the same. The next epoch has a fresh unlock set, and either the current recovery quorum or
 /// a fresh one.
 fn check_sets(chain: &ManifestChain, next: &Manifest) -> Result<(), ChainLinkError> {
     let current = chain.current();
@@ -335,7 +337,7 @@ fn ensure_set_id_unused(chain: &ManifestChain, fresh: &HolderSet) -> Result<(), 
     }
 }
 
-/// The set that signs `next`: the previous manifest's unlock set, or its domain set in a recovery.
+/// The set that signs `next`: the previous manifest's unlock set, or its recovery quorum in a recovery.
 fn signing_set<'c>(
     current: &'c Manifest,
     next: &Manifest,

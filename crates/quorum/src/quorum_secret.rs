@@ -77,7 +77,7 @@ impl fmt::Debug for QuorumSecret {
     }
 }
 
-/// The X25519 private key (RFC 7748) of a domain set, which decrypts every escrow. Wiped when dropped, neither cloned
+/// The X25519 private key (RFC 7748) of a recovery quorum, which decrypts every escrow. Wiped when dropped, neither cloned
 /// nor printed.
 pub struct DomainSecretKey(Box<Zeroizing<[u8; 32]>>);
 
@@ -99,7 +99,7 @@ impl fmt::Debug for DomainSecretKey {
     }
 }
 
-/// The X25519 public key of a domain set, 32 bytes. Hex in text and JSON.
+/// The X25519 public key of a recovery quorum, 32 bytes. Hex in text and JSON.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct DomainPublicKey([u8; 32]);
@@ -143,9 +143,11 @@ impl fmt::Debug for DomainPublicKey {
     }
 }
 
-/// Text that is not a domain set's public key.
+/// Text that is not a recovery quorum's public key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the public key of a domain set must be 32 bytes, written as 64 lower-case hex digits")]
+#[error(
+    "the public key of a recovery quorum must be 32 bytes, written as 64 lower-case hex digits"
+)]
 pub struct DomainPublicKeyError;
 
 /// The SO PIN of one HSM: 32 characters, 160 bits. Wiped when dropped, neither cloned nor printed; compares in constant time.
@@ -242,7 +244,7 @@ mod tests {
             let error = DomainPublicKey::try_from(bad).unwrap_err();
             assert_eq!(
                 error.to_string(),
-                "the public key of a domain set must be 32 bytes, written as 64 lower-case hex digits"
+                "the public key of a recovery quorum must be 32 bytes, written as 64 lower-case hex digits"
             );
         }
     }

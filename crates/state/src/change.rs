@@ -78,7 +78,7 @@ pub struct NewMasterKey {
 }
 
 impl StateDir {
-    /// Registers a customer with a fresh, independent master secret, sealed under K and escrowed to the domain set.
+    /// Registers a customer with a fresh, independent master secret, sealed under K and escrowed to the recovery quorum.
     ///
     /// # Errors
     /// When the name or a key id was used before, a key is malformed or has no role, the policy does not allow the
@@ -449,7 +449,7 @@ pub(crate) struct MasterKeySpec<'a> {
     pub(crate) threshold_share: Option<(ThresholdShareRecord, MasterSecret)>,
 }
 
-/// A master secret with its proof of knowledge, sealed, and escrowed to the domain set where there is one.
+/// A master secret with its proof of knowledge, sealed, and escrowed to the recovery quorum where there is one.
 pub(crate) fn build_master_key(
     sealing: &SealingKey,
     domain: Option<&DomainSet>,

@@ -245,7 +245,7 @@ pub struct MasterKeyRecord {
     /// The secret. Wiped when the key is retired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sealed: Option<SealedSecret>,
-    /// A copy of the secret for the domain set, if there is one. Wiped when the key is retired.
+    /// A copy of the secret for the recovery quorum, if there is one. Wiped when the key is retired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) escrow: Option<EscrowedSecret>,
 }
@@ -259,7 +259,7 @@ impl MasterKeyRecord {
         }
     }
 
-    /// The secret's escrow to the domain set, where there is one.
+    /// The secret's escrow to the recovery quorum, where there is one.
     pub fn escrow(&self) -> Option<&EscrowedSecret> {
         self.escrow.as_ref()
     }

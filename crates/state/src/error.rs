@@ -67,10 +67,10 @@ pub enum StateError {
     Damaged { found: String },
     #[error("the manifest chain in state.db does not verify")]
     Chain(#[from] ManifestChainError),
-    /// The successor of a backup's manifest is not signed by the backup's domain set, or changes that set.
+    /// The successor of a backup's manifest is not signed by the backup's recovery quorum, or changes that set.
     #[error(
-        "the successor manifest is not a valid recovery: it must be authorised by the recovery quorum (domain \
-         set), and must not change that quorum"
+        "the successor manifest is not a valid recovery: it must be authorised by the recovery quorum, \
+         and must not change that quorum"
     )]
     NotARecovery,
     /// An admin record is not a valid successor of the previous one.

@@ -1,6 +1,6 @@
-//! Escrow: copies of secrets that the domain set can decrypt without the HSM.
+//! Escrow: copies of secrets that the recovery quorum can decrypt without the HSM.
 //!
-//! An escrow is 32 bytes encrypted to the domain set's public key with HPKE (RFC 9180): base mode, DHKEM(X25519,
+//! An escrow is 32 bytes encrypted to the recovery quorum's public key with HPKE (RFC 9180): base mode, DHKEM(X25519,
 //! HKDF-SHA256), HKDF-SHA256, ChaCha20-Poly1305, and an empty `aad`. `info` identifies the secret, so that one escrow
 //! cannot be substituted for another:
 //!
@@ -8,7 +8,7 @@
 //! - the audit log's key: `dta log key escrow v1\n` and the canonical JSON of `authority domain_set`;
 //! - the backup key: `dta backup key escrow v1\n` and the same.
 //!
-//! An escrow does not depend on K, so a reshare keeps it unless there is a new domain set.
+//! An escrow does not depend on K, so a reshare keeps it unless there is a new recovery quorum.
 
 use base::hpke::{self, HpkePrivateKey};
 use mpin::MasterSecret;
@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 use crate::customer::MasterKeyRecord;
 use crate::sealing_key::{MasterKeyHeader, SealError};
 
-/// 32 bytes encrypted to the domain set. In JSON: `ciphertext`, `domain_set` and `enc`, all as hex.
+/// 32 bytes encrypted to the recovery quorum. In JSON: `ciphertext`, `domain_set` and `enc`, all as hex.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EscrowedSecret {
@@ -40,7 +40,7 @@ pub(crate) enum EscrowSubject<'a> {
 }
 
 impl EscrowedSecret {
-    /// Encrypts a secret to the domain set's public key.
+    /// Encrypts a secret to the recovery quorum's public key.
     pub(crate) fn encrypt(
         domain: &DomainSet,
         authority: AuthorityId,
@@ -60,7 +60,7 @@ impl EscrowedSecret {
         })
     }
 
-    /// Decrypts the escrow with the key that M domain holders reconstruct.
+    /// Decrypts the escrow with the key that M recovery holders reconstruct.
     pub(crate) fn decrypt(
         &self,
         key: &DomainSecretKey,
@@ -79,7 +79,7 @@ impl EscrowedSecret {
         Ok(Zeroizing::new(*bytes))
     }
 
-    /// The domain set that opens this escrow.
+    /// The recovery quorum that opens this escrow.
     pub fn domain_set(&self) -> SetId {
         self.domain_set
     }

@@ -5,7 +5,7 @@
 //! or the whole new one.
 //!
 //! A reshare also begins a new epoch. It reseals every master secret, the audit log's key and the backup key, escrows
-//! them again if the domain set is new, and recomputes every row's MAC. The old K still opens earlier copies of the
+//! them again if the recovery quorum is new, and recomputes every row's MAC. The old K still opens earlier copies of the
 //! file. To prevent that, the caller destroys the old seal key on the HSM.
 
 use std::fs::File;
@@ -46,7 +46,7 @@ pub struct ManifestSuccession<'a> {
 struct EpochResealer<'a> {
     from: &'a SealingKey,
     to: &'a SealingKey,
-    /// The domain set, if it is a new one.
+    /// The recovery quorum, if it is a new one.
     domain: Option<&'a DomainSet>,
     log_key: SealedKey,
     backup_key: SealedKey,
@@ -121,7 +121,7 @@ impl StateDir {
         self.cache = RegistryCache::new(verified);
         self.update_manifests(chain, wraps);
         if next_key.is_some() {
-            // Old pages hold every master secret's escrow to the previous domain set.
+            // Old pages hold every master secret's escrow to the previous recovery quorum.
             self.begin_wiping_old_pages();
         }
 

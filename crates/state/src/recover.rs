@@ -2,7 +2,7 @@
 //!
 //! [`StateBackup::decrypt_with_domain`] opens every escrow and compares each secret with its commitment. With those secrets it
 //! checks that an unlocked authority made the file. This authenticates the registry's rows, whose own MACs need the
-//! lost K. [`StateDir::recover`] then writes everything under the K of a new epoch. The domain set does not change, so
+//! lost K. [`StateDir::recover`] then writes everything under the K of a new epoch. The recovery quorum does not change, so
 //! the escrows are kept.
 
 use std::path::Path;
@@ -46,10 +46,10 @@ impl DecryptedBackup {
 }
 
 impl StateBackup {
-    /// Decrypts the whole backup without an HSM, using the key that M domain holders reconstruct.
+    /// Decrypts the whole backup without an HSM, using the key that M recovery holders reconstruct.
     ///
     /// # Errors
-    /// When the D-TA has no domain set, the key is wrong, an escrow does not open or does not match its commitment, or
+    /// When the D-TA has no recovery quorum, the key is wrong, an escrow does not open or does not match its commitment, or
     /// the file was not made by an unlocked authority.
     pub fn decrypt_with_domain(
         &self,
@@ -91,7 +91,7 @@ pub struct StateRecovery<'a> {
     pub backup: &'a StateBackup,
     /// The backup, decrypted with the domain key.
     pub decrypted: &'a DecryptedBackup,
-    /// The successor of the backup's manifest, signed by M holders of its domain set.
+    /// The successor of the backup's manifest, signed by M holders of its recovery quorum.
     pub manifest: SignedManifest,
     /// The new `k_hsm`, wrapped by each HSM key of the successor.
     pub wraps: Vec<WrappedHsmSecret>,
@@ -105,7 +105,7 @@ impl StateDir {
     ///
     /// # Errors
     /// [`StateError::Exists`] if the directory already holds a D-TA. Also fails if the manifest is not a valid
-    /// successor, is not a recovery that keeps the domain set, or does not match the wraps or key; if the directory is
+    /// successor, is not a recovery that keeps the recovery quorum, or does not match the wraps or key; if the directory is
     /// in use or accessible to other users; or if writing fails.
     pub fn recover(path: &Path, recovery: StateRecovery<'_>) -> Result<Self, StateError> {
         let StateRecovery {

@@ -273,7 +273,7 @@ impl SealedSecret {
     }
 }
 
-/// The log key or the backup key, sealed under K and escrowed to the domain set if there is one.
+/// The log key or the backup key, sealed under K and escrowed to the recovery quorum if there is one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct SealedKey {
     pub(crate) sealed: SealedSecret,
@@ -306,14 +306,14 @@ pub enum SealError {
     OtherCommitment { what: String },
     #[error("{what} is retired, and its secret is wiped")]
     Wiped { what: String },
-    #[error("{what} has no escrow copy for a recovery quorum (domain set)")]
+    #[error("{what} has no escrow copy for a recovery quorum")]
     NoEscrow { what: String },
     /// An escrow's key, ciphertext or header differs from what was sealed.
     #[error(
         "the escrow copy of {what} cannot be decrypted: it was changed, or encrypted to another recovery quorum"
     )]
     EscrowDoesNotOpen { what: String },
-    #[error("the public key of the recovery quorum (domain set) cannot be used for encryption")]
+    #[error("the public key of the recovery quorum cannot be used for encryption")]
     DomainKey,
     #[error("the system provided no random bytes")]
     Random,

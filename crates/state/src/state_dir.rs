@@ -133,7 +133,7 @@ impl StateDir {
         &self.chain
     }
 
-    /// The current domain set, if any. Everything is escrowed to it.
+    /// The current recovery quorum, if any. Everything is escrowed to it.
     pub fn domain(&self) -> Option<&DomainSet> {
         self.chain.current().domain.as_ref()
     }
@@ -377,7 +377,7 @@ pub(crate) fn insert_sealed(
     Ok(())
 }
 
-/// Escrows a secret to the domain set, if there is one.
+/// Escrows a secret to the recovery quorum, if there is one.
 pub(crate) fn escrow(
     domain: Option<&DomainSet>,
     authority: AuthorityId,

@@ -27,7 +27,7 @@ pub struct TestKeyMaterial {
     pub manifest: SignedManifest,
     k_hsm: [u8; 32],
     k_quorum: [u8; 32],
-    /// The encoded shares of the manifest's domain set. Empty if it has none.
+    /// The encoded shares of the manifest's recovery quorum. Empty if it has none.
     domain_shares: Vec<Vec<u8>>,
 }
 
@@ -36,7 +36,7 @@ impl TestKeyMaterial {
         Self::with_quorum(2, 3, |_| {})
     }
 
-    /// A D-TA with a domain set of 2 of 3.
+    /// A D-TA with a recovery quorum of 2 of 3.
     pub fn with_domain() -> Self {
         let domain = deal(Epoch::GENESIS);
         let world = Self::with_quorum(2, 3, |manifest| manifest.domain = Some(domain_set(&domain)));
@@ -63,7 +63,7 @@ impl TestKeyMaterial {
         }
     }
 
-    /// The key that the holders of the current domain set in `chain` reconstruct.
+    /// The key that the holders of the current recovery quorum in `chain` reconstruct.
     pub fn domain_key(&self, chain: &ManifestChain) -> DomainSecretKey {
         let mut collector = ShareCollector::for_kind(chain, SetKind::Domain).unwrap();
         for (number, share) in [(1, 0), (3, 2)] {
@@ -121,7 +121,7 @@ impl TestKeyMaterial {
         self.successor(|_| {})
     }
 
-    /// This D-TA after a reshare that has also replaced its domain set.
+    /// This D-TA after a reshare that has also replaced its recovery quorum.
     pub fn next_with_new_domain(&self) -> TestKeyMaterial {
         let domain = deal(Epoch::new(2));
         let next = self.successor(|next| next.domain = Some(domain_set(&domain)));

@@ -207,7 +207,7 @@ fn a_key_that_is_not_there_is_missing_by_name() {
             format!("the token holds no data object labelled {label:?}")
         );
         assert!(!client.seal_key_exists(label).unwrap());
-        for way in ["backup", "second HSM", "domain set"] {
+        for way in ["backup", "second HSM", "recovery quorum"] {
             assert!(missing.remedy().unwrap().contains(way), "{way}");
         }
     });

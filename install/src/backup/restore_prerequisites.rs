@@ -41,7 +41,7 @@ pub(crate) struct RestorePrerequisite {
 /// When a restore depends on a copy of an item.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum CopyRequirement {
-    /// The domain set needs the item too, for a recovery on another HSM.
+    /// The recovery quorum needs the item too, for a recovery on another HSM.
     Always,
     WithoutDomainSet,
     /// No copy can exist. `--kept` still accepts the name, as releases up to 0.7.0 asked for it.
@@ -91,7 +91,7 @@ impl RestorePrerequisites {
         })
     }
 
-    /// Whether the domain set has proved that it can do without the HSM and its PIN.
+    /// Whether the recovery quorum has proved that it can do without the HSM and its PIN.
     pub(crate) fn has_drilled_domain_set(&self) -> bool {
         let mut drills = self.status.iter().flat_map(|status| &status.drills);
         drills.any(|drill| drill.kind == "domain" && drill.last.is_some())
@@ -102,7 +102,7 @@ impl RestorePrerequisites {
         self.hsms.iter().all(CurrentHsm::is_softhsm)
     }
 
-    /// The D-TA's only HSM, if neither a backup of it nor a domain set can make up for its loss.
+    /// The D-TA's only HSM, if neither a backup of it nor a recovery quorum can make up for its loss.
     pub(crate) fn irreplaceable_hsm(&self) -> Option<&CurrentHsm> {
         match &self.hsms[..] {
             [only] if !only.can_be_backed_up() && self.manifest.domain.is_none() => Some(only),
@@ -265,7 +265,7 @@ fn read_record(folder: &Path) -> BTreeSet<String> {
 pub(crate) fn no_backup_warning(hsm: &CurrentHsm) -> (String, String) {
     (
         format!("the HSM {hsm} cannot be backed up, and losing it would lose every master secret"),
-        "add a recovery quorum (domain set) in a reshare (docs/guide/ceremonies/reshare.md), or add a second HSM \
+        "add a recovery quorum in a reshare (docs/guide/ceremonies/reshare.md), or add a second HSM \
          (docs/reference/ceremonies/hsms.md)"
             .to_owned(),
     )

@@ -38,11 +38,11 @@ impl InstanceChecker<'_> {
 
         if warnings.is_empty() {
             let what = if list.has_drilled_domain_set() {
-                "the unlock holders and the recovery quorum (domain set) have passed a drill, so a lost HSM can be replaced"
+                "the unlock holders and the recovery quorum have passed a drill, so a lost HSM can be replaced"
             } else if list.hsms.len() > 1 {
                 "you have confirmed that everything needed to restore each HSM is kept off-site"
             } else if !list.hsms.iter().any(CurrentHsm::can_be_backed_up) {
-                "you have confirmed that the PIN is kept off-site, and the recovery quorum (domain set) can replace the HSM"
+                "you have confirmed that the PIN is kept off-site, and the recovery quorum can replace the HSM"
             } else {
                 "you have confirmed that the seal key and the PIN are kept off-site"
             };
@@ -82,7 +82,7 @@ fn risks(
     );
     risks.extend(unrecorded_item_warnings(instance, list));
 
-    // The initial key ceremony or a reshare may have used the shares on this machine. A new domain set is reported as
+    // The initial key ceremony or a reshare may have used the shares on this machine. A new recovery quorum is reported as
     // overdue.
     match status.drills.iter().find(|drill| drill.kind == "unlock") {
         Some(drill) if drill.last.is_some() => {}
@@ -99,7 +99,7 @@ fn risks(
     let n = status.set.n;
     if status.set.m == n && list.manifest.domain.is_none() {
         risks.push((
-            format!("the D-TA needs {n} of {n} shares and has no recovery quorum (domain set), so losing one share would \
+            format!("the D-TA needs {n} of {n} shares and has no recovery quorum, so losing one share would \
                 lose every master secret"),
             "reshare to more holders, or add a recovery quorum (docs/guide/ceremonies/reshare.md)".to_owned(),
         ));
@@ -156,13 +156,14 @@ fn hsm_recovery_options(list: &RestorePrerequisites) -> WarningWithRemedy {
     }
     if manifest.domain.is_some() {
         ways.push(
-            "have the recovery quorum (domain set) recover the D-TA with `dta restore FOLDER --new-hsm` \
-             (docs/guide/operations/restore.md)".to_owned(),
+            "have the recovery quorum recover the D-TA with `dta restore FOLDER --new-hsm` \
+             (docs/guide/operations/restore.md)"
+                .to_owned(),
         );
     }
 
     if ways.is_empty() {
-        let what = "this HSM has no backup and the D-TA has no recovery quorum (domain set), so the HSM cannot be replaced";
+        let what = "this HSM has no backup and the D-TA has no recovery quorum, so the HSM cannot be replaced";
         return (
             what.to_owned(),
             "get this same HSM working again. If the authority is unlocked, keep it running"

@@ -29,7 +29,7 @@ pub(super) fn with_instance_name(instance: &Instance, remedy: &str) -> String {
 /// `None` unless the text is a command for this instance that lacks the name.
 fn add_name_to_command(instance: &Instance, text: &str) -> Option<String> {
     let command = text.strip_prefix("dta ")?.trim_end_matches(" LOGIN");
-    // A domain drill is for another machine.
+    // A recovery drill is for another machine.
     if ["--instance", "--root", "--config", "--domain"]
         .iter()
         .any(|flag| command.contains(flag))

@@ -28,7 +28,7 @@ const HOLDERS: RequiredInput = RequiredInput {
 };
 const QUORUM: RequiredInput = RequiredInput {
     what: "the number of holders who are needed",
-    remedy: "pass --m, and --domain-m for a recovery quorum (domain set)",
+    remedy: "pass --m, and --domain-m for a recovery quorum",
 };
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
@@ -42,11 +42,11 @@ pub(crate) struct ParticipantArgs {
     /// How many holders are needed to unlock.
     #[arg(long)]
     pub(crate) m: Option<u8>,
-    /// The public key file of a holder in the recovery quorum (domain set), which recovers the D-TA if its HSM is lost;
+    /// The public key file of a holder in the recovery quorum, which recovers the D-TA if its HSM is lost;
     /// repeat for each holder.
     #[arg(long = "domain-pub", value_name = "FILE")]
     pub(crate) domain: Vec<PathBuf>,
-    /// How many holders of the recovery quorum (domain set) are needed to recover the D-TA.
+    /// How many holders of the recovery quorum are needed to recover the D-TA.
     #[arg(long, value_name = "M", requires = "domain")]
     pub(crate) domain_m: Option<u8>,
     /// The public key file of an approver, who signs the plan before it is carried out. Repeat for each approver; at
@@ -338,17 +338,17 @@ impl CeremonyPlanner<'_> {
         if self.is_interactive() && domain.is_empty() {
             print_wrapped(
                 "",
-                "A domain set is a second group of holders, the recovery quorum. Without one, the D-TA is lost \
+                "A recovery quorum is a second group of holders. Without one, the D-TA is lost \
                  permanently when its HSM breaks.",
             );
-            domain = self.ask_for_people("domain holder", 1, true)?;
+            domain = self.ask_for_people("recovery holder", 1, true)?;
         }
 
         let domain_m = (!domain.is_empty()).then(|| {
             ask_threshold(
                 args.domain_m,
                 domain.len(),
-                "domain holders are needed to recover it",
+                "recovery holders are needed to recover it",
             )
         });
         let domain_m = domain_m.transpose()?;

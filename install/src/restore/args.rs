@@ -76,7 +76,7 @@ pub(super) struct DtaRestoreArgs {
     /// For scripts: a share file with its original file name, or a directory of them; repeat for several.
     #[arg(long = "share", value_name = "FILE|DIR", requires = "holder_keys")]
     pub(super) shares: Vec<PathBuf>,
-    /// Recover the D-TA onto a new HSM, using the shares of the recovery quorum (domain set).
+    /// Recover the D-TA onto a new HSM, using the shares of the recovery quorum.
     #[arg(long, help_heading = RECOVERY_HEADING)]
     pub(super) new_hsm: bool,
     #[command(flatten)]

@@ -425,7 +425,7 @@ impl DtaRestore<'_> {
         let manifest = self.backup.chain().current();
         let needs = match manifest.domain.as_ref().filter(|_| self.flags.new_hsm) {
             Some(domain) => format!(
-                "a new HSM, {} domain holders, and all holders of the new unlock set",
+                "a new HSM, {} recovery holders, and all holders of the new unlock set",
                 domain.set.threshold()
             ),
             None => format!("its HSM, and {} holders", manifest.unlock.threshold()),

@@ -177,7 +177,7 @@ impl DtaRestore<'_> {
             Vec::from_iter(tokens).join(" or ")
         );
         if manifest.domain.is_some() {
-            remedy += ". If no such HSM is left, pass --new-hsm to recover the D-TA with the recovery quorum (domain set)";
+            remedy += ". If no such HSM is left, pass --new-hsm to recover the D-TA with the recovery quorum";
         }
 
         error.remedy_is(remedy)

@@ -1,4 +1,4 @@
-//! `dta restore --new-hsm`: what comes before and after the ceremony in which the domain set recovers a D-TA.
+//! `dta restore --new-hsm`: what comes before and after the ceremony in which the recovery quorum recovers a D-TA.
 
 use std::path::{Path, PathBuf};
 
@@ -130,7 +130,7 @@ impl DtaRestore<'_> {
         })
     }
 
-    /// One share for each domain holder whose key a script has passed.
+    /// One share for each recovery holder whose key a script has passed.
     fn domain_shares(&self) -> Vec<PathBuf> {
         let Some(domain) = &self.backup.chain().current().domain else {
             return Vec::new();

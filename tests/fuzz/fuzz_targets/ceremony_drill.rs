@@ -1,4 +1,4 @@
-//! Drill reports of the domain set: parsing never panics, and parsed reports round-trip.
+//! Drill reports of the recovery quorum: parsing never panics, and parsed reports round-trip.
 #![no_main]
 
 use std::sync::LazyLock;
@@ -22,7 +22,7 @@ fuzz_target!(|bytes: &[u8]| {
             let again =
                 SignedDrillReport::parse(&signed.to_bytes()).expect("a written report is readable");
             assert_eq!(again, signed);
-            // This D-TA has no domain set.
+            // This D-TA has no recovery quorum.
             let error = signed.check(&CHAIN).expect_err("nobody signed it");
             dta_fuzz::format_error(&error);
         }

@@ -328,7 +328,7 @@ fn a_reshare_ends_a_drill_that_waits_for_shares_of_the_set_before() {
     assert!(logged(&dta, "drill").is_empty(), "it did not fail");
 }
 
-/// A D-TA with a domain set of 2 of 3 as well.
+/// A D-TA with a recovery quorum of 2 of 3 as well.
 struct DtaWithDomainSet {
     dta: Dta,
     chain: ManifestChain,
@@ -388,7 +388,7 @@ impl DtaWithDomainSet {
         self.dta.wait_for_the_proxy();
     }
 
-    /// Key and share of these domain holders.
+    /// Key and share of these recovery holders.
     fn domain(&self, numbers: &[u8]) -> Vec<String> {
         let set = &self.chain.current().domain.as_ref().unwrap().set;
         let of = |number: &u8| {
@@ -401,7 +401,7 @@ impl DtaWithDomainSet {
         numbers.iter().flat_map(of).collect()
     }
 
-    /// The drill of the domain set, on a machine without any HSM.
+    /// The drill of the recovery quorum, on a machine without any HSM.
     fn drill(&self, numbers: &[u8], more: impl IntoArguments) -> CommandOutput {
         let backup = self.dta.path("one.backup");
         let holders = to_line(&self.domain(numbers));
@@ -441,7 +441,7 @@ fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_reco
     let stray: Vec<_> = stray.iter().map(String::as_str).collect();
     let output = world.drill(&[3, 1], &stray);
     let refused = format!(
-        "error: {}, decrypted by realm-holder-1: the key of realm-holder-1 does not belong to any holder of this domain set",
+        "error: {}, decrypted by realm-holder-1: the key of realm-holder-1 does not belong to any holder of this recovery quorum",
         stray[1]
     );
     assert!(output.stderr.contains(&refused), "{output:?}");

@@ -24,7 +24,7 @@ fn write_plans(dta: &Dta) {
     let manifest = lines.nth(1).unwrap().trim().to_owned();
     let plan = std::fs::read_to_string(dta.path("plan.toml")).unwrap();
     let head = format!("plan = 1\nsucceeds = {manifest:?}\n");
-    // No successor plan changes the admin set. A recovery also keeps the domain set.
+    // No successor plan changes the admin set. A recovery also keeps the recovery quorum.
     let (unlock, further) = plan.split_once("\n[admin]\n").unwrap();
     let (_, domain) = further.split_once("\n[domain]\n").unwrap();
     let token = "token_label = \"dta-b\"\ntoken_serial = \"8a4b1c2d\"\n";

@@ -63,7 +63,7 @@ pub fn initialise(dta: &Dta) -> CommandOutput {
     run_in_dir(dta, &run)
 }
 
-/// The share file of the domain set with this index.
+/// The share file of the recovery quorum with this index.
 fn domain_share(dta: &Dta, index: u8) -> String {
     let manifest = std::fs::read(dta.path("out/manifest.json")).unwrap();
     let manifest: serde_json::Value = serde_json::from_slice(&manifest).unwrap();
@@ -134,7 +134,7 @@ fn a_domain_share_is_refused_at_an_unlock_and_said_of_which_set_it_is() {
     let share = dta.path(&domain_share(&dta, 1));
     let printed = dta.enter_share(1, &share).failed(4);
     assert!(
-        printed.contains("other-set") && printed.contains("this authority's domain set"),
+        printed.contains("other-set") && printed.contains("this authority's recovery quorum"),
         "{printed}"
     );
     assert_ne!(dta.status()["state"], "unlocked");

@@ -31,7 +31,7 @@ fn the_ceremony_guide_can_be_followed_from_the_first_key_to_an_unlocked_d_ta() {
     );
     assert!(printed.contains("east: add one HSM"), "{printed}");
     assert!(printed.contains("without/transcript-5.json"), "{printed}");
-    // The domain set: its drill, and a recovery onto another HSM.
+    // The recovery quorum: its drill, and a recovery onto another HSM.
     assert!(
         printed.contains("these shares decrypt the backup without the HSM"),
         "{printed}"

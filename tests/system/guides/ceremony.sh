@@ -109,11 +109,11 @@ dta answer hsm-request.txt --purpose hsm-remove --plan remove.toml --holder-key 
 dta hsm remove --submit erin-hsm.txt
 follow 'reference/ceremonies/hsms.md#With holders elsewhere' 2 3
 
-# --- With a domain set ---------------------------------------------------------------------------
+# --- With a recovery quorum ---------------------------------------------------------------------------
 
 new_machine domain
 new_keys fred gina hans
-follow 'reference/by-hand/dta.md#With a domain set' 1
+follow 'reference/by-hand/dta.md#With a recovery quorum' 1
 follow 'reference/by-hand/dta.md#Rehearse' 1
 enter alice bob carol fred gina hans
 found
@@ -124,7 +124,7 @@ dta customer add acme --key acme.pub >customer.toml
 follow 'guide/ceremonies/unlocking.md#Prepare' 1
 enter fred hans
 bring ceremony domain fred hans
-follow 'guide/ceremonies/unlocking.md#The domain set' 1 2
+follow 'guide/ceremonies/unlocking.md#The recovery quorum' 1 2
 
 # The machine and its HSM are lost. A copy of the log and a checkpoint survive.
 dta backup east
@@ -199,7 +199,7 @@ dta ceremony drill --submit bob-drill.txt
 MANIFEST=reshare/manifest-2.json
 enter fred gina
 bring taken domain fred gina
-follow 'guide/ceremonies/unlocking.md#The domain set' 1 2
+follow 'guide/ceremonies/unlocking.md#The recovery quorum' 1 2
 
 # The founder is out, and the real holders unlock.
 dta lock

@@ -85,7 +85,7 @@ fn an_old_holder_consents_and_waives_and_domain_holders_take_their_shares() {
         };
         assert_contains(
             task.read(page).unwrap().text,
-            "You receive new domain share",
+            "You receive new recovery share",
         );
         let mut answered = task.answer(page).unwrap();
         with_file(&dta, &SUBMIT, &answered.answer);
@@ -93,7 +93,7 @@ fn an_old_holder_consents_and_waives_and_domain_holders_take_their_shares() {
     });
     commit(&dta);
 
-    // The domain shares open a backup at a terminal.
+    // The recovery shares open a backup at a terminal.
     dta.sh("dta backup --out new.backup
         dta ceremony drill --domain --backup new.backup --out report.json \
           --share domain/*-dora-*.share --holder-key domain/dora.holder --passphrase-file passphrase \

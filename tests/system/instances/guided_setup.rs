@@ -546,7 +546,7 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
     second.answer("unlock it [2]: ", "");
     second
         .expect("when its HSM breaks")
-        .answer("domain holder 1 (Enter: none): ", "");
+        .answer("recovery holder 1 (Enter: none): ", "");
     second
         .expect("Approvers sign")
         .answer("approver 1 (Enter: none): ", "");

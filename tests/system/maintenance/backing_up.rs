@@ -315,7 +315,7 @@ fn an_hsm_that_cannot_be_backed_up_needs_a_domain_set_or_a_second_hsm() {
         let findings = east.findings("kept");
         assert_output_contains(
             &findings,
-            "cannot be backed up, and losing it would lose every master secret; add a recovery quorum (domain set)",
+            "cannot be backed up, and losing it would lose every master secret; add a recovery quorum",
         );
         assert_output_contains(&findings, "--kept pin");
         assert!(!findings.contains("seal key"), "{findings}");
@@ -403,7 +403,7 @@ fn the_doctor_asks_for_each_item_until_it_is_kept_and_again_when_it_changes() {
         &ways,
         &format!("an HSM backup that contains the seal key {}", second[0]),
     );
-    assert!(!ways.contains("domain set"), "{ways}");
+    assert!(!ways.contains("recovery quorum"), "{ways}");
 }
 
 #[test]
@@ -432,7 +432,7 @@ fn only_a_drilled_domain_set_stands_in_for_the_seal_key_and_the_pin() {
     .ok();
     assert_output_contains(
         east.findings("kept"),
-        "ok: the unlock holders and the recovery quorum (domain set) have passed a drill",
+        "ok: the unlock holders and the recovery quorum have passed a drill",
     );
 }
 

@@ -45,7 +45,7 @@ fn a_corrected_flag_takes_effect_before_the_founding_and_is_refused_after_it() {
         &done,
         "Remaining tasks, which `dta doctor` also reports: - copy: no off-site backup is configured",
     );
-    assert_output_contains(&done, "the domain set's drill is overdue");
+    assert_output_contains(&done, "the recovery quorum's drill is overdue");
     east.sh("cmp two.pem etc/dta/east/fullchain.pem; cmp east-ceremony/authority.vkey etc/dta/east/authority.vkey").ok();
 
     for (flag, code, printed) in [

@@ -67,7 +67,7 @@ fn one_command_recovers_on_the_surviving_machine_and_again_on_an_empty_one() {
     // A ceremony that fails leaves the old state in its place.
     assert_output_contains(
         east.sh(&recovery.replace(DOMAIN_HOLDER, "")).failed(4),
-        "only 0 of the 1 domain shares",
+        "only 0 of the 1 recovery shares",
     );
     east.sh("cmp ../journal var/lib/dta/east/audit/journal")
         .ok();

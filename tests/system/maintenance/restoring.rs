@@ -370,7 +370,7 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
             "true".to_owned(),
             "--new-hsm",
             4,
-            "has no recovery quorum (domain set)",
+            "has no recovery quorum",
         ),
         (
             "east",

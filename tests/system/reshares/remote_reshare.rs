@@ -645,12 +645,12 @@ fn a_reshare_gives_the_escrow_new_holders_and_every_secret_is_escrowed_to_them()
                 .answer(&request, &plan.domain_key(name), name, &[])
                 .stderr;
             assert!(
-                printed.contains("You receive new domain share"),
+                printed.contains("You receive new recovery share"),
                 "{printed}"
             );
             plan.submit(name).ok();
         }
-        // A domain share cannot be waived, and the other holders are at the terminal.
+        // A recovery share cannot be waived, and the other holders are at the terminal.
         let printed = dta.dta(&plan.arguments()).ok();
         assert!(
             printed.contains("From now on 1 of 1 holders unlock it"),
@@ -658,7 +658,7 @@ fn a_reshare_gives_the_escrow_new_holders_and_every_secret_is_escrowed_to_them()
         );
         let proven = unwrapped(&plan.verify("reshare").ok());
         assert!(
-            proven.contains("all 2 holders of the new domain set have confirmed"),
+            proven.contains("all 2 holders of the new recovery quorum have confirmed"),
             "{proven}"
         );
     }

@@ -20,7 +20,7 @@ pub struct ReshareDriver<'a> {
     pub directory: String,
     /// Further arguments for `dta ceremony plan`.
     pub plan_arguments: Vec<String>,
-    /// Which holders of a new domain set bring their keys.
+    /// Which holders of a new recovery quorum bring their keys.
     pub domain: Vec<&'static str>,
 }
 
@@ -51,7 +51,7 @@ impl<'a> ReshareDriver<'a> {
         }
     }
 
-    /// The same with a new domain set that needs `m` of these holders. Creates their keys.
+    /// The same with a new recovery quorum that needs `m` of these holders. Creates their keys.
     pub fn with_domain(mut self, m: u8, names: &[&'static str]) -> Self {
         let passphrase = Passphrase::from_file(&self.dta.path("passphrase")).unwrap();
         let directory = self.dta.path("domain");
@@ -70,7 +70,7 @@ impl<'a> ReshareDriver<'a> {
         self
     }
 
-    /// The key of a holder of the new domain set.
+    /// The key of a holder of the new recovery quorum.
     pub fn domain_key(&self, name: &str) -> PathBuf {
         key_path(&self.dta.path("domain"), &name.parse().unwrap())
     }

@@ -1,5 +1,5 @@
 //! Interrupts a reshare at any moment, repeatedly. Afterwards the old set or the new one opens the same secrets, and
-//! each token has one seal key left. If the reshare also deals a domain set, the current domain set opens a backup.
+//! each token has one seal key left. If the reshare also deals a recovery quorum, the current recovery quorum opens a backup.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -24,7 +24,7 @@ pub(crate) struct SingleHolderDta {
     pub(crate) dta: Dta,
     /// A second HSM of the D-TA.
     second: Option<SoftHsm>,
-    /// The holder's key for each new domain set, if reshares deal one.
+    /// The holder's key for each new recovery quorum, if reshares deal one.
     domain: Option<PathBuf>,
     pub(crate) customer: TestCustomer,
     pub(crate) identity: String,
@@ -39,7 +39,7 @@ impl SingleHolderDta {
         Self::with(name, environment, None)
     }
 
-    /// Each reshare also deals a new domain set. The first one already exists.
+    /// Each reshare also deals a new recovery quorum. The first one already exists.
     fn with_domain(name: &str, environment: &[(&str, &str)]) -> Self {
         let mut solo = Self::new(name, environment);
         let passphrase = Passphrase::from_file(&solo.dta.path("passphrase")).unwrap();
@@ -232,7 +232,7 @@ impl SingleHolderDta {
         }
     }
 
-    /// Only the current manifest's domain set opens the current state.
+    /// Only the current manifest's recovery quorum opens the current state.
     fn open_a_backup_without_the_hsm(&self, key: &Path, what: &str) {
         let backup = self.dta.path("now.backup");
         let _ = std::fs::remove_file(&backup);

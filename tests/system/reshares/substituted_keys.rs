@@ -214,7 +214,7 @@ fn what_gives_power_stands_at_the_top_and_an_umlaut_gets_no_note() {
         "FEWER people are needed to unlock the D-TA: 1 instead of 2.",
         "dave JOINS",
         "east-holder-2 LEAVES",
-        "A NEW DOMAIN SET is created: any 1 of Jörg can read ALL",
+        "A NEW RECOVERY QUORUM is created: any 1 of Jörg can read ALL",
         "Jörg JOINS",
         "dave gets a share without taking part.",
         "The approvers: any 2 of xena, yves",
@@ -229,7 +229,7 @@ fn what_gives_power_stands_at_the_top_and_an_umlaut_gets_no_note() {
         plan; open; answer $(key dave) 2>&1";
     assert_contains(
         flat(&sh(&dta, next).ok()),
-        "note: The domain set is unchanged: any 1 of Jörg can read ALL",
+        "note: The recovery quorum is unchanged: any 1 of Jörg can read ALL",
     );
 }
 

@@ -1,4 +1,4 @@
-//! The HSM is lost: the same D-TA on another token, from a backup and its domain set.
+//! The HSM is lost: the same D-TA on another token, from a backup and its recovery quorum.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ use crate::common::pty::assert_plain;
 use crate::common::{Dta, write_holder};
 use crate::reshares::remote_reshare::assert_knows_its_manifest;
 
-/// A D-TA with a domain set of fred, gina and hans, 2 of 3, in a directory where relative paths look the same everywhere.
+/// A D-TA with a recovery quorum of fred, gina and hans, 2 of 3, in a directory where relative paths look the same everywhere.
 pub struct RecoverableDta {
     pub dta: Dta,
     /// The replacement token.
@@ -89,7 +89,7 @@ impl RecoverableDta {
             .ceremony_file(&format!("{}-1-{index}-1.share", set_id.unwrap()))
     }
 
-    /// Moves a domain share onto paper, leaving no other copy. Returns the page's text.
+    /// Moves a recovery share onto paper, leaving no other copy. Returns the page's text.
     fn onto_paper(&self, holder: &str, index: u8) -> String {
         let share = self.share("domain", index);
         let page = share.replace("-1.share", "-2.paper.txt");
@@ -201,12 +201,13 @@ fn a_d_ta_that_lost_its_hsm_issues_the_same_shares_from_another_token() {
     assert!(printed.contains("or --without-pins"), "{printed}");
     let printed = fixture.recover(&wrong, "--without-pins").failed(4);
     assert!(
-        printed
-            .contains("the key of red-holder-1 does not belong to any holder of this domain set"),
+        printed.contains(
+            "the key of red-holder-1 does not belong to any holder of this recovery quorum"
+        ),
         "{printed}"
     );
     assert!(
-        printed.contains("only 1 of the 2 domain shares needed were entered"),
+        printed.contains("only 1 of the 2 recovery shares needed were entered"),
         "{printed}"
     );
     assert!(!fixture.dta.path("state").exists() && !fixture.dta.path("recovery").exists());

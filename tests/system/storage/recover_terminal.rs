@@ -61,7 +61,7 @@ impl RecoverableDta {
         self.dta.on_terminal_with(term, words, &[spare, temporary])
     }
 
-    /// Fred and hans bring their domain shares, and the first new holder takes a share. Stops at the second holder's
+    /// Fred and hans bring their recovery shares, and the first new holder takes a share. Stops at the second holder's
     /// key prompt.
     fn until_the_second_holder(&self, words: &[String]) -> Pty {
         let mut terminal = self.at_the_terminal("vt100", words);

@@ -39,7 +39,7 @@ fn two_fail(terminal: &mut Pty, share: &str, key: &str) {
     }
 }
 
-/// A D-TA with a domain set of fred, gina and hans, sealed, and a backup of it.
+/// A D-TA with a recovery quorum of fred, gina and hans, sealed, and a backup of it.
 fn backed_up(name: &str) -> RecoverableDta {
     let mut fixture = RecoverableDta::initialised(name);
     fixture.dta.start();

@@ -232,7 +232,7 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     ];
     long.shows(&[&drill[..], &people].concat(), &own);
 
-    // A reshare to another unlock holder and another domain set, reviewed remotely and carried out at the terminal.
+    // A reshare to another unlock holder and another recovery quorum, reviewed remotely and carried out at the terminal.
     let hash = long.dta.operator("ceremony reshare --hash").ok();
     let succeeds = format!("plan = 1\nsucceeds = \"{}\"\n", hash.trim());
     let next = long.plan(&["1", "unlocknew"], &[("domain", "newdomain")]);

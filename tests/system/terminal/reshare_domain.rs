@@ -1,4 +1,4 @@
-//! A reshare at a terminal whose plan has a new domain set, too: its holders are called like the others.
+//! A reshare at a terminal whose plan has a new recovery quorum, too: its holders are called like the others.
 
 use super::reshare::{arguments, relative_path};
 use super::*;
@@ -20,7 +20,7 @@ fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_domain_set_too() {
         );
         terminal.confirm_fingerprints(&dta);
         terminal.expect("unlock set: 1 of 1 instead of 2 of 3; joining: nobody; leaving:");
-        terminal.expect("domain set: 2 of 2, newly created; joining: dave, gina;");
+        terminal.expect("recovery quorum: 2 of 2, newly created; joining: dave, gina;");
         terminal.answer("Continue? [y/N]", "y");
         if number == 1 {
             terminal.answer("PIN:", "");
@@ -28,7 +28,7 @@ fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_domain_set_too() {
         terminal.answer("Press Enter", "");
     }
     for name in ["dave", "gina"] {
-        terminal.expect(&format!("The next new domain share is for {name}."));
+        terminal.expect(&format!("The next new recovery share is for {name}."));
         terminal.answer("Key file:", &format!("domain/{name}.holder"));
         terminal.answer("Passphrase for", PASSPHRASE);
         terminal.agree().answer("PIN:", "");
@@ -41,7 +41,8 @@ fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_domain_set_too() {
     assert_no_secret(&stdout);
     assert_plain(&stdout);
     assert!(
-        stdout.contains("domain share 2 of 2 written, read back and decrypted; gina confirmed it"),
+        stdout
+            .contains("recovery share 2 of 2 written, read back and decrypted; gina confirmed it"),
         "{stdout}"
     );
     assert!(
@@ -56,14 +57,14 @@ fn a_reshare_that_somebody_is_missing_from_is_never_left_open_behind_a_success()
     let dta = Dta::unlocked("absent");
     let mut plan = ReshareDriver::new(&dta, 2, 2).with_domain(2, &["dave", "gina"]);
     plan.write_plan();
-    // Domain holders cannot be waived. The tool reports who is missing before it opens anything.
+    // Recovery holders cannot be waived. The tool reports who is missing before it opens anything.
     plan.domain = vec!["dave"];
     for more in [&[][..], &["--waive", "gina"]] {
         let mut arguments = plan.arguments();
         arguments.extend(more.iter().map(|word| (*word).to_owned()));
         let printed = dta.dta(&arguments).failed(2);
         assert!(
-            printed.contains("you did not pass the key of new domain holder gina"),
+            printed.contains("you did not pass the key of new recovery holder gina"),
             "{printed}"
         );
     }

@@ -57,7 +57,7 @@ struct CeremonyCase<'a> {
     sees: &'a [&'a str],
 }
 
-/// A D-TA with the unlock holders alice and bob, the admin holders ann and bea, the domain holders bea and fred, and the
+/// A D-TA with the unlock holders alice and bob, the admin holders ann and bea, the recovery holders bea and fred, and the
 /// approvers xena and yves. Dave joins in a reshare.
 struct TurnsFixture {
     dta: Dta,
@@ -216,7 +216,7 @@ impl TurnsFixture {
             signables: &["DraftDrillReport"],
             people: &["bea", "fred"],
             sees: &[
-                "A drill of the domain set of east",
+                "A drill of the recovery quorum of east",
                 "time now",
                 "sign a report",
             ],
@@ -514,7 +514,7 @@ impl TurnsFixture {
                     self.share("out", &format!("unlock-{}", unasked.as_ref().unwrap().0))
                 }
                 "no more holders): " => {
-                    let set = if shown.contains("domain set") {
+                    let set = if shown.contains("recovery quorum") {
                         "domain"
                     } else {
                         "admin"

@@ -174,7 +174,7 @@ impl StolenFilesFixture {
         (HpkePrivateKey::from_bytes(&key).public() == *domain.public_key.as_bytes()).then_some(key)
     }
 
-    /// Tries each stolen value as the domain set's secret, as `K`, and in each lock beside each other value. Zeros and
+    /// Tries each stolen value as the recovery quorum's secret, as `K`, and in each lock beside each other value. Zeros and
     /// the public check value stand in for what the thief lacks.
     fn opens_with(&self, loot: &[Secret]) -> bool {
         let check_value = *self.backup.chain().current().check_value.as_bytes();
@@ -301,7 +301,7 @@ fn a_stored_master_secret_opens_only_with_both_locks_or_m_domain_holders() {
             false,
         ),
         (
-            "the HSM and M-1 domain holders",
+            "the HSM and M-1 recovery holders",
             vec![hsm(), holders(&DOMAIN[..1])],
             false,
         ),
@@ -316,7 +316,7 @@ fn a_stored_master_secret_opens_only_with_both_locks_or_m_domain_holders() {
             vec![hsm(), holders(&UNLOCK[..2])],
             true,
         ),
-        ("M domain holders", vec![holders(&DOMAIN[..2])], true),
+        ("M recovery holders", vec![holders(&DOMAIN[..2])], true),
     ] {
         assert_eq!(instance.opens_with(&loot.concat()), opens, "{thief_has}");
     }

@@ -55,7 +55,7 @@ impl ReshareHolderArgs {
         }
     }
 
-    /// Whether the old holders waive this holder's confirmation. Domain holders are never waived.
+    /// Whether the old holders waive this holder's confirmation. Recovery holders are never waived.
     pub(super) fn waives(&self, set: SetKind, holder: &str) -> bool {
         set == SetKind::Unlock && self.waived.iter().any(|name| name == holder)
     }

@@ -157,7 +157,7 @@ fn after(plan: &CeremonyPlan) -> ScriptSection {
     ));
 
     entries.extend([
-        task("command: dta backup - earlier backups can now be decrypted only by the recovery quorum (domain set)"),
+        task("command: dta backup - earlier backups can now be decrypted only by the recovery quorum"),
         task("the HSM is backed up again, with its new seal key, and both new backups are stored off-site"),
     ]);
     entries.extend(hand_over_checks("new ", plan.sets()));
@@ -179,7 +179,7 @@ fn exceptions() -> ScriptSection {
         (
             "A new holder can neither attend nor answer",
             "Start section 4 again with --waive NAME. The current holders then sign a waiver, so that the share need \
-             not be confirmed. A domain holder cannot be waived.".to_owned(),
+             not be confirmed. A recovery holder cannot be waived.".to_owned(),
         ),
         ("A holder does not agree", DOES_NOT_AGREE.to_owned()),
         (

@@ -180,7 +180,7 @@ pub(super) fn print_result(
 /// The reshare has destroyed the old seal key, so no backup off this machine opens with today's HSM.
 fn warn_no_backup_yet(before: &ManifestChain, after: &ManifestChain) {
     let loss = if before.current().domain.is_some() {
-        "means that the recovery quorum (domain set) must recover the D-TA from an earlier backup"
+        "means that the recovery quorum must recover the D-TA from an earlier backup"
     } else {
         "can destroy every master secret"
     };

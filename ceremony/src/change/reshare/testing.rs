@@ -50,7 +50,7 @@ pub(crate) fn plan_text(dealt: &DtaWithHolders, m: u8, holders: &[HolderSecrets]
     plan_with_domain(dealt, (m, holders), None)
 }
 
-/// The plan of a reshare to these holders, with a new domain set if one is given.
+/// The plan of a reshare to these holders, with a new recovery quorum if one is given.
 pub(crate) fn plan_with_domain(
     dealt: &DtaWithHolders,
     (m, holders): (u8, &[HolderSecrets]),

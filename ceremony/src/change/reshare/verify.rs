@@ -97,7 +97,7 @@ fn proven_facts(
     ));
     if let Some(domain) = transcript.domain_confirmations.len().checked_sub(1) {
         proven.push(format!(
-            "all {} holders of the new domain set have confirmed their shares",
+            "all {} holders of the new recovery quorum have confirmed their shares",
             domain + 1
         ));
     }
@@ -367,7 +367,7 @@ fn check_waived(waived: &[&Holder], plan: &CeremonyPlan) -> Result<(), Transcrip
     })
 }
 
-/// Checks that every holder of a new domain set confirmed. An unchanged domain set must have no confirmations.
+/// Checks that every holder of a new recovery quorum confirmed. An unchanged recovery quorum must have no confirmations.
 fn check_domain(
     transcript: &ReshareTranscript,
     change: &ManifestTransition<'_>,

@@ -20,7 +20,7 @@ fn plan(label: &str) -> CeremonyPlan {
     plan_with(label, [None, None])
 }
 
-/// M and the names of the admin and of the domain holders.
+/// M and the names of the admin and of the recovery holders.
 fn plan_with(label: &str, further: [Option<(u8, &[&str])>; 2]) -> CeremonyPlan {
     let person = |name: &str| {
         HolderSecrets::generate(&name.parse().unwrap())
@@ -95,7 +95,7 @@ fn a_script_with_three_sets_names_every_holder_and_what_the_sets_are_for() {
         "any 2 of them together recover it",
         "emil comes to the keyboard alone",
         "dealt a new domain key 2 of 3",
-        "hans has taken domain share 3",
+        "hans has taken recovery share 3",
         "command: dta ceremony admin status --instance NAME - it says: in sync",
         "every note and file containing the HSM's old SO PIN is destroyed",
         "If it exists, the SO PIN has not been handed over, so keep the current SO PIN. Run dta ceremony admin finish --so-pin-file FILE",
@@ -191,7 +191,7 @@ fn no_script_is_printed_for_what_the_plan_cannot_do() {
         ),
         (
             &fixture.plan,
-            "the D-TA in the backup has no recovery quorum (domain set), so nobody can recover it without its HSM",
+            "the D-TA in the backup has no recovery quorum, so nobody can recover it without its HSM",
         ),
     ] {
         let error = CeremonyScript::for_recovery(plan, in_force).unwrap_err();

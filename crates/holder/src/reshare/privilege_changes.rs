@@ -20,7 +20,7 @@ pub(super) fn notes(proposed: ProposedReshare<'_>, waived: &[&Holder]) -> Vec<Re
     for (change, (kind, set)) in reviewed.changes().iter().zip(reviewed.newly_dealt_sets()) {
         notes.extend(threshold_note(change));
         if kind == SetKind::Domain {
-            notes.push(domain_note("A NEW DOMAIN SET is created", set));
+            notes.push(domain_note("A NEW RECOVERY QUORUM is created", set));
         }
         notes.extend(roster_notes(change));
         if let Some(before) = current.set(kind) {
@@ -29,7 +29,7 @@ pub(super) fn notes(proposed: ProposedReshare<'_>, waived: &[&Holder]) -> Vec<Re
     }
 
     if let (None, Some(kept)) = (&plan.domain, current.set(SetKind::Domain)) {
-        notes.push(domain_note("The domain set is unchanged", kept));
+        notes.push(domain_note("The recovery quorum is unchanged", kept));
     }
 
     for absent in waived {

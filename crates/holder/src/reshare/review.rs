@@ -45,7 +45,7 @@ impl<'a> ReviewedReshare<'a> {
         HolderSetChange::between(self.0.chain().current(), self.manifest())
     }
 
-    /// The sets whose holders must confirm: the unlock set, and the domain set if a new one is dealt.
+    /// The sets whose holders must confirm: the unlock set, and the recovery quorum if a new one is dealt.
     #[must_use]
     pub fn newly_dealt_sets(&self) -> Vec<(SetKind, &'a HolderSet)> {
         newly_dealt_sets(self.manifest(), self.0.chain().current())
@@ -138,7 +138,7 @@ impl<'a, M: AsRef<ReviewedReshare<'a>>> HolderAgreement<'_, M> {
         })
     }
 
-    /// Signs the confirmation of a holder of the new domain set.
+    /// Signs the confirmation of a holder of the new recovery quorum.
     ///
     /// # Errors
     /// [`NewShareMismatch`]: nothing is signed.

@@ -64,7 +64,7 @@ pub(super) fn compare(
     }
 }
 
-/// Whether M domain holders have recovered the D-TA since this manifest. A recovery starts a new log.
+/// Whether M recovery holders have recovered the D-TA since this manifest. A recovery starts a new log.
 pub(super) fn recovered_since(chain: &ManifestChain, seen: ManifestHash) -> bool {
     let later = chain
         .manifests()

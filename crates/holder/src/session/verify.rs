@@ -161,7 +161,7 @@ pub fn verify_for_signer<'a>(
     let mut verified = verify_session(incoming)?;
     verified.foreign_recipient = ForeignRecipientWarning::latest(incoming.chain, holder.public());
 
-    // Check this before the roster, because a domain holder need not be on it.
+    // Check this before the roster, because a recovery holder need not be on it.
     if let Some(share) = share
         && let Some((kind, _)) = incoming.chain.find_set(&share.set_id)
         && kind != SetKind::Unlock

@@ -157,7 +157,7 @@ fn only_a_current_holder_with_her_own_unlock_share_answers() {
     );
     assert_refused(
         verify_for_signer(visit.asked(), &dora, Some(&header)),
-        "domain set",
+        "recovery quorum",
     );
 
     let IncomingSession {

@@ -28,7 +28,7 @@ pub struct ManifestChangeRequest {
     /// The text of the plan that the authority received.
     pub plan: String,
     pub approvals: Vec<SignedApproval>,
-    /// The new shares, each encrypted to its holder, in index order. Unlock shares come first, then any new domain
+    /// The new shares, each encrypted to its holder, in index order. Unlock shares come first, then any new recovery
     /// shares. See [`super::reshare::awaits_key`].
     pub shares: Vec<String>,
 }

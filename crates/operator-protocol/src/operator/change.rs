@@ -15,7 +15,7 @@ pub struct OpenChangeReply<Progress> {
     pub session: SignedSession,
     pub proposal: SignedProposal,
     /// A reshare's new shares, each encrypted to its holder, in index order. The unlock set's come first, then those of
-    /// any new domain set. An entry is empty while it waits for a one-time key.
+    /// any new recovery quorum. An entry is empty while it waits for a one-time key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shares: Vec<String>,
     pub plan: String,

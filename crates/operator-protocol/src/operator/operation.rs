@@ -72,7 +72,7 @@ pub enum OperatorOp {
     ReshareKey { key: SignedOneTimeKey },
     /// Submits a new holder's confirmation: [`ReshareProgress`](super::ReshareProgress).
     ReshareConfirm { confirmation: NewShareConfirmation },
-    /// Submits the confirmation of a holder of the new domain set: [`ReshareProgress`](super::ReshareProgress).
+    /// Submits the confirmation of a holder of the new recovery quorum: [`ReshareProgress`](super::ReshareProgress).
     ReshareConfirmDomain { confirmation: SetConfirmation },
     /// Submits an old holder's waiver of a new holder's confirmation: [`ReshareProgress`](super::ReshareProgress).
     ReshareWaive { waiver: ConfirmationWaiver },
@@ -116,7 +116,7 @@ pub enum OperatorOp {
     },
     /// Ends the open drill and wipes the shares it holds: [`StatusReport`](super::StatusReport).
     DrillClose {},
-    /// Records the domain set's uploaded drill report: [`StatusReport`](super::StatusReport).
+    /// Records the recovery quorum's uploaded drill report: [`StatusReport`](super::StatusReport).
     DrillRecord {},
     /// The current manifest's HSMs: [`HsmListReply`](super::HsmListReply).
     HsmList {},

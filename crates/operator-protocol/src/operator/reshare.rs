@@ -27,7 +27,7 @@ pub struct ReshareProgress {
     pub one_time_keys: Vec<String>,
     /// The new holders who have confirmed their shares.
     pub confirmed: Vec<AcceptedShare>,
-    /// The holders of a new domain set who have confirmed their shares.
+    /// The holders of a new recovery quorum who have confirmed their shares.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub domain_confirmed: Vec<AcceptedShare>,
     /// Waivers, by which old holders excuse a new holder from confirming.

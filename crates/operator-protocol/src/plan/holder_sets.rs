@@ -100,7 +100,7 @@ pub(super) fn threshold_notice(kind: SetKind, set: &HolderSetPlan) -> Option<Str
         SetKind::Domain => (
             "domain key",
             "can recover this authority from a backup",
-            "Domain set: ".into(),
+            "Recovery quorum: ".into(),
         ),
     };
 
@@ -132,7 +132,7 @@ pub(super) fn identity_fields(holder: &PlannedHolder) -> [(&'static str, String)
     ]
 }
 
-/// "holder 2" of the unlock set, "admin holder 2", "domain holder 2".
+/// "holder 2" of the unlock set, "admin holder 2", "recovery holder 2".
 pub(super) fn holder_label(kind: SetKind, number: usize) -> String {
     match kind {
         SetKind::Unlock => format!("holder {number}"),

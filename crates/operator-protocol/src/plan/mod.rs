@@ -333,7 +333,7 @@ impl CeremonyPlan {
 
         if self.domain.is_none() && self.succeeds.is_none() && self.follows.is_none() {
             notices.push(
-                "The plan has no recovery quorum (domain set): if the HSM is lost, this authority cannot be recovered.".to_owned(),
+                "The plan has no recovery quorum: if the HSM is lost, this authority cannot be recovered.".to_owned(),
             );
         }
 

@@ -50,7 +50,7 @@ impl PlanPredecessor {
     }
 }
 
-/// The admin or domain set of a template.
+/// The admin set or recovery quorum of a template.
 #[derive(Clone, Copy, Debug)]
 pub struct TemplateHolderSet<'a> {
     /// How many holders are needed.

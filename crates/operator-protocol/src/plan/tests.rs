@@ -59,7 +59,7 @@ fn a_template_is_a_plan_without_mistakes() {
     };
     assert_eq!(
         no_domain,
-        "The plan has no recovery quorum (domain set): if the HSM is lost, this authority cannot be recovered."
+        "The plan has no recovery quorum: if the HSM is lost, this authority cannot be recovered."
     );
     assert!(no_approvers.starts_with("No approvers are named"));
     use sha2::Digest;

@@ -132,12 +132,12 @@ fn the_manifest_of_a_reshare_has_exactly_the_planned_sets() {
     valid.but("M of N differs", |it| {
         it.plan.unlock.threshold = Threshold::new(3, 3).unwrap()
     });
-    valid.but("M of N of the domain set", |it| {
+    valid.but("M of N of the recovery quorum", |it| {
         it.plan.domain = Some(two_of(&["dora", "fay", "gus"]))
     });
-    valid.but(": domain set", |it| it.plan.domain = None);
-    valid.but(": domain set", |it| it.manifest.domain = None);
-    valid.but(": domain set", |it| {
+    valid.but(": recovery quorum", |it| it.plan.domain = None);
+    valid.but(": recovery quorum", |it| it.manifest.domain = None);
+    valid.but(": recovery quorum", |it| {
         it.plan.domain = Some(two_of(&["dora", "dan"]));
         it.manifest.domain.clone_from(&old.domain);
     });
@@ -164,7 +164,7 @@ fn an_hsm_change_adds_one_new_hsm_with_its_node_and_nothing_else() {
     valid.but("authority differs", |it| it.authority = name("west"));
     valid.but("unlock set", |it| set_field(it, "/unlock/epoch", 2));
     valid.but("admin set", |it| it.admin = None);
-    valid.but("domain set", |it| it.domain = None);
+    valid.but("recovery quorum", |it| it.domain = None);
     valid.but("authorisation", |it| {
         it.authorised_by = Some(SetKind::Domain)
     });

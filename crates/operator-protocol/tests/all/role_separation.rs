@@ -57,7 +57,7 @@ fn no_plan_gives_an_admin_holder_a_second_role() {
     for (people, reason) in [
         (["alice", "bob"], "could reach the quorum of both sets"),
         (["ann", "bob"], "the current unlock set"),
-        (["ann", "dan"], "the current domain set"),
+        (["ann", "dan"], "the current recovery quorum"),
     ] {
         valid.but(reason, |it| it.admin = Some(two_of(&people)));
     }

@@ -50,7 +50,7 @@ pub(super) struct BackupTrailer {
     pub(super) signature: Vec<u8>,
 }
 
-/// A 32-byte key under K: `nonce || ciphertext || tag`, and its escrow where there is a domain set.
+/// A 32-byte key under K: `nonce || ciphertext || tag`, and its escrow where there is a recovery quorum.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct KeyJson {

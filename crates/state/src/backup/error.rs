@@ -49,10 +49,10 @@ pub enum BackupError {
     #[error("the sealing key belongs to a different D-TA or epoch than the backup")]
     OtherKey,
     #[error(
-        "its D-TA has no recovery quorum (domain set), so decrypting the backup requires both the HSM and the unlock shares"
+        "its D-TA has no recovery quorum, so decrypting the backup requires both the HSM and the unlock shares"
     )]
     NoDomainSet,
-    #[error("the key from the domain shares does not match its manifest")]
+    #[error("the key from the recovery shares does not match its manifest")]
     OtherDomainKey,
     #[error("its MAC is wrong, so it was not made by an unlocked authority of this D-TA")]
     Forged,

@@ -1,7 +1,7 @@
 //! The MAC key for backups. An attacker who can only write files, or only sign with the HSM, cannot forge a backup.
 //!
 //! The key is HKDF-SHA256 (ikm = backup key || every master secret in service, 32 bytes each, in row order; info = `dta
-//! backup mac v1`). The backup key alone is not enough, because anybody can escrow another one to the domain set's
+//! backup mac v1`). The backup key alone is not enough, because anybody can escrow another one to the recovery quorum's
 //! public key. A forger must therefore replace the master secrets too, and their commitments then differ from those
 //! that customers pinned.
 
@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use crate::sealing_key::SealError;
 
-/// 32 random bytes, created with the D-TA. Stored sealed under K and escrowed to the domain set. Wiped when dropped,
+/// 32 random bytes, created with the D-TA. Stored sealed under K and escrowed to the recovery quorum. Wiped when dropped,
 /// and never cloned or printed.
 pub struct BackupKey(Zeroizing<[u8; 32]>);
 

@@ -1,7 +1,7 @@
 //! A backup: the whole state of a D-TA in one file that is safe to store anywhere.
 //!
-//! Its secrets are sealed under K, as in `state.db`, and escrowed to the domain set. Opening them takes either the HSM
-//! and the quorum, or the domain quorum.
+//! Its secrets are sealed under K, as in `state.db`, and escrowed to the recovery quorum. Opening them takes either the HSM
+//! and the quorum, or the recovery quorum.
 //!
 //! The file has three lines: one with its version, the document as canonical JSON, and a trailer. The trailer holds the
 //! SHA-256 of the first two lines, and a signature and a MAC over that hash. The node key's signature shows anybody
@@ -9,7 +9,7 @@
 //! proves that an unlocked D-TA made the file, not just somebody who could write files or sign with the HSM.
 //!
 //! [`StateBackup::parse`] runs every check that needs no secret. [`StateBackup::decrypt`] decrypts a backup with both locks, and
-//! [`StateBackup::decrypt_with_domain`] with the domain set.
+//! [`StateBackup::decrypt_with_domain`] with the recovery quorum.
 
 mod create;
 mod document;

@@ -560,7 +560,7 @@ fn a_backup_carries_the_admin_records_and_a_restored_directory_has_them() {
     assert!(restored.admin_numbers().unwrap().is_empty());
 }
 
-/// A pinned version 1 backup, which is never edited. Its D-TA has a domain set and two customers, one with a rotated
+/// A pinned version 1 backup, which is never edited. Its D-TA has a recovery quorum and two customers, one with a rotated
 /// key.
 #[test]
 fn a_backup_of_version_1_is_read_as_it_was_written() {

@@ -52,7 +52,7 @@ fn every_master_secret_is_escrowed_with_its_making_and_opens_with_the_domain_key
     let error = decrypt_escrow(&domain, authority, &retired).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "master key k1 of customer bank has no escrow copy for a recovery quorum (domain set)"
+        "master key k1 of customer bank has no escrow copy for a recovery quorum"
     );
 }
 
@@ -247,7 +247,7 @@ fn without_a_domain_set_nothing_is_escrowed_and_an_impossible_domain_key_is_refu
         EscrowedSecret::encrypt(&domain, authority, EscrowSubject::LogKey, &[1; 32]).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the public key of the recovery quorum (domain set) cannot be used for encryption"
+        "the public key of the recovery quorum cannot be used for encryption"
     );
 }
 
@@ -323,7 +323,7 @@ fn no_file_holds_an_escrow_to_a_dismissed_domain_set() {
     assert!(!is_on_the_disk(&state));
 }
 
-/// Anybody can seal to the domain set's public key, so only the commitment vouches for the secret.
+/// Anybody can seal to the recovery quorum's public key, so only the commitment vouches for the secret.
 #[test]
 fn another_secret_that_was_escrowed_under_the_right_header_is_refused() {
     let EscrowFixture { world, state, .. } = &escrowing();

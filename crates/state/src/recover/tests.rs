@@ -109,12 +109,12 @@ fn without_a_domain_set_or_with_another_key_a_backup_does_not_open() {
     let key = other.domain_key(&other.chain());
     assert_eq!(
         backup.decrypt_with_domain(&key).unwrap_err().to_string(),
-        "its D-TA has no recovery quorum (domain set), so decrypting the backup requires both the HSM and the unlock shares"
+        "its D-TA has no recovery quorum, so decrypting the backup requires both the HSM and the unlock shares"
     );
     let RecoveryFixture { backup, .. } = lost_of(TestKeyMaterial::with_domain());
     assert_eq!(
         backup.decrypt_with_domain(&key).unwrap_err().to_string(),
-        "the key from the domain shares does not match its manifest"
+        "the key from the recovery shares does not match its manifest"
     );
 }
 
@@ -144,7 +144,7 @@ fn a_successor_that_is_no_recovery_or_changes_the_domain_set_makes_no_state() {
     let new_domain = world.next_with_new_domain();
     assert_eq!(
         refused(&new_domain, new_domain.wraps()),
-        "the successor manifest is not a valid recovery: it must be authorised by the recovery quorum (domain set), and must not change that quorum"
+        "the successor manifest is not a valid recovery: it must be authorised by the recovery quorum, and must not change that quorum"
     );
     let next = world.recovered();
     assert!(refused(&next, world.wraps()).contains("there is no wrapped copy of k_hsm"));

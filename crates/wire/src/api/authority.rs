@@ -84,7 +84,7 @@ named!(
     NewLogCause, "a cause" {
         /// The D-TA's disk was lost, and the D-TA was restored from a backup.
         Restore = "restore",
-        /// The D-TA's HSM was lost, and its domain set has recovered the D-TA.
+        /// The D-TA's HSM was lost, and its recovery quorum has recovered the D-TA.
         Recovery = "recovery",
     }
 );

@@ -25,7 +25,7 @@ pub struct TestDta<const N: usize> {
     pub holders: [HolderSecrets; N],
     /// The share of each holder, in the same order.
     pub shares: [DecryptedShare; N],
-    /// Dora, the only holder of the domain set.
+    /// Dora, the only holder of the recovery quorum.
     pub domain_holder: HolderSecrets,
     pub plan_text: String,
 }

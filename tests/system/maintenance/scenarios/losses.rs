@@ -65,7 +65,7 @@ impl LossScenario {
         self.lose_machine(directory);
         let restore = RESTORE_FROM_OFF_SITE;
 
-        // With a domain set, nobody was asked to keep the token.
+        // With a recovery quorum, nobody was asked to keep the token.
         if self.sets == ScenarioSets::UnlockAndDomain {
             return self.recover(restore);
         }

@@ -70,7 +70,7 @@ fn the_disks_and_the_token_go_back_after_the_holders_have_ended_a_restore() {
 
 #[test]
 fn any_loss_may_follow_any_slip_with_or_without_a_domain_set() {
-    // The other lives have no domain set.
+    // The other lives have no recovery quorum.
     let slips = [HumanMistake::OwnHsmAdded, HumanMistake::ClosedHsmEnv];
     LossScenario::begin(ScenarioSets::UnlockAndDomain).live(&slips, Loss::Machine);
     if !is_long_run() {

@@ -314,7 +314,7 @@ fn a_new_domain_set_needs_the_word_of_all_its_holders_and_its_shares_give_the_ke
             .finish(fixture.opened)
             .unwrap_err()
             .to_string(),
-        "the reshare is not complete; domain shares not confirmed by dora, dan"
+        "the reshare is not complete; recovery shares not confirmed by dora, dan"
     );
     let words: Vec<_> = {
         let request = fixture.request();
@@ -350,12 +350,12 @@ fn a_new_domain_set_needs_the_word_of_all_its_holders_and_its_shares_give_the_ke
     assert_eq!(domain.set.threshold().to_string(), "2 of 2");
     assert_eq!(successor.domain_confirmations, words);
 
-    // If the next plan has no `[domain]`, the domain set stays.
+    // If the next plan has no `[domain]`, the recovery quorum stays.
     let mut next = ReshareFixture::new((1, 1), (1, 1));
     let error = next.reshare.confirm_domain(&words[0]).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "this reshare does not create a recovery quorum (domain set)"
+        "this reshare does not create a recovery quorum"
     );
 }
 

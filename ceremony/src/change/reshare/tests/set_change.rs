@@ -30,7 +30,7 @@ fn who_comes_and_who_goes_is_said_of_every_set_that_is_dealt() {
         describe_changes(&dealt, &text),
         [
             "unlock set: 1 of 2 instead of 2 of 3; joining: dave; leaving: holder-2, holder-3",
-            "domain set: 1 of 1, newly created; joining: gina; leaving: nobody"
+            "recovery quorum: 1 of 1, newly created; joining: gina; leaving: nobody"
         ]
     );
 }

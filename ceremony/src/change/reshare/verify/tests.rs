@@ -240,7 +240,7 @@ const FALSE_STATEMENTS: &[RefusalCase<ReshareEvidence>] = &[
                 .to_holder_set(set.set_id(), set.epoch(), set.commitments().clone());
         it.reissue(|manifest| manifest.unlock = set.unwrap());
     }),
-    // This reshare dealt no domain set.
+    // This reshare dealt no recovery quorum.
     ("the domain confirmation of new-1", |it| {
         let set = (SetKind::Domain, &it.chain.current().unlock);
         let word = SetConfirmation::sign(

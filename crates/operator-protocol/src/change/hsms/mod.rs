@@ -194,7 +194,7 @@ pub fn change_between<'m>(
         ("authority", next.authority != current.authority),
         ("unlock set", next.unlock != current.unlock),
         ("admin set", next.admin != current.admin),
-        ("domain set", next.domain != current.domain),
+        ("recovery quorum", next.domain != current.domain),
         ("authorisation", next.authorised_by.is_some()),
         ("check value", next.check_value != current.check_value),
         ("suites", next.suites != current.suites),

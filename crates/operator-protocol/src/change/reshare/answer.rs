@@ -35,7 +35,7 @@ pub struct ReshareAnswer {
     /// A new holder's confirmation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirmation: Option<NewShareConfirmation>,
-    /// The confirmation of a holder of the new domain set.
+    /// The confirmation of a holder of the new recovery quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain_confirmation: Option<SetConfirmation>,
     /// The first answer of a new holder whose key needs a plugin has this in place of the confirmations.

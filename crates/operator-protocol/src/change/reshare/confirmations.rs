@@ -72,7 +72,7 @@ pub fn slot_message(manifest: &ManifestHash, index: ShareIndex) -> Vec<u8> {
     [manifest.as_bytes().as_slice(), &[index.get()]].concat()
 }
 
-/// The sets that are new in `next`: the unlock set after a reshare, and the domain set if it differs from `before`. An
+/// The sets that are new in `next`: the unlock set after a reshare, and the recovery quorum if it differs from `before`. An
 /// HSM change deals none.
 pub fn newly_dealt_sets<'m>(
     next: &'m Manifest,

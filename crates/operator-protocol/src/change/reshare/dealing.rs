@@ -1,4 +1,4 @@
-//! Starts a reshare: deals a fresh unlock set, and a domain set if the plan has one, and writes the manifest that
+//! Starts a reshare: deals a fresh unlock set, and a recovery quorum if the plan has one, and writes the manifest that
 //! describes them.
 
 use quorum::{

@@ -46,11 +46,11 @@ pub enum ReshareError {
     NewShare(ShareIndex),
     #[error("the new shares do not reconstruct the new secret")]
     Combine(#[from] CombineSharesError),
-    /// The plan deals no domain set, so there is no domain share to confirm.
-    #[error("this reshare does not create a recovery quorum (domain set)")]
+    /// The plan deals no recovery quorum, so there is no recovery share to confirm.
+    #[error("this reshare does not create a recovery quorum")]
     NoDomainSet,
-    /// The new domain shares combine to a different key from the manifest's.
-    #[error("the new domain shares do not match the domain key in the new manifest")]
+    /// The new recovery shares combine to a different key from the manifest's.
+    #[error("the new recovery shares do not match the domain key in the new manifest")]
     OtherDomainKey,
     #[error("the signing key {0} does not belong to a new holder who needs a one-time key")]
     KeyNotNeeded(HolderKey),
@@ -131,7 +131,7 @@ pub struct MissingReshareAnswers {
     pub consents: usize,
     /// The new holders who have neither confirmed nor been waived.
     pub confirmations: Vec<Name>,
-    /// The holders of a new domain set who have not confirmed.
+    /// The holders of a new recovery quorum who have not confirmed.
     pub domain: Vec<Name>,
     /// How many more new holders must confirm in person, regardless of waivers.
     pub present: usize,
@@ -163,7 +163,7 @@ impl fmt::Display for MissingReshareAnswers {
 
         if !self.domain.is_empty() {
             let names: Vec<_> = self.domain.iter().map(Name::as_str).collect();
-            write!(f, "; domain shares not confirmed by {}", names.join(", "))?;
+            write!(f, "; recovery shares not confirmed by {}", names.join(", "))?;
         }
 
         if !self.keys.is_empty() {

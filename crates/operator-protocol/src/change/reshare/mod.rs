@@ -10,8 +10,8 @@
 //!    [`OneTimeKey`], and cannot be waived.
 //! 4. [`ReshareStateMachine`] returns a [`CompletedReshare`] once it has all of these.
 //!
-//! A plan with `[domain]` also deals a new domain set. All its holders must confirm, and every escrow is recreated for
-//! it. Otherwise the domain set stays.
+//! A plan with `[domain]` also deals a new recovery quorum. All its holders must confirm, and every escrow is recreated for
+//! it. Otherwise the recovery quorum stays.
 //!
 //! Holders who cannot reach the authority get an armoured [request](super::ManifestChangeRequest) and send back a [`ReshareAnswer`].
 //! The [`steps`] record who took part. The node key signs them as a [`ReshareTranscript`].

@@ -37,7 +37,7 @@ pub struct ReshareStateMachine {
     one_time_keys: BTreeMap<HolderKey, OneTimeKey>,
     consents: BTreeMap<ShareIndex, ManifestSignature>,
     confirmed: BTreeMap<ShareIndex, NewShareConfirmation>,
-    /// The holders of a new domain set who have confirmed.
+    /// The holders of a new recovery quorum who have confirmed.
     domain_confirmed: BTreeMap<ShareIndex, SetConfirmation>,
     /// The waivers, keyed by new slot, then by the old holder who signed.
     waivers: BTreeMap<ShareIndex, BTreeMap<ShareIndex, ConfirmationWaiver>>,
@@ -86,7 +86,7 @@ pub struct CompletedReshare {
     pub consented: Vec<Holder>,
     /// The new holders' confirmations, in slot order.
     pub confirmations: Vec<NewShareConfirmation>,
-    /// The new domain holders' confirmations, in slot order.
+    /// The new recovery holders' confirmations, in slot order.
     pub domain_confirmations: Vec<SetConfirmation>,
     /// The new holders who did not confirm.
     pub waived: Vec<Holder>,
@@ -135,7 +135,7 @@ impl ReshareStateMachine {
         &self.proposal.proposal.manifest
     }
 
-    /// The new shares, each encrypted to its holder, in index order. Unlock shares come first, then any new domain
+    /// The new shares, each encrypted to its holder, in index order. Unlock shares come first, then any new recovery
     /// shares. An entry is empty until its holder has supplied the one-time key that it needs.
     pub fn encrypted_shares(&self) -> Result<Vec<String>, ReshareError> {
         let seal = |slot: &NewShareSlot| {
@@ -260,7 +260,7 @@ impl ReshareStateMachine {
         Ok(AcceptedHolderMessage { holder, is_new })
     }
 
-    /// Takes a new domain holder's confirmation. These cannot be waived: an unusable domain set would go unnoticed
+    /// Takes a new recovery holder's confirmation. These cannot be waived: an unusable recovery quorum would go unnoticed
     /// until everything else is lost.
     pub fn confirm_domain(
         &mut self,
@@ -332,7 +332,7 @@ impl ReshareStateMachine {
         confirmed.filter_map(|index| self.manifest().unlock.holder(*index))
     }
 
-    /// The holders of the new domain set who have confirmed.
+    /// The holders of the new recovery quorum who have confirmed.
     pub fn domain_confirmed(&self) -> impl Iterator<Item = &Holder> {
         let set = self.new_domain();
         let confirmed = self.domain_confirmed.keys();
@@ -443,7 +443,7 @@ impl ReshareStateMachine {
         Ok(collector.combine()?)
     }
 
-    /// The domain set, if a new one was dealt.
+    /// The recovery quorum, if a new one was dealt.
     fn new_domain(&self) -> Option<&HolderSet> {
         let mut dealt = newly_dealt_sets(self.manifest(), self.chain.current()).into_iter();
         dealt.find_map(|(kind, set)| (kind == SetKind::Domain).then_some(set))

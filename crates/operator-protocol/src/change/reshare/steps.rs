@@ -64,9 +64,9 @@ pub fn share(
     )
 }
 
-/// A holder of the new domain set has confirmed.
+/// A holder of the new recovery quorum has confirmed.
 pub fn domain_share(index: ShareIndex, name: &Name, key: Option<&OneTimeKey>) -> CeremonyStep {
-    let line = format!("domain share {index}: {}", confirmation_line(name, key));
+    let line = format!("recovery share {index}: {}", confirmation_line(name, key));
     CeremonyStep::new("domain-share", line)
 }
 

@@ -45,7 +45,7 @@ impl ChangePlan for CeremonyPlan {
             return Err(ProposalError::HolderApproves(both.to_owned()));
         }
 
-        // A newly dealt domain set was checked when the plan was read. One that stays is not in the plan, so check it here.
+        // A newly dealt recovery quorum was checked when the plan was read. One that stays is not in the plan, so check it here.
         match (&self.domain, in_force.set(SetKind::Domain)) {
             (None, Some(kept)) => {
                 Ok(self.ensure_no_shared_holder(SetKind::Unlock, (SetKind::Domain, kept))?)
@@ -139,7 +139,7 @@ pub fn find_approving_holder<'p>(plan: &'p CeremonyPlan, in_force: &Manifest) ->
     both.map(HolderName::as_str)
 }
 
-/// The first way in which the sets of `next` differ from the plan. The domain set must stay the same if the plan has
+/// The first way in which the sets of `next` differ from the plan. The recovery quorum must stay the same if the plan has
 /// none.
 fn plan_mismatch(plan: &CeremonyPlan, next: &Manifest, before: &Manifest) -> Option<&'static str> {
     let names = ("M of N", "roster");
@@ -147,11 +147,14 @@ fn plan_mismatch(plan: &CeremonyPlan, next: &Manifest, before: &Manifest) -> Opt
         return Some(part);
     }
 
-    let names = ("M of N of the domain set", "roster of the domain set");
+    let names = (
+        "M of N of the recovery quorum",
+        "roster of the recovery quorum",
+    );
     match (&plan.domain, &next.domain) {
-        (None, kept) => (*kept != before.domain).then_some("domain set"),
-        (Some(_), None) => Some("domain set"),
-        (Some(_), kept) if *kept == before.domain => Some("domain set"),
+        (None, kept) => (*kept != before.domain).then_some("recovery quorum"),
+        (Some(_), None) => Some("recovery quorum"),
+        (Some(_), kept) if *kept == before.domain => Some("recovery quorum"),
         (Some(planned), Some(domain)) => set_mismatch(planned, &domain.set, names),
     }
 }

@@ -95,7 +95,7 @@ pub struct ReshareTranscript {
     pub consented: Vec<ConsentingHolder>,
     /// The new holders' signed confirmations.
     pub confirmations: Vec<NewShareConfirmation>,
-    /// The confirmations of all new domain holders. Empty when the domain set stays.
+    /// The confirmations of all new recovery holders. Empty when the recovery quorum stays.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub domain_confirmations: Vec<SetConfirmation>,
     /// The old holders' waivers for new holders who did not confirm.

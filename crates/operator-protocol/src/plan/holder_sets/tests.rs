@@ -1,4 +1,4 @@
-//! Plans with admin and domain sets: valid ones, and who may not be in two sets.
+//! Plans with admin set and recovery quorum: valid ones, and who may not be in two sets.
 #![allow(clippy::unwrap_used)]
 
 use crate::holder::HolderPublicKeys;
@@ -186,6 +186,6 @@ fn an_approver_who_holds_a_share_of_any_set_is_named() {
     let found = mistakes(&text);
     assert_eq!(found.len(), 1, "{found:#?}");
     assert!(
-        found[0].contains("`approval.approvers[1].name` is the same as for domain holder 1 (x)")
+        found[0].contains("`approval.approvers[1].name` is the same as for recovery holder 1 (x)")
     );
 }

@@ -1,4 +1,4 @@
-//! Chains with an admin and a domain set: what may change when, who signs a recovery, and which set a share belongs to.
+//! Chains with an admin and a recovery quorum: what may change when, who signs a recovery, and which set a share belongs to.
 
 #![allow(clippy::unwrap_used)]
 
@@ -107,14 +107,14 @@ fn what_may_not_happen_to_the_further_sets_is_refused_and_named() {
     dropped.domain = None;
     assert_eq!(
         fixture.refused(dropped),
-        "manifest 2 is invalid: it has no domain set, but the previous manifest has one"
+        "manifest 2 is invalid: it has no recovery quorum, but the previous manifest has one"
     );
 
     let mut of_old_epoch = fixture.next(rng);
     of_old_epoch.domain = Some(domain_set(&TestSet::new(2, 2, rng)));
     assert_eq!(
         fixture.refused(of_old_epoch),
-        "manifest 2 is invalid: its new domain set has epoch 1, but the manifest has epoch 2"
+        "manifest 2 is invalid: its new recovery quorum has epoch 1, but the manifest has epoch 2"
     );
 
     let mut admin = fixture.next(rng);
@@ -129,14 +129,14 @@ fn what_may_not_happen_to_the_further_sets_is_refused_and_named() {
     within.domain = Some(domain_set(&TestSet::new(2, 2, rng)));
     assert_eq!(
         fixture.refused(within),
-        "manifest 2 is invalid: it changes the domain set without starting a new epoch"
+        "manifest 2 is invalid: it changes the recovery quorum without starting a new epoch"
     );
 
     let mut one_id = fixture.next(rng);
     one_id.admin = Some(one_id.domain.clone().unwrap().set);
     assert_eq!(
         fixture.refused(one_id),
-        "manifest 2 is invalid: its domain set and its admin set have the same set id"
+        "manifest 2 is invalid: its recovery quorum and its admin set have the same set id"
     );
 
     let mut exchanged_key = fixture.next(rng);
@@ -145,7 +145,7 @@ fn what_may_not_happen_to_the_further_sets_is_refused_and_named() {
     assert!(
         fixture
             .refused(exchanged_key)
-            .contains("its new domain set has epoch 1"),
+            .contains("its new recovery quorum has epoch 1"),
         "another key for the same set is another set"
     );
 }
@@ -198,7 +198,7 @@ fn a_recovery_is_signed_by_the_domain_holders_and_by_nobody_else() {
     by_admin.authorised_by = Some(SetKind::Admin);
     assert_eq!(
         fixture.refused(by_admin),
-        "manifest 2 is invalid: it claims to be authorised by the admin set, but only the domain set may appear in that field"
+        "manifest 2 is invalid: it claims to be authorised by the admin set, but only the recovery quorum may appear in that field"
     );
 }
 
@@ -214,7 +214,7 @@ fn without_a_domain_set_nobody_recovers_and_genesis_is_no_recovery() {
     let signed = signed_by(next, &chain.current().unlock, [1, 2]);
     assert_eq!(
         chain.clone().append(signed).unwrap_err().to_string(),
-        "manifest 2 is invalid: it claims that a domain set authorised it, but the previous manifest has none"
+        "manifest 2 is invalid: it claims that a recovery quorum authorised it, but the previous manifest has none"
     );
     let set = TestSet::new(2, 2, rng).set;
     let mut genesis = manifest_of(&set);
@@ -223,7 +223,7 @@ fn without_a_domain_set_nobody_recovers_and_genesis_is_no_recovery() {
         ManifestChain::verify(vec![signed_by(genesis, &set, [1, 2])])
             .unwrap_err()
             .to_string(),
-        "manifest 1 is invalid: a genesis manifest must be signed by its own holders, not by an earlier domain set"
+        "manifest 1 is invalid: a genesis manifest must be signed by its own holders, not by an earlier recovery quorum"
     );
 }
 
@@ -312,7 +312,7 @@ fn a_further_set_has_neither_a_used_id_nor_a_future_epoch() {
     let error = ManifestChain::verify(vec![signed_by(early, &fixture.unlock.set, 1..=3)]);
     assert_eq!(
         error.unwrap_err().to_string(),
-        "manifest 1 is invalid: its domain set has epoch 2, which is later than the manifest's"
+        "manifest 1 is invalid: its recovery quorum has epoch 2, which is later than the manifest's"
     );
 
     let used = fixture.unlock.set.set_id();
