@@ -22,16 +22,20 @@ use super::login;
 #[derive(Debug, clap::Args)]
 #[command(
     args_conflicts_with_subcommands = true,
-    after_help = "Examples:\n  dta backup east\n  dta backup login --recovery-key login.recovery-key"
+    after_help = "Examples:\n  dta backup east\n  dta backup east --copy-to /mnt/backups\n  \
+    dta backup login --recovery-key login.recovery-key"
 )]
 pub(crate) struct BackupArgs {
     /// Write only the state, to this new file, for example for a drill or to migrate to another database.
-    #[arg(long, value_name = "FILE", conflicts_with = "recovery_key")]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["recovery_key", "copy_to"])]
     out: Option<PathBuf>,
     /// Encrypt a login service's secrets to this key from now on. If the file does not exist, a new key is written
     /// there.
     #[arg(long, value_name = "FILE")]
     recovery_key: Option<PathBuf>,
+    /// Copy this backup, and every later one, to a directory where another machine's disk is mounted. Needs rsync.
+    #[arg(long, value_name = "DIR")]
+    copy_to: Option<PathBuf>,
     #[command(flatten)]
     which: AnyInstanceArgs,
     #[command(subcommand)]
@@ -69,14 +73,17 @@ enum BackupCommand {
 pub(crate) fn backup(args: &BackupArgs) -> Result {
     let BackupArgs {
         recovery_key,
+        copy_to,
         which,
         ..
     } = args;
 
     match (&args.command, &args.out) {
-        (None, None) => {
-            install::backup::run_backup(&which.instance_args()?, recovery_key.as_deref())
-        }
+        (None, None) => install::backup::run_backup(
+            &which.instance_args()?,
+            recovery_key.as_deref(),
+            copy_to.as_deref(),
+        ),
         (None, Some(out)) => match which.find()? {
             SelectedInstance::Dta(socket) => back_up(socket, out),
             SelectedInstance::Login(login) => login::back_up(&login, out),
@@ -85,7 +92,7 @@ pub(crate) fn backup(args: &BackupArgs) -> Result {
         (Some(BackupCommand::Copied(args)), _) => install::backup::run_copied(args),
         (Some(BackupCommand::CatchUp { site }), _) => install::backup::catch_up(site),
         (Some(BackupCommand::Folder { site, recovery_key }), _) => {
-            install::backup::run_backup(site, recovery_key.as_deref())
+            install::backup::run_backup(site, recovery_key.as_deref(), None)
         }
     }
 }

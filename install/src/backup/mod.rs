@@ -7,6 +7,7 @@ mod backup_set;
 mod capture;
 mod catch_up;
 mod configuration;
+mod copy_program;
 pub(crate) mod freshness;
 pub(crate) mod off_site;
 pub(crate) mod recovery_key;
@@ -21,6 +22,7 @@ use audit::VerifierKey;
 use auditor::MirrorOutcome;
 use base::error::{ErrorContext, conflict, failed, usage};
 use base::files::{self, FileVisibility, low_level};
+use base::paths::shell_quote;
 use base::time::unix_seconds;
 use base::{Hash, Hex, Result};
 use ceremony::cli::backup::read_backup;
@@ -28,7 +30,9 @@ use cli_support::instance_files::{create_error, entries};
 use cli_support::operator_client::{OperatorSocketArgs, instance_with_new_manifest};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
-use cli_support::{Instance, InstanceArgs, InstanceKind, OFFSITE_BACKUP_USER};
+use cli_support::{
+    Instance, InstanceArgs, InstanceKind, OFFSITE_BACKUP_COMMAND, OFFSITE_BACKUP_USER,
+};
 use login_server::verifier;
 use operator_protocol::log_names::{AUDIT_DIR, verifier_for_all_nodes, verifier_key};
 use quorum::ManifestChain;
@@ -74,8 +78,13 @@ fn find_instance_with_folder(args: &InstanceArgs) -> Result<(Instance, InstanceK
     Ok((instance, kind))
 }
 
-/// `dta backup`. With `recovery_key`, a login encrypts its secrets to that key from now on.
-pub fn run_backup(args: &InstanceArgs, recovery_key: Option<&Path>) -> Result {
+/// `dta backup`. With `recovery_key`, a login encrypts its secrets to that key from now on. With `copy_to`, this backup
+/// and all later ones are copied there.
+pub fn run_backup(
+    args: &InstanceArgs,
+    recovery_key: Option<&Path>,
+    copy_to: Option<&Path>,
+) -> Result {
     let (instance, kind) = find_instance_with_folder(args)?;
     if let Some(file) = recovery_key {
         if kind == InstanceKind::Dta {
@@ -85,8 +94,14 @@ pub fn run_backup(args: &InstanceArgs, recovery_key: Option<&Path>) -> Result {
         }
         recovery_key::configure(&instance, file)?;
     }
+    if let Some(destination) = copy_to {
+        copy_program::install(&instance, kind, destination)?;
+    }
 
     let BackupOutcome { set, left_out } = create(&instance, kind)?;
+    if let Some(destination) = copy_to {
+        report_first_copy(&instance, kind, destination)?;
+    }
     if is_json() {
         return print_json(
             &serde_json::json!({ "folder": instance.backup_folder(kind), "backup": set.state_file(), "left_out": left_out }),
@@ -97,6 +112,34 @@ pub fn run_backup(args: &InstanceArgs, recovery_key: Option<&Path>) -> Result {
     if recovery_key.is_some() {
         print_what_to_keep(&instance, kind);
     }
+    Ok(())
+}
+
+/// Fails unless the new `copy-backup` program has worked. Without systemd, says how to run it.
+fn report_first_copy(instance: &Instance, kind: InstanceKind, destination: &Path) -> Result {
+    let folder = instance.backup_folder(kind);
+    if off_site::unit(instance).is_none() {
+        let note = format!(
+            "systemd does not run the copy here. After each backup, run `{} {}`, and then `dta backup copied {}{}`.",
+            shell_quote(&instance.etc(OFFSITE_BACKUP_COMMAND)),
+            shell_quote(&folder),
+            instance.name,
+            instance.root_flag()
+        );
+        print_wrapped("note: ", &note);
+        return Ok(());
+    }
+
+    if !off_site::has_last_backup(&folder) {
+        let what = format!("no complete backup has reached {}", destination.display());
+        return Err(failed(what).remedy_is(off_site::remedy(instance, kind)));
+    }
+    let copy = destination.join(capture::file_name(&real_path(&folder)));
+    let done = format!(
+        "It is copied to {}, as every later backup will be.",
+        copy.display()
+    );
+    print_wrapped("", &done);
     Ok(())
 }
 

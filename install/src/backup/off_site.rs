@@ -1,4 +1,4 @@
-//! The off-site copy of the backup folder. The operator's own program creates it, run by the package's unit.
+//! The off-site copy of the backup folder. The instance's `copy-backup` program creates it, run by the package's unit.
 
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
@@ -57,9 +57,7 @@ pub fn run_copied(args: &BackupCopiedArgs) -> Result {
     let (instance, kind) = find_instance_with_folder(&args.site)?;
 
     if let Some(destination) = &args.check {
-        ensure_another_disk(&instance, kind, destination)?;
-        ensure_no_later_backup(&instance, kind, destination)?;
-        let is_local_disk = check_medium(destination)?;
+        let is_local_disk = check_destination(&instance, kind, destination)?;
         output::print(
             &serde_json::json!({ "checked": destination.to_string_lossy(), "local_disk": is_local_disk }),
             |_| {},
@@ -73,6 +71,17 @@ pub fn run_copied(args: &BackupCopiedArgs) -> Result {
         Err(usage("--kept is only for a D-TA")
             .remedy_is("keep the login service's recovery key elsewhere, and delete it here"))
     }
+}
+
+/// Refuses a destination that would not keep a copy safe. Returns whether it is another disk of this machine.
+pub(super) fn check_destination(
+    instance: &Instance,
+    kind: InstanceKind,
+    destination: &Path,
+) -> Result<bool> {
+    ensure_another_disk(instance, kind, destination)?;
+    ensure_no_later_backup(instance, kind, destination)?;
+    check_medium(destination)
 }
 
 /// Without its mount, a destination is a plain directory on this machine, and rsync succeeds there too.
@@ -260,6 +269,12 @@ pub(super) fn wait_for_next_second(folder: &Path) {
 pub(crate) fn unit(instance: &Instance) -> Option<String> {
     (instance.has_systemd() && instance.etc(OFFSITE_BACKUP_COMMAND).exists())
         .then(|| instance.unit("copy"))
+}
+
+/// Whether the folder's last backup is recorded as copied.
+pub(super) fn has_last_backup(folder: &Path) -> bool {
+    let copied = stamped_name(BackupStampFile::LastOffsiteCopy, folder);
+    copied.is_some() && copied == stamped_name(BackupStampFile::LastBackup, folder)
 }
 
 /// Whether anything copies this instance's folder, including a job of the operator's own.

@@ -71,7 +71,11 @@ impl InstanceChecker<'_> {
                 FindingLevel::Warn,
                 DoctorTopic::Copy,
                 what,
-                "replace the script with the one in docs/guide/operations/backup.md",
+                format!(
+                    "remove that file, and run `dta backup {} --copy-to DIR{}`",
+                    instance.name,
+                    instance.root_flag()
+                ),
             );
         }
 
@@ -229,8 +233,9 @@ impl BackupFolderStatus {
         if !off_site::is_set_up(instance, kind) {
             let what = "no off-site backup is configured";
             let remedy = format!(
-                "write the program {} (docs/guide/operations/backup.md)",
-                instance.etc(OFFSITE_BACKUP_COMMAND).display()
+                "mount another machine's disk, and run `dta backup {} --copy-to DIR{}`",
+                instance.name,
+                instance.root_flag()
             );
             return (FindingLevel::Next, what.to_owned(), remedy);
         }

@@ -147,6 +147,42 @@ fn a_wrong_clock_neither_hides_the_last_backup_nor_prunes_it_and_the_copy_loses_
 }
 
 #[test]
+fn copy_to_writes_a_program_that_the_doctor_accepts_and_overwrites_no_other() {
+    let world = TestDeployment::new();
+    let east = world.dta("east");
+    let copy_to = |directory: &str| east.sh(&format!("dta backup --root . --copy-to {directory}"));
+    let program = east.root.join("etc/dta/east/copy-backup");
+
+    assert_output_contains(copy_to("vault:/srv").failed(2), "is not a directory");
+    assert_output_contains(copy_to("..").failed(4), "this machine's own file system");
+    assert!(!program.exists());
+
+    // Where only memory can play the other machine's disk, its refusal is all that there is to see.
+    let away = world.path().join("away").canonicalize().unwrap();
+    if away.starts_with("/dev/shm") {
+        assert_output_contains(copy_to("../away").failed(4), "this machine's memory");
+        return;
+    }
+
+    let odd = r#""../away/it's \$HOME""#;
+    east.sh(&format!("mkdir {odd}")).ok();
+    for _ in 0..2 {
+        assert_output_contains(copy_to(odd).ok(), "systemd does not run the copy here");
+    }
+    east.sh(&format!(
+        "PATH={:?}:$PATH etc/dta/east/copy-backup {FOLDER}; dta backup copied --root .
+         dta restore {odd}/east --check",
+        Path::new(&dta()).parent().unwrap()
+    ))
+    .ok();
+    assert_eq!(east.upkeep(), ["ok", "ok"]);
+
+    let before = fs::read(&program).unwrap();
+    assert_output_contains(copy_to("../away").failed(6), "does something else");
+    assert_eq!(fs::read(&program).unwrap(), before);
+}
+
+#[test]
 fn a_backup_takes_only_what_is_needed_or_named_even_through_links() {
     let world = TestDeployment::new();
     let east = world.dta("east");

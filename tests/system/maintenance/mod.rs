@@ -211,7 +211,7 @@ impl DeployedMachine {
         fs::remove_dir_all(&self.root).unwrap();
     }
 
-    /// Copies the backup folder to `../away`, as the package's unit would with the manual's program.
+    /// Copies the backup folder to `../away`, as the package's unit would with the program that the manual of 0.8.0 taught.
     fn copy(&self) {
         self.begin_copy();
         self.end_copy();
@@ -223,19 +223,11 @@ impl DeployedMachine {
 
     fn try_copy(&self) -> CommandOutput {
         let name = &self.name;
-        let mut manual = include_str!("../../../docs/guide/operations/backup.md").lines();
-        let install = manual
-            .find_map(|line| line.strip_prefix("# printf"))
-            .unwrap()
-            .replace("/mnt/backups", "../away")
-            .replace(
-                "dta backup copied east",
-                &format!("sh ../dta.sh backup copied {name} --root ."),
-            )
-            .replace("/etc/dta/east", &format!("etc/dta/{name}"));
         self.sh(&format!(
-            "printf{install}
-             cp var/backups/*/{name}/last-backup began-with; etc/dta/{name}/copy-backup var/backups/*/{name}"
+            r#"printf '%s\n' '#!/bin/sh' 'sh ../dta.sh backup copied {name} --root . --check ../away || exit' \
+               'exec rsync -rtH --delete-after --backup --backup-dir="replaced/$(date +%FT%H%M%S.%N)" "$1" ../away' |
+               install -m 755 /dev/stdin etc/dta/{name}/copy-backup
+             cp var/backups/*/{name}/last-backup began-with; etc/dta/{name}/copy-backup var/backups/*/{name}"#
         ))
     }
 
