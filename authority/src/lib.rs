@@ -64,7 +64,7 @@ use server_support::certificates::ConfiguredCertificate;
 use server_support::config::LoopbackAddr;
 use server_support::config_reload::ServerConfigFile;
 use server_support::file_ownership::refuse_root_in;
-use server_support::monitoring;
+use server_support::monitoring::{self, SerialScraper};
 use server_support::process::{self, ShutdownSignal};
 use server_support::proxy_link::RegistrySnapshot;
 use server_support::tcp_listeners::InheritedListeners;
@@ -156,17 +156,17 @@ async fn serve(
     let components = assemble(&config, startup);
     let status = components.issuer.status();
     status.conditions.watch_config(&reloader.file);
-    let metrics = AuthorityMetrics::new(
+    let metrics = Arc::new(AuthorityMetrics::new(
         &config,
         Arc::clone(&components.issuer),
         link,
         Arc::clone(&reloader.file),
-    );
+    ));
     tokio::spawn(reloader.run(Arc::clone(&components.controller)));
     tokio::spawn(monitoring::serve(
         inherited,
         config.monitor_listen.map(LoopbackAddr::get),
-        Arc::new(metrics),
+        Arc::clone(&metrics),
     ));
 
     let operators = OperatorServer {
@@ -181,6 +181,7 @@ async fn serve(
         issuer: Arc::clone(&components.issuer),
         snapshots: components.snapshots,
         acks: components.acks,
+        metrics: SerialScraper::new(metrics),
         shutdown: shutdown.clone(),
     };
     let proxy_users = AllowedUsers::with_own_user(&config.proxy_users);

@@ -21,6 +21,7 @@ use crate::certificate::{
     CertificateRenewal, CertificateSource, ServiceFile, TlsListenerConfig,
     ensure_issued_by_named_ca, read_cas, read_supplied_identity,
 };
+use crate::setup::monitoring::MonitorArgs;
 
 /// Prepare this machine for a D-TA or a login service: configuration, directories, owners.
 ///
@@ -110,6 +111,8 @@ pub(crate) struct ListenArgs {
     pub(crate) listen: Option<SocketAddr>,
     #[command(flatten)]
     pub(crate) certificate: CertificateArgs,
+    #[command(flatten)]
+    pub(crate) monitor: MonitorArgs,
     /// A guided command copies a certificate that its service cannot read, and refuses an address that is in use. `dta
     /// setup` leaves both to the operator, since it may be repeated while the service runs.
     #[arg(skip)]
@@ -446,14 +449,15 @@ impl ListenArgs {
         ]))
     }
 
-    /// For a listener that is set up: applies the flags for its certificate, and refuses another address. An instance
+    /// For a listener that is set up: applies the flags for its certificate and its monitors, and refuses another address. An instance
     /// that `is_in_use` keeps its CA.
     pub(crate) fn apply(&self, instance: &Instance, role: &str, is_in_use: bool) -> Result {
         instance.ensure_setting("--listen", self.listen, (role, "listen"))?;
         match TlsListenerConfig::find(&instance.config_dir(), role) {
-            Some(listener) => self.certificate.renew(instance, &listener, !is_in_use),
-            None => self.certificate.ensure_none(role),
+            Some(listener) => self.certificate.renew(instance, &listener, !is_in_use)?,
+            None => self.certificate.ensure_none(role)?,
         }
+        self.monitor.apply(instance)
     }
 
     /// Gives the service the certificate that [`Self::certificate`] has returned, or one for `host`.

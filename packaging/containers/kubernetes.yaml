@@ -28,7 +28,7 @@ data:
     operator_socket = "/run/dta-login/login/operator.sock"
     state_dir = "/var/lib/dta-login/login"
     monitor_listen = "0.0.0.0:9466"
-    monitor_callers = ["10.0.0.0/24", "10.244.0.0/16"]
+    monitor_callers = ["127.0.0.1", "10.0.0.0/24", "10.244.0.0/16"]
   # docs/samples/portal.toml explains every key.
   portal.toml: |
     listen = "0.0.0.0:8080"
@@ -37,7 +37,7 @@ data:
     behind = { proxies = ["10.244.0.0/16"], header = "X-Forwarded-For" }
     internal = { names = ["dta-login:8080"], callers = ["10.244.0.0/16"] }
     monitor_listen = "0.0.0.0:9467"
-    monitor_callers = ["10.0.0.0/24", "10.244.0.0/16"]
+    monitor_callers = ["127.0.0.1", "10.0.0.0/24", "10.244.0.0/16"]
   # With this file, a new pod refuses an empty database, and does not start a login service without users.
   database-made: |
     /var/lib/dta-login/login

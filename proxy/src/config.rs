@@ -1,12 +1,13 @@
 //! The proxy's configuration, `proxy.toml`. The only secrets it refers to are TLS key files.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use base::Result;
 use serde::Deserialize;
-use server_support::config::{
-    HostPort, LoopbackAddr, PublicUrlAuthority, RESERVED_FILE_DESCRIPTORS, UpTo,
-};
+use server_support::config::{HostPort, PublicUrlAuthority, RESERVED_FILE_DESCRIPTORS, UpTo};
 use server_support::config_reload::ReloadableConfig;
+use server_support::monitoring;
+use wire::address::IpRange;
 
 /// `proxy.toml`. `docs/samples/proxy.toml` explains each key.
 #[derive(Clone, Debug, Deserialize)]
@@ -29,7 +30,9 @@ pub struct Config {
     pub authority_cert: Option<PathBuf>,
     pub authority_key: Option<PathBuf>,
     /// Where `/health` and `/metrics` are served.
-    pub monitor_listen: Option<LoopbackAddr>,
+    pub monitor_listen: Option<std::net::SocketAddr>,
+    /// Who may call `monitor_listen`. Without this list, that address must be on loopback.
+    pub monitor_callers: Option<Vec<IpRange>>,
     /// The maximum number of open TLS connections.
     #[serde(default = "max_connections")]
     pub max_connections: UpTo<1_000_000>,
@@ -71,9 +74,19 @@ impl ReloadableConfig for Config {
         "body_seconds",
         "idle_seconds",
     ];
+
+    fn complete(self, path: &Path) -> Result<Self> {
+        monitoring::check_config_file(path, self.monitor_listen, self.monitor_callers.as_deref())?;
+        Ok(self)
+    }
 }
 
 impl Config {
+    /// Reads the file, and checks that its keys fit together.
+    pub fn read(path: &Path) -> Result<Self> {
+        server_support::config::load::<Self>(path)?.complete(path)
+    }
+
     pub fn needed_files(&self) -> u64 {
         u64::from(self.max_connections.get()) + RESERVED_FILE_DESCRIPTORS
     }

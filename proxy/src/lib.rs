@@ -38,7 +38,6 @@ use std::time::Duration;
 
 use base::time::unix_seconds;
 use base::{Error, ExitKind, Result};
-use server_support::config::LoopbackAddr;
 use server_support::config_reload::ServerConfigFile;
 use server_support::monitoring;
 use server_support::process::{self, ShutdownSignal};
@@ -118,7 +117,7 @@ async fn serve(reloader: ProxyReloader, mut inherited: InheritedListeners) -> Re
         ..
     } = settings.borrow().config;
 
-    let monitor_listen = monitor_listen.map(LoopbackAddr::get);
+    let monitor_callers = settings.borrow().config.monitor_callers.clone();
     let for_monitor = inherited.take_for_port(monitor_listen);
     let listeners =
         inherited
@@ -144,7 +143,8 @@ async fn serve(reloader: ProxyReloader, mut inherited: InheritedListeners) -> Re
         file: Arc::clone(&reloader.file),
     };
 
-    tokio::spawn(monitoring::serve(
+    tokio::spawn(monitoring::serve_to(
+        monitor_callers,
         for_monitor,
         monitor_listen,
         Arc::new(metrics),

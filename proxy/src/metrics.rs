@@ -6,9 +6,9 @@ use std::time::Duration;
 use base::time::unix_seconds;
 use hyper::{Request, StatusCode};
 use server_support::config_reload::ServerConfigFile;
-use server_support::http::read_body;
-use server_support::monitoring::{MetricsScrape, MonitoredProcess};
-use server_support::proxy_link::{HEALTH_PATH, IssuingHealth};
+use server_support::http::{BufferedResponse, read_body, reply};
+use server_support::monitoring::{MetricsScrape, MonitoredProcess, metrics_reply};
+use server_support::proxy_link::{HEALTH_PATH, IssuingHealth, METRICS_PATH};
 use tokio::sync::watch;
 use wire::ProblemType;
 
@@ -18,6 +18,10 @@ use crate::upstream::{AuthorityRoute, AuthorityView, internal_uri};
 
 /// An authority that takes longer counts as unreachable.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
+/// Leaves time to answer within Prometheus's default timeout of 10 seconds.
+const METRICS_TIMEOUT: Duration = Duration::from_secs(9);
+/// The authority's metrics take less than 100 KiB.
+const MAX_METRICS_LEN: usize = 1024 * 1024;
 
 pub(crate) struct ProxyMetrics {
     pub(crate) settings: watch::Receiver<Arc<ProxySettings>>,
@@ -50,6 +54,37 @@ impl MonitoredProcess for ProxyMetrics {
         if let AuthorityRoute::Remote(remote) = &settings.target.route {
             remote.tls.measure(scrape);
         }
+    }
+
+    async fn authority_metrics(self: &Arc<Self>) -> Option<BufferedResponse> {
+        let view = Arc::clone(&self.views.borrow());
+        let fetched = tokio::time::timeout(METRICS_TIMEOUT, fetch_metrics(&view)).await;
+
+        // Any status but 200 makes Prometheus count the authority as down.
+        Some(fetched.ok().flatten().unwrap_or_else(|| {
+            let why = "the authority does not answer\n";
+            reply(503, "text/plain", why.into(), None)
+        }))
+    }
+}
+
+/// Returns `None` if the authority does not answer.
+async fn fetch_metrics(view: &AuthorityView) -> Option<BufferedResponse> {
+    let mut request = Request::new(bytes::Bytes::new());
+    *request.uri_mut() = internal_uri(METRICS_PATH);
+    let answer = view.link()?.send(request).await.ok()?;
+
+    match answer.status() {
+        StatusCode::OK => {
+            let text = read_body(answer.into_body(), MAX_METRICS_LEN).await.ok()?;
+            Some(metrics_reply(text.into()))
+        }
+        StatusCode::NOT_FOUND => {
+            let why = "the authority runs an earlier release, which serves its metrics only on loopback; \
+                       upgrade it, restart it and unlock it\n";
+            Some(reply(501, "text/plain", why.into(), None))
+        }
+        _ => None,
     }
 }
 

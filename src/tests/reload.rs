@@ -91,7 +91,10 @@ fn a_reload_applies_or_names_each_key_of_each_configuration() {
     }]);
 
     change_each_key::<proxy::Config>(&[ReloadCase {
-        file: include_str!("../../docs/samples/proxy.toml"),
+        file: concat!(
+            "monitor_listen = '127.0.0.1:1'\n",
+            include_str!("../../docs/samples/proxy.toml")
+        ),
         applied: "
             public_authority = 'new.example'
             tls_cert = 'new'
@@ -110,7 +113,8 @@ fn a_reload_applies_or_names_each_key_of_each_configuration() {
             idle_seconds = 7",
         waiting: "
             listen = '127.0.0.1:7'
-            monitor_listen = '127.0.0.1:7'",
+            monitor_listen = '127.0.0.1:7'
+            monitor_callers = ['127.0.0.1']",
     }]);
 
     change_each_key::<portal::Config>(&[

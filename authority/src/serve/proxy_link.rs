@@ -18,11 +18,11 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use serde::de::DeserializeOwned;
 use server_support::http::{BodyFrameStream, ReplyBody, problem_reply, read_body, reply};
-use server_support::monitoring::health_reply;
+use server_support::monitoring::{SerialScraper, health_reply};
 use server_support::process::ShutdownSignal;
 use server_support::proxy_link::{
-    CLOCK_PATH, HEALTH_PATH, INTERNAL_PREFIX, REFUSALS_PATH, REGISTRY_PATH, RegistrySnapshot,
-    SNAPSHOT_ACK_PATH, SnapshotAck,
+    CLOCK_PATH, HEALTH_PATH, INTERNAL_PREFIX, METRICS_PATH, REFUSALS_PATH, REGISTRY_PATH,
+    RegistrySnapshot, SNAPSHOT_ACK_PATH, SnapshotAck,
 };
 use server_support::unix_socket::{AllowedUsers, BoundSocket};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -57,6 +57,7 @@ pub(crate) struct ProxyLinkServer {
     pub(crate) issuer: Arc<ShareIssuer>,
     pub(crate) snapshots: watch::Receiver<Arc<RegistrySnapshot>>,
     pub(crate) acks: Arc<ProxyAcks>,
+    pub(crate) metrics: SerialScraper,
     pub(crate) shutdown: ShutdownSignal,
 }
 
@@ -232,6 +233,7 @@ impl ProxyConnection {
             (&Method::GET, HEALTH_PATH) => {
                 health_reply(&issuer.status().health()).map(Either::Left)
             }
+            (&Method::GET, METRICS_PATH) => self.server.metrics.scrape().await.map(Either::Left),
             (&Method::POST, REFUSALS_PATH) => {
                 receive_report(request, |report| issuer.add_refusal_report(report)).await
             }

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -22,7 +23,7 @@ use prometheus::{
 };
 use tokio::task::JoinHandle;
 use wire::Problem;
-use wire::address::IpRange;
+pub use wire::address::IpRange;
 use wire::api::JSON_MEDIA_TYPE;
 
 use crate::http::{BufferedResponse, reply};
@@ -40,6 +41,9 @@ pub static VERSION: OnceLock<&str> = OnceLock::new();
 
 /// Answers with the process's degraded conditions as JSON, for the doctor. It does not count as a scrape.
 pub const DEGRADED_PATH: &str = "/degraded";
+
+/// Where a proxy serves the metrics of its authority, which needs no network port for that.
+pub const AUTHORITY_METRICS_PATH: &str = "/authority/metrics";
 
 /// A field of the reply to `/health`: the seconds since `/metrics` was last read, unless it never was.
 pub const LAST_SCRAPE_HEADER: &str = "dta-scraped";
@@ -61,6 +65,13 @@ pub trait MonitoredProcess: Send + Sync + 'static {
     fn health(self: &Arc<Self>) -> impl Future<Output = IssuingHealth> + Send;
 
     fn measure(self: &Arc<Self>, scrape: &mut MetricsScrape) -> impl Future<Output = ()> + Send;
+
+    /// The reply to [`AUTHORITY_METRICS_PATH`]. Only a proxy has one.
+    fn authority_metrics(
+        self: &Arc<Self>,
+    ) -> impl Future<Output = Option<BufferedResponse>> + Send {
+        async { None }
+    }
 }
 
 /// Checks the keys `monitor_listen` and `monitor_callers` of a role that has both.
@@ -76,6 +87,19 @@ pub fn check_config(
         ),
         _ => Ok(()),
     }
+}
+
+/// Like [`check_config`], with an error that names the file.
+pub fn check_config_file(
+    file: &Path,
+    address: Option<SocketAddr>,
+    callers: Option<&[IpRange]>,
+) -> base::Result {
+    check_config(address, callers).map_err(|why| {
+        base::error::usage(format!("{}: {why}", file.display())).remedy_is(
+            "list your monitors' addresses in `monitor_callers`, or omit that key and keep `monitor_listen` on 127.0.0.1",
+        )
+    })
 }
 
 /// Serves for as long as the runtime lives. If the port is in use, the process carries on without monitoring.
@@ -196,16 +220,10 @@ async fn answer<M: MonitoredProcess>(
             }
             reply
         }
-        "/metrics" => {
-            *lock(&LAST_SCRAPE) = Some(Instant::now());
-            let mut scrape = MetricsScrape::new(M::ROLE, started, &process.health().await);
-            process.measure(&mut scrape).await;
-            reply(
-                200,
-                prometheus::TEXT_FORMAT,
-                scrape.into_text().into_bytes(),
-                None,
-            )
+        "/metrics" => scrape(process, started).await,
+        AUTHORITY_METRICS_PATH => {
+            let relayed = process.authority_metrics().await;
+            relayed.unwrap_or_else(|| refuse(404))
         }
         DEGRADED_PATH => {
             let mut scrape = MetricsScrape::new(M::ROLE, started, &process.health().await);
@@ -215,6 +233,50 @@ async fn answer<M: MonitoredProcess>(
         }
         _ => refuse(404),
     })
+}
+
+async fn scrape<M: MonitoredProcess>(process: Arc<M>, started: Instant) -> BufferedResponse {
+    *lock(&LAST_SCRAPE) = Some(Instant::now());
+    let mut scrape = MetricsScrape::new(M::ROLE, started, &process.health().await);
+    process.measure(&mut scrape).await;
+    metrics_reply(scrape.into_text().into_bytes())
+}
+
+/// A reply in Prometheus's text format.
+pub fn metrics_reply(text: Vec<u8>) -> BufferedResponse {
+    reply(200, prometheus::TEXT_FORMAT, text, None)
+}
+
+/// Scrapes a process for callers that it does not trust, one at a time. A scrape of the authority probes its HSMs on a
+/// blocking thread, so a hostile proxy must not be able to start many.
+#[derive(Clone)]
+pub struct SerialScraper {
+    turn: Arc<tokio::sync::Mutex<()>>,
+    start: Arc<dyn Fn() -> BoxFuture<'static, BufferedResponse> + Send + Sync>,
+}
+
+impl SerialScraper {
+    pub fn new(process: Arc<impl MonitoredProcess>) -> Self {
+        let started = Instant::now();
+        Self {
+            turn: Arc::default(),
+            start: Arc::new(move || scrape(Arc::clone(&process), started).boxed()),
+        }
+    }
+
+    /// The same reply as `/metrics` gives.
+    pub async fn scrape(&self) -> BufferedResponse {
+        let turn = Arc::clone(&self.turn).lock_owned().await;
+        let scrape = (self.start)();
+
+        // The task keeps the turn, so that a caller cannot start another scrape by cancelling this one.
+        let task = tokio::spawn(async move {
+            let _turn = turn;
+            scrape.await
+        });
+        task.await
+            .unwrap_or_else(|_| reply(500, "text/plain", b"the scrape failed\n".to_vec(), None))
+    }
 }
 
 /// 200 while the process is issuing, otherwise 503.
@@ -419,5 +481,53 @@ impl RequestMetrics {
     pub fn measure(&self, scrape: &mut MetricsScrape) {
         scrape.register(&self.refused);
         scrape.register(&self.latency);
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use tokio::sync::Semaphore;
+
+    use super::*;
+
+    /// Each scrape adds a permit to `begun`, and then takes one from `may_end`.
+    struct SlowProcess {
+        begun: Semaphore,
+        may_end: Semaphore,
+    }
+
+    impl MonitoredProcess for SlowProcess {
+        const ROLE: &str = "slow";
+
+        async fn health(self: &Arc<Self>) -> IssuingHealth {
+            IssuingHealth::from_reason(None)
+        }
+
+        async fn measure(self: &Arc<Self>, _: &mut MetricsScrape) {
+            self.begun.add_permits(1);
+            self.may_end.acquire().await.unwrap().forget();
+        }
+    }
+
+    #[test]
+    fn a_cancelled_scrape_keeps_its_turn_until_it_ends() {
+        let runtime = tokio::runtime::Builder::new_current_thread().build();
+        runtime.unwrap().block_on(async {
+            let process = Arc::new(SlowProcess {
+                begun: Semaphore::new(0),
+                may_end: Semaphore::new(0),
+            });
+            let scraper = SerialScraper::new(Arc::clone(&process));
+
+            for _ in 0..10 {
+                assert!(scraper.scrape().now_or_never().is_none());
+                tokio::task::yield_now().await;
+            }
+            assert_eq!(process.begun.available_permits(), 1);
+
+            process.may_end.add_permits(2);
+            assert_eq!(scraper.scrape().await.status(), 200);
+        });
     }
 }

@@ -6,13 +6,23 @@ use base::degraded::{DegradedLevel, DegradedReport};
 use operator_protocol::operator::{AuthorityCondition, StatusReport};
 use quorum::ManifestChain;
 use server_support::monitoring::DEGRADED_PATH;
+use wire::address::IpRange;
 
 use super::operations::fetch_from_monitor;
 use super::{DoctorTopic, FindingLevel, InstanceChecker};
 
 impl InstanceChecker<'_> {
     /// Asks a server that has no operator socket, at its `monitor_listen`. Other checks report a server that is down.
-    pub(super) fn check_degraded(&mut self, monitor: Option<SocketAddr>) {
+    pub(super) fn check_degraded(
+        &mut self,
+        role: &str,
+        monitor: Option<SocketAddr>,
+        callers: Option<&[IpRange]>,
+    ) {
+        if !self.check_monitor_callers(role, monitor, callers) {
+            return;
+        }
+
         let reply = monitor.and_then(|address| fetch_from_monitor(address, DEGRADED_PATH));
         // An earlier release answers 404, in text.
         if let Some(Ok(conditions)) =

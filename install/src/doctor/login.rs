@@ -43,7 +43,11 @@ impl InstanceChecker<'_> {
         const OWN_USER_REMEDY: &str = "follow \"The console's own user\" in docs/releases/0.4.0.md";
 
         self.check_public_certificate("console");
-        self.check_degraded(config.monitor_listen.map(|address| address.get()));
+        self.check_degraded(
+            "console",
+            config.monitor_listen,
+            config.monitor_callers.as_deref(),
+        );
         if let Some(path) = &config.ca_file {
             self.check_readable("console", path);
         }
@@ -163,7 +167,11 @@ impl InstanceChecker<'_> {
 
     fn check_portal(&mut self, config: &portal::Config, verifier: Option<&verifier::Config>) {
         self.check_public_certificate("portal");
-        self.check_degraded(config.monitor_listen);
+        self.check_degraded(
+            "portal",
+            config.monitor_listen,
+            config.monitor_callers.as_deref(),
+        );
         self.check_socket_unit("portal", "listen", config.listen);
         if verifier.is_none_or(|verifier| verifier.operator_socket.exists())
             && let Some(why) = probe_error("portal", config.listen, None)
@@ -356,7 +364,13 @@ impl InstanceChecker<'_> {
         if let Some(instance) = self.instance() {
             self.check_backup_folder(&instance, InstanceKind::Login);
         }
-        self.check_monitoring(config.monitor_listen);
+        if self.check_monitor_callers(
+            "verifier",
+            config.monitor_listen,
+            config.monitor_callers.as_deref(),
+        ) {
+            self.check_monitoring(config.monitor_listen, None);
+        }
 
         if config.mail_command.is_empty() {
             let what =

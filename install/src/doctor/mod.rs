@@ -254,7 +254,7 @@ impl InstanceChecker<'_> {
             hsm::Config::read(path).map_err(base::Error::from)
         });
         let authority = self.read_config("authority", |path| Ok(load::<authority::Config>(path)?));
-        let proxy = self.read_config("proxy", |path| Ok(load::<proxy::Config>(path)?));
+        let proxy = self.read_config("proxy", proxy::Config::read);
         self.check_login_service();
 
         if self.findings.is_empty() {
@@ -316,12 +316,16 @@ impl InstanceChecker<'_> {
         }
 
         if let Some(authority) = &authority {
-            self.check_authority(authority);
+            self.check_authority(authority, proxy.as_ref());
             self.check_recoverability();
         }
         if let Some(proxy) = &proxy {
             self.check_proxy_answers(proxy, authority.as_ref());
-            self.check_degraded(proxy.monitor_listen.map(|address| address.get()));
+            self.check_degraded(
+                "proxy",
+                proxy.monitor_listen,
+                proxy.monitor_callers.as_deref(),
+            );
         }
     }
 
@@ -429,7 +433,7 @@ impl InstanceChecker<'_> {
         );
     }
 
-    fn check_authority(&mut self, config: &authority::Config) {
+    fn check_authority(&mut self, config: &authority::Config, proxy: Option<&proxy::Config>) {
         self.check_link_certificates(authority::certificates(config));
         config
             .proxy_tls_key
@@ -488,7 +492,7 @@ impl InstanceChecker<'_> {
                     self.check_unlock_set(&chain);
                     self.check_manifests(&chain, &status);
                 }
-                self.check_monitoring(config.monitor_listen.map(|address| address.get()));
+                self.check_monitoring(config.monitor_listen.map(|address| address.get()), proxy);
             }
             Err(error) if config.operator_socket.exists() => {
                 drop(self.ok_or_record::<StatusReport>(DoctorTopic::Service, Err(error)))

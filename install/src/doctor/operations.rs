@@ -1,7 +1,7 @@
 //! Checks what an instance needs in operation: a complete backup folder, an off-site backup, and monitoring.
 
 use std::io::ErrorKind;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
@@ -10,9 +10,10 @@ use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND};
 use operator_protocol::log_names::verifier_for_all_nodes;
 use quorum::ManifestChain;
 use server_support::backup_stamps::{BackupStampFile, OVERDUE_AGE};
-use server_support::monitoring::LAST_SCRAPE_HEADER;
+use server_support::monitoring::{AUTHORITY_METRICS_PATH, LAST_SCRAPE_HEADER};
 use server_support::process::run_blocking;
 use state::backup::MAX_BACKUP_LEN;
+use wire::address::IpRange;
 
 use super::{DoctorTopic, FindingLevel, InstanceChecker, with_timeout};
 use crate::backup::freshness::{BackupFreshness, LiveStateSummary};
@@ -118,7 +119,42 @@ impl InstanceChecker<'_> {
         }
     }
 
-    pub(super) fn check_monitoring(&mut self, address: Option<SocketAddr>) {
+    /// Returns whether a server's `monitor_callers` admits the doctor, and warns if it does not.
+    pub(super) fn check_monitor_callers(
+        &mut self,
+        role: &str,
+        address: Option<SocketAddr>,
+        callers: Option<&[IpRange]>,
+    ) -> bool {
+        let Some((address, callers)) = address.zip(callers) else {
+            return true;
+        };
+
+        // A connection to one of this machine's addresses comes from that same address, or from 127.0.0.1.
+        let own = match local_address(address).ip() {
+            ip if ip.is_ipv4() && ip.is_loopback() => Ipv4Addr::LOCALHOST.into(),
+            ip => ip,
+        };
+        let is_admitted = callers.iter().any(|range| range.contains(own));
+        if !is_admitted {
+            self.record(
+                FindingLevel::Warn,
+                DoctorTopic::Monitoring,
+                format!("the doctor cannot check the {role}'s monitoring port"),
+                format!(
+                    "add \"{own}\" to `monitor_callers` in {role}.toml, and restart the {role}"
+                ),
+            );
+        }
+        is_admitted
+    }
+
+    /// Asks the authority or the verifier at `address` when it was last scraped, directly or through a proxy.
+    pub(super) fn check_monitoring(
+        &mut self,
+        address: Option<SocketAddr>,
+        proxy: Option<&proxy::Config>,
+    ) {
         const GUIDE: &str = "have Prometheus scrape the metrics, with the alerts in /usr/share/dta (docs/guide/operations/monitoring.md)";
         let Some(address) = address else {
             return self.record(
@@ -129,6 +165,13 @@ impl InstanceChecker<'_> {
             );
         };
 
+        let relay = proxy.and_then(|proxy| proxy.monitor_listen);
+        let target = match relay.filter(|relay| !relay.ip().is_loopback()) {
+            Some(relay) => format!("{AUTHORITY_METRICS_PATH} on port {}", relay.port()),
+            None if address.ip().is_unspecified() => format!("/metrics on port {}", address.port()),
+            None => format!("http://{address}/metrics"),
+        };
+
         match seconds_since_scrape(address) {
             Some(seconds @ ..MAX_SCRAPE_AGE_SECS) => self.record_ok(
                 DoctorTopic::Monitoring,
@@ -137,7 +180,7 @@ impl InstanceChecker<'_> {
             _ => self.record(
                 FindingLevel::Next,
                 DoctorTopic::Monitoring,
-                format!("nothing scrapes http://{address}/metrics"),
+                format!("nothing scrapes {target}"),
                 GUIDE,
             ),
         }
@@ -363,12 +406,22 @@ pub(super) fn fetch_health(address: SocketAddr) -> Option<http::Response<impl As
     fetch_from_monitor(address, "/health")
 }
 
+/// Where this machine reaches a listener. One on `[::]` accepts IPv4 too.
+fn local_address(listener: SocketAddr) -> SocketAddr {
+    match listener.ip().is_unspecified() {
+        true => (Ipv4Addr::LOCALHOST, listener.port()).into(),
+        false => listener,
+    }
+}
+
 pub(super) fn fetch_from_monitor(
     address: SocketAddr,
     path: &'static str,
 ) -> Option<http::Response<impl AsRef<[u8]> + use<>>> {
     let ask = async {
-        let stream = tokio::net::TcpStream::connect(address).await.ok()?;
+        let stream = tokio::net::TcpStream::connect(local_address(address))
+            .await
+            .ok()?;
         let request = http::Request::get(path).body(Vec::new().into()).ok()?;
         server_support::http::exchange(stream, request, 64 << 10)
             .await

@@ -68,7 +68,7 @@ impl InstanceChecker<'_> {
         } else if authority.is_none()
             && let Some(monitor) = proxy.monitor_listen
         {
-            self.check_remote_authority(monitor.get());
+            self.check_remote_authority(monitor);
         }
     }
 

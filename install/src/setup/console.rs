@@ -10,6 +10,7 @@ use login::settings::Origin;
 use toml::Value;
 
 use super::login::{path_value, socket_value};
+use super::monitoring::MonitorArgs;
 use crate::certificate::{
     CertificateRenewal, CertificateSource, ServiceFile, TlsListenerConfig, is_trusted,
     read_supplied_identity,
@@ -153,15 +154,15 @@ impl<'a> ConsoleSetup<'a> {
         instance: &Instance,
         issuer: &Origin,
         ca_file: Option<&Path>,
+        monitor: &MonitorArgs,
     ) -> Result {
-        let port = instance.monitor_ports().nth(1).unwrap_or_default();
         let mut keys = vec![
             ("listen", self.listen.to_string().into()),
             ("url", self.url.as_str().into()),
             ("issuer", issuer.as_str().into()),
             ("verifier_socket", socket_value(instance, "console.sock")),
-            ("monitor_listen", format!("127.0.0.1:{port}").into()),
         ];
+        keys.extend(monitor.settings(instance, "console"));
 
         let ca_file = crate::certificate::recorded_ca(instance).or(ca_file.map(Path::to_owned));
         for (key, file, copy) in [

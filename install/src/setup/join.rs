@@ -12,6 +12,7 @@ use toml_edit::{Item, Value};
 
 use super::key_set::LoginKeySet;
 use super::login::{PortalSetup, TrustedProxies, create_directories, machine_settings};
+use super::monitoring::MonitorArgs;
 use super::outbound_proxy;
 use crate::setup_args::SetupArgs;
 
@@ -37,7 +38,7 @@ pub(super) fn join(instance: &Instance, args: &SetupArgs, first: &Path) -> Resul
         secrets: Vec::new(),
         logo: None,
     };
-    copies.add_verifier_config()?;
+    copies.add_verifier_config(&args.listener.monitor)?;
     let PeerConfigFiles {
         texts,
         secrets,
@@ -146,9 +147,13 @@ struct PeerConfigFiles<'a> {
 }
 
 impl PeerConfigFiles<'_> {
-    fn add_verifier_config(&mut self) -> Result {
+    fn add_verifier_config(&mut self, monitor: &MonitorArgs) -> Result {
         let mut file = parse_document(&self.read(&mut "verifier.toml".into())?.1)?;
-        for (key, value) in machine_settings(self.instance) {
+        let monitoring = monitor.settings(self.instance, "verifier");
+        for (key, value) in machine_settings(self.instance)
+            .into_iter()
+            .chain(monitoring)
+        {
             file[key] = value.to_string().parse().map_err(failed)?;
         }
 

@@ -17,6 +17,7 @@ use toml::Value;
 use super::console::{ConsoleSetup, ensure_portal_trusted};
 use super::outbound_proxy;
 use crate::certificate::ServiceFile;
+use crate::setup::monitoring::MonitorArgs;
 use crate::setup_args::{ListenArgs, LoginSetupArgs};
 use client::failure;
 use server_support::process::run_blocking;
@@ -68,7 +69,7 @@ pub(crate) fn set_up(
         .map_err(failed)?;
 
     let mut texts = customer_files(instance, customer)?;
-    let (file, keys) = verifier_config(instance, args, issuer);
+    let (file, keys) = verifier_config(instance, args, issuer, &listener.monitor);
     texts.push((
         file,
         keys + &console
@@ -132,7 +133,9 @@ pub(crate) fn set_up(
 
     portal.install_certificate(instance, listener)?;
     database::set_up(&instance.config_file("verifier"), false)?;
-    console.map_or(Ok(()), |console| console.write(instance, issuer, ca_file))
+    console.map_or(Ok(()), |console| {
+        console.write(instance, issuer, ca_file, &listener.monitor)
+    })
 }
 
 /// The server share of all these D-TAs, as its file has it.
@@ -203,10 +206,10 @@ fn verifier_config(
     instance: &Instance,
     args: &LoginSetupArgs,
     issuer: &Origin,
+    monitor: &MonitorArgs,
 ) -> (PathBuf, String) {
     let mut keys = vec![("issuer", issuer.as_str().into())];
-    let [of_sockets @ .., monitor] = machine_settings(instance);
-    keys.extend(of_sockets);
+    keys.extend(machine_settings(instance));
     keys.extend([
         ("customer", "customer.toml".into()),
         ("server_share", "server-share".into()),
@@ -215,8 +218,8 @@ fn verifier_config(
             ID_TOKEN_KEYS.map(|(file, _)| file).to_vec().into(),
         ),
         ("require_proof", true.into()),
-        monitor,
     ]);
+    keys.extend(monitor.settings(instance, "verifier"));
 
     let database = [
         ("database.url", args.database.as_deref()),
@@ -240,8 +243,8 @@ fn verifier_config(
     instance.render_config("verifier", &keys)
 }
 
-/// The keys of `verifier.toml` that are about this machine.
-pub(super) fn machine_settings(instance: &Instance) -> [(&'static str, Value); 5] {
+/// The keys of `verifier.toml` that name this machine's paths and users.
+pub(super) fn machine_settings(instance: &Instance) -> [(&'static str, Value); 4] {
     let users = Vec::from_iter(instance.is_system.then_some("dta-portal"));
     [
         ("portal_socket", socket_value(instance, "verifier.sock")),
@@ -251,7 +254,6 @@ pub(super) fn machine_settings(instance: &Instance) -> [(&'static str, Value); 5
             "state_dir",
             path_value(&instance.default_state_dir(InstanceKind::Login)),
         ),
-        monitor_setting(instance, 0),
     ]
 }
 
@@ -319,8 +321,8 @@ impl PortalSetup {
         let mut keys = vec![
             ("listen", listen.to_string().into()),
             ("verifier_socket", socket_value(instance, "verifier.sock")),
-            monitor_setting(instance, 1),
         ];
+        keys.extend(listener.monitor.settings(instance, "portal"));
         if has_tls {
             let [chain, key] = super::tls_files(instance, given.as_ref());
             keys.extend([
@@ -365,11 +367,6 @@ impl PortalSetup {
 
 pub(super) fn socket_value(instance: &Instance, name: &str) -> Value {
     path_value(&instance.socket_dir(InstanceKind::Login).join(name))
-}
-
-fn monitor_setting(instance: &Instance, offset: u16) -> (&'static str, Value) {
-    let port = instance.monitor_port() + offset;
-    ("monitor_listen", format!("127.0.0.1:{port}").into())
 }
 
 pub(super) fn path_value(path: &Path) -> Value {

@@ -4,6 +4,7 @@ pub(crate) mod console;
 pub(crate) mod join;
 pub(crate) mod key_set;
 pub(crate) mod login;
+pub(crate) mod monitoring;
 pub(crate) mod outbound_proxy;
 
 use std::fs;
@@ -19,6 +20,7 @@ use cli_support::{Instance, InstanceKind};
 use zeroize::Zeroizing;
 
 use self::login::LoginSetup;
+use self::monitoring::MonitorArgs;
 use super::certificate::ServiceFile;
 use super::doctor;
 use super::setup_args::{DtaSetupArgs, DtaSetupInputs, ListenArgs, SetupArgs};
@@ -57,7 +59,7 @@ pub(crate) fn set_up_dta(
 ) -> Result {
     let inputs = args.collect_inputs(instance, listener)?;
     let anchor = (args.anchor_dir.clone()).unwrap_or_else(|| instance.default_anchor_dir());
-    let texts = config_files(instance, &inputs, &anchor);
+    let texts = config_files(instance, &inputs, &anchor, &listener.monitor);
 
     let pin_file = instance.etc("pin");
     let pin = inputs.pin.as_ref().map(|pin| (&pin_file, pin.as_bytes()));
@@ -95,14 +97,23 @@ fn config_files(
     instance: &Instance,
     inputs: &DtaSetupInputs,
     anchor: &Path,
+    monitor_args: &MonitorArgs,
 ) -> Vec<(PathBuf, String)> {
     let path = |path: &Path| toml::Value::from(path.display().to_string());
     let socket = |name: &str| path(&instance.socket_dir(InstanceKind::Dta).join(name));
     let users = |name: &str| toml::Value::from(Vec::from_iter(instance.is_system.then_some(name)));
-    let port = instance.monitor_port();
-    let [monitor, proxy_monitor] = [port, port + 1].map(|port| format!("127.0.0.1:{port}"));
+    let monitor = format!("127.0.0.1:{}", instance.monitor_port());
     let public = || ("public_authority", inputs.public_authority.as_str().into());
     let [chain, key] = tls_files(instance, inputs.certificate.as_ref());
+
+    let mut proxy = vec![
+        ("listen", inputs.listen.to_string().into()),
+        public(),
+        ("tls_cert", path(&chain)),
+        ("tls_key", path(&key)),
+        ("authority_socket", socket("authority.sock")),
+    ];
+    proxy.extend(monitor_args.settings(instance, "proxy"));
 
     let mut texts = vec![
         instance.render_config(
@@ -131,17 +142,7 @@ fn config_files(
                 ("monitor_listen", monitor.as_str().into()),
             ],
         ),
-        instance.render_config(
-            "proxy",
-            &[
-                ("listen", inputs.listen.to_string().into()),
-                public(),
-                ("tls_cert", path(&chain)),
-                ("tls_key", path(&key)),
-                ("authority_socket", socket("authority.sock")),
-                ("monitor_listen", proxy_monitor.into()),
-            ],
-        ),
+        instance.render_config("proxy", &proxy),
         socket_unit(instance, "proxy", inputs.listen),
         instance.systemd_drop_in(
             "authority",

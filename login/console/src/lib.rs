@@ -39,9 +39,8 @@ use login::settings::{HelpDesk, Origin};
 use login_server::verifier::help_desk::socket_beside;
 use serde::Deserialize;
 use server_support::certificates::{CertificateRequirements, ReloadingTlsConfig};
-use server_support::config::LoopbackAddr;
 use server_support::config_in_effect::ConfigInEffect;
-use server_support::monitoring::{self, MetricsScrape, MonitoredProcess};
+use server_support::monitoring::{self, IpRange, MetricsScrape, MonitoredProcess};
 use server_support::process::{self, ShutdownSignal};
 use server_support::proxy_link::IssuingHealth;
 use server_support::tcp_listeners::InheritedListeners;
@@ -64,7 +63,8 @@ pub struct Config {
     client_id: Option<String>,
     pub ca_file: Option<PathBuf>,
     verifier_socket: Option<PathBuf>,
-    pub monitor_listen: Option<LoopbackAddr>,
+    pub monitor_listen: Option<SocketAddr>,
+    pub monitor_callers: Option<Vec<IpRange>>,
     /// `group` and `operator_socket` come from older releases, whose console made its own decisions and used the
     /// operator socket.
     group: Option<String>,
@@ -87,6 +87,11 @@ impl Config {
             *path = file.with_file_name("").join(&*path);
         }
 
+        monitoring::check_config_file(
+            file,
+            config.monitor_listen,
+            config.monitor_callers.as_deref(),
+        )?;
         config.verifier()?;
         Ok(config)
     }
@@ -172,9 +177,10 @@ async fn serve(file: &Path, config: Config, inherited: InheritedListeners) -> Re
             file: ConfigInEffect::new::<Config>(file, table, &[]),
             tls: tls.clone(),
         });
-        tokio::spawn(monitoring::serve(
+        tokio::spawn(monitoring::serve_to(
+            config.monitor_callers.clone(),
             InheritedListeners::default(),
-            Some(address.get()),
+            Some(address),
             metrics,
         ));
     }

@@ -3,3 +3,4 @@
 pub mod guided_setup;
 pub mod install;
 pub mod monitoring;
+mod remote_monitoring;

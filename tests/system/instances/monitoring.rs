@@ -136,11 +136,21 @@ fn the_metrics_count_what_happened_are_documented_and_name_nobody() {
 
 #[test]
 fn prometheus_answers_every_query_of_the_dashboard_and_raises_the_alert() {
-    let instance = worked("scraped");
+    let mut instance = worked("scraped");
+
+    // The manual's targets for a D-TA.
+    let guide = fs::read_to_string("docs/guide/operations/monitoring.md").unwrap();
+    let labels = "labels: {process: authority, __metrics_path__: /authority/metrics}";
+    assert!(guide.contains(labels));
+    let proxy = [format!("127.0.0.1:{}", instance.ports[1])];
+    let targets = serde_json::json!([
+        { "targets": proxy },
+        { "targets": proxy, "labels": { "process": "authority", "__metrics_path__": "/authority/metrics" } },
+    ]);
     let config = serde_json::json!({
         "global": { "scrape_interval": "2s", "evaluation_interval": "1s" },
         "rule_files": [fs::canonicalize("packaging/monitoring/alerts.yml").unwrap()],
-        "scrape_configs": [{ "job_name": "dta", "static_configs": [{ "targets": instance.ports.map(|port| format!("127.0.0.1:{port}")) }] }],
+        "scrape_configs": [{ "job_name": "dta", "static_configs": targets }],
     });
     fs::write(instance.dta.path("prometheus.yml"), config.to_string()).unwrap();
     let mut command = tool("prometheus");
@@ -204,6 +214,14 @@ fn prometheus_answers_every_query_of_the_dashboard_and_raises_the_alert() {
         .into_iter()
         .chain([r#"ALERTS{alertname="DtaSealed"}"#])
     {
+        answers(query, "\"value\"");
+    }
+
+    assert_eq!(instance.dta.authority.take().unwrap().terminate(), 0);
+    for query in [
+        r#"ALERTS{alertname="DtaDown", process="authority"}"#,
+        r#"ALERTS{alertname="DtaAuthorityUnreachable", role="proxy"}"#,
+    ] {
         answers(query, "\"value\"");
     }
 }

@@ -170,15 +170,22 @@ fn the_monitoring_ports_name_nobody_and_take_no_operation() {
             .ok();
     }
 
-    for port in instance.ports {
-        for page in ["/health", "/metrics"] {
-            let (_, text) = get(port, page).unwrap();
-            assert_contains(&text, "issuing");
-            for name in ["acme", &instance.dta.holder(1), &identity] {
-                assert!(!text.contains(name), "{page} has {name}");
-            }
+    let [authority, proxy] = instance.ports;
+    for (port, page) in [
+        (authority, "/health"),
+        (authority, "/metrics"),
+        (proxy, "/health"),
+        (proxy, "/metrics"),
+        (proxy, "/authority/metrics"),
+    ] {
+        let (_, text) = get(port, page).unwrap();
+        assert_contains(&text, "issuing");
+        for name in ["acme", &instance.dta.holder(1), &identity] {
+            assert!(!text.contains(name), "{page} has {name}");
         }
+    }
 
+    for port in instance.ports {
         for (request, status) in [
             ("GET /v1/authority HTTP/1.0", " 404 "),
             ("POST /v1/client-shares HTTP/1.0", " 405 "),

@@ -5,9 +5,24 @@
 use std::io::{Read, Write};
 use std::os::unix::fs::PermissionsExt;
 
+use server_support::monitoring::{MetricsScrape, MonitoredProcess, SerialScraper};
+use server_support::proxy_link::IssuingHealth;
+
 use super::*;
 use crate::serve::proxy_link::ProxyLinkServer;
 use crate::testing::{AuthorityRig, assert_refused};
+
+struct NoMetrics;
+
+impl MonitoredProcess for NoMetrics {
+    const ROLE: &str = "authority";
+
+    async fn health(self: &Arc<Self>) -> IssuingHealth {
+        IssuingHealth::from_reason(None)
+    }
+
+    async fn measure(self: &Arc<Self>, _: &mut MetricsScrape) {}
+}
 
 fn operator_socket(rig: &AuthorityRig) -> OperatorServer {
     let parts = rig.components.as_ref().unwrap();
@@ -57,6 +72,7 @@ fn a_foreign_user_is_turned_away_from_both_sockets_whatever_their_mode() {
         issuer: Arc::clone(&parts.issuer),
         snapshots: parts.snapshots.clone(),
         acks: Arc::clone(&parts.acks),
+        metrics: SerialScraper::new(Arc::new(NoMetrics)),
         shutdown: shutdown.clone(),
     };
     runtime.spawn(proxies.serve(bind("proxy"), AllowedUsers::with_own_user(&[]), None));

@@ -30,7 +30,7 @@ pub struct Config {
     pub(super) behind: Option<ReverseProxyConfig>,
     internal: Option<InternalAccessConfig>,
     pub monitor_listen: Option<SocketAddr>,
-    pub(super) monitor_callers: Option<Vec<IpRange>>,
+    pub monitor_callers: Option<Vec<IpRange>>,
     #[serde(default = "UpTo::usual::<1_200>")]
     pub(super) requests_per_minute: UpTo<10_000_000>,
     #[serde(default = "UpTo::usual::<4_096>")]

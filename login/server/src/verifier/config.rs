@@ -59,7 +59,7 @@ pub struct Config {
     pub previous: Option<PreviousKeyConfig>,
     id_token_keys: Vec<PathBuf>,
     pub monitor_listen: Option<SocketAddr>,
-    pub(super) monitor_callers: Option<Vec<IpRange>>,
+    pub monitor_callers: Option<Vec<IpRange>>,
     #[serde(default = "UpTo::usual::<6>")]
     pin_digits: UpTo<8>,
     #[serde(default)]

@@ -1,0 +1,119 @@
+//! `--monitor-caller`: opens an instance's monitoring ports to a Prometheus on another machine.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use base::error::failed;
+use base::{Result, files};
+use cli_support::terminal_io::print_wrapped;
+use cli_support::{Instance, settings};
+use toml::Value;
+use wire::address::IpRange;
+
+use crate::steps::systemctl;
+
+/// The servers that have `monitor_callers`. The authority has no network, so its proxy serves its metrics.
+const ROLES: [&str; 4] = ["proxy", "verifier", "portal", "console"];
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct MonitorArgs {
+    /// The address or network of a Prometheus on another machine, which may then read /health and /metrics; repeat for
+    /// several.
+    #[arg(long = "monitor-caller", value_name = "ADDRESS")]
+    monitor_callers: Vec<IpRange>,
+}
+
+impl MonitorArgs {
+    /// The monitoring keys for a new configuration file of `role`.
+    pub(super) fn settings(&self, instance: &Instance, role: &str) -> Vec<(&'static str, Value)> {
+        self.settings_at(self.address(default_port(instance, role)))
+    }
+
+    /// For an instance that is set up: replaces its callers, and restarts the servers whose files have changed.
+    pub(crate) fn apply(&self, instance: &Instance) -> Result {
+        if self.monitor_callers.is_empty() {
+            return Ok(());
+        }
+
+        for role in ROLES {
+            if !instance.has_role(role) || !self.update_file(instance, role)? {
+                continue;
+            }
+
+            let file = instance.config_file(role);
+            print_wrapped("", &format!("Set `monitor_callers` in {}.", file.display()));
+            if instance.has_systemd() {
+                systemctl(&["try-restart", &instance.unit(role)])?;
+            } else {
+                print_wrapped("note: ", &format!("if the {role} is running, restart it."));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the file has changed.
+    fn update_file(&self, instance: &Instance, role: &str) -> Result<bool> {
+        let file = instance.config_file(role);
+        let mut document = settings::read(&file)?;
+
+        // The port stays, and so does a network address that the operator has chosen.
+        let in_force = settings::strings_at(&document, "monitor_listen").pop();
+        let address = match in_force.and_then(|text| text.parse::<SocketAddr>().ok()) {
+            Some(old) if old.ip().is_loopback() || old.ip().is_unspecified() => {
+                self.address(old.port())
+            }
+            Some(old) => old,
+            None => self.address(default_port(instance, role)),
+        };
+
+        let before = document.to_string();
+        for (key, value) in self.settings_at(address) {
+            let value: toml_edit::Value = value.to_string().parse().map_err(failed)?;
+            document[key] = toml_edit::value(value);
+        }
+
+        let after = document.to_string();
+        if after != before {
+            files::replace_like(&file, after.as_bytes(), &file)?;
+        }
+        Ok(after != before)
+    }
+
+    fn settings_at(&self, address: SocketAddr) -> Vec<(&'static str, Value)> {
+        let mut keys = vec![("monitor_listen", address.to_string().into())];
+        if self.monitor_callers.is_empty() {
+            return keys;
+        }
+
+        // `dta doctor` calls from this machine.
+        let own = match address.ip() {
+            ip if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
+            ip => ip,
+        };
+        let mut callers = vec![own.to_string()];
+        callers.extend(self.monitor_callers.iter().map(ToString::to_string));
+        keys.push(("monitor_callers", callers.into()));
+        keys
+    }
+
+    fn address(&self, port: u16) -> SocketAddr {
+        // If all callers are listed by IPv4, IPv6 stays closed. A caller that tries IPv6 first then falls back to IPv4,
+        // which it would not do after being accepted and hung up on.
+        let is_ipv6 = |range: &IpRange| range.to_string().contains(':');
+        let ip: IpAddr = if self.monitor_callers.is_empty() {
+            Ipv4Addr::LOCALHOST.into()
+        } else if self.monitor_callers.iter().any(is_ipv6) {
+            Ipv6Addr::UNSPECIFIED.into()
+        } else {
+            Ipv4Addr::UNSPECIFIED.into()
+        };
+        (ip, port).into()
+    }
+}
+
+fn default_port(instance: &Instance, role: &str) -> u16 {
+    match role {
+        "verifier" => instance.monitor_port(),
+        "console" => instance.monitor_ports().nth(1).unwrap_or_default(),
+        _ => instance.monitor_port() + 1,
+    }
+}
