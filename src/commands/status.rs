@@ -21,7 +21,7 @@ use super::login;
 ///
 /// For a D-TA, it exits with 0 if the authority is issuing, 3 if it is sealed, 4 if a protection has failed, 5 if
 /// the HSM is unavailable, and 7 if the audit log is blocked. For a login service, it exits with 0 if people who have a
-/// time permit can sign in.
+/// time permit can sign in and no alarm, such as that of a database rollback, is open.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  dta status\n  dta status login --json")]
 pub(crate) struct StatusArgs {

@@ -13,6 +13,8 @@ use super::{KEYS_PER_STATEMENT, LoginDatabase, LoginStore, placeholders};
 use crate::{DAY, HOUR, Result, Seconds};
 
 const MAX_KEYS_IN_MEMORY: usize = 50_000;
+/// A logout that nobody has retried for this long is for an application that has no back channel any more.
+const ABANDONED_LOGOUT_AGE: Seconds = 7 * DAY;
 
 impl LoginDatabase {
     /// Records that another machine's clock has reached `time`.
@@ -50,18 +52,13 @@ impl LoginStore<'_> {
 
     fn sweep_lasting(&self, now: Seconds, keep_events: Seconds) -> Result<()> {
         let abandoned = "last_login IS NULL AND owed = ?1 AND NOT EXISTS (SELECT 1 FROM invitation WHERE device = identity)";
+        // A logout that is being retried stays until it is given up, which is counted.
+        let ended = format!("expires <= ?1 AND (tries = 0 OR due + {ABANDONED_LOGOUT_AGE} <= ?1)");
         for (table, key, condition, value) in [
             ("invitation", "hash", "expires <= ?1", now),
             ("session", "hash", "expires <= ?1 OR idle_until <= ?1", now),
             ("code", "hash", "expires <= ?1", now),
-            // A logout that is being retried stays until it is given up, which is counted. One that nobody has tried for
-            // a week is for an application that has no back channel any more.
-            (
-                "visit",
-                "sid",
-                "expires <= ?1 AND (tries = 0 OR due + 604800 <= ?1)",
-                now,
-            ),
+            ("visit", "sid", ended.as_str(), now),
             ("spent", "rowid", "expires <= ?1", now),
             // Used challenges stay beyond their expiry, in case the clock is set back.
             ("answered", "expires", "expires < ?1", now - HOUR),
