@@ -56,6 +56,47 @@ pub(super) fn current_apps(verifier_args: &VerifierArgs) -> Result<AppListRespon
     Ok(current)
 }
 
+/// Refuses an application whose settings have a mistake, and says how to correct it.
+fn check_settings(app: &RegisteredApp) -> Result {
+    let Err(mistake) = RegisteredApp::check_all(std::slice::from_ref(app)) else {
+        return Ok(());
+    };
+
+    let mut addresses = (app.redirect.iter())
+        .chain(&app.logout_redirect)
+        .chain(&app.backchannel_logout)
+        .chain(&app.password_form)
+        .chain(&app.resource)
+        .chain(&app.may_call);
+    let quoted = addresses.find(|address| mistake.contains(&format!("{address:?} must be a full")));
+    let remedy = match quoted.map(|address| with_scheme(address)) {
+        Some(Some(url)) => format!("give the address as {url}"),
+        Some(None) => "give each address in full, such as https://wiki.example/callback".to_owned(),
+        None => "see `dta app add --help` for what each setting needs".to_owned(),
+    };
+    Err(refused(mistake).remedy_is(remedy))
+}
+
+/// `address` with the scheme that it needs, if that makes it valid.
+fn with_scheme(address: &str) -> Option<String> {
+    let rest = address.strip_prefix("http://").unwrap_or(address);
+    if rest.contains("://") || rest.starts_with('/') {
+        return None;
+    }
+
+    // Only an address on localhost passes with http, and such an application seldom has a certificate.
+    let urls = [format!("http://{rest}"), format!("https://{rest}")];
+    urls.into_iter().find(|url| {
+        let probe = RegisteredApp {
+            id: "probe".to_owned(),
+            public: true,
+            redirect: vec![url.clone()],
+            ..RegisteredApp::default()
+        };
+        RegisteredApp::check_all(&[probe]).is_ok()
+    })
+}
+
 /// Changes one application. `decide` gets the application as it is in force, and returns what it shall be. A lock
 /// serialises the commands on one machine.
 pub(super) fn change(
@@ -78,7 +119,7 @@ pub(super) fn change(
     let (route, current) = find_route(verifier_args, &config)?;
     let old = current.apps.iter().find(|app| app.id == id).cloned();
     let new = decide(old.clone())?;
-    RegisteredApp::check_all(new.as_slice()).map_err(refused)?;
+    new.iter().try_for_each(check_settings)?;
     let clash = |apps: &Vec<RegisteredApp>| new.as_ref()?.resource_conflict(apps);
     if let Some(clash) = [&current.apps, &config.app].into_iter().find_map(clash) {
         return Err(refused(format!("application {id:?}: {clash}")));

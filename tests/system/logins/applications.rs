@@ -79,6 +79,43 @@ fn a_failed_integration_is_an_event_and_app_set_mends_it() {
 }
 
 #[test]
+fn a_refused_address_comes_with_one_that_works() {
+    let instance = LoginInstance::start();
+    for (id, flag, typed, advised) in [
+        (
+            "a",
+            "--redirect",
+            "wiki.example/cb",
+            "https://wiki.example/cb",
+        ),
+        (
+            "b",
+            "--redirect",
+            "http://wiki.example/cb",
+            "https://wiki.example/cb",
+        ),
+        (
+            "c",
+            "--redirect",
+            "localhost:8000/cb",
+            "http://localhost:8000/cb",
+        ),
+        (
+            "d",
+            "--redirect",
+            "https://*.example/",
+            "https://wiki.example/callback",
+        ),
+        ("e", "--resource", "api.example", "https://api.example"),
+    ] {
+        let refused = instance.run(&format!("app add {id} {flag} {typed}"));
+        let (_, remedy) = refused.stderr.split_once("try: ").unwrap();
+        assert_eq!(remedy.split_whitespace().last(), Some(advised));
+        instance.run(&format!("app add {id} {flag} {advised}")).ok();
+    }
+}
+
+#[test]
 fn a_logout_token_reaches_the_back_channel_after_a_failure_and_a_restart() {
     let mut instance = LoginInstance::prepare("https");
     instance.clock = Some(FakeClock::new(
