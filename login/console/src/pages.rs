@@ -3,6 +3,7 @@
 
 pub(crate) mod administration;
 pub(crate) mod app_form;
+mod events;
 mod health;
 pub(crate) mod privileges;
 pub(crate) mod review;
@@ -14,7 +15,6 @@ use base::plural::pluralise;
 use login::api::{DeviceView, SessionKind, SessionView};
 use login::applications::FormParams;
 use login::email::format_time;
-use login::ids::UserId;
 use login::name_normalisation::strip_invisible;
 use login::{DailyLoginCounts, DeviceState, LoginEvent, Seconds, SecretText, User};
 use login_server::portal::page_assets::PAGE_ASSETS;
@@ -33,6 +33,8 @@ use crate::event_query::EventPage;
 pub(crate) const MAX_SUGGESTIONS: usize = 500;
 const FAILURE_MESSAGE: &str = "the console got no usable answer from the login service. If you have sent a change, check whether it was made. If \
     the problem persists, tell the login service's operator, who can find the cause in the console's log";
+const NO_EMAIL: &str =
+    "This login service sends no email, because its operator has not set that up.";
 const NO_EVENTS: &str = "There are no events yet.";
 
 /// What every page of a session has.
@@ -45,6 +47,7 @@ pub(crate) struct PageContext<'a> {
     pub(crate) apps: &'a BTreeMap<String, String>,
     /// When an import last set the users' groups, if the next one will do so too.
     pub(crate) groups_imported_at: Option<Seconds>,
+    pub(crate) sends_email: bool,
     pub(crate) csrf_token: &'a SecretText,
     pub(crate) logout: &'a str,
 }
@@ -294,7 +297,7 @@ impl PageContext<'_> {
                     "Kind"
                     select name="what" {
                         option value="" { "all" }
-                        @for kind in LoginEvent::KINDS { option selected[*kind == typed("what")] { (kind) } }
+                        @for kind in LoginEvent::KINDS { option value=(kind) selected[*kind == typed("what")] { (kind.replace('-', " ")) } }
                     }
                 }
                 label { "Up to this day (UTC)" input type="date" name="day" value=(typed("day")); }
@@ -336,7 +339,7 @@ impl PageContext<'_> {
         html! {
             (form("/invite", html! {
                 button.main { "Invite with a QR code" }
-                @if user.email.is_some() && !needs_confirming { button name="mail" value="yes" { "Invite by email" } }
+                @if self.sends_email && user.email.is_some() && !needs_confirming { button name="mail" value="yes" { "Invite by email" } }
             }))
             @if let Some(address) = user.email.as_ref().filter(|_| needs_confirming) {
                 (form("/address", html! { (hidden("email", address)) button { "Confirm the email address" } }))
@@ -373,7 +376,11 @@ impl PageContext<'_> {
         let fields = html! {
             (person_fields(values))
             (alert(mistake))
-            (checkbox("mail", "Send the invitation by email", typed.get("mail").is_some()))
+            @if self.sends_email {
+                (checkbox("mail", "Send the invitation by email", typed.get("mail").is_some()))
+            } @else {
+                p { (NO_EMAIL) " You get a link and a QR code to pass on." }
+            }
             button.main { "Add and invite" }
         };
 
@@ -387,10 +394,15 @@ impl PageContext<'_> {
         self.page(mistake.map_or(200, |_| 409), "Add a user", content)
     }
 
-    pub(crate) fn invitation_page(&self, outcome: &InvitationOutcome) -> BufferedResponse {
+    /// `by_mail` is whether the member has asked for an email.
+    pub(crate) fn invitation_page(
+        &self,
+        outcome: &InvitationOutcome,
+        by_mail: bool,
+    ) -> BufferedResponse {
         let content = html! {
             @for warning in &outcome.changes.warnings { p { (badge(BadgeColour::Notice, warning)) } }
-            @for one in &outcome.invitations { (invitation(one)) }
+            @for one in &outcome.invitations { (invitation(one, by_mail)) }
         };
         self.page(200, "Invitation", content)
     }
@@ -401,42 +413,6 @@ impl PageContext<'_> {
             "That did not work",
             html! { p { (format_reason(text)) } },
         )
-    }
-
-    /// Newest first.
-    fn event_table(&self, events: &[LoginEvent], if_empty: &str) -> Markup {
-        let row = |event: &LoginEvent| {
-            vec![
-                html! { (format_time(event.at)) },
-                html! { (self.describe_event(event)) @if let Some(detail) = &event.detail { small { (detail) } } },
-                html! { (event.address) },
-            ]
-        };
-        let rows = events.iter().rev().map(row);
-        table("Events", &["Time", "Event", "From"], rows, if_empty)
-    }
-
-    fn describe_event(&self, event: &LoginEvent) -> Markup {
-        let Some(sentence) = event.sentence() else {
-            return html! { (event.what) " " (event.user) };
-        };
-
-        let app = match &event.client {
-            Some(id) => html! { (self.apps.get(id).unwrap_or(id)) },
-            None => html! { em { "(unknown application)" } },
-        };
-        let user = match event.user.parse::<UserId>() {
-            Ok(_) => html! { em { "(removed user)" } },
-            Err(_) => user_link(&event.user),
-        };
-
-        html! {
-            @for (at, part) in sentence.split("{user}").enumerate() {
-                @if at > 0 { (user) }
-                @for (at, words) in part.split("{app}").enumerate() { @if at > 0 { (app) } (words) }
-            }
-            "."
-        }
     }
 
     fn form(&self, path: &str, fields: Markup) -> Markup {
@@ -502,7 +478,7 @@ fn page(status: u16, title: &str, links: Markup, content: Markup) -> BufferedRes
     reply(status, HTML, whole.into_string().into(), None)
 }
 
-fn invitation(one: &InvitationView) -> Markup {
+fn invitation(one: &InvitationView, by_mail: bool) -> Markup {
     let whom = user_link(&one.name);
     let until = format_time(one.expires);
     let Some(url) = &one.url else {
@@ -516,7 +492,14 @@ fn invitation(one: &InvitationView) -> Markup {
     let picture = PreEscaped(&code[code.find("<svg").unwrap_or_default()..]);
 
     html! {
-        @if one.mail_failed { p id="message" role="alert" { "The email could not be sent." } }
+        @if by_mail {
+            p id="message" role="alert" {
+                @if one.mail_failed { "The email could not be sent." }
+                @else if one.email.is_none() { "No email was sent, because this user has no email address." }
+                @else { "No email was sent. " (NO_EMAIL) }
+                " Pass the invitation on yourself."
+            }
+        }
         p {
             "Show this only to " (whom) ", after you have verified their identity. It can set up one device until " (until)
             ", and replaces earlier invitations."

@@ -202,7 +202,7 @@ impl ConsoleRequest<'_> {
                     Err(ConsoleActionError::Other(error)) if error.exit() == ExitKind::Refused => {
                         Ok(self.context.add_user_page(form, Some(&error.to_string())))
                     }
-                    added => added.map(|added| self.context.invitation_page(&added)),
+                    added => added.map(|added| self.context.invitation_page(&added, by_mail)),
                 }
             }
             ConsoleAction::Change { name, change } => self.change(name, change).await,
@@ -247,9 +247,12 @@ impl ConsoleRequest<'_> {
 
     async fn change(&self, name: String, change: HelpDeskChange) -> PageResult {
         let is_invitation = matches!(change, HelpDeskChange::Invite { .. });
+        let by_mail = matches!(change, HelpDeskChange::Invite { by_mail: true });
         let request = HelpDeskRequest::Change { name, change };
         match is_invitation {
-            true => (self.send(request).await).map(|made| self.context.invitation_page(&made)),
+            true => {
+                (self.send(request).await).map(|made| self.context.invitation_page(&made, by_mail))
+            }
             false => (self.send(request).await)
                 .map(|changed: UserView| see_other(&pages::user_url(&changed.user.name))),
         }

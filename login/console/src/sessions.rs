@@ -237,6 +237,7 @@ impl ConsoleServer {
                 is_admin: member.administers,
                 apps: &member.apps,
                 groups_imported_at: member.groups_imported_at,
+                sends_email: member.sends_email.unwrap_or(true),
                 csrf_token: &session.csrf_token,
                 logout: logout.as_str(),
             },

@@ -16,6 +16,7 @@
 //! The set has a MAC and a revision. A verifier keeps the newest that it has seen, and writes it back over an older one.
 
 mod differences;
+mod recorded_change;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,6 +27,7 @@ use serde_json::{Value, json};
 pub use self::differences::{
     AppComparison, AppDifference, AppDifferenceKind, AppSettingDifference,
 };
+pub use self::recorded_change::{RecordedAppChange, RecordedSetting};
 use crate::cluster_members::digest;
 use crate::ids::UserId;
 use crate::settings::RegisteredApp;

@@ -55,6 +55,8 @@ pub(crate) enum LoginEventKind {
     AppRemoved,
 
     Invited,
+    /// A visitor of the page has asked for an invitation by email, and none was sent. The detail says why.
+    InvitationNotSent,
     Enrolled,
     Moved,
     Removed,
@@ -121,6 +123,9 @@ impl LoginEventKind {
             Self::AppChanged => "{user} changed the application {app}",
             Self::AppRemoved => "{user} removed the application {app}",
             Self::Invited => "{user} was invited to set up a device",
+            Self::InvitationNotSent => {
+                "Somebody asked for an invitation for {user}, and no email was sent"
+            }
             Self::Enrolled => "{user} set up a device",
             Self::Moved => "A device of {user} got a new key",
             Self::Removed => "A device of {user} was removed",
@@ -177,6 +182,28 @@ impl LoginEventKind {
 
 impl LoginEvent {
     pub const KINDS: &[&str] = <LoginEventKind as strum::VariantNames>::VARIANTS;
+
+    /// Whether `address` is that of an application which has called the login service, and not that of a person's browser.
+    pub fn is_call_of_an_application(&self) -> bool {
+        matches!(
+            self.what.parse(),
+            Ok(LoginEventKind::Token
+                | LoginEventKind::TokenRefreshed
+                | LoginEventKind::TokenRevoked
+                | LoginEventKind::TokenReused
+                | LoginEventKind::PasswordUsed
+                | LoginEventKind::WrongSecret
+                | LoginEventKind::CallRefused)
+        )
+    }
+
+    /// Whether an application was added, changed or removed. [`crate::app_registry::RecordedAppChange`] reads the detail.
+    pub fn is_change_of_an_application(&self) -> bool {
+        matches!(
+            self.what.parse(),
+            Ok(LoginEventKind::AppAdded | LoginEventKind::AppChanged | LoginEventKind::AppRemoved)
+        )
+    }
 
     /// What has happened, with `{user}` and `{app}` in the place of those names. `None` for a later release's event.
     pub fn sentence(&self) -> Option<&'static str> {

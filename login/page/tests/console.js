@@ -51,6 +51,11 @@ await examine(hana, 'console-overview', 'D-TA two');
 assert.match(await hana.locator('.chart').ariaSnapshot(), /(1 sign-in|2 sign-ins), 0 wrong PINs/);
 if (!EARLIER) forTheManual('console', await pictureOf(hana, 'tbody tr:nth-child(3)'));
 
+const events = await hana.getByRole('region', { name: 'Events' }).innerText();
+assert.match(events, /hana signed in to console.\s+the application, at /);
+assert.match(events, /\(redirect URIs\): “http:[^]*an operator \(/);
+assert.doesNotMatch(events, /uid \d|[[{"]/);
+
 const current = hana.locator('nav [aria-current]');
 const red = hana.locator('.bad');
 assert.equal(await current.innerText(), 'Overview');
@@ -79,6 +84,8 @@ const [answer] = await once(order.end(JSON.stringify({ 'import-ended': { next_wi
 assert.deepEqual([answer.statusCode, await json(answer)], [200, null]);
 
 await click(hana, 'Add a user');
+await sees(hana, 'This login service sends no email');
+assert.equal(await hana.getByRole('checkbox').count(), 0);
 await hana.getByLabel('User name').fill(EVE);
 await hana.getByLabel('Full name').fill('Eve Evans');
 await hana.getByLabel('Email address').fill('IVAN@example.com');
@@ -105,6 +112,7 @@ await click(hana, 'Revoke permanently');
 await examine(hana, 'console-user', 'revoked');
 assert.equal(await current.innerText(), 'Users');
 assert.deepEqual(await red.allInnerTexts(), []);
+assert.equal(await hana.getByRole('button', { name: 'Invite by email' }).count(), 0);
 const token = await hana.locator('[name=token]').first().getAttribute('value');
 await click(hana, 'Invite with a QR code');
 await sees(hana, 'Show this only to');
@@ -120,6 +128,13 @@ assert.equal(await post('/disable', { name: 'ivan' }), 403);
 assert.equal(await post('/disable', { name: 'ivan', token: token.toLowerCase() }), 403);
 for (const path of ['/invite', '/disable']) assert.equal(await post(path, { name: 'HANA', token }), 409);
 assert.equal(await post('/add', { name: 'mole', groups: 'desk', token }), 200);
+for (const [name, why] of Object.entries({
+  ivan: /No email was sent. This login service sends no email/,
+  mole: /No email was sent, because this user has no email address/,
+})) {
+  const reply = await hana.request.post(`${DESK}/invite`, { form: { name, mail: 'yes', token } });
+  assert.match(await reply.text(), why);
+}
 assert.deepEqual(JSON.parse(dta('user', 'show', 'mole', '--json')).groups, []);
 dta('user', 'set', 'mole', '--group', 'admins');
 assert.equal(await post('/disable', { name: 'mole', token }), EARLIER ? 303 : 409);

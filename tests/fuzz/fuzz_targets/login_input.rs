@@ -34,6 +34,7 @@ fuzz_target!(|text: &str| {
         assert_eq!(maker.to_string(), text);
     }
     let _ = serde_json::from_str::<login::translations::Words>(text);
+    let _ = login::app_registry::RecordedAppChange::parse(text);
     let _ = login::email::Sender::try_from(text.to_owned());
     let _ = text.parse::<sql::PostgresUrl>();
     let _ = page::handle_request(text.as_bytes());

@@ -9,7 +9,7 @@ use login_server::verifier::operator::UserView;
 use maud::{Markup, html};
 use server_support::http::BufferedResponse;
 
-use super::{BadgeColour, PageContext, badge, search, table, url_encode, user_link};
+use super::{BadgeColour, NO_EMAIL, PageContext, badge, search, table, url_encode, user_link};
 
 pub(crate) const USERS_PER_PAGE: u32 = 50;
 pub(super) const REMINDER_EXPLANATION: &str = "A reminder emails a new invitation to each enabled user who has never set up a device. Users are skipped if their \
@@ -85,8 +85,12 @@ impl PageContext<'_> {
             }
             @if may_remind {
                 h2 { "Reminders" }
-                p { (REMINDER_EXPLANATION) " The search filter does not apply to reminders." }
-                div.actions { (self.form("/remind", html! { button { "Remind them all by email" } })) }
+                @if self.sends_email {
+                    p { (REMINDER_EXPLANATION) " The search filter does not apply to reminders." }
+                    div.actions { (self.form("/remind", html! { button { "Remind them all by email" } })) }
+                } @else {
+                    p { (NO_EMAIL) }
+                }
             }
         };
         self.page(200, "Users", content)

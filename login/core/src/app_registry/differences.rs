@@ -21,7 +21,7 @@ use crate::{Error, LoginContext, Result};
 
 /// What a difference calls the key [`SECRET_HASH_KEY`], and what it shows in the place of its value.
 const SHOWN_SECRET: (&str, &str) = ("secret", "hidden");
-const UNDOES: &str = " (undoes a change from elsewhere)";
+pub(super) const UNDOES: &str = " (undoes a change from elsewhere)";
 
 /// What this machine's file would change in the applications.
 #[derive(Serialize, Deserialize)]
@@ -222,8 +222,8 @@ impl AppRegistry {
 
 impl AppDifference {
     /// The difference as an event's detail. Queries are cut from addresses, because they may have a token and the help
-    /// desk reads events too.
-    fn detail(&self, way: &str) -> String {
+    /// desk reads events too. [`super::RecordedAppChange`] reads it back.
+    pub(super) fn detail(&self, way: &str) -> String {
         let keys = self.keys.iter().map(|key| self.line(key, without_queries));
         format!(
             "{way}{}: {}",

@@ -81,6 +81,9 @@ pub struct ConsoleMembership {
     /// When an import last set the users' groups, if the next one will do so too.
     #[serde(default)]
     pub groups_imported_at: Option<Seconds>,
+    /// Whether the verifier has a `mail_command`. One of an earlier release does not say.
+    #[serde(default)]
+    pub sends_email: Option<bool>,
 }
 
 /// Beside the operator socket: `console.sock` for `operator.sock`.
@@ -159,6 +162,7 @@ async fn execute(
                 admin_group,
                 apps: apps.collect(),
                 groups_imported_at: context.run_blocking(|login| login.groups_imported_at())?,
+                sends_email: Some(context.settings.sends_email),
             }));
         }
         HelpDeskRequest::Administer(request) => {
