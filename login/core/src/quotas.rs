@@ -71,6 +71,16 @@ pub(crate) fn requested_emails(user: UserId, network: &str, per_hour: u32) -> [U
     ]
 }
 
+/// Events about a requested email that was not sent. Whoever knows a user's name can cause one.
+pub(crate) fn unsent_invitations(user: UserId, network: &str) -> [UsageQuota; 4] {
+    [
+        quota("unsent-pause", user, 1, 10 * MINUTE),
+        quota("unsent", user, 10, DAY),
+        quota("unsent", network, 50, HOUR),
+        quota("unsent", "everybody", 200, HOUR),
+    ]
+}
+
 /// Anybody can cause an integration error. One that repeats is recorded once in a while, and no kind, application or
 /// network crowds out another.
 pub(crate) fn integration_errors(kind: &str, detail: &str, network: &str) -> [UsageQuota; 4] {

@@ -12,6 +12,7 @@ import { lockOf, personalLock, plainLock, unwrap, wrap } from './wrapping.js';
  * @property {{ mpin_id: string, public_key: string }} device
  * @property {CryptoKey | Wrapped} signer With a third factor it is wrapped like the token, so that a copy can sign nothing.
  * @property {Wrapped} token
+ * @property {number} [namedAt] When the verifier gave this user that name, in milliseconds. An earlier release did not store it.
  * @property {Local} [previous] This user's device before. It stays until the verifier has ended it.
  *
  * @typedef {{ identity: string, label: string, state: string, descends_from: ?string, enrolled_at: number, last_login: number }} Device
@@ -67,6 +68,37 @@ export async function call(name, body) {
 
 /** @returns {Promise<Local[]>} */
 export const locals = () => store('readonly', (all) => all.getAll());
+
+/** @param {Local} one @param {Local} other */
+const areNamesakes = (one, other) => one.user !== other.user && one.name.toLowerCase() === other.name.toLowerCase();
+
+/** Whether another of `all` has got this user's name since. @param {Local} local @param {Local[]} all */
+export const hasOutdatedName = (local, all) =>
+  all.some((other) => areNamesakes(local, other) && (other.namedAt ?? 0) > (local.namedAt ?? 0));
+
+/** Without the verifier's word, a device counts as working. @param {Local} local @returns {Promise<boolean>} */
+const isRemoved = ({ device, previous }) =>
+  call('key', device).then(
+    () => false,
+    (error) => error.message === 'removed' && (!previous || isRemoved(previous)),
+  );
+
+/**
+ * The users to offer. A name passes to a new user when its owner is removed or renamed, and only the verifier knows
+ * which it was. A removed user's record is left out but kept, because a verifier with an outdated database or the
+ * wrong keys gives the same answer.
+ * @returns {Promise<Local[]>}
+ */
+export async function offeredLocals() {
+  const all = await locals();
+  const removed = await Promise.all(all.map((one) => all.some((other) => areNamesakes(one, other)) && isRemoved(one)));
+
+  const offered = all.filter((_, at) => !removed[at]);
+  // If all users of a name are removed, one stays, so that the person learns of it.
+  for (const one of all.filter((_, at) => removed[at]))
+    if (!offered.some((other) => areNamesakes(one, other))) offered.push(one);
+  return offered;
+}
 
 /** The verifier sets this cookie at each right PIN. It has no secret, and outlasts the storage that Safari deletes. */
 const enrolledCookie = () => document.cookie.match(/(?:^|; )((?:__Host-)?dta-enrolled)=/)?.[1];
@@ -153,7 +185,8 @@ export async function enrol(code, invited, label, pin, lock) {
   const before = (await locals()).find((one) => one.user === user);
   // One that has never logged in is replaced by this enrolment, and the one before it still has to end.
   const previous = before?.previous ?? before;
-  const local = { user, name, identity, digits: pin.length, device, signer, token, previous };
+  const namedAt = before?.name === name ? before.namedAt : Date.now();
+  const local = { user, name, namedAt, identity, digits: pin.length, device, signer, token, previous };
   opened.set(local, lock);
   await keep(local);
   void navigator.storage?.persist?.();
@@ -190,7 +223,7 @@ export async function logIn(local, pin, purpose, goesOnward = false) {
   if (previous) await keep(Object.assign(local, { previous: undefined }));
   // The login that has ended the previous device may have brought news, which the person reads first.
   const accepted = await prove(local, pin, purpose, goesOnward && !previous);
-  if (name !== accepted.name) await keep(Object.assign(local, { name: accepted.name }));
+  if (name !== accepted.name) await keep(Object.assign(local, { name: accepted.name, namedAt: Date.now() }));
   return first
     ? { ...accepted, redirect: first.redirect, wrong: first.wrong, new_devices: first.new_devices }
     : accepted;

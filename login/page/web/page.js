@@ -7,10 +7,12 @@ import {
   fetchPermit,
   forget,
   hasLostKeys,
+  hasOutdatedName,
   locals,
   logIn,
   needsRenewal,
   newLock,
+  offeredLocals,
   prepare,
   sign,
   succeed,
@@ -199,16 +201,21 @@ function offerLanguages(languages) {
 // --- Signing in
 
 async function welcome() {
-  const all = await locals();
+  const all = await offeredLocals();
   const hint = context.asked?.hint?.toLowerCase();
-  const meant = all.find((local) => [local.user, local.name.toLowerCase()].some((known) => known === hint));
+  const meant = all.find(
+    (local) => local.user === hint || (local.name.toLowerCase() === hint && !hasOutdatedName(local, all)),
+  );
   if (meant || all.length === 1) return signIn(meant ?? all[0]);
   if (all.length) return chooseUser();
   return (await hasLostKeys()) ? setUpAgain(t('lost.title'), t('lost.how')) : askForCode();
 }
 
 async function chooseUser() {
-  const people = (await locals()).map((local) => button(local.name, () => signIn(local)));
+  const all = await offeredLocals();
+  const people = all.map((local) =>
+    button(hasOutdatedName(local, all) ? t('who.earlier', { name: local.name }) : local.name, () => signIn(local)),
+  );
   showWaiting(t('who.title'), sentBy(), ...people, phoneOffer(), button(t('who.new'), askForCode, 'quiet'));
 }
 
@@ -469,33 +476,41 @@ async function goOn(accepted) {
 
 // --- Enrolling
 
-/**
- * For somebody who has had a device. The verifier mails them an invitation only with `mail_recovery`.
- * @param {string} [title] @param {string} [how]
- */
-const setUpAgain = (title, how) => askForCode(title, how, context.mail && context.mail_recovery !== false);
+/** Whether somebody who has had a device gets an invitation by email. A verifier of 0.5.0 does not say. */
+const mailsAgain = () => context.mail && context.mail_recovery !== false;
 
-async function askForCode(title = t('code.title'), how = t('code.how'), mail = context.mail) {
+/** For somebody who has had a device. */
+const setUpAgain = (title = t('code.title'), how = t('code.how')) => showCodeForm(title, how, false);
+
+/** For somebody unknown to this browser. A private window leaves no trace, so that may not be a newcomer. */
+const askForCode = () => showCodeForm(t('code.title'), t('code.how'), true);
+
+/** @param {string} title @param {string} how @param {boolean} mayBeNew */
+async function showCodeForm(title, how, mayBeNew) {
   const { verify_at } = context;
+  const mail = mayBeNew ? context.mail : mailsAgain();
   showWaiting(
     title,
     sentBy(),
     phoneOffer(),
     p(how),
     textForm(t('code.label'), 'one-time-code', (typed) => invitation(typed.replace(/.*code=/, ''))),
+    mayBeNew && p(t('code.before')),
     verify_at && button(t('code.verify'), () => location.assign(verify_at), 'quiet'),
     mail && button(t('code.mail'), askForMail, 'quiet'),
-    context.mail && !mail && button(t('code.first'), () => askForCode(), 'quiet'),
+    context.mail && !mail && button(t('code.first'), askForCode, 'quiet'),
     (await locals()).length > 0 && back(welcome),
   );
 }
 
+/** Every name gets the same texts, so that they do not reveal who has an account. */
 function askForMail() {
+  const limit = () => !mailsAgain() && p(t('ask.first'));
   const send = async (/** @type {string} */ name) => {
     await call('mail', { name, language: document.documentElement.lang });
-    show(t('ask.sent'), p(t('ask.maybe')), back(askForCode));
+    show(t('ask.sent'), p(t('ask.maybe')), limit(), back(askForCode));
   };
-  show(t('ask.title'), textForm(t('ask.label'), 'username', send), back(askForCode));
+  show(t('ask.title'), limit(), textForm(t('ask.label'), 'username', send), back(askForCode));
 }
 
 /** An invitation's link that was opened again, or too late. @param {unknown} refusal */
@@ -523,7 +538,7 @@ function usualBrowser() {
       outcome.replaceChildren(h('label', {}, t('enrol.by-hand'), h('input', { readonly: '', value: link })));
     }
   };
-  return h('div', {}, p(t('enrol.usual')), button(t('enrol.copy'), copy, 'quiet'), outcome);
+  return h('div', {}, p(`${t('enrol.private')} ${t('enrol.usual')}`), button(t('enrol.copy'), copy, 'quiet'), outcome);
 }
 
 /** Without the D-TAs' shares, a new PIN would be chosen in vain. @param {string} code */
@@ -557,8 +572,8 @@ async function invitation(code) {
     );
     await enrolled(local, pin, await logIn(local, pin, signingIn()));
   };
-  // Somebody who has typed the code has chosen this browser.
-  const advice = wish().get('code') === code && usualBrowser();
+  // Somebody who has typed the code has chosen this browser. No page can tell whether its window is private.
+  const advice = wish().get('code') === code ? usualBrowser() : p(t('enrol.private'));
   choosePin(
     { title: t('enrol.title', { name: invited.name }), why: t('enrol.why'), advice, submit: t('enrol.submit') },
     { name: invited.name, digits: invited.pin_digits },

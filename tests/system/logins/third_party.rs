@@ -57,6 +57,14 @@ fn the_page_tells_the_truth_after_a_wait_a_lost_answer_and_an_outage() {
 }
 
 #[test]
+fn the_page_helps_after_a_lost_token_and_offers_each_name_once() {
+    let mut instance = LoginInstance::start();
+    instance.configure("verifier", "mail_command = ['cat']");
+    instance.start_verifier();
+    in_a_browser(&instance, "returning");
+}
+
+#[test]
 fn oidc_client_ts_stays_signed_in_and_forms_are_posted() {
     in_a_browser(&LoginInstance::start(), "applications");
 }

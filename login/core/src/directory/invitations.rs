@@ -6,7 +6,7 @@
 use url::form_urlencoded;
 
 use crate::access::{
-    InvitableUser, InvitationOptions, Inviter, MAX_INVITATION_LIFETIME, ValidSingleUseCode,
+    InvitationOptions, Inviter, MAX_INVITATION_LIFETIME, UserLock, ValidSingleUseCode,
 };
 use crate::api::{DeviceName, InvitationLookupResponse};
 use crate::events::LoginEventKind;
@@ -213,6 +213,7 @@ impl LoginContext<'_> {
     /// Mails an invitation to someone whose name or address a visitor typed on the page. Returns whether it did, which
     /// the page must not learn.
     pub fn invite_by_email(&self, typed: &str, language: Option<String>) -> Result<bool> {
+        // An unknown name leaves no event, because people type passwords into such fields.
         let Some(user) = self.find_by_name_or_email(typed)? else {
             return Ok(false);
         };
@@ -220,26 +221,13 @@ impl LoginContext<'_> {
         self.atomically(|| {
             self.store.lock("the budgets of mail")?;
             self.with_user_lock(user.id, |locked| {
-                let email = match locked
-                    .invitable(&Inviter::Mail)
-                    .and_then(InvitableUser::via_email)
-                {
-                    Ok(invitable) => self.new_outbox_email(invitable.user(), None),
-                    Err(error) if error.is_failure() => return Err(error),
-                    Err(_) => None,
+                let mut email = match self.requested_email(locked, user.id)? {
+                    Ok(email) => email,
+                    Err(reason) => {
+                        self.record_unsent_invitation(user.id, reason)?;
+                        return Ok(false);
+                    }
                 };
-                let Some(mut email) = email else {
-                    return Ok(false);
-                };
-
-                let per_hour = self.settings.mails_per_hour;
-                if !self.try_spend(&quotas::requested_emails(
-                    user.id,
-                    &self.network(),
-                    per_hour,
-                ))? {
-                    return Ok(false);
-                }
 
                 email.language =
                     language.filter(|language| self.settings.translations.has_language(language));
@@ -253,6 +241,44 @@ impl LoginContext<'_> {
                 Ok(true)
             })
         })
+    }
+
+    /// The email that a visitor has asked for, with its quota spent, or the reason why there is none.
+    fn requested_email(
+        &self,
+        locked: &UserLock<'_, '_>,
+        user: UserId,
+    ) -> Result<Result<OutboxEmail, &'static str>> {
+        if self.store.user(user)?.is_disabled() {
+            return Ok(Err("the user is disabled"));
+        }
+        let Some(invitable) = none_if_refused(locked.invitable(&Inviter::Mail))? else {
+            return Ok(Err(
+                "the user has had a device, so only staff can invite them again",
+            ));
+        };
+        let invitable = match invitable.via_email() {
+            Ok(invitable) => invitable,
+            Err(error) if error.is_failure() => return Err(error),
+            Err(_) => return Ok(Err("the user's email address is not confirmed")),
+        };
+        let Some(email) = self.new_outbox_email(invitable.user(), None) else {
+            return Ok(Err("the user has no email address"));
+        };
+
+        let limits = quotas::requested_emails(user, &self.network(), self.settings.mails_per_hour);
+        Ok(match self.try_spend(&limits)? {
+            true => Ok(email),
+            false => Err("too many invitations were requested recently"),
+        })
+    }
+
+    /// Lets the help desk see that somebody waits for an email in vain.
+    fn record_unsent_invitation(&self, user: UserId, reason: &str) -> Result<()> {
+        match self.try_spend(&quotas::unsent_invitations(user, &self.network()))? {
+            true => self.record_event_with_detail(LoginEventKind::InvitationNotSent, user, reason),
+            false => Ok(()),
+        }
     }
 
     /// Reading an invitation does not use it: mail scanners open every link.

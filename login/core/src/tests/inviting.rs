@@ -1,6 +1,7 @@
 use super::fixture::{LoginFixture, RIGHT_PIN, SIGN_IN, assert_refusal, code_in, text_of};
 use crate::api::PinPurpose;
 use crate::outbox::MailerScope;
+use crate::records::UserUpdate;
 use crate::{HOUR, LoginRefusal, MINUTE, SecretText};
 
 #[test]
@@ -145,4 +146,63 @@ fn cleaning_revokes_what_the_portal_saw_and_what_that_added() {
         );
     }
     fixture.type_pin(&unseen, RIGHT_PIN, SIGN_IN).unwrap();
+}
+
+/// The details of the events `invitation-not-sent`, oldest first.
+fn unsent(fixture: &LoginFixture) -> Vec<String> {
+    let mut events = fixture.login().events(None, 10_000).unwrap();
+    events.retain(|event| event.what == "invitation-not-sent");
+    Vec::from_iter(events.into_iter().filter_map(|event| event.detail))
+}
+
+#[test]
+fn a_request_that_sends_no_email_is_an_event_with_its_reason() {
+    let fixture = LoginFixture::new();
+    fixture.enrol(&fixture.invite("gil"));
+    let disabled = fixture.user("dan").id;
+    fixture.login().disable_user(disabled).unwrap();
+    fixture.login().add_user(&UserUpdate::named("noa")).unwrap();
+    fixture.user("new");
+    assert!(fixture.login().invite_by_email("new", None).unwrap());
+
+    for name in ["gil", "dan", "noa", "new", "nobody"] {
+        assert!(!fixture.login().invite_by_email(name, None).unwrap());
+    }
+    assert_eq!(
+        unsent(&fixture),
+        [
+            "the user has had a device, so only staff can invite them again",
+            "the user is disabled",
+            "the user has no email address",
+            "too many invitations were requested recently",
+        ]
+    );
+}
+
+#[test]
+fn strangers_cause_only_so_many_events_about_unsent_invitations() {
+    let fixture = LoginFixture::new();
+    let names = Vec::from_iter((0..210).map(|number| format!("u{number}")));
+    for name in &names {
+        fixture.login().add_user(&UserUpdate::named(name)).unwrap();
+    }
+    let ask = |name: &str, address: &str| {
+        let login = fixture.login_from(address).unwrap();
+        assert!(!login.invite_by_email(name, None).unwrap());
+    };
+
+    for round in 1..=12 {
+        ask("u0", "192.0.2.1");
+        ask("u0", "192.0.2.2");
+        assert_eq!(unsent(&fixture).len(), round.min(10), "for one user");
+        fixture.advance_clock(11 * MINUTE);
+    }
+
+    fixture.advance_clock(HOUR);
+    names.iter().for_each(|name| ask(name, "192.0.2.1"));
+    assert_eq!(unsent(&fixture).len(), 10 + 50, "from one network");
+    for (number, name) in names.iter().enumerate() {
+        ask(name, &format!("198.51.100.{number}"));
+    }
+    assert_eq!(unsent(&fixture).len(), 10 + 200, "for the instance");
 }

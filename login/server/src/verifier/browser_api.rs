@@ -1,5 +1,7 @@
 //! The endpoints for browsers: `/authorize`, `/logout`, `/device`, and the PIN page's `/api`.
 
+use std::time::Duration;
+
 use base::sync::lock;
 use http::HeaderValue;
 use http::header::CACHE_CONTROL;
@@ -20,6 +22,8 @@ use crate::portal_protocol::{PublicVerifierRoute, REFUSAL_HEADER, refusal_reply}
 
 /// Every proxy takes an address of this length.
 const MAX_URL_LEN: usize = 2_000;
+/// A requested invitation is looked at after this long, and a random time of up to 255 ms more.
+const MIN_INVITATION_DELAY: Duration = Duration::from_millis(100);
 
 // The bodies of the calls that only the page makes. `login::api` has those of every device.
 
@@ -414,6 +418,10 @@ fn spawn_email_invitation(
 ) {
     let context = call.context.clone();
     tokio::spawn(async move {
+        // An existing user takes more work. Begun at once, it would measurably slow the reply or the caller's next request.
+        let [jitter] = login::random::<1>().0;
+        tokio::time::sleep(MIN_INVITATION_DELAY + Duration::from_millis(jitter.into())).await;
+
         let asked = context.decide(|login| login.invite_by_email(&name, language));
         if let Ok(true) = asked {
             context.verifier.outbox_wake.send_replace(());
