@@ -119,6 +119,7 @@ fn print_backup(backup: &StateBackup, path: &Path) -> Result {
     let head = format!("{}: backup of {}", path.display(), manifest.authority);
     print_wrapped("", &head);
     fingerprint::print_hash("authority id", id.as_bytes());
+    fingerprint::print_hash("manifest    ", manifest.hash().as_bytes());
     println!("created      {} by {}", backup.created(), backup.tool());
     println!("signed by    {}", backup.node());
     println!(

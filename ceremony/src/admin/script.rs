@@ -137,7 +137,7 @@ fn before(kind: AdminScriptKind, plan: &CeremonyPlan) -> ScriptSection {
     let mut entries = Vec::new();
     if kind == AdminScriptKind::Renew {
         entries.push(task(
-            "the plan has the line follows = \"...\" with the id of the current admin set, and the plan's hash matches the first page",
+            "the plan has the line follows = \"...\" with the id of the current admin set, and the plan's fingerprint matches the first page",
         ));
         entries.push(task(common_sections::COMPARE_FINGERPRINTS));
     }
@@ -151,7 +151,7 @@ fn before(kind: AdminScriptKind, plan: &CeremonyPlan) -> ScriptSection {
             ),
             ScriptEntry::WriteIn("current admin set (no., M/N)"),
             task(
-                "each holder reads out their signing key from their own notes, and it matches the key listed under Roles",
+                "each holder reads out their fingerprint from their own notes, and it matches the fingerprint under Roles",
             ),
     ]);
 

@@ -80,7 +80,7 @@ fn materials(plan: &CeremonyPlan) -> ScriptSection {
             "the HSM with token {}, serial {}",
             plan.token.label, plan.token.serial
         )),
-        task("the plan file, whose hash is on the first page"),
+        task("the plan file, whose fingerprint is on the first page"),
         task(
             "each holder brings their key file on their own storage medium, their passphrase, and a medium for the share",
         ),

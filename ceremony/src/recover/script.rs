@@ -77,7 +77,7 @@ fn materials(plan: &CeremonyPlan) -> ScriptSection {
             "each new holder brings their own key file and passphrase, and a storage medium for the share",
         ),
         task(
-            "the plan file, whose hash is on the first page; pens, envelopes, and a copy of this script for each witness",
+            "the plan file, whose fingerprint is on the first page; pens, envelopes, and a copy of this script for each witness",
         ),
     ];
     common_sections::materials(own, plan.approval.as_ref())

@@ -69,7 +69,7 @@ fn before() -> ScriptSection {
         entries: vec![
             task("the authority is stopped, and so is every dta hsm on this token"),
             task(
-                "command: dta backup inspect FILE --json - its manifest_hash matches the hash on the first page",
+                "command: dta backup inspect FILE - the manifest's fingerprint matches the first page",
             ),
             task("the people who keep the backups confirm that there is no later one"),
         ],

@@ -1,7 +1,8 @@
 //! The parts that all scripts share: the attendees, the first checks, numbered screens, and troubleshooting sheets.
 
-use operator_protocol::plan::{ApprovalPlan, HolderSetPlan};
-use quorum::{HolderSet, SetKind};
+use holder::key_fingerprint::ClaimedKeyOwner;
+use operator_protocol::plan::{ApprovalPlan, HolderSetPlan, PlannedHolder};
+use quorum::{Holder, HolderSet, SetKind};
 
 use super::render::{ScriptEntry, ScriptSection, exception_sheets, labelled_task, task};
 
@@ -19,23 +20,20 @@ fn operator_and_witnesses() -> [ScriptEntry; 3] {
 
 /// The holders of a set that is dealt.
 pub(crate) fn planned_holders(head: &str, set: &HolderSetPlan) -> Vec<ScriptEntry> {
-    let numbered = (1..).zip(&set.holders);
-    let line = |(number, holder): (u8, &operator_protocol::plan::PlannedHolder)| {
-        labelled_task(
-            format!("{head} {number}"),
-            format!("{}, signing key {}", holder.name, holder.sign_key),
-        )
+    let line = |(number, holder): (u8, &PlannedHolder)| ScriptEntry::Person {
+        head: format!("{head} {number}"),
+        name: holder.name.to_string(),
+        fingerprint: ClaimedKeyOwner::from(holder).fingerprint(),
     };
-    numbered.map(line).collect()
+    (1..).zip(&set.holders).map(line).collect()
 }
 
 /// Lists the holders of an existing set, any of whom may attend.
 pub(crate) fn current_holders(head: &str, set: &HolderSet) -> Vec<ScriptEntry> {
-    let line = |holder: &quorum::Holder| {
-        labelled_task(
-            format!("{head} {}", holder.index),
-            format!("{}, signing key {}", holder.name, holder.sign_key),
-        )
+    let line = |holder: &Holder| ScriptEntry::Person {
+        head: format!("{head} {}", holder.index),
+        name: holder.name.to_string(),
+        fingerprint: holder::key_fingerprint::fingerprint_of_entry(holder),
     };
     set.roster().iter().map(line).collect()
 }
@@ -45,14 +43,10 @@ pub(crate) fn approvers(approval: Option<&ApprovalPlan>) -> Vec<ScriptEntry> {
     let approvers = approval.iter().flat_map(|approval| &approval.approvers);
     (1..)
         .zip(approvers)
-        .map(|(number, approver): (u8, _)| {
-            labelled_task(
-                format!("appr. {number}"),
-                format!(
-                    "{} (need not attend), signing key {}",
-                    approver.name, approver.sign_key
-                ),
-            )
+        .map(|(number, approver): (u8, _)| ScriptEntry::Person {
+            head: format!("appr. {number}"),
+            name: format!("{} (approver, need not attend)", approver.name),
+            fingerprint: ClaimedKeyOwner::from(approver).fingerprint(),
         })
         .collect()
 }
@@ -77,6 +71,10 @@ pub(crate) fn roles(
     entries.extend(operator_and_witnesses());
     entries.extend(people);
     entries.extend([
+        ScriptEntry::Warning(
+            "The operator has printed these fingerprints, so they prove nothing until their owners read them out. \
+             If a program asks you for somebody's fingerprint, get it from that person, never from this script.",
+        ),
         ScriptEntry::WriteIn("place"),
         ScriptEntry::WriteIn("date and time"),
     ]);
@@ -107,9 +105,6 @@ pub(crate) fn plan_checks(
     let mut entries = vec![
         task("command: dta ceremony check plan.toml - it says: no mistakes"),
         task("the plan's fingerprint is read out and matches the first page"),
-        task(
-            "each holder reads out their signing key from their own notes, and it matches the key listed under Roles",
-        ),
         task(COMPARE_FINGERPRINTS),
     ];
 
@@ -120,7 +115,7 @@ pub(crate) fn plan_checks(
 }
 
 /// The check of everybody's fingerprint. A signing key alone does not show to whom a share is encrypted.
-pub(crate) const COMPARE_FINGERPRINTS: &str = "each person listed by dta ceremony check has read out their own fingerprint, and it matches the fingerprint shown under their name";
+pub(crate) const COMPARE_FINGERPRINTS: &str = "each person listed by dta ceremony check has read out their fingerprint from their own notes, and it matches the fingerprint under their name, both on the screen and under Roles";
 
 /// The check that the approvers have signed, if the plan names any.
 pub(crate) fn approval_check(approval: Option<&ApprovalPlan>) -> Option<ScriptEntry> {

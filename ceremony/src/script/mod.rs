@@ -12,16 +12,15 @@ use quorum::{Manifest, Name, SetKind};
 
 use self::render::ScriptSection;
 
-/// The label of the hash on the first page, when there is a plan.
-pub(crate) const PLAN: &str = "plan sha256";
+/// The label of the fingerprint on the first page, when there is a plan.
+pub(crate) const PLAN: &str = "plan fingerprint";
 
 /// A script, which can be printed as text or HTML.
 #[derive(Clone, Debug)]
 pub struct CeremonyScript {
     title: String,
-    /// The label of the hash on the first page.
+    /// The label of the fingerprint on the first page.
     hash_label: &'static str,
-    hash: String,
     fingerprint: Vec<String>,
     pub(crate) sections: Vec<ScriptSection>,
 }
@@ -73,7 +72,7 @@ impl CeremonyScript {
         let hash = manifest.hash();
         Self::with_hash(
             (what, &manifest.authority),
-            "manifest sha256",
+            "manifest fingerprint",
             hash.as_bytes(),
             sections,
         )
@@ -88,7 +87,6 @@ impl CeremonyScript {
         Self {
             title: format!("{what}: {authority}"),
             hash_label,
-            hash: hex::encode(hash),
             fingerprint: fingerprint::lines_from_hash(hash),
             sections,
         }

@@ -23,6 +23,14 @@ pub(crate) enum ScriptEntry {
     Task { head: String, text: String },
     /// What the screen will show, with a box for initials.
     Screen { head: String, text: String },
+    /// A participant with the six words of their key, and a box for initials.
+    Person {
+        head: String,
+        name: String,
+        fingerprint: String,
+    },
+    /// A security risk, set apart from the steps.
+    Warning(&'static str),
     /// A line to write on.
     WriteIn(&'static str),
 }
@@ -65,7 +73,7 @@ impl CeremonyScript {
             "=".repeat(widest.unwrap_or(0))
         );
 
-        text.push_str(&format!("{}\n  {}\n", self.hash_label, self.hash));
+        writeln!(text, "{}", self.hash_label).expect(INTO_A_STRING);
         for line in &self.fingerprint {
             writeln!(text, "  {line}").expect(INTO_A_STRING);
         }
@@ -85,10 +93,9 @@ impl CeremonyScript {
     #[must_use]
     pub fn to_html(&self) -> String {
         let mut body = format!(
-            "<h1>{}</h1>\n<p class=\"hash\">{}<br>{}<br>{}</p>\n",
+            "<h1>{}</h1>\n<p class=\"hash\"><b>{}</b><br>{}</p>\n",
             escape_lines(&self.title),
             self.hash_label,
-            self.hash,
             self.fingerprint.join("<br>")
         );
 
@@ -106,25 +113,15 @@ impl CeremonyScript {
         }
 
         format!(
-            "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n<title>{}</title>\n<style>\n{STYLE}</style>\n</head>\n\
+            "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
+             <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n<title>{}</title>\n<style>\n{STYLE}</style>\n</head>\n\
              <body>\n{body}</body>\n</html>\n",
             escape_lines(&self.title)
         )
     }
 }
 
-const STYLE: &str = "@page { size: A4; margin: 18mm; }
-body { font: 11pt/1.4 serif; max-width: 180mm; margin: auto; color: #000; background: #fff; }
-section { break-before: page; }
-section:first-of-type { break-before: auto; }
-h2 { break-after: avoid; }
-table { width: 100%; border-collapse: collapse; }
-tr { break-inside: avoid; }
-td { border: 1px solid #888; padding: 2mm; vertical-align: top; }
-td.head { width: 14mm; }
-td.box { width: 28mm; }
-.screen, .hash { font-family: monospace; overflow-wrap: anywhere; }
-";
+const STYLE: &str = include_str!("script.css");
 
 impl ScriptEntry {
     fn to_text(&self) -> String {
@@ -146,27 +143,56 @@ impl ScriptEntry {
             Self::Text(text) => wrapped(text, COLUMNS).join("\n") + "\n\n",
             Self::Task { head, text } => boxed(head, "", text),
             Self::Screen { head, text } => boxed(head, "> ", text),
+            Self::Person {
+                head,
+                name,
+                fingerprint,
+            } => {
+                let entry = boxed(head, "", &format!("{name}, fingerprint:"));
+                format!("{}\n{:10}{fingerprint}\n\n", entry.trim_end(), "")
+            }
+            Self::Warning(text) => {
+                wrapped(&format!("Warning. {text}"), COLUMNS).join("\n") + "\n\n"
+            }
             Self::WriteIn(label) => format!("{label:<30} {}\n\n", "_".repeat(COLUMNS - 31)),
         }
     }
 
     fn to_html(&self) -> String {
-        let boxed = |head: &str, class: &str, text: &str| {
+        let boxed = |head: &str, class: &str, markup: &str| {
             format!(
-                "<tr><td class=\"head\">{}</td><td class=\"{class}\">{}</td><td class=\"box\">initials</td></tr>\n",
-                escape_lines(head),
-                escape_lines(text)
+                "<tr><td class=\"head\">{}</td><td class=\"{class}\">{markup}</td><td class=\"box\"><span>initials</span></td></tr>\n",
+                escape_lines(head)
             )
+        };
+        let wide = |class: &str, markup: &str| {
+            format!("<tr><td colspan=\"3\" class=\"{class}\">{markup}</td></tr>\n")
         };
 
         match self {
-            Self::Text(text) => format!("<tr><td colspan=\"3\">{}</td></tr>\n", escape_lines(text)),
-            Self::Task { head, text } => boxed(head, "do", text),
-            Self::Screen { head, text } => boxed(head, "screen", text),
-            Self::WriteIn(label) => format!(
-                "<tr><td colspan=\"2\">{}</td><td class=\"box\"></td></tr>\n",
-                escape_lines(label)
+            Self::Text(text) => wide("text", &escape_lines(text)),
+            Self::Task { head, text } => boxed(head, "do", &escape_lines(text)),
+            Self::Screen { head, text } => boxed(
+                head,
+                "screen",
+                &format!("<samp>{}</samp>", escape_lines(text)),
             ),
+            Self::Person {
+                head,
+                name,
+                fingerprint,
+            } => {
+                let markup = format!(
+                    "<b>{}</b><br>fingerprint: <code>{fingerprint}</code>",
+                    escape_lines(name)
+                );
+                boxed(head, "do", &markup)
+            }
+            Self::Warning(text) => wide(
+                "warning",
+                &format!("<p><b>Warning.</b> {}</p>", escape_lines(text)),
+            ),
+            Self::WriteIn(label) => wide("write", &format!("<p>{}:</p>", escape_lines(label))),
         }
     }
 }

@@ -69,8 +69,7 @@ impl ClaimedKeyOwner {
     /// The six-word fingerprint of this person's keys. A holder who is to type it must not see it.
     #[must_use]
     pub fn fingerprint(&self) -> String {
-        let all = fingerprint::from_hash(&self.hash().0);
-        Vec::from_iter(fingerprint::split_words(&all).take(FINGERPRINT_WORDS)).join(" ")
+        first_words(&self.hash())
     }
 
     /// Compares the fingerprint that the true person has read out with that of these keys.
@@ -111,21 +110,36 @@ impl ClaimedKeyOwner {
     }
 
     fn hash(&self) -> Hash {
-        let mut keys = self.sign_key.as_bytes().to_vec();
-        if let Some(recipient) = &self.recipient {
-            keys.extend(recipient.to_string().bytes());
-        }
-
-        let work = if cheap_test_kdf::is_enabled() {
-            2
-        } else {
-            WORK_FACTOR
-        };
-        let mut hash = [0; 32];
-        let cost = scrypt::Params::new(work, 8, 1, hash.len()).expect("the parameters are valid");
-        scrypt::scrypt(&keys, SALT, &cost, &mut hash).expect("scrypt can give 32 bytes");
-        Hex(hash)
+        let recipient = self.recipient.as_ref().map(ToString::to_string);
+        hash_keys(&self.sign_key, &recipient.unwrap_or_default())
     }
+}
+
+/// The six-word fingerprint of a holder in a manifest.
+#[must_use]
+pub fn fingerprint_of_entry(entry: &Holder) -> String {
+    first_words(&hash_keys(&entry.sign_key, &entry.recipient.to_string()))
+}
+
+fn first_words(hash: &Hash) -> String {
+    let all = fingerprint::from_hash(&hash.0);
+    Vec::from_iter(fingerprint::split_words(&all).take(FINGERPRINT_WORDS)).join(" ")
+}
+
+/// An approver's `recipient` is empty.
+fn hash_keys(sign_key: &HolderKey, recipient: &str) -> Hash {
+    let mut keys = sign_key.as_bytes().to_vec();
+    keys.extend(recipient.bytes());
+
+    let work = if cheap_test_kdf::is_enabled() {
+        2
+    } else {
+        WORK_FACTOR
+    };
+    let mut hash = [0; 32];
+    let cost = scrypt::Params::new(work, 8, 1, hash.len()).expect("the parameters are valid");
+    scrypt::scrypt(&keys, SALT, &cost, &mut hash).expect("scrypt can give 32 bytes");
+    Hex(hash)
 }
 
 impl ConfirmedKeyOwner {

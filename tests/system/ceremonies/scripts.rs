@@ -17,11 +17,9 @@ fn script_of(dta: &Dta, arguments: &str) -> String {
 
 /// Writes the follow-up plans: a reshare or recovery, and adding an HSM.
 fn write_plans(dta: &Dta) {
-    let restore = script_of(dta, "--for restore");
-    let mut lines = restore
-        .lines()
-        .skip_while(|line| *line != "manifest sha256");
-    let manifest = lines.nth(1).unwrap().trim().to_owned();
+    let manifest = std::fs::read(dta.path("out/manifest.json")).unwrap();
+    let manifest: quorum::SignedManifest = serde_json::from_slice(&manifest).unwrap();
+    let manifest = manifest.manifest.hash().to_string();
     let plan = std::fs::read_to_string(dta.path("plan.toml")).unwrap();
     let head = format!("plan = 1\nsucceeds = {manifest:?}\n");
     // No successor plan changes the admin set. A recovery also keeps the recovery quorum.
@@ -72,6 +70,10 @@ fn every_script_is_the_golden_one_and_fits_eighty_columns() {
     // The words of the plan's hash differ each time, so find them in the text by their lines.
     let (head, rest) = html.split_once("<p class=\"hash\">").unwrap();
     let (_, rest) = rest.split_once("</p>").unwrap();
+    // So do the words of each person's fingerprint.
+    let parts = rest.split("<code>");
+    let parts = parts.map(|part| part.split_once("</code>").map_or(part, |(_, after)| after));
+    let rest = Vec::from_iter(parts).join("<code>...</code>");
     assert_golden(
         "script/reset-pin.html",
         &format!("{head}<p class=\"hash\">HASH</p>{rest}"),

@@ -94,7 +94,7 @@ fn materials(plan: &HsmChangePlan, in_force: &Manifest) -> ScriptSection {
 
     own.extend([
         task("each holder brings their own key file and passphrase"),
-        task("the plan file, whose hash is on the first page; pens, and a copy of this script for each witness"),
+        task("the plan file, whose fingerprint is on the first page; pens, and a copy of this script for each witness"),
     ]);
     common_sections::materials(own, plan.approval.as_ref())
 }

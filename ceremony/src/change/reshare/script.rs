@@ -79,7 +79,7 @@ fn materials(plan: &CeremonyPlan, in_force: &Manifest) -> ScriptSection {
             "each new holder brings their own key file, passphrase and card, and a storage medium for the share",
         ),
         task(
-            "the plan file, whose hash is on the first page; pens, envelopes, and a copy of this script for each witness",
+            "the plan file, whose fingerprint is on the first page; pens, envelopes, and a copy of this script for each witness",
         ),
     ];
     common_sections::materials(own, plan.approval.as_ref())

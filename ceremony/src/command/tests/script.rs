@@ -61,6 +61,16 @@ fn shown(script: &CeremonyScript) -> Vec<String> {
     screens.collect()
 }
 
+/// Asserts that a script's first page has this hash in words, and no hash or key in hex.
+fn assert_has_fingerprint(text: &str, hash: &[u8; 32]) {
+    let (text, _) = text.split_once('\u{c}').unwrap();
+    for line in cli_support::fingerprint::lines_from_hash(hash) {
+        assert!(text.contains(&line), "{text}");
+    }
+    assert!(!text.contains(&hex::encode(hash)), "{text}");
+    assert!(!text.contains("signing key"), "{text}");
+}
+
 #[test]
 fn the_script_has_every_step_of_the_ceremony_in_order_and_no_other() {
     let plan = plan("east");
@@ -73,7 +83,11 @@ fn the_script_has_every_step_of_the_ceremony_in_order_and_no_other() {
     assert_eq!(screens, lines);
     assert_eq!(lines.len(), 19);
     let text = script.to_text();
-    assert!(text.contains(&plan.hash.to_string()));
+    assert_has_fingerprint(&text, plan.hash.as_bytes());
+    for person in holder::key_fingerprint::ClaimedKeyOwner::all_in(&plan) {
+        let words = person.fingerprint();
+        assert!(text.contains(&words), "{person}: {text}");
+    }
     assert!(text.contains("carol comes to the keyboard alone"), "{text}");
     assert!(text.contains("[______]"));
 }
@@ -216,7 +230,13 @@ fn the_script_of_a_restore_has_the_lines_of_the_command() {
     let serial = &in_force.hsm_keys[0].hsm;
     assert!(lines[2].contains(serial.as_str()), "{lines:#?}");
     let text = script.to_text();
-    assert!(text.contains(&in_force.hash().to_string()), "{text}");
+    assert_has_fingerprint(&text, in_force.hash().as_bytes());
+
+    // A holder in a manifest has the fingerprint that they wrote down when they generated their key.
+    let [as_holder, _] =
+        holder::key_fingerprint::ClaimedKeyOwner::roles_of(fixture.old.holders[0].public());
+    let words = as_holder.fingerprint();
+    assert!(text.contains(&words), "{text}");
 }
 
 #[test]
