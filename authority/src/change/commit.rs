@@ -4,7 +4,7 @@
 //! the transaction, the old manifest stays in force whatever happens. After it, any remaining steps run at the next
 //! unlock, or within a minute.
 
-use audit::{AuditEvent, RegistryRoots};
+use audit::{AuditEvent, LoggedQuorum, RegistryRoots};
 use base::Hex;
 use operator_protocol::operator::ChangeDocuments;
 use operator_protocol::transcript::{CeremonyKind, NodeSignedTranscript, SignableTranscript};
@@ -30,6 +30,8 @@ pub(super) struct SignedChange<K: ChangeKind> {
     pub(super) transcript: K::Transcript,
     /// The claim of the operator whom the transcript names. Earlier releases would refuse a transcript that had it.
     pub(super) claimed_login_uid: Option<u32>,
+    /// The approvers from now on, if the change is a reshare. The transcript has only those who approved.
+    pub(super) approvers: Option<LoggedQuorum>,
 }
 
 /// A change that is in force.
@@ -87,6 +89,13 @@ impl Controller {
         );
         if let AuditEvent::HsmAdded(hsm) | AuditEvent::HsmRemoved(hsm) = &mut event {
             hsm.operator.claimed_login_uid = signed_change.claimed_login_uid;
+        }
+        if let AuditEvent::Reshared {
+            powers: Some(powers),
+            ..
+        } = &mut event
+        {
+            powers.approvers = signed_change.approvers;
         }
         controller.unlogged = vec![event].into();
         let logged = self.flush_unlogged(controller);

@@ -381,6 +381,7 @@ mod tests {
             }],
             log_key_check: None,
             transcript: None,
+            powers: None,
         });
         assert!(owed(&tracker, &[&before, &after]).is_empty());
         assert_eq!(tracker.undestroyed_after(&[&before, &after]).len(), 1);

@@ -9,9 +9,10 @@ pub(crate) mod phase;
 pub(crate) mod share_collection;
 pub(crate) mod vault;
 
-use audit::{AuditEvent, LogKey, RegistryRoots};
+use audit::{AuditEvent, LogKey, LoggedPowers, RegistryRoots};
 use base::Hex;
 use base::error::error_chain;
+use operator_protocol::log_names::{logged_sets, manifest_powers};
 use operator_protocol::operator::{AcceptedShare, SessionReply, ShareSubmitReply, StatusReport};
 use operator_protocol::session::{QuorumSession, SessionPurpose, ShareEnvelope, SignedSession};
 use quorum::{CombineSharesError, ManifestChain};
@@ -215,7 +216,20 @@ impl Controller {
         let unlocking = controller.phase.ensure_unlocking()?;
         let session = *unlocking.session.document().session.session.as_bytes();
 
-        self.log(unlocked_event(unlocking, generation, root, log_key_check))?;
+        // Damaged admin records must not keep the D-TA sealed.
+        let powers = current_sets(&controller.state).unwrap_or_else(|error| {
+            let reason = error_chain(&error);
+            tracing::warn!(reason, "cannot record the admin set in the audit log");
+            manifest_powers(controller.state.chain().current())
+        });
+
+        self.log(unlocked_event(
+            unlocking,
+            generation,
+            root,
+            log_key_check,
+            powers,
+        ))?;
         self.shared.checkpointer.ensure_log_signed()?;
         controller.state.set_unlock_session(session);
         Ok(())
@@ -258,11 +272,25 @@ fn rebuild_unlogged_events(
     Ok(events)
 }
 
+/// The holders, the recovery quorum and the admin set. The state directory does not have the approvers.
+fn current_sets(state: &StateDir) -> Result<LoggedPowers, StateError> {
+    let sets = state.admin_chain()?;
+
+    // A renewal stores its record before it changes a PIN, so the newest set may not hold one yet.
+    let in_force = state.admin_numbers()?.into_values().max();
+    let admin = sets.as_ref().map(|sets| {
+        let set = in_force.and_then(|number| sets.set(number));
+        set.unwrap_or(sets.current())
+    });
+    Ok(logged_sets(state.chain().current(), admin))
+}
+
 fn unlocked_event(
     unlocking: &ShareCollectionSession,
     generation: u64,
     root: [u8; 32],
     log_key_check: Hex<32>,
+    powers: LoggedPowers,
 ) -> AuditEvent {
     AuditEvent::Unlocked {
         session: unlocking.id(),
@@ -271,6 +299,7 @@ fn unlocked_event(
         generation,
         registry: Some(Hex(root)),
         log_key_check: Some(log_key_check),
+        powers: Some(Box::new(powers)),
     }
 }
 

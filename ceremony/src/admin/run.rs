@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use audit::{AuditEvent, AuditLog};
+use audit::{AuditEvent, AuditLog, LoggedPowers};
 use base::error::{ErrorContext, conflict, failed, refused};
 use base::{Error, Hash, Result};
 use hsm::{HsmPin, LastPinAttemptPolicy};
-use operator_protocol::log_names::{audit_set, participant};
+use operator_protocol::log_names::{audit_set, logged_quorum, participant};
 use operator_protocol::plan::{HolderSetPlan, PlannedHolder};
 use operator_protocol::role_separation::{check_planned_admin_set, plan_from_set};
 use quorum::{
@@ -445,6 +445,10 @@ pub(super) fn renewed_event(
             .filter_map(|index| set.holder(*index))
             .map(participant)
             .collect(),
+        powers: Some(Box::new(LoggedPowers {
+            admin: Some(logged_quorum(set)),
+            ..LoggedPowers::default()
+        })),
     }
 }
 

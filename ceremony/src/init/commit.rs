@@ -8,11 +8,14 @@
 use std::cell::RefCell;
 use std::path::Path;
 
-use audit::{AuditEvent, AuditLog, LogOptions, OpenLogError, VerifierKey};
+use audit::{AuditEvent, AuditLog, LogOptions, LoggedPowers, OpenLogError, VerifierKey};
 use base::error::{ErrorContext, usage};
 use base::{Error, ExitKind, Hash, Hex, Result};
 use hsm::{HsmClient, HsmPin, LastPinAttemptPolicy};
-use operator_protocol::log_names::{AUDIT_DIR, audit_set, participant, verifier_key};
+use operator_protocol::log_names::{
+    AUDIT_DIR, audit_set, logged_approvers, logged_sets, participant, verifier_key,
+};
+use operator_protocol::plan::CeremonyPlan;
 use quorum::{ManifestChain, Name, SetKind, SoPin};
 use state::{AnchorObject, StateDir, StateError};
 
@@ -90,7 +93,11 @@ fn checkpoint(log: &AuditLog, hsm: &HsmClient, node: &Name) -> Result {
 }
 
 /// The first audit entry of a newly initialised D-TA.
-pub(super) fn first_entry(chain: &ManifestChain, transcript: Hex<32>) -> AuditEvent {
+pub(super) fn first_entry(
+    chain: &ManifestChain,
+    plan: &CeremonyPlan,
+    transcript: Hex<32>,
+) -> AuditEvent {
     let set = &chain.current().unlock;
     AuditEvent::CeremonyInit {
         authority: Hash::from(*chain.authority_id().as_bytes()),
@@ -98,6 +105,10 @@ pub(super) fn first_entry(chain: &ManifestChain, transcript: Hex<32>) -> AuditEv
         set: audit_set(set),
         holders: set.roster().iter().map(participant).collect(),
         transcript: Some(Hex(*transcript.as_bytes())),
+        powers: Some(Box::new(LoggedPowers {
+            approvers: Some(logged_approvers(plan)),
+            ..logged_sets(chain.current(), chain.current().admin.as_ref())
+        })),
     }
 }
 

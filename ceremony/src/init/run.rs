@@ -190,7 +190,7 @@ impl<'a> InitCeremony<'a> {
             chain: &initialised.chain,
             node: &token.node.node,
             verifier: &verifier,
-            first_entry: commit::first_entry(&initialised.chain, transcript.hash()),
+            first_entry: commit::first_entry(&initialised.chain, self.init.plan, transcript.hash()),
         };
         let genesis = state::GenesisState {
             manifest: initialised.chain.manifests()[0].clone(),

@@ -20,7 +20,7 @@ mod verify;
 
 use std::path::{Path, PathBuf};
 
-use audit::{AuditEvent, Checkpoint, TreeHead};
+use audit::{AuditEvent, Checkpoint, LoggedPowers, TreeHead};
 use base::error::{ErrorContext, refused};
 use base::{Error, ExitKind, Hash, Hex, Result};
 use getrandom::SysRng;
@@ -30,7 +30,9 @@ use operator_protocol::approval::VerifiedApprovals;
 use operator_protocol::change::HOLDER_APPROVES_REMEDY;
 use operator_protocol::change::hsms::node_labels;
 use operator_protocol::change::reshare::{UnpinnedManifestFields, find_approving_holder};
-use operator_protocol::log_names::{audit_set, participant, verifier_key};
+use operator_protocol::log_names::{
+    admin_set_of, audit_set, logged_approvers, logged_sets, participant, verifier_key,
+};
 use operator_protocol::plan::CeremonyPlan;
 use operator_protocol::role_separation::{RoleSeparationError, check_recovery_plan};
 use operator_protocol::transcript::{AuthorisingHolder, RecoveryRecord, SignedTranscript};
@@ -414,6 +416,10 @@ impl RecoveryRun<'_> {
             generation: backup.generation() + 1,
             before: before.note().to_owned(),
             transcript: Hex(*transcript.hash().as_bytes()),
+            powers: Some(Box::new(LoggedPowers {
+                approvers: Some(logged_approvers(self.request.plan)),
+                ..logged_sets(manifest, admin_set_of(backup))
+            })),
         }
     }
 }

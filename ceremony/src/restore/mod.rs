@@ -25,7 +25,7 @@ use base::{Error, Hex, Result};
 use hsm::{HsmClient, HsmError};
 use operator_protocol::change::hsms::node_on_hsm;
 use operator_protocol::log_names::{
-    AUDIT_DIR, audit_set, check_hsm_checkpoint, verifier_for_all_nodes,
+    AUDIT_DIR, admin_set_of, audit_set, check_hsm_checkpoint, logged_sets, verifier_for_all_nodes,
 };
 use operator_protocol::steps::CeremonyStep;
 use quorum::{Epoch, HsmKey, ManifestChain, Name, NodeKey};
@@ -503,6 +503,7 @@ impl RestoreRun<'_> {
             lost: before.lost,
             before: before.note,
             destroyed: before.seal_keys.destroyed(),
+            powers: Some(Box::new(logged_sets(manifest, admin_set_of(backup)))),
         })
         .map_err(append_error)?;
 

@@ -16,7 +16,7 @@ pub use crate::event_fields::{
     CustomerChange, DestroyedSealKey, HsmEvent, IssuanceRequestFields, LoggedHolder, LostSealKey,
     OperatorIdentity, RefusedRequestFields, RegistryRoots, ShareSetInfo, SignedRequestFields,
 };
-use crate::{Hash, Hex, IdentityTag, Timestamp};
+use crate::{Hash, Hex, IdentityTag, LoggedPowers, Timestamp};
 
 /// One event. `event` in the entry is the variant's name in kebab case: `ClientShare` is
 /// `client-share`.
@@ -43,6 +43,9 @@ pub enum AuditEvent {
         /// SHA-256 of the ceremony's transcript.
         #[serde(skip_serializing_if = "Option::is_none")]
         transcript: Option<Hash>,
+        /// Who holds each power.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        powers: Option<Box<LoggedPowers>>,
     },
     /// A D-TA that lost its HSM was recovered onto another one. This entry begins its new log.
     CeremonyRecover {
@@ -67,6 +70,9 @@ pub enum AuditEvent {
         before: String,
         /// SHA-256 of the ceremony's transcript.
         transcript: Hash,
+        /// Who holds each power.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        powers: Option<Box<LoggedPowers>>,
     },
     /// The authority started, sealed.
     Start {
@@ -153,6 +159,9 @@ pub enum AuditEvent {
         /// The check value of the log key. All later tags use that key.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         log_key_check: Option<Hash>,
+        /// The three sets, as the state directory has them. An upgraded D-TA first records them here.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        powers: Option<Box<LoggedPowers>>,
     },
     /// Unlocking failed despite enough shares. The authority is still sealed.
     UnlockFailed {
@@ -402,6 +411,9 @@ pub enum AuditEvent {
         /// If the previous log is lost, the seal keys whose destruction a copy of it records.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         destroyed: Vec<DestroyedSealKey>,
+        /// The three sets, as the backup has them.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        powers: Option<Box<LoggedPowers>>,
     },
     /// A registry change was found on disk without its entry. The process was killed before it could log the change.
     ChangeRecovered {
@@ -426,6 +438,9 @@ pub enum AuditEvent {
         set: ShareSetInfo,
         #[serde(flatten)]
         operator: OperatorIdentity,
+        /// The proposed approvers.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        powers: Option<Box<LoggedPowers>>,
     },
     /// An old holder signed the proposed manifest and proved possession of the old share.
     ReshareConsent {
@@ -487,6 +502,9 @@ pub enum AuditEvent {
         generation: u64,
         #[serde(flatten)]
         roots: RegistryRoots,
+        /// The holders, the recovery quorum and the approvers from now on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        powers: Option<Box<LoggedPowers>>,
     },
     /// An HSM change was opened: a manifest is proposed to the holders. If an HSM is being added, its keys are
     /// generated.
@@ -581,6 +599,9 @@ pub enum AuditEvent {
         /// The holders who did not confirm their new shares and were waived.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         waived: Vec<LoggedHolder>,
+        /// The holders of this admin set.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        powers: Option<Box<LoggedPowers>>,
     },
     /// The security officer reset the user PIN of an HSM.
     UserPinReset {
@@ -689,6 +710,9 @@ pub enum AuditEvent {
         /// The transcript of the latest ceremony: the initial one, a recovery or a reshare.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         transcript: Option<Hash>,
+        /// Who holds each power, as far as the closed shards record it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        powers: Option<Box<LoggedPowers>>,
     },
     /// An operator checked the disk and the log after a failed write, and unblocked the log.
     LogUnblocked {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::registry_generation::{LoggedRegistry, RegistryTracker};
 use crate::{
     AuditEvent, Checkpoint, DestroyedSealKey, EntryTrust, EventName, Hash, HsmEvent, LogEntry,
-    LostSealKey, Timestamp,
+    LoggedPowers, LostSealKey, PowerTracker, Timestamp,
 };
 
 /// The outcome of a successful drill.
@@ -26,6 +26,7 @@ pub(crate) struct LogSummary {
     seal_keys: RetiredSealKeys,
     log_key_check: Option<Hash>,
     transcript: Option<Hash>,
+    powers: PowerTracker,
 }
 
 /// The events that affect these facts.
@@ -55,13 +56,16 @@ impl LogSummary {
         }
 
         let stricter = entry.event == Some(EventName::AnchorAdded);
-        if !entry.is_one_of(&SUMMARISED_EVENTS) || !(trust.is_signed() || stricter) {
+        let is_needed =
+            entry.is_one_of(&SUMMARISED_EVENTS) || entry.is_one_of(&PowerTracker::EVENTS);
+        if !is_needed || !(trust.is_signed() || stricter) {
             return;
         }
 
         let event = entry.event();
         if let Ok(event) = &event {
             self.seal_keys.record_event(event);
+            self.powers.record_event(event);
         }
 
         match event {
@@ -132,6 +136,8 @@ impl LogSummary {
             gone: self.seal_keys.gone(),
             log_key_check: self.log_key_check,
             transcript: self.transcript,
+            powers: Some(Box::new(self.powers.current().clone()))
+                .filter(|powers| **powers != LoggedPowers::default()),
         }
     }
 }

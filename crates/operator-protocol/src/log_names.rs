@@ -1,8 +1,14 @@
 //! Holders, sets and node keys as the audit log names them.
 
-use audit::{LogOrigin, LoggedHolder, VerifierKey};
+use audit::{LogOrigin, LoggedHolder, LoggedPerson, LoggedPowers, LoggedQuorum, VerifierKey};
 use base::Hex;
-use quorum::{AuthorityId, Holder, HolderSet, ManifestChain, NodeKey, NodeKeyAlgorithm};
+use quorum::{
+    AuthorityId, Holder, HolderSet, Manifest, ManifestChain, NodeKey, NodeKeyAlgorithm, SetKind,
+};
+use sha2::{Digest, Sha256};
+use state::backup::StateBackup;
+
+use crate::plan::CeremonyPlan;
 
 /// The audit log's directory within the state directory.
 pub const AUDIT_DIR: &str = "audit";
@@ -22,6 +28,68 @@ pub fn participant(holder: &Holder) -> LoggedHolder {
     LoggedHolder {
         index: holder.index.get(),
         holder: holder.name.to_string(),
+    }
+}
+
+/// The holders and the recovery quorum of a manifest. Its admin set is that of genesis, and may have been replaced.
+pub fn manifest_powers(manifest: &Manifest) -> LoggedPowers {
+    let recovery = manifest.set(SetKind::Domain);
+    LoggedPowers {
+        holders: Some(logged_quorum(&manifest.unlock)),
+        recovery: Some(recovery.map(logged_quorum).unwrap_or_default()),
+        ..LoggedPowers::default()
+    }
+}
+
+/// All three sets. `admin` is the current admin set, or `None` if the D-TA has none.
+pub fn logged_sets(manifest: &Manifest, admin: Option<&HolderSet>) -> LoggedPowers {
+    LoggedPowers {
+        admin: Some(admin.map(logged_quorum).unwrap_or_default()),
+        ..manifest_powers(manifest)
+    }
+}
+
+/// The newest admin set in a backup.
+pub fn admin_set_of(backup: &StateBackup) -> Option<&HolderSet> {
+    match backup.admin_records().last() {
+        Some(signed) => Some(&signed.record.set),
+        None => backup.chain().genesis().admin.as_ref(),
+    }
+}
+
+/// A set's holders. Their keys are hashed, because one recipient may have 4 KiB, and an entry has at most 64 KiB.
+pub fn logged_quorum(set: &HolderSet) -> LoggedQuorum {
+    let people = set.roster().iter().map(|holder| {
+        let keys = Sha256::new()
+            .chain_update(holder.sign_key.as_bytes())
+            .chain_update(holder.recipient.to_string());
+        LoggedPerson {
+            name: holder.name.to_string(),
+            keys: Some(Hex(keys.finalize().into())),
+        }
+    });
+    LoggedQuorum {
+        m: set.threshold().m(),
+        people: people.collect(),
+        set: Some(Hex(*set.set_id().as_bytes())),
+        epoch: Some(set.epoch().number()),
+    }
+}
+
+/// A plan's approvers.
+pub fn logged_approvers(plan: &CeremonyPlan) -> LoggedQuorum {
+    let Some(approval) = &plan.approval else {
+        return LoggedQuorum::default();
+    };
+
+    let people = approval.approvers.iter().map(|approver| LoggedPerson {
+        name: approver.name.to_string(),
+        keys: Some(Hex(Sha256::digest(approver.sign_key.as_bytes()).into())),
+    });
+    LoggedQuorum {
+        m: approval.m,
+        people: people.collect(),
+        ..LoggedQuorum::default()
     }
 }
 

@@ -302,7 +302,8 @@ pub(super) fn format_entry(entry: &LogEntry<'_>) -> String {
     );
     let fields: Map<String, Value> = entry.fields();
     for (name, value) in &fields {
-        if !matches!(name.as_str(), "v" | "index" | "time" | "event") {
+        // The powers would fill the screen. `--json` has them, and the report shows them as a table.
+        if !matches!(name.as_str(), "v" | "index" | "time" | "event" | "powers") {
             let value = format_time_field(name, value).unwrap_or_else(|| printable_value(value));
             text.push_str(&format!(" {name}={value}"));
         }

@@ -22,6 +22,20 @@ fn report(dta: &Dta, log: &str, out: &str, more: &str) -> CommandOutput {
     ))
 }
 
+/// The table of powers in a report on the D-TA's log, as `--json` has it.
+pub fn reported_powers(dta: &Dta, vkey: &str) -> serde_json::Value {
+    let [log, vkey, out] = ["state/audit", vkey, "powers.html"].map(|name| dta.arg(name));
+    let printed = dta
+        .dta(&format!(
+            "audit report --log {log:?} --vkey {vkey:?} --out {out:?} --json"
+        ))
+        .ok();
+    assert_well_formed(&dta.path("powers.html"));
+
+    let mut fields: serde_json::Value = serde_json::from_str(&printed).unwrap();
+    fields["powers"].take()
+}
+
 /// Parses the page as XML, which is stricter than a browser: every tag is closed and all text is escaped.
 fn assert_well_formed(page: &Path) {
     let script = "import sys, xml.etree.ElementTree as e; r = e.parse(sys.argv[1]).getroot(); print(len(list(r.iter())))";
@@ -91,6 +105,10 @@ fn the_page_of_a_period_says_what_happened_and_whether_the_log_verifies() {
     assert!(unlocks.contains(&took_part), "{unlocks}");
     assert!(section(&page, "ceremonies").contains(">ceremony-init</td>"));
     assert!(section(&page, "changes").contains(">customer-suspended</td>"));
+    let powers = section(&page, "powers");
+    let holders = format!(">{}, {}", dta.holder(1), dta.holder(2));
+    assert!(powers.contains(&holders), "{powers}");
+    assert!(!powers.contains("does not record"), "{powers}");
     let gaps = section(&page, "gaps");
     assert!(gaps.contains("down without a clean stop"), "{gaps}");
 
@@ -185,6 +203,7 @@ fn a_month(directory: &Path) -> String {
                 generation: 3,
                 registry: None,
                 log_key_check: None,
+                powers: None,
             })
             .unwrap();
         }

@@ -2,7 +2,7 @@
 
 mod audit_log;
 mod audit_reading;
-mod audit_report;
+pub mod audit_report;
 mod audit_witness;
 mod bad_input_files;
 mod older_checkpoint;

@@ -261,6 +261,8 @@ fn the_set_goes_to_other_holders_by_a_plan() {
         "{printed}"
     );
     assert!(printed.contains("number 2, 2 of 2"), "{printed}");
+    let powers = crate::auditing::audit_report::reported_powers(&dta, "out/authority.vkey");
+    assert_eq!(powers["admin"]["changes"][1]["left"][0], "cleo", "{powers}");
     let status = admin(&dta, "status", "--json").ok();
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     assert_eq!(

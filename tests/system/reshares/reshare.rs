@@ -76,6 +76,12 @@ mod smoke {
             assert_eq!(count(&dta, event), times, "{event}");
         }
         dta.audit_verify().ok();
+
+        let powers = crate::auditing::audit_report::reported_powers(&dta, "out/authority.vkey");
+        let left = serde_json::json!(["handover-holder-2", "handover-holder-3"]);
+        assert_eq!(powers["holders"]["changes"][1]["left"], left, "{powers}");
+        assert_eq!(powers["holders"]["m"], 3, "{powers}");
+        assert_eq!(powers["approvers"]["recorded"], true, "{powers}");
     }
 }
 

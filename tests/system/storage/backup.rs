@@ -212,6 +212,10 @@ fn a_lost_log_is_begun_anew_and_its_first_entry_commits_to_the_lost_one() {
     assert_eq!(acme.client_share(&dta, &new_identity()).status, 200);
     let entries = dta.audit_entries();
     assert_eq!(entries[0]["event"], "restored");
+    let powers = crate::auditing::audit_report::reported_powers(&dta, "out/authority.vkey");
+    assert_eq!(powers["holders"]["people"][0], dta.holder(1), "{powers}");
+    assert_eq!(powers["holders"]["changes"][0]["index"], 0, "{powers}");
+    assert_eq!(powers["approvers"]["recorded"], false, "{powers}");
     assert_eq!(
         entries[0]["before"], anchored,
         "the anchor's, not the backup's"

@@ -240,6 +240,13 @@ fn a_d_ta_that_lost_its_hsm_issues_the_same_shares_from_another_token() {
     );
     let entries = fixture.dta.audit_entries();
     assert_eq!(entries[0]["event"], "ceremony-recover");
+    let powers =
+        crate::auditing::audit_report::reported_powers(&fixture.dta, "recovery/authority.vkey");
+    assert_eq!(powers["recovery"]["m"], 2, "{powers}");
+    assert_eq!(
+        powers["holders"]["changes"][0]["kind"], "recovered",
+        "{powers}"
+    );
     assert_still_whole(&fixture.dta, &fixture.dta.path("lost"));
 }
 

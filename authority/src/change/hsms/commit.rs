@@ -45,6 +45,7 @@ impl Controller {
 
         let mut steps_taken = hsm_change.approved_change.steps.clone();
         let signed_change = SignedChange::<OpenHsmChange> {
+            approvers: None,
             manifest: hsm_change.signed_manifest(),
             wraps: self.build_next_wraps(controller, hsm_change, &mut steps_taken)?,
             next_key: None,

@@ -5,6 +5,7 @@ use std::time::Instant;
 use operator_protocol::change::reshare::{
     CompletedReshare, ReshareTranscript, ReshareTranscriptInput, steps,
 };
+use operator_protocol::log_names::logged_approvers;
 use operator_protocol::operator::ReshareCommitReply;
 use operator_protocol::transcript::TOOL;
 use quorum::HsmKey;
@@ -40,6 +41,7 @@ impl Controller {
             next_key: Some(self.derive_next_key(&successor, &open_reshare.wraps, &hsms)?),
             transcript: self.reshare_transcript(open_reshare, &successor)?,
             claimed_login_uid: None,
+            approvers: Some(logged_approvers(&open_reshare.approved_change.plan)),
         };
 
         let CommittedChange { documents, logged } =

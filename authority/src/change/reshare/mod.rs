@@ -17,14 +17,14 @@ mod open;
 
 use std::time::Instant;
 
-use audit::{AuditEvent, LoggedHolder, OperatorIdentity, RegistryRoots};
+use audit::{AuditEvent, LoggedHolder, LoggedPowers, OperatorIdentity, RegistryRoots};
 use base::Hex;
 use operator_protocol::change::reshare::{
     AcceptedHolderMessage, ConfirmationWaiver, MissingReshareAnswers, NewShareConfirmation,
     ReshareError, ReshareStateMachine, ReshareTranscript, SignedOneTimeKey,
     SignedReshareTranscript, awaits_key, steps,
 };
-use operator_protocol::log_names::{audit_set, participant};
+use operator_protocol::log_names::{audit_set, logged_approvers, manifest_powers, participant};
 use operator_protocol::operator::{
     AcceptedShare, OperatorOp, OperatorReplyBody, ReshareProgress, ReshareReply, WaiverReport,
 };
@@ -363,6 +363,10 @@ fn opened_event(open_reshare: &OpenReshare, operator: OperatorIdentity) -> Audit
         manifest: Hex(*proposal.manifest.hash().as_bytes()),
         set: audit_set(&proposal.manifest.unlock),
         operator,
+        powers: Some(Box::new(LoggedPowers {
+            approvers: Some(logged_approvers(&open_reshare.approved_change.plan)),
+            ..LoggedPowers::default()
+        })),
     }
 }
 
@@ -414,6 +418,7 @@ impl ChangeKind for OpenReshare {
             transcript: Some(signed.hash()),
             generation,
             roots,
+            powers: Some(Box::new(manifest_powers(manifest))),
         }
     }
 }

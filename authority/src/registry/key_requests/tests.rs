@@ -240,6 +240,7 @@ fn a_key_order_is_approved_only_by_the_approvers_of_the_last_ceremony() {
                 set: operator_protocol::log_names::audit_set(&rig.genesis.current().unlock),
                 holders: Vec::new(),
                 transcript,
+                powers: None,
             });
         assert_refused(submit(&init_approval), refusal);
     }

@@ -148,6 +148,7 @@ fn restored(rig: &AuthorityRig) -> AuditEvent {
         lost: None,
         before: None,
         destroyed: Vec::new(),
+        powers: None,
     }
 }
 

@@ -55,6 +55,7 @@ fn every_event() -> Vec<AuditEvent> {
             lost: Some(15),
             before: Some("dta/07\n26\nroot\n\nsigned\n".to_owned()),
             destroyed: Vec::new(),
+            powers: None,
         },
     ]
 }

@@ -31,6 +31,7 @@ fn unlocked(log_key_check: Option<Hash>) -> AuditEvent {
         generation: 3,
         registry: None,
         log_key_check,
+        powers: None,
     }
 }
 
@@ -49,6 +50,7 @@ fn shard_opened(log_key_check: Option<Hash>, transcript: Option<Hash>) -> AuditE
         gone: Vec::new(),
         log_key_check,
         transcript,
+        powers: None,
     }
 }
 
@@ -72,6 +74,37 @@ fn compare(name: &str, events: &[AuditEvent]) {
 }
 
 #[test]
+fn every_later_shard_names_who_holds_which_power() {
+    let pinned = include_str!("../vectors/power-holders.ndjson")
+        .lines()
+        .next();
+    let founded: AuditEvent = serde_json::from_str(pinned.unwrap()).unwrap();
+    let AuditEvent::CeremonyInit {
+        powers: expected, ..
+    } = founded.clone()
+    else {
+        panic!("the vector begins with the initial ceremony");
+    };
+
+    let fixture = LogFixture::new();
+    let log = fixture.create();
+    log.append_blocking(founded).unwrap();
+    for _ in 0..2 {
+        log.rotate(|text| fixture.node.sign(text)).unwrap();
+    }
+    drop(log);
+
+    let carried = entries(&fixture.dir())
+        .into_iter()
+        .filter_map(|entry| match entry.event {
+            AuditEvent::ShardOpened { powers, .. } => Some(powers),
+            _ => None,
+        });
+    assert!(expected.is_some());
+    assert_eq!(carried.collect::<Vec<_>>(), [expected.clone(), expected]);
+}
+
+#[test]
 fn every_later_shard_names_the_transcript_in_force() {
     let fixture = LogFixture::new();
     let log = fixture.create();
@@ -81,6 +114,7 @@ fn every_later_shard_names_the_transcript_in_force() {
         set: set(),
         holders: Vec::new(),
         transcript: Some(Hex([2; 32])),
+        powers: None,
     };
     log.append_blocking(founded).unwrap();
     for _ in 0..2 {

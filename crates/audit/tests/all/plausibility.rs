@@ -35,6 +35,7 @@ pub fn unlocked(set: ShareSetInfo, holders: Vec<LoggedHolder>) -> AuditEvent {
         generation: 0,
         registry: None,
         log_key_check: None,
+        powers: None,
     }
 }
 
@@ -70,6 +71,7 @@ pub fn findings_after(events: &[AuditEvent]) -> Vec<(u64, String)> {
             set: set(1),
             holders: both.clone(),
             transcript: None,
+            powers: None,
         },
         unlocked(set(1), both),
         AuditEvent::CustomerAdded(customer_change("acme", 1)),
@@ -187,6 +189,7 @@ fn an_unlock_without_its_quorum_is_called_out() {
         transcript: None,
         generation: 2,
         roots: RegistryRoots::default(),
+        powers: None,
     };
     assert_only_last_impossible(
         &[
@@ -263,6 +266,7 @@ fn a_log_is_founded_or_recovered_only_at_its_beginning_and_begins_sealed() {
         set: set(2),
         holders: Vec::new(),
         transcript: None,
+        powers: None,
     };
     let pinned = include_str!("../vectors/recovery.ndjson");
     let recovered: AuditEvent = serde_json::from_str(pinned).unwrap();
@@ -329,6 +333,7 @@ fn a_confirmation_that_was_replaced_or_is_for_another_set_makes_no_holder() {
         manifest: Hex([3; 32]),
         set: set(2),
         operator: 0.into(),
+        powers: None,
     };
     let reshared = AuditEvent::Reshared {
         session: "2f1c".to_owned(),
@@ -339,6 +344,7 @@ fn a_confirmation_that_was_replaced_or_is_for_another_set_makes_no_holder() {
         transcript: None,
         generation: 2,
         roots: RegistryRoots::default(),
+        powers: None,
     };
 
     for mut events in [

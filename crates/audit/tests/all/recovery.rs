@@ -31,6 +31,7 @@ fn the_entry_of_a_recovery_is_the_pinned_one_and_reads_back() {
         generation: 12,
         before: "dta/0707\n7\nroot\n\n".to_owned(),
         transcript: Hex([0x7a; 32]),
+        powers: None,
     };
     let value = serde_json::to_value(&event).unwrap();
     assert_eq!(pinned.trim_end(), value.to_string());

@@ -28,6 +28,7 @@ fn every_event() -> Vec<AuditEvent> {
             manifest: Hex([0x3b; 32]),
             set: set(),
             operator: 1000.into(),
+            powers: None,
         },
         AuditEvent::ReshareConsent {
             session: session(),
@@ -59,6 +60,7 @@ fn every_event() -> Vec<AuditEvent> {
             transcript: None,
             generation: 11,
             roots: RegistryRoots::default(),
+            powers: None,
         },
         AuditEvent::SealKeyDestroyed {
             hsm: "7f3a9b2c".to_owned(),

@@ -27,6 +27,7 @@ pub fn restored(generation: u64, before: Option<String>) -> AuditEvent {
         lost: None,
         before,
         destroyed: Vec::new(),
+        powers: None,
     }
 }
 
@@ -167,6 +168,7 @@ fn only_a_signed_unlock_ends_a_restore_and_vouches_for_a_registry() {
             generation: 4,
             registry: Some(root),
             log_key_check: None,
+            powers: None,
         };
         log.append_blocking(unlocked).unwrap();
         // A change without a root must not make the log forget the root that it knows.

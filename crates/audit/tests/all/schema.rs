@@ -199,6 +199,7 @@ fn the_pinned_events_of_powerful_acts_are_written_as_they_stand() {
             hsms,
             record: Some(Hash::from([0x4a; 32])),
             waived,
+            powers: None,
         },
         AuditEvent::UserPinReset {
             hsm: "7f3a9b2c".to_owned(),

@@ -208,6 +208,7 @@ fn a_finish_is_impossible_without_its_part_unless_the_log_may_lack_the_entry() {
         lost: None,
         before: None,
         destroyed: Vec::new(),
+        powers: None,
     };
     for gap in [recovered, restored] {
         let events = [vec![gap], unlocked_again(), vec![finished()]];

@@ -39,6 +39,7 @@ fn every_event() -> Vec<AuditEvent> {
             set: set(),
             holders: vec![holder(1, "alice"), holder(2, "bob"), holder(3, "carol")],
             transcript: Some(Hex([0x7a; 32])),
+            powers: None,
         },
         AuditEvent::Start {
             version: "0.1.0".to_owned(),
@@ -78,6 +79,7 @@ fn every_event() -> Vec<AuditEvent> {
             generation: 3,
             registry: None,
             log_key_check: None,
+            powers: None,
         },
         AuditEvent::CustomerAdded(customer_change("acme", 4)),
         AuditEvent::PolicyChanged {
@@ -285,6 +287,7 @@ fn the_entry_that_opens_a_shard_and_the_one_that_clears_a_latch_are_the_pinned_o
             gone: Vec::new(),
             log_key_check: None,
             transcript: None,
+            powers: None,
         },
         AuditEvent::LogUnblocked {
             operation: "syncing".to_owned(),

@@ -346,15 +346,15 @@ impl AnomalyDetector {
                 report(
                     "drill",
                     format!(
-                        "the {} set's drill failed: {}",
-                        field("kind"),
+                        "the {}'s drill failed: {}",
+                        describe_set(&field("kind")),
                         field("reason")
                     ),
                 );
             }
             DrillOverdue => report(
                 "drill",
-                format!("the {} set's drill is overdue", field("kind")),
+                format!("the {}'s drill is overdue", describe_set(&field("kind"))),
             ),
             CeremonyInit | Stop | SessionOpened | SessionExtended | SessionClosed | UnlockShare
             | Unlocked | Locked | CustomerAdded | CustomerSuspended | PolicyChanged | KeyAdded
@@ -367,6 +367,14 @@ impl AnomalyDetector {
         }
 
         found
+    }
+}
+
+/// The name of a kind of set. Entries call the recovery quorum `domain`.
+fn describe_set(kind: &str) -> String {
+    match kind {
+        "domain" => "recovery quorum".to_owned(),
+        _ => format!("{kind} set"),
     }
 }
 

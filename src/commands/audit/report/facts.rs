@@ -12,6 +12,7 @@ use super::daily_rules;
 use super::findings::ReportFindings;
 use super::gaps_and_backups::{BackupTable, GapTable};
 use super::html::format_time;
+use super::powers::{PowerHistory, PowerTable};
 use super::sections::{ActivityCounter, ReportSection, describe_operator, details, plain_text};
 use super::uptime::UptimeTracker;
 
@@ -67,11 +68,11 @@ impl ReportPeriod {
         !self.ends_before(from) && !self.starts_after(to)
     }
 
-    fn starts_after(self, time: Timestamp) -> bool {
+    pub(super) fn starts_after(self, time: Timestamp) -> bool {
         time.unix_millis() / DAY_MILLIS < self.from
     }
 
-    fn ends_before(self, time: Timestamp) -> bool {
+    pub(super) fn ends_before(self, time: Timestamp) -> bool {
         time.unix_millis() / DAY_MILLIS > self.to
     }
 }
@@ -221,6 +222,7 @@ pub(super) struct ReportFacts {
     pub(super) gaps: GapTable,
     pub(super) backups: BackupTable,
     pub(super) findings: ReportFindings,
+    powers: PowerHistory,
     detector: AnomalyDetector,
     /// The finding for a change of HSMs that was opened in the period. A commit drops it, even after the period.
     uncommitted: Option<Anomaly>,
@@ -247,6 +249,7 @@ impl ReportFacts {
             gaps: GapTable::default(),
             backups: BackupTable::default(),
             findings: ReportFindings::default(),
+            powers: PowerHistory::default(),
             detector: AnomalyDetector::default(),
             uncommitted: None,
             uptime: UptimeTracker::default(),
@@ -262,6 +265,7 @@ impl ReportFacts {
             self.backups.begin(entry.time);
         }
         self.end = Some(entry.time);
+        self.powers.apply(entry);
 
         let gap = self.uptime.apply(entry.event, entry.time);
         if let Some(gap) = &gap
@@ -347,6 +351,11 @@ impl ReportFacts {
             &self.period.days(),
             &self.customers,
         ));
+    }
+
+    /// Who holds which power at the period's end.
+    pub(super) fn powers(&self) -> PowerTable {
+        self.powers.table(self.period)
     }
 
     fn record_uncommitted(&mut self) {

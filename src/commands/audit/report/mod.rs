@@ -10,6 +10,7 @@ mod findings;
 mod gaps_and_backups;
 mod html;
 mod page;
+mod powers;
 mod refetched_shares;
 mod sections;
 #[cfg(test)]
@@ -98,14 +99,21 @@ pub(super) fn report(args: AuditReportArgs) -> Result {
             let missing = report
                 .lacks_shards
                 .then(|| describe_missing_shards(&report).join("; "));
-            let checked = verification_rows(&report, reported);
+            let checked = verification_rows(&report);
             signed = Some(TreeHead {
                 size: report.signed,
                 root: report.root,
             });
             impossible = report.impossible_count;
             match impossible {
-                0 => (LogVerdict::Verified { checked, missing }, None),
+                0 => (
+                    LogVerdict::Verified {
+                        checked,
+                        missing,
+                        notes: verdict_notes(&report, reported),
+                    },
+                    None,
+                ),
                 _ => (LogVerdict::Impossible, None),
             }
         }
@@ -137,6 +145,7 @@ pub(super) fn report(args: AuditReportArgs) -> Result {
         fields["entries"] = facts.entries.into();
         fields["anomalies"] = facts.findings.count().into();
         fields["findings"] = facts.findings.to_json();
+        fields["powers"] = facts.powers().to_json();
         if !accepted.is_empty() {
             fields["accepted"] = accepted.iter().map(EndedLogComparison::to_json).collect();
         }
@@ -210,22 +219,39 @@ fn collect_unverified(log: &Path, shards: &[PathBuf], facts: &mut ReportFacts) {
     }
 }
 
-/// The verification results, with a note if the page covers only the first `reported` entries.
-fn verification_rows(report: &LogVerifyReport, reported: u64) -> Vec<(&'static str, String)> {
+/// What limits the verdict: the earlier checkpoints, and whether the page covers only the first `reported` entries.
+fn verdict_notes(report: &LogVerifyReport, reported: u64) -> Vec<String> {
+    let mut notes = vec![match report.seen {
+        0 => "No earlier checkpoint was supplied (--seen), so a truncated log would go unnoticed."
+            .to_owned(),
+        1 => "It contains the earlier checkpoint that was supplied.".to_owned(),
+        seen => format!("It contains the {seen} earlier checkpoints that were supplied."),
+    }];
+
+    if let Some(outdated) = &report.outdated {
+        notes.push(format!(
+            "Older checkpoint: {}: {OUTDATED}.",
+            describe_outdated(outdated)
+        ));
+    }
+    if reported < report.size {
+        notes.push(format!(
+            "This report omits the last {}, which no checkpoint here covers.",
+            entry_counts::entries(report.size - reported)
+        ));
+    }
+
+    notes
+}
+
+/// What the verification has checked.
+fn verification_rows(report: &LogVerifyReport) -> Vec<(&'static str, String)> {
     let mut lines = vec![
         ("entries", report.size.to_string()),
         ("times", time_range(report)),
         ("first read", format!("entry {}", report.begin)),
         ("signed", entry_counts::entries(report.signed)),
         ("root", report.root.to_string()),
-        (
-            "earlier checkpoints",
-            match report.seen {
-                0 => "none was supplied, so a truncated log would go unnoticed".to_owned(),
-                1 => "1 is part of this log".to_owned(),
-                seen => format!("{seen} are part of this log"),
-            },
-        ),
     ];
 
     if let Some(tiles) = report.tiles {
@@ -244,20 +270,8 @@ fn verification_rows(report: &LogVerifyReport, reported: u64) -> Vec<(&'static s
             format!("{}; {signed}", path.display()),
         ));
     }
-
-    if let Some(outdated) = &report.outdated {
-        let text = format!("{}: {OUTDATED}", describe_outdated(outdated));
-        lines.push(("older checkpoint", text));
-    }
     if !report.passed_over.is_empty() {
         lines.push(("ignored, not part of a log", report.passed_over.join(", ")));
-    }
-    if reported < report.size {
-        let text = format!(
-            "the last {}, which no checkpoint here covers",
-            entry_counts::entries(report.size - reported)
-        );
-        lines.push(("not in this report", text));
     }
 
     lines

@@ -1,6 +1,7 @@
 //! The report page: one file with no scripts or external resources. It is also well-formed XML.
 
 use audit::Timestamp;
+use base::plural::pluralise;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::super::ended_log::EndedLogComparison;
@@ -43,6 +44,8 @@ pub(super) enum LogVerdict {
         checked: Vec<(&'static str, String)>,
         /// The missing part of the log, if any.
         missing: Option<String>,
+        /// Sentences that qualify the verdict.
+        notes: Vec<String>,
     },
     /// Well-formed and signed, but some entries cannot have happened.
     Impossible,
@@ -54,9 +57,15 @@ pub(super) enum LogVerdict {
 struct RenderedSection {
     id: &'static str,
     title: &'static str,
-    /// How many things the section lists. The top of the page links to each section that lists any.
+    /// How many things the section lists. The page links to each later section that lists any.
     count: u64,
     content: Markup,
+}
+
+impl RenderedSection {
+    fn to_html(&self) -> Markup {
+        html! { section id=(self.id) { h2 { (self.title) } (self.content) } }
+    }
 }
 
 /// Writes the page.
@@ -68,8 +77,16 @@ pub(super) fn render(heading: &ReportHeading<'_>, facts: &ReportFacts) -> String
         @if let Some(name) = &facts.name { " of " (UntrustedText(name)) }
         ", " (first) " to " (last)
     };
-    let verifier_key = heading.verifier_key.trim().replace('\n', " ");
-    let sections = sections(&heading.days, facts);
+    let opening = [
+        findings(&heading.days, facts),
+        RenderedSection {
+            id: "powers",
+            title: "Who holds which power",
+            count: 0,
+            content: facts.powers().to_html(),
+        },
+    ];
+    let sections = sections(heading, facts);
 
     let page = html! {
         (DOCTYPE)
@@ -78,25 +95,20 @@ pub(super) fn render(heading: &ReportHeading<'_>, facts: &ReportFacts) -> String
             body {
                 header {
                     h1 { (title) }
-                    p.origin { (UntrustedText(&heading.origin)) }
-                    p.generated {
-                        "Generated " (format_time(heading.generated)) " UTC by dta " (VERSION) ", with the verifier key "
-                        span.origin { (UntrustedText(&verifier_key)) }
-                    }
-                    (verdict(&heading.verdict))
+                    // A later shard does not have the D-TA's name.
+                    @if facts.name.is_none() { p.origin { (UntrustedText(&heading.origin)) } }
+                    (verdict(&heading.verdict, facts.findings.count()))
                     @for old in heading.accepted { (acceptance(old)) }
                     @for lack in facts.omissions() { p.lack { (lack) } }
-                    (summary_numbers(facts))
+                }
+                main {
+                    @for section in &opening { (section.to_html()) }
                     nav {
                         @for section in sections.iter().filter(|section| section.count > 0) {
                             a href={ "#" (section.id) } { (section.title) " (" (section.count) ")" } " "
                         }
                     }
-                }
-                main {
-                    @for section in &sections {
-                        section id=(section.id) { h2 { (section.title) } (section.content) }
-                    }
+                    @for section in &sections { (section.to_html()) }
                 }
                 footer {
                     p {
@@ -116,8 +128,9 @@ pub(super) fn render(heading: &ReportHeading<'_>, facts: &ReportFacts) -> String
     page.into_string() + "\n"
 }
 
-/// The sections in the order of the auditor's guide: findings, then changes, then routine.
-fn sections(days: &[String], facts: &ReportFacts) -> Vec<RenderedSection> {
+/// The sections after the findings and the powers, in the order of the auditor's guide: changes, routine, then hashes.
+fn sections(heading: &ReportHeading<'_>, facts: &ReportFacts) -> Vec<RenderedSection> {
+    let days = &heading.days;
     let is_whole = facts.unknown_time().is_none();
     let or_unknown = |none| {
         if is_whole {
@@ -150,7 +163,11 @@ fn sections(days: &[String], facts: &ReportFacts) -> Vec<RenderedSection> {
     let rules = table(&["rule", "triggered when"], &rules, "");
 
     let mut sections = vec![
-        findings(days, facts),
+        unlinked(
+            "numbers",
+            "The period in numbers",
+            summary_numbers(days, facts),
+        ),
         listing(
             ReportSection::Changes,
             "changes",
@@ -196,14 +213,21 @@ fn sections(days: &[String], facts: &ReportFacts) -> Vec<RenderedSection> {
         unlinked("refusals", "Refusals", activity::refusals(days, facts)),
         unlinked("rules", "The rules", rules),
         unlinked("days", "Day by day", activity::each_day(days, facts)),
+        unlinked("verification", "What was verified", verification(heading)),
     ]);
     sections
 }
 
-fn verdict(verdict: &LogVerdict) -> Markup {
+fn verdict(verdict: &LogVerdict, findings: u64) -> Markup {
+    let found = match findings {
+        0 => "There are no findings.".to_owned(),
+        1 => "1 finding needs an explanation.".to_owned(),
+        _ => format!("{} need an explanation.", pluralise(findings, "finding")),
+    };
+
     html! {
         @match verdict {
-            LogVerdict::Verified { checked, missing } => {
+            LogVerdict::Verified { missing, notes, .. } => {
                 div.verdict.missing[missing.is_some()] {
                     @if let Some(missing) = missing {
                         strong { "The supplied entries verify, but part of the log is MISSING." }
@@ -211,7 +235,8 @@ fn verdict(verdict: &LogVerdict) -> Markup {
                     } @else {
                         strong { "The log verifies." }
                     }
-                    dl { @for (name, value) in checked { dt { (name) } dd { (UntrustedText(value)) } } }
+                    p { (found) }
+                    @for note in notes { p { (UntrustedText(note)) } }
                 }
             }
             LogVerdict::Impossible => {
@@ -234,6 +259,21 @@ fn verdict(verdict: &LogVerdict) -> Markup {
     }
 }
 
+/// The hashes and keys with which somebody else can repeat the verification.
+fn verification(heading: &ReportHeading<'_>) -> Markup {
+    let verifier_key = heading.verifier_key.trim().replace('\n', " ");
+    html! {
+        dl {
+            dt { "generated" } dd { (format_time(heading.generated)) " UTC by dta " (VERSION) }
+            dt { "log" } dd.origin { (UntrustedText(&heading.origin)) }
+            dt { "verifier key" } dd.origin { (UntrustedText(&verifier_key)) }
+            @if let LogVerdict::Verified { checked, .. } = &heading.verdict {
+                @for (name, value) in checked { dt { (name) } dd { (UntrustedText(value)) } }
+            }
+        }
+    }
+}
+
 /// The notice that somebody has accepted a new log. It stands beside the verdict, because the log that verifies may be
 /// a rewritten one.
 fn acceptance(old: &EndedLogComparison<'_>) -> Markup {
@@ -245,29 +285,50 @@ fn acceptance(old: &EndedLogComparison<'_>) -> Markup {
     }
 }
 
-fn summary_numbers(facts: &ReportFacts) -> Markup {
-    let days = facts.by_day();
-    let all = |kind: ActivityMetric| (kind.name, sum(days.iter().map(kind.value_of)));
+/// The period's totals, and the chart of its days.
+fn summary_numbers(days: &[String], facts: &ReportFacts) -> Markup {
+    let by_day = facts.by_day();
+    let all = |kind: ActivityMetric| sum(by_day.iter().map(kind.value_of));
     let unsigned = sum(facts.unsigned_refusals.iter().copied());
     let numbers = [
-        ("entries", facts.entries),
-        all(ActivityMetric::CLIENT_SHARES),
-        all(ActivityMetric::SERVER_SHARES),
-        all(ActivityMetric::PERMITS),
-        all(ActivityMetric::REFUSED),
-        ("refused before authentication", unsigned),
-        ("findings", facts.findings.count()),
+        (facts.entries, "entry", "entries"),
+        (
+            all(ActivityMetric::CLIENT_SHARES),
+            "client share",
+            "client shares",
+        ),
+        (
+            all(ActivityMetric::SERVER_SHARES),
+            "server share",
+            "server shares",
+        ),
+        (all(ActivityMetric::PERMITS), "time permit", "time permits"),
+        (
+            all(ActivityMetric::REFUSED),
+            "signed request refused",
+            "signed requests refused",
+        ),
+        (
+            unsigned,
+            "refused before authentication",
+            "refused before authentication",
+        ),
     ];
 
     html! {
-        div.tiles { @for (name, number) in numbers { div { b { (number) } (name) } } }
+        div.totals {
+            @for (number, one, many) in numbers {
+                div { b { (number) } (if number == 1 { one } else { many }) }
+            }
+        }
         @if let Some((first, last)) = facts.range {
             p { "This period covers entries " (first) " to " (last) " of the log." }
         }
+        (activity::overview(days, facts))
     }
 }
 
-/// What the rules found, above the chart that shows those days among the others.
+/// What the rules found.
 fn findings(days: &[String], facts: &ReportFacts) -> RenderedSection {
     let row = |finding: &FindingRow| {
         let first = &finding.first;
@@ -276,7 +337,7 @@ fn findings(days: &[String], facts: &ReportFacts) -> RenderedSection {
             first.rule.to_owned(),
             index.unwrap_or_default(),
             first.time.clone(),
-            finding.describe(),
+            abbreviate_hashes(&finding.describe()),
             // Left blank for a handwritten explanation.
             String::new(),
         ]
@@ -299,9 +360,21 @@ fn findings(days: &[String], facts: &ReportFacts) -> RenderedSection {
                     "so this report cannot find a burst."
                 }
             }
-            (activity::overview(days, facts))
         },
     }
+}
+
+/// Shortens each SHA-256 to 12 digits. The finding's entry has the whole hash.
+fn abbreviate_hashes(text: &str) -> String {
+    let mut short = String::new();
+    for part in text.split_inclusive(|c: char| !c.is_ascii_hexdigit()) {
+        let digits = part.trim_end_matches(|c: char| !c.is_ascii_hexdigit());
+        match digits.len() {
+            64 => short.extend([&part[..12], "…", &part[64..]]),
+            _ => short.push_str(part),
+        }
+    }
+    short
 }
 
 /// Lists when the authority was down or had nothing to log, and any time that the log does not cover.

@@ -84,7 +84,7 @@ fn a_theft_shows_in_the_chart_beside_the_permits() {
     assert_well_formed(&path);
     for bar in ["client shares: 152", "server shares: 1", "lifts: 1"] {
         let tallest = format!("height=\"36\"><title>2026-12-21, {bar}</title>");
-        assert!(section(&page, "anomalies").contains(&tallest), "{bar}");
+        assert!(section(&page, "numbers").contains(&tallest), "{bar}");
     }
 
     if std::env::var_os("DTA_UPDATE_GOLDEN").is_some() {
@@ -172,8 +172,17 @@ impl SimulatedDtaLog {
     fn begin(&mut self) {
         let holders = json!([{"index": 1, "holder": "alice"}]);
         let set = json!({"set": "5e".repeat(16), "epoch": 1, "m": 1, "n": 1, "holders": holders});
-        let founded =
-            json!({"event": "ceremony-init", "authority": "07".repeat(32), "name": "east"});
+        let quorum = |m: u8, names: &[&str]| {
+            let people = names
+                .iter()
+                .map(|name| json!({"name": name, "keys": hash(0x4b)}));
+            json!({"m": m, "people": Vec::from_iter(people), "set": "5e".repeat(16), "epoch": 1})
+        };
+        let powers = json!({
+            "holders": quorum(1, &["alice"]), "recovery": quorum(2, &["fred", "gina", "hans"]),
+            "admin": {"m": 0, "people": []}, "approvers": quorum(2, &["xena", "yves"]),
+        });
+        let founded = json!({"event": "ceremony-init", "authority": "07".repeat(32), "name": "east", "powers": powers});
         self.write(merged(founded, set.clone()));
         self.write(json!({
             "event": "start", "version": "0.5.0", "binary": hash(0xb1), "config": hash(0xc0), "generation": 0,

@@ -67,6 +67,7 @@ fn every_event_of_the_schema_is_told_in_its_section() {
         accepted: &[],
         verdict: LogVerdict::Verified {
             checked: Vec::new(),
+            notes: Vec::new(),
             missing: None,
         },
     };
@@ -226,6 +227,7 @@ fn page_of(facts: &ReportFacts) -> String {
         accepted: &[],
         verdict: LogVerdict::Verified {
             checked: Vec::new(),
+            notes: Vec::new(),
             missing: Some("earlier shards".to_owned()),
         },
     };
@@ -251,6 +253,31 @@ fn nothing_is_said_of_a_time_that_no_entry_tells_of() {
             "{message}"
         );
     }
+}
+
+#[test]
+fn the_page_opens_with_the_verdict_the_findings_and_the_powers() {
+    let export = event(r#"{"event":"log-key-exported","operator":0}"#);
+    let page = page_of(&november_facts([(0, export)]));
+    let parts = [
+        "class=\"verdict",
+        "1 finding needs an explanation.",
+        "id=\"anomalies\"",
+        "id=\"powers\"",
+        "<b>1</b>entry<",
+        "id=\"days\"",
+        "dta/07+0a1b2c3d",
+    ];
+    assert!(parts.map(|part| page.find(part).unwrap()).is_sorted());
+}
+
+#[test]
+fn a_finding_has_only_the_beginning_of_a_hash() {
+    let text = format!("größe {0}, then {0}", "ab".repeat(32));
+    assert_eq!(
+        abbreviate_hashes(&text),
+        "größe abababababab…, then abababababab…"
+    );
 }
 
 #[test]
