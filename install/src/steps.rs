@@ -8,6 +8,7 @@ use base::error::{conflict, failed, refused};
 use base::{Error, ExitKind, Result, files};
 use cli_support::instance_files::entries;
 use cli_support::output::is_json;
+use cli_support::step_log::{self, STEP_LOG_VARIABLE};
 use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{Instance, InstanceKind};
 use login_server::verifier;
@@ -28,6 +29,7 @@ impl DtaSubprocess {
     pub(crate) fn new(arguments: &str) -> Result<Self> {
         let mut command = Command::new(std::env::current_exe().map_err(failed)?);
         command.args(arguments.split(' '));
+        command.envs(step_log::path().map(|path| (STEP_LOG_VARIABLE, path)));
         Ok(Self(command))
     }
 
@@ -64,13 +66,13 @@ impl DtaSubprocess {
         self.output().map(drop)
     }
 
-    /// Prints the command line, runs it, and returns its standard output.
+    /// Reports the command line as a step, runs it, and returns its standard output.
     pub(crate) fn output(mut self) -> Result<Vec<u8>> {
         let arguments = self.0.get_args().map(|word| match word.to_string_lossy() {
             word if word.contains([' ', '\'']) => format!("\"{word}\""),
             word => word.into_owned(),
         });
-        print_wrapped("$ dta ", &Vec::from_iter(arguments).join(" "));
+        step_log::print_step("$ dta ", &Vec::from_iter(arguments).join(" "));
 
         if !terminal_io::can_ask() {
             self.0.arg("--non-interactive");
@@ -99,12 +101,33 @@ impl DtaSubprocess {
 }
 
 fn step_failed(exit: ExitKind) -> Error {
-    Error::new(exit, "this step did not finish")
+    let what = match step_log::path() {
+        Some(log) => format!(
+            "this step did not finish; {} lists the steps so far",
+            log.display()
+        ),
+        None => "this step did not finish".to_owned(),
+    };
+    Error::new(exit, what)
         .remedy_is("fix the error above, and run the same command again; it resumes at this step")
 }
 
+/// Sends the steps of `command` to the file `name` in the current directory, and no longer to the screen.
+pub(crate) fn begin_step_log(name: &str, command: &str) {
+    let now = ceremony::terminal::screens::wall_clock();
+    step_log::begin(Path::new(name), &format!("# {now}: {command}"));
+}
+
+pub(crate) fn print_step_log_location() {
+    if let Some(log) = step_log::path() {
+        print_wrapped("", &format!("Every step is recorded in {}.", log.display()));
+    }
+}
+
 pub(crate) fn print_heading(number: usize, of: usize, title: &str) {
-    terminal_io::print_line(&format!("\n== {number} of {of}: {title}"));
+    let heading = format!("== {number} of {of}: {title}");
+    step_log::record(&heading);
+    terminal_io::print_line(&format!("\n{heading}"));
 }
 
 /// Reads and parses an armoured request or answer.
@@ -330,7 +353,7 @@ pub(crate) fn start_services(
 }
 
 pub(crate) fn systemctl(arguments: &[&str]) -> Result {
-    print_wrapped("$ systemctl ", &arguments.join(" "));
+    step_log::print_step("$ systemctl ", &arguments.join(" "));
     run_checked(Command::new("systemctl").args(arguments))
 }
 

@@ -195,18 +195,17 @@ fn describe_audit(report: &StatusReport) -> String {
     format!("{}, {state}", pluralise(report.audit.size, "entry"))
 }
 
-/// `unlock 2026-11-20T18:48:00Z - next by 2027-05-19T18:48:00Z OVERDUE`
+/// `unlock set: last 2026-11-20T18:48:00Z - next by 2027-05-19T18:48:00Z OVERDUE`
 fn describe_drill(drill: &DrillStatus) -> String {
     let time = |seconds: u64| {
         let time = Timestamp::from_unix_seconds(seconds);
         time.map_or_else(|| seconds.to_string(), |time| time.to_string())
     };
 
-    let mut text = format!(
-        "{} {}",
-        drill.kind,
-        drill.last.map_or_else(|| "never".to_owned(), time)
-    );
+    let mut text = match drill.last {
+        Some(last) => format!("{}: last {}", drill.set_name(), time(last)),
+        None => format!("{}: none yet", drill.set_name()),
+    };
     if let Some(due) = drill.due {
         text += &format!(" - next by {}", time(due));
     }
@@ -405,8 +404,8 @@ mod tests {
         assert!(
             text.contains(
                 "drill     open, 0 of 3 shares, 100 s left\n\
-                 drill     unlock 2026-11-20T18:47:59Z - next by 2026-11-20T18:48:00Z\n\
-                 drill     domain never - next by 2026-11-20T18:48:00Z OVERDUE\n"
+                 drill     unlock set: last 2026-11-20T18:47:59Z - next by 2026-11-20T18:48:00Z\n\
+                 drill     recovery quorum: none yet - next by 2026-11-20T18:48:00Z OVERDUE\n"
             ),
             "{text}"
         );

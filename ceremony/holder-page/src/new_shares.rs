@@ -142,7 +142,7 @@ impl ShareCopySlot {
     fn new(kind: SetKind, number: u8, copies: u8) -> Self {
         let share = match kind {
             SetKind::Unlock => "your new share".to_owned(),
-            SetKind::Admin | SetKind::Domain => format!("your new {kind} share"),
+            SetKind::Admin | SetKind::Domain => format!("your new {} share", kind.adjective()),
         };
         let label = if copies > 1 {
             format!("copy {number} of {share}")

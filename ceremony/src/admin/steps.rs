@@ -53,7 +53,7 @@ pub(crate) fn sequence(
 
 /// Which set holds the SO PIN, and who gets the next set.
 pub(super) fn status(set: &str, next: &str, threshold: Threshold) -> CeremonyStep {
-    let line = format!("{set}; the next set is for {next}, {threshold}");
+    let line = format!("{set}; the next set ({threshold} holders) is for {next}");
     CeremonyStep::new("standing", line)
 }
 
@@ -62,8 +62,7 @@ pub(super) fn approvals(names: &str, needed: u8) -> CeremonyStep {
 }
 
 pub(super) fn shares(names: &str, number: impl Display) -> CeremonyStep {
-    let line =
-        format!("{names} entered shares that match the commitment of set {number}; this is logged");
+    let line = format!("{names} gave valid shares of admin set {number}; this is logged");
     CeremonyStep::new(SHARES, line)
 }
 
@@ -73,8 +72,9 @@ pub(super) fn check(hsm: impl Display, number: impl Display) -> CeremonyStep {
 }
 
 pub(super) fn deal(threshold: Threshold, id: impl Display, number: impl Display) -> CeremonyStep {
-    let line =
-        format!("generated a new SO PIN and split it {threshold}: admin set {id}, number {number}");
+    let line = format!(
+        "generated a new SO PIN, and split it for admin set {id} (number {number}, {threshold} holders)"
+    );
     CeremonyStep::new("deal", line)
 }
 
@@ -128,5 +128,5 @@ pub(super) fn describe_current_set(chain: &AdminChain) -> String {
 }
 
 fn describe_set(id: impl Display, number: impl Display, threshold: impl Display) -> String {
-    format!("admin set {id}, number {number}, {threshold}, holds the SO PIN")
+    format!("admin set {id} (number {number}, {threshold} holders) holds the SO PIN")
 }

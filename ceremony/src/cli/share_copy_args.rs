@@ -91,7 +91,7 @@ impl<T> ShareCopyArg<T> {
                 number: self.copy,
             }),
             (SetsToDeal::Admin, Some(named)) => Err(usage(
-                format!("no shares of the {named} set are created here"),
+                format!("no shares of the {} are created here", named.noun()),
                 "omit the holder set: HOLDER:COPY=VALUE",
             )),
         }
@@ -122,7 +122,11 @@ impl<T> ShareCopyArg<T> {
                 "check `copies` and the holders' names in the plan",
             ),
             (Some(one), Some(other)) => (
-                format!("{holder} holds shares of both the {one} and the {other} set"),
+                format!(
+                    "{holder} holds shares of both the {} and the {}",
+                    one.noun(),
+                    other.noun()
+                ),
                 "specify the holder set: HOLDER:SET:COPY=VALUE",
             ),
         };
@@ -226,7 +230,10 @@ impl ShareCopySettings {
             holder, set, index, ..
         } = slot;
         terminal_io::print_line("");
-        print_wrapped("", &format!("New {set} share {index} is for {holder}."));
+        print_wrapped(
+            "",
+            &format!("New {} share {index} is for {holder}.", set.adjective()),
+        );
 
         for copy in slot.copies() {
             if self.pin(&copy).is_some() {

@@ -7,7 +7,7 @@ use base::{Error, ExitKind, Result};
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{InstanceArgs, fingerprint};
+use cli_support::{InstanceArgs, fingerprint, step_log};
 use holder::plan_approval::{hsm_summary, summary};
 use operator_protocol::operator::{OperatorOp, StatusReport};
 use operator_protocol::plan::template::recovery_template;
@@ -221,7 +221,7 @@ pub(crate) fn run_check(args: CheckPlanArgs) -> Result {
         }));
     }
 
-    print_wrapped("", &format!("{}: no mistakes", args.plan.display()));
+    step_log::print_step("", &format!("{}: no mistakes", args.plan.display()));
     print_notices(&notices);
     screens::print(&summary(&plan));
     Ok(())

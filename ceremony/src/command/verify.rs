@@ -6,11 +6,14 @@ use audit::VerifierKey;
 use base::{Error, ExitKind, Hex, Result, files};
 use cli_support::fingerprint;
 use cli_support::output::{is_json, print_json};
+use cli_support::step_log;
 use cli_support::terminal_io::print_wrapped;
 use operator_protocol::change::hsms::SignedHsmTranscript;
 use operator_protocol::change::reshare::SignedReshareTranscript;
 use operator_protocol::plan::{AnyPlan, Approvable, HsmChangePlan};
-use operator_protocol::transcript::{CeremonyKind, SignableTranscript, SignedTranscript};
+use operator_protocol::transcript::{
+    CLOCK_NOTE, CeremonyKind, SignableTranscript, SignedTranscript,
+};
 use quorum::{AuthorityId, ManifestChain, ManifestHash, SignedManifest};
 use serde_json::json;
 
@@ -96,7 +99,11 @@ pub(crate) fn run_verify(args: VerifyTranscriptArgs) -> Result {
     }
 
     for line in &proven.0 {
-        print_wrapped("ok  ", line);
+        step_log::print_step("ok  ", line);
+    }
+    // The step log must not hide a warning.
+    if step_log::is_active() && proven.0.iter().any(|line| line == CLOCK_NOTE) {
+        print_wrapped("", CLOCK_NOTE);
     }
     if args.no_fingerprints {
         return Ok(());

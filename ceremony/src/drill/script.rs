@@ -133,7 +133,7 @@ fn domain_steps(set: &HolderSet) -> ScriptSection {
 
     for number in 1..=m {
         entries.push(screen(next_holder(
-            &format!("The {} set", SetKind::Domain),
+            &format!("The {}", SetKind::Domain.noun()),
             &(number - 1),
             m,
         )));
@@ -163,7 +163,8 @@ fn after(kind: SetKind) -> ScriptSection {
     let mut entries = vec![
         ScriptEntry::WriteIn("master keys, customers"),
         task(format!(
-            "command: dta status - the drill line shows {kind}, today's date, and when the next drill is due"
+            "command: dta status - the drill line shows the {}, today's date, and when the next drill is due",
+            kind.noun()
         )),
         task("each holder has their own share and key back, and nobody else's"),
     ];

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use base::{Error, ExitKind, Result, files};
 use cli_support::output::{is_json, print_json};
+use cli_support::step_log;
 use cli_support::terminal_io::print_wrapped;
 use holder::key_fingerprint::ClaimedKeyOwner;
 use holder::review_lines;
@@ -100,16 +101,23 @@ pub(crate) fn run_new(args: HolderNewArgs) -> Result {
         return print_json(&report);
     }
 
-    let descriptions = [
-        (&secret, "secret: keep it apart from its passphrase"),
-        (&public, "public: give it to the plan's author"),
-    ];
-    for (path, what) in descriptions {
-        print_wrapped("", &format!("{}  {what}", path.display()));
-    }
-    println!("signing key {}", facts.sign_key);
+    print_wrapped(
+        "",
+        &format!(
+            "{}  secret: keep it apart from its passphrase",
+            secret.display()
+        ),
+    );
+    // With a step log, `dta init` has generated the key, and is itself the plan's author. So nobody reads the key out.
+    step_log::print_step(
+        "",
+        &format!("{}  public: give it to the plan's author", public.display()),
+    );
+    step_log::print_step_line(&format!("signing key {}", facts.sign_key));
     screens::print(&review_lines::fingerprints(facts));
-    println!("Write all three down. You will read them out so others can verify your key.");
+    step_log::print_step_line(
+        "Write all three down. You will read them out so others can verify your key.",
+    );
     Ok(())
 }
 
@@ -304,7 +312,8 @@ fn show_share(
     println!("set       {}, epoch {}", share.set_id, share.epoch);
     match kind {
         Some(kind) => println!(
-            "its set   {kind}: its holders together {}",
+            "its set   {}: its holders together {}",
+            kind.adjective(),
             kind.privilege()
         ),
         None => println!("its set   --manifest shows what it is for"),

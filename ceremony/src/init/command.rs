@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use base::Result;
 use cli_support::fingerprint;
 use cli_support::output::{is_json, print_json};
+use cli_support::step_log;
 use cli_support::terminal_io::{self, print_wrapped};
 use hsm::{HsmClient, HsmPin, HsmPinSource};
 use operator_protocol::plan::CeremonyPlan;
@@ -58,7 +59,8 @@ pub(crate) fn run(args: InitCeremonyArgs) -> Result {
     let plan = PlanFile::read_approved(&args.plan, &args.deal.approvals)?.plan(is_json())?;
     let approved = read_approvals(&args.deal.approvals, &plan)?;
     let mut prompter = build_prompter(&args, &plan)?;
-    if !is_json() {
+    // `dta init` has just shown the notices with the plan, and each holder reads them again before signing.
+    if !is_json() && !step_log::is_active() {
         print_notices(&plan.notices());
     }
 
@@ -175,17 +177,24 @@ fn print_report(report: &InitReport) -> Result {
         .iter()
         .filter(|(set, _)| *set != SetKind::Unlock)
     {
-        let power = format!("Together the holders of its {set} set {}.", set.privilege());
+        let power = format!(
+            "Together the holders of its {} {}.",
+            set.noun(),
+            set.privilege()
+        );
         print_wrapped("", &power);
     }
 
-    println!("Files:");
+    step_log::print_step_line("Files:");
     print_dealt(&report.dealt);
     for path in [&report.manifest, &report.verifier_key, &report.transcript] {
-        println!("  {}", path.display());
+        step_log::print_step_line(&format!("  {}", path.display()));
     }
 
-    print_deletion_advice();
+    // `dta init` ends with its own advice about the shares.
+    if !step_log::is_active() {
+        print_deletion_advice();
+    }
     if report.sets.iter().any(|(set, _)| *set == SetKind::Domain) {
         print_wrapped("Next: ", crate::cli::backup::DRILL_NEXT);
     }
@@ -200,10 +209,15 @@ fn print_report(report: &InitReport) -> Result {
 /// Prints which file holds whose share.
 pub(crate) fn print_dealt(dealt: &[DealtShareFiles]) {
     for share in dealt {
-        let whose = format!("{} share {} of {}", share.set, share.index, share.holder);
-        print_wrapped("  ", &whose);
+        let whose = format!(
+            "{} share {} of {}",
+            share.set.adjective(),
+            share.index,
+            share.holder
+        );
+        step_log::print_step("  ", &whose);
         for path in &share.files {
-            println!("    {}", path.display());
+            step_log::print_step_line(&format!("    {}", path.display()));
         }
     }
 }

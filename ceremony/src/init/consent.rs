@@ -5,7 +5,7 @@ use holder::{ReviewLine, review_lines};
 use operator_protocol::change::reshare::HolderSetChange;
 use operator_protocol::holder::HolderPublicKeys;
 use operator_protocol::plan::CeremonyPlan;
-use quorum::{Manifest, Name, SetKind};
+use quorum::{Manifest, SetKind};
 use state::backup::StateBackup;
 
 use crate::terminal::Signable;
@@ -68,8 +68,7 @@ impl ManifestOffer {
             ));
         }
         if let Some(suites) = &manifest.suites {
-            let suites: Vec<_> = suites.iter().map(Name::as_str).collect();
-            lines.push(ReviewLine::entry("  suites    ", suites.join(", ")));
+            lines.push(review_lines::suites("  suites    ", suites));
         }
 
         // The admin set of an existing D-TA has its own records, and may have changed since the initial ceremony.
@@ -110,7 +109,8 @@ impl Signable for ManifestOffer {
             let own = set.holder_by_key(&holder.sign_key);
             lines.extend(own.map(|own| {
                 ReviewLine::text(format!(
-                    "You receive {kind} share {} and sign {signed}.",
+                    "You receive {} share {} and sign {signed}.",
+                    kind.adjective(),
                     own.index
                 ))
             }));

@@ -514,7 +514,7 @@ pub(crate) fn derive_domain_key(
     let key = secret.domain_key(&domain.set.set_id());
     if key.public() != domain.public_key {
         return Err(failed(
-            "the recovery shares that were read back do not reconstruct the manifest's domain key",
+            "the recovery shares that were read back do not reconstruct the recovery quorum's key",
         ));
     }
     Ok(key)
@@ -657,7 +657,7 @@ mod tests {
         };
         assert_refused(
             finish(other_domain_key, |_| {}),
-            "*do not reconstruct the manifest's domain key",
+            "*do not reconstruct the recovery quorum's key",
         );
 
         let unsigned = finish(|_| {}, |draft| draft.manifest.suites = None);

@@ -64,8 +64,9 @@ fn roles(plan: &CeremonyPlan) -> ScriptSection {
 /// Describes what M holders of the admin set or recovery quorum can do together.
 fn describe_privileges(kind: SetKind, set: &HolderSetPlan) -> String {
     format!(
-        "All {} holders of the {kind} set must attend too. Afterwards, any {} of them together {}.",
+        "All {} holders of the {} must attend too. Afterwards, any {} of them together {}.",
         set.threshold.n(),
+        kind.noun(),
         set.threshold.m(),
         kind.privilege()
     )

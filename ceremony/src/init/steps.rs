@@ -39,7 +39,7 @@ fn all(plan: &CeremonyPlan, recovery: bool) -> Vec<CeremonyStep> {
     steps.push(token(plan, BLANK, BLANK));
     steps.extend(admin.then(so_pin_check));
     if recovery {
-        steps.extend([domain_key(BLANK), open_backup(BLANK), compare(BLANK)]);
+        steps.extend([domain_key(BLANK), open_backup(BLANK), compare(None, BLANK)]);
     }
 
     steps.extend([dry_deal(plan), dry_shares(plan), dry_open(plan)]);
@@ -71,7 +71,13 @@ pub(crate) fn plan(plan: &CeremonyPlan) -> CeremonyStep {
     let sizes = sizes(plan);
     let hash = &plan.hash;
     let line = format!("plan for {authority} checked: {sizes}, sha256 {hash}");
-    CeremonyStep::new("plan", line)
+    let holders = |(kind, set): (SetKind, &HolderSetPlan)| {
+        format!("{} {}holders", set.threshold, shown_prefix(kind))
+    };
+    let holders = Vec::from_iter(plan.sets().map(holders)).join(", ");
+    CeremonyStep::new("plan", line).displayed_as(format!(
+        "checked the plan for {authority} ({holders}); its sha256 is {hash}"
+    ))
 }
 
 pub(super) fn approvals(plan: &CeremonyPlan, names: impl Display) -> CeremonyStep {
@@ -110,7 +116,9 @@ pub(super) fn so_pin_check() -> CeremonyStep {
 
 pub(crate) fn domain_key(names: impl Display) -> CeremonyStep {
     let line = format!("the shares of {names} yield the domain key in the backup's manifest");
-    CeremonyStep::new(DOMAIN_KEY, line)
+    CeremonyStep::new(DOMAIN_KEY, line).displayed_as(format!(
+        "the shares of {names} reconstruct the recovery quorum's key for this backup"
+    ))
 }
 
 pub(crate) fn open_backup(keys: impl Display) -> CeremonyStep {
@@ -119,13 +127,31 @@ pub(crate) fn open_backup(keys: impl Display) -> CeremonyStep {
          the backup"
     );
     CeremonyStep::new("open-backup", line).displayed_as(format!(
-        "decrypted every master key from escrow and checked its commitment, {keys} in all; an unlocked authority \
-         created the backup"
+        "decrypted and checked every master key in the backup, {keys} in all; the D-TA was unlocked when it created \
+         the backup"
     ))
 }
 
-pub(crate) fn compare(with: impl Display) -> CeremonyStep {
-    CeremonyStep::new("compare", format!("compared with {with}"))
+/// `pins` is the number of customers' pinned keys, all of which the backup has. A script does not know it yet.
+pub(crate) fn compare(pins: Option<usize>, log: impl Display) -> CeremonyStep {
+    let (recorded, shown) = match pins {
+        None => (BLANK.to_owned(), BLANK.to_owned()),
+        Some(0) => (
+            "no pins of customers".to_owned(),
+            "none was given".to_owned(),
+        ),
+        Some(1) => (
+            "1 pin of a customer, which it has".to_owned(),
+            "1 was given, and it matches".to_owned(),
+        ),
+        Some(several) => (
+            format!("{several} pins of customers, all of which it has"),
+            format!("{several} were given, and all match"),
+        ),
+    };
+    CeremonyStep::new("compare", format!("compared with {recorded}; {log}")).displayed_as(format!(
+        "compared the backup with customers' pinned keys: {shown}; {log}"
+    ))
 }
 
 pub(super) fn dry_deal(plan: &CeremonyPlan) -> CeremonyStep {
@@ -136,7 +162,7 @@ pub(super) fn dry_deal(plan: &CeremonyPlan) -> CeremonyStep {
     let sizes = sizes(plan);
     let line = format!("dry pass: created two keys on the token, and dealt {secrets} {sizes}");
     CeremonyStep::new("dry-deal", line).displayed_as(format!(
-        "dry run: created two keys on the token, and split {secrets} {sizes}"
+        "dry run: created two keys on the token, and split {secrets} into shares"
     ))
 }
 
@@ -167,9 +193,14 @@ pub(super) fn dry_open(plan: &CeremonyPlan) -> CeremonyStep {
         "dry pass: {m} throw-away shares and the HSM open both locks{others}; destroyed the keys, shares and \
          secret{plural}"
     );
+    let others = if others.is_empty() {
+        ""
+    } else {
+        ", and the other sets' shares work too"
+    };
     CeremonyStep::new("dry-open", line).displayed_as(format!(
-        "dry run: unlocking works with {m} throw-away shares and the HSM{others}; destroyed the keys, shares and \
-         secret{plural}"
+        "dry run: unlocking works with {} and the HSM{others}; destroyed the keys, shares and secret{plural}",
+        pluralise(m, "throw-away share")
     ))
 }
 
@@ -192,7 +223,10 @@ pub(crate) fn deal(plan: &CeremonyPlan, set: SetKind, set_id: impl Display) -> C
     };
     let threshold = threshold(plan, set);
     let line = format!("dealt a new {what} {threshold}, set {set_id}");
-    CeremonyStep::new(name, line)
+    CeremonyStep::new(name, line).displayed_as(format!(
+        "generated a new {}, and split it so that {threshold} shares reconstruct it; the set's id is {set_id}",
+        by_set(set, ["unlock secret", "secret for the SO PIN", "key for the recovery quorum"])
+    ))
 }
 
 pub(crate) fn manifest(plan: &CeremonyPlan, hash: impl Display) -> CeremonyStep {
@@ -200,7 +234,14 @@ pub(crate) fn manifest(plan: &CeremonyPlan, hash: impl Display) -> CeremonyStep 
         Some(_) => format!("successor manifest written: {hash}"),
         None => format!("genesis manifest written: {hash}"),
     };
-    CeremonyStep::new("manifest", line)
+    let which = if plan.succeeds.is_some() {
+        "new"
+    } else {
+        "first"
+    };
+    CeremonyStep::new("manifest", line).displayed_as(format!(
+        "wrote the {which} manifest, which lists the holders and keys: {hash}"
+    ))
 }
 
 pub(crate) fn k_hsm() -> CeremonyStep {
@@ -217,15 +258,16 @@ pub(super) fn share(
 ) -> CeremonyStep {
     let of = prefix(set);
     let n = threshold(plan, set).n();
-    let signed = match (set, plan.succeeds) {
-        (SetKind::Unlock, None) => "the manifest",
-        _ => "for it",
+    let (signed, document) = match (set, plan.succeeds) {
+        (SetKind::Unlock, None) => ("the manifest", "the manifest"),
+        _ => ("for it", "a confirmation"),
     };
     let line = format!(
         "{of}share {index} of {n} sealed to {name}, written, read back and verified; {name} signed {signed}"
     );
     CeremonyStep::new(by_set(set, SHARE), line).displayed_as(format!(
-        "{of}share {index} of {n} encrypted to {name}, written, read back and verified; {name} signed {signed}"
+        "{}share {index} of {n} encrypted to {name}, written, read back and verified; {name} signed {document}",
+        shown_prefix(set)
     ))
 }
 
@@ -240,21 +282,26 @@ pub(crate) fn open_set(plan: &CeremonyPlan, set: SetKind) -> CeremonyStep {
     let line = format!("{m} of the {of}shares that were read back {open}");
     let secret = by_set(
         set,
-        ["unlock secret", "admin secret", "manifest's domain key"],
+        ["unlock secret", "admin secret", "recovery quorum's key"],
     );
     CeremonyStep::new(name, line).displayed_as(format!(
-        "{m} of the {of}shares that were read back reconstruct the {secret}"
+        "reconstructed the {secret} from {m} of the written {}shares, as a test",
+        shown_prefix(set)
     ))
 }
 
 pub(crate) fn authorise(names: impl Display) -> CeremonyStep {
-    let line = format!("{names} signed the successor manifest for the recovery quorum");
-    CeremonyStep::new("authorise", line)
+    let line = format!("{names} signed the successor manifest for the domain set");
+    CeremonyStep::new("authorise", line).displayed_as(format!(
+        "{names} signed the new manifest on behalf of the recovery quorum"
+    ))
 }
 
 pub(super) fn transcript(hash: impl Display) -> CeremonyStep {
     let line = format!("transcript closed and signed by the node key: {hash}");
-    CeremonyStep::new(TRANSCRIPT, line)
+    CeremonyStep::new(TRANSCRIPT, line).displayed_as(format!(
+        "the node key signed the transcript of these steps: {hash}"
+    ))
 }
 
 pub(super) fn files() -> CeremonyStep {
@@ -310,11 +357,14 @@ pub(crate) fn drill_set(plan: &CeremonyPlan, set: SetKind) -> CeremonyStep {
         SetKind::Admin => ("drill-admin", "the SO PIN from their shares logs in"),
         SetKind::Domain => (
             "drill-domain",
-            "their domain key decrypts the escrowed keys",
+            "their shares decrypt the master keys without the HSM",
         ),
     };
     let m = threshold(plan, set).m();
-    let line = format!("drill: {m} {set} holders decrypted their share files again, and {result}");
+    let line = format!(
+        "drill: {m} {} holders decrypted their share files again, and {result}",
+        set.adjective()
+    );
     CeremonyStep::new(name, line)
 }
 
@@ -330,6 +380,12 @@ fn threshold(plan: &CeremonyPlan, set: SetKind) -> Threshold {
     plan.set(set).unwrap_or(&plan.unlock).threshold
 }
 
+/// The word before "share" or "holder" on screens.
+fn shown_prefix(set: SetKind) -> &'static str {
+    by_set(set, ["", "admin ", "recovery "])
+}
+
+/// The word before "share" in transcripts.
 fn prefix(set: SetKind) -> &'static str {
     by_set(set, ["", "admin ", "domain "])
 }

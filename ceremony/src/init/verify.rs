@@ -129,7 +129,8 @@ fn check_further_set(
     }
 
     Ok(format!(
-        "the {kind} set is {}, and each of its holders has confirmed that they can decrypt their share: {}",
+        "the {} is {}, and each of its holders has confirmed that they can decrypt their share: {}",
+        kind.noun(),
         set.threshold(),
         names(&recorded.present)
     ))

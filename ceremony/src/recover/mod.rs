@@ -357,13 +357,8 @@ impl RecoveryRun<'_> {
             ));
         }
 
-        let pinned = match pins.len() {
-            0 => "no pins of customers".to_owned(),
-            1 => "1 pin of a customer, which it has".to_owned(),
-            several => format!("{several} pins of customers, all of which it has"),
-        };
-        let with = format!("{pinned}; {}", log.describe());
-        self.ceremony.record_step(steps::compare(with));
+        self.ceremony
+            .record_step(steps::compare(Some(pins.len()), log.describe()));
         Ok(())
     }
 

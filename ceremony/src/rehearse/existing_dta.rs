@@ -323,7 +323,7 @@ impl ThrowawayKeyFiles {
 /// The arguments for M old holders with their shares, and for everybody who gets a new share.
 fn holder_args(dta: &ThrowawayDta, plan: &CeremonyPlan, old: SetKind) -> Result<Vec<String>> {
     let set = dta.manifest.set(old);
-    let set = set.ok_or_else(|| failed(format!("there is no {old} set")))?;
+    let set = set.ok_or_else(|| failed(format!("there is no {}", old.noun())))?;
 
     let mut args = Vec::new();
     let mut keys: Vec<HolderKey> = Vec::new();

@@ -314,7 +314,7 @@ fn open_set(
 }
 
 fn no_set(kind: SetKind) -> Error {
-    failed(format!("there is no {kind} set"))
+    failed(format!("there is no {}", kind.noun()))
 }
 
 /// Finds the first copy of a share among the written files, as a share file or a page.

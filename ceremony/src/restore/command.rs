@@ -150,7 +150,7 @@ fn print_report(args: &RestoreStateArgs, restored: &RestoreReport) -> Result {
     if let Some(warning) = revocation_notice(restored) {
         print_wrapped("Revoked identities: ", warning);
     }
-    println!("Start the authority; M holders unlock it with their shares.");
+    println!("Next: start the authority, and have its holders unlock it with their shares.");
     Ok(())
 }
 

@@ -44,7 +44,9 @@ pub(super) fn directory(directory: impl Display) -> CeremonyStep {
 }
 
 pub(super) fn token(label: impl Display, serial: impl Display) -> CeremonyStep {
-    let line = format!("token {label}, serial {serial}, has the node key and no later manifest");
+    let line = format!(
+        "token {label}, serial {serial}, has this D-TA's node key, and records no ceremony after the backup"
+    );
     CeremonyStep::new("token", line)
 }
 
@@ -68,6 +70,8 @@ pub(super) fn log_started(entries: u64) -> CeremonyStep {
 }
 
 pub(super) fn done(directory: impl Display, generation: impl Display) -> CeremonyStep {
-    let line = format!("restored the D-TA in {directory} at generation {generation}, sealed");
+    let line = format!(
+        "restored the D-TA in {directory}; its state is at generation {generation}, and it is sealed"
+    );
     CeremonyStep::new("done", line)
 }

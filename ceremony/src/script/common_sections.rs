@@ -188,7 +188,7 @@ pub(crate) fn hand_over_checks<'a>(
     for (kind, set) in sets {
         let of = match kind {
             SetKind::Unlock => String::new(),
-            kind => format!("{kind} "),
+            kind => format!("{} ", kind.adjective()),
         };
         // An admin set has no drill.
         let when = match kind {

@@ -30,7 +30,7 @@ pub struct CeremonyScript {
 pub enum CeremonyScriptError {
     #[error("the plan and the manifest belong to different D-TAs")]
     OtherAuthority,
-    #[error("this D-TA has no {0} set")]
+    #[error("this D-TA has no {}", .0.noun())]
     NoSet(SetKind),
     /// The plan does not name the holders of the next admin set.
     #[error("the plan has no [admin] table to name the holders of the new shares")]

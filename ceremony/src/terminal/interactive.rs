@@ -84,7 +84,7 @@ impl CeremonyPrompter for TerminalPrompter {
     }
 
     fn announce_next_share(&mut self, slot: HolderSlot<'_>) {
-        terminal_io::print_line(&format!("Now your {} share.", slot.set));
+        terminal_io::print_line(&format!("Now your {} share.", slot.set.adjective()));
     }
 
     fn pin(&mut self, slot: HolderSlot<'_>, copy: u8) -> Result<Option<SharePin>, PrompterError> {
@@ -140,7 +140,7 @@ impl CeremonyPrompter for TerminalPrompter {
         request: HolderShareRequest<'_>,
     ) -> Result<Option<SuppliedShare>, ShareInputError> {
         self.keyboard
-            .request_share(&format!("The {} set", request.kind), request)
+            .request_share(&format!("The {}", request.kind.noun()), request)
     }
 
     fn report_verdict(&mut self, share_check: &ShareCheckOutcome, _: &HolderName) {

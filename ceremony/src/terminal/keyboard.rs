@@ -107,7 +107,7 @@ impl SharedKeyboard {
             } in slots
             {
                 let name = holder.name.as_str();
-                let question = format!("Is {name} here, holder {index} of the new {set} set?");
+                let question = format!("Is {name} here, holder {index} of the new {}?", set.noun());
                 if self.named.key_of(name).is_none() && !terminal_io::ask_yes(&question)? {
                     absent.push(*index);
                 }

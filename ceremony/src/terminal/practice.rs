@@ -116,8 +116,9 @@ impl PracticeTerminal {
         terminal_io::print_line("");
         let name = &slot.holder.name;
         let text = format!(
-            "Drill, as after a restart. It is {name}'s turn, with share {} of the {} set.",
-            slot.index, slot.set
+            "Drill, as after a restart. It is {name}'s turn, with share {} of the {}.",
+            slot.index,
+            slot.set.noun()
         );
         print_wrapped("", &text);
 

@@ -7,6 +7,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 
 use cli_support::fingerprint::{hash_lines, print_hash};
+use cli_support::step_log;
 use cli_support::terminal_io::{
     self, EchoOffGuard, RequiredInput, print_error, print_wrapped, wrap_lines,
 };
@@ -196,12 +197,12 @@ pub fn print_holder_verdict(share_check: &ShareCheckOutcome, holder: &HolderName
     }
 }
 
-/// Prints a step's number and result, wrapped to 80 columns.
+/// Prints a step's number and result, wrapped to 80 columns, or records them in the step log.
 pub fn print_step(step: &StepRecord, total: u32) {
     if terminal_io::is_rehearsal() {
         return print_rehearsed_step(step, total);
     }
-    print_wrapped(&format!("[{:>2}/{total}] ", step.number), &step.detail);
+    step_log::print_step(&format!("[{:>2}/{total}] ", step.number), &step.detail);
 }
 
 /// As [`print_step`], for a rehearsal.

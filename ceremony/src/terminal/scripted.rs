@@ -207,7 +207,7 @@ impl<C: Fn() -> Timestamp> CeremonyPrompter for ScriptedPrompter<C> {
         request: HolderShareRequest<'_>,
     ) -> Result<Option<SuppliedShare>, ShareInputError> {
         if let Some((keyboard, _)) = &mut self.keyboard {
-            return keyboard.request_share(&format!("The {} set", request.kind), request);
+            return keyboard.request_share(&format!("The {}", request.kind.noun()), request);
         }
 
         // One ceremony may ask for several admin sets, so shares of another one wait for their turn.

@@ -87,7 +87,8 @@ impl fmt::Display for ShareCheckOutcome {
             Self::UnknownHolder(name, kind) => {
                 write!(
                     f,
-                    "the key of {name} does not belong to any holder of this {kind} set"
+                    "the key of {name} does not belong to any holder of this {}",
+                    kind.noun()
                 )
             }
         }

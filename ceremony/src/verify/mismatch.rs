@@ -43,7 +43,7 @@ pub enum TranscriptMismatch {
     },
     /// A holder of a set has not signed a confirmation.
     #[error(
-        "the transcript is missing a valid confirmation from at least one holder of the {0} set"
+        "the transcript is missing a valid confirmation from at least one holder of the {}", .0.noun()
     )]
     Confirmation(SetKind),
     #[error("the transcript has too few valid approvals")]

@@ -408,7 +408,8 @@ fn who_the_next_set_is_for_is_said_before_anybody_gives_a_share_for_it() {
     let key = |name| fixture.machine.key(name);
     let other = machine::holder("bea");
     fixture.renew_to(1, &[key("ann"), &other], "two").unwrap();
-    let told = "holds the SO PIN; the next set is for ann, bea (new), without bea, cleo, 1 of 2";
+    let told =
+        "holds the SO PIN; the next set (1 of 2 holders) is for ann, bea (new), without bea, cleo";
     assert!(
         fixture.reported_steps()[0].ends_with(told),
         "{:?}",

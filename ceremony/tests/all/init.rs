@@ -161,7 +161,7 @@ fn the_audit_log_begins_with_the_ceremony_and_is_signed() {
 #[test]
 fn one_of_one_is_said_plainly_and_works() {
     let machine = CeremonyMachine::new(1, 1);
-    assert!(machine.plan.notices()[0].contains("the unlock secret is not split"));
+    assert!(machine.plan.notices()[0].contains("alone can unlock the D-TA"));
     let report = machine.initialise("a").unwrap();
     assert_eq!(report.threshold.to_string(), "1 of 1");
 }

@@ -40,7 +40,7 @@ impl Instance {
             fs::create_dir_all(path.with_file_name("")).map_err(create_error(path))?;
             files::create(path, text.as_bytes(), FileVisibility::Public)?;
             if !crate::output::is_json() {
-                crate::terminal_io::print_line(&format!("wrote {}", path.display()));
+                crate::step_log::print_step_line(&format!("wrote {}", path.display()));
             }
         }
 

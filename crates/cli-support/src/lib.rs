@@ -9,6 +9,7 @@
 //! | [`operator_client`] | calls a D-TA's authority |
 //! | [`output`] | prints a result as JSON |
 //! | [`terminal_io`] | prints text, and asks questions |
+//! | [`step_log`] | takes a guided command's steps off the screen, into a file |
 //! | [`confirmation`] | asks before a command does something grave |
 //! | [`ignored_args`] | warns of an argument that has no effect |
 //! | [`fingerprint`] | shows a hash as a fingerprint, to be read out |
@@ -24,6 +25,7 @@ mod instance_layout;
 pub mod operator_client;
 pub mod output;
 pub mod settings;
+pub mod step_log;
 pub mod terminal_io;
 
 pub use customer_config::{CUSTOMER_CONFIG_VARIABLE, customer_config};

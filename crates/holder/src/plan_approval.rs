@@ -9,7 +9,7 @@ use operator_protocol::holder::HolderPublicKeys;
 use operator_protocol::plan::{
     self, AnyPlan, Approvable, ApprovalPlan, CeremonyPlan, HsmChangeKind, HsmChangePlan,
 };
-use quorum::{Name, SetKind, Timestamp};
+use quorum::{SetKind, Timestamp};
 
 use crate::key_fingerprint::ClaimedKeyOwner;
 use crate::{HolderAgreement, ReviewLine, Signable, review_lines};
@@ -102,8 +102,14 @@ pub fn summary(plan: &CeremonyPlan) -> Vec<ReviewLine> {
     for (kind, set) in plan.sets() {
         lines.push(ReviewLine::text(match kind {
             SetKind::Unlock => format!("{}: {} holders unlock", plan.authority, set.threshold),
-            SetKind::Admin => format!("{} hold the SO PIN of its HSM", set.threshold),
-            SetKind::Domain => format!("{} recover it without its HSM", set.threshold),
+            SetKind::Admin => format!(
+                "admin set: {} holders act as the HSM's security officer",
+                set.threshold
+            ),
+            SetKind::Domain => format!(
+                "recovery quorum: {} holders recover the D-TA without its HSM",
+                set.threshold
+            ),
         }));
         lines.extend(people_lines(set.holders.iter().map(ClaimedKeyOwner::from)));
     }
@@ -142,14 +148,13 @@ pub fn hsm_summary(plan: &HsmChangePlan) -> Vec<ReviewLine> {
 
 /// The parts of a plan that its summary leaves out. A share belongs to whoever has the key that it is encrypted to.
 fn detail_lines(plan: &CeremonyPlan) -> Vec<ReviewLine> {
-    let suites = plan.suite_names();
-    let suites = Vec::from_iter(suites.iter().map(Name::as_str));
-    let mut lines = vec![ReviewLine::entry("suites ", suites.join(", "))];
+    let mut lines = vec![review_lines::suites("suites ", &plan.suite_names())];
 
     for (kind, set) in plan.sets() {
         let copies = set.copies;
         lines.push(ReviewLine::text(format!(
-            "the {kind} shares (copies of each: {copies}) are encrypted to"
+            "the {} shares (copies of each: {copies}) are encrypted to",
+            kind.adjective()
         )));
         for (holder, number) in set.holders.iter().zip(1..) {
             lines.push(ReviewLine::entry(

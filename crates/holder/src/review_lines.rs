@@ -5,7 +5,7 @@ use std::path::Path;
 
 use operator_protocol::holder::HolderPublicKeys;
 use operator_protocol::plan::CeremonyPlan;
-use quorum::{Holder, ShareHeader};
+use quorum::{Holder, Name, ShareHeader};
 use serde::Serialize;
 
 use crate::key_fingerprint::ClaimedKeyOwner;
@@ -120,6 +120,21 @@ pub fn plan(plan: &CeremonyPlan) -> Vec<ReviewLine> {
     lines
 }
 
+/// The suites of a plan or a manifest, with what they are for. Few holders know their names.
+#[must_use]
+pub fn suites(label: &str, suites: &[Name]) -> ReviewLine {
+    let names = Vec::from_iter(suites.iter().map(Name::as_str)).join(", ");
+    let remark = if names == "RO, NU" {
+        "; this is the default"
+    } else {
+        ""
+    };
+    ReviewLine::entry(
+        label,
+        format!("{names} (hash methods that customers may use{remark})"),
+    )
+}
+
 /// A plan's notices. One that only asks for software is plain text, so that the others stand out.
 #[must_use]
 pub fn notices(plan: &CeremonyPlan) -> Vec<ReviewLine> {
@@ -141,7 +156,8 @@ pub fn share_from_file_name(file: &Path, share: &ShareHeader) -> Option<ReviewLi
     let label = ShareFileLabel::from_path(file, share.set_id);
     let (authority, kind) = label.authority_and_kind(&share.holder)?;
     Some(ReviewLine::text(format!(
-        "According to its file name, this is your {kind} share of the D-TA {authority}. Its holders together {}.",
+        "According to its file name, this is your {} share of the D-TA {authority}. Its holders together {}.",
+        kind.adjective(),
         kind.privilege()
     )))
 }

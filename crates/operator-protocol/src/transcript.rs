@@ -284,8 +284,8 @@ impl<T: SignableTranscript> NodeSignedTranscript<T> {
 /// A note to show if the steps' times go backwards.
 pub fn clock_note(steps: &[StepRecord]) -> Option<String> {
     let back = |pair: &[StepRecord]| pair[1].time < pair[0].time;
-    steps.windows(2).any(back).then(|| {
-        "note: the machine's clock was set back during the ceremony; the step numbers give the true order"
-            .to_owned()
-    })
+    steps.windows(2).any(back).then(|| CLOCK_NOTE.to_owned())
 }
+
+/// The one line among a transcript's proven facts that is a warning.
+pub const CLOCK_NOTE: &str = "note: the machine's clock was set back during the ceremony; the step numbers give the true order";

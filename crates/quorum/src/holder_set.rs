@@ -36,6 +36,24 @@ impl SetKind {
         }
     }
 
+    /// What messages call the set.
+    pub fn noun(self) -> &'static str {
+        match self {
+            Self::Unlock => "unlock set",
+            Self::Admin => "admin set",
+            Self::Domain => "recovery quorum",
+        }
+    }
+
+    /// The word that messages put before "share" or "holder".
+    pub fn adjective(self) -> &'static str {
+        match self {
+            Self::Unlock => "unlock",
+            Self::Admin => "admin",
+            Self::Domain => "recovery",
+        }
+    }
+
     /// What M holders of this set can do. The text follows "together they" or "they can".
     pub fn privilege(self) -> &'static str {
         match self {
@@ -46,6 +64,7 @@ impl SetKind {
     }
 }
 
+/// The stored name, for file names and TOML tables. Messages use [`SetKind::noun`] or [`SetKind::adjective`].
 impl fmt::Display for SetKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())

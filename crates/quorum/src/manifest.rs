@@ -359,10 +359,10 @@ pub enum ManifestError {
     #[error("it names two keys for node {node}")]
     NodeTwice { node: Name },
     /// Two sets share an id.
-    #[error("its {kind} set and its {other} set have the same set id")]
+    #[error("its {} and its {} have the same set id", .kind.noun(), .other.noun())]
     OneIdForTwoSets { kind: SetKind, other: SetKind },
     /// A set's epoch is later than the manifest's.
-    #[error("its {kind} set has epoch {epoch}, which is later than the manifest's")]
+    #[error("its {} has epoch {epoch}, which is later than the manifest's", .kind.noun())]
     SetOfLaterEpoch { kind: SetKind, epoch: Epoch },
     /// `authorised_by` names the unlock set, which signs by default, or the admin set, which never may.
     #[error(

@@ -109,8 +109,9 @@ impl fmt::Display for ShareVerdict {
                 ..
             } => write!(
                 f,
-                "this share belongs to another set: this authority's {kind} set {set_id}, but the {wanted} set is \
-                 needed"
+                "this share belongs to another set: this authority's {} {set_id}, but the {} is needed",
+                kind.noun(),
+                wanted.noun()
             ),
             Self::OtherSet {
                 genesis, set_id, ..

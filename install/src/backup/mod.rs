@@ -231,7 +231,7 @@ fn add_set(instance: &Instance, kind: InstanceKind) -> Result<BackupOutcome> {
     })?;
 
     if set.is_complete() {
-        print_wrapped("", &format!("The backup is in {}.", folder.display()));
+        cli_support::step_log::print_step("", &format!("The backup is in {}.", folder.display()));
     } else {
         let warning = format!(
             "{} holds only the database, which can be used only with the secrets in {}. To back up the secrets too, run: {}",

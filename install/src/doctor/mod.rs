@@ -570,7 +570,7 @@ impl InstanceChecker<'_> {
             self.record(
                 FindingLevel::Warn,
                 DoctorTopic::Backup,
-                format!("the {} set's drill is overdue", drill.kind),
+                format!("the {}'s drill is overdue", drill.set_name()),
                 recoverability::drill_remedy(drill),
             );
         }

@@ -12,6 +12,7 @@ use ceremony::keys::key_path;
 use cli_support::instance_files::{create_error, entries};
 use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::output::{is_json, print_json};
+use cli_support::step_log;
 use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{INIT_MARKER, Instance, InstanceKind, RootDirArgs, parse_instance_name};
 use rustix::io::FdFlags;
@@ -65,6 +66,9 @@ pub struct GuidedInitArgs {
     /// Carry out the plan without asking.
     #[arg(long)]
     yes: bool,
+    /// Show every step. Without this flag, a run at a terminal records the steps in NAME-init.log instead.
+    #[arg(long)]
+    verbose: bool,
     #[command(flatten)]
     place: RootDirArgs,
 }
@@ -100,6 +104,11 @@ pub fn initialise(mut args: GuidedInitArgs) -> Result {
         init.apply_flags(true)?;
     } else {
         ensure_never_started(&instance)?;
+        if !args.verbose {
+            let name = &instance.name;
+            steps::begin_step_log(&format!("{name}-init.log"), &format!("dta init {name}"));
+        }
+
         print_heading(1, 5, "this machine");
         init.set_up()?;
 
@@ -217,7 +226,7 @@ impl<'a> GuidedInit<'a> {
             set_up_dta(self.instance, &self.args.dta, &self.args.listener)?;
         }
 
-        self.print_address();
+        self.print_address(step_log::print_step_line);
         if self.instance.is_trial() {
             print_wrapped("TRIAL: ", TRIAL_WARNING);
         }
@@ -286,14 +295,14 @@ impl<'a> GuidedInit<'a> {
 
     /// Prints the public address, and warns if it does not resolve. A mistyped name would otherwise show only when the
     /// first customer calls.
-    fn print_address(&self) {
+    fn print_address(&self, print: fn(&str)) {
         let Some(proxy) = load_proxy_config(self.instance) else {
             return;
         };
         let address = proxy.public_authority.as_str();
         let host = proxy.public_authority.host();
 
-        terminal_io::print_line(&format!("Customers call it at https://{address}."));
+        print(&format!("Customers call it at https://{address}."));
         if (host.as_str(), 0).to_socket_addrs().is_err() {
             print_wrapped(
                 "warning: ",
@@ -325,6 +334,10 @@ impl<'a> GuidedInit<'a> {
         rustix::io::fcntl_setfd(&lock, FdFlags::empty()).map_err(failed)?;
 
         self.move_leftovers_aside()?;
+        if step_log::is_active() {
+            // A real HSM may take a minute before the first holder is called.
+            terminal_io::print_line("Testing the HSM, and generating the keys...");
+        }
         DtaSubprocess::new("ceremony run")?
             .arg(&self.plan)
             .with(
@@ -416,7 +429,7 @@ impl<'a> GuidedInit<'a> {
 
         let kind = if is_trial { "trial D-TA" } else { "D-TA" };
         terminal_io::print_line(&format!("\nThe {kind} {name} is unlocked."));
-        self.print_address();
+        self.print_address(terminal_io::print_line);
         print_wrapped(
             "",
             &format!(
@@ -425,8 +438,18 @@ impl<'a> GuidedInit<'a> {
             ),
         );
 
-        backup::print_what_to_keep(self.instance, InstanceKind::Dta);
-        steps::print_remaining_steps(self.instance);
+        if let Some(log) = step_log::path().filter(|_| is_trial) {
+            // Nobody needs off-site backups or monitoring to go on with a trial.
+            let hints = format!(
+                "Every step is in {}, and `dta doctor` lists the remaining tasks.",
+                log.display()
+            );
+            print_wrapped("", &hints);
+        } else {
+            steps::print_step_log_location();
+            backup::print_what_to_keep(self.instance, InstanceKind::Dta);
+            steps::print_remaining_steps(self.instance);
+        }
         print_wrapped(
             "Next: ",
             "register a login service's request with `dta customer accept FILE`.",

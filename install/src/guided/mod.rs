@@ -3,7 +3,7 @@
 //! `dta customer join`. So are new keys, with `dta login request --new-keys`.
 //!
 //! Each command looks at what exists and does the rest, so it can be stopped and run again. Its steps are the commands of
-//! the manual, and it shows them as it runs them.
+//! the manual, and it shows them as it runs them, or records them in a [step log](cli_support::step_log).
 
 mod accept;
 mod answers;

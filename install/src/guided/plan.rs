@@ -13,6 +13,7 @@ use ceremony::keys::public_path;
 use ceremony::recover::check_plan;
 use cli_support::Instance;
 use cli_support::confirmation::confirm;
+use cli_support::step_log;
 use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
 use operator_protocol::holder::HolderName;
 use operator_protocol::plan::template::write_approval;
@@ -127,10 +128,14 @@ impl CeremonyPlanner<'_> {
 
         print_wrapped(
             "",
-            &format!(
-                "Each holder now checks that the six-word fingerprint under their name is their own. {for_others}"
-            ),
+            "Each holder now checks that the six words under their name are their own.",
         );
+        if self.recovery.is_none() && self.instance.is_trial() {
+            // A trial's token has no security officer whose PIN is worth splitting.
+            step_log::print_step("", &for_others);
+        } else {
+            print_wrapped("", &for_others);
+        }
         confirm(
             self.yes,
             question,
@@ -250,8 +255,7 @@ impl CeremonyPlanner<'_> {
         if self.is_interactive() && approvers.is_empty() && kept.is_none() {
             print_wrapped(
                 "",
-                "Approvers sign the plan beforehand. Without at least two approvers, everybody must trust that you \
-                 have listed the right holders.",
+                "Approvers sign the plan to confirm its holders. Name at least two, or none.",
             );
             approvers = self.ask_for_people("approver", 2, true)?;
         }
@@ -338,8 +342,7 @@ impl CeremonyPlanner<'_> {
         if self.is_interactive() && domain.is_empty() {
             print_wrapped(
                 "",
-                "A recovery quorum is a second group of holders. Without one, the D-TA is lost \
-                 permanently when its HSM breaks.",
+                "Recovery holders (the recovery quorum) restore the D-TA when its HSM breaks.",
             );
             domain = self.ask_for_people("recovery holder", 1, true)?;
         }

@@ -74,6 +74,9 @@ pub struct LoginStartArgs {
     /// old keys.
     #[arg(long)]
     yes: bool,
+    /// Show every step. Without this flag, a run at a terminal records the steps in NAME-start.log instead.
+    #[arg(long)]
+    verbose: bool,
     #[command(flatten)]
     listener: ListenArgs,
     #[command(flatten)]
@@ -122,6 +125,10 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
         ));
     } else {
         let console = ConsoleSetup::new(&args.console, &request.issuer)?;
+        if !args.verbose {
+            steps::begin_step_log(&format!("{}-start.log", instance.name), "dta login start");
+        }
+
         if !is_pinned {
             terminal_io::mirror_until_prompt(!args.yes);
             print_heading(1, 4, "the D-TAs");
@@ -169,6 +176,7 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
     print_heading(4, 4, "the first administrator");
     let first = invite_first_admin(&config, admin.clone(), args.keep_invitation)?;
     if !is_json() {
+        steps::print_step_log_location();
         backup::print_what_to_keep(&instance, InstanceKind::Login);
         steps::print_remaining_steps(&instance);
     }

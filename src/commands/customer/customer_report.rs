@@ -24,7 +24,7 @@ pub(super) fn describe(report: &CustomerReport) -> String {
     let mut text = format!("{}: {}\n", report.name, report.status);
     for MasterKeyReport { info, state, part } in &report.keys {
         text += &format!(
-            "  master key {} {}, {}, commitment\n    {}\n",
+            "  master key {} (suite {}), {}, commitment\n    {}\n",
             info.key,
             info.suite,
             state.as_str(),

@@ -163,7 +163,10 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
     }
     let retire = "customer retire acme k1 --yes k1";
     let said = left.operator(retire).ok();
-    for wanted in ["master key k1 RO, retired", "master key k2 RO, live"] {
+    for wanted in [
+        "master key k1 (suite RO), retired",
+        "master key k2 (suite RO), live",
+    ] {
         assert!(said.contains(wanted), "{said}");
     }
     // The table of shares issued per day changes daily.
@@ -245,7 +248,7 @@ fn whoever_retires_a_key_sees_its_last_use_even_after_a_restart() {
     dta.operator(rotate).ok();
     let mut terminal = ask(&dta, "k5");
     terminal.answer("Type the customer's name", "acme");
-    terminal.expect("master key k5 RO, retired");
+    terminal.expect("master key k5 (suite RO), retired");
     terminal.end().ok();
 }
 

@@ -257,7 +257,9 @@ fn the_set_goes_to_other_holders_by_a_plan() {
     );
     let printed = renewed(&format!("ann:1={pin}")).ok();
     assert!(
-        printed.contains("the next set is for ann, bea, without cleo, 2 of 2"),
+        Vec::from_iter(printed.split_whitespace())
+            .join(" ")
+            .contains("the next set (2 of 2 holders) is for ann, bea, without cleo"),
         "{printed}"
     );
     assert!(printed.contains("number 2, 2 of 2"), "{printed}");

@@ -13,7 +13,7 @@ use crate::common::process::CommandOutput;
 #[track_caller]
 fn assert_ended_there(dta: &Dta, output: CommandOutput, (code, cause): (i32, &str)) {
     let CommandOutput { stdout, .. } = &output;
-    for real in ["] created ", "dealt a new", "generated a new", "confirmed"] {
+    for real in ["] created ", "generated a new", "confirmed"] {
         let after = stdout.lines().filter(|line| !line.contains("dry run"));
         assert!(after.clone().all(|line| !line.contains(real)), "{stdout}");
     }

@@ -72,7 +72,7 @@ fn a_recovery_is_rehearsed_with_a_backup_and_another_token_of_its_own() {
     for step in [
         "$ dta ceremony recover plan.toml",
         "the D-TA is recovered",
-        "1 pin of a customer, which it has",
+        "pinned keys: 1 was given",
         "$ dta unlock \\\n    --share recovery/",
         "\nunlocked\n",
         "REHEARSAL passed",

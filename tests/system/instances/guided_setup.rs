@@ -590,9 +590,7 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
             .answer("a file, or on paper? [file]:", "")
             .answer("PIN:", "");
     }
-    third
-        .expect("The D-TA is initialised")
-        .expect("dta ceremony verify");
+    third.expect("The D-TA is initialised");
     assert_eq!(third.end().code, WAITING);
 
     let _servers = start_dta(root, "east");
@@ -614,6 +612,87 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
     fs::rename(root.join("var/lib/dta/east"), root.join("unmounted")).unwrap();
     let refusal = run_line(root, "init east --root . --yes").failed(6);
     assert!(refusal.contains("has run before"), "{refusal}");
+}
+
+/// The screen of a trial's `dta init` at a terminal, up to the start of the services.
+fn trial_screen(root: &Path, flags: &str) -> String {
+    run_line(root, "holder new ann --passphrase-file pass").ok();
+    let line = format!(
+        "init east --root . --public-authority localhost:{} --softhsm --self-signed --holder-pub ann.holder.pub \
+         --yes{flags}",
+        free_port()
+    );
+    let mut init = attended(root, &line);
+    init.answer("Key file [", "")
+        .answer("Passphrase for", PASSPHRASE)
+        .agree();
+    init.answer("a file, or on paper? [file]:", "")
+        .answer("PIN:", "");
+
+    let ended = init.end();
+    assert_eq!(ended.code, WAITING, "{ended:?}");
+    ended.stdout
+}
+
+const STEPS: [&str; 6] = [
+    "authority.toml\n",
+    "$ dta ceremony run",
+    "[ 1/16] checked the plan",
+    "[16/16] the D-TA is initialised",
+    "  east-ceremony/transcript.json",
+    "ok  the transcript records every step",
+];
+
+#[test]
+fn init_at_a_terminal_moves_its_steps_to_a_log_and_keeps_warnings_and_fingerprints() {
+    let directory = directory();
+    let screen = trial_screen(directory.path(), "").replace('\r', "");
+    let log = fs::read_to_string(directory.path().join("east-init.log")).unwrap();
+    for step in STEPS {
+        assert!(log.contains(step), "{step}: {log}");
+        assert!(!screen.contains(step), "{step}: {screen}");
+    }
+
+    let (plan, turn) = screen.split_once("It is ann's turn").unwrap();
+    assert!(
+        plan.contains("TRIAL: ") && plan.contains("\nsha256 "),
+        "{plan}"
+    );
+    for note in [
+        "ann alone can unlock",
+        "has no recovery quorum",
+        "No approvers",
+    ] {
+        assert!(
+            plan.contains(note) && turn.contains(note),
+            "{note}: {screen}"
+        );
+    }
+    for hash in [
+        "\n  manifest  ",
+        "\nplan  ",
+        "\nauthority id ",
+        "\ntranscript  ",
+    ] {
+        assert!(turn.contains(hash), "{hash}: {turn}");
+    }
+}
+
+#[test]
+fn init_shows_its_steps_with_verbose_or_if_it_cannot_write_the_log() {
+    for flags in [" --verbose", ""] {
+        let directory = directory();
+        let log = directory.path().join("east-init.log");
+        if flags.is_empty() {
+            fs::create_dir(&log).unwrap();
+        }
+
+        let screen = trial_screen(directory.path(), flags).replace('\r', "");
+        for step in STEPS {
+            assert!(screen.contains(step), "{step}: {screen}");
+        }
+        assert!(!log.is_file());
+    }
 }
 
 #[test]

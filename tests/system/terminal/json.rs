@@ -22,7 +22,7 @@ fn with_json_a_ceremony_at_the_terminal_prints_one_object_and_shows_its_steps_to
     let mut arguments = vec!["ceremony", "run", "plan.toml", "--state-dir", "state"];
     arguments.extend(["--hsm-config", &hsm, "--out", "out", "--json"]);
     let mut terminal = dta.on_terminal_into_a_file(&arguments);
-    terminal.expect("[ 1/17] plan for piped checked");
+    terminal.expect("[ 1/17] checked the plan for piped");
     terminal.expect("It is piped-holder-1's turn.");
     take_turn(&mut terminal, &dta, 1);
     terminal.answer("Press Enter", "");

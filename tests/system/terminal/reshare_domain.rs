@@ -41,7 +41,8 @@ fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_domain_set_too() {
     assert_no_secret(&stdout);
     assert_plain(&stdout);
     assert!(
-        stdout
+        Vec::from_iter(stdout.split_whitespace())
+            .join(" ")
             .contains("recovery share 2 of 2 written, read back and decrypted; gina confirmed it"),
         "{stdout}"
     );

@@ -19,7 +19,7 @@ pub(super) fn opened(plan: &HsmChangePlan) -> CeremonyStep {
     let serial = &plan.token.serial;
     let label = &plan.token.label;
     let line = format!(
-        "{} HSM {serial}, token {label}, plan {}",
+        "ready to {} HSM {serial} (token {label}); the plan's sha256 is {}",
         plan.change, plan.hash
     );
     CeremonyStep::new("plan", line)

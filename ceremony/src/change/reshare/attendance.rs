@@ -127,11 +127,11 @@ pub(super) fn has_confirmed(progress: &ReshareProgress, set: SetKind, holder: &s
         .any(|confirmation| confirmation.holder == holder)
 }
 
-/// The prefix for "share" or "holder", such as `domain `. Empty for the unlock set.
+/// The prefix for "share" or "holder", such as `recovery `. Empty for the unlock set.
 pub(super) fn set_prefix(set: SetKind) -> String {
     match set {
         SetKind::Unlock => String::new(),
-        SetKind::Admin | SetKind::Domain => format!("{set} "),
+        SetKind::Admin | SetKind::Domain => format!("{} ", set.adjective()),
     }
 }
 

@@ -71,7 +71,11 @@ fn progress_lines(request: &ManifestChangeRequest, progress: &ReshareProgress) -
                 true => "confirmed".to_owned(),
                 false => "-".to_owned(),
             };
-            lines.push(format!("of the {} new {kind} holders:", set.threshold()));
+            lines.push(format!(
+                "of the {} new {} holders:",
+                set.threshold(),
+                kind.adjective()
+            ));
             lines.extend(roster(set, status));
         }
     }

@@ -200,5 +200,10 @@ fn share_heading(manifest: &Manifest, file: &Path) -> Option<String> {
         .sets()
         .find(|(_, set)| set.set_id() == name.set_id)?;
     let holder = set.holder(name.index)?;
-    Some(format!("{kind} share {} of {}", name.index, holder.name))
+    Some(format!(
+        "{} share {} of {}",
+        kind.adjective(),
+        name.index,
+        holder.name
+    ))
 }

@@ -108,7 +108,7 @@ fn a_script_with_three_sets_names_every_holder_and_what_the_sets_are_for() {
         "All 2 holders of the admin set must attend too.",
         "any 2 of them together recover it",
         "emil comes to the keyboard alone",
-        "dealt a new domain key 2 of 3",
+        "generated a new key for the recovery quorum, and split it so that 2 of 3",
         "hans has taken recovery share 3",
         "command: dta ceremony admin status --instance NAME - it says: in sync",
         "every note and file containing the HSM's old SO PIN is destroyed",

@@ -21,8 +21,8 @@ photograph it. Two copies of one share are still one share.
 To unlock:    dta unlock --paper - --holder-key NAME.holder
 and type the words of each line. dta points out a mistyped word at once, and
 you retype only that line. Or scan the QR code into a file and pass its name
-instead of the dash. For a share of the admin set or recovery quorum, pass --paper to
-that ceremony's command in the same way.";
+instead of the dash. For a share of the admin set or recovery quorum, pass
+--paper to that ceremony's command in the same way.";
 
 /// The page as plain text of 80 columns, with the QR code in block characters.
 pub fn render_text(header: &ShareHeader, page: &PaperShare) -> Result<String, PaperShareError> {

@@ -335,7 +335,7 @@ impl ReshareRole<'_> {
         for (kind, slot) in &self.new_slots {
             let what = match kind {
                 SetKind::Unlock => "new share".to_owned(),
-                SetKind::Admin | SetKind::Domain => format!("new {kind} share"),
+                SetKind::Admin | SetKind::Domain => format!("new {} share", kind.adjective()),
             };
             lines.push(ReviewLine::text(format!(
                 "You receive {what} {} and confirm it.",

@@ -69,6 +69,18 @@ pub struct DrillStatus {
     pub overdue: bool,
 }
 
+impl DrillStatus {
+    /// What messages call the set. A newer authority may name a kind that this release does not know.
+    #[must_use]
+    pub fn set_name(&self) -> &str {
+        let mut kinds = quorum::SetKind::ALL.into_iter();
+        match kinds.find(|kind| kind.as_str() == self.kind) {
+            Some(kind) => kind.noun(),
+            None => &self.kind,
+        }
+    }
+}
+
 /// The reply to `backup`: the second and third lines of the file. The first line is fixed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct BackupReply {

@@ -34,7 +34,9 @@ impl ParsedSets {
 /// Somebody would hold shares of two sets, and the plan does not allow it.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{holder} would be in two holder sets: the planned {planned} set and the current {in_force} set"
+    "{holder} would be in two holder sets: the planned {} and the current {}",
+    .planned.noun(),
+    .in_force.noun()
 )]
 pub struct HolderInTwoSets {
     pub(super) holder: HolderName,
@@ -90,33 +92,24 @@ pub(super) fn read(
 pub(super) fn threshold_notice(kind: SetKind, set: &HolderSetPlan) -> Option<String> {
     let m = set.threshold.m();
     let n = set.threshold.n();
-    let (secret, privilege, prefix) = match kind {
-        SetKind::Unlock => ("unlock secret", "can unlock this authority", String::new()),
-        SetKind::Admin => (
-            "SO PIN",
-            "can act as the HSM's security officer",
-            "Admin set: ".into(),
-        ),
-        SetKind::Domain => (
-            "domain key",
-            "can recover this authority from a backup",
-            "Recovery quorum: ".into(),
-        ),
+    let (privilege, prefix) = match kind {
+        SetKind::Unlock => ("can unlock the D-TA", ""),
+        SetKind::Admin => ("can act as the HSM's security officer", "Admin set: "),
+        SetKind::Domain => ("can recover the D-TA from a backup", "Recovery quorum: "),
     };
 
     if n == 1 {
         let only = &set.holders[0].name;
         Some(format!(
-            "{prefix}M = N = 1: the {secret} is not split. {only} alone {privilege}. If that one share is lost, nobody \
-             can."
+            "{prefix}{only} alone {privilege}. If that one share is lost, nobody can."
         ))
     } else if m == 1 {
         Some(format!(
-            "{prefix}M = 1: any one of the {n} holders {privilege} alone."
+            "{prefix}Any one of the {n} holders {privilege} alone."
         ))
     } else if m == n {
         Some(format!(
-            "{prefix}M = N: if one of the {n} shares is lost, nobody {privilege}."
+            "{prefix}All {n} shares are needed: if one is lost, nobody {privilege}."
         ))
     } else {
         None
@@ -136,7 +129,7 @@ pub(super) fn identity_fields(holder: &PlannedHolder) -> [(&'static str, String)
 pub(super) fn holder_label(kind: SetKind, number: usize) -> String {
     match kind {
         SetKind::Unlock => format!("holder {number}"),
-        kind => format!("{kind} holder {number}"),
+        kind => format!("{} holder {number}", kind.adjective()),
     }
 }
 

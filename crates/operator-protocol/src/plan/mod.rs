@@ -333,7 +333,7 @@ impl CeremonyPlan {
 
         if self.domain.is_none() && self.succeeds.is_none() && self.follows.is_none() {
             notices.push(
-                "The plan has no recovery quorum: if the HSM is lost, this authority cannot be recovered.".to_owned(),
+                "The plan has no recovery quorum: if the HSM is lost, so is the D-TA.".to_owned(),
             );
         }
 
@@ -400,12 +400,12 @@ fn approvers_notice(
 ) -> Option<String> {
     match approval {
         None if succeeds.is_some() => Some(
-            "No approvers are named: the operator is trusted to run the plan that was reviewed. Any approvers in \
+            "No approvers are named: the operator is trusted to run the reviewed plan. Any approvers in \
              the previous plan can no longer approve this plan or customers' additional keys."
                 .to_owned(),
         ),
         None => Some(
-            "No approvers are named: the operator is trusted to run the plan that was reviewed.".to_owned(),
+            "No approvers are named: the operator is trusted to run the reviewed plan.".to_owned(),
         ),
         Some(approval) if usize::from(approval.m) == approval.approvers.len() => Some(format!(
             "All {} approvers must approve: if one is unavailable, the ceremony has to wait.",

@@ -64,7 +64,7 @@ pub struct TemplateHolderSet<'a> {
 #[non_exhaustive]
 pub enum PlanTemplateError {
     /// M is not valid for the number of public files.
-    #[error("the {kind} set: {source}")]
+    #[error("the {}: {source}", .kind.noun())]
     Threshold {
         kind: SetKind,
         source: ThresholdError,
@@ -251,7 +251,7 @@ fn write_set(
     for (holder, index) in holders.iter().zip(1..) {
         let named = match kind {
             SetKind::Unlock => format!("Share {index} of {n}."),
-            kind => format!("Share {index} of {n} of the {kind} set."),
+            kind => format!("Share {index} of {n} of the {}.", kind.noun()),
         };
         writeln!(
             text,

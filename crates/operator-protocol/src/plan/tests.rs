@@ -59,7 +59,7 @@ fn a_template_is_a_plan_without_mistakes() {
     };
     assert_eq!(
         no_domain,
-        "The plan has no recovery quorum: if the HSM is lost, this authority cannot be recovered."
+        "The plan has no recovery quorum: if the HSM is lost, so is the D-TA."
     );
     assert!(no_approvers.starts_with("No approvers are named"));
     use sha2::Digest;
@@ -129,7 +129,7 @@ fn one_of_several_needs_an_explicit_word() {
     let plan = parse_plan(&text).unwrap();
     assert_eq!(
         plan.notices()[0],
-        "M = 1: any one of the 3 holders can unlock this authority alone."
+        "Any one of the 3 holders can unlock the D-TA alone."
     );
     let without: String = text
         .lines()
@@ -153,10 +153,7 @@ fn one_of_several_needs_an_explicit_word() {
 #[test]
 fn one_of_one_is_a_plan_and_is_said_plainly() {
     let plan = parse_plan(&written(1, 1)).unwrap();
-    assert!(
-        plan.notices()[0]
-            .starts_with("M = N = 1: the unlock secret is not split. holder-1 alone can unlock")
-    );
+    assert!(plan.notices()[0].starts_with("holder-1 alone can unlock"));
 }
 
 #[test]

@@ -218,7 +218,7 @@ fn a_reshare_finishes_only_in_time_with_all_answers_and_with_shares_that_open() 
     valid.but("new share 1 is not valid", |it| {
         it.draft.domain.as_mut().unwrap().shares.reverse()
     });
-    valid.but("do not match the domain key", |it| {
+    valid.but("do not match the recovery quorum's key", |it| {
         set_field(&mut it.draft.manifest, "/domain/public_key", Hex([9; 32]))
     });
 }

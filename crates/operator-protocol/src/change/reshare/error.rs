@@ -50,7 +50,7 @@ pub enum ReshareError {
     #[error("this reshare does not create a recovery quorum")]
     NoDomainSet,
     /// The new recovery shares combine to a different key from the manifest's.
-    #[error("the new recovery shares do not match the domain key in the new manifest")]
+    #[error("the new recovery shares do not match the recovery quorum's key in the new manifest")]
     OtherDomainKey,
     #[error("the signing key {0} does not belong to a new holder who needs a one-time key")]
     KeyNotNeeded(HolderKey),

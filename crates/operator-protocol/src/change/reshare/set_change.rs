@@ -105,12 +105,12 @@ impl HolderSetChange {
 /// `unlock set: 2 of 3 instead of 3 of 5; joining: dave; leaving: bob, carol, erin`.
 impl fmt::Display for HolderSetChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let set = self.set;
+        let set = self.set.noun();
         let after = self.after;
         match self.before {
-            None => write!(f, "{set} set: {after}, newly created")?,
-            Some(before) if before == after => write!(f, "{set} set: {after} as before")?,
-            Some(before) => write!(f, "{set} set: {after} instead of {before}")?,
+            None => write!(f, "{set}: {after}, newly created")?,
+            Some(before) if before == after => write!(f, "{set}: {after} as before")?,
+            Some(before) => write!(f, "{set}: {after} instead of {before}")?,
         }
 
         let joining = format_names(&self.joining, &self.leaving, "new");

@@ -66,8 +66,12 @@ pub fn share(
 
 /// A holder of the new recovery quorum has confirmed.
 pub fn domain_share(index: ShareIndex, name: &Name, key: Option<&OneTimeKey>) -> CeremonyStep {
-    let line = format!("recovery share {index}: {}", confirmation_line(name, key));
-    CeremonyStep::new("domain-share", line)
+    let confirmation = confirmation_line(name, key);
+    CeremonyStep::new(
+        "domain-share",
+        format!("domain share {index}: {confirmation}"),
+    )
+    .displayed_as(format!("recovery share {index}: {confirmation}"))
 }
 
 fn confirmation_line(name: &Name, key: Option<&OneTimeKey>) -> String {

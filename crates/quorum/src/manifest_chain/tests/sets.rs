@@ -233,13 +233,16 @@ fn a_share_of_another_kind_of_set_is_refused_and_said_of_which() {
     let first = ShareIndex::new(1).unwrap();
     let mut unlock = ShareCollector::new(&fixture.chain);
     assert!(unlock.offer(first, fixture.unlock.share(1)).is_accepted());
-    for (set, kind) in [(&fixture.admin, "admin"), (&fixture.domain, "domain")] {
+    for (set, kind) in [
+        (&fixture.admin, "admin set"),
+        (&fixture.domain, "recovery quorum"),
+    ] {
         let verdict = unlock.offer(first, set.share(1));
         assert_eq!(verdict.as_str(), "other-set");
         assert_eq!(
             verdict.to_string(),
             format!(
-                "this share belongs to another set: this authority's {kind} set {}, but the unlock set is needed",
+                "this share belongs to another set: this authority's {kind} {}, but the unlock set is needed",
                 set.set.set_id()
             )
         );
