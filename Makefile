@@ -28,10 +28,13 @@ test-build:
 	@packaging/scripts/prerequisites.sh
 	cargo build $(CHECKED) --bin dta
 
-package: ## the Debian package in target/deb, and the RPM in target/rpm
+package: ## the Debian package and the holder's page in target/deb, and the RPM in target/rpm
 	@packaging/scripts/prerequisites.sh package
 	@packaging/build.sh
 	@packaging/rpm.sh
+	@echo "Built the Debian package in target/deb, and the RPM in target/rpm."
+	@echo "Holders with only a browser need target/deb/dta-holder.html. Its hash is in target/deb/SHA256SUMS."
+	@echo "They must get that hash from a witness or their IT department, never from the D-TA's operator."
 
 dist: ## all that a release consists of, with checksums, in target/dist (PROGRAM=FILE: a trial with that program)
 	@packaging/scripts/prerequisites.sh dist

@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# Builds target/deb/dta_VERSION_ARCHITECTURE.deb, and beside it SHA256SUMS with the hashes of package and programs.
+# Builds target/deb/dta_VERSION_ARCHITECTURE.deb, and beside it the holder's page, dta-holder.html, and SHA256SUMS with
+# the hashes of package, page and programs.
 # The build is reproducible in any directory, with the same commit and the same versions of Rust, Debian and mdBook.
 # A checkout and the source archive give the same package.
 #   build.sh                  compiles the programs, for this machine's processor
 #   build.sh PROGRAM          packs a ready dta and the dta-authority beside it, as a trial whose version ends in ~trial
 #   build.sh PROGRAM FOLDER   puts that trial into another folder
+# A trial compiles nothing, so it has no holder's page.
 # The package gets the architecture of the programs. This machine must be able to run them, if only by emulation.
 set -euo pipefail
 program=${1:+$(realpath -e "$1")}
@@ -25,9 +27,11 @@ remap() {
 [ -z "$program" ] || packaging/scripts/no-test-build.sh "$program"
 packaging/scripts/ci-tools.sh mdbook mdbook-mermaid
 if [ -n "$program" ]; then
-  suffix='~trial' compression=(-Zgzip -z1)
+  suffix='~trial' compression=(-Zgzip -z1) holder_page=''
 else
-  suffix='' compression=(-Zxz --threads-max=1) program=target/reproducible/release/dta
+  suffix='' compression=(-Zxz --threads-max=1) program=target/reproducible/release/dta holder_page=dta-holder.html
+  # First, so that a missing compiler for WebAssembly shows at once, and the programs' flags do not reach the page.
+  packaging/scripts/wasm.sh holder >&2
   # Panic and assertion messages contain source paths, and each registry mirror has its own directory.
   cargo fetch --locked
   export CARGO_ENCODED_RUSTFLAGS='' CFLAGS='' CC_SHELL_ESCAPED_FLAGS=1
@@ -101,4 +105,6 @@ sed -e "s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@SIZE@/$size/"
 find "$root" -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
 package=dta_${version}_$architecture.deb
 dpkg-deb --root-owner-group "${compression[@]}" --build "$root" "$out/$package"
-(cd "$out" && sha256sum "$package" && sha256sum root/usr/bin/* | sed 's, root/, /,') | tee "$out/SHA256SUMS"
+# Beside the package and not in it, because a holder must not take the page from a D-TA's machine.
+[ -z "$holder_page" ] || install -m644 "target/$holder_page" "$out"
+(cd "$out" && sha256sum "$package" ${holder_page:+"$holder_page"} && sha256sum root/usr/bin/* | sed 's, root/, /,') | tee "$out/SHA256SUMS"
